@@ -5,6 +5,7 @@
 //! node (rest for one)
 //! ├── peers          calls between role actors
 //! ├── edge-accept    edge calls of other nodes
+//! ├── moved-accept   statements that other coordinators move here
 //! ├── roles          coordinator, planner, policy, edge/…: restarts without limit, with back-off
 //! ├── placement      starts and stops the children of `roles`
 //! ├── source-health  reports whether this node reaches the sources of its edges
@@ -82,7 +83,8 @@ impl Node {
         let ctx = context(&parts);
         let specs = role_specs(&ctx);
         let streams = Arc::new(Mutex::new(ctx.mesh.serve(StreamTag::Data)?));
-        let services = vec![edge::gateway_spec(&ctx, streams)];
+        let moved = coordinator::moved_spec(&ctx, ctx.mesh.serve(StreamTag::Statement)?);
+        let services = vec![edge::gateway_spec(&ctx, streams), moved];
         Self::assemble(ctx, parts.peers, services, specs).await
     }
 
@@ -214,7 +216,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
         node,
         home: ActorHome::new(node, environment.seed),
         mesh,
-        held: bounds.open("limits.node_memory_bytes_max", "", parts.limits.node_memory_bytes_max),
+        held: bounds.open("limits.node_memory_bytes_max", "replay buffers", parts.limits.node_buffer_bytes_max()),
         spill: SpillSpace::new(environment.scratch.clone(), environment.blocking.clone(), spill),
         computing: Computing::new(node, environment.queries.clone(), &bounds),
         bounds,

@@ -15,6 +15,8 @@ pub struct Rebatcher {
     schema: SchemaRef,
     rows: usize,
     coalescer: BatchCoalescer,
+    /// The incomplete batch while it has come in one piece. It may be the last, and then needs no copy.
+    piece: Option<RecordBatch>,
     /// Bytes in the incomplete batch.
     bytes: u64,
 }
@@ -22,7 +24,7 @@ pub struct Rebatcher {
 impl Rebatcher {
     pub fn new(schema: SchemaRef, rows: usize) -> Self {
         let rows = rows.max(1);
-        Self { coalescer: BatchCoalescer::new(schema.clone(), rows), schema, rows, bytes: 0 }
+        Self { coalescer: BatchCoalescer::new(schema.clone(), rows), piece: None, schema, rows, bytes: 0 }
     }
 
     pub fn schema(&self) -> SchemaRef {
@@ -34,12 +36,21 @@ impl Rebatcher {
     pub fn push(&mut self, batch: RecordBatch) -> Result<Option<RecordBatch>> {
         let batch = self.conform(batch)?;
         let bytes = batch_bytes(&batch);
+        if let Some(piece) = self.piece.take() {
+            self.coalescer.push_batch(piece).map_err(broken)?;
+        }
         if self.bytes.saturating_add(bytes) > CANONICAL_BYTES_MAX {
             return self.push_large(&batch).map(|()| None);
         }
         // A batch that is already canonical needs no copy.
         if batch.num_rows() == self.rows && self.coalescer.is_empty() {
             return Ok(Some(batch));
+        }
+        // A slice of large buffers is copied, because it would keep them alive.
+        let is_small = || batch.get_array_memory_size() as u64 <= CANONICAL_BYTES_MAX;
+        if (1..self.rows).contains(&batch.num_rows()) && self.coalescer.is_empty() && is_small() {
+            (self.piece, self.bytes) = (Some(batch), bytes);
+            return Ok(None);
         }
         let held = self.coalescer.get_buffered_rows() + batch.num_rows();
         self.bytes = match held / self.rows {
@@ -85,7 +96,7 @@ impl Rebatcher {
     pub fn finish(&mut self) -> Result<Option<RecordBatch>> {
         self.bytes = 0;
         self.coalescer.finish_buffered_batch().map_err(broken)?;
-        Ok(self.coalescer.next_completed_batch())
+        Ok(self.piece.take().or_else(|| self.coalescer.next_completed_batch()))
     }
 
     /// Returns the columns with exactly the promised schema.

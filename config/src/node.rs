@@ -80,6 +80,8 @@ pub struct Limits {
     pub query_memory_bytes_max: u64,
     /// Memory of all queries on the node, bytes.
     pub node_memory_bytes_max: u64,
+    /// Decoded columns of Parquet files, bytes; at most a quarter of `query_memory_bytes_max`. 0: none are kept.
+    pub column_cache_bytes_max: u64,
     /// Rows spilled to disk by all queries on the node, bytes.
     pub spill_bytes_max: u64,
     /// Rows buffered per sub-query before they are released, bytes.
@@ -171,6 +173,7 @@ impl Default for Limits {
             queue_statements_max: 256,
             query_memory_bytes_max: 1 << 30,
             node_memory_bytes_max: 4 << 30,
+            column_cache_bytes_max: 256 << 20,
             spill_bytes_max: 16 << 30,
             hold_back_bytes_max: 8 << 20,
             subquery_attempts_max: 12,
@@ -298,6 +301,19 @@ impl Timing {
 }
 
 impl Limits {
+    /// Rows that are held back take at most `1 / BUFFERS_PART` of a memory limit, in addition to it.
+    const BUFFERS_PART: u64 = 4;
+
+    /// Memory for the rows that one query holds back, bytes. The rest goes to disk, or is released early.
+    pub fn query_buffer_bytes_max(&self) -> u64 {
+        self.query_memory_bytes_max / Self::BUFFERS_PART
+    }
+
+    /// The same for all queries of the node.
+    pub fn node_buffer_bytes_max(&self) -> u64 {
+        self.node_memory_bytes_max / Self::BUFFERS_PART
+    }
+
     fn validate(&self) -> Result<()> {
         let counts = [
             ("running_statements_max", u64::from(self.running_statements_max)),

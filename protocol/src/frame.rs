@@ -37,6 +37,8 @@ pub enum StreamTag {
     Authority = 7,
     /// One request for a node's health.
     Health = 8,
+    /// One statement that a coordinator runs for another.
+    Statement = 9,
 }
 
 impl TryFrom<u8> for StreamTag {
@@ -51,6 +53,7 @@ impl TryFrom<u8> for StreamTag {
             6 => Self::Beat,
             7 => Self::Authority,
             8 => Self::Health,
+            9 => Self::Statement,
             _ => return Err(MeshError::new(ErrorCode::MalformedFrame, format!("unknown stream tag {tag}"))),
         })
     }

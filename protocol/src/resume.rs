@@ -9,10 +9,15 @@
 //! Values hidden under a NULL are included: two runs that differ only there count as different, never the other way
 //! round.
 
-use std::{fmt, str::FromStr};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    str::FromStr,
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
 
 use arrow::{
-    array::{Array, ArrayData, AsArray, RecordBatch},
+    array::{Array, ArrayData, ArrayRef, AsArray, RecordBatch},
     buffer::NullBuffer,
     datatypes::DataType,
 };
@@ -111,6 +116,46 @@ impl Replay {
                 seen.batches, seen.rows, expected.rows
             ),
         )
+    }
+}
+
+/// Batches of one statement whose digests are remembered at a time.
+const DIGESTS_MAX: usize = 256;
+
+/// The digests of one statement's batches. A batch that passes from a sub-query through the plan to a gateway unchanged
+/// is hashed once: it is recognised by its arrays, which never change. Clones share the digests; no rows are kept alive.
+#[derive(Debug, Clone, Default)]
+pub struct Digests(Arc<Mutex<BTreeMap<usize, Hashed>>>);
+
+#[derive(Debug)]
+struct Hashed {
+    /// As long as these exist, no other array can have their addresses.
+    columns: Vec<Weak<dyn Array>>,
+    digest: Digest,
+}
+
+impl Digests {
+    /// The same as [`content`].
+    pub fn of(&self, batch: &RecordBatch) -> Digest {
+        self.known_or(batch, content)
+    }
+
+    fn known_or(&self, batch: &RecordBatch, hash: impl FnOnce(&RecordBatch) -> Digest) -> Digest {
+        let addresses = || batch.columns().iter().map(|column: &ArrayRef| Arc::as_ptr(column).addr());
+        let Some(first) = addresses().next() else { return hash(batch) };
+        let all = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = all().get(&first)
+            && known.columns.iter().map(|column| column.as_ptr().addr()).eq(addresses())
+        {
+            return known.digest;
+        }
+        let digest = hash(batch);
+        let mut all = all();
+        all.retain(|_, known| known.columns.first().is_some_and(|column| column.strong_count() > 0));
+        if all.len() < DIGESTS_MAX {
+            all.insert(first, Hashed { columns: batch.columns().iter().map(Arc::downgrade).collect(), digest });
+        }
+        digest
     }
 }
 
@@ -247,4 +292,31 @@ fn texts<O: Offset>(hasher: &mut Xxh3, offsets: &[O], data: &[u8]) {
 fn lists<O: Offset>(hasher: &mut Xxh3, offsets: &[O], items: &dyn Array) {
     lengths(hasher, offsets);
     values(hasher, items.slice(at(offsets, 0), span(offsets)).as_ref());
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use arrow::array::Int64Array;
+
+    use super::*;
+
+    fn batch(from: i64) -> RecordBatch {
+        let column = |from| Arc::new(Int64Array::from_iter_values(from..from + 3)) as ArrayRef;
+        RecordBatch::try_from_iter([("a", column(from)), ("b", column(-from))]).unwrap()
+    }
+
+    #[test]
+    fn a_batch_is_hashed_once_and_never_taken_for_another() {
+        let digests = Digests::default();
+        // Dropped arrays leave their addresses to later ones.
+        for from in 1..3 * DIGESTS_MAX as i64 {
+            let batch = batch(from);
+            assert_eq!(digests.of(&batch), content(&batch));
+            assert_eq!(digests.known_or(&batch.project(&[0, 1]).unwrap(), |_| 0), content(&batch), "hashed again");
+            for other in [batch.project(&[0]).unwrap(), batch.project(&[0, 0]).unwrap(), batch.slice(0, 2)] {
+                assert_eq!(digests.of(&other), content(&other));
+            }
+        }
+    }
 }

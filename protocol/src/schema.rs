@@ -109,6 +109,8 @@ pub struct TableSchema {
     pub rows: Option<u64>,
     /// Estimated size in bytes.
     pub bytes: Option<u64>,
+    /// Set for Parquet files, which can be read in parts.
+    pub row_groups: Option<RowGroups>,
     /// Changes whenever the table's definition changes. A sub-query planned with one definition is not run on another
     /// (GL3015). Empty if the source does not support the comparison.
     pub definition: String,
@@ -116,6 +118,14 @@ pub struct TableSchema {
     pub unsupported: Vec<(String, String)>,
     /// What the source says about the table, in words.
     pub comment: Option<String>,
+}
+
+/// The row groups of a table's files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowGroups {
+    pub count: u64,
+    /// Of their positions, sizes and statistics. Copies of the files have the same.
+    pub digest: u128,
 }
 
 impl TableSchema {

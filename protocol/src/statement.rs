@@ -1,7 +1,7 @@
 //! The interface through which every gateway runs statements. Gateways translate client requests into these calls and
 //! encode the results; they make no decisions, plan nothing and store no rows.
 
-use std::{net::IpAddr, pin::Pin, time::Duration};
+use std::{borrow::Cow, net::IpAddr, pin::Pin, time::Duration};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use async_trait::async_trait;
@@ -16,7 +16,7 @@ use crate::{
     error::MeshError,
     ids::{JobId, NodeId, QueryId},
     principal::Principal,
-    resume::ResumePoint,
+    resume::{Digests, ResumePoint},
     state::{AllowedRoles, BearerToken, History, Network, RegisterOp, RegisterRequest, Resource, ResourceId, Scope},
 };
 
@@ -30,7 +30,7 @@ pub struct Session {
     /// The caller's address, as seen by the gateway. `None`: a caller in this process.
     pub client: Option<IpAddr>,
     /// The gateway's name in `system.queries`: `flight`.
-    pub gateway: &'static str,
+    pub gateway: Cow<'static, str>,
     pub options: SessionOptions,
     /// What the caller claims about itself.
     pub claims: Claims,
@@ -102,6 +102,15 @@ pub struct RunningStatement {
     pub query: QueryId,
     pub schema: SchemaRef,
     pub batches: BatchStream,
+    /// Knows the digests of batches that were hashed on their way.
+    pub digests: Digests,
+}
+
+impl RunningStatement {
+    /// A result that nobody has hashed yet.
+    pub fn new(query: QueryId, schema: SchemaRef, batches: BatchStream) -> Self {
+        Self { query, schema, batches, digests: Digests::default() }
+    }
 }
 
 /// How to watch a statement.

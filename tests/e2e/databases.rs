@@ -22,6 +22,8 @@ use greylag_node::{
 };
 use greylag_tests::{SCALE, Stage};
 
+use crate::large_tables;
+
 /// Databases that contain nothing else.
 fn databases() -> anyhow::Result<Databases> {
     let own = |name| anyhow::Ok(Some(format!("{}_e2e", url(name)?)));
@@ -137,6 +139,22 @@ async fn kill_reader(client: &tokio_postgres::Client) -> anyhow::Result<i64> {
     let sql = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
         WHERE query LIKE '/* greylag %' AND query LIKE '%keyed%' AND state = 'active'";
     Ok(client.query_one(sql, &[]).await?.get(0))
+}
+
+/// The snapshot is lost with its edge, so the whole statement runs again, and has to reproduce what the client has.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_extract_in_parts_outlives_the_edge_that_holds_its_snapshot() -> anyhow::Result<()> {
+    let (url, dir) = (url("GREYLAG_TEST_POSTGRES_URL")?, tempfile::tempdir()?);
+    let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await?;
+    tokio::spawn(connection);
+    let rows =
+        format!("SELECT id::int8, lpad(id::text, 200) AS pad FROM generate_series(0, {}) id", large_tables::ROWS - 1);
+    client.batch_execute(&format!("DROP TABLE IF EXISTS large; CREATE TABLE large AS {rows}; ANALYZE large")).await?;
+    let databases = Databases { postgres: Some(url), mysql: None };
+    let (mut mesh, third) =
+        large_tables::mesh(dir.path(), &databases, "postgres", &[("url", "env:DEMO_POSTGRES_URL")]).await?;
+    large_tables::extract_through_a_kill(&mut mesh, third).await?;
+    Ok(client.batch_execute("DROP TABLE large").await?)
 }
 
 /// Two tables of accounts, the same in both databases.

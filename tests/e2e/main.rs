@@ -9,6 +9,7 @@ mod fairness;
 mod gateways;
 mod governed;
 mod kills;
+mod large_tables;
 mod lifetime;
 mod membership;
 mod ports;

@@ -3,6 +3,7 @@
 //! nothing before the end. `together a a`: as `stream`, in one snapshot. `some a 5`: the first five rows. `system t`: a
 //! system table. `panic in planning`, `panic in running`: what they say. `compute in planning`, `compute in running`:
 //! computes without waiting until it has to stop; `stubborn in planning`, `stubborn in running`: until [`GIVE_IN`].
+//! `parts a a`: as `together`, as parts of one table. `beside a`: as `stream`, at a coordinator with an edge of `a`.
 
 use std::sync::{
     Arc,
@@ -17,7 +18,10 @@ use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
-    messages::control::{Action, TableName},
+    messages::{
+        control::{Action, TableName},
+        edge::TablePart,
+    },
     statement::BatchStream,
 };
 
@@ -58,7 +62,7 @@ fn words(sql: &str) -> Vec<&str> {
 
 fn sources<'a>(words: &[&'a str]) -> Vec<&'a str> {
     match words {
-        ["stream" | "collect" | "build" | "keyed" | "together", sources @ ..] => sources.to_vec(),
+        ["stream" | "collect" | "build" | "keyed" | "together" | "parts" | "beside", sources @ ..] => sources.to_vec(),
         ["some", source, _] => vec![source],
         _ => Vec::new(),
     }
@@ -137,8 +141,13 @@ impl QueryEngine for FakeEngine {
                 schema: schema(),
                 blocks_consumer: words[0] == "build",
                 estimate: Some(Estimate { rows: 1_000, bytes: 64_000 }),
-                in_snapshot: (words[0] == "together").then_some(Openings::Once),
+                in_snapshot: matches!(words[0], "together" | "parts").then_some(Openings::Once),
                 definitions: Vec::new(),
+                part: (words[0] == "parts" && !request.fallback.whole_tables).then_some(TablePart {
+                    index: ordinal as u32,
+                    count: sources.len() as u32,
+                    row_groups: None,
+                }),
                 shown: None,
             })
         });
@@ -192,6 +201,10 @@ impl ExecutablePlan for FakePlan {
 
     fn bytes(&self) -> usize {
         self.words.iter().map(String::len).sum()
+    }
+
+    fn largest_source(&self) -> Option<&SourceName> {
+        (self.words[0] == "beside").then(|| &self.subqueries[0].source)
     }
 
     fn execute(&self, opener: Arc<dyn SubqueryOpener>) -> Result<BatchStream> {

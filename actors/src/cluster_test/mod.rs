@@ -15,6 +15,7 @@ mod governance_test;
 mod hidden_test;
 mod limits_test;
 mod lost_test;
+mod moved_test;
 mod quota_test;
 mod restart_test;
 mod snapshot_test;
@@ -260,6 +261,12 @@ impl World {
         rows.map(|(b, row)| (text(b, "rule", row), text(b, "state", row))).collect()
     }
 
+    /// The texts of recent attempts, newest first.
+    async fn sent(&self) -> Vec<String> {
+        let batches = self.rows(&anybody(), "system subqueries").await.unwrap();
+        batches.iter().flat_map(|batch| batch["sql"].as_string::<i32>().iter().flatten().map(str::to_owned)).collect()
+    }
+
     /// Stops all nodes, and waits until all their contexts are dropped.
     async fn stop(self) {
         let mut left = Vec::new();
@@ -290,7 +297,7 @@ async fn read(mut running: RunningStatement) -> Result<Vec<RecordBatch>> {
 fn session(id: &str, roles: &[&str], options: SessionOptions) -> Session {
     let roles = roles.iter().map(ToString::to_string).collect();
     let principal = Principal { id: id.into(), kind: PrincipalKind::Person, roles, attributes: BTreeMap::new() };
-    Session { principal, client: Some(CLIENT), gateway: "test", options, claims: Default::default() }
+    Session { principal, client: Some(CLIENT), gateway: "test".into(), options, claims: Default::default() }
 }
 
 fn options() -> SessionOptions {

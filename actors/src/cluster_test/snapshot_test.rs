@@ -115,3 +115,15 @@ async fn a_statement_whose_tables_have_changed_is_planned_again_with_what_they_a
     assert_eq!(error.code, ErrorCode::TablesChanged, "{error}");
     world.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_table_is_read_in_parts_without_a_snapshot() {
+    let world = World::with_edges(1, ROWS, Limits::default()).await;
+    for _ in 0..3 {
+        world.source.tell(1, Act::FailAtOnce(MeshError::new(ErrorCode::SnapshotLost, "told to")));
+    }
+    assert_eq!(multiset(&world.rows(&anybody(), "parts a a").await.unwrap()), whole(ROWS, 2));
+    let (parts, whole): (Vec<_>, Vec<_>) = world.sent().await.into_iter().partition(|sql| sql.contains("/* part"));
+    assert_eq!((parts.len(), whole.len()), (3, 2), "only the attempts that had a snapshot read parts");
+    world.stop().await;
+}

@@ -222,6 +222,7 @@ impl Connector for FakeConnector {
             unique: Vec::new(),
             rows: Some(self.source.rows),
             bytes: None,
+            row_groups: None,
             definition: String::new(),
             unsupported: Vec::new(),
             comment: None,

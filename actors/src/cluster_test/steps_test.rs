@@ -93,7 +93,7 @@ async fn the_planner_plans_nothing_that_no_decision_covers() {
             grant,
             statement: ctx.engine.parse("stream a").unwrap(),
             parameters: None,
-            saving: Default::default(),
+            fallback: Default::default(),
             catalog,
             options: options(),
             system: Arc::new(NoTables),

@@ -156,6 +156,7 @@ fn call(world: &World, from: usize, edge: usize, change: impl FnOnce(&mut Subque
         keyset: None,
         snapshot: None,
         definitions: Vec::new(),
+        part: None,
     };
     change(&mut subquery);
     let payload = wire::encode(&subquery, REQUEST_BYTES_MAX).unwrap();

@@ -236,7 +236,7 @@ pub(super) async fn run(
     let result: ArrayRef = Arc::new(StringArray::from(vec![result]));
     let row = RecordBatch::try_new(schema(), vec![result]).map_err(|e| MeshError::internal(e.to_string()))?;
     let batches = Box::pin(stream::iter([Ok(row)]));
-    Ok(RunningStatement { query: QueryId(Uuid::new_v4()), schema: schema(), batches })
+    Ok(RunningStatement::new(QueryId(Uuid::new_v4()), schema(), batches))
 }
 
 async fn exists(service: &impl StatementService, session: &Session, id: &ResourceId) -> Result<bool> {

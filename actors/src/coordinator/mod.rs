@@ -5,7 +5,7 @@
 //! Calls: policy actors and other coordinators, through `Peers`; the planner of its node; edges, over data streams or
 //! directly on its node.
 //! Called by: the gateways of its node, through `StatementService`; other coordinators, to cancel and to observe
-//! statements.
+//! statements, and to run those whose largest source is here.
 //! Lost on restart: running statements, whose readers get GL9001 or GL5005; results of background statements, which run
 //! again at the next poll; circuits and history.
 //! Recovered on restart: the catalog, from the replicated state and the edges.
@@ -32,6 +32,7 @@ use std::{
     time::Duration,
 };
 
+use greylag_cluster::Incoming;
 use greylag_protocol::{
     ErrorCode, JobId, MeshError, QueryId, Result,
     messages::control::JobNote,
@@ -42,7 +43,10 @@ use greylag_protocol::{
 };
 use parking_lot::Mutex;
 use ractor::ActorCell;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout, timeout_at},
+};
 use uuid::Uuid;
 
 #[cfg(test)]
@@ -69,6 +73,12 @@ pub fn child_spec(ctx: &Arc<NodeCtx>) -> ChildSpec {
     let name = Role::Coordinator.to_string();
     let (full, ctx) = (ctx.name(&name), ctx.clone());
     ChildSpec::of(name, full, move || (actor::CoordinatorActor, ctx.clone()))
+}
+
+/// The task that accepts statements of other coordinators. Every node runs it; one without the role declines them.
+pub fn moved_spec(ctx: &Arc<NodeCtx>, streams: mpsc::Receiver<Incoming>) -> ChildSpec {
+    let (node, streams) = (ctx.clone(), Arc::new(tokio::sync::Mutex::new(streams)));
+    ChildSpec::task(&ctx.home, "moved-accept", move || query::moved::accept(node.clone(), streams.clone()))
 }
 
 /// The coordinator of this node as gateways see it: it outlives the role's actor, and answers GL5005 while none runs.

@@ -1,10 +1,7 @@
 //! The coordinator as gateways see it. It starts an actor for each statement and hands its rows over; a caller that
 //! goes away, while waiting or while reading, ends its statement.
 
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
@@ -18,7 +15,6 @@ use greylag_protocol::{
         StatementService, WatchOptions,
     },
 };
-use ractor::Actor;
 use tokio::time::timeout;
 
 use super::{
@@ -30,7 +26,7 @@ use super::{
         access::{self, AccessSlot},
         notes::Known,
     },
-    query::{Ending, Query, QueryActor, StatementRequest, caller_gone, lost, pipeline},
+    query::{self, Query, StatementRequest, lost, pipeline},
     watch,
 };
 use crate::NodeCtx;
@@ -42,17 +38,6 @@ pub const SQL_BYTES_MAX: usize = 1 << 20;
 
 pub struct Statements {
     ctx: Arc<NodeCtx>,
-}
-
-/// Ends a statement whose caller no longer waits for its plan.
-struct Waiting(Option<Weak<Query>>);
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        if let Some(query) = self.0.take().and_then(|query| query.upgrade()) {
-            query.end(Ending::Cancelled(caller_gone()));
-        }
-    }
 }
 
 impl Statements {
@@ -76,7 +61,7 @@ impl Statements {
     }
 
     /// A statement that may begin here. GL1001 for a text that is too long.
-    async fn request(
+    pub(super) async fn request(
         &self,
         session: &Session,
         sql: &str,
@@ -97,6 +82,7 @@ impl Statements {
             access: None,
             busy,
             admission: None,
+            moved: None,
         };
         Ok((self.coordinator().await?, request))
     }
@@ -116,15 +102,7 @@ impl Statements {
         // Who reads the result later is decided about by the request, which a description does not keep.
         let described =
             if request.access.is_none() { coordinator.described.take(&coordinator, &request) } else { None };
-        let (query, announced) = Query::open(&coordinator, request, described);
-        let (id, mut waiting) = (query.id, Waiting(Some(Arc::downgrade(&query))));
-        let actor = Actor::spawn_linked(None, QueryActor, query, coordinator.cell.clone()).await;
-        actor.map_err(|error| {
-            MeshError::new(ErrorCode::ShuttingDown, format!("the statement could not be started: {error}"))
-        })?;
-        let announced = announced.await.unwrap_or_else(|_| Err(lost(&self.ctx)))?;
-        waiting.0 = None;
-        Ok(RunningStatement { query: id, schema: announced.schema, batches: Box::pin(announced.rows) })
+        Ok(query::start(&coordinator, request, described).await?.1)
     }
 
     /// Answers of the other coordinators, in any order.
@@ -230,12 +208,12 @@ impl StatementService for Statements {
     }
 
     async fn progress(&self, session: &Session, job: JobId, wait: Duration) -> Result<Option<Progress>> {
-        if let Some(found) = self.coordinator().await?.granted(job, &session.principal, session.gateway).await? {
+        if let Some(found) = self.coordinator().await?.granted(job, &session.principal, &session.gateway).await? {
             // Whether it has ended or the time is up, this is how far it is.
             let _ = timeout(wait, found.ended()).await;
             return Ok(Some(found.progress(self.ctx.node)));
         }
-        let (principal, origin) = (session.principal.clone(), session.gateway.to_owned());
+        let (principal, origin) = (session.principal.clone(), session.gateway.to_string());
         let request = ControlRequest::JobProgress { job, principal, origin };
         let answers = self.ask_others(request).await?;
         Ok(answers.into_iter().find_map(|answer| match answer {
@@ -246,11 +224,13 @@ impl StatementService for Statements {
 
     async fn results(&self, session: &Session, job: JobId) -> Result<Option<RunningStatement>> {
         let coordinator = self.coordinator().await?;
-        let Some(found) = coordinator.granted(job, &session.principal, session.gateway).await? else { return Ok(None) };
+        let Some(found) = coordinator.granted(job, &session.principal, &session.gateway).await? else {
+            return Ok(None);
+        };
         let results = found.results(session.options.resume).await?;
         // Whoever has waited for the first row may have lost the permission meanwhile.
         let Some(access) = found.access().get() else { return Ok(Some(results)) };
-        if !access.holds(&self.ctx, &session.principal, session.gateway).await? {
+        if !access.holds(&self.ctx, &session.principal, &session.gateway).await? {
             return Ok(None);
         }
         let batches = access::watched(&self.ctx, session, access, results.batches);

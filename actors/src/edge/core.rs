@@ -116,6 +116,7 @@ mod tests {
             keyset: None,
             snapshot: None,
             definitions: Vec::new(),
+            part: None,
         }
     }
 

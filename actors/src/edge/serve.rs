@@ -199,6 +199,7 @@ async fn begin(server: &EdgeServer, subquery: &Subquery, deadline: Instant) -> R
                 keyset: subquery.keyset.clone(),
                 snapshot: subquery.snapshot.clone(),
                 definitions: subquery.definitions.clone(),
+                part: subquery.part,
             },
         })
         .await?;

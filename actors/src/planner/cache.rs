@@ -14,7 +14,7 @@ use greylag_protocol::{
 use lru::LruCache;
 use parking_lot::Mutex;
 
-use crate::ports::planner::{MemorySaving, PlanRequest};
+use crate::ports::planner::{Fallback, PlanRequest};
 
 /// Texts remembered, with plans or without.
 const TEXTS_MAX: usize = 512;
@@ -37,7 +37,7 @@ pub struct PlanKey {
 #[derive(PartialEq)]
 struct Uses {
     options: SessionOptions,
-    saving: MemorySaving,
+    fallback: Fallback,
     schemas: Vec<Schema>,
     obligations: Vec<TableObligation>,
     salt: Arc<[u8]>,
@@ -62,7 +62,7 @@ impl PlanKey {
         });
         let uses = Uses {
             options: request.options.for_planning(),
-            saving: request.saving,
+            fallback: request.fallback,
             schemas: read.collect(),
             obligations: request.grant.obligations().to_vec(),
             salt: request.grant.salt().clone(),
@@ -176,7 +176,7 @@ mod tests {
     fn key(text: &str, decided_since: u64) -> PlanKey {
         let uses = Uses {
             options: SessionOptions::default(),
-            saving: MemorySaving::default(),
+            fallback: Fallback::default(),
             schemas: Vec::new(),
             obligations: Vec::new(),
             salt: Arc::from([]),

@@ -56,7 +56,7 @@ pub struct AuthorizationRequest {
 impl AuthorizationRequest {
     /// Whether the session's principal may select from these tables.
     pub fn of(query: QueryId, session: &Session, tables: Vec<RequestedTable>) -> Self {
-        let (principal, origin) = (session.principal.clone(), session.gateway.to_owned());
+        let (principal, origin) = (session.principal.clone(), session.gateway.to_string());
         Self { query, principal, action: Action::Select, origin, tables, claims: session.claims.clone() }
     }
 
@@ -199,7 +199,7 @@ pub async fn visibility_of(
     for requested in parts(tables)? {
         let expected = requested.len();
         let (principal, claims) = (session.principal.clone(), session.claims.clone());
-        let request = VisibilityRequest { principal, origin: session.gateway.to_owned(), requested, claims };
+        let request = VisibilityRequest { principal, origin: session.gateway.to_string(), requested, claims };
         let found = first_answer(ctx, ControlRequest::Visibility(request), |_, reply, _| match reply {
             ControlReply::Visibility(found) if found.len() == expected => Ok(found),
             _ => Err(Unfit::Other),

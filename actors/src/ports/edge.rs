@@ -7,7 +7,7 @@ use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    messages::edge::{Keyset, SharedSnapshot},
+    messages::edge::{Keyset, SharedSnapshot, TablePart},
     resume::ResumePoint,
     schema::SourceSchema,
     state::SourceSpec,
@@ -59,13 +59,10 @@ pub trait Connector: Send + Sync + 'static {
     }
     /// Runs a sub-query that depends on more than its text.
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {
-        match basis {
-            Basis { snapshot: Some(snapshot), .. } => Err(MeshError::new(
-                ErrorCode::SnapshotLost,
-                format!("the source no longer holds snapshot `{snapshot}`"),
-            )),
-            Basis { keyset: Some(keyset), .. } => self.query_by_key(query, keyset).await,
-            Basis { .. } => self.query(query).await.map(EdgeRows::plain),
+        basis.check_no_snapshot()?;
+        match basis.keyset {
+            Some(keyset) => self.query_by_key(query, keyset).await,
+            None => self.query(query).await.map(EdgeRows::plain),
         }
     }
     /// Whether this node executes the sub-queries instead of a database server. Each then runs on compute threads.
@@ -87,6 +84,16 @@ pub struct Basis {
     pub snapshot: Option<String>,
     /// See `TableSchema::definition`; GL3015 if one of them has changed.
     pub definitions: Vec<String>,
+    /// Set if it reads only a part of its table.
+    pub part: Option<TablePart>,
+}
+
+impl Basis {
+    /// For sources that hold no snapshots: GL3014 if one is to be read.
+    pub fn check_no_snapshot(&self) -> Result<()> {
+        let Some(snapshot) = &self.snapshot else { return Ok(()) };
+        Err(MeshError::new(ErrorCode::SnapshotLost, format!("the source no longer holds snapshot `{snapshot}`")))
+    }
 }
 
 /// A snapshot that several sub-queries can read until this is dropped.

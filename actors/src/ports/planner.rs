@@ -9,7 +9,10 @@ use async_trait::async_trait;
 pub use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, QueryId, Result, SourceName,
-    messages::control::{Action, Decision, TableName},
+    messages::{
+        control::{Action, Decision, TableName},
+        edge::TablePart,
+    },
     obligation::{Notice, TableObligation},
     schema::SourceSchema,
     state::{ViewQuery, Views},
@@ -155,7 +158,7 @@ pub struct PlanRequest {
     pub statement: Arc<dyn ParsedStatement>,
     /// One row, one column for each placeholder.
     pub parameters: Option<RecordBatch>,
-    pub saving: MemorySaving,
+    pub fallback: Fallback,
     pub catalog: Arc<Catalog>,
     pub options: SessionOptions,
     /// Content of `system.*`, read when the plan runs.
@@ -166,13 +169,15 @@ pub struct PlanRequest {
     pub steps: Vec<(Step, String)>,
 }
 
-/// How a plan saves memory, after one that did not was too large.
+/// How a plan differs from the usual one, which has failed: it needed too much memory, or its parts did not fit together.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct MemorySaving {
+pub struct Fallback {
     /// Edges that compute send rows as they are, and neither sort, join nor group them.
     pub edges_only_read: bool,
     /// Joins sort their inputs, which can go to disk, and keep no table of them.
     pub joins_spill: bool,
+    /// No table is read in parts.
+    pub whole_tables: bool,
 }
 
 /// What a sub-query will probably send.
@@ -204,6 +209,19 @@ pub struct SubqueryPlan {
     pub definitions: Vec<String>,
     /// What `system.subqueries` shows, if `sql` has values of other sources in it.
     pub shown: Option<String>,
+    /// Set if it reads only a part of its table.
+    pub part: Option<TablePart>,
+}
+
+impl SubqueryPlan {
+    /// Its SQL for people to read.
+    pub fn text(&self) -> String {
+        let sql = self.shown.as_ref().unwrap_or(&self.sql);
+        match self.part {
+            Some(TablePart { index, count, .. }) => format!("{sql} /* part {} of {count} */", index + 1),
+            None => sql.clone(),
+        }
+    }
 }
 
 /// How often a run opens a sub-query.
@@ -231,6 +249,10 @@ pub trait RestAfter: Send + Sync + std::fmt::Debug {
     fn sql(&self, key: i64) -> Result<String>;
 }
 
+/// The partition of the plan that each batch of a result came from. A run that has to reproduce rows takes its batches
+/// in this order, and adds to it.
+pub type MergeOrder = Arc<parking_lot::Mutex<Vec<u16>>>;
+
 /// Opens sub-queries for a running plan. Given by the coordinator; restarts happen behind it.
 #[async_trait]
 pub trait SubqueryOpener: Send + Sync {
@@ -239,6 +261,10 @@ pub trait SubqueryOpener: Send + Sync {
     /// Whether keys of a join may be added to a source's sub-queries.
     fn accepts_join_keys(&self, _source: &SourceName) -> bool {
         true
+    }
+    /// What earlier runs of the statement have left.
+    fn merge_order(&self) -> MergeOrder {
+        MergeOrder::default()
     }
 }
 
@@ -287,9 +313,14 @@ pub trait ExecutablePlan: Any + Send + Sync {
     fn cores(&self) -> Cores {
         Cores::All
     }
-    /// Whether the same statement has a plan with [`MemorySaving::joins_spill`] that needs less memory.
+    /// Whether the same statement has a plan with [`Fallback::joins_spill`] that needs less memory.
     fn can_save_memory(&self) -> bool {
         false
+    }
+    /// The source that it reads most from, if it is worth running at a node of that source: it reads much and returns
+    /// little.
+    fn largest_source(&self) -> Option<&SourceName> {
+        None
     }
     /// Starts it. Work is done only as the stream is polled (and on tasks that end when it is dropped).
     fn execute(&self, opener: Arc<dyn SubqueryOpener>) -> Result<BatchStream>;

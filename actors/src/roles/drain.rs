@@ -112,7 +112,8 @@ pub(crate) async fn watch(mesh: Mesh, work: Work) -> Result<()> {
             tokio::select! {
                 biased;
                 changed = states.changed() => changed,
-                changed = ended.changed() => changed,
+                // Otherwise nearly every statement would wake this task.
+                changed = ended.changed(), if state.draining.contains(&node) => changed,
             }
         };
         let changed = match known {

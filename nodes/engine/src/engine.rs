@@ -32,7 +32,6 @@ use crate::{
     optimized::Optimized,
     parameters::Parameters,
     plan::{Executable, QueryPlan, UnboundPlan},
-    pushdown::EdgeWork,
     session::{EngineConfig, Sessions},
     statement::{Command, Parsed, parsed},
     views,
@@ -108,8 +107,7 @@ impl Engine {
             (Some(values), _) => parameters.bind(logical, values)?,
         };
         let optimized = Optimized::of(&state, &logical, query)?;
-        let work = EdgeWork::of(request);
-        let plan = QueryPlan::of(&self.sessions, state, optimized, work, parameters.schema(), times).await?;
+        let plan = QueryPlan::of(&self.sessions, state, optimized, request, parameters.schema(), times).await?;
         Ok(Planned::Bound(Arc::new(plan)))
     }
 

@@ -92,6 +92,10 @@ pub(crate) async fn explain(
     lines.extend(subquery_lines(&subqueries, edges, delivery));
     lines.extend(same_rows::reported(plan.same_rows()).into_iter().map(|text| Line::of_plan("same rows", text)));
     lines.extend(advice(&physical));
+    lines.extend(plan.largest_source().map(|source| {
+        let text = format!("runs at a coordinator that has an edge of `{source}`, its largest source, if one has room");
+        Line { source: Some(source.to_string()), ..Line::of_plan("coordinator", text) }
+    }));
     lines.extend(step_lines(request, &subqueries));
     Ok(FixedPlan { answer: table(&lines)?, parameters })
 }
@@ -102,11 +106,15 @@ fn advice(plan: &Arc<dyn ExecutionPlan>) -> Vec<Line> {
     while let Some((node, is_joined)) = open.pop() {
         if let Some(scan) = node.downcast_ref::<EdgeScanExec>() {
             let scan = scan.scan();
-            let rows = scan.rows.filter(|rows| *rows >= LARGE_ROWS_MIN && is_joined && !scan.query.selects());
+            // The first part stands for the whole table.
+            let parts = scan.part.map_or(1, |part| if part.index == 0 { part.count as usize } else { 0 });
+            let rows = scan.rows.map(|rows| rows.saturating_mul(parts));
+            let rows = rows.filter(|rows| *rows >= LARGE_ROWS_MIN && is_joined && !scan.query.selects());
             if let Some(rows) = rows {
                 let text = format!(
-                    "sub-query {} reads about {rows} rows for a join, because the statement has no condition on its \
-                     columns. It reads fewer if the other side of the join has few keys, or with a condition here",
+                    "about {rows} rows of the table of sub-query {} are read for a join, because the statement has no \
+                     condition on its columns. Fewer are read if the other side of the join has few keys, or with a \
+                     condition here",
                     scan.ordinal
                 );
                 lines.push(Line { source: Some(scan.source.to_string()), ..Line::of_plan("advice", text) });
@@ -205,7 +213,7 @@ fn subquery_lines(subqueries: &[SubqueryPlan], edges: &dyn EdgeDirectory, delive
         let held = subquery.blocks_consumer || delivery == Delivery::Spooled;
         Line {
             plan_type: format!("subquery {}", subquery.ordinal),
-            plan: subquery.sql.clone(),
+            plan: subquery.text(),
             source: Some(subquery.source.to_string()),
             node: (!nodes.is_empty()).then(|| nodes.join(", ")),
             restart_rule: Some(match (held, &subquery.keyset) {

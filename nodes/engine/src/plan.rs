@@ -12,16 +12,17 @@ use datafusion::{
     execution::{SendableRecordBatchStream, SessionState},
     logical_expr::{LogicalPlan, Union},
     physical_plan::{
-        ExecutionPlan, ExecutionPlanProperties, coop::CooperativeExec, execute_stream,
-        execution_plan::reset_plan_states, joins::HashJoinExec,
+        ExecutionPlan, ExecutionPlanProperties, coop::CooperativeExec, execution_plan::reset_plan_states,
+        joins::HashJoinExec,
     },
 };
 use futures::{StreamExt, TryStreamExt, future, stream};
 use greylag_actors::{
-    ports::planner::{ColumnsRead, Cores, ExecutablePlan, SubqueryOpener, SubqueryPlan},
+    disclosure::is_kept_back,
+    ports::planner::{ColumnsRead, Cores, ExecutablePlan, PlanRequest, SubqueryOpener, SubqueryPlan},
     stop::Stop,
 };
-use greylag_protocol::{Result, statement::BatchStream, step::StepTimes};
+use greylag_protocol::{Result, SourceName, statement::BatchStream, step::StepTimes};
 use parking_lot::Mutex;
 
 use crate::{
@@ -30,8 +31,10 @@ use crate::{
     error::mesh_error,
     exec::{Run, conform},
     join_keys, join_order,
+    largest_source::largest_source,
     limits::{Roomy, with_room},
     memory::{self, Account, QueryMemory},
+    merge::merged,
     optimized::Optimized,
     parameters::missing,
     plan_size::plan_bytes,
@@ -69,6 +72,7 @@ pub(crate) struct QueryPlan {
     reads: Vec<ColumnsRead>,
     reusable: bool,
     cores: Cores,
+    largest_source: Option<SourceName>,
     /// Whether a join keeps one of its sides in memory, and could do without.
     hashes: bool,
     bytes: usize,
@@ -88,15 +92,18 @@ impl QueryPlan {
         sessions: &Arc<Sessions>,
         state: StatementState,
         optimized: Optimized,
-        work: EdgeWork,
+        request: &PlanRequest,
         parameters: SchemaRef,
         times: StepTimes,
     ) -> Result<Self> {
         let Optimized { plan, reads, reusable } = optimized;
         let can_spill = sessions.can_spill() && state.config().options().optimizer.prefer_hash_join;
-        let parts_max = state.config().target_partitions().min(PARTS_MAX);
+        // Parts and the choice of a coordinator show in `system.subqueries`, and follow from statistics about all rows.
+        let hides_sizes = is_kept_back(request.grant.obligations());
+        let is_whole = hides_sizes || request.fallback.whole_tables;
+        let parts_max = if is_whole { 1 } else { state.config().target_partitions().min(PARTS_MAX) };
         let plan = join_order::chosen(plan).map_err(mesh_error)?;
-        let cut = pushdown::cut(plan, work, parts_max).map_err(mesh_error)?;
+        let cut = pushdown::cut(plan, EdgeWork::of(request), parts_max).map_err(mesh_error)?;
         let operators = Operators::plan(sessions, &state, &cut.plan).await.map_err(mesh_error)?;
         let blocking = blocking(&operators.root);
         let cores = cores(&cut, &operators.root);
@@ -110,6 +117,7 @@ impl QueryPlan {
             state,
             schema: plain(cut.plan.schema().as_arrow()),
             bytes: plan_bytes(&cut.plan).map_err(mesh_error)?,
+            largest_source: if hides_sizes { None } else { largest_source(&cut).map_err(mesh_error)? },
             plan: cut.plan,
             subqueries: Arc::new(subqueries),
             same: same_rows::places(&cut.scans)?,
@@ -135,6 +143,10 @@ impl QueryPlan {
         self.cores
     }
 
+    pub(crate) fn largest_source(&self) -> Option<&SourceName> {
+        self.largest_source.as_ref()
+    }
+
     pub(crate) fn same_rows(&self) -> &BTreeMap<u32, Place> {
         &self.same
     }
@@ -155,9 +167,10 @@ impl QueryPlan {
         opener: Arc<dyn SubqueryOpener>,
     ) -> DataFusionResult<(Arc<dyn ExecutionPlan>, SendableRecordBatchStream)> {
         let root = stoppable(Arc::clone(&operators.root), &Stop::current())?;
+        let order = opener.merge_order();
         let run = Run { opener, subqueries: Arc::clone(&self.subqueries), same: same_rows::of_run(&self.same) };
         let task = self.sessions.task(&self.state, &operators.memory, Arc::new(run));
-        let rows = execute_stream(Arc::clone(&root), task)?;
+        let rows = merged(&root, &task, order)?;
         Ok((root, rows))
     }
 
@@ -309,6 +322,10 @@ impl ExecutablePlan for Executable {
 
     fn reads(&self) -> Option<&[ColumnsRead]> {
         Some(self.0.reads())
+    }
+
+    fn largest_source(&self) -> Option<&SourceName> {
+        self.0.largest_source()
     }
 
     fn can_save_memory(&self) -> bool {

@@ -39,7 +39,7 @@ pub(crate) fn places(scans: &[Arc<EdgeScan>]) -> Result<BTreeMap<u32, Place>> {
     let mut sources: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for (at, scan) in scans.iter().enumerate() {
         let bytes = scan.rows.map(|rows| rows.saturating_mul(scan.row_bytes));
-        if bytes.is_some_and(|bytes| bytes <= SAME_BYTES_MAX) {
+        if scan.part.is_none() && bytes.is_some_and(|bytes| bytes <= SAME_BYTES_MAX) {
             sources.entry((&scan.source, scan.query.outline())).or_default().push(at);
         }
     }

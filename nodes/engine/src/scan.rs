@@ -17,7 +17,7 @@ use datafusion::{
     physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner},
 };
 use greylag_actors::ports::planner::{Estimate, KeysetPlan, Openings, SubqueryPlan};
-use greylag_protocol::{SourceName, schema::Dialect};
+use greylag_protocol::{SourceName, messages::edge::TablePart, schema::Dialect};
 
 use crate::{exec::EdgeScanExec, governed::GuardPlanner, pushdown::SourceQuery};
 
@@ -30,6 +30,8 @@ pub(crate) struct EdgeScan {
     pub(crate) dialect: Dialect,
     /// In the source's dialect.
     pub(crate) sql: String,
+    /// Set if it reads only a part of its table.
+    pub(crate) part: Option<TablePart>,
     /// Column of a key, if the rows are sorted by it in ascending order.
     pub(crate) key: Option<usize>,
     /// `TableSchema::definition` of each table that the sub-query reads.
@@ -58,6 +60,7 @@ impl EdgeScan {
             in_snapshot,
             definitions: self.definitions.clone(),
             shown: None,
+            part: self.part,
             estimate: self
                 .rows
                 .map(|rows| Estimate { rows: rows as u64, bytes: (rows as u64).saturating_mul(self.row_bytes as u64) }),

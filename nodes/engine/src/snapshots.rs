@@ -62,6 +62,11 @@ pub(crate) fn reported(subqueries: &[SubqueryPlan]) -> Vec<(SourceName, String)>
             (1, true) => "all runs of its sub-query read one snapshot".to_owned(),
             (count, true) => format!("its {count} sub-queries read one snapshot"),
             (0 | 1, false) => return None,
+            (count, false)
+                if readers.iter().all(|reader| reader.part.is_some_and(|part| part.count as usize == count)) =>
+            {
+                format!("its {count} sub-queries read parts of the same files")
+            }
             (count, false) => {
                 format!("its {count} sub-queries may see data of different moments: the source has no shared snapshots")
             }

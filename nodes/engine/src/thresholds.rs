@@ -1,7 +1,8 @@
-//! The numbers that choose between plans that return the same rows. Each says what it was measured against;
+//! The numbers that choose between plans that return the same rows. Each gives its measurement or its reason;
 //! `greylag bench peers` measures them together.
 
-/// Most join keys that are sent to a database as a list.
+/// Most join keys that are sent to a database as a list. Out of 1.5 million orders, PostgreSQL returns those of 1,000
+/// keys in 6 % of the time that it takes for all, and those of 10,000 in 30 %.
 pub(crate) const KEYS_MAX: usize = 10_000;
 
 /// Most join keys that are sent as a list to an edge that reads files. Integers are sent as a set instead.
@@ -22,12 +23,17 @@ pub(crate) const KEYS_PART_MAX: f64 = 0.5;
 pub(crate) const KEYS_PART_OF_ROWS_MAX: f64 = 0.05;
 
 /// Most rows of a sort with a limit that a source is asked to select. It keeps them in memory while it reads, and for
-/// many rows that takes longer than sorting all of them here.
+/// many rows that takes longer than sorting all of them here: out of 6 million, 1,000 rows take a third of the time of
+/// that sort, and 10,000 as long.
 pub(crate) const TOP_ROWS_MAX: usize = 10_000;
 
 /// Fewest rows of each part of a table that is read in several parts. Below, a part takes less time than the connection
 /// and the snapshot that it needs.
 pub(crate) const PART_ROWS_MIN: f64 = 75_000.0;
+
+/// The same for Parquet files. An edge reads them on all its cores anyway, so parts pay only where repeating one of them
+/// instead of all saves time.
+pub(crate) const FILE_PART_ROWS_MIN: f64 = 250_000.0;
 
 /// Most parts in which a table is read at a time, whatever the number of cores: each is a connection to its source.
 pub(crate) const PARTS_MAX: usize = 4;
@@ -47,3 +53,20 @@ pub(crate) const SHARED_ROWS_MAX: usize = 8_192;
 /// Most bytes that a sub-query is estimated to return if its rows are kept for another place of the plan that has the
 /// same sub-query. They stay in memory until the statement ends.
 pub(crate) const SAME_BYTES_MAX: usize = 4 << 20;
+
+/// Fewest bytes that a statement is estimated to read from one source if it is run at a node of that source. Over
+/// loopback, reading from another process takes no longer for 0.25 MB, a quarter longer for 1 MB, and half as long again
+/// for 4 MB.
+pub(crate) const MOVED_BYTES_MIN: usize = 4 << 20;
+
+/// Most join keys that are compared one by one with the ranges of Parquet's row groups and pages. More leave no gaps of
+/// that size, so only the least and the greatest are compared.
+pub(crate) const PRUNING_KEYS_MAX: usize = 50_000;
+
+/// Most join keys that are looked up in the Bloom filter of a row group. Writers size it to be wrong for 1 to 5 % of all
+/// keys, so with more keys it excludes hardly any row group.
+pub const BLOOM_KEYS_MAX: usize = 200;
+
+/// Columns of a row group are cached only for scans that need at least this part of its pages. The others read little
+/// anyway, and would have to read all pages first.
+pub const CACHED_PAGES_PART_MIN: f64 = 0.25;

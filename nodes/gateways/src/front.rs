@@ -87,7 +87,7 @@ pub(crate) fn session(
     let principal = principal.narrowed(&choice)?;
     let options = options(&principal)?;
     let client = client.map(|client| client.address.ip().to_canonical());
-    Ok(Session { principal, client, gateway, options, claims: choice.claims })
+    Ok(Session { principal, client, gateway: gateway.into(), options, claims: choice.claims })
 }
 
 /// Stands for a client that has not authenticated yet.

@@ -64,7 +64,8 @@ impl Greylag {
             spill_dir: Some(spill),
             ..EngineConfig::default()
         })?;
-        let connectors = Connectors::new(engine.memory().clone());
+        let cache_bytes_max = usize::try_from(limits.column_cache_bytes_max).unwrap_or(usize::MAX);
+        let connectors = Connectors::new(engine.memory().clone().with_cache(cache_bytes_max));
         let issuer = MeshIssuer { mesh: mesh.id() };
         let (closing, own) = (CancellationToken::new(), OwnToken::default());
         let token = admin_token::write(&mesh, &own, &closing).await?;

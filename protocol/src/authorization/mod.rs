@@ -55,6 +55,8 @@ pub const fn of_stream(tag: StreamTag) -> Requirement {
         StreamTag::Raft => Requirement::Voter,
         // Rows and schemas of sources.
         StreamTag::Data => Requirement::Coordinator,
+        // It names a principal that the receiver trusts.
+        StreamTag::Statement => Requirement::Coordinator,
         // These reveal which actors run and the health of other members.
         StreamTag::Actor | StreamTag::Health => Requirement::MoreThanEdges,
         StreamTag::Control | StreamTag::Forward | StreamTag::Authority | StreamTag::Beat => Requirement::Member,

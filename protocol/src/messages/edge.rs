@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Version of everything in this module. A node refuses unsupported versions with GL4009.
-pub const EDGE_CALL_VERSION: u16 = 5;
+pub const EDGE_CALL_VERSION: u16 = 6;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EdgeCall {
@@ -85,6 +85,19 @@ pub struct Subquery {
     pub snapshot: Option<String>,
     /// `TableSchema::definition` of each table that it reads, at planning time; GL3015 if one has changed.
     pub definitions: Vec<String>,
+    /// Set if it reads only a part of its table.
+    pub part: Option<TablePart>,
+}
+
+/// One of several sub-queries that together read each row of a table once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TablePart {
+    /// From 0, less than `count`.
+    pub index: u32,
+    pub count: u32,
+    /// `RowGroups::digest` of the files that the edge is to divide; GL3015 if it has others. `None` for a database:
+    /// there the SQL selects the part, and all parts have to read one [`SharedSnapshot`].
+    pub row_groups: Option<u128>,
 }
 
 /// A snapshot of a source, held open for several sub-queries.

@@ -177,7 +177,7 @@ impl Host {
                 attributes: BTreeMap::new(),
             },
             client: None,
-            gateway: "simulation",
+            gateway: "simulation".into(),
             options: SessionOptions::default(),
             claims: Default::default(),
         };

@@ -85,6 +85,7 @@ impl Connector for MemorySource {
                 unique: Vec::new(),
                 rows: Some(table.batches.iter().map(|b| b.num_rows() as u64).sum()),
                 bytes: None,
+                row_groups: None,
                 definition: String::new(),
                 unsupported: Vec::new(),
                 comment: None,

@@ -98,7 +98,7 @@ pub(super) fn record(
     AuditRecord::Change(Box::new(ChangeRecord {
         at_unix_ms: ctx.environment.clock.unix_ms(),
         who: Who::of(&session.principal, &session.claims),
-        gateway: session.gateway.to_owned(),
+        gateway: session.gateway.to_string(),
         client: session.client.map(|client| client.to_string()),
         call: call.to_owned(),
         what,

@@ -196,6 +196,11 @@ impl QueryHistory {
         }))
     }
 
+    /// The entry of a statement that another coordinator lists. It keeps and counts nothing.
+    pub fn unlisted(&self) -> QueryEntry {
+        QueryEntry(self.queries.without_row())
+    }
+
     /// Opens an attempt's row in the state `running`.
     pub fn attempt(&self, mut row: SubqueryRow, owner: Owner, kept_back: bool) -> AttemptEntry {
         row.sql = cut(&row.sql);
@@ -277,8 +282,8 @@ impl QueryEntry {
         self.0.change(|progress| {
             progress.totals.rows += rows;
             progress.totals.bytes += bytes;
+            metrics::returned(rows, bytes);
         });
-        metrics::returned(rows, bytes);
     }
 
     pub fn charged(&self, cost: u64) {

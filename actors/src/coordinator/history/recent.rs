@@ -50,6 +50,11 @@ impl<R: Clone> Recent<R> {
         Entry { recent: self.clone(), id }
     }
 
+    /// An entry whose changes are ignored: rows are numbered from 1.
+    pub fn without_row(&self) -> Entry<R> {
+        Entry { recent: self.clone(), id: 0 }
+    }
+
     /// Open rows, then finished ones, each newest first.
     pub fn rows(&self) -> Vec<R> {
         let rows = self.shared.rows.lock();

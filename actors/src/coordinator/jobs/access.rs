@@ -119,10 +119,10 @@ fn same_effect(before: &[TableObligation], now: &[TableObligation]) -> bool {
 /// Streams the stored rows. The stream ends with an error if the reader's credential is revoked or policies change what
 /// it may see.
 pub fn watched(ctx: &Arc<NodeCtx>, session: &Session, access: Arc<ResultAccess>, batches: BatchStream) -> BatchStream {
-    let (ctx, principal, origin) = (ctx.clone(), session.principal.clone(), session.gateway);
+    let (ctx, principal, origin) = (ctx.clone(), session.principal.clone(), session.gateway.clone());
     let since = ctx.mesh.state().governance.decided_since;
     stream::unfold(Some((batches, since)), move |reading| {
-        let (ctx, principal, access) = (ctx.clone(), principal.clone(), access.clone());
+        let (ctx, principal, origin, access) = (ctx.clone(), principal.clone(), origin.clone(), access.clone());
         async move {
             let (mut batches, since) = reading?;
             let batch = batches.next().await?;
@@ -132,7 +132,7 @@ pub fn watched(ctx: &Arc<NodeCtx>, session: &Session, access: Arc<ResultAccess>,
             } else if now == since {
                 None
             } else {
-                match access.holds(&ctx, &principal, origin).await {
+                match access.holds(&ctx, &principal, &origin).await {
                     Ok(true) => None,
                     Ok(false) => Some(MeshError::new(
                         ErrorCode::StaleDecision,

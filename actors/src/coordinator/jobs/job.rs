@@ -10,7 +10,7 @@ use arrow::datatypes::SchemaRef;
 use futures::{StreamExt, stream};
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, QueryId, Result,
-    resume::{ResumePoint, content},
+    resume::ResumePoint,
     statement::{BatchStream, JobState, Progress, RunningStatement},
 };
 use parking_lot::Mutex;
@@ -71,13 +71,13 @@ impl Job {
     }
 
     async fn keep_all(&self, starting: impl Future<Output = Result<RunningStatement>>) -> Result<()> {
-        let RunningStatement { query, schema, mut batches } = starting.await?;
+        let RunningStatement { query, schema, mut batches, digests } = starting.await?;
         self.inner.state.lock().begun = Some((query, schema));
         self.inner.changed.notify_waiters();
         let mut prefix = ResumePoint::default();
         while let Some(batch) = batches.next().await {
             let batch = batch?;
-            prefix.extend(batch.num_rows(), content(&batch));
+            prefix.extend(batch.num_rows(), digests.of(&batch));
             let place = self.inner.file.write(batch).await?;
             let mut state = self.inner.state.lock();
             state.batches.push(Kept { place, prefix });
@@ -151,7 +151,7 @@ impl Job {
             let message = "the rows already received are not the beginning of this result";
             return Err(MeshError::new(ErrorCode::ReplayDiffers, message));
         }
-        Ok(RunningStatement { query, schema, batches: self.read_from(next) })
+        Ok(RunningStatement::new(query, schema, self.read_from(next)))
     }
 
     fn read_from(&self, next: usize) -> BatchStream {
@@ -196,6 +196,8 @@ mod tests {
     use arrow::datatypes::Int64Type;
     use tokio::sync::mpsc;
 
+    use greylag_protocol::resume::content;
+
     use super::*;
     use crate::spill::fixture;
 
@@ -211,7 +213,7 @@ mod tests {
         let job = Job::new(fixture::space(1 << 20).file());
         let (feed, mut food) = mpsc::unbounded_channel();
         let batches = stream::poll_fn(move |cx| food.poll_recv(cx)).boxed();
-        let running = RunningStatement { query: QueryId(uuid::Uuid::from_u128(1)), schema: batch(0).schema(), batches };
+        let running = RunningStatement::new(QueryId(uuid::Uuid::from_u128(1)), batch(0).schema(), batches);
         let runs = job.clone();
         (job, feed, async move { runs.run(async { Ok(running) }).await })
     }

@@ -1,29 +1,64 @@
 //! The query's actor: runs the [`pipeline`](super::pipeline) until it is done, the query is ended from outside or its
 //! time is up, and supervises the actors of its sub-queries. Linked to the coordinator.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
+use greylag_protocol::{ErrorCode, MeshError, Result, statement::RunningStatement};
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use ractor_cluster::RactorMessage;
 
 use super::{
+    described::Described,
+    metering::Meter,
     pipeline,
-    state::{Ending, Query, lost},
+    state::{Announced, Ending, Query, StatementRequest, caller_gone, lost},
 };
 use crate::{
-    coordinator::replay_buffer::idle::idle,
+    coordinator::{Coordinator, replay_buffer::idle::idle},
     supervision::tree::{ActorState, TreeEntry},
     task::{TaskGuard, caught},
 };
 
-pub struct QueryActor;
+/// Starts a statement and waits for its plan. Dropping the future, or the rows, ends the statement.
+pub async fn start(
+    coordinator: &Arc<Coordinator>,
+    request: StatementRequest,
+    described: Option<Described>,
+) -> Result<(Arc<Meter>, RunningStatement)> {
+    let (query, announced) = Query::open(coordinator, request, described);
+    let (id, meter, digests) = (query.id, query.meter.clone(), query.digests.clone());
+    let mut waiting = Waiting(Some(Arc::downgrade(&query)));
+    let actor = Actor::spawn_linked(None, QueryActor, query, coordinator.cell.clone()).await;
+    actor.map_err(|error| {
+        MeshError::new(ErrorCode::ShuttingDown, format!("the statement could not be started: {error}"))
+    })?;
+    let Announced { schema, rows } = announced.await.unwrap_or_else(|_| Err(lost(&coordinator.ctx)))?;
+    waiting.0 = None;
+    Ok((meter, RunningStatement { query: id, schema, batches: Box::pin(rows), digests }))
+}
+
+/// Ends a statement whose caller no longer waits for its plan.
+struct Waiting(Option<Weak<Query>>);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        if let Some(query) = self.0.take().and_then(|query| query.upgrade()) {
+            query.end(Ending::Cancelled(caller_gone()));
+        }
+    }
+}
+
+struct QueryActor;
 
 #[derive(RactorMessage)]
-pub enum QueryMessage {
+enum QueryMessage {
     Run,
 }
 
-pub struct QueryState {
+struct QueryState {
     query: Arc<Query>,
     row: TreeEntry,
     /// The pipeline. It is not awaited here, so that ended sub-queries are let go while the statement runs.

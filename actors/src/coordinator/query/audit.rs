@@ -21,7 +21,7 @@ use super::{planning::Prepared, shape::shape, state::Query};
 use crate::{
     NodeCtx,
     audit::{Admission, UnderWay},
-    coordinator::history::{Attempt, UNREADABLE},
+    coordinator::history::{QueryHistory, UNREADABLE},
     disclosure::VisibleMetrics,
     ports::planner::{ColumnsRead, Grant, References},
 };
@@ -38,6 +38,8 @@ pub struct Findings {
     pub reads: Option<Vec<ColumnsRead>>,
     /// What its principal may know of its metrics, by the strictest decision so far.
     pub visible_metrics: VisibleMetrics,
+    /// What another coordinator has read for it.
+    pub read_elsewhere: Vec<SourceRead>,
     /// Names and types of the result's columns, once its caller knows them.
     announced: Option<Vec<(String, DataType)>>,
 }
@@ -45,7 +47,15 @@ pub struct Findings {
 impl Default for Findings {
     fn default() -> Self {
         let visible_metrics = VisibleMetrics::All;
-        Self { references: None, grant: None, denial: None, reads: None, visible_metrics, announced: None }
+        Self {
+            references: None,
+            grant: None,
+            denial: None,
+            reads: None,
+            visible_metrics,
+            read_elsewhere: Vec::new(),
+            announced: None,
+        }
     }
 }
 
@@ -107,13 +117,11 @@ impl Query {
         let findings = self.findings.lock();
         // Whatever its caller was told.
         let code = code.map(|code| if findings.denial.is_some() { ErrorCode::Denied } else { code });
-        if admission.is_none() && code.is_none() {
+        if self.moved.is_some() || admission.is_none() && code.is_none() {
             return;
         }
         let Some((totals, began_unix_ms)) = self.history.totals() else { return };
-        let mut sources = Sources::default();
-        self.coordinator.history.attempts_of(self.id, |attempt| sources.add(attempt));
-        let sources = sources.all();
+        let sources = sources_read(&self.coordinator.history, self.id, &findings.read_elsewhere);
         let at_unix_ms = self.ctx().environment.clock.unix_ms();
         let record = AuditRecord::Statement(Box::new(StatementRecord {
             at_unix_ms,
@@ -156,7 +164,7 @@ pub fn facts(ctx: &NodeCtx, query: QueryId, session: &Session, findings: &Findin
     StatementFacts {
         query,
         coordinator: ctx.node,
-        gateway: session.gateway.to_owned(),
+        gateway: session.gateway.to_string(),
         client: session.client.map(|client| client.to_string()),
         who: Who::of(&session.principal, &session.claims),
         action: references.map_or(Action::Select, |references| references.statement.action()).as_str().to_owned(),
@@ -182,26 +190,17 @@ fn permitted(grant: &Grant) -> Decision {
     }
 }
 
-/// Attempts of one statement, by source and edge.
-#[derive(Debug, Default)]
-struct Sources(BTreeMap<(String, NodeId), SourceRead>);
-
-impl Sources {
-    fn add(&mut self, attempt: &Attempt) {
+/// The attempts of one statement by source and edge, those of this coordinator added to those of another.
+pub fn sources_read(history: &QueryHistory, query: QueryId, elsewhere: &[SourceRead]) -> Vec<SourceRead> {
+    let mut all: BTreeMap<_, _> =
+        elsewhere.iter().map(|read| ((read.source.clone(), read.edge), read.clone())).collect();
+    history.attempts_of(query, |attempt| {
         let (source, edge) = (attempt.source().to_owned(), attempt.edge());
-        let read = self.0.entry((source.clone(), edge)).or_insert_with(|| SourceRead {
-            source,
-            edge,
-            attempts: 0,
-            rows: 0,
-            bytes: 0,
-        });
+        let read = all.entry((source.clone(), edge));
+        let read = read.or_insert(SourceRead { source, edge, attempts: 0, rows: 0, bytes: 0 });
         read.attempts += 1;
         read.rows += attempt.rows;
         read.bytes += attempt.bytes;
-    }
-
-    fn all(self) -> Vec<SourceRead> {
-        self.0.into_values().collect()
-    }
+    });
+    all.into_values().collect()
 }

@@ -110,6 +110,7 @@ mod tests {
             estimate: estimate.map(|(rows, bytes)| Estimate { rows, bytes }),
             in_snapshot: None,
             definitions: Vec::new(),
+            part: None,
             shown: None,
         }
     }

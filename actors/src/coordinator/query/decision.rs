@@ -51,7 +51,7 @@ pub fn request(query: QueryId, session: &Session, references: &References) -> Re
     let tables = references.tables.iter().map(|table| requested(table, &references.catalog)).collect::<Result<_>>()?;
     let Session { principal, claims, .. } = session.clone();
     let action = references.statement.action();
-    Ok(AuthorizationRequest { query, principal, action, origin: session.gateway.to_owned(), tables, claims })
+    Ok(AuthorizationRequest { query, principal, action, origin: session.gateway.to_string(), tables, claims })
 }
 
 /// A table as a plan over this catalog would see it.

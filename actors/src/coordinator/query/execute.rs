@@ -18,6 +18,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep};
 
 use super::{
+    moved,
     planning::Prepared,
     quota::ChargeAccount,
     restart::{Again, Next, Restarts, RunFailure},
@@ -32,24 +33,37 @@ use crate::{
     rebatch::Rebatcher,
 };
 
-/// Runs the plan once. `Ok` once the output has the end. What was used is charged whatever the outcome.
+/// Runs the plan once. `Ok` once the output has the end. What was used is charged whatever the outcome, unless
+/// another coordinator has the account.
 pub async fn run(
     query: &Query,
     prepared: &Prepared,
-    account: &ChargeAccount,
+    account: Option<&ChargeAccount>,
     restarts: &Restarts,
 ) -> Result<(), RunFailure> {
     query.output.fence(restarts.run());
     query.output.resume(restarts.run());
     query.meter.read_again();
-    let run = Run::new(query, prepared, restarts);
     let output = Output { query, account, run: restarts.run() };
+    let outcome = match moved::run_elsewhere(query, prepared, restarts).await {
+        Some(Ok(batches)) => output.push_all(batches, prepared, restarts.resume()).await.map_err(RunFailure::Failed),
+        Some(Err(error)) => Err(RunFailure::Failed(error)),
+        None => run_plan(&output, prepared, restarts).await,
+    };
+    if outcome.is_err() {
+        // The statement has its error already.
+        let _ = output.pay().await;
+    }
+    outcome
+}
+
+async fn run_plan(output: &Output<'_>, prepared: &Prepared, restarts: &Restarts) -> Result<(), RunFailure> {
+    let run = Run::new(output.query, prepared, restarts);
     let executing = async {
         let batches = prepared.plan.execute(Arc::new(Opener(run.clone())))?;
-        let rebatcher = Rebatcher::new(prepared.plan.schema(), run.facts.batch_rows as usize);
-        output.push_all(batches, rebatcher, restarts.resume()).await
+        output.push_all(batches, prepared, restarts.resume()).await
     };
-    let outcome = tokio::select! {
+    tokio::select! {
         biased;
         lost = run.lost() => Err(lost),
         pushed = executing => pushed.map_err(|error| match run.cause() {
@@ -57,12 +71,7 @@ pub async fn run(
             None if error.code == ErrorCode::Memory && prepared.plan.can_save_memory() => RunFailure::OutOfMemory(error),
             None => RunFailure::Failed(error),
         }),
-    };
-    if outcome.is_err() {
-        // The statement has its error already.
-        let _ = account.pay(&query.meter.usage()).await;
     }
-    outcome
 }
 
 /// Waits until a failed run may be repeated. `None` if its result was complete all the same; the statement's error if
@@ -86,12 +95,13 @@ pub async fn again(query: &Query, restarts: &mut Restarts, failure: RunFailure) 
 /// Where the rows of a run go.
 struct Output<'a> {
     query: &'a Query,
-    account: &'a ChargeAccount,
+    account: Option<&'a ChargeAccount>,
     run: u32,
 }
 
 impl Output<'_> {
-    async fn push_all(&self, batches: BatchStream, mut rebatcher: Rebatcher, resume: ResumePoint) -> Result<()> {
+    async fn push_all(&self, batches: BatchStream, prepared: &Prepared, resume: ResumePoint) -> Result<()> {
+        let mut rebatcher = Rebatcher::new(prepared.plan.schema(), self.query.batch_rows() as usize);
         let mut replay = Replay::new(resume);
         let mut batches = Timed { batches, query: self.query };
         let mut rows = 0;
@@ -108,17 +118,24 @@ impl Output<'_> {
             rows += self.push(&mut replay, last).await?;
         }
         replay.finish()?;
-        self.account.pay(&self.query.meter.usage()).await?;
+        self.pay().await?;
         self.query.output.complete(Verified::in_process(self.run, rows)).map_err(refused)
+    }
+
+    async fn pay(&self) -> Result<()> {
+        match self.account {
+            Some(account) => account.pay(&self.query.meter.usage()).await,
+            None => Ok(()),
+        }
     }
 
     /// Pushes a batch, unless the reader has it. Returns the rows pushed.
     async fn push(&self, replay: &mut Replay, batch: RecordBatch) -> Result<u64> {
         let Some(batch) = replay.pass(batch)? else { return Ok(0) };
-        let (rows, batch) = (batch.num_rows() as u64, BufferedBatch::new(batch));
+        let (rows, batch) = (batch.num_rows() as u64, BufferedBatch::new(batch, &self.query.digests));
         let bytes = batch.bytes;
         self.query.meter.returned(rows, bytes);
-        self.account.pay(&self.query.meter.usage()).await?;
+        self.pay().await?;
         self.query.output.push(self.run, batch).await.map_err(refused)?;
         self.query.history.rows(rows, bytes);
         Ok(rows)
@@ -142,7 +159,7 @@ impl Stream for Timed<'_> {
     }
 }
 
-fn refused(refusal: Refusal) -> MeshError {
+pub(super) fn refused(refusal: Refusal) -> MeshError {
     match refusal {
         Refusal::Failed(error) => error,
         Refusal::Fenced | Refusal::Closed => MeshError::new(ErrorCode::Cancelled, "nobody reads this run any more"),

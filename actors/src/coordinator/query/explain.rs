@@ -31,7 +31,7 @@ pub fn steps(query: &Query, references: &References) -> Vec<(Step, String)> {
         (Step::Quota, format!("charged to: {}; {budget}", listed(keys.iter()))),
         (Step::Dialect, not_implemented()),
         (Step::Snapshot, not_implemented()),
-        (Step::Execution, "sub-queries as above, the rest on this node".to_owned()),
+        (Step::Execution, "sub-queries as above, the rest at a coordinator".to_owned()),
         (Step::Repair, not_implemented()),
         (Step::Metering, "charged before rows leave, by the prices of the settings".to_owned()),
         (Step::Audit, format!("mode {}", ctx.audit.mode().as_str())),

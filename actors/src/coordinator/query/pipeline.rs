@@ -11,7 +11,7 @@ use greylag_config::AuditMode;
 use greylag_protocol::{Result, step::Step};
 
 use super::{
-    admission, audit, cost, decision, execute,
+    admission, audit, cost, decision, execute, moved,
     planning::{self, Authorized, Planned, Prepared},
     quota,
     restart::{Again, Restarts},
@@ -27,6 +27,9 @@ const SHORT_BYTES_MAX: usize = 4 << 10;
 pub async fn run(query: Arc<Query>) -> Result<()> {
     let permit = query.step(Step::Admission, admission::enter(&query)).await?;
     let ctx = query.ctx().clone();
+    if let Some(agreed) = query.moved.clone() {
+        return computed(&ctx.computing, Cores::All, "a statement", permit, moved::run_here(query, agreed)).await;
+    }
     let mut statement = Statement::of(&query);
     let mut cores = statement.cores(&query);
     loop {
@@ -128,7 +131,8 @@ impl Statement {
             query.step(Step::Audit, audit::begin(&query)).await?;
             query.announce(&prepared)?;
             loop {
-                match query.step(Step::Execution, execute::run(&query, &prepared, &account, &self.restarts)).await {
+                match query.step(Step::Execution, execute::run(&query, &prepared, Some(&account), &self.restarts)).await
+                {
                     Ok(()) => return Ok(None),
                     Err(failure) => match execute::again(&query, &mut self.restarts, failure).await? {
                         Some(Again::Run) => {}

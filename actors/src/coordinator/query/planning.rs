@@ -49,7 +49,7 @@ pub fn request(
         grant: grant.clone(),
         statement: references.statement.clone(),
         parameters: None,
-        saving: Default::default(),
+        fallback: Default::default(),
         catalog: references.catalog.clone(),
         options: session.options.clone(),
         system: Arc::new(Tables::new(coordinator.clone(), session.clone())),
@@ -69,7 +69,7 @@ pub async fn plan(
     let planner = planner(ctx).await?;
     let request = PlanRequest {
         parameters: query.parameters.clone(),
-        saving: restarts.saving(),
+        fallback: restarts.fallback(),
         steps: if references.statement.is_explain() { explain::steps(query, &references) } else { Vec::new() },
         ..request(coordinator, &query.session, &references, &grant)
     };

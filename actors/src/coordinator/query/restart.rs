@@ -10,7 +10,7 @@ use crate::{
         replay_buffer::core::Fenced,
         subquery::core::{RETRY, is_outdated},
     },
-    ports::planner::MemorySaving,
+    ports::planner::Fallback,
 };
 
 /// Times that a statement is planned again because of changed tables, before it runs on them as they are.
@@ -27,6 +27,8 @@ pub enum RunFailure {
     },
     /// The plan itself needed too much memory, and the statement has another that can spill.
     OutOfMemory(MeshError),
+    /// The plan reads a table in parts, and has no snapshot of it: a row that moves could be missed or read twice.
+    NoSnapshot(MeshError),
     Failed(MeshError),
 }
 
@@ -74,7 +76,7 @@ pub struct Restarts {
     changed: Option<SourceName>,
     /// Plans and runs that ended because tables had changed.
     changes: u32,
-    saving: MemorySaving,
+    fallback: Fallback,
     /// Why the run before ended.
     lost: Option<MeshError>,
 }
@@ -82,8 +84,8 @@ pub struct Restarts {
 impl Restarts {
     /// For a reader that has these rows already.
     pub fn after(resume: ResumePoint) -> Self {
-        let (excluded, snapshots_lost, changed, changes, saving, lost) = Default::default();
-        Self { run: 1, resume, excluded, snapshots_lost, changed, changes, saving, lost }
+        let (excluded, snapshots_lost, changed, changes, fallback, lost) = Default::default();
+        Self { run: 1, resume, excluded, snapshots_lost, changed, changes, fallback, lost }
     }
 
     pub fn run(&self) -> u32 {
@@ -102,9 +104,9 @@ impl Restarts {
         self.snapshots_lost
     }
 
-    /// What the next plan does without, because the runs so far had too little memory for it.
-    pub fn saving(&self) -> MemorySaving {
-        self.saving
+    /// What the next plan does without, because the runs so far have failed with it.
+    pub fn fallback(&self) -> Fallback {
+        self.fallback
     }
 
     /// The source, once.
@@ -135,9 +137,15 @@ impl Restarts {
     pub fn failed(&mut self, failure: RunFailure, found: Fenced, jitter: u64) -> Next {
         let (cause, edge) = match failure {
             RunFailure::Lost { cause, edge } => (cause, edge),
+            RunFailure::NoSnapshot(cause) => {
+                self.fallback.whole_tables = true;
+                (self.run, self.resume) = (self.run + 1, found.taken);
+                self.lost = Some(cause.clone());
+                return Next::Again { again: Again::Plan, pause_ms: 0, else_fails: cause };
+            }
             // Rows that have left would come in another order.
-            RunFailure::OutOfMemory(error) if found.taken.is_empty() && !self.saving.joins_spill => {
-                self.saving.joins_spill = true;
+            RunFailure::OutOfMemory(error) if found.taken.is_empty() && !self.fallback.joins_spill => {
+                (self.fallback.joins_spill, self.fallback.whole_tables) = (true, true);
                 self.run += 1;
                 return Next::Again { again: Again::Plan, pause_ms: 0, else_fails: error };
             }
@@ -147,10 +155,11 @@ impl Restarts {
             return Next::End;
         }
         let lacks_memory = cause.code == ErrorCode::Memory;
-        if lacks_memory && self.saving.edges_only_read {
+        if lacks_memory && self.fallback.edges_only_read {
             return Next::Fail(cause);
         }
-        self.saving.edges_only_read |= lacks_memory;
+        self.fallback.edges_only_read |= lacks_memory;
+        self.fallback.whole_tables |= lacks_memory && found.taken.is_empty();
         // The edge that has noticed an outdated plan is as good as any, and so is one that lacks memory.
         let edge = edge.filter(|edge| !is_outdated(&cause) && !lacks_memory && !self.excluded.contains(edge));
         self.excluded.extend(edge);
@@ -162,6 +171,8 @@ impl Restarts {
             ErrorCode::TablesChanged => {
                 self.changed.clone_from(&cause.source);
                 self.changes += 1;
+                // Files may go on changing, or differ between edges. Rows that have left need the same plan.
+                self.fallback.whole_tables |= found.taken.is_empty();
                 Again::Plan
             }
             _ => Again::Run,

@@ -134,7 +134,7 @@ fn an_edge_says_once_that_it_lacks_memory_and_then_only_reads() {
     let mut restarts = Restarts::after(ResumePoint::default());
     let too_much = MeshError::new(ErrorCode::Memory, "too much");
     assert_eq!(lose(&mut restarts, too_much.clone(), Fenced::default()), (Again::Plan, 0));
-    assert!(restarts.saving().edges_only_read && restarts.excluded().is_empty());
+    assert!(restarts.fallback().edges_only_read && restarts.excluded().is_empty());
     let failure = RunFailure::Lost { cause: too_much.clone(), edge: Some(NodeId(2)) };
     assert_eq!(restarts.failed(failure, Fenced::default(), 0), Next::Fail(too_much));
 }
@@ -144,7 +144,7 @@ fn a_join_that_is_too_large_is_planned_again_to_spill_unless_rows_have_left() {
     let too_much = || RunFailure::OutOfMemory(MeshError::new(ErrorCode::Memory, "too much"));
     let mut restarts = Restarts::after(ResumePoint::default());
     assert!(matches!(restarts.failed(too_much(), Fenced::default(), 0), Next::Again { again: Again::Plan, .. }));
-    assert!(restarts.saving().joins_spill && restarts.run() == 2);
+    assert!(restarts.fallback().joins_spill && restarts.run() == 2);
     assert!(matches!(restarts.failed(too_much(), Fenced::default(), 0), Next::Fail(_)), "once");
     let left = Fenced { taken: taken(1), ..Fenced::default() };
     assert!(matches!(Restarts::after(ResumePoint::default()).failed(too_much(), left, 0), Next::Fail(_)));

@@ -8,8 +8,8 @@ use std::{
 use async_trait::async_trait;
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, QueryId, Result, SourceName, TraceId,
-    ipc::BATCH_ROWS_MAX,
     owner::Owner,
+    resume::Digests,
     statement::{BatchStream, Delivery},
 };
 use parking_lot::Mutex;
@@ -32,7 +32,7 @@ use crate::{
         subquery::{self, Budget, LostEdges, Opening},
     },
     disclosure::is_kept_back,
-    ports::planner::{SubqueryOpener, SubqueryPlan},
+    ports::planner::{MergeOrder, SubqueryOpener, SubqueryPlan},
 };
 
 /// Sub-queries that one run of a plan may open.
@@ -60,6 +60,7 @@ pub struct RunFacts {
     pub budget: Budget,
     pub lost: LostEdges,
     pub meter: Arc<Meter>,
+    pub digests: Digests,
     /// Whether edges look for changed tables.
     pub compares_tables: bool,
 }
@@ -67,6 +68,7 @@ pub struct RunFacts {
 pub struct Run {
     pub facts: Arc<RunFacts>,
     delivery: Delivery,
+    merge_order: MergeOrder,
     snapshots: Mutex<Snapshots>,
     /// How often each sub-query of the plan was opened.
     openings: Mutex<BTreeMap<u32, u32>>,
@@ -89,21 +91,26 @@ impl Run {
             kept_back: is_kept_back(prepared.grant.obligations()),
             epoch: prepared.grant.epoch(),
             deadline: query.deadline,
-            batch_rows: query.session.options.batch_rows.clamp(1, BATCH_ROWS_MAX as u32),
+            batch_rows: query.batch_rows(),
             run: restarts.run(),
             excluded: restarts.excluded().to_vec(),
             room: query.room.clone(),
             budget: query.restarts.clone(),
             lost: query.lost.clone(),
             meter: query.meter.clone(),
+            digests: query.digests.clone(),
             compares_tables: restarts.compares_tables(),
         });
         let snapshots = match restarts.snapshots_lost() {
             SNAPSHOTS_LOST_MAX.. => Snapshots::none(),
             _ => Snapshots::take(&facts, &prepared.plan.subqueries()),
         };
+        if restarts.resume().is_empty() {
+            query.merge_order.lock().clear();
+        }
         Arc::new(Self {
             facts,
+            merge_order: query.merge_order.clone(),
             delivery: query.session.options.delivery,
             snapshots: Mutex::new(snapshots),
             openings: Mutex::default(),
@@ -160,6 +167,13 @@ impl SubqueryOpener for Opener {
         let Self(run) = self;
         let reader = run.snapshots.lock().reader();
         let snapshot = reader.of(&plan.source).await?;
+        if plan.part.is_some_and(|part| part.row_groups.is_none()) && snapshot.is_none() {
+            let message = "the source has no snapshot in which a table can be read in parts";
+            let cause = MeshError::new(ErrorCode::SnapshotLost, message).of_source(plan.source.clone());
+            let _ = run.lost.set(RunFailure::NoSnapshot(cause));
+            // The run is dropped, and this call with it.
+            return std::future::pending().await;
+        }
         let partition = run.count(plan.ordinal)?;
         // One that waited for its reader would keep the others from the snapshot, and the reader may wait for those.
         let one_by_one = snapshot.as_ref().is_some_and(|snapshot| snapshot.shared.one_by_one);
@@ -171,6 +185,10 @@ impl SubqueryOpener for Opener {
         };
         let plan = Arc::new(plan.clone());
         subquery::open(Opening { run: run.clone(), plan, partition, buffering, snapshot }).await
+    }
+
+    fn merge_order(&self) -> MergeOrder {
+        self.0.merge_order.clone()
     }
 
     fn accepts_join_keys(&self, source: &SourceName) -> bool {

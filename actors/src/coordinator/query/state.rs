@@ -12,8 +12,14 @@ use std::{
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::FutureExt;
 use greylag_protocol::{
-    ErrorCode, MeshError, QueryId, Result, messages::control::QueryRow, owner::Owner, resume::ResumePoint, state::Role,
-    statement::Session, step::Step,
+    ErrorCode, MeshError, QueryId, Result,
+    ipc::BATCH_ROWS_MAX,
+    messages::control::QueryRow,
+    owner::Owner,
+    resume::{Digests, ResumePoint},
+    state::Role,
+    statement::Session,
+    step::Step,
 };
 use parking_lot::Mutex;
 use ractor::ActorCell;
@@ -23,7 +29,9 @@ use tokio::{
 };
 use tracing::Instrument;
 
-use super::{audit::Findings, described::Described, metering::Meter, planning::Prepared, quota::ChargeAccount};
+use super::{
+    audit::Findings, described::Described, metering::Meter, moved::Agreed, planning::Prepared, quota::ChargeAccount,
+};
 use crate::{
     NodeCtx,
     audit::{Admission, UnderWay},
@@ -36,6 +44,7 @@ use crate::{
     },
     disclosure,
     limits::admission_queue::Permit,
+    ports::planner::MergeOrder,
     roles::drain::Busy,
     task::caught,
 };
@@ -51,6 +60,8 @@ pub struct StatementRequest {
     pub busy: Busy,
     /// Room for the record of a statement that is run. `None` for one that is only described.
     pub admission: Option<Admission>,
+    /// Set if it is run for another coordinator.
+    pub moved: Option<Agreed>,
 }
 
 /// A statement whose plan is ready and which is about to run.
@@ -76,12 +87,16 @@ pub struct Query {
     pub parameters: Option<RecordBatch>,
     pub deadline: Instant,
     pub access: Option<AccessSlot>,
+    /// Set if it is run for another coordinator, which lists, charges and records it.
+    pub moved: Option<Agreed>,
     /// Its row of `system.queries`.
     pub history: Arc<QueryEntry>,
     /// Its rows on their way to the reader.
     pub output: ReplayBuffer,
     pub room: Room,
     pub meter: Arc<Meter>,
+    pub digests: Digests,
+    pub merge_order: MergeOrder,
     /// Restarts left to it and its sub-queries together.
     pub restarts: Budget,
     pub lost: LostEdges,
@@ -124,16 +139,17 @@ impl Query {
         described: Option<Described>,
     ) -> (Arc<Self>, oneshot::Receiver<Result<Announced>>) {
         let ctx = &coordinator.ctx;
-        let (id, history, prepared) = match described {
-            Some(Described { query, history, prepared, .. }) => (query, history, Some(prepared)),
-            None => {
+        let (id, history, prepared) = match (described, &request.moved) {
+            (Some(Described { query, history, prepared, .. }), _) => (query, history, Some(prepared)),
+            (None, Some(moved)) => (moved.query, Arc::new(coordinator.history.unlisted()), None),
+            (None, None) => {
                 let id = coordinator.query_id();
                 let owner = Owner::from(&request.session.principal);
                 (id, Arc::new(coordinator.history.query(row_of(ctx, id, &request), owner)), None)
             }
         };
         let findings = prepared.as_ref().map(Findings::of).unwrap_or_default();
-        let share = Arc::new(MemoryShare::of(ctx.held.clone(), ctx.limits.query_memory_bytes_max));
+        let share = Arc::new(MemoryShare::of(ctx.held.clone(), ctx.limits.query_buffer_bytes_max()));
         let room = Room { share, disk: ctx.spill.clone() };
         let (announce, announced) = oneshot::channel();
         let query = Arc::new_cyclic(|query: &Weak<Self>| {
@@ -152,10 +168,13 @@ impl Query {
                 sql: request.sql,
                 parameters: request.parameters,
                 access: request.access,
+                moved: request.moved,
                 history,
                 output,
                 room,
                 meter: Arc::default(),
+                digests: Digests::default(),
+                merge_order: MergeOrder::default(),
                 restarts: Budget::new(ctx.limits.query_restarts_max),
                 lost: LostEdges::default(),
                 account: OnceLock::new(),
@@ -179,6 +198,11 @@ impl Query {
 
     pub fn ctx(&self) -> &Arc<NodeCtx> {
         &self.coordinator.ctx
+    }
+
+    /// Most rows of its batches.
+    pub fn batch_rows(&self) -> u32 {
+        self.session.options.batch_rows.clamp(1, BATCH_ROWS_MAX as u32)
     }
 
     /// What the reader has of the result already.
@@ -277,7 +301,7 @@ impl Query {
         };
         let visible = self.findings.lock().visible_metrics;
         let error = error.map(|error| disclosure::to_owner(error, visible));
-        tracing::debug!(query = %self.id, gateway = self.session.gateway, stage = stage.name(), "a statement has ended");
+        tracing::debug!(query = %self.id, gateway = %self.session.gateway, stage = stage.name(), "a statement has ended");
         if let Some(error) = &error {
             self.history.error(error);
         }
@@ -335,7 +359,7 @@ fn row_of(ctx: &NodeCtx, query: QueryId, request: &StatementRequest) -> QueryRow
         organisation: principal.organisation().map(str::to_owned),
         agent: principal.agent_id().map(str::to_owned),
         priority: principal.priority(),
-        gateway: request.session.gateway.to_owned(),
+        gateway: request.session.gateway.to_string(),
         state: String::new(),
         sql: request.sql.clone(),
         started_unix_ms: ctx.environment.clock.unix_ms(),

@@ -12,7 +12,7 @@ pub struct Verified {
 }
 
 impl Verified {
-    /// For a stream within this process, which reports its own end.
+    /// For a stream that reports its own end and its rows: one within this process, or of another coordinator.
     pub fn in_process(attempt: u32, rows: u64) -> Self {
         Self { attempt, rows }
     }

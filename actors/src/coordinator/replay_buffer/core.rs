@@ -13,7 +13,7 @@ use arrow::{
 };
 use greylag_protocol::{
     MeshError, SourceName,
-    resume::{Digest, ResumePoint, content},
+    resume::{Digest, Digests, ResumePoint},
 };
 
 use super::{check::Verified, share::MemoryShare};
@@ -52,14 +52,14 @@ pub struct BufferedBatch {
 }
 
 impl BufferedBatch {
-    pub fn new(batch: RecordBatch) -> Self {
-        Self { content: content(&batch), bytes: bytes_of(&batch), batch, key: None }
+    pub fn new(batch: RecordBatch, digests: &Digests) -> Self {
+        Self { content: digests.of(&batch), bytes: bytes_of(&batch), batch, key: None }
     }
 
     /// For rows ordered by an integer column.
-    pub fn by_key(batch: RecordBatch, column: Option<usize>) -> Self {
+    pub fn by_key(batch: RecordBatch, column: Option<usize>, digests: &Digests) -> Self {
         let key = column.and_then(|column| last_key(&batch, column));
-        Self { key, ..Self::new(batch) }
+        Self { key, ..Self::new(batch, digests) }
     }
 }
 

@@ -23,7 +23,7 @@ const ROWS: u64 = 4;
 fn batch(from: i64) -> BufferedBatch {
     let schema = Arc::new(Schema::new(vec![Field::new("k", DataType::Int64, false)]));
     let rows = Int64Array::from_iter_values(from..from + ROWS as i64);
-    let buffered = BufferedBatch::new(RecordBatch::try_new(schema, vec![Arc::new(rows)]).unwrap());
+    let buffered = BufferedBatch::new(RecordBatch::try_new(schema, vec![Arc::new(rows)]).unwrap(), &Default::default());
     assert_eq!(buffered.bytes, BYTES);
     buffered
 }
@@ -275,7 +275,7 @@ fn a_failure_after_the_end_reaches_a_reader_that_is_not_through() {
 
 #[test]
 fn a_mark_is_the_last_key_taken_and_the_content_it_came_from() {
-    let by_key = |from: i64| BufferedBatch::by_key(batch(from).batch, Some(0));
+    let by_key = |from: i64| BufferedBatch::by_key(batch(from).batch, Some(0), &Default::default());
     let (mut buffer, _) = buffer(Buffering::Nothing, 1 << 20);
     buffer.reads(1, Some("one".into()));
     for from in [0, 4] {
@@ -300,5 +300,9 @@ fn a_mark_is_the_last_key_taken_and_the_content_it_came_from() {
     assert!(matches!(buffer.take(), Take::Batch(_)));
     assert_eq!(buffer.key_position(), None);
     assert!(!buffer.fence(4).has_key);
-    assert_eq!(BufferedBatch::by_key(batch(0).batch, Some(7)).key, None, "there is no such column");
+    assert_eq!(
+        BufferedBatch::by_key(batch(0).batch, Some(7), &Default::default()).key,
+        None,
+        "there is no such column"
+    );
 }

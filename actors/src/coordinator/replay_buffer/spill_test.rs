@@ -27,7 +27,7 @@ const BATCHES: i64 = 20;
 
 fn buffered(n: i64) -> BufferedBatch {
     let numbers: ArrayRef = Arc::new(Int64Array::from_iter_values(n * ROWS..(n + 1) * ROWS));
-    BufferedBatch::new(RecordBatch::try_from_iter([("n", numbers)]).unwrap())
+    BufferedBatch::new(RecordBatch::try_from_iter([("n", numbers)]).unwrap(), &Default::default())
 }
 
 /// Memory for two and a half batches.

@@ -144,7 +144,7 @@ fn row_of(arguments: &AttemptArguments) -> SubqueryRow {
         edge: arguments.edge,
         rule: arguments.options.rule.name().to_owned(),
         state: String::new(),
-        sql: arguments.plan.shown.as_ref().unwrap_or(&arguments.plan.sql).clone(),
+        sql: arguments.plan.text(),
         rows: None,
         bytes: None,
         elapsed_us: None,

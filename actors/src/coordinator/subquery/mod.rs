@@ -41,7 +41,7 @@ use super::{
 };
 use crate::{ports::planner::SubqueryPlan, rebatch::bytes_of};
 
-pub use receive::node_lost;
+pub use receive::{compression, node_lost};
 
 /// Restarts left to a query, its sub-queries and itself together. Clones are one budget.
 #[derive(Debug, Clone)]

@@ -123,6 +123,7 @@ async fn local(arguments: &AttemptArguments, entry: &AttemptEntry) -> Result<(),
             keyset: keyset(arguments)?,
             snapshot: arguments.snapshot.clone(),
             definitions: definitions(arguments),
+            part: plan.part,
         },
     };
     let answer = edge.query(subquery).await?;
@@ -131,7 +132,7 @@ async fn local(arguments: &AttemptArguments, entry: &AttemptEntry) -> Result<(),
     let mut batches = answer.rows;
     let mut rows = 0;
     while let Some(batch) = batches.next().await {
-        let buffered = BufferedBatch::by_key(batch?, key_column(plan));
+        let buffered = BufferedBatch::by_key(batch?, key_column(plan), &facts.digests);
         let count = buffered.batch.num_rows() as u64;
         entry.received(count, buffered.bytes);
         rows += count;
@@ -174,6 +175,7 @@ fn call(arguments: &AttemptArguments) -> Result<EdgeCall> {
         keyset: keyset(arguments)?,
         snapshot: arguments.snapshot.clone(),
         definitions: definitions(arguments),
+        part: plan.part,
     };
     let payload = wire::encode(&subquery, REQUEST_BYTES_MAX)?;
     let signature = ctx.mesh.sign(&payload);
@@ -209,7 +211,7 @@ fn began(arguments: &AttemptArguments, entry: &AttemptEntry, snapshot: Option<St
 }
 
 /// None on loopback, where bytes are cheaper than compressing them.
-fn compression(ctx: &NodeCtx, edge: NodeId) -> Compression {
+pub fn compression(ctx: &NodeCtx, edge: NodeId) -> Compression {
     let state = ctx.mesh.state();
     let address = state.member(edge).and_then(|member| member.address.parse::<std::net::SocketAddr>().ok());
     match address {
@@ -241,7 +243,7 @@ async fn receive(arguments: &AttemptArguments, entry: &AttemptEntry, reader: &mu
                 let batch = decoder.batch(payload.clone())?;
                 check.batch(batch.num_rows())?;
                 entry.received(batch.num_rows() as u64, payload.len() as u64);
-                let buffered = BufferedBatch::by_key(under(&plan.schema, batch)?, key_column(plan));
+                let buffered = BufferedBatch::by_key(under(&plan.schema, batch)?, key_column(plan), &facts.digests);
                 buffer.push(id.attempt, buffered).await?;
             }
             Some((FrameKind::Trailer, payload)) => {

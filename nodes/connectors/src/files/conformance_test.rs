@@ -60,7 +60,14 @@ impl Folder {
     pub(super) async fn connect_to(&self, below: &str, options: &[(&str, &str)]) -> Result<Arc<FilesConnector>> {
         let path = format!("{}/{below}", self.dir.path().display());
         let spec = spec(&[&[("path", path.trim_end_matches('/'))], options].concat());
-        Ok(Arc::new(FilesConnector::connect(&spec, spec.options.clone(), NodeMemory::new(1 << 30, 1 << 30)).await?))
+        Ok(Arc::new(
+            FilesConnector::connect(
+                &spec,
+                spec.options.clone(),
+                NodeMemory::new(1 << 30, 1 << 30).with_cache(64 << 20),
+            )
+            .await?,
+        ))
     }
 }
 

@@ -7,7 +7,7 @@ use datafusion::{
     common::{Statistics, stats::Precision},
     datasource::physical_plan::parquet::{Int96Coercer, metadata::DFParquetMetadata},
 };
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{ErrorCode, MeshError, Result, schema::RowGroups};
 use parquet::{
     arrow::arrow_reader::ParquetRecordBatchReaderBuilder, errors::ParquetError, file::metadata::ParquetMetaData,
 };
@@ -17,7 +17,7 @@ use super::{
     dictionary::distinct,
     footprint::Footprint,
     layout::{FileFacts, Format, TableFiles, refused},
-    ndjson,
+    ndjson, parts,
     rows::open,
     statistics::without_misleading,
     text_column::Sampled,
@@ -37,6 +37,8 @@ pub(super) struct Described {
     pub(super) statistics: Vec<Statistics>,
     /// Estimated distinct texts of each column of Parquet files.
     pub(super) distinct: Vec<Option<u64>>,
+    /// For Parquet files only.
+    pub(super) row_groups: Option<RowGroups>,
 }
 
 impl Described {
@@ -107,7 +109,16 @@ fn parquet_files(name: &str, files: &[FileFacts], settings: &Settings) -> Result
     };
     let distinct = schema.fields().iter().map(values).collect();
     let (sampled, unsupported) = Default::default();
-    Ok(Described { schema, sampled, unsupported, rows: RowCount::Exact(rows), footprint, statistics, distinct })
+    Ok(Described {
+        schema,
+        sampled,
+        unsupported,
+        rows: RowCount::Exact(rows),
+        footprint,
+        statistics,
+        distinct,
+        row_groups: Some(parts::row_groups(files, &footers)),
+    })
 }
 
 /// What a footer says about its columns. These are estimates for the choice between plans: no result is taken from them.
@@ -251,6 +262,7 @@ fn text_table(name: &str, columns: SampledColumns, nested: Vec<String>, rows: u6
         Field::new(column, declared.cloned().unwrap_or_else(|| sampled.data_type()), true)
     });
     Described {
+        row_groups: None,
         schema: Arc::new(Schema::new(fields.collect::<Vec<_>>())),
         sampled: declared.iter().map(Option::is_none).collect(),
         unsupported: nested.into_iter().map(|key| (key, "object or list".to_owned())).collect(),

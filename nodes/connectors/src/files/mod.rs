@@ -30,6 +30,7 @@
 //! **Memory.** A sub-query has the memory limit of a query (`limits.query_memory_bytes_max`), and fails (GL5004) if it
 //! needs more. A Parquet file is read one row group at a time: each thread holds the requested columns of one row group
 //! as they are in the file, and there are only as many threads as fit. Batches of wide rows have fewer rows.
+//! Columns that are searched for keys again and again are cached: see [`keyed`].
 //!
 //! The order of a sub-query's rows depends only on the files and the statement. Everyone who may query the source can
 //! read everything under `path`; links that lead out of it are refused.
@@ -41,10 +42,12 @@ mod dictionary;
 mod fault;
 mod footprint;
 mod json_line;
+mod keyed;
 mod layout;
 mod ndjson;
 mod number;
 mod parquet_reader;
+mod parts;
 mod provider;
 mod rows;
 mod run;
@@ -71,7 +74,7 @@ use std::{
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::edge::{Connector, ConnectorQuery, Options};
+use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options};
 use greylag_engine::NodeMemory;
 use greylag_protocol::{
     MeshError, Result, SourceName,
@@ -182,8 +185,8 @@ impl Source {
     }
 
     async fn fresh_snapshot(self: &Arc<Self>) -> Result<Arc<Snapshot>> {
-        let (settings, before) = (self.settings.clone(), self.latest());
-        let snapshot = Arc::new(blocking(move || Snapshot::take(&settings, before.as_deref())).await?);
+        let (settings, memory, before) = (self.settings.clone(), self.memory.clone(), self.latest());
+        let snapshot = Arc::new(blocking(move || Snapshot::take(&settings, &memory, before.as_deref())).await?);
         *self.snapshot.lock() = Some(snapshot.clone());
         Ok(snapshot)
     }
@@ -227,8 +230,13 @@ impl Connector for FilesConnector {
     }
 
     async fn query(&self, query: ConnectorQuery) -> Result<BatchStream> {
+        Ok(self.query_on(query, Basis::default()).await?.rows)
+    }
+
+    async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {
+        basis.check_no_snapshot()?;
         let name = self.source.name.clone();
-        let rows = run::run(self.source.clone(), query).await.map_err(|error| self.about(error))?;
-        Ok(rows.map_err(move |error| error.of_source(name.clone())).boxed())
+        let rows = run::run(self.source.clone(), query, basis.part).await.map_err(|error| self.about(error))?;
+        Ok(EdgeRows::plain(rows.map_err(move |error| error.of_source(name.clone())).boxed()))
     }
 }

@@ -5,14 +5,17 @@
 
 use std::{ops::Range, sync::Arc};
 
+use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use datafusion::{
     datasource::{
+        file_format::parquet::ParquetFormat,
         listing::PartitionedFile,
         physical_plan::{
-            ParquetFileReaderFactory,
+            ParquetFileReaderFactory, ParquetSource,
             parquet::{CachedParquetFileReaderFactory, CachedParquetMetaData},
         },
+        table_schema::TableSchema,
     },
     error::Result,
     execution::{
@@ -31,16 +34,35 @@ use parquet::{
 
 use super::statistics;
 
+/// Unit of `INT96` timestamps, as in [`describe`](super::describe). Nanoseconds, DataFusion's default, overflow before
+/// 1677 and after 2262.
+const INT96_UNIT: &str = "us";
+
 /// Creates a reader for each file of a scan.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct ChargedReaders {
-    pub(super) files: CachedParquetFileReaderFactory,
+    pub(super) files: Arc<CachedParquetFileReaderFactory>,
     /// The footer cache of `files`. It belongs to the snapshot: a longer-lived cache would confuse a file with another
     /// of the same size and time.
     pub(super) footers: Arc<FileMetadataCache>,
     pub(super) memory: Arc<dyn MemoryPool>,
     /// Bytes that decoding takes in addition to those read.
     pub(super) decoding: usize,
+    /// Set if only one file is read, and its footer has been read already. It may be too large for `footers`.
+    pub(super) footer: Option<Arc<ParquetMetaData>>,
+}
+
+impl ChargedReaders {
+    /// DataFusion's scan with these readers. With `filters_first`, other columns are read only for rows that match.
+    pub(super) fn source(self, schema: &SchemaRef, filters_first: bool) -> ParquetSource {
+        let mut options = ParquetFormat::default().with_force_view_types(false).options().clone();
+        options.global.coerce_int96 = Some(INT96_UNIT.to_owned());
+        options.global.pushdown_filters = filters_first;
+        options.global.reorder_filters = true;
+        ParquetSource::new(TableSchema::from(schema.clone()))
+            .with_table_parquet_options(options)
+            .with_parquet_file_reader_factory(Arc::new(self))
+    }
 }
 
 impl ParquetFileReaderFactory for ChargedReaders {
@@ -56,13 +78,14 @@ impl ParquetFileReaderFactory for ChargedReaders {
         let facts = file.object_meta.clone();
         let file = self.files.create_reader(partition, file, metadata_size_hint, metrics)?;
         let (footers, memory) = (self.footers.clone(), self.memory.clone());
-        Ok(Box::new(ChargedReader { file, facts, footers, memory, _decoding: decoding }))
+        Ok(Box::new(ChargedReader { file, facts, footer: self.footer.clone(), footers, memory, _decoding: decoding }))
     }
 }
 
 struct ChargedReader {
     file: Box<dyn AsyncFileReader + Send>,
     facts: ObjectMeta,
+    footer: Option<Arc<ParquetMetaData>>,
     footers: Arc<FileMetadataCache>,
     memory: Arc<dyn MemoryPool>,
     _decoding: MemoryReservation,
@@ -101,6 +124,9 @@ impl AsyncFileReader for ChargedReader {
         options: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, parquet::errors::Result<Arc<ParquetMetaData>>> {
         async move {
+            if let Some(footer) = &self.footer {
+                return Ok(footer.clone());
+            }
             let footer = self.file.get_metadata(options).await?;
             let trusted = statistics::without_misleading(footer.clone())?;
             if !Arc::ptr_eq(&footer, &trusted) {

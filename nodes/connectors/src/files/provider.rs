@@ -9,11 +9,9 @@ use datafusion::{
     catalog::{Session, TableProvider},
     common::Statistics,
     datasource::{
-        file_format::parquet::ParquetFormat,
         listing::PartitionedFile,
-        physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource, parquet::CachedParquetFileReaderFactory},
+        physical_plan::{FileGroup, FileScanConfigBuilder, parquet::CachedParquetFileReaderFactory},
         source::DataSourceExec,
-        table_schema::TableSchema,
     },
     error::{DataFusionError, Result},
     execution::{SendableRecordBatchStream, TaskContext, memory_pool::MemoryLimit, object_store::ObjectStoreUrl},
@@ -26,23 +24,22 @@ use datafusion::{
     },
 };
 use greylag_engine::session::files::is_join_key;
+use greylag_protocol::messages::edge::TablePart;
 use object_store::{ObjectMeta, path::Path as ObjectPath};
 
 use super::{
     csv::{CsvOptions, CsvRows},
     footprint::{Bytes, Footprint},
+    keyed::{FileNumber, KeyedScan, KeyedScanExec, TableCache},
     layout::{FileFacts, Format},
     ndjson::JsonRows,
     parquet_reader::ChargedReaders,
+    parts,
     rows::{Batches, Rows},
 };
 
 /// Batches buffered between the thread that reads a text file and the consumer.
 const CHANNEL_BATCHES: usize = 2;
-
-/// Unit of `INT96` timestamps, as in [`describe`](super::describe). Nanoseconds, DataFusion's default, overflow before
-/// 1677 and after 2262.
-const INT96_UNIT: &str = "us";
 
 /// The types in which Parquet files are read: texts as views of their pages, which need not be copied before it is known
 /// which rows remain.
@@ -62,23 +59,25 @@ pub(super) struct ParquetTable {
     /// Each with what is known of its rows.
     pub(super) files: Vec<(FileFacts, Arc<Statistics>)>,
     pub(super) footprint: Footprint,
+    pub(super) cache: Arc<TableCache>,
 }
 
 impl ParquetTable {
     fn partitioned(&self) -> Result<Vec<PartitionedFile>> {
-        let partitioned = |(file, statistics): &(FileFacts, Arc<Statistics>)| -> Result<PartitionedFile> {
-            let location = ObjectPath::from_absolute_path(&file.path)
-                .map_err(|error| DataFusionError::External(Box::new(error)))?;
-            let meta = ObjectMeta {
-                location,
-                last_modified: file.modified.into(),
-                size: file.bytes,
-                e_tag: None,
-                version: None,
+        let partitioned =
+            |(number, (file, statistics)): (usize, &(FileFacts, Arc<Statistics>))| -> Result<PartitionedFile> {
+                let location = ObjectPath::from_absolute_path(&file.path)
+                    .map_err(|error| DataFusionError::External(Box::new(error)))?;
+                let meta = ObjectMeta {
+                    location,
+                    last_modified: file.modified.into(),
+                    size: file.bytes,
+                    e_tag: None,
+                    version: None,
+                };
+                Ok(PartitionedFile::from(meta).with_statistics(statistics.clone()).with_extension(FileNumber(number)))
             };
-            Ok(PartitionedFile::from(meta).with_statistics(statistics.clone()))
-        };
-        self.files.iter().map(partitioned).collect()
+        self.files.iter().enumerate().map(partitioned).collect()
     }
 }
 
@@ -105,6 +104,13 @@ impl TableProvider for ParquetTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let statistics = Statistics::try_merge_iter(self.files.iter().map(|(_, known)| known.as_ref()), &self.schema)?;
+        let (files, statistics) = match state.config().get_extension::<TablePart>() {
+            // DataFusion would take exact numbers for those of the part.
+            Some(part) => {
+                (parts::part(&self.partitioned()?, part.index.into(), part.count.into()), statistics.to_inexact())
+            }
+            None => (self.partitioned()?, statistics),
+        };
         let desired = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let held = self.footprint.of(desired.iter().map(|at| self.schema.field(*at).name().as_str()));
         let environment = state.runtime_env();
@@ -112,22 +118,18 @@ impl TableProvider for ParquetTable {
         let url = ObjectStoreUrl::local_filesystem();
         let footers = environment.cache_manager.get_file_metadata_cache();
         let readers = ChargedReaders {
-            files: CachedParquetFileReaderFactory::new(environment.object_store(&url)?, footers.clone()),
+            files: Arc::new(CachedParquetFileReaderFactory::new(environment.object_store(&url)?, footers.clone())),
+            footer: None,
             footers,
             memory: environment.memory_pool.clone(),
             decoding: usize::try_from(held.decoding).unwrap_or(usize::MAX),
         };
-        let format = ParquetFormat::default().with_force_view_types(false);
-        let mut options = format.options().clone();
-        options.global.coerce_int96 = Some(INT96_UNIT.to_owned());
-        // The other columns are then read only for rows that match.
-        options.global.pushdown_filters = filters.iter().any(leaves_few_rows);
-        options.global.reorder_filters = true;
-        let source = ParquetSource::new(TableSchema::from(self.schema.clone()))
-            .with_table_parquet_options(options)
-            .with_parquet_file_reader_factory(Arc::new(readers));
+        if let Some(scan) = KeyedScan::of(state, self, desired, filters, &readers)? {
+            return Ok(Arc::new(KeyedScanExec::new(state, scan, &files, partitions, statistics)));
+        }
+        let source = readers.source(&self.schema, filters.iter().any(leaves_few_rows));
         let config = FileScanConfigBuilder::new(url, Arc::new(source))
-            .with_file_groups(FileGroup::new(self.partitioned()?).split_files(partitions))
+            .with_file_groups(FileGroup::new(files).split_files(partitions))
             .with_statistics(statistics)
             .with_projection_indices(projection.cloned())?
             .with_limit(limit)

@@ -13,26 +13,27 @@ use std::{
 
 use arrow::{
     array::{Array, ArrayRef, RecordBatch, RecordBatchOptions},
-    compute::{CastOptions, cast, cast_with_options},
+    compute::{BatchCoalescer, CastOptions, cast, cast_with_options},
     datatypes::{DataType, Field, Schema, SchemaRef},
 };
 use datafusion::{
     catalog::Session,
-    common::tree_node::TreeNodeRecursion,
-    execution::context::SQLOptions,
+    common::tree_node::{TreeNode, TreeNodeRecursion},
+    execution::{SendableRecordBatchStream, context::SQLOptions},
     logical_expr::LogicalPlan,
     physical_plan::{ExecutionPlan, ExecutionPlanProperties},
 };
-use futures::StreamExt;
+use futures::{Stream, StreamExt};
 use greylag_actors::{ports::edge::ConnectorQuery, stop::Stop};
 use greylag_engine::{QueryMemory, session::files::SubquerySession, stop::stoppable};
-use greylag_protocol::{ErrorCode, MeshError, Result, statement::BatchStream};
+use greylag_protocol::{ErrorCode, MeshError, Result, messages::edge::TablePart, statement::BatchStream};
 use tokio::{sync::mpsc, task::JoinSet, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     Source,
     fault::fault,
+    keyed::KeyedScanExec,
     layout::refused,
     snapshot::{Planned, Snapshot},
 };
@@ -46,28 +47,31 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 const BATCHES_ALIVE: usize = 8;
 
 /// Starts a sub-query.
-pub(super) async fn run(source: Arc<Source>, query: ConnectorQuery) -> Result<BatchStream> {
+pub(super) async fn run(source: Arc<Source>, query: ConnectorQuery, part: Option<TablePart>) -> Result<BatchStream> {
     let unwanted = query.cancel.child_token();
     let stop = Stop::new(unwanted.clone(), Some(Instant::now() + query.timeout));
     tokio::select! {
         biased;
         over = stop.requested() => Err(over),
-        started = start(source, query, stop.clone(), unwanted) => started,
+        started = start(source, query, part, stop.clone(), unwanted) => started,
     }
 }
 
 async fn start(
     source: Arc<Source>,
     query: ConnectorQuery,
+    part: Option<TablePart>,
     stop: Stop,
     unwanted: CancellationToken,
 ) -> Result<BatchStream> {
-    let (snapshot, planned) = planned(&source, &query.sql).await?;
+    let (snapshot, planned) = planned(&source, &query.sql, part).await?;
     let memory = source.memory.query();
     let batch_rows = batch_rows(&planned.plan, &snapshot, &memory).map_err(fault)?.min(query.batch_rows.max(1));
-    let session = SubquerySession::new(snapshot.session.clone(), memory.clone(), batch_rows, planned.keeps_order);
+    let session =
+        SubquerySession::new(snapshot.session.clone(), memory.clone(), batch_rows, planned.keeps_order).for_part(part);
     let plan = session.operators(&planned.plan).await.map_err(fault)?;
     let casts = casts(&plan, &query.schema)?;
+    let is_uneven = planned.keeps_order && plan.exists(|node| Ok(node.is::<KeyedScanExec>())).map_err(fault)?;
     let plan = stoppable(plan, &stop).map_err(fault)?;
     let context = session.task_ctx();
     let mut tasks = JoinSet::new();
@@ -82,7 +86,7 @@ async fn start(
             tokio::select! {
                 biased;
                 _ = stop.requested() => false,
-                () = read(plan, at, context, memory, batches) => true,
+                () = read(plan, at, context, is_uneven, memory, batches) => true,
             }
         });
     }
@@ -110,8 +114,8 @@ async fn start(
     })))
 }
 
-/// The plan, over a snapshot that is current for the tables that it reads.
-async fn planned(source: &Arc<Source>, sql: &str) -> Result<(Arc<Snapshot>, Arc<Planned>)> {
+/// The plan, over a snapshot that is current for the tables that it reads. GL3015 if the part is one of other files.
+async fn planned(source: &Arc<Source>, sql: &str, part: Option<TablePart>) -> Result<(Arc<Snapshot>, Arc<Planned>)> {
     let mut snapshot = source.snapshot().await?;
     // Files may keep changing, so the snapshot is refreshed only once per sub-query.
     for last in [false, true] {
@@ -126,8 +130,14 @@ async fn planned(source: &Arc<Source>, sql: &str) -> Result<(Arc<Snapshot>, Arc<
                 snapshot.keep(sql, Planned { plan, tables, keeps_order })
             }
         };
-        if source.is_current(&snapshot, &planned.tables).await? {
+        let digests = planned.tables.iter().map(|table| snapshot.row_groups(table).map(|groups| groups.digest));
+        let has_part = part.is_none_or(|part| part.row_groups.is_some() && digests.eq([part.row_groups]));
+        if has_part && source.is_current(&snapshot, &planned.tables).await? {
             return Ok((snapshot, planned));
+        }
+        if last && !has_part {
+            let message = "the files of a table are not those that were divided into parts";
+            return Err(MeshError::new(ErrorCode::TablesChanged, message));
         }
         if !last {
             snapshot = source.fresh_snapshot().await?;
@@ -187,15 +197,19 @@ fn tables(plan: &LogicalPlan, snapshot: &Snapshot) -> Result<BTreeSet<String>> {
     }
 }
 
+/// Reads one partition. `is_uneven` if the sizes of its batches may differ from run to run.
 async fn read(
     plan: Arc<dyn ExecutionPlan>,
     partition: usize,
     context: Arc<datafusion::execution::TaskContext>,
+    is_uneven: bool,
     memory: QueryMemory,
     to: mpsc::Sender<Result<RecordBatch>>,
 ) {
+    let batch_rows = context.session_config().batch_size();
     let mut stream = match plan.execute(partition, context) {
-        Ok(stream) => stream,
+        Ok(stream) if is_uneven => even(stream, batch_rows).boxed(),
+        Ok(stream) => stream.boxed(),
         Err(error) => {
             let _ = to.send(Err(fault(error))).await;
             return;
@@ -208,6 +222,20 @@ async fn read(
             return;
         }
     }
+}
+
+/// The same rows in batches of one size. Partitions take turns by batch, so their sizes decide the order of the result.
+fn even(batches: SendableRecordBatchStream, rows: usize) -> impl Stream<Item = datafusion::error::Result<RecordBatch>> {
+    let collected = BatchCoalescer::new(batches.schema(), rows);
+    futures::stream::try_unfold((batches.fuse(), collected), |(mut batches, mut collected)| async {
+        while !collected.has_completed_batch() && !batches.is_done() {
+            match batches.next().await {
+                Some(batch) => collected.push_batch(batch?)?,
+                None => collected.finish_buffered_batch()?,
+            }
+        }
+        Ok(collected.next_completed_batch().map(|batch| (batch, (batches, collected))))
+    })
 }
 
 /// The type in which a column leaves the plan: a view would hold on to the pages of all rows that were read.

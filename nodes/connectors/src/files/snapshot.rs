@@ -13,12 +13,12 @@ use datafusion::{
     logical_expr::LogicalPlan,
 };
 use greylag_engine::{
-    number,
+    NodeMemory, number,
     session::files::{FilesConfig, for_files},
 };
 use greylag_protocol::{
     MeshError, Result,
-    schema::{NativeColumn, TableSchema, WireSchema},
+    schema::{NativeColumn, RowGroups, TableSchema, WireSchema},
 };
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -27,6 +27,7 @@ use super::{
     Settings,
     describe::{Described, describe},
     fault::fault,
+    keyed::TableCache,
     layout::{Format, TableFiles, discover},
     provider::{ParquetTable, TextTable, as_read},
 };
@@ -70,7 +71,7 @@ struct Table {
 
 impl Snapshot {
     /// Lists and describes all files. Reuses the tables of `before` whose files have not changed. Blocks.
-    pub(super) fn take(settings: &Settings, before: Option<&Snapshot>) -> Result<Self> {
+    pub(super) fn take(settings: &Settings, memory: &NodeMemory, before: Option<&Snapshot>) -> Result<Self> {
         let session = for_files(&FilesConfig {
             target_partitions: std::thread::available_parallelism().map_or(1, usize::from).min(PARTITIONS_MAX),
             batch_rows: BATCH_ROWS,
@@ -82,7 +83,7 @@ impl Snapshot {
             let known = before.and_then(|before| before.tables.get(&name)).filter(|table| table.files == files);
             let table = match known {
                 Some(table) => table.clone(),
-                None => Arc::new(Table::of(&name, files, settings)?),
+                None => Arc::new(Table::of(&name, files, settings, memory)?),
             };
             schema.register_table(name.clone(), table.provider.clone()).map_err(fault)?;
             tables.insert(name, table);
@@ -117,6 +118,11 @@ impl Snapshot {
         Ok(true)
     }
 
+    /// `None` unless it is a table of Parquet files.
+    pub(super) fn row_groups(&self, table: &str) -> Option<RowGroups> {
+        self.tables.get(table)?.described.row_groups
+    }
+
     pub(super) fn has(&self, table: &str) -> bool {
         self.tables.contains_key(table)
     }
@@ -137,7 +143,7 @@ impl Snapshot {
 }
 
 impl Table {
-    fn of(name: &str, files: TableFiles, settings: &Settings) -> Result<Self> {
+    fn of(name: &str, files: TableFiles, settings: &Settings, memory: &NodeMemory) -> Result<Self> {
         let described = describe(name, &files, settings)?;
         let provider: Arc<dyn TableProvider> = match files.format {
             Format::Parquet => {
@@ -148,6 +154,7 @@ impl Table {
                     schema: if is_wide { described.schema.clone() } else { as_read(&described.schema) },
                     files: files.files.iter().cloned().zip(statistics).collect(),
                     footprint: described.footprint.clone(),
+                    cache: Arc::new(TableCache::new(memory.clone())),
                 })
             }
             format => Arc::new(TextTable {
@@ -188,6 +195,7 @@ impl Table {
             unique: Vec::new(),
             rows: Some(self.described.rows.value()),
             bytes: Some(self.files.bytes()),
+            row_groups: self.described.row_groups,
             definition: String::new(),
             unsupported: self.described.unsupported.clone(),
             comment: None,

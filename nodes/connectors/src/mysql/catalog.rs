@@ -230,6 +230,7 @@ impl Building {
             unique,
             rows: self.rows,
             bytes: self.bytes,
+            row_groups: None,
             definition: self.definition,
             unsupported: self.unsupported,
             comment: self.comment,

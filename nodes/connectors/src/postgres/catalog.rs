@@ -291,6 +291,7 @@ impl Building {
             unique,
             rows,
             bytes: self.bytes,
+            row_groups: None,
             definition: self.definition,
             unsupported: self.unsupported,
             comment: self.comment,

@@ -227,7 +227,7 @@ impl Connector for PostgresConnector {
     }
 
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {
-        let Basis { keyset, snapshot, definitions } = basis;
+        let Basis { keyset, snapshot, definitions, .. } = basis;
         let definitions = Definitions::new(&definitions, snapshot.is_some());
         self.run(query, View { shared: snapshot, keyset, definitions }).await
     }

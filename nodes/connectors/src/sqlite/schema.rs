@@ -133,6 +133,7 @@ fn describe_table(
         unique: keys::unique(columns, &indexes),
         rows: statistics.rows,
         bytes: None,
+        row_groups: None,
         definition: definition(connection, &table.name)?,
         unsupported,
         comment: None,

@@ -277,6 +277,7 @@ mod tests {
             unique: vec![],
             rows: None,
             bytes: None,
+            row_groups: None,
             definition: String::new(),
             unsupported: vec![],
             comment: None,

@@ -29,7 +29,6 @@ use crate::{
     optimized::Optimized,
     parameters::Parameters,
     plan::{Executable, QueryPlan},
-    pushdown::EdgeWork,
     session::Sessions,
     statement::parsed,
     trees::rewriter,
@@ -64,8 +63,7 @@ impl Generic {
         let state = self.sessions.statement(request);
         let parameters = self.parameters.schema();
         let own = Schema::new(parameters.fields().iter().take(self.own).cloned().collect::<Vec<_>>());
-        let work = EdgeWork::of(request);
-        QueryPlan::of(&self.sessions, state, optimized, work, Arc::new(own), StepTimes::default()).await.map(Some)
+        QueryPlan::of(&self.sessions, state, optimized, request, Arc::new(own), StepTimes::default()).await.map(Some)
     }
 
     fn values(&self, request: &PlanRequest) -> Result<Option<Vec<ScalarValue>>> {

@@ -19,6 +19,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use datafusion::{common::Result, physical_expr::expressions::DynamicFilterPhysicalExpr};
 
 use self::seen::SeenKeys;
+pub use self::set::{SearchedKeys, key_condition};
 pub(crate) use self::{
     attach::attach,
     required::{Keys, Required},

@@ -1,19 +1,20 @@
 //! Integer join keys in the form that edges which read files understand: a call of [`FUNCTION`] with all keys in one
 //! literal. An `IN` list of thousands of values would take longer to plan than the files take to read.
 
-use std::{hash::Hash, sync::Arc};
+use std::{hash::Hash, ops::RangeInclusive, sync::Arc};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array},
     buffer::BooleanBuffer,
     compute::cast,
     datatypes::{DataType, Int64Type},
+    util::bit_iterator::BitIndexIterator,
 };
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use datafusion::{
-    common::{HashSet, Result, ScalarValue, exec_err, plan_err},
+    common::{Column, HashSet, Result, ScalarValue, exec_err, plan_err},
     logical_expr::{
-        ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+        BinaryExpr, ColumnarValue, Expr, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
         expr::ScalarFunction,
         simplify::{ExprSimplifyResult, SimplifyContext},
     },
@@ -21,7 +22,11 @@ use datafusion::{
 use greylag_protocol::{frame::REQUEST_BYTES_MAX, wire};
 use serde::{Deserialize, Serialize};
 
-use crate::{error::external, thresholds::KEY_RANGE_MAX};
+use crate::{
+    error::external,
+    numbers::number,
+    thresholds::{KEY_RANGE_MAX, PRUNING_KEYS_MAX},
+};
 
 /// `is_join_key(column, 'keys')`: only sessions for files have it.
 pub(crate) const FUNCTION: &str = "is_join_key";
@@ -80,47 +85,115 @@ fn bits(keys: &[i64], least: i64, greatest: i64) -> Vec<u8> {
     bits
 }
 
-/// The set, ready to be searched. Bits are found several times faster than members, so they are used wherever they fit
-/// in memory, also if they would be too long for a statement.
+/// Keys that are ready to be searched.
 #[derive(Debug)]
-enum Searched {
-    Bits { least: i64, bits: Vec<u8> },
-    Members(HashSet<i64>),
+pub struct SearchedKeys {
+    members: Members,
+    /// No key lies outside.
+    range: RangeInclusive<i64>,
+    /// All of them, unless they are many.
+    ascending: Option<Vec<i64>>,
 }
 
-impl From<&KeySet> for Searched {
+/// Bits are found several times faster than hashes, so they are used wherever they fit in memory, also if they would be
+/// too long for a statement.
+#[derive(Debug)]
+enum Members {
+    /// From the start of the range, and then a byte without keys.
+    Bits(Vec<u8>),
+    Hashed(HashSet<i64>),
+}
+
+impl Members {
+    fn bits(bits: &[u8]) -> Self {
+        Self::Bits([bits, &[0]].concat())
+    }
+}
+
+impl From<&KeySet> for SearchedKeys {
     fn from(keys: &KeySet) -> Self {
         match keys {
-            KeySet::Bits { least, bits } => Self::Bits { least: *least, bits: bits.clone() },
+            KeySet::Bits { least, bits } => {
+                let all = BitIndexIterator::new(bits, 0, bits.len() * 8).map(|at| least.saturating_add(at as i64));
+                let ascending = (keys.len() <= PRUNING_KEYS_MAX).then(|| all.collect());
+                let range = *least..=least.saturating_add(bits.len() as i64 * 8);
+                Self { members: Members::bits(bits), range, ascending }
+            }
             KeySet::Steps(steps) => {
-                let members = steps.iter().scan(0_i64, |key, step| {
+                let all = steps.iter().scan(0_i64, |key, step| {
                     *key = key.wrapping_add(*step);
                     Some(*key)
                 });
-                let members: Vec<i64> = members.collect();
-                match members.first().zip(members.last()) {
-                    Some((least, greatest)) if greatest.abs_diff(*least) <= KEY_RANGE_MAX => {
-                        Self::Bits { least: *least, bits: bits(&members, *least, *greatest) }
-                    }
-                    _ => Self::Members(members.into_iter().collect()),
-                }
+                Self::of(all.collect())
             }
         }
     }
 }
 
-impl Searched {
-    fn contains(&self, values: &Int64Array) -> BooleanArray {
-        let numbers = values.values();
-        let found = match self {
-            // Numbers below the least become the largest, which no set has.
-            Self::Bits { least, bits } => BooleanBuffer::collect_bool(values.len(), |row| {
-                let at = numbers[row].wrapping_sub(*least) as u64;
-                bits.get((at >> 3) as usize).is_some_and(|byte| byte >> (at & 7) & 1 == 1)
-            }),
-            Self::Members(members) => BooleanBuffer::collect_bool(values.len(), |row| members.contains(&numbers[row])),
+impl SearchedKeys {
+    fn of(mut keys: Vec<i64>) -> Self {
+        keys.sort_unstable();
+        let (least, greatest) = keys.first().copied().zip(keys.last().copied()).unwrap_or_default();
+        let members = match greatest.abs_diff(least) {
+            ..=KEY_RANGE_MAX => Members::bits(&bits(&keys, least, greatest)),
+            _ => Members::Hashed(keys.iter().copied().collect()),
         };
-        BooleanArray::new(found, values.nulls().cloned())
+        Self { members, range: least..=greatest, ascending: Some(keys) }
+    }
+
+    /// The column and the keys of a condition that holds only if the column has one of them: the keys of a join, or one
+    /// integer or date.
+    pub fn of_condition(condition: &Expr) -> Option<(&Column, Arc<Self>)> {
+        match condition {
+            Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => {
+                Some((left.try_as_col()?, Arc::new(Self::of(vec![number(right.as_literal()?)?]))))
+            }
+            Expr::ScalarFunction(call) => {
+                let (_, keys) = call.func.inner().downcast_ref::<IsJoinKey>()?.keys.as_ref()?;
+                Some((call.args.first()?.try_as_col()?, Arc::clone(keys)))
+            }
+            _ => None,
+        }
+    }
+
+    /// The keys within a range. `None` if there are too many to list them.
+    pub fn within(&self, range: &RangeInclusive<i64>) -> Option<&[i64]> {
+        let keys = self.ascending.as_ref()?;
+        let keys = &keys[keys.partition_point(|key| key < range.start())..];
+        Some(&keys[..keys.partition_point(|key| key <= range.end())])
+    }
+
+    /// Whether a key may lie within a range.
+    pub fn overlaps(&self, range: &RangeInclusive<i64>) -> bool {
+        match self.within(range) {
+            Some(keys) => !keys.is_empty(),
+            None => range.start() <= self.range.end() && self.range.start() <= range.end(),
+        }
+    }
+
+    /// For each value, whether its number is one of the keys.
+    pub fn find<T: Copy>(&self, values: &[T], number: impl Fn(T) -> i64) -> BooleanBuffer {
+        let least = *self.range.start();
+        match &self.members {
+            Members::Bits(bits) => {
+                // Without a branch, which would often be guessed wrong: numbers outside the range find the last byte.
+                let Some(last) = bits.len().checked_sub(1) else { return BooleanBuffer::new_unset(values.len()) };
+                let add = |word: u64, value: &T| {
+                    let at = number(*value).wrapping_sub(least) as u64;
+                    let byte = bits[(at >> 3).min(last as u64) as usize];
+                    word << 1 | u64::from(byte) >> (at & 7) & 1
+                };
+                let words: Vec<u64> = values.chunks(64).map(|some| some.iter().rfold(0, add).to_le()).collect();
+                BooleanBuffer::new(words.into(), 0, values.len())
+            }
+            Members::Hashed(keys) => {
+                BooleanBuffer::collect_bool(values.len(), |row| keys.contains(&number(values[row])))
+            }
+        }
+    }
+
+    fn contains(&self, values: &Int64Array) -> BooleanArray {
+        BooleanArray::new(self.find(values.values(), |value| value), values.nulls().cloned())
     }
 }
 
@@ -128,7 +201,7 @@ impl Searched {
 #[derive(Debug, Clone)]
 struct IsJoinKey {
     signature: Signature,
-    keys: Option<(KeySet, Arc<Searched>)>,
+    keys: Option<(KeySet, Arc<SearchedKeys>)>,
 }
 
 impl IsJoinKey {
@@ -149,6 +222,11 @@ impl Hash for IsJoinKey {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         self.key().hash(state);
     }
+}
+
+/// The condition that a column has one of these keys, as it is sent to an edge. `keys` ascend, each once.
+pub fn key_condition(column: &str, keys: &[i64]) -> greylag_protocol::Result<String> {
+    Ok(format!("{FUNCTION}({column}, '{}')", KeySet::of(keys).text()?))
 }
 
 pub(crate) fn function() -> ScalarUDF {
@@ -179,7 +257,7 @@ impl ScalarUDFImpl for IsJoinKey {
             return Ok(ExprSimplifyResult::Original(args));
         };
         let keys = KeySet::parse(text)?;
-        let keys = Some((keys.clone(), Arc::new(Searched::from(&keys))));
+        let keys = Some((keys.clone(), Arc::new(SearchedKeys::from(&keys))));
         let func = Arc::new(ScalarUDF::new_from_impl(Self { signature: self.signature.clone(), keys }));
         let call = ScalarFunction { func, args: vec![column.clone()] };
         Ok(ExprSimplifyResult::Simplified(Expr::ScalarFunction(call)))
@@ -210,9 +288,13 @@ mod tests {
             assert_eq!(read, set);
             let around = keys.iter().flat_map(|key| [key.saturating_sub(1), *key, key.saturating_add(1)]);
             let values: Int64Array = around.map(Some).chain([None]).collect();
-            let found = Searched::from(&read).contains(&values);
+            let found = SearchedKeys::from(&read).contains(&values);
             for row in 0..values.len() - 1 {
                 assert_eq!(found.value(row), keys.contains(&values.value(row)), "{}", values.value(row));
+            }
+            for key in values.iter().flatten() {
+                let range = key..=key.saturating_add(3);
+                assert_eq!(SearchedKeys::from(&read).overlaps(&range), keys.iter().any(|key| range.contains(key)));
             }
             assert!(found.is_null(values.len() - 1));
         }

@@ -9,6 +9,7 @@
 //! INVARIANT: the node counts what a query holds until it is released; dropping a query releases everything.
 
 mod account;
+mod cache;
 mod charged;
 mod growth;
 mod multiplied;
@@ -36,29 +37,37 @@ use datafusion::{
 };
 use greylag_protocol::{ErrorCode, MeshError};
 
-use self::sorts::{Shares, Sorts};
+pub use self::cache::{CacheKey, Cached};
 pub(crate) use self::{
     account::Account,
     growth::{Growth, Row},
     multiplied::bounded,
     plan::{ChargeConstants, charge, charge_expr, plain},
 };
+use self::{
+    cache::Cache,
+    sorts::{Shares, Sorts},
+};
 
 /// The fraction `1 / BATCHES_PART` of a query's memory is reserved for results of functions. Operators that can spill
 /// take all the rest, and would leave nothing for the next batch.
 const BATCHES_PART: usize = 8;
 const BATCHES_BYTES_MAX: usize = 64 << 20;
+/// The cache is at most `1 / CACHE_PART` of a query's memory, so that lowering that limit makes the whole node smaller.
+const CACHE_PART: usize = 4;
 
 /// The memory limit for all queries of a node together.
 #[derive(Debug)]
 pub(crate) struct NodeBudget {
     used: AtomicUsize,
     limit: usize,
+    /// Uses what queries leave of the limit.
+    cache: Cache,
 }
 
 impl NodeBudget {
     pub(crate) fn new(limit: usize) -> Self {
-        Self { used: AtomicUsize::new(0), limit }
+        Self { used: AtomicUsize::new(0), limit, cache: Cache::new() }
     }
 
     pub(crate) fn used(&self) -> usize {
@@ -67,11 +76,18 @@ impl NodeBudget {
 
     fn try_take(&self, bytes: usize) -> bool {
         let take = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= self.limit);
-        self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+        let taken = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok();
+        self.cache.shrink_to(self.left());
+        taken
     }
 
     fn take(&self, bytes: usize) {
         self.used.fetch_add(bytes, Ordering::Relaxed);
+        self.cache.shrink_to(self.left());
+    }
+
+    fn left(&self) -> usize {
+        self.limit.saturating_sub(self.used())
     }
 
     fn give_back(&self, bytes: usize) {
@@ -84,12 +100,43 @@ impl NodeBudget {
 pub struct NodeMemory {
     budget: Arc<NodeBudget>,
     query_bytes_max: usize,
+    cache_bytes_max: usize,
 }
 
 impl NodeMemory {
     /// The limits in bytes for all queries together, and for each.
     pub fn new(node_bytes_max: usize, query_bytes_max: usize) -> Self {
-        Self { budget: Arc::new(NodeBudget::new(node_bytes_max)), query_bytes_max }
+        Self { budget: Arc::new(NodeBudget::new(node_bytes_max)), query_bytes_max, cache_bytes_max: 0 }
+    }
+
+    /// The same memory, of which columns of files may take so many bytes, and at most a quarter of one query's limit.
+    pub fn with_cache(self, bytes_max: usize) -> Self {
+        Self { cache_bytes_max: bytes_max.min(self.query_bytes_max / CACHE_PART), ..self }
+    }
+
+    /// Bytes that the cache may have at the moment.
+    pub fn cache_capacity(&self) -> usize {
+        self.cache_bytes_max.min(self.budget.left())
+    }
+
+    /// Bytes that the cache has.
+    pub fn cache_used(&self) -> usize {
+        self.budget.cache.bytes()
+    }
+
+    pub fn cached(&self, key: &CacheKey) -> Option<Cached> {
+        self.budget.cache.get(key)
+    }
+
+    /// Keeps a value of so many bytes until its memory is needed for something else.
+    pub fn cache(&self, key: CacheKey, cached: Cached, bytes: usize) {
+        self.budget.cache.put(key, cached, bytes);
+        self.budget.cache.shrink_to(self.cache_capacity());
+    }
+
+    /// Drops what is cached of a [`CacheKey::table`].
+    pub fn forget(&self, table: u64) {
+        self.budget.cache.forget(table);
     }
 
     /// Memory for one more query, or for one sub-query of another node.
@@ -287,6 +334,20 @@ mod tests {
         assert_eq!(node.used(), 400);
         drop(second);
         assert_eq!(node.used(), 0);
+    }
+
+    #[test]
+    fn the_cache_gives_way_to_queries() {
+        let memory = NodeMemory::new(100_000, 200_000).with_cache(35_000);
+        let key = |column| CacheKey { table: 1, file: 0, row_group: 0, column };
+        let kept = || (0..4).filter(|column| memory.cached(&key(*column)).is_some()).collect::<Vec<_>>();
+        (0..4).for_each(|column| memory.cache(key(column), Cached::Read, 10_000));
+        assert_eq!(kept(), [1, 2, 3]);
+        let join = MemoryConsumer::new("join").register(memory.query().operators());
+        join.try_grow(85_000).unwrap();
+        assert_eq!(kept(), [3]);
+        memory.forget(1);
+        assert_eq!(memory.cache_used(), 0);
     }
 
     #[test]

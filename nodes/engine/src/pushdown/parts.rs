@@ -1,6 +1,11 @@
-//! Reads a large table of PostgreSQL in several parts at a time. A server process sends rows on one core, and sending
-//! them takes longer than finding them. Each part is a range of the table's pages, and a sub-query of its own, with its
-//! own stream and its own restarts; all parts read one snapshot (`crate::snapshots`), so no row is missed or read twice.
+//! Reads a large table in several parts at a time. Each part is a sub-query of its own, with its own stream and its own
+//! restarts, and possibly at another edge.
+//!
+//! A part of a PostgreSQL table is a range of its pages: a server process sends rows on one core, and sending them takes
+//! longer than finding them. A part of Parquet files is a range of their row groups.
+//!
+//! INVARIANT: no row is missed or read twice. The parts of a database read one snapshot (`crate::snapshots`), and those
+//! of files name the row groups that they divide. If either is gone, the statement is planned again without parts.
 
 use std::sync::Arc;
 
@@ -8,13 +13,16 @@ use datafusion::{
     common::DFSchemaRef,
     logical_expr::{LogicalPlan, Union},
 };
-use greylag_protocol::schema::{Dialect, SourceSchema};
+use greylag_protocol::{
+    messages::edge::TablePart,
+    schema::{Dialect, SourceSchema},
+};
 
 use super::{
     ir::{BinaryOp, Scalar},
     remote_plan::RemotePlan,
 };
-use crate::thresholds::PART_ROWS_MIN;
+use crate::thresholds::{FILE_PART_ROWS_MIN, PART_ROWS_MIN};
 
 /// Bytes of a page, unless PostgreSQL was compiled with another size: then the parts are of unequal size.
 const PAGE_BYTES: u64 = 8192;
@@ -23,25 +31,40 @@ const VERSION_MIN: u32 = 14;
 
 /// The parts of a scan, at most so many. Only one if it is not worth it, or if the rows are more than those of a table.
 pub(super) fn of(remote_plan: RemotePlan, most: usize) -> Vec<RemotePlan> {
-    let is_table = remote_plan.is_rows() && remote_plan.joins.is_empty() && remote_plan.pushed.is_empty();
     let rows = remote_plan.rows.unwrap_or_default();
     let pages = remote_plan.bytes.unwrap_or_default() / PAGE_BYTES;
-    let parts = (rows / PART_ROWS_MIN).min(most as f64) as u64;
-    if !is_table || parts < 2 || pages < parts || !reads_pages(&remote_plan.source) {
+    let worth = match remote_plan.row_groups {
+        _ if !remote_plan.is_rows() || remote_plan.tables() > 1 => 1,
+        Some(groups) => groups.count.min((rows / FILE_PART_ROWS_MIN) as u64),
+        // An index may serve a condition better than a range of pages.
+        None if remote_plan.pushed.is_empty() && reads_pages(&remote_plan.source) => {
+            pages.min((rows / PART_ROWS_MIN) as u64)
+        }
+        None => 1,
+    };
+    let count = worth.min(most as u64) as u32;
+    if count < 2 {
         return vec![remote_plan];
     }
-    let page = |part: u64| Scalar::Page(pages / parts * part);
-    let position = || Scalar::Column { table: remote_plan.from.id, name: "ctid".to_owned() };
-    let part = |part: u64| {
-        let mut plan = remote_plan.clone();
-        let from = (part > 0).then(|| Scalar::binary(BinaryOp::GtEq, position(), page(part)));
-        // The last part has no end, because the table may have grown.
-        let to = (part + 1 < parts).then(|| Scalar::binary(BinaryOp::Lt, position(), page(part + 1)));
-        plan.semi.extend(from.into_iter().chain(to));
-        plan.rows = Some(rows / parts as f64);
+    let part = |index| {
+        let part = TablePart { index, count, row_groups: remote_plan.row_groups.map(|groups| groups.digest) };
+        let mut plan = RemotePlan { part: Some(part), rows: Some(rows / f64::from(count)), ..remote_plan.clone() };
+        if part.row_groups.is_none() {
+            plan.semi.extend(page_range(plan.from.id, pages, part));
+        }
         plan
     };
-    (0..parts).map(part).collect()
+    (0..count).map(part).collect()
+}
+
+/// The conditions that select a part of a table with so many pages.
+fn page_range(table: u32, pages: u64, TablePart { index, count, .. }: TablePart) -> impl Iterator<Item = Scalar> {
+    let page = |index: u32| Scalar::Page(pages / u64::from(count) * u64::from(index));
+    let position = || Scalar::Column { table, name: "ctid".to_owned() };
+    let from = (index > 0).then(|| Scalar::binary(BinaryOp::GtEq, position(), page(index)));
+    // The last part has no end, because the table may have grown.
+    let to = (index + 1 < count).then(|| Scalar::binary(BinaryOp::Lt, position(), page(index + 1)));
+    from.into_iter().chain(to)
 }
 
 fn reads_pages(source: &SourceSchema) -> bool {

@@ -18,7 +18,10 @@ use datafusion::{
     logical_expr::{Expr, Extension, Filter, LogicalPlan, Projection, TableScan, utils::conjunction},
 };
 use greylag_actors::ports::planner::KeysetPlan;
-use greylag_protocol::schema::SourceSchema;
+use greylag_protocol::{
+    messages::edge::TablePart,
+    schema::{RowGroups, SourceSchema},
+};
 
 use super::{
     capability,
@@ -75,6 +78,10 @@ pub(crate) struct RemotePlan {
     pub(crate) rows_whole: Option<f64>,
     /// Size of the only table.
     pub(crate) bytes: Option<u64>,
+    /// Of the only table.
+    pub(crate) row_groups: Option<RowGroups>,
+    /// Set if only a part of that table is read.
+    pub(crate) part: Option<TablePart>,
     /// See [`SourceQuery::sends_hidden_rows`].
     pub(crate) sends_hidden_rows: bool,
 }
@@ -130,6 +137,8 @@ impl RemotePlan {
             rows,
             rows_whole: rows,
             bytes: described.bytes,
+            row_groups: described.row_groups,
+            part: None,
             sends_hidden_rows: false,
         }
     }
@@ -291,7 +300,7 @@ impl RemotePlan {
             dialect: self.source.dialect,
             select,
             columns: columns.iter().map(|at| self.base[*at].clone()).collect(),
-            rows: self.rows,
+            rows: self.rows.map(|rows| rows * self.part.map_or(1.0, |part| part.count.into())),
             sends_hidden_rows: self.sends_hidden_rows,
         };
         let sql = query.sql().map_err(external)?;
@@ -316,6 +325,7 @@ impl RemotePlan {
             source: self.source.source.clone(),
             dialect: self.source.dialect,
             sql,
+            part: self.part,
             key,
             definitions: self.definitions.iter().filter(|definition| !definition.is_empty()).cloned().collect(),
             keyset: key.and_then(|key| self.keyset(key, &query)),

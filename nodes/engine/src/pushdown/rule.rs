@@ -53,7 +53,7 @@ pub(crate) enum EdgeWork {
 
 impl EdgeWork {
     pub(crate) fn of(request: &PlanRequest) -> Self {
-        match (request.saving.edges_only_read, request.options.resumable) {
+        match (request.fallback.edges_only_read, request.options.resumable) {
             (true, _) => Self::Read,
             (false, true) => Self::Group,
             (false, false) => Self::Join,

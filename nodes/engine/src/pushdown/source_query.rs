@@ -27,7 +27,7 @@ pub(crate) struct SourceQuery {
     pub(super) select: Select,
     /// By position in the result.
     pub(super) columns: Vec<BaseColumn>,
-    /// Estimated rows.
+    /// Estimated rows, of all parts together.
     pub(super) rows: Option<f64>,
     /// Whether rows that a row filter hides are removed only here, and not by the source. More conditions would then
     /// select among hidden rows, and the time that they take would reveal them.

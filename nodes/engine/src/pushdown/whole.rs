@@ -138,6 +138,7 @@ impl Whole {
             dialect: source.dialect,
             sql: query.sql().map_err(external)?,
             key: None,
+            part: None,
             definitions: Vec::new(),
             keyset: None,
             row_bytes: fields.iter().map(|field| width(field.data_type())).sum(),

@@ -23,7 +23,7 @@ use datafusion::{
     physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner},
     prelude::{SessionConfig, SessionContext},
 };
-use greylag_protocol::Result;
+use greylag_protocol::{Result, messages::edge::TablePart};
 
 use super::fixed;
 use crate::{
@@ -121,6 +121,16 @@ impl SubquerySession {
             planner: Arc::new(FilesPlanner { memory }),
             snapshot,
         }
+    }
+
+    /// The session of a run that reads a part of its table, with that part of the cores. The table finds the part among
+    /// the extensions of the configuration.
+    pub fn for_part(mut self, part: Option<TablePart>) -> Self {
+        if let Some(part) = part {
+            let partitions = self.config.target_partitions().div_ceil(part.count.max(1) as usize);
+            self.config = self.config.with_target_partitions(partitions).with_extension(Arc::new(part));
+        }
+        self
     }
 
     /// Creates the operators for an optimised plan.

@@ -141,18 +141,18 @@ impl Sessions {
     /// A state of a statement's own, with the time that `now()` is. A resumable statement gets one partition: where
     /// several meet again, rows come in the order in which threads are ready.
     pub(crate) fn statement(self: &Arc<Self>, request: &PlanRequest) -> StatementState {
-        let PlanRequest { options, saving, .. } = request;
+        let PlanRequest { options, fallback, .. } = request;
         let mut state = self.copy();
         let batch_rows = usize::try_from(options.batch_rows).unwrap_or(usize::MAX).max(1);
-        let batch_rows = if saving.joins_spill { batch_rows.min(SORTED_BATCH_ROWS_MAX) } else { batch_rows };
+        let batch_rows = if fallback.joins_spill { batch_rows.min(SORTED_BATCH_ROWS_MAX) } else { batch_rows };
         let partitions = match self.state.config().target_partitions() {
             _ if options.resumable => 1,
             // DataFusion joins sorted rows only in several partitions.
-            partitions if saving.joins_spill => partitions.max(2),
+            partitions if fallback.joins_spill => partitions.max(2),
             partitions => partitions,
         };
         let mut config = self.state.config().clone().with_batch_size(batch_rows).with_target_partitions(partitions);
-        config.options_mut().optimizer.prefer_hash_join = !saving.joins_spill;
+        config.options_mut().optimizer.prefer_hash_join = !fallback.joins_spill;
         *state.config_mut() = config;
         state.mark_start_execution();
         StatementState { state: Some(state), sessions: Arc::clone(self), resumable: options.resumable }

@@ -17,7 +17,7 @@ use futures::{StreamExt, stream::BoxStream};
 use greylag_client::{status::to_status, wire::MESSAGE_BYTES_MAX};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    resume::{ResumePoint, content},
+    resume::{Digests, ResumePoint},
     statement::{BatchStream, RunningStatement, SessionOptions},
 };
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -47,6 +47,7 @@ pub(super) fn stream(
     let first = encoder.schema();
     let state = State {
         batches: running.batches,
+        digests: running.digests,
         encoder,
         ready: VecDeque::from([first]),
         closing: Box::pin(closing.clone().cancelled_owned()),
@@ -74,6 +75,7 @@ pub(super) fn nothing() -> FlightStream {
 
 struct State {
     batches: BatchStream,
+    digests: Digests,
     encoder: FlightEncoder,
     ready: VecDeque<FlightData>,
     closing: std::pin::Pin<Box<WaitForCancellationFutureOwned>>,
@@ -112,7 +114,7 @@ impl State {
     fn take(&mut self, batch: &RecordBatch) -> Result<()> {
         self.encoder.batch(batch, &mut self.ready)?;
         if let (Some(progress), Some(last)) = (&mut self.progress, self.ready.back_mut()) {
-            progress.extend(batch.num_rows(), content(batch));
+            progress.extend(batch.num_rows(), self.digests.of(batch));
             last.app_metadata = progress.to_string().into();
         }
         Ok(())

@@ -275,7 +275,7 @@ impl Backend {
         let batch = RecordBatch::try_new(schema.clone(), vec![Arc::new(value)])
             .map_err(|e| MeshError::internal(format!("a setting could not be put into a row: {e}")))?;
         let batches = Box::pin(futures::stream::iter([Ok(batch)]));
-        Ok(Rows::of(RunningStatement { query: QueryId(uuid::Uuid::nil()), schema, batches }))
+        Ok(Rows::of(RunningStatement::new(QueryId(uuid::Uuid::nil()), schema, batches)))
     }
 
     pub(super) fn cursor(&mut self, name: &str) -> Result<&mut Portal> {

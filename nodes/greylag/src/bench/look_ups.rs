@@ -1,6 +1,9 @@
-//! Look-ups of single rows by many clients at a time, as applications send them.
+//! Look-ups by key from many clients at a time, as applications send them.
 
-use std::time::{Duration, Instant};
+use std::{
+    ops::RangeInclusive,
+    time::{Duration, Instant},
+};
 
 use anyhow::Context;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
@@ -37,7 +40,7 @@ impl Session {
         Ok(Self::Postgres(client))
     }
 
-    async fn look_up(&self, sql: &str) -> anyhow::Result<()> {
+    async fn look_up(&self, sql: &str, expected: &RangeInclusive<usize>) -> anyhow::Result<()> {
         let rows = match self {
             Self::Flight(connection) => connection.query(sql).await?.iter().map(|batch| batch.num_rows()).sum(),
             Self::Postgres(client) => {
@@ -45,12 +48,42 @@ impl Session {
                 messages.iter().filter(|message| matches!(message, SimpleQueryMessage::Row(_))).count()
             }
         };
-        anyhow::ensure!(rows == 1, "{rows} rows instead of one: {sql}");
+        anyhow::ensure!(expected.contains(&rows), "{rows} rows instead of {expected:?}: {sql}");
         Ok(())
     }
 }
 
-/// Each client looks up one row after the other, in turn from PostgreSQL and MariaDB. Returns the number in a second,
+/// One of four look-ups, and how many rows it has: an order and a customer's orders in PostgreSQL, a part and its
+/// suppliers in MariaDB.
+fn statement(round: usize, key: usize) -> (String, RangeInclusive<usize>) {
+    match round % 4 {
+        0 => {
+            // Only the first seven of 32 numbers are keys of orders.
+            let key = key * 32 + key % 7 + 1;
+            (
+                format!("SELECT o_orderkey, o_custkey, o_totalprice, o_orderdate FROM orders WHERE o_orderkey = {key}"),
+                1..=1,
+            )
+        }
+        1 => (format!("SELECT p_partkey, p_name, p_retailprice FROM part WHERE p_partkey = {key}"), 1..=1),
+        2 => {
+            let sql = format!(
+                "SELECT c.c_name, count(*) AS n, sum(o.o_totalprice) AS s FROM customer c \
+                 JOIN orders o ON o.o_custkey = c.c_custkey WHERE c.c_custkey = {key} GROUP BY c.c_name"
+            );
+            (sql, 0..=1)
+        }
+        _ => {
+            let sql = format!(
+                "SELECT s.s_name, ps.ps_supplycost FROM partsupp ps \
+                 JOIN supplier s ON s.s_suppkey = ps.ps_suppkey WHERE ps.ps_partkey = {key}"
+            );
+            (sql, 4..=4)
+        }
+    }
+}
+
+/// Each client sends one look-up after the other. Returns the number in a second,
 /// and the 99th percentile of the times.
 pub(super) async fn measure(mesh: &DemoMesh, protocol: Protocol, scale: f64) -> anyhow::Result<String> {
     let mut clients = Vec::new();
@@ -67,11 +100,8 @@ pub(super) async fn measure(mesh: &DemoMesh, protocol: Protocol, scale: f64) -> 
                 break;
             }
             let key = (client * 7919 + round * 61) % customers + 1;
-            let sql = match round % 2 {
-                0 => format!("SELECT c_name, c_acctbal FROM customer WHERE c_custkey = {key}"),
-                _ => format!("SELECT p_name, p_retailprice FROM part WHERE p_partkey = {key}"),
-            };
-            session.look_up(&sql).await?;
+            let (sql, rows) = statement(round, key);
+            session.look_up(&sql, &rows).await?;
             if started >= measured {
                 took.push(started.elapsed());
             }

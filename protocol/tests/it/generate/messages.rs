@@ -17,7 +17,7 @@ use greylag_protocol::{
     owner::Owner,
     principal::{Principal, PrincipalKind, Priority},
     resume::ResumePoint,
-    schema::{Dialect, NativeColumn, SourceSchema, TableSchema, WireSchema},
+    schema::{Dialect, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
     state::*,
     statement::{AdminCall, AdminReply, Delivery, JobState, JoinTokenInfo, Progress, SessionOptions},
     step::{Step, StepTimes},
@@ -336,14 +336,16 @@ structs! {
     EdgeCall { version, trace, deadline_ms, request }
     SignedSubquery { payload, signer, signature }
     Owner { organisation, kind, id, acts_for }
-    Subquery { attempt, edge, source, sql, schema, owner, epoch, expires_unix_ms, batch_rows, compression, resume, reattach, keyset, snapshot, definitions }
+    Subquery { attempt, edge, source, sql, schema, owner, epoch, expires_unix_ms, batch_rows, compression, resume, reattach, keyset, snapshot, definitions, part }
+    TablePart { index, count, row_groups }
+    RowGroups { count, digest }
     SharedSnapshot { name, one_by_one }
     Keyset { schema, table, after }
     AfterKey { sql, snapshot }
     ResumePoint { batches, rows, digest }
     Trailer { attempt, batches, rows, reattached }
     SourceSchema { source, kind, dialect, version, default_schema, tables }
-    TableSchema { schema, name, columns, native, primary_key, unique, rows, bytes, definition, unsupported, comment }
+    TableSchema { schema, name, columns, native, primary_key, unique, rows, bytes, row_groups, definition, unsupported, comment }
     NativeColumn { type_name, order_is_binary, distinct, range, nulls, comment }
     JoinRequest { token_id, signature, body }
     JoinReply { proof, body }

@@ -1,0 +1,166 @@
+//! Has another coordinator run a statement, and holds its rows back until all have arrived.
+
+use std::time::Duration;
+
+use arrow::array::RecordBatch;
+use greylag_cluster::transport::{FrameReader, FrameWriter};
+use greylag_protocol::{
+    ErrorClass, ErrorCode, MeshError, NodeId, Result, SourceName,
+    frame::{FrameKind, SMALL_BYTES_MAX, StreamTag},
+    ipc::{Decoder, Encoder},
+    messages::{control::SubqueryRow, edge::Compression},
+    owner::Owner,
+    request::Request,
+    state::Role,
+    statement::{BatchStream, SessionOptions},
+    wire,
+};
+use tokio::time::Instant;
+
+use super::{Agreed, MovedStatement, Report};
+use crate::{
+    coordinator::{
+        circuits::Condition,
+        edges::candidates,
+        query::{execute::refused, planning::Prepared, restart::Restarts, state::Query},
+        replay_buffer::{
+            ReplayBuffer,
+            check::Verified,
+            core::{BufferedBatch, Buffering},
+        },
+        subquery::{core::Rule, node_lost},
+        system_tables,
+    },
+    disclosure::is_kept_back,
+};
+
+/// A statement is moved once.
+const ATTEMPT: u32 = 1;
+
+/// The result of the statement from another coordinator. `None` if it is to run here: no other is better placed, or
+/// that one has declined or was lost.
+pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restarts) -> Option<Result<BatchStream>> {
+    let source = prepared.plan.largest_source().filter(|_| restarts.run() == 1 && query.moved.is_none())?;
+    // Some of these show what only this node knows.
+    if prepared.grant.tables().iter().any(|table| system_tables::schema_of(table).is_some()) {
+        return None;
+    }
+    let node = beside(query, source)?;
+    let (owner, kept_back) = (Owner::from(&query.session.principal), is_kept_back(prepared.grant.obligations()));
+    let entry = query.coordinator.history.attempt(row_of(query, prepared, source, node), owner, kept_back);
+    let (buffer, rows) = ReplayBuffer::new(Buffering::Spool, &query.room, None, |_| ());
+    let report = tokio::select! {
+        biased;
+        lost = node_lost(query.ctx(), node) => Err(lost),
+        report = call(query, prepared, node, &buffer) => report,
+    };
+    let error = match report.map(|report| account(query, report)) {
+        Ok(Ok(())) => {
+            entry.done();
+            return Some(Ok(Box::pin(rows)));
+        }
+        Ok(Err(error)) if is_final(&error) => {
+            entry.failed(&error);
+            return Some(Err(error));
+        }
+        Err(error) if error.code != ErrorCode::PeerUnreachable => {
+            entry.failed(&error);
+            return None;
+        }
+        Err(error) => query.lost.with(node, error.at_node(node), |node| query.ctx().mesh.is_cut_off(node)).await,
+        Ok(Err(error)) => error,
+    };
+    entry.failed(&error);
+    query.history.restarted();
+    query.meter.read_again();
+    None
+}
+
+/// A coordinator that has a healthy edge of the source, unless this one has an edge. Statements are spread over them.
+fn beside(query: &Query, source: &SourceName) -> Option<NodeId> {
+    let (ctx, state) = (query.ctx(), query.ctx().mesh.state());
+    let mut edges = candidates(ctx, &query.coordinator.circuits, source);
+    if edges.iter().any(|edge| edge.node == ctx.node) {
+        return None;
+    }
+    edges.retain(|edge| edge.linked && edge.condition == Condition::default());
+    edges.retain(|edge| state.holds(edge.node, &Role::Coordinator) && !state.draining.contains(&edge.node));
+    edges.get((query.id.0.as_u128() as usize).checked_rem(edges.len())?).map(|edge| edge.node)
+}
+
+/// Whether the statement would fail here too. Outages of sources have been waited for already.
+fn is_final(error: &MeshError) -> bool {
+    error.class() == ErrorClass::Permanent
+        || matches!(error.code, ErrorCode::SourceUnreachable | ErrorCode::CircuitOpen)
+}
+
+/// Counts what the other coordinator has used as the statement's own. Returns how its run has ended.
+fn account(query: &Query, Report { error, usage, sources }: Report) -> Result<()> {
+    query.findings.lock().read_elsewhere = sources;
+    query.meter.source_worked(Duration::from_millis(usage.source_ms));
+    query.meter.computed(Duration::from_millis(usage.cpu_ms));
+    let within_budget = query.meter.scanned(usage.rows_scanned, usage.bytes_scanned);
+    error.map_or(within_budget, Err)
+}
+
+async fn call(query: &Query, prepared: &Prepared, node: NodeId, buffer: &ReplayBuffer) -> Result<Report> {
+    let request = request(query, prepared)?.encode()?;
+    let (send, recv) = query.ctx().mesh.open(node, StreamTag::Statement).await?;
+    let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv));
+    writer.write_frame(MovedStatement::FRAME, request.into()).await?;
+    writer.finish()?;
+    let mut decoder = Decoder::new(&reader.expect(FrameKind::Schema).await?)?;
+    buffer.fence(ATTEMPT);
+    loop {
+        match reader.read_frame().await? {
+            Some((FrameKind::Batch, payload)) => {
+                let batch = BufferedBatch::new(decoder.batch(payload)?, &query.digests);
+                buffer.push(ATTEMPT, batch).await.map_err(refused)?;
+            }
+            Some((FrameKind::Trailer, payload)) => {
+                let report: Report = wire::decode(&payload, SMALL_BYTES_MAX)?;
+                if report.error.is_none() {
+                    buffer.complete(Verified::in_process(ATTEMPT, report.usage.rows_returned)).map_err(refused)?;
+                }
+                return Ok(report);
+            }
+            _ => return Err(MeshError::new(ErrorCode::TruncatedStream, "a moved statement ended without a trailer")),
+        }
+    }
+}
+
+fn request(query: &Query, prepared: &Prepared) -> Result<MovedStatement> {
+    let encoded = |values: &RecordBatch| -> Result<_> {
+        let mut encoder = Encoder::new(values.schema(), Compression::None)?;
+        Ok((encoder.schema()?, encoder.batch(values)?))
+    };
+    let timeout = Some(query.deadline.saturating_duration_since(Instant::now()));
+    Ok(MovedStatement {
+        agreed: Agreed::of(prepared),
+        principal: query.session.principal.clone(),
+        gateway: query.session.gateway.to_string(),
+        claims: query.session.claims.clone(),
+        options: SessionOptions { timeout, ..query.session.options.for_planning() },
+        sql: prepared.references.statement.text().to_owned(),
+        parameters: query.parameters.as_ref().map(encoded).transpose()?,
+    })
+}
+
+/// `system.subqueries` shows the move after the sub-queries of the plan.
+fn row_of(query: &Query, prepared: &Prepared, source: &SourceName, node: NodeId) -> SubqueryRow {
+    SubqueryRow {
+        query: query.id,
+        ordinal: prepared.plan.subqueries().len() as u32,
+        attempt: ATTEMPT,
+        source: source.to_string(),
+        edge: node,
+        rule: Rule::First.name().to_owned(),
+        state: String::new(),
+        sql: "(the whole statement)".to_owned(),
+        rows: None,
+        bytes: None,
+        elapsed_us: None,
+        error: None,
+        own: false,
+    }
+}
