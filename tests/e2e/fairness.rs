@@ -8,8 +8,9 @@ use greylag_node::{
 };
 use greylag_protocol::{
     ErrorCode, SourceName,
+    principal::{Principal, PrincipalKind},
     state::{Resource, SourceSpec},
-    statement::{AdminCall, SessionOptions},
+    statement::{AdminCall, AdminReply, SessionOptions},
 };
 use greylag_tests::binary;
 
@@ -72,5 +73,46 @@ async fn small_questions_are_answered_while_others_compute() -> anyhow::Result<(
         assert_eq!(error.code, ErrorCode::Deadline, "{error}\n{sql}");
     }
     mesh.wait_rows("SELECT 1 FROM system.bounds WHERE name = 'query.lanes_max' AND used <= 2").await?;
+    Ok(())
+}
+
+/// Short statements whose work doubles with each level unless something prevents it.
+fn nest_statements() -> [String; 4] {
+    let nest =
+        |open: &str, inner: &str, close: &str, depth| format!("{}{inner}{}", open.repeat(depth), close.repeat(depth));
+    [
+        nest("WITH a AS (", "SELECT 1 x", ") SELECT * FROM a", 40),
+        nest("SELECT * FROM (((((", "!", ")))))", 12),
+        format!("SELECT {}", nest("abs(CASE WHEN random() > 0 THEN ", "1", " END)", 40)),
+        format!("SELECT {}", nest("(", "true", " = ALL(ARRAY[true]))", 30)),
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_principal_is_answered_beside_deeply_nested_statements() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (mut mesh, _) = DemoMesh::start_of(dir.path(), 1, &Databases::default(), &binary()).await?;
+    let admin = mesh.connection(0).await?;
+    let principal =
+        Principal { id: "ada".into(), kind: PrincipalKind::Person, roles: vec![], attributes: Default::default() };
+    let AdminReply::Token { token } = admin.admin(&AdminCall::IssueBearer { principal, ttl_secs: 600 }).await? else {
+        anyhow::bail!("no token was issued");
+    };
+    let options = |seconds| SessionOptions { timeout: Some(Duration::from_secs(seconds)), ..SessionOptions::default() };
+    let other = Connection::with_options(&mesh.gateway(0)?, &token, options(60)).await?;
+    for sql in nest_statements() {
+        let mut nested = Vec::new();
+        for sql in std::iter::repeat_n(sql, 4) {
+            let connection = Connection::with_options(&mesh.gateway(0)?, &mesh.token()?, options(1)).await?;
+            nested.push(tokio::spawn(async move { connection.query(&sql).await }));
+        }
+        for statement in nested {
+            other.query("SELECT 1").await?;
+            if let Err(error) = statement.await? {
+                assert!(matches!(error.code, ErrorCode::Deadline | ErrorCode::Unsupported), "{error}");
+            }
+        }
+    }
+    mesh.wait_rows("SELECT 1 FROM system.bounds WHERE name = 'query.ending_lanes_max' AND used = 0").await?;
     Ok(())
 }

@@ -22,7 +22,8 @@ KINDS = {
     "date": "date",
     "timestamp without time zone": "stamp",
 }
-NOT_USED = ("extremes", "ages", "essays", "calls")  # Overflowing sums, dates outside DataFusion's range, long texts.
+# Overflowing sums, dates outside DataFusion's range, long texts, special names.
+NOT_USED = ("extremes", "ages", "essays", "calls", "pg_lookalikes")
 DEPTH = 3
 LIKELY = "int int int text text text dec dec bool bool date stamp dbl".split()  # As frequent as in the tables.
 LITERALS = {

@@ -100,6 +100,12 @@ CREATE TABLE calls (ticket numeric(20,0), phone text, code text, price numeric(1
 INSERT INTO calls VALUES (12345678901234567890, '+4915112345678', '007', 8.05, '2024-01-31'),
     (12345678901234567891, '+4915112345679', '7', 0.10, '2024-02-29'), (12345678901234567892, NULL, '0', 10.00, NULL);
 
+-- Names that PostgreSQL's catalog has too.
+CREATE TABLE pg_lookalikes (id integer PRIMARY KEY, oid integer, name text, contype text, typtype text, relkind text,
+    typinput integer, indkey integer);
+INSERT INTO pg_lookalikes VALUES (1, 25, 'text', 'f', 'd', 'r', 0, 10), (2, 1082, 'nothing', 'c', 'b', 'v', 1, 20),
+    (3, 25, 'date', 't', 'e', 'r', 0, 30), (4, NULL, NULL, 'x', NULL, NULL, NULL, NULL);
+
 -- Types that only PostgreSQL has.
 CREATE TABLE others (id integer PRIMARY KEY, label name, tz timestamptz, clock time, span interval, data bytea, code uuid, doc jsonb,
     list integer[], r real, fixed character(4), short varchar(5));

@@ -341,6 +341,10 @@ pub trait GenericPlan: Send + Sync {
 pub trait QueryEngine: Send + Sync + 'static {
     /// Parses a text and refuses what is not a query. Errors: GL1001, GL1005, GL1006.
     fn parse(&self, sql: &str) -> Result<Arc<dyn ParsedStatement>>;
+    /// The same on shared threads: `None` as soon as it turns out to take more than a few milliseconds.
+    fn parse_briefly(&self, _sql: &str) -> Result<Option<Arc<dyn ParsedStatement>>> {
+        Ok(None)
+    }
     /// The statement with the queries of the views that it names in their place. `None` if it names none.
     fn expand(&self, _sql: &str, _views: &Views) -> Result<Option<String>> {
         Ok(None)

@@ -22,7 +22,7 @@ use greylag_protocol::{
 };
 
 use crate::{
-    catalog::{SYSTEM_TABLES, StatementContext, resolve},
+    catalog::{SYSTEM_TABLES, StatementContext, resolve, respell_columns},
     corrections, describe,
     error::mesh_error,
     explain::{self, AnalyzePlan},
@@ -95,7 +95,6 @@ impl Engine {
     async fn planned(&self, request: &PlanRequest, query: &SqlStatement) -> Result<Planned> {
         let state = self.sessions.statement(request);
         let (logical, times) = logical(&state, request, query)?;
-        limits::check_plan(&logical)?;
         let parameters = Parameters::of(&logical)?;
         let logical = match (&request.parameters, parameters.is_empty()) {
             (None, false) => {
@@ -134,15 +133,23 @@ enum Planned {
 
 /// The statement as a plan, with every table behind the gate.
 fn logical(state: &SessionState, request: &PlanRequest, query: &SqlStatement) -> Result<(LogicalPlan, StepTimes)> {
+    limits::run_metered(request.statement.text().len(), || plan_syntax(state, request, query))
+}
+
+fn plan_syntax(state: &SessionState, request: &PlanRequest, query: &SqlStatement) -> Result<(LogicalPlan, StepTimes)> {
+    limits::check_expressions(query)?;
     corrections::check_calls(query, |name| state.scalar_functions().contains_key(name))?;
     corrections::check_common_tables(query, |name| {
         state.scalar_functions().get(name).is_some_and(|found| found.signature().volatility == Volatility::Volatile)
     })?;
     let context = StatementContext::new(state, &request.catalog, &request.grant, &request.system);
     let planner = SqlToRel::new_with_options(&context, context.parser_options());
-    let statement = Statement::Statement(Box::new(query.clone()));
-    let plan =
-        planner.statement_to_plan(statement).and_then(|plan| corrections::planned(plan, query)).map_err(mesh_error)?;
+    let mut respelled = Box::new(query.clone());
+    respell_columns(&mut respelled, &request.catalog, &request.grant)?;
+    corrections::replace_synonyms(&mut respelled, state);
+    let plan = planner.statement_to_plan(Statement::Statement(respelled)).map_err(mesh_error)?;
+    limits::check_plan(&plan)?;
+    let plan = corrections::planned(plan, query).map_err(mesh_error)?;
     Ok((plan, context.times()))
 }
 
@@ -150,6 +157,10 @@ fn logical(state: &SessionState, request: &PlanRequest, query: &SqlStatement) ->
 impl QueryEngine for Engine {
     fn parse(&self, sql: &str) -> Result<Arc<dyn ParsedStatement>> {
         Ok(Arc::new(Parsed::parse(sql)?))
+    }
+
+    fn parse_briefly(&self, sql: &str) -> Result<Option<Arc<dyn ParsedStatement>>> {
+        Ok(Parsed::parse_briefly(sql)?.map(|parsed| Arc::new(parsed) as _))
     }
 
     fn expand(&self, sql: &str, views: &Views) -> Result<Option<String>> {

@@ -6,7 +6,7 @@ use std::error::Error;
 use datafusion::{arrow::error::ArrowError, common::SchemaError, error::DataFusionError};
 use greylag_protocol::{ErrorCode, MeshError};
 
-use crate::nearest::suggestion;
+use crate::nearest::{suggest_column, suggestion};
 
 /// Longest message in characters: DataFusion's list of valid columns can fill a page.
 const MESSAGE_CHARS_MAX: usize = 600;
@@ -135,7 +135,7 @@ fn schema_error(error: &SchemaError) -> (ErrorCode, String) {
     match error {
         SchemaError::FieldNotFound { field, valid_fields } => {
             let names: Vec<&str> = valid_fields.iter().map(|c| c.name.as_str()).collect();
-            let near = suggestion(&field.name, &names);
+            let near = suggest_column(&field.name, &names);
             (ErrorCode::UnknownColumn, format!("column `{}` is not known{near}", field.flat_name()))
         }
         SchemaError::AmbiguousReference { field } => (

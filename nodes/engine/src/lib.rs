@@ -5,6 +5,7 @@
 //! It opens no connections: sub-queries go through the opener that the coordinator passes to each run. It makes no
 //! access decisions: without a grant for every table that a statement references, it does not plan it.
 
+mod binder;
 mod blocking;
 mod catalog;
 mod clock;

@@ -4,7 +4,7 @@ use datafusion::{execution::SessionState, logical_expr::LogicalPlan, sql::sqlpar
 use greylag_actors::ports::planner::ColumnsRead;
 use greylag_protocol::Result;
 
-use crate::{catalog::MESH_CATALOG, clock, error::mesh_error, governed, memory, reads};
+use crate::{catalog::MESH_CATALOG, clock, error::mesh_error, governed, limits, memory, reads};
 
 pub(crate) struct Optimized {
     pub(crate) plan: LogicalPlan,
@@ -16,6 +16,7 @@ pub(crate) struct Optimized {
 impl Optimized {
     pub(crate) fn of(state: &SessionState, logical: &LogicalPlan, query: &Statement) -> Result<Self> {
         let optimized = state.optimize(logical).and_then(memory::plain).map_err(mesh_error)?;
+        limits::check_optimized(&optimized)?;
         let plan = governed::lower(optimized).map_err(mesh_error)?;
         let reads = reads::of(&plan).map_err(mesh_error)?;
         // Tables of the mesh are read as one principal sees them.

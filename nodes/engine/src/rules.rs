@@ -12,7 +12,10 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 
-use crate::{corrections, stop::check};
+use crate::{corrections, error::external, limits, stop::check};
+
+/// Analyzer rules that add functions or copy operands. The plan is measured again after them.
+const GROWING: [&str; 2] = ["exact_numbers", "checked_arithmetic"];
 
 /// Installs rules that stop when their statement does.
 pub(crate) fn with_stoppable_rules(builder: SessionStateBuilder) -> SessionStateBuilder {
@@ -35,7 +38,11 @@ impl AnalyzerRule for Stoppable<dyn AnalyzerRule + Send + Sync> {
 
     fn analyze(&self, plan: LogicalPlan, config: &ConfigOptions) -> Result<LogicalPlan> {
         check()?;
-        self.0.analyze(plan, config)
+        let plan = self.0.analyze(plan, config)?;
+        if GROWING.contains(&self.name()) {
+            limits::with_room(|| limits::check_plan(&plan)).map_err(external)?;
+        }
+        Ok(plan)
     }
 }
 

@@ -11,11 +11,10 @@ use datafusion::{
     sql::{
         parser::{DFParserBuilder, Statement as DfStatement},
         planner::object_name_to_table_reference,
-        resolve::resolve_table_references,
         sqlparser::{
             ast::{
-                ObjectName, Query, SetExpr, ShowStatementIn, Statement as SqlStatement, TableFactor, Value,
-                ValueWithSpan, Visitor, VisitorMut,
+                ObjectName, Query, SetExpr, ShowStatementIn, Statement as SqlStatement, Value, ValueWithSpan,
+                VisitorMut,
             },
             parser::ParserError,
         },
@@ -28,13 +27,14 @@ use greylag_protocol::{
 };
 
 use crate::{
+    binder::list_tables,
     catalog::{candidates, resolve},
     corrections::{correct_syntax, name_columns, understood},
     error::{mesh_error, unsupported},
     generic::Shape,
-    limits::{Text, Watching, shorten, too_much, with_room},
+    limits::{Text, Watching, run_metered, run_within, shorten, too_much},
     postgres,
-    trees::{visit, visit_mut},
+    trees::visit_mut,
     truth,
 };
 
@@ -42,6 +42,9 @@ use crate::{
 pub const STATEMENT_BYTES_MAX: usize = 4 << 20;
 /// Deepest nesting that is parsed.
 const NESTING_MAX: usize = 100;
+/// Longest text that is parsed on shared threads, bytes, and the steps that this may take: a few milliseconds.
+const BRIEF_BYTES_MAX: usize = 4 << 10;
+const BRIEF_STEPS_MAX: usize = 50_000;
 
 /// First words of statements that would change something.
 const CHANGING_WORDS: [&str; 34] = [
@@ -113,17 +116,26 @@ impl Parsed {
         if sql.len() > STATEMENT_BYTES_MAX {
             return Err(unsupported(format!("a statement of more than {STATEMENT_BYTES_MAX} bytes")));
         }
+        run_metered(sql.len(), || Self::read_text(sql))
+    }
+
+    /// `None` if parsing takes too long for shared threads.
+    pub(crate) fn parse_briefly(sql: &str) -> Result<Option<Self>> {
+        if sql.len() > BRIEF_BYTES_MAX {
+            return Ok(None);
+        }
+        run_within(BRIEF_STEPS_MAX, || Self::read_text(sql))
+    }
+
+    fn read_text(sql: &str) -> Result<Self> {
         let text = Text::of(sql)?;
         let redacted = text.redacted();
-        // The tree of a long chain is deep until it has been shortened.
-        with_room(|| {
-            let (command, tables) = Self::of(one_statement(text)?)?;
-            let shape = match &command {
-                Command::Query(query) => Shape::of(sql, query),
-                _ => Shape::plain(sql),
-            };
-            Ok(Self { text: sql.to_owned(), command, tables, redacted, shape })
-        })
+        let (command, tables) = Self::of(one_statement(text)?)?;
+        let shape = match &command {
+            Command::Query(query) => Shape::of(sql, query),
+            _ => Shape::plain(sql),
+        };
+        Ok(Self { text: sql.to_owned(), command, tables, redacted, shape })
     }
 
     fn of(mut statement: DfStatement) -> Result<(Command, Vec<TableReference>)> {
@@ -152,7 +164,7 @@ impl Parsed {
             DfStatement::Reset(_) => return Err(refusal("RESET")),
         };
         let tables = match &command {
-            Command::Query(query) | Command::Explain { query, .. } => tables_of(query)?,
+            Command::Query(query) | Command::Explain { query, .. } => list_tables(query)?,
             Command::Describe(table) => vec![table.clone()],
             Command::ShowTables => vec![TableReference::partial("system", "tables")],
         };
@@ -236,40 +248,6 @@ fn shortened(statement: &mut DfStatement) -> Result<()> {
             _ => Ok(()),
         },
         _ => Ok(()),
-    }
-}
-
-/// Tables named in a query, without CTEs and table functions; sorted, each once.
-fn tables_of(query: &SqlStatement) -> Result<Vec<TableReference>> {
-    let statement = DfStatement::Statement(Box::new(query.clone()));
-    let (named, _ctes) = resolve_table_references(&statement, true).map_err(mesh_error)?;
-    let mut functions = TableFunctions::default();
-    let _ = visit(query, &mut functions);
-    let called = |table: &TableReference| functions.called.contains(table) && !functions.plain.contains(table);
-    Ok(named.into_iter().filter(|table| !called(table)).collect())
-}
-
-/// Names in FROM with and without arguments: `generate_series(1, 3)` is no table.
-#[derive(Default)]
-struct TableFunctions {
-    called: BTreeSet<TableReference>,
-    plain: BTreeSet<TableReference>,
-}
-
-impl Visitor for TableFunctions {
-    type Break = ();
-
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
-        if let TableFactor::Table { name, args, .. } = factor
-            && let Ok(reference) = object_name_to_table_reference(name.clone(), true)
-        {
-            if args.is_some() {
-                self.called.insert(reference)
-            } else {
-                self.plain.insert(reference)
-            };
-        }
-        ControlFlow::Continue(())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Walks over trees. Those of sqlparser and DataFusion consist of hundreds of functions, which the compiler copies for
-//! each visitor. Here they call visitors through pointers, so that there is one copy for all.
+//! each visitor. Here they call visitors through pointers, so that there is one copy for all, which also counts their steps
+//! and checks whether the statement has to stop.
 
 use std::ops::ControlFlow;
 
@@ -7,15 +8,54 @@ use datafusion::{
     common::{Result, tree_node::Transformed},
     logical_expr::Expr as LogicalExpr,
     sql::sqlparser::ast::{
-        Expr, ObjectName, Query, Select, Statement, TableFactor, ValueWithSpan, Visit, VisitMut, Visitor, VisitorMut,
+        Expr, ObjectName, Query, Select, SetExpr, Statement, TableFactor, Value, ValueWithSpan, Values, Visit,
+        VisitMut, Visitor, VisitorMut,
     },
 };
+
+use crate::{limits::spend_steps, stop::check};
 
 /// The closure as an argument of `transform_up`, `map_expressions` and the like.
 pub(crate) fn rewriter(
     closure: &mut dyn FnMut(LogicalExpr) -> Result<Transformed<LogicalExpr>>,
-) -> &mut dyn FnMut(LogicalExpr) -> Result<Transformed<LogicalExpr>> {
-    closure
+) -> impl FnMut(LogicalExpr) -> Result<Transformed<LogicalExpr>> {
+    move |expr| check().and_then(|()| closure(expr))
+}
+
+pub(crate) fn into_flow<E>(result: Result<(), E>) -> ControlFlow<E> {
+    result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+}
+
+pub(crate) fn into_result<E>(flow: ControlFlow<E>) -> Result<(), E> {
+    flow.break_value().map_or(Ok(()), Err)
+}
+
+/// Moves an expression out of its tree.
+pub(crate) fn take_expr(expr: &mut Expr) -> Expr {
+    std::mem::replace(expr, Expr::value(Value::Null))
+}
+
+/// Moves a query out of its tree.
+pub(crate) fn take_query(query: &mut Query) -> Query {
+    let empty = Query {
+        with: None,
+        body: Box::new(SetExpr::Values(Values { explicit_row: false, value_keyword: false, rows: Vec::new() })),
+        order_by: None,
+        limit_clause: None,
+        fetch: None,
+        locks: Vec::new(),
+        for_clause: None,
+        settings: None,
+        format_clause: None,
+        pipe_operators: Vec::new(),
+    };
+    std::mem::replace(query, empty)
+}
+
+/// Clones an expression, and counts that as work.
+pub(crate) fn copy_expr(expr: &Expr) -> Expr {
+    let _ = visit_expressions(expr, &mut |_| ControlFlow::<()>::Continue(()));
+    expr.clone()
 }
 
 pub(crate) fn visit<B>(tree: &impl Visit, visitor: &mut dyn Visitor<Break = B>) -> ControlFlow<B> {
@@ -84,6 +124,7 @@ macro_rules! forward {
             type Break = B;
 
             $(fn $method(&mut self, node: $node) -> ControlFlow<B> {
+                spend_steps(1);
                 self.0.$method(node)
             })*
         }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     schema::WireSchema,
@@ -9,7 +10,7 @@ use greylag_protocol::{
     statement::{Session, StatementService},
 };
 
-use crate::{NodeCtx, coordinator::Coordinator, coordinator::service::Statements};
+use crate::{NodeCtx, coordinator::Coordinator, coordinator::service::Statements, task::computed};
 
 /// Longest name, bytes, as for sources.
 const NAME_BYTES_MAX: usize = 63;
@@ -30,7 +31,9 @@ pub(super) async fn planned(
         return Err(MeshError::new(ErrorCode::InvalidResource, message));
     }
     let catalog = coordinator.catalog.view().catalog.clone();
-    let mut query = ctx.engine.view(&view.sql, &catalog, &views)?;
+    let (engine, sql, known) = (ctx.engine.clone(), view.sql.clone(), views.clone());
+    let parse = async move { engine.view(&sql, &catalog, &known) };
+    let mut query = computed(&ctx.computing, Cores::One, "parsing", (), parse).await?;
     if uses_itself(name, &query, &views) {
         let message = format!("view `{name}` would use itself, through the views that it names");
         return Err(MeshError::new(ErrorCode::InvalidResource, message));
@@ -38,7 +41,9 @@ pub(super) async fn planned(
     let mut view = View { query: Some(query.clone()), ..view.clone() };
     views.insert(name.clone(), Versioned { version: 0, value: view.clone() });
     let all = format!("SELECT * FROM {VIEWS_SCHEMA}.{name}");
-    let all = ctx.engine.expand(&all, &views)?.unwrap_or(all);
+    let engine = ctx.engine.clone();
+    let expand = async move { Ok(engine.expand(&all, &views)?.unwrap_or(all)) };
+    let all = computed(&ctx.computing, Cores::One, "parsing", (), expand).await?;
     let statements = Statements::new(ctx.clone());
     let described = statements.describe(session, &all, None).await?;
     if !described.parameters.fields().is_empty() {

@@ -18,9 +18,9 @@ use super::{
     state::Query,
     tables,
 };
-use crate::{audit::UnderWay, coordinator::catalog::may_name_view, task::computed};
+use crate::{audit::UnderWay, task::computed};
 
-/// Longest text that is parsed on shared threads, bytes.
+/// Longest text that begins on shared threads, bytes. A shorter one leaves them if it takes many steps to parse.
 const SHORT_BYTES_MAX: usize = 4 << 10;
 
 /// Runs a statement, from admission to its last row.
@@ -77,11 +77,9 @@ impl Statement {
     /// What it begins on. In strict mode its note waits for the disk, and its thread with it.
     fn cores(&self, query: &Query) -> Cores {
         let least = if query.ctx().audit.mode() == AuditMode::Strict { Cores::One } else { Cores::Shared };
-        let is_long =
-            || query.sql.len() > SHORT_BYTES_MAX || may_name_view(&query.ctx().mesh.state().views, &query.sql);
         match &self.prepared {
             Some(prepared) => prepared.plan.cores().max(least),
-            None if is_long() => Cores::One,
+            None if query.sql.len() > SHORT_BYTES_MAX => Cores::One,
             None => least,
         }
     }
@@ -98,8 +96,8 @@ impl Statement {
             let authorized = match self.authorized.take() {
                 Some(authorized) => authorized,
                 None => {
-                    let tables = tables::resolve(query, self.restarts.take_changed());
-                    let tables = query.step(Step::Tables, tables).await?;
+                    let tables = tables::resolve_on(query, self.restarts.take_changed(), cores);
+                    let Some(tables) = query.step(Step::Tables, tables).await? else { return Ok(None) };
                     let grant = decision::authorize(query, &tables, &self.restarts);
                     let grant = query.step(Step::Decision, grant).await?;
                     (tables, grant)

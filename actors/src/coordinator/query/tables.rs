@@ -2,14 +2,32 @@
 //!
 //! To a principal that may not know of a table it is as if the table did not exist. The audit learns what was named.
 
+use std::sync::Arc;
+
+use greylag_cluster::environment::Cores;
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName};
 
 use super::{decision::request, state::Query};
 use crate::{
     coordinator::catalog,
     policy::port::{AuthorizationRequest, Decided, decide},
-    ports::planner::References,
+    ports::planner::{ParsedStatement, References},
 };
+
+/// As [`resolve`]. `None` if parsing would hold up other work on these cores.
+pub async fn resolve_on(query: &Query, changed: Option<SourceName>, cores: Cores) -> Result<Option<References>> {
+    if cores != Cores::Shared || query.findings.lock().references.is_some() {
+        return resolve(query, changed).await.map(Some);
+    }
+    if catalog::may_name_view(&query.ctx().mesh.state().views, &query.sql) {
+        return Ok(None);
+    }
+    if let Some(source) = changed {
+        query.coordinator.catalog.renew(source).await;
+    }
+    let Some(statement) = query.ctx().engine.parse_briefly(&query.sql)? else { return Ok(None) };
+    find_tables(query, statement).await.map(Some)
+}
 
 /// `changed`: a source whose tables are not what the catalog says.
 pub async fn resolve(query: &Query, changed: Option<SourceName>) -> Result<References> {
@@ -22,6 +40,11 @@ pub async fn resolve(query: &Query, changed: Option<SourceName>) -> Result<Refer
         Some(statement) => statement,
         None => catalog::parse(query.ctx(), &query.session, &known.view().catalog, &query.sql).await?,
     };
+    find_tables(query, statement).await
+}
+
+async fn find_tables(query: &Query, statement: Arc<dyn ParsedStatement>) -> Result<References> {
+    let known = &query.coordinator.catalog;
     match known.references(&statement, &query.session).await {
         Ok(references) => {
             query.history.redacted(statement.redacted());

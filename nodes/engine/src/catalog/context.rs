@@ -40,6 +40,9 @@ use crate::{
     truth::SmallNumbers,
 };
 
+/// Steps that planning an operator or a call counts as. Counting them also stops the planner with its statement.
+const EXPRESSION_STEPS: usize = 16;
+
 /// The planner's view of one statement's world.
 pub(crate) struct StatementContext<'a> {
     state: &'a SessionState,
@@ -48,6 +51,7 @@ pub(crate) struct StatementContext<'a> {
     system: &'a Arc<dyn SystemTables>,
     /// Those of the session, and one of ours.
     operators: Vec<Arc<dyn ExprPlanner>>,
+    relations: [Arc<dyn RelationPlanner>; 1],
     /// Time that row filters and masks have taken.
     times: Mutex<StepTimes>,
 }
@@ -61,7 +65,8 @@ impl<'a> StatementContext<'a> {
     ) -> Self {
         let mut operators = state.expr_planners().to_vec();
         operators.push(Arc::new(SmallNumbers));
-        Self { state, catalog, grant, system, operators, times: Mutex::default() }
+        let relations = [Arc::new(limits::CheckRelations::default()) as _];
+        Self { state, catalog, grant, system, operators, relations, times: Mutex::default() }
     }
 
     pub(crate) fn times(&self) -> StepTimes {
@@ -123,6 +128,7 @@ impl ContextProvider for StatementContext<'_> {
             let known = sorted(self.state.table_functions().keys());
             return plan_err!("table function `{name}` is not known; there is {}", known.join(", "));
         };
+        limits::check_arguments(&args)?;
         let context = SimplifyContext::builder()
             .with_config_options(Arc::clone(self.state.config_options()))
             .with_query_execution_start_time(self.state.execution_props().query_execution_start_time)
@@ -142,11 +148,12 @@ impl ContextProvider for StatementContext<'_> {
     }
 
     fn get_expr_planners(&self) -> &[Arc<dyn ExprPlanner>] {
+        limits::spend_steps(EXPRESSION_STEPS);
         &self.operators
     }
 
     fn get_relation_planners(&self) -> &[Arc<dyn RelationPlanner>] {
-        self.state.relation_planners()
+        &self.relations
     }
 
     fn get_type_planner(&self) -> Option<Arc<dyn TypePlanner>> {
@@ -154,6 +161,7 @@ impl ContextProvider for StatementContext<'_> {
     }
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
+        limits::spend_steps(EXPRESSION_STEPS);
         self.state.scalar_functions().get(name).cloned().or_else(|| limits::chain(name))
     }
 

@@ -9,7 +9,7 @@ use arrow::datatypes::DataType;
 use datafusion::{
     common::{
         DFSchema, Result,
-        tree_node::{Transformed, TreeNode},
+        tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
     logical_expr::{
         Expr, ExprSchemable, Filter, LogicalPlan, Operator,
@@ -20,7 +20,10 @@ use datafusion::{
 };
 
 use super::overflow::checked_operator;
-use crate::trees::rewriter;
+use crate::{error::external, limits::too_much, stop::check, trees::rewriter};
+
+/// Most nodes that are copied to protect the parts of one condition. Nested conditions would double at each level.
+const COPIED_MAX: usize = 200_000;
 
 /// Preserves each CASE whose branches are conditions that may fail, and evaluates its own conditions in order.
 pub(super) fn cases(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
@@ -29,7 +32,7 @@ pub(super) fn cases(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
             let mut waits = false;
             for (when, _) in &mut case.when_then_expr {
                 if may_fail(when, schema) {
-                    **when = in_turn(std::mem::take(when.as_mut()), schema);
+                    **when = in_turn(std::mem::take(when.as_mut()), schema)?;
                     waits = true;
                 }
             }
@@ -53,23 +56,33 @@ pub(super) fn conditions(node: LogicalPlan, schema: &DFSchema) -> Result<Transfo
     if !may_fail(&filter.predicate, schema) {
         return Ok(Transformed::no(node));
     }
-    let predicate = in_turn(filter.predicate.clone(), schema);
+    let predicate = in_turn(filter.predicate.clone(), schema)?;
     Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(predicate, Arc::clone(&filter.input))?)))
 }
 
 /// A condition whose parts are evaluated only where the parts before them hold. NULL counts as false there.
-fn in_turn(condition: Expr, schema: &DFSchema) -> Expr {
+fn in_turn(condition: Expr, schema: &DFSchema) -> Result<Expr> {
     let conditions = split_conjunction_owned(condition);
     let conditions: Vec<Expr> = conditions.into_iter().map(|condition| alternatives(condition, schema)).collect();
     let (mut before, mut all) = (Vec::new(), Vec::with_capacity(conditions.len()));
+    let mut copied = 0;
     for condition in conditions {
+        check()?;
         if condition.contains_outer() {
             // DataFusion uses this condition to join the sub-query, so it must stay separate.
             all.push(condition);
             continue;
         }
-        match conjunction(before.clone()).filter(|_| may_fail(&condition, schema)) {
+        match may_fail(&condition, schema).then(|| conjunction(before.clone())).flatten() {
             Some(first) => {
+                first.apply(|_| {
+                    copied += 1;
+                    Ok(TreeNodeRecursion::Continue)
+                })?;
+                if copied > COPIED_MAX {
+                    let what = format_args!("{COPIED_MAX} terms in conditions that protect others from failing");
+                    return Err(external(too_much(what)));
+                }
                 let when = vec![(Box::new(first), Box::new(condition))];
                 all.push(Expr::Case(kept(when, Some(Box::new(lit(false))))));
             }
@@ -79,7 +92,7 @@ fn in_turn(condition: Expr, schema: &DFSchema) -> Expr {
             }
         }
     }
-    conjunction(all).unwrap_or_else(|| lit(true))
+    Ok(conjunction(all).unwrap_or_else(|| lit(true)))
 }
 
 /// Evaluates a part of an OR that may fail only after those before it. For filters only, where NULL counts as false.

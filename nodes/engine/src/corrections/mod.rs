@@ -6,13 +6,13 @@
 //! 1. tokens are changed before they are parsed (`tokens`), and the parser's operator precedence is overridden
 //!    (`precedence`);
 //! 2. the syntax tree is changed before it is planned (`syntax`): `clauses`, `ties`, `names`, `table_functions`,
-//!    `calls`, `common_tables`, `patterns`, `casts`, `rows`;
+//!    `calls`, `common_tables`, `patterns`, `casts`, `rows`, `synonyms`;
 //! 3. the logical plan is changed right after planning ([`planned`]): `any`, `set_operations`, `star`, `using`,
 //!    `order_by`, `grouping_sets`, `windows`;
 //! 4. the analyzer runs additional rules before and after DataFusion's ([`analyzer`]): `numbers`, which uses `exact`,
 //!    `dates`, `intervals`, `rounding`, `texts`, `unsigned`; then `overflow` and `guards`;
 //! 5. optimizer rules are skipped for plans whose result they would change: `joins`, `projections`, `aggregates`,
-//!    `filters`, `sorts`, `properties`;
+//!    `filters`, `sorts`, `properties`; `nested_casts` runs between them;
 //! 6. functions replace DataFusion's: `totals`.
 //!
 //! `unary` holds the common parts of the one-argument functions that some corrections add to plans.
@@ -33,6 +33,7 @@ mod guards;
 mod intervals;
 mod joins;
 mod names;
+mod nested_casts;
 mod numbers;
 mod order_by;
 mod overflow;
@@ -45,6 +46,7 @@ mod rows;
 mod set_operations;
 mod sorts;
 mod star;
+mod synonyms;
 mod syntax;
 mod table_functions;
 mod texts;
@@ -77,6 +79,7 @@ pub(crate) use names::{as_written, column_name, distinct, name_columns};
 pub(crate) use overflow::checked_operator;
 pub(crate) use precedence::{infix, next_precedence, precedence_of};
 pub(crate) use sorts::large_limits_apart;
+pub(crate) use synonyms::replace_synonyms;
 pub(crate) use syntax::{call, correct as correct_syntax, literal};
 pub(crate) use tokens::understood;
 
@@ -133,7 +136,11 @@ pub(crate) fn optimize(
         joins::EXTRACT_EQUIJOIN => joins::extract_equijoin(rule, plan, config),
         aggregates::MOVES_CONDITIONS => aggregates::move_condition(rule, plan, config),
         aggregates::GROUPS_DISTINCT => aggregates::group_distinct(rule, plan, config),
-        projections::RULE => projections::rewrite(rule, plan, config),
+        projections::RULE => projections::rewrite(rule, plan, config)?
+            .transform_data(|plan| plan.transform_up_with_subqueries(nested_casts::separate_casts)),
+        nested_casts::SIMPLIFIES => {
+            nested_casts::separate_casts(plan)?.transform_data(|plan| rule.rewrite(plan, config))
+        }
         _ => rule.rewrite(plan, config),
     }
 }

@@ -31,7 +31,7 @@ use datafusion::{
 };
 
 use super::{exact, guards, texts};
-use crate::trees::rewriter;
+use crate::{stop::check, trees::rewriter};
 
 /// The rule that inserts the function where it is needed.
 #[derive(Debug)]
@@ -269,6 +269,7 @@ impl ScalarUDFImpl for Checked {
     }
 
     fn return_type(&self, args: &[DataType]) -> Result<DataType> {
+        check()?;
         match args.first() {
             Some(side) => Ok(side.clone()),
             None => internal_err!("`{}` takes two arguments", self.operator),

@@ -14,6 +14,7 @@ use datafusion::sql::sqlparser::{
 use greylag_protocol::MeshError;
 
 use super::syntax::{Copies, call, literal};
+use crate::trees::copy_expr;
 
 const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 
@@ -46,7 +47,7 @@ pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
             }
             (0..at + 2).for_each(|_| parser.advance_token());
             let right = parser.parse_subexpr(precedence).map(Box::new);
-            let left = Box::new(left.clone());
+            let left = Box::new(copy_expr(left));
             return Some(right.map(|right| match negated {
                 true => Expr::IsNotDistinctFrom(left, right),
                 false => Expr::IsDistinctFrom(left, right),
@@ -65,7 +66,7 @@ pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
     };
     parser.advance_token();
     let right = parser.parse_subexpr(precedence).map(Box::new);
-    Some(right.map(|right| Expr::BinaryOp { left: Box::new(left.clone()), op: operator, right }))
+    Some(right.map(|right| Expr::BinaryOp { left: Box::new(copy_expr(left)), op: operator, right }))
 }
 
 /// Placeholder for BETWEEN SYMMETRIC until the statement has been parsed.
@@ -76,7 +77,7 @@ fn between_symmetric(parser: &mut Parser<'_>, left: &Expr, negated: bool) -> Res
     let low = parser.parse_subexpr(binding)?;
     parser.expect_keyword_is(Keyword::AND)?;
     let high = parser.parse_subexpr(binding)?;
-    let between = call(Ident::new(SYMMETRIC), vec![left.clone(), low, high]);
+    let between = call(Ident::new(SYMMETRIC), vec![copy_expr(left), low, high]);
     Ok(match negated {
         true => Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(between) },
         false => between,

@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::{
 use greylag_protocol::{MeshError, Result};
 
 use super::syntax::{Copies, invalid, literal};
+use crate::trees::copy_expr;
 
 /// Rewrites `row IN (subquery)` in a WHERE condition, where unknown counts as false.
 pub(super) fn in_condition(select: &mut Select) {
@@ -93,7 +94,7 @@ pub(super) fn compared(expr: &mut Expr, copies: &mut Copies) -> Result<()> {
 
 fn row(expr: &Expr) -> Option<Vec<Expr>> {
     match expr {
-        Expr::Tuple(values) if values.len() > 1 => Some(values.clone()),
+        Expr::Tuple(values) if values.len() > 1 => Some(values.iter().map(copy_expr).collect()),
         Expr::Nested(inner) => row(inner),
         _ => None,
     }

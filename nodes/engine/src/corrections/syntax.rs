@@ -12,7 +12,8 @@ use greylag_protocol::{ErrorCode, MeshError, Result};
 use super::{casts, clauses, order_by, patterns, precedence, rows, star, table_functions, ties, using};
 use crate::{
     error::unsupported,
-    trees::{visit_expressions, visit_mut},
+    limits::spend_steps,
+    trees::{into_flow, visit_expressions, visit_mut},
 };
 
 /// Rewrites the statement so that the planner gives it PostgreSQL's meaning. Returns GL1005 for clauses that the
@@ -45,6 +46,7 @@ impl Copies {
         });
         self.0 = self.0.saturating_add(size * times);
         if self.0 <= COPIED_MAX {
+            spend_steps(size * times);
             return Ok(());
         }
         Err(unsupported("such deep nesting of row comparisons, BETWEEN SYMMETRIC or WITH TIES"))
@@ -61,23 +63,23 @@ impl VisitorMut for Correcting {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<MeshError> {
         order_by::by_position(query);
-        flow(ties::correct(query, &mut self.copies).and_then(|()| clauses::query(query)))
+        into_flow(ties::correct(query, &mut self.copies).and_then(|()| clauses::query(query)))
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<MeshError> {
         rows::in_condition(select);
         star::mark(select);
         using::in_where(select);
-        flow(clauses::select(select))
+        into_flow(clauses::select(select))
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<MeshError> {
         table_functions::correct(factor);
-        flow(clauses::table(factor))
+        into_flow(clauses::table(factor))
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
-        flow(match expr {
+        into_flow(match expr {
             Expr::UnaryOp { op: UnaryOperator::Minus, expr: operand } if matches!(**operand, Expr::Interval(_)) => {
                 casts::negative_interval(expr);
                 Ok(())
@@ -111,13 +113,6 @@ impl VisitorMut for Correcting {
             }
             _ => Ok(()),
         })
-    }
-}
-
-fn flow(result: Result<()>) -> ControlFlow<MeshError> {
-    match result {
-        Ok(()) => ControlFlow::Continue(()),
-        Err(error) => ControlFlow::Break(error),
     }
 }
 

@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use super::syntax::call;
+use crate::trees::copy_expr;
 
 /// Table functions that also exist as scalar functions returning a list.
 const SERIES: [&str; 2] = ["generate_series", "range"];
@@ -55,7 +56,7 @@ fn called(name: &ObjectName, args: &[FunctionArg], functions: &[&str]) -> Option
     let [part] = name.0.as_slice() else { return None };
     let name = part.as_ident().filter(|name| functions.iter().any(|known| name.value.eq_ignore_ascii_case(known)))?;
     let args = args.iter().map(|arg| match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(expr.clone()),
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Some(copy_expr(expr)),
         _ => None,
     });
     Some((name.clone(), args.collect::<Option<_>>()?))

@@ -28,7 +28,10 @@ mod template;
 mod texts;
 mod units;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, LazyLock},
+};
 
 use arrow::array::ArrayRef;
 use datafusion::{
@@ -102,6 +105,16 @@ fn elements(array: &ArrayRef, row: usize) -> Result<ArrayRef> {
 /// How much memory one of them needs.
 pub(crate) fn growth(name: &str) -> Option<Growth> {
     scalars().find(|scalar| scalar.name() == name).map(|scalar| scalar.growth)
+}
+
+/// Whether there is an aggregate function of this name.
+pub(crate) fn is_aggregate(name: &str) -> bool {
+    static NAMES: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
+        let functions = SessionStateBuilder::new().with_functions().aggregate_functions().take().unwrap_or_default();
+        let aliases = functions.iter().flat_map(|function| function.aliases()).cloned();
+        functions.iter().map(|function| function.name().to_owned()).chain(aliases).collect()
+    });
+    NAMES.contains(name)
 }
 
 /// Maps SQL type names that DataFusion does not support.

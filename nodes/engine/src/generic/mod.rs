@@ -29,10 +29,15 @@ use crate::{
     optimized::Optimized,
     parameters::Parameters,
     plan::{Executable, QueryPlan},
+    plan_size::plan_bytes,
     session::Sessions,
     statement::parsed,
     trees::rewriter,
 };
+
+/// Largest plan that is bound and pushed down on shared threads. A short text can have a large plan, even if that ends
+/// as one sub-query.
+const SHARED_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) struct Generic {
     sessions: Arc<Sessions>,
@@ -40,7 +45,7 @@ pub(crate) struct Generic {
     /// Placeholders of the statements themselves, then one for each literal of their shape.
     parameters: Parameters,
     own: usize,
-    /// Those of the first statement's plan.
+    /// Those of the first statement's plan, or more.
     cores: Cores,
 }
 
@@ -52,6 +57,8 @@ impl Generic {
         own: usize,
         cores: Cores,
     ) -> Self {
+        let is_small = plan_bytes(&optimized.plan).is_ok_and(|bytes| bytes <= SHARED_BYTES_MAX);
+        let cores = if is_small { cores } else { cores.max(Cores::One) };
         Self { sessions, optimized, parameters, own, cores }
     }
 

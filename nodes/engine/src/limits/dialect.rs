@@ -1,6 +1,7 @@
 //! Limits the work of the parser. The parser tries one interpretation after another, so a word like `position(` doubles
 //! its work with each level, and some of its functions recurse without a depth limit. It calls the dialect for each
-//! expression, which counts the calls here and checks the remaining stack.
+//! expression, which counts the calls here and checks the remaining stack. Its other calls are charged to the
+//! `meter`, since it also tries several interpretations of brackets in FROM, which need not contain an expression.
 //!
 //! Operator precedence comes from `corrections::precedence`, and `TRIM(LEADING FROM x)` and string literals continued
 //! on the next line are supported. Everything else is sqlparser's generic dialect. The list below matches the version
@@ -16,6 +17,7 @@ use datafusion::sql::sqlparser::{
     tokenizer::Token,
 };
 
+use super::spend_steps;
 use crate::corrections;
 
 /// Expressions that the parser may read in a short statement.
@@ -42,11 +44,12 @@ fn is_word(token: &Token, keywords: &[Keyword]) -> bool {
 }
 
 macro_rules! generic {
-    ($($name:ident)*) => { $(fn $name(&self) -> bool { GenericDialect.$name() })* };
+    ($($name:ident)*) => { $(fn $name(&self) -> bool { spend_steps(1); GenericDialect.$name() })* };
 }
 
 impl Dialect for Watching {
     fn dialect(&self) -> TypeId {
+        spend_steps(1);
         GenericDialect.dialect()
     }
 

@@ -1,85 +1,109 @@
-//! Predicts how large the expressions of a plan become when it is optimised. A condition is pushed down through the
-//! sub-queries below it, and each column in it is replaced with the expression behind that column: `x + x` over `x + x`
-//! over ... doubles with each level. So does nested `coalesce`, which is rewritten as a CASE that contains each
-//! argument twice.
+//! Predicts what the expressions of a plan cost, as they are and when they have been optimised. A condition is pushed
+//! down through the sub-queries below it, and each column in it is replaced with the expression behind that column:
+//! `x + x` over `x + x` over ... doubles with each level. So does nested `coalesce`, which is rewritten as a CASE that
+//! contains its arguments twice.
 //!
-//! The result is a number of nodes that is never too small: columns are traced to their origin, and nothing is
-//! simplified.
+//! Columns are traced to their origin, and nothing is assumed to become smaller.
 
 use std::collections::HashMap;
 
+use arrow::datatypes::DataType;
 use datafusion::{
-    common::{Column, DFSchema, JoinType, Result, tree_node::TreeNodeRecursion},
-    logical_expr::{Expr, LogicalPlan},
+    common::{
+        Column, DFSchema, JoinType, Result, ScalarValue,
+        tree_node::{TreeNode, TreeNodeRecursion},
+    },
+    logical_expr::{BinaryExpr, Case, Expr, LogicalPlan, Operator},
 };
 
-/// Functions whose rewritten form contains some of their arguments twice.
-const DOUBLING: [&str; 5] = ["coalesce", "ifnull", "nullif", "nvl", "nvl2"];
+use super::cost::{Cost, Kind, Total};
+use crate::{error::external, stop::check};
 
-/// Nodes of the expression behind a column.
-#[derive(Debug, Clone, Copy, PartialEq)]
+/// Most alternatives of a regular expression that become a LIKE each.
+const ALTERNATIVES_MAX: usize = 4;
+
+/// The expression behind a column.
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Weight {
     /// When inlined into a condition, which is pushed down as far as possible.
-    condition: u64,
+    condition: Cost,
     /// When inlined into another projection: the two are merged only if that computes nothing twice.
-    projected: u64,
+    projected: Cost,
 }
 
-const PLAIN: Weight = Weight { condition: 1, projected: 1 };
+impl Weight {
+    fn plain(kind: Kind) -> Self {
+        Self { condition: Cost::leaf(kind), projected: Cost::leaf(kind) }
+    }
+}
 
-/// Nodes of one plan node's expressions, as written and as predicted; and its columns.
+/// Costs of one plan node's expressions, and its columns.
 pub(super) struct Grown {
-    pub(super) written: u64,
-    pub(super) foreseen: u64,
+    pub(super) current: Total,
+    pub(super) foreseen: Total,
     pub(super) columns: Vec<Weight>,
 }
 
 /// `inputs` are the columns of the plan node's inputs, in order.
 pub(super) fn of(plan: &LogicalPlan, inputs: &[&[Weight]]) -> Result<Grown> {
-    let below: Vec<Weight> = inputs.concat();
     let schemas: Vec<&DFSchema> = plan.inputs().into_iter().map(|input| input.schema().as_ref()).collect();
-    let at = |column: &Column| {
-        let mut before = 0;
-        for schema in &schemas {
-            if let Some(at) = schema.maybe_index_of_column(column) {
-                return below.get(before + at).copied().unwrap_or(PLAIN);
-            }
-            before += schema.fields().len();
-        }
-        PLAIN
+    let unknown = (Weight::plain(Kind::Untyped), Kind::Untyped, 0);
+    let find = |column: &Column| {
+        schemas.iter().zip(inputs).find_map(|(schema, weights)| {
+            let at = schema.maybe_index_of_column(column)?;
+            Some((*weights.get(at)?, classify_type(schema.field(at).data_type()), 0))
+        })
     };
-    let mut known: HashMap<Column, (Weight, usize)> = HashMap::new();
+    let mut known: HashMap<Column, (Weight, Kind, usize)> = HashMap::new();
     plan.apply_expressions(|expr| {
+        check()?;
         for (column, uses) in expr.column_refs_counts() {
-            known.entry(column.clone()).or_insert_with(|| (at(column), 0)).1 += uses;
+            known.entry(column.clone()).or_insert_with(|| find(column).unwrap_or(unknown)).2 += uses;
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    let condition = |column: &Column| known.get(column).map_or(1, |(weight, _)| weight.condition);
-    let projected = |column: &Column| match known.get(column) {
-        Some((weight, 1)) => weight.projected,
-        _ => 1,
+    let look_up = |column: &Column| known.get(column).unwrap_or(&unknown);
+    let plain = |column: &Column| Cost::leaf(look_up(column).1);
+    let condition = |column: &Column| look_up(column).0.condition;
+    let projected = |column: &Column| match look_up(column) {
+        (weight, _, 1) if matches!(plan, LogicalPlan::Projection(_)) => weight.projected,
+        (_, kind, _) => Cost::leaf(*kind),
     };
-    let is_projection = matches!(plan, LogicalPlan::Projection(_));
-    let (mut written, mut foreseen, mut computed) = (0_u64, 0_u64, Vec::new());
+    let is_condition = matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Join(_));
+    let (mut current, mut foreseen, mut computed) = (Total::default(), Total::default(), Vec::new());
     plan.apply_expressions(|expr| {
-        written = written.saturating_add(nodes(expr, false, &|_| 1)?);
-        let weight = Weight { condition: nodes(expr, true, &condition)?, projected: nodes(expr, true, &projected)? };
-        foreseen = foreseen.saturating_add(if is_projection { weight.projected } else { weight.condition });
+        // Columns are inlined without their aliases.
+        let expr = if let Expr::Alias(alias) = expr { &alias.expr } else { expr };
+        let cost = estimate(expr, false, &plain)?;
+        let weight =
+            Weight { condition: estimate(expr, true, &condition)?, projected: estimate(expr, true, &projected)? };
+        current.add(cost);
+        current.written += cost.nodes;
+        foreseen.add(if is_condition { weight.condition } else { weight.projected });
         computed.push(weight);
         Ok(TreeNodeRecursion::Continue)
     })?;
-    Ok(Grown { written, foreseen, columns: columns(plan, inputs, below, computed) })
+    foreseen.written = current.written;
+    Ok(Grown { current, foreseen, columns: columns(plan, inputs, computed) })
 }
 
-fn columns(plan: &LogicalPlan, inputs: &[&[Weight]], below: Vec<Weight>, computed: Vec<Weight>) -> Vec<Weight> {
+/// Returns GL1005 if the arguments of a table function, which are simplified on their own, would grow too much.
+pub(crate) fn check_arguments(arguments: &[Expr]) -> Result<()> {
+    let mut total = Total::default();
+    for argument in arguments {
+        total.add(estimate(argument, true, &|_| Cost::leaf(Kind::Untyped))?);
+    }
+    total.check().map_err(external)
+}
+
+fn columns(plan: &LogicalPlan, inputs: &[&[Weight]], computed: Vec<Weight>) -> Vec<Weight> {
     let mut columns = match plan {
         LogicalPlan::Projection(_) => computed,
         // Conditions on keys are pushed through; the other columns are results of the aggregates.
         LogicalPlan::Aggregate(aggregate) => computed.into_iter().take(aggregate.group_expr.len()).collect(),
         LogicalPlan::Join(join) => match (join.join_type, inputs) {
             (JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark, [_, right]) => right.to_vec(),
-            _ => below,
+            _ => inputs.concat(),
         },
         LogicalPlan::Union(_) => {
             let widest = |at: usize| {
@@ -87,44 +111,126 @@ fn columns(plan: &LogicalPlan, inputs: &[&[Weight]], below: Vec<Weight>, compute
                     condition: a.condition.max(b.condition),
                     projected: a.projected.max(b.projected),
                 };
-                inputs.iter().filter_map(|input| input.get(at)).copied().fold(PLAIN, heavier)
+                inputs.iter().filter_map(|input| input.get(at)).copied().reduce(heavier)
             };
-            (0..plan.schema().fields().len()).map(widest).collect()
+            (0..plan.schema().fields().len()).map_while(widest).collect()
         }
-        _ => below,
+        _ => inputs.concat(),
     };
-    columns.resize(plan.schema().fields().len(), PLAIN);
+    let fields = plan.schema().fields();
+    columns.resize(fields.len(), Weight::plain(Kind::Untyped));
+    let passes_projections =
+        matches!(plan, LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::Limit(_));
+    for (weight, field) in columns.iter_mut().zip(fields) {
+        let kind = classify_type(field.data_type());
+        (weight.condition.kind, weight.projected.kind) = (kind, kind);
+        if !passes_projections {
+            weight.projected = Cost::leaf(kind);
+        }
+    }
     columns
 }
 
-/// Nodes of an expression, with this number for each column.
-fn nodes(expr: &Expr, rewritten: bool, column: &dyn Fn(&Column) -> u64) -> Result<u64> {
-    if let Expr::Column(name) = expr {
-        return Ok(column(name));
+fn classify_type(data_type: &DataType) -> Kind {
+    match data_type {
+        DataType::Null => Kind::Untyped,
+        DataType::Boolean => Kind::MaybeBoolean,
+        _ => Kind::Other,
     }
-    if let (Expr::Case(case), true) = (expr, rewritten) {
-        // A boolean CASE becomes ANDs and ORs that contain each condition up to three times.
-        let mut sum = 1_u64;
-        let mut add = |part: &Expr, times: u64| -> Result<()> {
-            sum = sum.saturating_add(nodes(part, rewritten, column)?.saturating_mul(times));
-            Ok(())
-        };
-        for (condition, value) in &case.when_then_expr {
-            add(condition, 3)?;
-            add(value, 1)?;
-        }
-        case.expr.iter().chain(&case.else_expr).try_for_each(|part| add(part, 1))?;
-        return Ok(sum);
-    }
-    let mut below = 0_u64;
-    datafusion::common::tree_node::TreeNode::apply_children(expr, |child| {
-        below = below.saturating_add(nodes(child, rewritten, column)?);
+}
+
+/// The cost of an expression, with this cost for each column.
+fn estimate(expr: &Expr, rewritten: bool, column: &dyn Fn(&Column) -> Cost) -> Result<Cost> {
+    let mut operands = Vec::new();
+    expr.apply_children(|operand| {
+        operands.push(estimate(operand, rewritten, column)?);
         Ok(TreeNodeRecursion::Continue)
     })?;
-    let twice = match expr {
-        Expr::Between(_) => true,
-        Expr::ScalarFunction(call) => DOUBLING.contains(&call.func.name()),
-        _ => false,
+    if rewritten && let Some(cost) = estimate_rewrite(expr, &operands) {
+        return Ok(cost);
+    }
+    Ok(match (expr, operands.as_slice()) {
+        (Expr::Column(name), _) => column(name),
+        (Expr::Literal(value, _), _) if !value.is_null() => {
+            Cost::literal(classify_type(&value.data_type()), value.try_as_str().flatten().map_or(0, str::len))
+        }
+        (_, []) => Cost::leaf(Kind::Untyped),
+        (Expr::Alias(_), [inner]) => inner.alias(),
+        (Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }), _) => Cost::connective(&operands),
+        (Expr::BinaryExpr(_) | Expr::Negative(_), _) => Cost::operator(&operands),
+        (Expr::Cast(cast), _) => Cost::cast(&operands, classify_type(cast.field.data_type())),
+        (Expr::Case(case), _) => Cost::case(&operands, case.expr.is_some()),
+        (Expr::Not(_) | Expr::Like(_) | Expr::Between(_) | Expr::InList(_), _) => Cost::predicate(&operands),
+        (Expr::IsNull(_) | Expr::IsTrue(_) | Expr::IsFalse(_) | Expr::IsUnknown(_), _)
+        | (Expr::IsNotNull(_) | Expr::IsNotTrue(_) | Expr::IsNotFalse(_) | Expr::IsNotUnknown(_), _) => {
+            Cost::test(&operands)
+        }
+        _ => Cost::call(&operands),
+    })
+}
+
+/// The cost of what an expression is rewritten to, if that contains operands several times.
+fn estimate_rewrite(expr: &Expr, operands: &[Cost]) -> Option<Cost> {
+    let (first, rest) = operands.split_first()?;
+    let repeat_first = |times: usize| Cost::connective(&[&[first.repeat(times)], rest].concat());
+    Some(match expr {
+        Expr::Case(case) if case.expr.is_none() => estimate_case(operands, has_few_exceptions(case)),
+        Expr::Between(_) | Expr::InSubquery(_) => repeat_first(2),
+        Expr::SetComparison(_) => repeat_first(3),
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) => match op {
+            Operator::RegexMatch | Operator::RegexIMatch | Operator::RegexNotMatch | Operator::RegexNotIMatch => {
+                repeat_first(count_alternatives(right))
+            }
+            // `floor(x) = 1` becomes a range of `x`.
+            Operator::Eq | Operator::NotEq | Operator::IsDistinctFrom | Operator::IsNotDistinctFrom
+                if is_floor(left) || is_floor(right) =>
+            {
+                Cost::connective(operands).repeat(3)
+            }
+            _ => return None,
+        },
+        Expr::InList(list) if rest.len() <= 3 && is_floor(&list.expr) => repeat_first(2 * rest.len()),
+        // A short list becomes comparisons before its column is inlined.
+        Expr::InList(list) if rest.len() <= 3 && matches!(*list.expr, Expr::Column(_)) => repeat_first(rest.len()),
+        Expr::ScalarFunction(call) => match call.name() {
+            "coalesce" | "nvl" => {
+                let (last, tested) = operands.split_last()?;
+                let branches = tested.iter().flat_map(|value| [Cost::test(&[*value]), *value]);
+                estimate_case(&branches.chain([*last]).collect::<Vec<_>>(), false)
+            }
+            "nvl2" => estimate_case(&[&[Cost::test(&[*first])], rest].concat(), false),
+            "regexp_like" => repeat_first(count_alternatives(call.args.get(1)?)),
+            _ => return None,
+        },
+        _ => return None,
+    })
+}
+
+/// A short boolean CASE becomes ANDs and ORs, with each condition in its own branch and in all later ones.
+fn estimate_case(parts: &[Cost], has_few_exceptions: bool) -> Cost {
+    let (case, branches) = (Cost::case(parts, false), parts.len() / 2);
+    if case.kind == Kind::Other || branches >= 3 && !has_few_exceptions {
+        return case;
+    }
+    let count_copies = |at: usize| if at.is_multiple_of(2) { branches + 1 - at / 2 } else { 1 };
+    let copies: Vec<Cost> = parts.iter().enumerate().map(|(at, part)| part.repeat(count_copies(at))).collect();
+    case.max(Cost::connective(&copies))
+}
+
+/// Whether all results are `true` or `false`, and fewer than three differ from the others.
+fn has_few_exceptions(case: &Case) -> bool {
+    let count = |truth: bool| {
+        let results = case.when_then_expr.iter().map(|(_, result)| result.as_literal());
+        results.filter(|result| *result == Some(&ScalarValue::Boolean(Some(truth)))).count()
     };
-    Ok(below.saturating_mul(if rewritten && twice { 2 } else { 1 }).saturating_add(1))
+    count(true) + count(false) == case.when_then_expr.len() && count(true).min(count(false)) < 3
+}
+
+fn count_alternatives(pattern: &Expr) -> usize {
+    let text = pattern.as_literal().and_then(ScalarValue::try_as_str).flatten();
+    text.map_or(ALTERNATIVES_MAX, |text| text.split('|').count().min(ALTERNATIVES_MAX))
+}
+
+fn is_floor(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if call.name() == "floor")
 }

@@ -11,6 +11,7 @@ use datafusion::{
 use greylag_protocol::Result;
 
 use super::{
+    cost::Total,
     growth::{self, Weight},
     too_much,
 };
@@ -20,35 +21,44 @@ use crate::error::mesh_error;
 pub(crate) const PLAN_DEPTH_MAX: usize = 1_500;
 /// Most nodes of a plan, counting all copies.
 const PLAN_STEPS_MAX: u64 = 200_000;
-/// Most expression nodes in the whole plan that optimising small expressions may produce. Expressions that are written
-/// out may be larger.
-const EXPRESSIONS_GROWN_MAX: u64 = 500_000;
+/// Most visits of nodes by DataFusion's checks, which visit a sub-query with the query around it and again on its own.
+const VISITS_MAX: u64 = 400_000;
 
 #[derive(Debug, Clone, Default)]
 struct Size {
     depth: usize,
     steps: u64,
-    /// Nodes of all expressions, as written and as predicted.
-    written: u64,
-    foreseen: u64,
+    visits: u64,
+    /// Costs of all expressions, as they are and once they have been optimised.
+    current: Total,
+    foreseen: Total,
     columns: Vec<Weight>,
 }
 
-/// Returns GL1005 for a plan that is too deep or too large.
+/// Returns GL1005 for a plan that is too deep or too large, or that optimising would make so.
 pub(crate) fn check(plan: &LogicalPlan) -> Result<()> {
+    measure(plan)?.foreseen.check()
+}
+
+/// The same for a plan that will not grow any more.
+pub(crate) fn check_optimized(plan: &LogicalPlan) -> Result<()> {
+    measure(plan).map(drop)
+}
+
+fn measure(plan: &LogicalPlan) -> Result<Size> {
     let size = Sizes::default().of(plan)?;
     if size.depth > PLAN_DEPTH_MAX {
         return Err(too_much(format_args!("{PLAN_DEPTH_MAX} levels in its plan (joins, sub-queries)")));
     }
     if size.steps > PLAN_STEPS_MAX {
-        let what = format_args!("{PLAN_STEPS_MAX} plan nodes, counting each use of a common table or view,");
+        let what = format_args!("{PLAN_STEPS_MAX} plan nodes, counting each use of a common table, view or sub-query,");
         return Err(too_much(what));
     }
-    if size.foreseen > EXPRESSIONS_GROWN_MAX.max(size.written.saturating_mul(4)) {
-        let what = "a few levels of computed columns that each use the one below several times";
-        return Err(too_much(what));
+    if size.visits > VISITS_MAX {
+        return Err(too_much(format_args!("{VISITS_MAX} plan nodes, doubled for each sub-query around them,")));
     }
-    Ok(())
+    size.current.check()?;
+    Ok(size)
 }
 
 #[derive(Default)]
@@ -58,7 +68,7 @@ struct Sizes {
 }
 
 impl Sizes {
-    /// Recurses only for sub-queries in expressions, whose nesting the parser limits.
+    /// Recurses only for sub-queries in expressions, whose nesting `syntax` limits.
     fn of(&mut self, plan: &LogicalPlan) -> Result<Size> {
         let mut open = vec![(plan, false)];
         while let Some((plan, inputs_known)) = open.pop() {
@@ -80,26 +90,29 @@ impl Sizes {
     /// Measures one plan node whose inputs have been measured.
     fn step(&mut self, plan: &LogicalPlan) -> Result<Size> {
         let mut size = Size::default();
-        let mut add = |part: &Size| {
+        let mut add = |part: &Size, visits: u64| {
             size.depth = size.depth.max(part.depth);
             size.steps = size.steps.saturating_add(part.steps);
-            size.written = size.written.saturating_add(part.written);
-            size.foreseen = size.foreseen.saturating_add(part.foreseen);
+            size.visits = size.visits.saturating_add(part.visits.saturating_mul(visits));
+            size.current.merge(part.current);
+            size.foreseen.merge(part.foreseen);
         };
         for subquery in subqueries(plan)? {
-            add(&self.of(&subquery)?);
+            add(&self.of(&subquery)?, 2);
         }
         let inputs: Vec<&Size> =
             plan.inputs().into_iter().filter_map(|input| self.known.get(&std::ptr::from_ref(input))).collect();
-        inputs.iter().for_each(|input| add(input));
+        inputs.iter().for_each(|input| add(input, 1));
         let columns: Vec<&[Weight]> = inputs.iter().map(|input| input.columns.as_slice()).collect();
         let grown = growth::of(plan, &columns).map_err(mesh_error)?;
+        size.current.merge(grown.current);
+        size.foreseen.merge(grown.foreseen);
         Ok(Size {
             depth: size.depth + 1,
             steps: size.steps.saturating_add(1),
-            written: size.written.saturating_add(grown.written),
-            foreseen: size.foreseen.saturating_add(grown.foreseen),
+            visits: size.visits.saturating_add(1),
             columns: grown.columns,
+            ..size
         })
     }
 }

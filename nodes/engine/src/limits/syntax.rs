@@ -9,8 +9,7 @@
 use std::{collections::HashMap, ops::ControlFlow};
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, ObjectName, ObjectNamePart, Query, Select, SetExpr, SetOperator, SetQuantifier, Statement,
-    TableFactor, VisitorMut,
+    Expr, Ident, ObjectName, Query, Select, SetExpr, SetOperator, SetQuantifier, Statement, TableFactor, VisitorMut,
 };
 use greylag_protocol::{MeshError, Result};
 
@@ -38,6 +37,8 @@ const SUBQUERIES_NESTED_MAX: usize = 12;
 
 /// Most uses of tables, including those inside each use of a common table: the planner copies it for each use.
 const TABLE_USES_MAX: u64 = 50_000;
+/// Most expressions in these copies.
+const EXPRESSIONS_COPIED_MAX: u64 = 1_000_000;
 
 /// Shortens chains and measures the rest. Returns GL1005 for a tree that is too deep.
 pub(crate) fn shorten(statement: &mut Statement) -> Result<()> {
@@ -61,20 +62,24 @@ struct Open {
     own: usize,
     /// Uses of tables in it; those inside a common table count once per use of that table.
     uses: u64,
+    /// Its expressions, counted in the same way.
+    expressions: u64,
     /// Its common tables, in order.
     names: Vec<String>,
-    /// Uses of tables in each common table that has been visited.
-    known: HashMap<String, u64>,
+    /// Uses of tables and expressions in each common table that has been visited.
+    known: HashMap<String, (u64, u64)>,
 }
 
 /// A name as the planner compares it.
 pub(crate) fn folded(name: &Ident) -> String {
-    if name.quote_style.is_some() { name.value.clone() } else { name.value.to_lowercase() }
+    if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
 }
 
 #[derive(Default)]
 struct Shortening {
     depth: usize,
+    /// Expressions so far, as written.
+    expressions: u64,
     maps: usize,
     subqueries: usize,
     /// Sum of the squares of the numbers of joined tables.
@@ -136,30 +141,33 @@ impl VisitorMut for Shortening {
             let what = format_args!("{TABLE_USES_MAX} uses of tables, counting each use of a common table,");
             return ControlFlow::Break(too_much(what));
         }
+        if done.expressions > self.expressions + EXPRESSIONS_COPIED_MAX {
+            let what = format_args!("{EXPRESSIONS_COPIED_MAX} expressions in repeated uses of common tables");
+            return ControlFlow::Break(too_much(what));
+        }
         if let Some(outer) = self.queries.last_mut() {
             if outer.common_left > 0 {
                 let at = outer.names.len() - outer.common_left;
-                outer.known.insert(std::mem::take(&mut outer.names[at]), done.uses);
+                outer.known.insert(std::mem::take(&mut outer.names[at]), (done.uses, done.expressions));
                 outer.common_left -= 1;
                 outer.common += depth;
             } else {
                 outer.deepest = outer.deepest.max(depth);
                 outer.uses = outer.uses.saturating_add(done.uses);
+                outer.expressions += done.expressions;
             }
         }
         ControlFlow::Continue(())
     }
 
     fn pre_visit_relation(&mut self, name: &mut ObjectName) -> ControlFlow<MeshError> {
-        let common = match name.0.as_slice() {
-            [ObjectNamePart::Identifier(name)] => {
-                let name = folded(name);
-                self.queries.iter().rev().find_map(|query| query.known.get(&name).copied())
-            }
-            _ => None,
-        };
+        // The planner takes `a.b` for the common table `"a.b"`.
+        let name = name.0.iter().filter_map(|part| part.as_ident()).map(folded).collect::<Vec<_>>().join(".");
+        let (uses, expressions) =
+            self.queries.iter().rev().find_map(|query| query.known.get(&name).copied()).unwrap_or_default();
         if let Some(query) = self.queries.last_mut() {
-            query.uses = query.uses.saturating_add(common.unwrap_or(0).max(1));
+            query.uses = query.uses.saturating_add(uses.max(1));
+            query.expressions += expressions;
         }
         ControlFlow::Continue(())
     }
@@ -188,6 +196,10 @@ impl VisitorMut for Shortening {
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
         shorten_chain(expr);
+        self.expressions += 1;
+        if let Some(query) = self.queries.last_mut() {
+            query.expressions += 1;
+        }
         match expr {
             // Each `[..]` or `.x` becomes a call around the one before.
             Expr::CompoundFieldAccess { access_chain, .. } if access_chain.len() > DEPTH_MAX - self.depth => {

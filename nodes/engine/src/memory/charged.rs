@@ -183,6 +183,8 @@ impl ScalarUDFImpl for Charged {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
+        // The optimizer may derive types for long without returning to a rule.
+        check()?;
         self.inner.return_field_from_args(args)
     }
 

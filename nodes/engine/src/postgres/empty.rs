@@ -4,41 +4,34 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Function, FunctionArguments, GroupByExpr, Ident, Join, JoinOperator, ObjectName, Query,
-    Select, SelectItem, SetExpr, TableFactor, TableWithJoins, Value,
+    BinaryOperator, Expr, GroupByExpr, Ident, Join, JoinOperator, Query, Select, SelectItem, SetExpr, TableFactor,
+    TableWithJoins, Value, Visitor,
 };
 use greylag_actors::coordinator::system_tables::postgres::is_empty;
 
-use super::own_name;
+use super::{
+    origins::{Origin, Origins},
+    own_name,
+};
 use crate::{
     corrections::{column_name, distinct, literal},
-    trees::visit_expressions,
+    functions::is_aggregate,
+    trees::visit,
 };
 
-/// Aggregates that return a row even without input.
-const AGGREGATES: [&str; 11] =
-    ["array_agg", "avg", "bool_and", "bool_or", "count", "every", "json_agg", "max", "min", "string_agg", "sum"];
-
 /// Also removes the order, which may name columns that are not selected.
-pub(super) fn query(query: &mut Query) {
+pub(super) fn query(query: &mut Query, origins: &Origins) {
     if let SetExpr::Select(body) = query.body.as_mut()
-        && self::select(body)
+        && self::select(body, origins)
     {
         query.order_by = None;
     }
 }
 
 /// Returns whether the query is about an empty table.
-pub(super) fn select(select: &mut Select) -> bool {
-    if !is_about_nothing(select) {
-        return false;
-    }
-    let grouped = !matches!(&select.group_by, GroupByExpr::Expressions(by, _) if by.is_empty());
-    let is_aggregate = |item: &SelectItem| match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => aggregates(expr),
-        _ => false,
-    };
-    if !grouped && select.projection.iter().any(is_aggregate) {
+pub(super) fn select(select: &mut Select, origins: &Origins) -> bool {
+    // A user's table keeps its types and errors, and is decided about.
+    if !is_about_nothing(select, origins) || origins.may_read_user_tables(select) {
         return false;
     }
     let columns = select.projection.iter().map(|item| {
@@ -60,107 +53,122 @@ pub(super) fn select(select: &mut Select) -> bool {
     true
 }
 
-/// Whether a query cannot return rows.
-pub(super) fn is_empty_query(query: &Query) -> bool {
-    let SetExpr::Select(select) = query.body.as_ref() else { return false };
+/// Whether a query that has been rewritten cannot return rows.
+pub(super) fn is_empty_query(query: &Query, origins: &Origins) -> bool {
+    let Some(select) = find_select(query) else { return false };
     let is_done = select.from.is_empty() && select.selection == Some(literal(Value::Boolean(false)));
-    is_done || is_about_nothing(select)
+    (is_done && !has_total(select) || is_about_nothing(select, origins)) && !origins.may_read_user_tables(query)
 }
 
-fn is_about_nothing(select: &Select) -> bool {
-    select.from.iter().any(has_no_rows) || select.selection.as_ref().is_some_and(asks_for_other_constraints)
+fn find_select(query: &Query) -> Option<&Select> {
+    query.body.as_select().filter(|_| query.pipe_operators.is_empty())
+}
+
+fn is_about_nothing(select: &Select, origins: &Origins) -> bool {
+    let has_no_input = select.from.iter().any(|table| has_no_rows(table, origins))
+        || select.selection.as_ref().is_some_and(|condition| asks_for_other_constraints(condition, origins));
+    has_no_input && !has_total(select)
 }
 
 /// `contype = 'f'`: only primary keys and unique constraints are known.
-fn asks_for_other_constraints(condition: &Expr) -> bool {
+fn asks_for_other_constraints(condition: &Expr, origins: &Origins) -> bool {
     match condition {
-        Expr::Nested(inside) => asks_for_other_constraints(inside),
+        Expr::Nested(inside) => asks_for_other_constraints(inside, origins),
         Expr::BinaryOp { left, op: BinaryOperator::And, right } => {
-            asks_for_other_constraints(left) || asks_for_other_constraints(right)
+            asks_for_other_constraints(left, origins) || asks_for_other_constraints(right, origins)
         }
-        Expr::BinaryOp { left, op: BinaryOperator::Eq, right } => {
-            let named = column_name(left).eq_ignore_ascii_case("contype");
-            named
-                && matches!(right.as_ref(), Expr::Value(value) if ["'f'", "'c'", "'t'", "'x'"].contains(&value.to_string().as_str()))
-        }
-        _ => false,
+        _ => matches!(read_equation(condition, origins), Some((Origin::ConstraintKind, "f" | "c" | "t" | "x"))),
     }
+}
+
+/// The sides of `column = 'text'`.
+fn read_equation<'a>(condition: &'a Expr, origins: &Origins) -> Option<(Origin, &'a str)> {
+    let Expr::BinaryOp { left, op: BinaryOperator::Eq, right } = condition else { return None };
+    let Expr::Value(value) = right.as_ref() else { return None };
+    let Value::SingleQuotedString(text) = &value.value else { return None };
+    Some((origins.of_column(left)?, text))
 }
 
 /// Removes what a CASE does for types that do not exist here, such as domains. asyncpg asks for their parts with queries
 /// that are not supported.
-pub(super) fn case(expr: &mut Expr) {
+pub(super) fn case(expr: &mut Expr, origins: &Origins) {
     let Expr::Case { operand: None, conditions, else_result, .. } = expr else { return };
-    conditions.retain(|when| !asks_for_other_types(&when.condition));
+    conditions.retain(|when| !asks_for_other_types(&when.condition, origins));
     if conditions.is_empty() {
         *expr = else_result.take().map_or_else(|| literal(Value::Null), |other| *other);
     }
 }
 
 /// `typtype = 'd'`: all types are base types, `b`.
-fn asks_for_other_types(condition: &Expr) -> bool {
-    let Expr::BinaryOp { left, op: BinaryOperator::Eq, right } = condition else { return false };
-    let is_other = matches!(right.as_ref(), Expr::Value(value) if value.to_string() != "'b'");
-    is_other && column_name(left).eq_ignore_ascii_case("typtype")
+fn asks_for_other_types(condition: &Expr, origins: &Origins) -> bool {
+    matches!(read_equation(condition, origins), Some((Origin::TypeKind, kind)) if kind != "b")
 }
 
-fn has_no_rows(table: &TableWithJoins) -> bool {
+fn has_no_rows(table: &TableWithJoins, origins: &Origins) -> bool {
     let inner = |join: &Join| {
         matches!(join.join_operator, JoinOperator::Join(_) | JoinOperator::Inner(_) | JoinOperator::CrossJoin(_))
     };
     let outer = |join: &Join| {
-        matches!(join.join_operator, JoinOperator::Right(_) | JoinOperator::RightOuter(_) | JoinOperator::FullOuter(_))
+        matches!(
+            join.join_operator,
+            JoinOperator::Right(_)
+                | JoinOperator::RightOuter(_)
+                | JoinOperator::FullOuter(_)
+                | JoinOperator::RightAnti(_)
+        )
     };
     !table.joins.iter().any(outer)
-        && (factor_is_empty(&table.relation)
-            || table.joins.iter().any(|join| inner(join) && factor_is_empty(&join.relation)))
+        && (factor_is_empty(&table.relation, origins)
+            || table.joins.iter().any(|join| inner(join) && factor_is_empty(&join.relation, origins)))
 }
 
-fn factor_is_empty(factor: &TableFactor) -> bool {
+fn factor_is_empty(factor: &TableFactor, origins: &Origins) -> bool {
     match factor {
-        TableFactor::Table { name, args: None, .. } => table_is_empty(name),
-        TableFactor::NestedJoin { table_with_joins, .. } => has_no_rows(table_with_joins),
-        TableFactor::Derived { subquery, .. } => is_empty_query(subquery) && !counts(subquery),
-        _ => false,
-    }
-}
-
-fn table_is_empty(name: &ObjectName) -> bool {
-    let is_qualified = name.0.len() > 1;
-    let Some(table) = own_name(name) else { return false };
-    let of = |schema: &str| is_empty(&format!("{schema}.{table}"));
-    if is_qualified {
-        name.to_string().to_lowercase().starts_with("information_schema") && of("information_schema")
-            || of("pg_catalog")
-    } else {
-        table.starts_with("pg_") && of("pg_catalog")
-    }
-}
-
-/// Whether the query returns a row even without input.
-fn counts(query: &Query) -> bool {
-    let SetExpr::Select(select) = query.body.as_ref() else { return true };
-    select.projection.iter().any(|item| match item {
-        SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => aggregates(expr),
-        _ => false,
-    })
-}
-
-/// Whether the expression has an aggregate outside of sub-queries.
-fn aggregates(expr: &Expr) -> bool {
-    let mut inside = 0;
-    let found = visit_expressions(expr, &mut |part| match part {
-        Expr::Subquery(_) | Expr::Exists { .. } => {
-            inside += 1;
-            ControlFlow::Continue(())
+        TableFactor::Table { name, args: None, .. } => origins.of_table(name).is_some_and(is_empty),
+        TableFactor::NestedJoin { table_with_joins, .. } => has_no_rows(table_with_joins, origins),
+        TableFactor::Derived { subquery, .. } => {
+            find_select(subquery).is_some_and(|select| is_about_nothing(select, origins))
         }
-        Expr::Function(function) if inside == 0 && is_aggregate(function) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
+        _ => false,
+    }
 }
 
-fn is_aggregate(function: &Function) -> bool {
-    own_name(&function.name).is_some_and(|name| AGGREGATES.contains(&name.as_str()))
-        && !matches!(function.args, FunctionArguments::Subquery(_))
+/// Whether the query may return a row even without input.
+fn has_total(select: &Select) -> bool {
+    match &select.group_by {
+        GroupByExpr::Expressions(keys, modifiers) if !keys.is_empty() => {
+            let is_set =
+                |key: &Expr| matches!(key, Expr::Rollup(_) | Expr::Cube(_) | Expr::GroupingSets(_) | Expr::Tuple(_));
+            !modifiers.is_empty() || keys.iter().any(is_set)
+        }
+        _ => select.having.is_some() || visit(&select.projection, &mut Aggregates { depth: 0 }).is_break(),
+    }
+}
+
+/// Stops at an aggregate outside of sub-queries.
+struct Aggregates {
+    depth: usize,
+}
+
+impl Visitor for Aggregates {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+        self.depth += 1;
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+        self.depth -= 1;
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        match expr {
+            Expr::Function(call) if self.depth == 0 && own_name(&call.name).is_some_and(|name| is_aggregate(&name)) => {
+                ControlFlow::Break(())
+            }
+            _ => ControlFlow::Continue(()),
+        }
+    }
 }

@@ -1,19 +1,29 @@
 //! PostgreSQL's functions about its catalog, its sessions and its settings, each as an expression over the catalog's
 //! tables. `$1` and so on are the arguments; a missing one is NULL.
 
-use std::{collections::BTreeMap, sync::LazyLock};
+use std::{collections::BTreeMap, ops::ControlFlow, sync::LazyLock};
 
 use datafusion::sql::sqlparser::{
     ast::{
-        AccessExpr, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, TableFactor,
-        Value, VisitorMut,
+        AccessExpr, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
+        TableAliasColumnDef, TableFactor, Value, VisitorMut,
     },
     dialect::GenericDialect,
     parser::Parser,
 };
+use greylag_actors::coordinator::system_tables::postgres::schema_of;
 
-use super::{SCHEMAS, empty::is_empty_query, lists, own_name};
-use crate::{corrections::literal, trees::visit_mut};
+use super::{
+    SCHEMAS,
+    empty::is_empty_query,
+    lists,
+    origins::{Origin, Origins, is_expansion},
+    own_name,
+};
+use crate::{
+    corrections::{self, literal},
+    trees::{copy_expr, take_expr, visit_mut},
+};
 
 const TRUE: &str = "true";
 const NULL: &str = "CAST(NULL AS TEXT)";
@@ -119,17 +129,27 @@ const MEANINGS: [(&str, &str); 71] = [
     ("version", concat!("'PostgreSQL 15.0 (Greylag ", env!("CARGO_PKG_VERSION"), "), 64-bit'")),
 ];
 
-static PARSED: LazyLock<BTreeMap<&str, Expr>> = LazyLock::new(|| {
-    let parsed =
-        |sql: &str| Parser::new(&GenericDialect {}).try_with_sql(sql).and_then(|mut parser| parser.parse_expr());
-    MEANINGS.iter().filter_map(|(name, sql)| Some((*name, parsed(sql).ok()?))).collect()
-});
+static PARSED: LazyLock<BTreeMap<&str, Expr>> =
+    LazyLock::new(|| MEANINGS.iter().filter_map(|(name, sql)| Some((*name, parse_template(sql)?))).collect());
+
+pub(super) fn parse_template(sql: &str) -> Option<Expr> {
+    Parser::new(&GenericDialect {}).try_with_sql(sql).and_then(|mut parser| parser.parse_expr()).ok()
+}
 
 /// The meaning of one of these functions with these arguments.
 pub(super) fn meaning(name: &str, args: &[Expr]) -> Option<Expr> {
-    let mut expr = PARSED.get(name)?.clone();
-    let _ = visit_mut(&mut expr, &mut Binding(args));
-    Some(expr)
+    Some(fill_template(PARSED.get(name)?.clone(), args))
+}
+
+/// Puts the arguments in place. The template's own tables and columns get a prefix, so that the argument of
+/// `to_regclass(name)` stays the user's column.
+pub(super) fn fill_template(mut template: Expr, args: &[Expr]) -> Expr {
+    let _ = visit_mut(&mut template, &mut Binding(args));
+    template
+}
+
+fn add_prefix(name: &str) -> Ident {
+    Ident::new(format!("__pg_{name}"))
 }
 
 struct Binding<'a>(&'a [Expr]);
@@ -137,30 +157,41 @@ struct Binding<'a>(&'a [Expr]);
 impl VisitorMut for Binding<'_> {
     type Break = ();
 
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> std::ops::ControlFlow<()> {
-        if let Expr::Value(value) = expr
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { name, alias: Some(alias), .. } = factor
+            && let Some(schema) = schema_of(&name.to_string())
+        {
+            let names = schema.fields().iter().map(|field| add_prefix(field.name()));
+            alias.columns = names.map(|name| TableAliasColumnDef { name, data_type: None }).collect();
+            alias.name = add_prefix(&alias.name.value);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if let Expr::CompoundIdentifier(parts) = expr {
+            parts.iter_mut().for_each(|part| *part = add_prefix(&part.value));
+        } else if let Expr::Value(value) = expr
             && let Value::Placeholder(name) = &value.value
             && let Some(number) = name.strip_prefix('$').and_then(|number| number.parse::<usize>().ok())
         {
             let arg = number.checked_sub(1).and_then(|at| self.0.get(at));
-            *expr = arg.cloned().unwrap_or_else(|| literal(Value::Null));
+            *expr = arg.map_or_else(|| literal(Value::Null), copy_expr);
         }
-        std::ops::ControlFlow::Continue(())
+        ControlFlow::Continue(())
     }
 }
 
-pub(super) fn call(expr: &mut Expr) {
+pub(super) fn call(expr: &mut Expr, origins: &Origins) {
     let Expr::Function(function) = expr else { return };
-    if let FunctionArguments::Subquery(query) = &function.args {
+    if let FunctionArguments::Subquery(query) = &mut function.args {
         // `ARRAY(SELECT ...)`
         if own_name(&function.name).as_deref() == Some("array") {
-            let list = if is_empty_query(query) || lists::is_null(query) {
-                "string_to_array('', ',')".to_owned()
-            } else {
-                format!("(SELECT array_agg(q.c) FROM ({query}) AS q(c))")
+            let list = match is_empty_query(query, origins) || lists::is_null(query, origins) {
+                true => parse_template("string_to_array('', ',')"),
+                false => lists::aggregate_rows(query),
             };
-            let parsed = Parser::new(&GenericDialect {}).try_with_sql(&list).and_then(|mut parser| parser.parse_expr());
-            if let Ok(list) = parsed {
+            if let Some(list) = list {
                 *expr = list;
             }
         }
@@ -170,33 +201,37 @@ pub(super) fn call(expr: &mut Expr) {
     if name == "_pg_expandarray" {
         // Its result has two fields: `x`, the element, and `n`, its position. See `field`.
         function.name = ObjectName::from(vec![Ident::new("unnest")]);
-    } else if let Some(meaning) = meaning(&name, &arguments(function)) {
-        *expr = meaning;
+    } else if let Some(template) = PARSED.get(name.as_str()) {
+        *expr = fill_template(template.clone(), &take_arguments(function));
     } else if function.name.0.len() > 1 {
         function.name = ObjectName::from(vec![Ident::new(name)]);
     }
 }
 
-fn arguments(function: &Function) -> Vec<Expr> {
-    let FunctionArguments::List(list) = &function.args else { return Vec::new() };
-    let args = list.args.iter().filter_map(|arg| match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => Some(arg.clone()),
+fn take_arguments(function: &mut Function) -> Vec<Expr> {
+    let FunctionArguments::List(list) = &mut function.args else { return Vec::new() };
+    let args = list.args.iter_mut().filter_map(|arg| match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => Some(take_expr(arg)),
         _ => None,
     });
     args.collect()
 }
 
 /// `(_pg_expandarray(list)).n` is the position of an element, and `(keys).x` the element itself.
-pub(super) fn field(expr: &mut Expr) {
+pub(super) fn field(expr: &mut Expr, origins: &Origins) {
     let Expr::CompoundFieldAccess { root, access_chain } = expr else { return };
     let [AccessExpr::Dot(Expr::Identifier(field))] = access_chain.as_slice() else { return };
-    let inside = if let Expr::Nested(inside) = root.as_ref() { inside.as_ref() } else { root.as_ref() };
+    let inside = match root.as_mut() {
+        Expr::Nested(inside) => inside.as_mut(),
+        root => root,
+    };
+    if !is_expansion(inside) && origins.of_column(inside) != Some(Origin::Element) {
+        return;
+    }
     match (field.value.to_lowercase().as_str(), inside) {
-        ("x", Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Function(_)) => *expr = inside.clone(),
-        ("n", Expr::Function(function)) if own_name(&function.name).as_deref() == Some("unnest") => {
-            if let Some(position) = meaning("generate_subscripts", &arguments(function)) {
-                *expr = position;
-            }
+        ("x", inside) => *expr = take_expr(inside),
+        ("n", Expr::Function(function)) => {
+            *expr = corrections::call(Ident::new("generate_subscripts"), take_arguments(function));
         }
         _ => {}
     }

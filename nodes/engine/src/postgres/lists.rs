@@ -5,64 +5,54 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::{
     ast::{
-        AccessExpr, ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, FunctionArguments, Ident, JoinOperator,
-        Query, Select, SelectItem, SetExpr, Subscript, TableAlias, TableFactor, TableFunctionArgs, Value,
+        AccessExpr, ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr,
+        FunctionArguments, Ident, JoinOperator, Query, Select, SelectItem, SetExpr, Subscript, TableAlias,
+        TableAliasColumnDef, TableFactor, TableFunctionArgs, Value,
     },
     dialect::GenericDialect,
     parser::Parser,
 };
 
-use super::own_name;
+use super::{
+    origins::{Origin, Origins},
+    own_name,
+};
 use crate::{
+    binder::name_parts,
     corrections::{call, literal},
-    trees::visit_expressions,
+    trees::{take_expr, take_query, visit_expressions},
 };
 
-/// Columns that are always NULL.
-const ABSENT: [&str; 2] = ["attoptions", "reloptions"];
-/// Columns of the type `int2vector`: the first element is `[0]`, and clients read them as `1 2 3`. pgJDBC renames one.
-const VECTORS: [&str; 5] = ["indclass", "indcollation", "indkey", "indoption", "i_indoption"];
-/// Columns that are lists, with their tables.
-const LISTS: [(&str, &str); 3] = [("conkey", "pg_constraint"), ("confkey", "pg_constraint"), ("indkey", "pg_index")];
-
 fn last(expr: &Expr) -> Option<&Ident> {
-    match expr {
-        Expr::Identifier(name) => Some(name),
-        Expr::CompoundIdentifier(parts) => parts.last(),
-        _ => None,
-    }
-}
-
-fn is_vector(expr: &Expr) -> bool {
-    last(expr).is_some_and(|name| VECTORS.contains(&name.value.to_lowercase().as_str()))
+    name_parts(expr)?.last()
 }
 
 /// `indkey[0]`
-pub(super) fn element(expr: &mut Expr) {
+pub(super) fn element(expr: &mut Expr, origins: &Origins) {
     let Expr::CompoundFieldAccess { root, access_chain } = expr else { return };
     // `i.indkey[0]` is the table `i`, then a field, then an element.
     let before_last = access_chain.len().saturating_sub(1);
     let (before, last) = access_chain.split_at_mut(before_last);
-    let is_vector = match before {
-        [] => is_vector(root),
-        [.., AccessExpr::Dot(field)] => is_vector(field),
-        _ => false,
+    let origin = match before {
+        [] => origins.of_column(root),
+        [.., AccessExpr::Dot(field)] => origins.of_column(field),
+        _ => None,
     };
     if let [AccessExpr::Subscript(Subscript::Index { index })] = last
-        && is_vector
+        && origin == Some(Origin::Vector)
     {
-        let position = Box::new(Expr::Nested(Box::new(index.clone())));
+        let position = Box::new(Expr::Nested(Box::new(take_expr(index))));
         let one = Box::new(literal(Value::Number("1".into(), false)));
         *index = Expr::BinaryOp { left: position, op: BinaryOperator::Plus, right: one };
     }
 }
 
 /// `SELECT indkey`
-pub(super) fn selected(query: &mut Query) {
+pub(super) fn selected(query: &mut Query, origins: &Origins) {
     let SetExpr::Select(select) = query.body.as_mut() else { return };
     for item in &mut select.projection {
         if let SelectItem::UnnamedExpr(expr) = item
-            && is_vector(expr)
+            && origins.of_column(expr) == Some(Origin::Vector)
             && let Some(alias) = last(expr).cloned()
         {
             let expr = call(Ident::new("int2vector"), vec![expr.clone()]);
@@ -72,29 +62,45 @@ pub(super) fn selected(query: &mut Query) {
 }
 
 /// Whether it is `SELECT ... FROM unnest(column)` of a column that is always NULL.
-pub(super) fn is_null(query: &Query) -> bool {
+pub(super) fn is_null(query: &Query, origins: &Origins) -> bool {
     let SetExpr::Select(select) = query.body.as_ref() else { return false };
     let [table] = select.from.as_slice() else { return false };
-    let args = match &table.relation {
-        TableFactor::Table { args: Some(TableFunctionArgs { args, .. }), .. } => {
-            args.iter().map(ToString::to_string).collect()
-        }
-        TableFactor::UNNEST { array_exprs, .. } => array_exprs.iter().map(ToString::to_string).collect(),
-        _ => Vec::new(),
+    let list = match &table.relation {
+        TableFactor::Table { args: Some(TableFunctionArgs { args, .. }), .. } => match args.as_slice() {
+            [FunctionArg::Unnamed(FunctionArgExpr::Expr(list))] => list,
+            _ => return false,
+        },
+        TableFactor::UNNEST { array_exprs, .. } if array_exprs.len() == 1 => &array_exprs[0],
+        _ => return false,
     };
-    matches!(args.as_slice(), [arg] if ABSENT.iter().any(|absent| arg.rsplit('.').next() == Some(absent)))
+    table.joins.is_empty() && origins.of_column(list) == Some(Origin::Absent)
+}
+
+/// `ARRAY(query)` as a sub-query with an aggregate.
+pub(super) fn aggregate_rows(query: &mut Query) -> Option<Expr> {
+    let mut list = parse_query("SELECT array_agg(q.c) FROM (SELECT 1) AS q(c)")?;
+    let SetExpr::Select(select) = list.body.as_mut() else { return None };
+    let TableFactor::Derived { subquery, .. } = &mut select.from.first_mut()?.relation else { return None };
+    **subquery = take_query(query);
+    Some(Expr::Subquery(list))
 }
 
 /// `t CROSS JOIN unnest(t.list) AS a` becomes `(SELECT *, unnest(list) AS a FROM t) AS t`.
-pub(super) fn beside(select: &mut Select) {
+pub(super) fn beside(select: &mut Select, origins: &Origins) {
     for table in &mut select.from {
-        let Some(at) = table.joins.iter().position(|join| listed(&join.relation).is_some()) else { continue };
-        let crossed = matches!(table.joins[at].join_operator, JoinOperator::CrossJoin(_));
-        let Some((column, of, alias)) = listed(&table.joins[at].relation).filter(|_| crossed) else { continue };
         let TableFactor::Table { name, alias: Some(own), .. } = &table.relation else { continue };
-        if own_name(name).as_deref() != Some(of) {
-            continue;
-        }
+        let origin = match origins.of_table(name) {
+            Some("pg_catalog.pg_constraint") => Origin::Key,
+            Some("pg_catalog.pg_index") => Origin::Vector,
+            _ => continue,
+        };
+        let found = table.joins.iter().enumerate().find_map(|(at, join)| {
+            let TableFactor::UNNEST { array_exprs, alias: Some(alias), .. } = &join.relation else { return None };
+            let [list] = array_exprs.as_slice() else { return None };
+            let is_crossed = matches!(join.join_operator, JoinOperator::CrossJoin(_));
+            (is_crossed && origins.of_column(list) == Some(origin)).then_some((at, last(list)?, &alias.name))
+        });
+        let Some((at, column, alias)) = found else { continue };
         let sql = format!("SELECT 1 FROM (SELECT *, unnest({column}) AS {alias} FROM {name}) AS {}", own.name);
         if let Some(relation) = relation(&sql) {
             table.relation = relation;
@@ -103,20 +109,14 @@ pub(super) fn beside(select: &mut Select) {
     }
 }
 
-/// Column, table and alias of `unnest(list) AS alias`.
-fn listed(factor: &TableFactor) -> Option<(String, &'static str, String)> {
-    let TableFactor::UNNEST { array_exprs, alias: Some(TableAlias { name: alias, .. }), .. } = factor else {
-        return None;
-    };
-    let [list] = array_exprs.as_slice() else { return None };
-    let column = last(list)?;
-    let (_, table) = LISTS.iter().find(|(name, _)| column.value.eq_ignore_ascii_case(name))?;
-    Some((column.to_string(), table, alias.to_string()))
+/// Nothing limits this parser, so the text must contain no expression of the statement.
+fn parse_query(sql: &str) -> Option<Box<Query>> {
+    Parser::new(&GenericDialect {}).try_with_sql(sql).ok()?.parse_query().ok()
 }
 
 /// The only relation in a query.
 fn relation(sql: &str) -> Option<TableFactor> {
-    let mut query = Parser::new(&GenericDialect {}).try_with_sql(sql).ok()?.parse_query().ok()?;
+    let mut query = parse_query(sql)?;
     let SetExpr::Select(select) = query.body.as_mut() else { return None };
     Some(select.from.pop()?.relation)
 }
@@ -145,25 +145,28 @@ pub(super) fn in_from(factor: &mut TableFactor) {
     if TABLES.contains(&function.as_str()) && !(is_series && found(&is_computed)) {
         return;
     }
-    let lateral = match found(&|expr| matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))) {
-        true => "LATERAL ",
-        false => "",
-    };
-    let args = args.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let value = if is_series { format!("unnest(generate_series({args}))") } else { format!("{function}({args})") };
-    let (name, columns) = match alias {
-        Some(alias) => (alias.name.to_string(), alias.columns.iter().map(ToString::to_string).collect()),
-        None => (function, Vec::new()),
-    };
-    let columns = if columns.is_empty() { name.clone() } else { columns.join(", ") };
-    if let Some(relation) = relation(&format!("SELECT 1 FROM {lateral}(SELECT {value}) AS {name}({columns})")) {
-        *factor = relation;
+    let lateral = found(&|expr| matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)));
+    let Some(mut subquery) = parse_query("SELECT 1") else { return };
+    let SetExpr::Select(select) = subquery.body.as_mut() else { return };
+    let name = Ident::new(function);
+    let mut value = call(name.clone(), Vec::new());
+    if let Expr::Function(function) = &mut value
+        && let FunctionArguments::List(list) = &mut function.args
+    {
+        list.args = std::mem::take(args);
     }
+    let value = if is_series { call(Ident::new("unnest"), vec![value]) } else { value };
+    select.projection = vec![SelectItem::UnnamedExpr(value)];
+    let mut alias = alias.take().unwrap_or(TableAlias { explicit: true, name, columns: Vec::new(), at: None });
+    if alias.columns.is_empty() {
+        alias.columns.push(TableAliasColumnDef { name: alias.name.clone(), data_type: None });
+    }
+    *factor = TableFactor::Derived { lateral, subquery, alias: Some(alias), sample: None };
 }
 
 /// `relkind = ANY ($1)`: ADBC does not say that the value is a list.
-pub(super) fn bound(left: &Expr, list: &mut Expr) {
-    let is_kind = last(left).is_some_and(|name| name.value.eq_ignore_ascii_case("relkind"));
+pub(super) fn bound(left: &Expr, list: &mut Expr, origins: &Origins) {
+    let is_kind = origins.of_column(left) == Some(Origin::RelationKind);
     if is_kind && matches!(list, Expr::Value(value) if matches!(value.value, Value::Placeholder(_))) {
         let data_type = DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(DataType::Text), None));
         let expr = Box::new(list.clone());

@@ -5,12 +5,15 @@
 //! contain.
 //!
 //! Applied to every statement, because `SELECT current_user` names no table.
+//!
+//! INVARIANT: a table or column is rewritten only if `origins` has traced its name to the catalog.
 
 mod empty;
 mod functions;
 mod lists;
 mod names;
 mod objects;
+mod origins;
 mod versions;
 
 use std::ops::ControlFlow;
@@ -18,33 +21,35 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Query, Select, Statement, TableFactor, VisitorMut};
 use greylag_protocol::{MeshError, Result};
 
-use crate::{corrections::function_name, trees::visit_mut};
+use self::origins::Origins;
+use crate::{
+    corrections::function_name,
+    trees::{into_result, visit_mut},
+};
 
 /// Rewrites a query. Statements without such parts stay as they are.
 pub(crate) fn rewrite(statement: &mut Statement) -> Result<()> {
+    let origins = Origins::find(statement)?;
     if let Statement::Query(query) = statement {
-        lists::selected(query);
+        lists::selected(query, &origins);
     }
-    match visit_mut(statement, &mut Rewriting) {
-        ControlFlow::Break(error) => Err(error),
-        ControlFlow::Continue(()) => Ok(()),
-    }
+    into_result(visit_mut(statement, &mut Rewriting(origins)))
 }
 
-struct Rewriting;
+struct Rewriting(Origins);
 
 impl VisitorMut for Rewriting {
     type Break = MeshError;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<MeshError> {
-        empty::query(query);
+        empty::query(query, &self.0);
         ControlFlow::Continue(())
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<MeshError> {
-        if !empty::select(select) {
-            lists::beside(select);
-            versions::select(select);
+        if !empty::select(select, &self.0) {
+            lists::beside(select, &self.0);
+            versions::keep_names(select, &self.0);
         }
         ControlFlow::Continue(())
     }
@@ -55,23 +60,22 @@ impl VisitorMut for Rewriting {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
-        empty::case(expr);
+        empty::case(expr, &self.0);
+        functions::field(expr, &self.0);
         ControlFlow::Continue(())
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
         match expr {
             Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => {
-                lists::bound(left, right);
+                lists::bound(left, right, &self.0);
                 lists::written(right);
             }
-            Expr::Function(_) => functions::call(expr),
+            Expr::Function(_) => functions::call(expr, &self.0),
             Expr::Cast { .. } => objects::cast(expr),
-            Expr::BinaryOp { .. } | Expr::Collate { .. } => names::correct(expr),
-            Expr::CompoundFieldAccess { .. } => {
-                lists::element(expr);
-                functions::field(expr);
-            }
+            Expr::BinaryOp { .. } | Expr::Collate { .. } => names::correct(expr, &self.0),
+            Expr::CompoundFieldAccess { .. } => lists::element(expr, &self.0),
+            Expr::CompoundIdentifier(_) => versions::replace_column(expr, &self.0),
             _ => {}
         }
         ControlFlow::Continue(())
@@ -110,6 +114,16 @@ mod tests {
             "SELECT a.x, count(*) FROM s.t AS a WHERE a.x ~ 'b' GROUP BY a.x",
             "SELECT s.version(1)",
             "SELECT CAST(a AS TEXT) FROM t",
+            "SELECT indkey, indkey[1], (p).x, typinput = 0, relkind = ANY($1) FROM t WHERE contype = 'f'",
+            "SELECT CASE WHEN t.typtype = 'd' THEN 1 END FROM t, pg_type",
+            "SELECT (SELECT 1 FROM t WHERE contype = 'f') FROM pg_constraint",
+            "SELECT typsend = 0 FROM t FULL JOIN pg_type USING(typsend)",
+            "SELECT 1 FROM (SELECT contype FROM pg_constraint UNION SELECT 'f') q WHERE contype = 'f'",
+            "SELECT 1 FROM (SELECT * REPLACE ('f' AS contype) FROM pg_constraint) q WHERE contype = 'f'",
+            "WITH pg_trigger AS (SELECT 1 AS xmin) SELECT pg_trigger.xmin FROM pg_trigger",
+            "SELECT b.xmin, c.xmin FROM pg_boxes b, shop.pg_catalog.pg_class c",
+            "SELECT t.a FROM t, pg_trigger",
+            "SELECT a FROM (SELECT 1 AS a WHERE false) q",
         ] {
             assert_eq!(rewritten(sql), sql);
         }
@@ -123,7 +137,12 @@ mod tests {
             ("SELECT a OPERATOR(pg_catalog.~) '^(x)$' COLLATE pg_catalog.default", "SELECT a ~ '^(x)$'"),
             ("SELECT CAST(a AS pg_catalog.text), b::oid", "SELECT CAST(a AS TEXT), b::BIGINT"),
             ("SELECT '16387'::regclass, 'pg_catalog.array_in'::regproc", "SELECT 16387, 'array_in'"),
-            ("SELECT t.typsend <> 0", "SELECT t.typsend <> '-'"),
+            ("SELECT t.typsend <> 0 FROM pg_type t", "SELECT t.typsend <> '-' FROM pg_type t"),
+            ("SELECT typsend <> 0 FROM pg_type, t", "SELECT typsend <> '-' FROM pg_type, t"),
+            (
+                "SELECT q.o[0] FROM (SELECT indoption AS o FROM pg_index) q",
+                "SELECT q.o[(0) + 1] FROM (SELECT indoption AS o FROM pg_index) q",
+            ),
             ("SELECT n.xmin FROM pg_catalog.pg_namespace n", "SELECT 0 AS xmin FROM pg_catalog.pg_namespace n"),
             ("SELECT g.xmin FROM boxes g", "SELECT g.xmin FROM boxes g"),
             ("SELECT x FROM lower('A') AS x", "SELECT x FROM (SELECT lower('A')) AS x (x)"),

@@ -2,12 +2,10 @@
 
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Value};
 
+use super::origins::{Origin, Origins};
 use crate::corrections::literal;
 
-/// Columns with names of functions. PostgreSQL stores their oids, with 0 for none.
-const FUNCTIONS: [&str; 4] = ["typinput", "typoutput", "typreceive", "typsend"];
-
-pub(super) fn correct(expr: &mut Expr) {
+pub(super) fn correct(expr: &mut Expr, origins: &Origins) {
     match expr {
         // There is one collation.
         Expr::Collate { expr: collated, collation } if is_default(&collation.to_string()) => {
@@ -19,7 +17,9 @@ pub(super) fn correct(expr: &mut Expr) {
             {
                 *op = plain;
             }
-            if names_function(left) && matches!(right.as_ref(), Expr::Value(value) if value.to_string() == "0") {
+            if origins.of_column(left) == Some(Origin::Function)
+                && matches!(right.as_ref(), Expr::Value(value) if value.to_string() == "0")
+            {
                 **right = literal(Value::SingleQuotedString("-".into()));
             }
         }
@@ -30,15 +30,6 @@ pub(super) fn correct(expr: &mut Expr) {
 fn is_default(collation: &str) -> bool {
     let name = collation.rsplit('.').next().unwrap_or_default().trim_matches('"');
     ["default", "c", "posix"].iter().any(|known| name.eq_ignore_ascii_case(known))
-}
-
-fn names_function(expr: &Expr) -> bool {
-    let name = match expr {
-        Expr::Identifier(name) => Some(name),
-        Expr::CompoundIdentifier(parts) => parts.last(),
-        _ => None,
-    };
-    name.is_some_and(|name| FUNCTIONS.contains(&name.value.to_lowercase().as_str()))
 }
 
 fn plain(operator: &str) -> Option<BinaryOperator> {

@@ -4,8 +4,11 @@
 use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, BinaryOperator, DataType, ExactNumberInfo, Expr, Value};
 use greylag_protocol::postgres::CLASSES;
 
-use super::{functions::meaning, own_name};
-use crate::corrections::literal;
+use super::{
+    functions::{fill_template, meaning, parse_template},
+    own_name,
+};
+use crate::{corrections::literal, trees::copy_expr};
 
 /// Functions with which clients write the name of a table.
 const TEXTS: [&str; 5] = ["concat", "concat_ws", "format", "quote_ident", "replace"];
@@ -30,7 +33,7 @@ pub(super) fn cast(expr: &mut Expr) {
         "regtype" => name_of(value, "typname", "pg_type"),
         "regproc" | "regprocedure" => match text_of(value) {
             Some(text) => Some(string(text.rsplit('.').next().unwrap_or_default())),
-            None => Some(value.clone()),
+            None => Some(copy_expr(value)),
         },
         _ => None,
     };
@@ -87,10 +90,8 @@ fn class(text: &str) -> Option<Expr> {
 
 /// The name of the object with this oid.
 fn name_of(oid: &Expr, column: &str, table: &str) -> Option<Expr> {
-    let sql = format!("(SELECT min(o.{column}) FROM pg_catalog.{table} AS o WHERE o.oid = {oid})");
-    let dialect = datafusion::sql::sqlparser::dialect::GenericDialect {};
-    let parser = datafusion::sql::sqlparser::parser::Parser::new(&dialect).try_with_sql(&sql);
-    parser.and_then(|mut parser| parser.parse_expr()).ok()
+    let sql = format!("(SELECT min(o.{column}) FROM pg_catalog.{table} AS o WHERE o.oid = $1)");
+    Some(fill_template(parse_template(&sql)?, std::slice::from_ref(oid)))
 }
 
 /// A type that has another name here.

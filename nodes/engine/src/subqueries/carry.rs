@@ -32,6 +32,7 @@ use super::{
 };
 use crate::{
     error::{external, unsupported},
+    stop::check,
     trees::rewriter,
 };
 
@@ -96,6 +97,7 @@ impl Unnesting {
             let plan = carry.plan(plan)?;
             return Ok(Related { plan, links: carry.links, nulls: NullEquality::NullEqualsNothing });
         }
+        let input = skip_left_joins(input, &outer);
         reads_alike_twice(input)?;
         let names: Vec<(Column, String)> = outer.into_iter().map(|(_, column)| (column, self.name("outer"))).collect();
         let columns = names.iter().map(|(column, name)| Expr::Column(column.clone()).alias(name));
@@ -107,9 +109,21 @@ impl Unnesting {
     }
 }
 
+/// The part of a plan that has the same values of these columns. Otherwise each sub-query of a select list would copy
+/// the joins of those before it, with their copies.
+fn skip_left_joins<'a>(mut plan: &'a LogicalPlan, columns: &[Reference]) -> &'a LogicalPlan {
+    while let LogicalPlan::Join(Join { left, join_type: JoinType::Left, .. }) = plan
+        && columns.iter().all(|(_, column)| left.schema().has_column(column))
+    {
+        plan = left;
+    }
+    plan
+}
+
 impl Carry<'_> {
     /// Adds the outer values as further columns to the plan.
     fn plan(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        check()?;
         if !depends_on(&plan, self.outer)? {
             return match &self.source {
                 Source::Equations => Ok(plan),

@@ -39,6 +39,7 @@ use self::references::{depends_on, is_simple, subplans};
 pub(crate) use self::{references::has_subquery, single::is_ours, types::outer_types};
 use crate::{
     error::{external, unsupported},
+    limits::check_plan,
     stop::check,
 };
 
@@ -59,6 +60,12 @@ impl AnalyzerRule for Subqueries {
     fn name(&self) -> &str {
         "subqueries"
     }
+}
+
+/// The join for a sub-query may contain the outer query and the sub-query several times, so each one may multiply the
+/// plan. Returns GL1005 before the next one works on too many copies.
+fn check_copies(joined: &LogicalPlan) -> Result<()> {
+    check_plan(joined).map_err(external)
 }
 
 fn node_has_subquery(node: &LogicalPlan) -> Result<bool> {

@@ -20,7 +20,7 @@ use datafusion::{
 use super::{
     Place, Unnesting,
     carry::Related,
-    named,
+    check_copies, named,
     references::{has_subquery, is_total_by_key, references},
     refreshed,
     single::{maybe_null, single},
@@ -244,7 +244,7 @@ impl Unnesting {
         let (left, right) = (Arc::new(std::mem::take(input)), Arc::new(right));
         let join = Join::try_new(left, right, on, None, JoinType::Left, JoinConstraint::On, nulls, false)?;
         *input = LogicalPlan::Join(join);
-        Ok(())
+        check_copies(input)
     }
 
     /// `JOIN LATERAL (lateral)`.
@@ -268,7 +268,9 @@ impl Unnesting {
         let (on, right) = (related.on(), Arc::new(related.plan));
         let joined =
             Join::try_new(Arc::new(left), right, on, filter, join.join_type, JoinConstraint::On, related.nulls, false)?;
-        with_columns(LogicalPlan::Join(joined), columns)
+        let joined = LogicalPlan::Join(joined);
+        check_copies(&joined)?;
+        with_columns(joined, columns)
     }
 }
 

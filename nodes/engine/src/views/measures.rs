@@ -53,6 +53,10 @@ impl Measures {
         // Sub-queries have views of their own.
         let replaced = visit_own_expressions(part, &mut |expr| {
             let Some((view, measure)) = called(expr) else { return ControlFlow::Continue(()) };
+            if bytes > super::BYTES_MAX {
+                // The caller rejects the statement.
+                return ControlFlow::Continue(());
+            }
             match self.aggregate(view.as_deref(), &measure) {
                 Ok((aggregate, length)) => {
                     *expr = aggregate;
@@ -103,8 +107,10 @@ impl Measures {
         let Some(SelectItem::UnnamedExpr(mut aggregate)) = select.projection.into_iter().next() else {
             return Err(invalid());
         };
-        let is_column =
-            |column: &Ident| view.query.as_ref().is_some_and(|query| query.columns.0.index_of(&folded(column)).is_ok());
+        let is_column = |column: &Ident| {
+            let mut fields = view.query.iter().flat_map(|query| query.columns.0.fields());
+            fields.any(|field| field.name().to_lowercase() == column.value.to_lowercase())
+        };
         // Other tables of the query may have columns of the same names.
         let _ = visit_own_expressions(&mut aggregate, &mut |expr| {
             if let Expr::Identifier(column) = expr

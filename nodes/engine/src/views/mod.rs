@@ -29,7 +29,7 @@ use self::measures::Measures;
 use crate::{
     catalog::{MESH_CATALOG, resolve},
     error::{mesh_error, unsupported},
-    limits::{Text, folded, with_room},
+    limits::{Text, folded, run_metered},
     statement::one_statement,
     trees::visit_mut,
 };
@@ -39,7 +39,7 @@ const BYTES_MAX: usize = 1 << 20;
 
 /// The statement with the queries of the views that it names; `None` if it names none.
 pub(crate) fn expanded(sql: &str, views: &Views) -> Result<Option<String>> {
-    with_room(|| {
+    run_metered(sql.len() + BYTES_MAX, || {
         let mut statement = one_statement(Text::of(sql)?)?;
         let mut naming = Naming { views, common: Vec::new(), found: Found::default(), work: &mut Expand };
         let Some(query) = query_of(&mut statement) else {
@@ -55,7 +55,7 @@ pub(crate) fn expanded(sql: &str, views: &Views) -> Result<Option<String>> {
 
 /// What the query of a view means. The columns are left to the planner.
 pub(crate) fn query(sql: &str, catalog: &Catalog, views: &Views) -> Result<ViewQuery> {
-    with_room(|| {
+    run_metered(sql.len(), || {
         let mut statement = one_statement(Text::of(sql)?)?;
         let invalid = || MeshError::new(ErrorCode::InvalidResource, "a view needs a query: `SELECT ...`");
         let DfStatement::Statement(inner) = &mut statement else { return Err(invalid()) };

@@ -22,6 +22,7 @@ mod lite;
 mod live;
 mod memory;
 mod names;
+mod nesting;
 mod nulls;
 mod policies;
 mod pushed;
@@ -30,6 +31,7 @@ mod random;
 #[path = "../../../governance/tests/rows_as_cedar/random/mod.rs"]
 mod random_policies;
 mod resumable;
+mod spelling;
 mod statements;
 mod tpch;
 mod world;
