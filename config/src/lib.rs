@@ -2,9 +2,11 @@
 //! mesh (YAML). This crate only reads and checks them; it opens no connections and stores nothing.
 //!
 //! INVARIANT: an unknown key, a wrong type or an impossible combination is an error that names the key and, if there is
-//! a similar one, suggests it. Nothing is guessed or ignored.
+//! a similar one, suggests it. Only environment variables that may be somebody else's are ignored, with a warning.
 
 mod audit;
+#[cfg(test)]
+mod examples_test;
 mod gateways;
 pub mod identity;
 mod load;
@@ -14,7 +16,7 @@ mod resource;
 
 pub use audit::{Audit, AuditMode};
 pub use gateways::{FlightServer, HttpServer, PostgresServer};
-pub use load::{Loaded, Origin, load};
+pub use load::{Loaded, Origin, load, parse_value};
 pub use nearest::{nearest, with_suggestion};
 pub use node::{Limits, NodeConfig, Timing};
 pub use resource::{parse_resources, parse_utc_offset, resource_json, resource_yaml};

@@ -52,6 +52,8 @@ pub struct Loaded {
     pub config: NodeConfig,
     /// Origins by dotted key.
     pub origins: BTreeMap<String, Origin>,
+    /// A warning for each `GREYLAG_*` variable that sets no key and that the configuration does not refer to.
+    pub warnings: Vec<String>,
 }
 
 /// Merges all layers. `flags` are dotted keys with TOML values, as given on the command line. Errors: GL6001 naming the
@@ -72,14 +74,18 @@ pub fn load(
             set(&mut merged, &key, value)?;
         }
     }
+    let mut unknown = Vec::new();
     for (name, text) in environment {
         let Some(rest) = name.strip_prefix(ENV_PREFIX) else { continue };
         if ENV_OTHER.contains(&name.as_str()) || name.starts_with(ENV_TEST_PREFIX) {
             continue;
         }
         let key = whole_key(rest.to_ascii_lowercase().replace("__", "."));
-        check_key(&key, &name)?;
-        set(&mut merged, &key, environment_value(&text))?;
+        if let Err(error) = check_key(&key, &name) {
+            unknown.push((name, key, error));
+            continue;
+        }
+        set(&mut merged, &key, parse_value(&key, &text))?;
         origins.insert(key, Origin::Environment(name));
     }
     for (key, value) in flags {
@@ -88,10 +94,18 @@ pub fn load(
         set(&mut merged, &key, value.clone())?;
         origins.insert(key, Origin::Flag);
     }
-    let config = NodeConfig::deserialize(Value::Table(merged))
+    let (mut warnings, merged) = (Vec::new(), Value::Table(merged));
+    for (_, key, error) in unknown.into_iter().filter(|(name, ..)| !refers_to(&merged, name)) {
+        // Others use the prefix too: Kubernetes for a service `greylag`, sources for secrets. None names our sections.
+        if is_in_section(&key) {
+            return Err(error);
+        }
+        warnings.push(error.message);
+    }
+    let config = NodeConfig::deserialize(merged)
         .map_err(|e| invalid(format!("the configuration cannot be read: {}", e.to_string().trim())))?;
     config.validate()?;
-    Ok(Loaded { config, origins })
+    Ok(Loaded { config, origins, warnings })
 }
 
 fn whole_key(key: String) -> String {
@@ -105,17 +119,34 @@ fn read(path: &Path) -> Result<Table> {
         .map_err(|e| invalid(format!("`{}` is not valid TOML: {}", path.display(), e.to_string().trim())))
 }
 
-/// Parses a variable's text as a TOML value; plain words become strings.
-fn environment_value(text: &str) -> Value {
+/// Whether the value is `env:VARIABLE`, or contains such a reference.
+fn refers_to(value: &Value, variable: &str) -> bool {
+    match value {
+        Value::String(text) => text.strip_prefix("env:") == Some(variable),
+        Value::Array(values) => values.iter().any(|value| refers_to(value, variable)),
+        Value::Table(table) => table.values().any(|value| refers_to(value, variable)),
+        _ => false,
+    }
+}
+
+fn is_in_section(key: &str) -> bool {
+    key.find('.').is_some_and(|dot| known_keys().keys().any(|known| known.starts_with(&key[..=dot])))
+}
+
+/// Parses the text of a variable or flag as a TOML value. Plain words become strings, and so does `7` for a key that
+/// takes a string.
+pub fn parse_value(key: &str, text: &str) -> Value {
+    let takes_string = key.starts_with("labels.") || known_keys().get(key).is_some_and(Value::is_str);
     let parsed: Option<Table> = format!("v = {text}").parse().ok();
-    parsed.and_then(|mut t| t.remove("v")).unwrap_or_else(|| Value::String(text.to_owned()))
+    let parsed = parsed.and_then(|mut t| t.remove("v")).filter(|value| value.is_str() || !takes_string);
+    parsed.unwrap_or_else(|| Value::String(text.to_owned()))
 }
 
 /// Maps with user-defined keys. They are not flattened.
 const MAPS: [&str; 3] = ["labels", "identity.certificates.roles", "identity.certificates.may"];
 
 /// The leaves of a table, with dotted keys.
-fn flatten(prefix: &str, table: &Table) -> Vec<(String, Value)> {
+pub(crate) fn flatten(prefix: &str, table: &Table) -> Vec<(String, Value)> {
     let mut leaves = Vec::new();
     for (key, value) in table {
         let dotted = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
@@ -140,8 +171,8 @@ fn set(table: &mut Table, dotted: &str, value: Value) -> Result<()> {
     }
 }
 
-/// All configuration keys, dotted, in order.
-fn known_keys() -> Vec<String> {
+/// All configuration keys, dotted, each with a value of its type.
+pub(crate) fn known_keys() -> BTreeMap<String, Value> {
     let mut whole = NodeConfig::default();
     // Optional keys must be set to be listed.
     whole.advertise = Some(String::new());
@@ -153,9 +184,10 @@ fn known_keys() -> Vec<String> {
     let path = || Some(std::path::PathBuf::new());
     whole.gateway = Gateway { certificate: path(), key: path(), client_ca: path(), ..Gateway::default() };
     whole.identity.certificates = Some(CertificatesConfig::default());
+    (whole.audit.dir, whole.audit.keep_days, whole.audit.keep_bytes_max) = (path(), Some(0), Some(0));
     match Value::try_from(&whole) {
-        Ok(Value::Table(table)) => flatten("", &table).into_iter().map(|(k, _)| k).collect(),
-        _ => Vec::new(),
+        Ok(Value::Table(table)) => flatten("", &table).into_iter().collect(),
+        _ => BTreeMap::new(),
     }
 }
 
@@ -163,11 +195,11 @@ fn check_key(key: &str, origin: &str) -> Result<()> {
     let known = known_keys();
     // Empty maps do not appear among the known keys.
     let in_map = MAPS.iter().any(|map| key == *map || key.strip_prefix(map).is_some_and(|rest| rest.starts_with('.')));
-    if in_map || known.iter().any(|k| k == key) {
+    if in_map || known.contains_key(key) {
         return Ok(());
     }
     let hint =
-        nearest(key, known.iter().map(String::as_str)).map(|k| format!("; did you mean `{k}`?")).unwrap_or_default();
+        nearest(key, known.keys().map(String::as_str)).map(|k| format!("; did you mean `{k}`?")).unwrap_or_default();
     Err(invalid(format!("`{key}` (from {origin}) is not a configuration key{hint}")))
 }
 
@@ -252,16 +284,21 @@ mod tests {
     }
 
     #[test]
-    fn the_annotated_reference_is_the_default() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("greylag.toml");
-        assert_eq!(load(Some(&path), [], &[]).unwrap().config, NodeConfig::default());
+    fn variables_of_others_are_no_errors() {
+        let token = [("join_token".to_owned(), Value::String("env:GREYLAG_JOIN".into()))];
+        assert!(load(None, env(&[("GREYLAG_JOIN", "secret")]), &token).unwrap().warnings.is_empty());
+        for name in ["GREYLAG_SERVICE_HOST", "GREYLAG_PORT_7400_UDP", "GREYLAG_HTTP_PORT", "GREYLAG_A__B", "GREYLAG_"] {
+            let loaded = load(None, env(&[(name, "secret")]), &[]).unwrap();
+            assert_eq!(loaded.config, NodeConfig::default());
+            assert!(loaded.warnings[0].contains(name) && !loaded.warnings[0].contains("secret"));
+        }
+        let mistyped = load(None, env(&[("GREYLAG_DATADIR", "d")]), &[]).unwrap();
+        assert!(mistyped.warnings[0].contains("did you mean `data_dir`?"));
     }
 
     #[test]
-    fn presets_are_valid() {
-        for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("presets")).unwrap() {
-            let path = entry.unwrap().path();
-            load(Some(&path), [], &[]).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-        }
+    fn a_name_or_label_may_look_like_a_number() {
+        let config = load(None, env(&[("GREYLAG_NAME", "7"), ("GREYLAG_LABELS__SSD", "true")]), &[]).unwrap().config;
+        assert_eq!((config.name.as_str(), config.labels["ssd"].as_str()), ("7", "true"));
     }
 }

@@ -34,6 +34,7 @@ struct Shared {
     heads: Mutex<BTreeMap<NodeId, AuditHead>>,
     cut_off: AtomicBool,
     commits: std::sync::atomic::AtomicU64,
+    days_passed: std::sync::atomic::AtomicU64,
 }
 
 struct FakeLog(NodeId, Arc<Shared>);
@@ -68,7 +69,7 @@ impl HeadLog for FakeLog {
     }
 
     fn unix_ms(&self) -> u64 {
-        1_700_000_000_000
+        1_700_000_000_000 + self.1.days_passed.load(Ordering::Relaxed) * 86_400_000
     }
 
     fn blocking(&self) -> Arc<dyn Blocking> {
@@ -319,6 +320,21 @@ async fn old_files_go_when_they_are_vouched_for_and_what_they_said_of_others_sta
     let report = proven(&[&first, &second]);
     assert!(report.chains[0].first > 100);
     assert!(report.chains[1].vouched.as_ref().is_some_and(|v| v.upto >= head.sequence));
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_of_an_idle_node_expire_on_time_and_no_earlier() {
+    let shared = Arc::new(Shared::default());
+    let config = AuditConfig { keep_days: Some(3), ..AuditConfig::default() };
+    let one = node(1, &shared, MemoryStorage::default(), config).await;
+    one.audit.record_durably(change("old")).await.unwrap();
+    let written = one.audit.head().unwrap().sequence;
+    for day in 0..=5 {
+        shared.days_passed.store(day, Ordering::Relaxed);
+        tokio::time::sleep(Duration::from_secs(21)).await;
+        // Its file ends on day 1.
+        assert_eq!(proven(&[&one.disk]).chains[0].first > written, day == 5, "day {day}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -132,7 +132,9 @@ impl Audit {
         let anchored = heads.get(&self.node()).map_or(0, |head| head.sequence);
         let mut chain = self.chain.lock();
         let Some(log) = chain.as_mut() else { return Ok(0) };
-        if !log.may_retire(now, anchored, retention) {
+        // The last file is never removed, so an idle node has to begin another for its records to expire.
+        let rotates = retention.age_ms_max.is_some() && log.is_rotation_due(now);
+        if !rotates && !log.may_retire(now, anchored, retention) {
             return Ok(0);
         }
         let heads: Vec<AuditHead> = heads.into_values().collect();

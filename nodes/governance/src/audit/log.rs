@@ -146,9 +146,17 @@ impl AuditLog {
     /// caller should record it again first.
     pub fn may_retire(&self, now_unix_ms: u64, anchored: u64, retention: Retention) -> bool {
         let [_, next, ..] = self.segments.as_slice() else { return false };
-        let old = retention.age_ms_max.is_some_and(|max| next.began_unix_ms.saturating_add(max) < now_unix_ms);
+        // A file that was begun while the clock was ahead says nothing about the age of those before it.
+        let ended = self.segments[1..].iter().map(|later| later.began_unix_ms).find(|began| *began <= now_unix_ms);
+        let old = retention.age_ms_max.zip(ended).is_some_and(|(max, ended)| now_unix_ms - ended > max);
         let over = retention.bytes_max.is_some_and(|max| self.bytes() > max);
         next.first <= anchored.saturating_add(1) && (old || over)
+    }
+
+    /// Whether the file that is being written has reached the age at which the next record begins another.
+    pub fn is_rotation_due(&self, now_unix_ms: u64) -> bool {
+        let age = self.segments.last().map(|last| now_unix_ms.saturating_sub(last.began_unix_ms));
+        age.is_some_and(|age| age >= self.rotation.age_ms_max)
     }
 
     fn is_full(&self, segment: &Segment, now_unix_ms: u64) -> bool {
