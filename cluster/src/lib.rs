@@ -15,7 +15,7 @@ pub mod raft;
 pub mod state;
 pub mod transport;
 
-pub use bootstrap::{Restored, restore};
+pub use bootstrap::{Recovery, Restored, restore};
 pub use environment::Environment;
 pub use mesh::{Mesh, MeshStart};
 pub use raft::LinkState;

@@ -27,6 +27,7 @@ use crate::{
 };
 
 mod join;
+mod overview;
 mod start;
 
 /// Time limit for notifying peers during shutdown.

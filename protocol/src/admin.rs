@@ -1,5 +1,5 @@
 //! Requests and replies of administrators, besides [`AdminCall`](crate::statement::AdminCall) itself: API keys without
-//! their secrets, and why a statement is permitted or denied.
+//! their secrets, the members of the mesh, and why a statement is permitted or denied.
 //!
 //! INVARIANT: nothing here contains a secret or the hash of one.
 
@@ -8,17 +8,62 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    ErrorCode, MeshError, Result,
     claims::Claims,
     filter::RowFilter,
-    ids::Epoch,
+    ids::{Epoch, NodeId},
     messages::control::{Action, TableName, Verdict},
     obligation::{ColumnMask, HiddenColumn, Notice},
     principal::Principal,
-    state::{ApiKey, Network, Scope},
+    state::{ApiKey, MemberStatus, Network, Scope},
 };
 
 /// Maximum number of keys in one reply.
 pub const KEYS_LISTED_MAX: usize = 500;
+
+/// The mesh as one node sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MeshOverview {
+    /// The node that replied.
+    pub node: NodeId,
+    /// Set only if a majority of voters has just confirmed it.
+    pub leader: Option<NodeId>,
+    pub members: Vec<MemberOverview>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberOverview {
+    pub id: NodeId,
+    pub name: String,
+    pub address: String,
+    /// As the last leader has recorded it.
+    pub status: MemberStatus,
+    pub voter: bool,
+    pub roles: Vec<String>,
+    /// Why the replying node has no link to this member; `None` if it has one.
+    pub link_error: Option<String>,
+}
+
+impl MeshOverview {
+    /// The member with this name. GL6002 if there is none, or more than one.
+    pub fn find_member(&self, name: &str) -> Result<NodeId> {
+        let named: Vec<&MemberOverview> = self.members.iter().filter(|member| member.name == name).collect();
+        let message = match named.as_slice() {
+            [member] => return Ok(member.id),
+            [] => format!("no member has the name or id `{name}`; `greylag status` lists them"),
+            several => {
+                let ids: Vec<String> = several.iter().map(|member| member.id.to_string()).collect();
+                format!("several members have the name `{name}`: use one of the ids {}", ids.join(", "))
+            }
+        };
+        Err(MeshError::new(ErrorCode::InvalidResource, message))
+    }
+}
+
+/// The id that `n3` or `3` stands for. Any other text is a member's name.
+pub fn parse_node_id(text: &str) -> Option<NodeId> {
+    text.strip_prefix('n').unwrap_or(text).parse().ok().map(NodeId)
+}
 
 /// An API key without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -61,9 +61,9 @@ codes! {
     UnknownCall 1013 "0A000" Permanent "the HTTP server has no such call" "`/v1/openapi.json` lists all calls";
     // 2xxx: authentication and authorization.
     Unauthenticated 2001 "28000" Permanent "no valid credential" "send a token signed by this mesh or a trusted issuer, an API key, or a client certificate";
-    TokenExpired 2002 "28000" Permanent "the credential has expired" "request a new one";
+    TokenExpired 2002 "28000" Permanent "the credential has expired" "request a new one; administrators find a current one in `admin.token` in the data directory of a voter";
     Denied 2003 "42501" Permanent "policy does not permit the statement" "request access to the named tables";
-    NoPolicy 2004 "57P03" Transient "no policy node is available" "wait until a policy node is available; see system.roles";
+    NoPolicy 2004 "57P03" Transient "no policy node is available" "wait until a policy node is available; see `greylag status`";
     NoDecision 2005 "42501" Permanent "a plan has no policy decision" "this is a bug: please report it";
     AddressRefused 2006 "28000" Permanent "the credential may not be used from this address" "connect from a network on the key's allow-list";
     ScopeMissing 2007 "42501" Permanent "the credential's scopes do not cover this call" "use a credential with the named scope";
@@ -88,7 +88,7 @@ codes! {
     SnapshotLost 3014 "40001" Transient "the snapshot that the statement reads no longer exists" "run the statement again";
     TablesChanged 3015 "40001" Transient "tables of the source have changed since the statement was planned" "run the statement again";
     // 4xxx: the mesh.
-    NotAMember 4001 "28000" Permanent "the node is not a current member" "it was removed, or belongs to another mesh; join again with a token";
+    NotAMember 4001 "28000" Permanent "the node is not a current member" "it was removed, or belongs to another mesh; to join again, start it with a new token from `greylag token create`";
     ForeignCertificate 4002 "28000" Permanent "the certificate was not issued by this mesh's CA" "check that the node's data directory belongs to this mesh";
     NoCertificate 4003 "28000" Permanent "the mesh protocol needs a client certificate" "join with a token first";
     JoinTokenWrong 4004 "28P01" Permanent "the join token is unknown or its secret is wrong" "create a new one with `greylag token create`";

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Result,
-    admin::{Explanation, KeyInfo, WhyRequest},
+    admin::{Explanation, KeyInfo, MeshOverview, WhyRequest},
     claims::Claims,
     error::MeshError,
     ids::{JobId, NodeId, QueryId},
@@ -268,6 +268,8 @@ pub enum AdminCall {
     HeldRoles {
         node: NodeId,
     },
+    /// Describes the members as the receiving node sees them. It needs neither a leader nor a role for that.
+    DescribeMesh,
 }
 
 impl AdminCall {
@@ -339,6 +341,7 @@ pub enum AdminReply {
     },
     /// Sorted by name.
     Roles(Vec<String>),
+    Mesh(MeshOverview),
 }
 
 /// The coordinator's service for gateways.

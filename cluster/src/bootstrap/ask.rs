@@ -1,16 +1,17 @@
-//! Sends one join request to one seed, over its own connection.
+//! Sends one request to one seed, over its own connection.
 
 use std::{net::SocketAddr, time::Duration};
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    ErrorCode, MeshError, NodeId, Result,
+    messages::authority::{AuthorityBody, AuthorityReply, AuthorityRequest},
     messages::join::{JoinBody, JoinReply, JoinReplyBody, JoinRequest, JoinToken},
 };
-use quinn::ClientConfig;
+use quinn::{ClientConfig, Connection};
 
 use crate::{
-    identity::proof::Channel,
-    transport::{Endpoint, call_once},
+    identity::{NodeKey, proof::Channel},
+    transport::{Endpoint, PeerStatus, REMOVED, call_once},
 };
 
 /// Time limit of one request; longer than a seed works on it.
@@ -51,5 +52,20 @@ impl Asker {
             return Err(MeshError::new(ErrorCode::JoinTokenWrong, message));
         }
         Ok(Reply { body, proven })
+    }
+}
+
+/// Asks a node what it takes the holder of this id and key for, by requesting a certificate: only members get one.
+/// `None` if it does not reply or does not hold the CA keys.
+pub(super) async fn ask_own_status(connection: &Connection, me: NodeId, key: &NodeKey) -> Option<PeerStatus> {
+    let request = AuthorityRequest { node: me, body: AuthorityBody::Renew { csr: key.certificate_request().ok()? } };
+    match call_once(connection, &request, ASK_TIMEOUT).await.ok()? {
+        AuthorityReply::Certificate(_) => Some(PeerStatus::Member),
+        AuthorityReply::Refused(error) => match error.code {
+            ErrorCode::NotAMember if error.message == REMOVED => Some(PeerStatus::Removed),
+            ErrorCode::NotAMember | ErrorCode::ForeignCertificate => Some(PeerStatus::Unknown),
+            _ => None,
+        },
+        _ => None,
     }
 }

@@ -5,15 +5,19 @@ use std::path::Path;
 
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, NodeUuid, Result,
-    frame::FORWARD_BYTES_MAX,
     messages::join::Candidate,
     state::{Command, ControlState, Member, MemberStatus},
     wire,
 };
+use uuid::Uuid;
 
 use crate::{
-    environment::Environment,
-    identity::store::{Founder, Founding, IdentityStore},
+    environment::{Environment, is_unused},
+    identity::{
+        NodeKey,
+        store::{Founder, Founding, IdentityStore},
+    },
+    raft::RESTORE_BYTES_MAX,
     state::Archive,
 };
 
@@ -29,18 +33,21 @@ pub struct Restored {
 /// Prepares `data_dir` for the first node of the restored mesh. GL6001 if the directory is not empty.
 pub async fn restore(data_dir: &Path, archive: &Archive) -> Result<Restored> {
     let invalid = |why: String| MeshError::new(ErrorCode::InvalidConfig, format!("`{}`: {why}", data_dir.display()));
-    let found = match std::fs::read_dir(data_dir) {
-        Ok(mut entries) => entries.next().is_some(),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => false,
-        Err(error) => return Err(invalid(error.to_string())),
-    };
-    if found {
+    if !is_unused(data_dir).map_err(|error| invalid(error.to_string()))? {
         return Err(invalid("the data directory is not empty; restoring never overwrites files".to_owned()));
     }
-    let facts = archive.state.mesh.as_ref().ok_or_else(|| MeshError::internal("the snapshot contains no mesh"))?;
     let environment = Environment::real(data_dir.to_owned()).map_err(|error| invalid(error.to_string()))?;
-    let store = IdentityStore::new(&environment);
-    let (uuid, key) = store.node().await?;
+    install_archive(&IdentityStore::new(&environment), None, archive).await
+}
+
+/// Writes the founding plan for a new node, in place of the member `former`.
+pub(super) async fn install_archive(
+    store: &IdentityStore,
+    former: Option<NodeId>,
+    archive: &Archive,
+) -> Result<Restored> {
+    let facts = archive.state.mesh.as_ref().ok_or_else(|| MeshError::internal("the snapshot contains no mesh"))?;
+    let (uuid, key) = (NodeUuid(Uuid::new_v4()), NodeKey::generate()?);
     let kept = archive.reborn(|id| member(id, uuid, key.public_key().to_vec()));
     check_size(&kept)?;
     let me = NodeId(archive.state.next_node);
@@ -55,17 +62,22 @@ pub async fn restore(data_dir: &Path, archive: &Archive) -> Result<Restored> {
         members: vec![founder],
         restored: Some(Box::new(kept.clone())),
     };
-    store.store_founding(founding).await?;
+    store.install_founder(former, uuid, &key, &founding).await?;
     Ok(Restored { mesh: facts.name.clone(), node: me, sources: kept.sources.len() })
 }
 
 /// The state must fit into one log command.
 fn check_size(kept: &ControlState) -> Result<()> {
-    wire::encode(&Command::Restore { state: Box::new(kept.clone()) }, FORWARD_BYTES_MAX).map(|_| ())
+    wire::encode(&Command::Restore { state: Box::new(kept.clone()) }, RESTORE_BYTES_MAX).map(drop).map_err(|_| {
+        let message = format!(
+            "a state of more than {RESTORE_BYTES_MAX} bytes cannot be restored: found a new mesh, and apply your files"
+        );
+        MeshError::new(ErrorCode::InvalidResource, message)
+    })
 }
 
 /// Name and addresses are placeholders: they are updated from the node's configuration when it starts.
-fn candidate(mesh: &str, uuid: NodeUuid) -> Candidate {
+pub(super) fn candidate(mesh: &str, uuid: NodeUuid) -> Candidate {
     Candidate {
         mesh_name: mesh.to_owned(),
         expect: 1,

@@ -22,9 +22,9 @@ use crate::{
 };
 
 /// Longest time between two looks at the wall clock, which may jump.
-const LOOK_PAUSE_MAX: Duration = Duration::from_secs(60);
+const LOOK_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Pauses after a failure.
-const RETRY: Backoff = Backoff { min: Duration::from_millis(200), max: Duration::from_secs(60) };
+const RETRY: Backoff = Backoff { min: Duration::from_millis(200), max: Duration::from_secs(10) };
 
 pub(crate) struct Renewal {
     pub me: NodeId,
@@ -120,12 +120,15 @@ impl Renewal {
         StdRng::seed_from_u64(self.seed ^ self.me.0)
     }
 
-    /// Due at once if the current CA has not signed the certificate, as after a rotation.
+    /// Due at once if the current CA has not signed the certificate, as after a rotation, or if it is not valid yet.
     fn due_unix_ms(&self, membership: &Membership) -> Result<u64> {
-        if !core::is_signed_by(&membership.certificate, &self.keyring.ca_certificate()) {
+        let validity = validity_of(&membership.certificate)?;
+        if validity.is_in_future(self.clock.unix_ms())
+            || !core::is_signed_by(&membership.certificate, &self.keyring.ca_certificate())
+        {
             return Ok(0);
         }
-        Ok(core::due_unix_ms(validity_of(&membership.certificate)?, self.jitter().random()))
+        Ok(core::due_unix_ms(validity, self.jitter().random()))
     }
 
     /// Gets a new certificate, stores it and starts using it.
@@ -147,13 +150,14 @@ impl Renewal {
     /// Asks one CA holder after the other.
     async fn ask(&self, membership: &Membership, proposer: &Proposer) -> Result<Vec<u8>> {
         let body = AuthorityBody::Renew { csr: self.key.certificate_request()? };
-        let expired =
-            validity_of(&membership.certificate).is_ok_and(|validity| validity.expires_unix_ms <= self.clock.unix_ms());
+        let now = self.clock.unix_ms();
+        let invalid = validity_of(&membership.certificate)
+            .is_ok_and(|validity| validity.expires_unix_ms <= now || validity.is_in_future(now));
         let state = proposer.state();
         let mut last = MeshError::new(ErrorCode::PeerUnreachable, "no member that holds the CA keys can be reached");
         let addresses = proposer.board.addresses();
         for ca_holder in core::whom_to_ask(&state, addresses.keys().copied()) {
-            let address = addresses.get(&ca_holder).filter(|address| expired && !address.is_empty());
+            let address = addresses.get(&ca_holder).filter(|address| invalid && !address.is_empty());
             let reply = match address {
                 Some(address) => {
                     let ca = self.keyring.ca_certificate();

@@ -10,13 +10,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use greylag_protocol::NodeId;
 use parking_lot::Mutex;
 use redb::{StorageBackend, backends::FileBackend};
 
-use super::Disk;
+use super::{Disk, replacement};
 
 /// Locked while a process uses the directory.
-const LOCK_FILE: &str = "lock";
+pub(super) const LOCK_FILE: &str = "lock";
 /// Written periodically to check the disk.
 const TRIED_FILE: &str = "tried";
 const TRIED_BYTES: usize = 4096;
@@ -38,7 +39,10 @@ impl DataDir {
         let lock =
             OpenOptions::new().create(true).write(true).truncate(false).mode(0o600).open(path.join(LOCK_FILE))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { path, writing: Mutex::new(()), _lock: lock }),
+            Ok(()) => {
+                replacement::complete(&path)?;
+                Ok(Self { path, writing: Mutex::new(()), _lock: lock })
+            }
             Err(TryLockError::WouldBlock) => Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
                 format!("the data directory `{}` is in use by another process", path.display()),
@@ -54,7 +58,7 @@ impl DataDir {
     }
 }
 
-fn sync_directory(path: &Path) -> io::Result<()> {
+pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
@@ -100,6 +104,12 @@ impl Disk for DataDir {
         file.sync_all()?;
         std::fs::rename(&beside, &place)?;
         sync_directory(&self.path)
+    }
+
+    fn replace_identity(&self, former: Option<NodeId>, files: &[(&str, Vec<u8>)]) -> io::Result<()> {
+        let _one = self.writing.lock();
+        replacement::commit(&self.path, former, files)?;
+        replacement::complete(&self.path)
     }
 
     fn free_bytes(&self) -> io::Result<Option<u64>> {

@@ -4,6 +4,7 @@
 
 use std::{any::Any, fmt::Debug, io, net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc};
 
+use greylag_protocol::NodeId;
 use quinn::AsyncUdpSocket;
 use tokio::sync::mpsc;
 
@@ -12,6 +13,7 @@ mod disk;
 mod lanes;
 mod mdns;
 mod nice;
+mod replacement;
 mod scratch;
 mod sockets;
 mod work;
@@ -20,6 +22,8 @@ use clock::SystemClock;
 use disk::DataDir;
 pub use lanes::{LANES_MAX, QUERY_STACK_BYTES};
 use mdns::MulticastDns;
+pub(crate) use replacement::is_unused;
+pub use replacement::name_former_folder;
 pub use scratch::MemoryScratch;
 use scratch::ScratchDir;
 use sockets::UdpSockets;
@@ -119,6 +123,11 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
     /// Replaces a small file atomically and durably. Only the owner can read `secret` files.
     fn write(&self, name: &str, content: &[u8], secret: bool) -> io::Result<()>;
+    /// Moves the identity and log of the member `former` into a folder of their own, and puts these secret files in
+    /// their place: all of it or nothing, also after a crash. The log must be closed.
+    fn replace_identity(&self, _former: Option<NodeId>, _files: &[(&str, Vec<u8>)]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Checks the disk with one small durable write, and returns the free space afterwards if it is known. The default
     /// does nothing.
     fn free_bytes(&self) -> io::Result<Option<u64>> {

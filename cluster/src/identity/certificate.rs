@@ -50,6 +50,13 @@ pub struct Validity {
     pub expires_unix_ms: u64,
 }
 
+impl Validity {
+    /// Whether the certificate is not valid yet: the clock of its issuer was ahead.
+    pub fn is_in_future(self, now_unix_ms: u64) -> bool {
+        self.issued_unix_ms.saturating_sub(BACKDATED.as_millis() as u64) > now_unix_ms
+    }
+}
+
 /// The dates of a certificate. GL4002 if it cannot be read.
 pub fn validity_of(certificate: &[u8]) -> Result<Validity> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate)

@@ -14,4 +14,5 @@ pub(crate) mod trust;
 pub use authority::CertificateAuthority;
 pub use key::NodeKey;
 pub(crate) use keyring::Keyring;
+pub use store::DirectoryStage;
 pub(crate) use trust::Trust;

@@ -2,7 +2,7 @@
 //! at any point: `node` (uuid and key) before the first message, `founding` before the first reply, `authority` before
 //! `membership`, and `membership` before the certificate is used.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use greylag_protocol::{
     ErrorCode, MeshError, MeshId, NodeId, NodeUuid, Result,
@@ -30,6 +30,27 @@ const AUTHORITY: &str = "authority";
 const FOUNDING: &str = "founding";
 const AUTHORITIES: &str = "authorities";
 const TRUST: &str = "trust";
+
+/// How far the node of a data directory has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DirectoryStage {
+    /// No node has used the directory, or it cannot be read.
+    Unused,
+    /// Its node has yet to form or join a mesh.
+    Joining,
+    Member,
+}
+
+impl DirectoryStage {
+    /// Opens no file, so the node may be running.
+    pub fn of(data_dir: &Path) -> Self {
+        match [NODE, MEMBERSHIP].map(|name| data_dir.join(name).exists()) {
+            [_, true] => Self::Member,
+            [true, false] => Self::Joining,
+            [false, false] => Self::Unused,
+        }
+    }
+}
 
 /// A node's membership in a mesh.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -168,6 +189,24 @@ impl IdentityStore {
         self.run(move |files| files.write(FOUNDING, &founding, true)).await
     }
 
+    /// Sets the files of the member `former` aside, so that the directory is that of a fresh node.
+    pub(crate) async fn set_aside(&self, former: NodeId) -> Result<()> {
+        self.run(move |files| files.0.replace_identity(Some(former), &[]).map_err(|e| broken(MEMBERSHIP, &e))).await
+    }
+
+    /// Makes the directory that of a founder with this uuid and key, atomically, and sets the files of `former` aside.
+    pub(crate) async fn install_founder(
+        &self,
+        former: Option<NodeId>,
+        uuid: NodeUuid,
+        key: &NodeKey,
+        founding: &Founding,
+    ) -> Result<()> {
+        let node = NodeFile { uuid: uuid.0, pkcs8: key.pkcs8().to_vec() };
+        let new = [(NODE, encode_file(&node)?), (FOUNDING, encode_file(founding)?)];
+        self.run(move |files| files.0.replace_identity(former, &new).map_err(|error| broken(FOUNDING, &error))).await
+    }
+
     /// Runs file operations off the async worker threads.
     async fn run<T: Send + 'static>(&self, work: impl FnOnce(&Files) -> Result<T> + Send + 'static) -> Result<T> {
         let files = self.files.clone();
@@ -204,10 +243,14 @@ impl Files {
     }
 
     fn write<T: Serialize>(&self, name: &str, value: &T, secret: bool) -> Result<()> {
-        let mut bytes = FILE_VERSION.to_le_bytes().to_vec();
-        bytes.extend(with_digest(&wire::encode(value, FILE_BYTES_MAX)?));
-        self.0.write(name, &bytes, secret).map_err(|error| broken(name, &error))
+        self.0.write(name, &encode_file(value)?, secret).map_err(|error| broken(name, &error))
     }
+}
+
+fn encode_file<T: Serialize>(value: &T) -> Result<Vec<u8>> {
+    let mut bytes = FILE_VERSION.to_le_bytes().to_vec();
+    bytes.extend(with_digest(&wire::encode(value, FILE_BYTES_MAX)?));
+    Ok(bytes)
 }
 
 fn broken(name: &str, error: &std::io::Error) -> MeshError {

@@ -64,7 +64,8 @@ pub(super) async fn begin(
 }
 
 /// Waits until the log names this node as a member and, if a leader can be reached, until this node is up to date.
-pub(super) async fn take_part(proposer: &Proposer, links: &Links, mesh_name: &str, returns: bool) -> Result<()> {
+/// Returns whether it is.
+pub(super) async fn take_part(proposer: &Proposer, links: &Links, mesh_name: &str, returns: bool) -> Result<bool> {
     let taking_part = async {
         named(proposer, mesh_name).await?;
         caught_up(proposer, returns).await
@@ -78,8 +79,7 @@ pub(super) async fn take_part(proposer: &Proposer, links: &Links, mesh_name: &st
 /// Resolves when the log or a peer reports that this node was removed. (Peers cut off a removed node at once, so it may
 /// never receive the entry that removes it.)
 pub(super) async fn told_removed(proposer: &Proposer, links: &Links) {
-    let announced = || links.refused_with(ErrorCode::NotAMember).is_some_and(|error| error.message == REMOVED);
-    while !announced() && !proposer.state().removed.contains(&proposer.me) {
+    while !links.is_removed() && !proposer.state().removed.contains(&proposer.me) {
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
@@ -110,13 +110,13 @@ async fn named(proposer: &Proposer, mesh_name: &str) -> Result<()> {
 
 /// Waits until this node has applied everything that the leader had committed. A returning member continues without
 /// that if no leader can be reached.
-async fn caught_up(proposer: &Proposer, returns: bool) -> Result<()> {
+async fn caught_up(proposer: &Proposer, returns: bool) -> Result<bool> {
     loop {
         match proposer.catch_up().await {
-            Ok(()) => return Ok(()),
+            Ok(()) => return Ok(true),
             Err(error) if returns => {
                 tracing::warn!(%error, "no leader reachable; continuing with the last known state");
-                return Ok(());
+                return Ok(false);
             }
             Err(error) => tracing::warn!(%error, "cannot catch up with the log yet; retrying"),
         }

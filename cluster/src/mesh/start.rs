@@ -17,7 +17,7 @@ use super::{Alive, Inner, Mesh, MeshStart, join};
 use crate::{
     bootstrap::{
         Admissions, DiscoveredPeers, DiscoveryOutcome, FOUNDERS_MAX, FoundingService, JoinService, PeerDiscovery,
-        discovered_peers, found, mint,
+        Rediscovery, discovered_peers, found, mint, prepare_rejoin,
     },
     ca::{CaRotation, CaService, KeyTransfer, MaskSalts, Renewal, credentials},
     environment::Environment,
@@ -68,8 +68,17 @@ pub(super) async fn start(start: MeshStart) -> Result<Mesh> {
 impl Startup {
     async fn open(MeshStart { config, environment }: MeshStart) -> Result<Self> {
         config.validate()?;
-        let token = config.join_token.as_deref().map(read_token).transpose()?;
         let store = IdentityStore::new(&environment);
+        let token = match config.join_token.as_deref().map(read_token).transpose() {
+            Err(error) if store.membership().await?.is_some() || store.founding().await?.is_some() => {
+                tracing::info!(reason = error.message, "starting without a join token, which a member does not need");
+                None
+            }
+            token => token?,
+        };
+        if let Some(token) = &token {
+            Box::pin(prepare_rejoin(&config, &environment, token)).await?;
+        }
         let (uuid, key) = store.node().await?;
         let endpoint = Endpoint::bind(config.listen, &key, &environment, &config.limits, &config.timing).await?;
         let alive = Alive { stop: CancellationToken::new(), endpoint: endpoint.clone() };
@@ -187,30 +196,30 @@ impl Startup {
         let key_transfer =
             KeyTransfer { keyring: keyring.clone(), store: self.store.clone(), proposer: proposer.clone() };
         self.keep(key_transfer.run());
+        self.keep(self.rediscovery(&keyring, &proposer).run());
 
         let gatherer = self.attend_health(&board, &raft)?;
         let (authority, rotation) = (Arc::new(self.authority(&keyring, &proposer)), self.rotation(&keyring, &proposer));
         self.keep(authority.clone().serve(board.serve(StreamTag::Authority)?));
         let admissions = Arc::new(self.admissions(&membership, authority, &proposer));
         let founded = founding.is_some() && raft.state().mesh.is_none();
-        match founding.filter(|_| founded) {
-            Some(founding) => {
-                let founding =
-                    FoundingService::new(founding, self.store.clone(), self.environment.clock.clone(), self.life())?;
-                let founding = Arc::new(founding);
-                self.service.found(founding.clone());
-                join::begin(&founding, &raft, &links, &proposer).await?;
-                self.service.admit(admissions);
-            }
-            None => self.service.admit(admissions),
+        if let Some(founding) = founding.filter(|_| founded) {
+            let founding =
+                FoundingService::new(founding, self.store.clone(), self.environment.clock.clone(), self.life())?;
+            let founding = Arc::new(founding);
+            self.service.found(founding.clone());
+            join::begin(&founding, &raft, &links, &proposer).await?;
         }
+        self.service.admit(admissions);
         let taking_part = join::take_part(&proposer, &links, &self.config.mesh, returns);
-        tokio::select! {
+        let is_current = tokio::select! {
             part = taking_part => part?,
             error = raft.stopped() => return Err(error),
-        }
+        };
         self.keep(join::describe(proposer.clone(), self.candidate()));
-        tracing::info!(node = %me, mesh = %membership.mesh, "joined the mesh");
+        if is_current {
+            tracing::info!(node = %me, mesh = %membership.mesh, "joined the mesh");
+        }
         Ok(Mesh {
             inner: Arc::new(Inner {
                 me,
@@ -235,6 +244,7 @@ impl Startup {
         let me = membership.node;
         let wiring = Wiring {
             me,
+            public_key: self.key.public_key().to_vec(),
             outbound_only: self.config.outbound_only,
             endpoint: self.endpoint.clone(),
             links: links.clone(),
@@ -278,6 +288,17 @@ impl Startup {
             keyring.put(keys, &ca)?;
         }
         Ok(Arc::new(keyring))
+    }
+
+    fn rediscovery(&self, keyring: &Arc<Keyring>, proposer: &Proposer) -> Rediscovery {
+        Rediscovery {
+            seeds: self.config.seeds.clone(),
+            discovered_peers: self.discovered_peers.clone(),
+            endpoint: self.endpoint.clone(),
+            key: self.key.clone(),
+            keyring: keyring.clone(),
+            proposer: proposer.clone(),
+        }
     }
 
     fn rotation(&self, keyring: &Arc<Keyring>, proposer: &Proposer) -> CaRotation {

@@ -260,6 +260,9 @@ fn damaged(why: impl Display) -> MeshError {
 fn unusable(what: &str, error: redb::Error) -> MeshError {
     match error {
         redb::Error::Corrupted(why) => damaged(why),
+        redb::Error::Io(error) if super::is_full(&error) => {
+            MeshError::new(ErrorCode::DiskFull, format!("{what}: {error}"))
+        }
         error => broken(format!("{what}: {error}")),
     }
 }

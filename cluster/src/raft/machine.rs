@@ -47,28 +47,20 @@ struct Shared {
     keeping: tokio::sync::Mutex<()>,
 }
 
-struct Inner {
-    applied: Option<LogId>,
-    membership: StoredMembership,
-    state: Arc<ControlState>,
+pub(super) struct Inner {
+    pub applied: Option<LogId>,
+    pub membership: StoredMembership,
+    pub state: Arc<ControlState>,
     snapshot: Option<(SnapshotMeta, SnapshotData)>,
 }
 
 impl Machine {
     /// Starts from the snapshot in the log file, if there is one.
     pub fn new(snapshot: Option<(SnapshotMeta, SnapshotData)>, writer: Writer) -> Result<Self> {
-        let state = match &snapshot {
-            Some((_, data)) => decode_snapshot(data)?,
-            None => ControlState::default(),
-        };
-        let (applied, membership) = match &snapshot {
-            Some((meta, _)) => (meta.last_log_id, meta.last_membership.clone()),
-            None => (None, StoredMembership::default()),
-        };
-        let state = Arc::new(state);
-        let published = watch::Sender::new(state.clone());
-        let inner = Mutex::new(Inner { applied, membership, state, snapshot });
-        let applied = watch::Sender::new(applied.map_or(0, |id| id.index));
+        let inner = Inner::from_snapshot(snapshot)?;
+        let published = watch::Sender::new(inner.state.clone());
+        let applied = watch::Sender::new(inner.applied.map_or(0, |id| id.index));
+        let inner = Mutex::new(inner);
         let keeping = tokio::sync::Mutex::default();
         Ok(Self { shared: Arc::new(Shared { inner, published, applied, writer, keeping }) })
     }
@@ -123,7 +115,15 @@ impl Machine {
 }
 
 impl Inner {
-    fn apply(&mut self, entry: Entry) -> Outcome {
+    pub fn from_snapshot(snapshot: Option<(SnapshotMeta, SnapshotData)>) -> Result<Self> {
+        let (applied, membership, state) = match &snapshot {
+            Some((meta, data)) => (meta.last_log_id, meta.last_membership.clone(), decode_snapshot(data)?),
+            None => (None, StoredMembership::default(), ControlState::default()),
+        };
+        Ok(Self { applied, membership, state: Arc::new(state), snapshot })
+    }
+
+    pub fn apply(&mut self, entry: Entry) -> Outcome {
         self.applied = Some(entry.log_id);
         match entry.payload {
             EntryPayload::Blank => {}

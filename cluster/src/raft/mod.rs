@@ -15,6 +15,7 @@ mod machine;
 mod membership;
 mod network;
 mod node;
+mod offline;
 mod part;
 mod settings;
 mod types;
@@ -24,7 +25,9 @@ mod writer;
 pub(crate) use disk_watch::{DiskWatch, is_full};
 pub use leader::lead;
 pub use link::{LinkState, RAFT_CALL_BYTES_MAX, RaftLink};
+pub(crate) use node::RESTORE_BYTES_MAX;
 pub use node::{ProposeError, RaftNode};
+pub(crate) use offline::{ReplayedLog, replay_log};
 
 #[cfg(test)]
 mod leader_tasks_test;

@@ -37,7 +37,9 @@ use super::{
 use crate::environment::Environment;
 
 /// The log's file.
-const FILE: &str = "raft.redb";
+pub(super) const FILE: &str = "raft.redb";
+/// Largest state that can be restored, bytes. It is never forwarded, but must fit into the founder's file of 4 MiB.
+pub(crate) const RESTORE_BYTES_MAX: usize = 4_000_000;
 /// Time limit for processing a peer's call; longer than any peer waits.
 const SERVE_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -150,7 +152,8 @@ impl RaftNode {
     /// Commits a command of the leader itself. `Outcome::Refused` is an `Ok`: the command was committed and changed
     /// nothing.
     pub async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
-        wire::encode(&command, FORWARD_BYTES_MAX).map_err(ProposeError::Failed)?;
+        let limit = if matches!(command, Command::Restore { .. }) { RESTORE_BYTES_MAX } else { FORWARD_BYTES_MAX };
+        wire::encode(&command, limit).map_err(ProposeError::Failed)?;
         match timeout(self.inner.limit, self.inner.raft.client_write(Written::Command(command))).await {
             Err(_) => Err(ProposeError::Failed(outcome_unknown("no majority replied in time"))),
             Ok(Ok(written)) => Ok(written.data),

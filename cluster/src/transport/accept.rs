@@ -7,7 +7,7 @@ use std::{
 
 use async_trait::async_trait;
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, Result,
+    ErrorCode, MeshError, Result,
     frame::{ALPN_JOIN, ALPN_MESH},
     messages::{
         authority::{AuthorityReply, AuthorityRequest},
@@ -18,7 +18,7 @@ use quinn::{Connection, crypto::rustls::HandshakeData};
 use tokio::time::Instant;
 
 use super::{
-    Endpoint, PeerStatus, REMOVED, Switchboard, dial,
+    Endpoint, PeerIdentity, PeerStatus, REMOVED, Switchboard, dial,
     handshakes::{Admission, Handshakes},
     joiners::Joiners,
     refusal,
@@ -81,7 +81,7 @@ async fn shake_hands(incoming: quinn::Incoming) -> Option<Connection> {
         Ok(Err(error)) => {
             let error = refusal::of_connection(&error);
             if error.code == ErrorCode::ForeignCertificate {
-                tracing::warn!(%address, %error, "refused a node of another mesh");
+                tracing::warn!(%address, %error, "a certificate was refused: a clock is wrong, or it is of another mesh");
             } else {
                 tracing::debug!(%address, %error, "a handshake failed");
             }
@@ -98,15 +98,14 @@ fn protocol(connection: &Connection) -> Option<Vec<u8>> {
 async fn serve_member(board: Arc<Switchboard>, connection: Connection) {
     let address = connection.remote_address();
     let admitted = match dial::identified(&connection) {
-        Ok(peer) if peer == board.me => {
-            board.endpoint.trust(&connection);
-            board.serve_streams(connection, peer).await;
-            return;
-        }
-        Ok(peer) => admit(&board, peer).await.map(|()| peer),
+        Ok(peer) => admit(&board, &peer).await.map(|()| peer.node),
         Err(error) => Err(error),
     };
     match admitted {
+        Ok(peer) if peer == board.me => {
+            board.endpoint.trust(&connection);
+            board.serve_streams(connection, peer).await;
+        }
         Ok(peer) => {
             board.endpoint.trust(&connection);
             if let Err(error) = board.attach(connection, peer, peer).await {
@@ -120,12 +119,19 @@ async fn serve_member(board: Arc<Switchboard>, connection: Connection) {
     }
 }
 
-/// Whether a node may connect. GL4001 if it was removed, or if the log does not name it in time.
-async fn admit(board: &Switchboard, peer: NodeId) -> Result<()> {
+/// Whether a node may connect. GL4001 if it was removed, or if the log does not name it with its key in time.
+async fn admit(board: &Switchboard, identity: &PeerIdentity) -> Result<()> {
+    let peer = identity.node;
     let mut changes = board.membership.watch();
     let naming = async {
         loop {
             match board.membership.peer_status(peer) {
+                PeerStatus::Member if board.has_other_key(identity) => {
+                    return Err(MeshError::new(
+                        ErrorCode::NotAMember,
+                        format!("the id {peer} belongs to another node"),
+                    ));
+                }
                 PeerStatus::Member => return Ok(()),
                 PeerStatus::Removed => return Err(MeshError::new(ErrorCode::NotAMember, REMOVED)),
                 PeerStatus::Unknown => {}

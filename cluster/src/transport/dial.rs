@@ -9,7 +9,10 @@ use rustls::pki_types::CertificateDer;
 use tokio::time::Instant;
 
 use super::{Switchboard, membership::Peer, refusal};
-use crate::{identity::certificate::node_of, raft::LinkState};
+use crate::{
+    identity::certificate::{node_of, public_key_of},
+    raft::LinkState,
+};
 
 /// Pauses between two dials.
 const REDIAL: Backoff = Backoff { min: Duration::from_millis(50), max: Duration::from_millis(1000) };
@@ -62,7 +65,7 @@ pub(super) async fn keep_linked(board: Arc<Switchboard>, peer: Peer) {
 /// Tries each address of a peer once.
 async fn dial(board: &Arc<Switchboard>, peer: &Peer) -> Result<Connection> {
     let mut last = refusal::unreachable_peer("the peer has no address");
-    let addresses = board.endpoint.resolve(&peer.address).await?;
+    let addresses = board.endpoint.resolve(&board.address_of(peer)).await?;
     board.links.dialled(peer.id, &addresses);
     for address in addresses {
         let connection = match board.endpoint.dial(address).await {
@@ -73,10 +76,12 @@ async fn dial(board: &Arc<Switchboard>, peer: &Peer) -> Result<Connection> {
             }
         };
         let answered = match identified(&connection) {
-            Ok(found) if found == peer.id => board.clone().attach(connection.clone(), peer.id, board.me).await,
+            Ok(found) if found.node == peer.id && !board.has_other_key(&found) => {
+                board.clone().attach(connection.clone(), peer.id, board.me).await
+            }
             Ok(found) => {
                 connection.close(refusal::CODE_BYE.into(), b"this is not the expected node");
-                Err(refusal::unreachable_peer(&format!("its address belongs to {found}")))
+                Err(refusal::unreachable_peer(&format!("its address belongs to another node, {}", found.node)))
             }
             Err(error) => Err(error),
         };
@@ -88,11 +93,18 @@ async fn dial(board: &Arc<Switchboard>, peer: &Peer) -> Result<Connection> {
     Err(last)
 }
 
+/// What a certificate of the mesh's CA says about its holder.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PeerIdentity {
+    pub node: NodeId,
+    pub public_key: [u8; 32],
+}
+
 /// The member at the other end, according to the certificate that TLS has verified. GL4003 if there is none.
-pub(super) fn identified(connection: &Connection) -> Result<NodeId> {
+pub(crate) fn identified(connection: &Connection) -> Result<PeerIdentity> {
     let chain = connection.peer_identity().and_then(|any| any.downcast::<Vec<CertificateDer<'static>>>().ok());
     match chain.as_deref().and_then(|chain| chain.first()) {
-        Some(certificate) => node_of(certificate),
+        Some(certificate) => Ok(PeerIdentity { node: node_of(certificate)?, public_key: public_key_of(certificate)? }),
         None => Err(MeshError::new(ErrorCode::NoCertificate, "the mesh protocol needs a client certificate")),
     }
 }

@@ -3,6 +3,7 @@
 //! It knows nothing about members: the code that accepts and dials connections decides who may connect.
 
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -142,6 +143,12 @@ impl Endpoint {
             Ok(Err(error)) => Err(refusal::unreachable_peer(&format!("cannot resolve `{host_port}`: {error}"))),
             Err(_) => Err(refusal::unreachable_peer(&format!("cannot resolve `{host_port}` in time"))),
         }
+    }
+
+    /// The addresses of those names that can be resolved.
+    pub(crate) async fn resolve_all(&self, names: &[String]) -> BTreeSet<SocketAddr> {
+        let resolving: Vec<_> = names.iter().map(|name| self.resolve(name)).collect();
+        futures::future::join_all(resolving).await.into_iter().flatten().flatten().collect()
     }
 
     /// The next incoming connection; `None` once the endpoint is closed.

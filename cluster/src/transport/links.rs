@@ -37,9 +37,16 @@ struct Table {
     addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     /// When a connection attempt last came from a peer's address.
     heard: BTreeMap<NodeId, Instant>,
+    /// Whether this node was told that it is no longer a member.
+    removed: bool,
 }
 
 impl Table {
+    fn record_error(&mut self, peer: NodeId, why: MeshError) {
+        self.removed |= why.code == ErrorCode::NotAMember && why.message == super::REMOVED;
+        self.errors.insert(peer, why);
+    }
+
     fn is_connected(&self, peer: &NodeId) -> bool {
         self.links.get(peer).is_some_and(|link| link.connection.close_reason().is_none())
     }
@@ -102,7 +109,7 @@ impl Links {
         let mut table = self.inner.table.lock();
         if table.links.get(&peer).is_some_and(|link| link.connection.stable_id() == connection.stable_id()) {
             table.links.remove(&peer);
-            table.errors.insert(peer, why);
+            table.record_error(peer, why);
             // Attempts received before the loss say nothing about the time after it.
             table.heard.remove(&peer);
             self.publish(&table);
@@ -113,7 +120,7 @@ impl Links {
     pub(crate) fn failed(&self, peer: NodeId, why: MeshError) {
         let mut table = self.inner.table.lock();
         if table.peers.contains(&peer) && !table.links.contains_key(&peer) {
-            table.errors.insert(peer, why);
+            table.record_error(peer, why);
         }
     }
 
@@ -150,9 +157,13 @@ impl Links {
         self.inner.table.lock().errors.get(&peer).cloned()
     }
 
-    /// An error with this code that a peer has returned, if any.
-    pub(crate) fn refused_with(&self, code: ErrorCode) -> Option<MeshError> {
-        self.inner.table.lock().errors.values().find(|error| error.code == code).cloned()
+    /// Whether another node has reported that this one was removed.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.inner.table.lock().removed
+    }
+
+    pub(crate) fn mark_removed(&self) {
+        self.inner.table.lock().removed = true;
     }
 
     /// Closes the link to a peer, as if it had been lost.

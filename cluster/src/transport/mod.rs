@@ -34,6 +34,7 @@ mod switchboard;
 mod tls;
 
 pub(crate) use accept::{Joins, accept_all};
+pub(crate) use dial::{PeerIdentity, identified};
 pub(crate) use endpoint::Endpoint;
 pub use framed::{FrameReader, FrameWriter};
 pub(crate) use links::Links;

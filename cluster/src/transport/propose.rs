@@ -20,6 +20,9 @@ use crate::raft::{ProposeError, RaftNode};
 /// Pauses between attempts while there is no leader or it does not reply.
 const RETRY: Backoff = Backoff { min: Duration::from_millis(10), max: Duration::from_millis(250) };
 
+/// Most addresses of members in one reply.
+const ADDRESSES_MAX: usize = 16;
+
 #[derive(Clone)]
 pub(crate) struct Proposer {
     pub me: NodeId,
@@ -124,10 +127,17 @@ impl Proposer {
     }
 }
 
-/// Handles a request of the member `by` if this node leads.
+/// Handles a request of the member `by`. All but `Addresses` require that this node leads.
 pub(super) async fn lead(raft: &RaftNode, by: NodeId, request: ForwardRequest) -> Result<ForwardReply, ProposeError> {
     match request {
         ForwardRequest::Propose(command) => raft.propose_for(by, *command).await.map(ForwardReply::Committed),
         ForwardRequest::ReadIndex => raft.read_index().await.map(ForwardReply::ReadIndex),
+        ForwardRequest::Addresses => {
+            let state = raft.state();
+            let dialled = state.members.values().filter(|member| member.may_vote() && !member.outbound_only);
+            let (voters, learners): (Vec<_>, Vec<_>) = dialled.partition(|member| member.voter);
+            let addresses = voters.into_iter().chain(learners).map(|member| member.address.clone());
+            Ok(ForwardReply::Addresses(addresses.take(ADDRESSES_MAX).collect()))
+        }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
@@ -16,7 +17,7 @@ use tokio::{sync::mpsc, task::AbortHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Endpoint, Incoming, Links, Membership, PeerStatus, calls, dial,
+    Endpoint, Incoming, Links, Membership, PeerIdentity, PeerStatus, calls, dial,
     membership::{Peer, dialler},
     pace::Pace,
     refusal, rpc,
@@ -29,6 +30,7 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 pub(crate) struct Switchboard {
     pub(super) me: NodeId,
+    public_key: Vec<u8>,
     pub(super) outbound_only: bool,
     pub(super) endpoint: Endpoint,
     pub(super) links: Links,
@@ -42,11 +44,14 @@ pub(crate) struct Switchboard {
     pub(super) pace: Pace,
     /// When the last warning about each member was logged.
     warned: Mutex<BTreeMap<NodeId, Instant>>,
+    /// Where members without a link were last found. The state may still have their former addresses.
+    found_at: Mutex<BTreeMap<NodeId, SocketAddr>>,
 }
 
 /// The parts of a [`Switchboard`].
 pub(crate) struct Wiring {
     pub me: NodeId,
+    pub public_key: Vec<u8>,
     pub outbound_only: bool,
     pub endpoint: Endpoint,
     pub links: Links,
@@ -59,11 +64,12 @@ pub(crate) struct Wiring {
 impl Switchboard {
     /// Starts keeping links until `stop` is cancelled.
     pub(crate) fn start(wiring: Wiring, stop: &CancellationToken) -> Arc<Self> {
-        let Wiring { me, outbound_only, endpoint, links, membership, raft, call_timeout, seed } = wiring;
+        let Wiring { me, public_key, outbound_only, endpoint, links, membership, raft, call_timeout, seed } = wiring;
         let channels = Channels::new();
         let (own, pace, warned) = (tokio::sync::Mutex::default(), Pace::default(), Mutex::default());
         let board = Self {
             me,
+            public_key,
             outbound_only,
             endpoint,
             links,
@@ -75,6 +81,7 @@ impl Switchboard {
             own,
             pace,
             warned,
+            found_at: Mutex::default(),
         };
         let board = Arc::new(board);
         board.links.set_peers(board.membership.peers().into_keys().collect());
@@ -109,8 +116,26 @@ impl Switchboard {
 
     /// All other members with their addresses; empty for those that cannot be dialled.
     pub(crate) fn addresses(&self) -> BTreeMap<NodeId, String> {
-        let address = |peer: &Peer| if peer.can_be_dialled() { peer.address.clone() } else { String::new() };
+        let address = |peer: &Peer| if peer.can_be_dialled() { self.address_of(peer) } else { String::new() };
         self.membership.peers().iter().map(|(id, peer)| (*id, address(peer))).collect()
+    }
+
+    pub(super) fn address_of(&self, peer: &Peer) -> String {
+        self.found_at.lock().get(&peer.id).map_or_else(|| peer.address.clone(), SocketAddr::to_string)
+    }
+
+    /// Has these members dialled at these addresses, and all others at those in the state.
+    pub(crate) fn redirect_dials(&self, found_at: BTreeMap<NodeId, SocketAddr>) {
+        *self.found_at.lock() = found_at;
+    }
+
+    /// Whether the member with this id is another node. A restored mesh has the CA of the lost one, and assigns the ids
+    /// again that were assigned after its backup.
+    pub(crate) fn has_other_key(&self, peer: &PeerIdentity) -> bool {
+        if peer.node == self.me {
+            return self.public_key != peer.public_key;
+        }
+        self.raft.state().member(peer.node).is_some_and(|member| member.public_key != peer.public_key)
     }
 
     pub(crate) fn links(&self) -> &Links {

@@ -10,7 +10,7 @@ use greylag_cluster::{Environment, LinkState, Mesh, MeshStart, identity::token};
 use greylag_config::NodeConfig;
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
-    state::{MemberStatus, SourceSpec},
+    state::{Allowed, MemberStatus, SourceSpec},
 };
 use tempfile::TempDir;
 use tokio::{runtime::Runtime, task::JoinHandle};
@@ -154,6 +154,17 @@ pub fn joining_site(name: &str, seeds: &[&Node], token: &str) -> Site {
     let address = |node: &&Node| node.mesh.state().member(node.id()).unwrap().address.clone();
     site.config.seeds = seeds.iter().map(address).collect();
     site.config.join_token = Some(token.to_owned());
+    site
+}
+
+pub fn create_edge_token(node: &Node) -> String {
+    node.block_on(node.mesh.create_join_token(2, 10 * PATIENCE, Some([Allowed::AnyEdge].into()))).unwrap()
+}
+
+/// A restricted edge that only dials out, and knows one seed.
+pub fn edge_site(seed: &Node) -> Site {
+    let mut site = joining_site("edge", &[seed], &create_edge_token(seed));
+    site.config.outbound_only = true;
     site
 }
 

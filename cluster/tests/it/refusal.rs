@@ -77,6 +77,13 @@ fn without_a_certificate_of_this_mesh_and_a_place_in_it_nobody_is_served() {
     let issued = ca.issue(NodeId(77), &key.certificate_request().unwrap(), now, LIFE).unwrap();
     assert_code(&dial(&nodes[0], Some((issued.certificate, key))), ErrorCode::NotAMember);
 
+    // A member's id with another key, as a node has it that joined a lost mesh after its backup.
+    for node in &nodes {
+        let key = NodeKey::generate().unwrap();
+        let issued = ca.issue(node.id(), &key.certificate_request().unwrap(), now, LIFE).unwrap();
+        assert_code(&dial(&nodes[0], Some((issued.certificate, key))), ErrorCode::NotAMember);
+    }
+
     // Expired.
     let key = NodeKey::generate().unwrap();
     let long_ago = now - 2 * LIFE.as_millis() as u64;

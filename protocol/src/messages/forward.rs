@@ -14,6 +14,8 @@ pub enum ForwardRequest {
     Propose(Box<Command>),
     /// Requests the log index that the caller must have applied to see everything committed so far.
     ReadIndex,
+    /// Requests the addresses of the members that may vote. Every member replies, for a caller that reaches no leader.
+    Addresses,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,4 +25,5 @@ pub enum ForwardReply {
     /// This node is not the leader, and nothing was written. Contains the leader, if known.
     NotLeader(Option<NodeId>),
     Failed(MeshError),
+    Addresses(Vec<String>),
 }

@@ -107,6 +107,7 @@ async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, c
             let roles = ctx.mesh.state().roles_of(node);
             Ok(AdminReply::Roles(roles.iter().map(ToString::to_string).collect()))
         }
+        AdminCall::DescribeMesh => Ok(AdminReply::Mesh(ctx.mesh.describe().await)),
         governing => govern(ctx, coordinator, session, governing).await,
     }
 }

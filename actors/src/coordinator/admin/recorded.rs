@@ -28,6 +28,7 @@ pub(super) fn only_reads(call: &AdminCall) -> bool {
         | AdminCall::ShowResource { .. }
         | AdminCall::ListResources
         | AdminCall::ListHistory { .. }
+        | AdminCall::DescribeMesh
         | AdminCall::HeldRoles { .. } => true,
         _ => false,
     }
@@ -64,6 +65,7 @@ pub(super) fn subject(call: &AdminCall) -> (&'static str, String) {
         AdminCall::ShowResource { .. } => ("show resource", String::new()),
         AdminCall::ListResources => ("list resources", String::new()),
         AdminCall::ListHistory { .. } => ("list history", String::new()),
+        AdminCall::DescribeMesh => ("describe mesh", String::new()),
         AdminCall::HeldRoles { node } => ("held roles", node.to_string()),
     }
 }

@@ -6,7 +6,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
-    admin::WhyRequest,
+    admin::{WhyRequest, parse_node_id},
     claims::Claims,
     principal::{Principal, PrincipalKind, attribute},
     state::{Allowed, Network, Resource, ResourceId, Scope},
@@ -113,10 +113,17 @@ fn part(call: &Call, at: usize) -> &str {
     call.path.get(at).map(String::as_str).unwrap_or_default()
 }
 
-fn node(call: &Call) -> Result<NodeId> {
-    let text = part(call, 0);
-    let id = text.strip_prefix('n').unwrap_or(text).parse();
-    id.map(NodeId).map_err(|_| invalid(format!("`{text}` is not the id of a node")))
+/// A call about the member whose id or name is in the path.
+async fn run_for_node(call: Call, request: fn(NodeId) -> AdminCall) -> Result<Response> {
+    let session = call.session(Need::MANAGE).await?;
+    let node = match parse_node_id(part(&call, 0)) {
+        Some(node) => node,
+        None => match call.server.parts.front.service.admin(&session, AdminCall::DescribeMesh).await? {
+            AdminReply::Mesh(mesh) => mesh.find_member(part(&call, 0))?,
+            _ => return Err(MeshError::internal("unexpected reply about members")),
+        },
+    };
+    run(&call, &session, request(node)).await
 }
 
 pub(super) async fn system(call: Call) -> Result<Response> {
@@ -217,19 +224,19 @@ pub(super) async fn test(mut call: Call) -> Result<Response> {
 }
 
 pub(super) async fn roles(call: Call) -> Result<Response> {
-    plain(call, |call| Ok(AdminCall::HeldRoles { node: node(call)? })).await
+    run_for_node(call, |node| AdminCall::HeldRoles { node }).await
 }
 
 pub(super) async fn drain(call: Call) -> Result<Response> {
-    plain(call, |call| Ok(AdminCall::DrainNode { node: node(call)? })).await
+    run_for_node(call, |node| AdminCall::DrainNode { node }).await
 }
 
 pub(super) async fn undrain(call: Call) -> Result<Response> {
-    plain(call, |call| Ok(AdminCall::UndrainNode { node: node(call)? })).await
+    run_for_node(call, |node| AdminCall::UndrainNode { node }).await
 }
 
 pub(super) async fn remove(call: Call) -> Result<Response> {
-    plain(call, |call| Ok(AdminCall::RemoveNode { node: node(call)? })).await
+    run_for_node(call, |node| AdminCall::RemoveNode { node }).await
 }
 
 #[derive(Deserialize)]

@@ -242,8 +242,8 @@ enums! {
     EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0) }
     JoinBody { Hello(0), Enrol { candidate, csr } }
     JoinReplyBody { Fresh { me, others }, Formed { mesh, members }, Enrolled(0), AskOthers(0), Refused(0) }
-    ForwardRequest { Propose(0), ReadIndex }
-    ForwardReply { Committed(0), ReadIndex(0), NotLeader(0), Failed(0) }
+    ForwardRequest { Propose(0), ReadIndex, Addresses }
+    ForwardReply { Committed(0), ReadIndex(0), NotLeader(0), Failed(0), Addresses(0) }
     AuthorityBody { Renew { csr }, Keys, Keep { keys, ca_certificate }, Rotate { overlap_ms }, MaskSalt }
     AuthorityReply { Certificate(0), Keys(0), Kept, Rotated, NotKept, Refused(0), MaskSalt(0) }
     HealthReply { Report(0), Unknown }
@@ -281,9 +281,11 @@ enums! {
         ReadRegister { name }, ChangeRegister { name, op, request },
         CreateKey { principal, scopes, networks, ttl_secs }, ListKeys { after }, RevokeKey { id }, ShowResource { of },
         Why(0), ListBearers { after }, RevokeBearer { id }, HeldRoles { node }, ListResources, ListHistory { of },
+        DescribeMesh,
     }
     AdminReply { Applied { version, changed }, Token { token }, Tokens(0), Snapshot { hex, bytes, digest },
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
+        Mesh(0),
     }
     ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0) }
     Resource {
@@ -397,6 +399,8 @@ structs! {
     Grant { id, public_key, uses_left, expires_unix_ms, allowed }
     JoinTokenInfo { id, uses_left, expires_unix_ms, allowed }
     SessionOptions { delivery, timeout, batch_rows, resumable, search_path, resume, described }
+    MeshOverview { node, leader, members }
+    MemberOverview { id, name, address, status, voter, roles, link_error }
     KeyInfo {
         id, principal, scopes, networks, created_unix_ms, expires_unix_ms, revoked_unix_ms, last_used_unix_ms,
     }

@@ -1,0 +1,82 @@
+//! Members that start again under other conditions: new addresses, a corrected clock, no join token.
+
+use std::sync::Arc;
+
+use greylag_cluster::{Environment, LinkState, environment::Clock};
+use greylag_protocol::ErrorCode;
+
+use crate::node::{Node, Site, Starting, assert_code, edge_site, form, founding_sites, free_addresses, until};
+
+#[derive(Debug)]
+struct DaysAhead(Arc<dyn Clock>, u64);
+
+impl Clock for DaysAhead {
+    fn unix_ms(&self) -> u64 {
+        self.0.unix_ms() + self.1 * 86_400_000
+    }
+}
+
+/// Three voters and an edge, all stopped.
+fn create_stopped_mesh() -> Vec<Site> {
+    let mut sites = founding_sites(3);
+    let nodes = form(&sites);
+    sites.push(edge_site(&nodes[0]));
+    sites[3].run().shut_down();
+    nodes.into_iter().for_each(Node::kill);
+    sites
+}
+
+/// Runs all nodes until each is linked to all others and knows their addresses.
+fn assert_mesh_resumes(sites: &[Site], days_ahead: u64) {
+    let start = |site: &Site| {
+        let real = Environment::real(site.dir.path().to_owned()).unwrap();
+        site.start_on(Environment { clock: Arc::new(DaysAhead(real.clock.clone(), days_ahead)), ..real })
+    };
+    let starting: Vec<Starting> = sites.iter().map(start).collect();
+    let nodes: Vec<Node> = starting.into_iter().map(Starting::settled).collect();
+    for node in &nodes {
+        for (other, site) in nodes.iter().zip(sites).filter(|(other, _)| other.id() != node.id()) {
+            until("a link", || node.link(other.id()) == Some(LinkState::Connected));
+            let address = site.config.listen.to_string();
+            until("its address", || node.mesh.state().member(other.id()).is_some_and(|m| m.address == address));
+        }
+    }
+    nodes.into_iter().for_each(Node::kill);
+}
+
+#[test]
+fn all_addresses_change_while_all_certificates_expire_and_one_seed_is_enough() {
+    let mut sites = create_stopped_mesh();
+    let addresses = free_addresses(4);
+    for (site, address) in sites.iter_mut().zip(&addresses) {
+        (site.config.listen, site.config.seeds) = (*address, vec![addresses[0].to_string()]);
+    }
+    assert_mesh_resumes(&sites, 5);
+}
+
+#[test]
+fn voters_exchange_their_addresses() {
+    let mut sites = create_stopped_mesh();
+    let addresses = [1, 2, 0].map(|index| sites[index].config.listen);
+    sites.iter_mut().zip(addresses).for_each(|(site, address)| site.config.listen = address);
+    assert_mesh_resumes(&sites, 0);
+}
+
+#[test]
+fn certificates_from_the_future_are_replaced() {
+    let sites = create_stopped_mesh();
+    assert_mesh_resumes(&sites, 400);
+    assert_mesh_resumes(&sites, 0);
+}
+
+#[test]
+fn only_a_fresh_node_needs_its_join_token() {
+    let (mut member, mut fresh) = (founding_sites(1).remove(0), founding_sites(1).remove(0));
+    member.run().shut_down();
+    let missing = format!("file:{}", member.dir.path().join("deleted").display());
+    for token in [missing.as_str(), "env:GREYLAG_TEST_NEVER_SET", ""] {
+        (member.config.join_token, fresh.config.join_token) = (Some(token.into()), Some(token.into()));
+        member.run().shut_down();
+        assert_code(&fresh.start().refused(), ErrorCode::InvalidConfig);
+    }
+}
