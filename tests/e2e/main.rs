@@ -12,5 +12,6 @@ mod kills;
 mod large_tables;
 mod lifetime;
 mod membership;
+mod operations;
 mod ports;
 mod stolen;

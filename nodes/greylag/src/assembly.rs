@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     admin_token::{self, OwnToken},
+    former_audit::set_former_chain_aside,
     gateways::{Gateways, Servers},
     identity::GatewayIdentity,
     metrics::{self, MetricsEndpoint},
@@ -56,7 +57,10 @@ impl Greylag {
         let identity = GatewayIdentity::open(&config.gateway, &config.identity)?;
         let spill = config.data_dir.join("spill");
         let audit = AuditParts { config: config.audit.clone(), place: Arc::new(FolderPlace(config.audit_dir())) };
-        let mesh = Mesh::start(MeshStart { config, environment }).await?;
+        let mesh = Mesh::start(MeshStart { config: config.clone(), environment }).await?;
+        if let Err(error) = set_former_chain_aside(&mesh, &config.data_dir, &config.audit_dir()) {
+            tracing::warn!(%error, "the audit folder cannot be checked for the chain of a former id");
+        }
         let engine = Engine::new(EngineConfig {
             target_partitions: std::thread::available_parallelism().map_or(1, usize::from),
             query_memory_bytes_max: limits.query_memory_bytes_max,

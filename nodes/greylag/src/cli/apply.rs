@@ -31,6 +31,9 @@ pub struct ApplyArgs {
     /// Also delete the declared resources that the files do not contain
     #[arg(long)]
     prune: bool,
+    /// With --prune: accept a file that declares nothing. If all files are empty, everything is deleted
+    #[arg(long, requires = "prune")]
+    allow_empty: bool,
     #[command(flatten)]
     target: Target,
 }
@@ -38,7 +41,17 @@ pub struct ApplyArgs {
 pub async fn run(args: ApplyArgs) -> anyhow::Result<ExitCode> {
     let mut resources = Vec::new();
     for file in &args.file {
-        resources.extend(read(file)?);
+        let declared = read(file)?;
+        // Such a file is most often the output of a command that has failed.
+        if declared.is_empty() && args.prune && !args.allow_empty && !args.dry_run {
+            let message = format!(
+                "`{}` declares nothing, so nothing was applied or deleted. --dry-run shows what --prune would delete; \
+                 add --allow-empty to delete it",
+                file.display()
+            );
+            return Err(MeshError::new(ErrorCode::InvalidResource, message).into());
+        }
+        resources.extend(declared);
     }
     resources.sort_by_key(Resource::turn);
     let mut seen = BTreeSet::new();

@@ -2,31 +2,33 @@
 
 use std::path::PathBuf;
 
-use anyhow::Context;
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use clap::Args;
 use futures::TryStreamExt;
 use greylag_client::{Access, ClientTls, FailoverClient};
 use greylag_protocol::{
-    QueryId, Result,
+    MeshError, QueryId, Result,
+    admin::MeshOverview,
     statement::{AdminCall, AdminReply, BatchStream, SessionOptions},
 };
 
-use crate::admin_token::ADMIN_TOKEN_FILE;
+use super::local_node::LocalNode;
+
+const DEFAULT_SERVER: &str = "127.0.0.1:50051";
 
 /// Server and credentials.
 #[derive(Debug, Clone, Args)]
 pub struct Target {
     /// `host:port` of a Flight SQL server, or several separated by commas: the first that responds is used, and another
     /// one if the connection is lost. Remote servers and addresses that start with `grpc+tls://` use TLS
-    #[arg(long, env = "GREYLAG_SERVER", default_value = "127.0.0.1:50051")]
-    pub server: String,
+    /// [default: as in --config, or 127.0.0.1:50051]
+    #[arg(long, env = "GREYLAG_SERVER")]
+    pub server: Option<String>,
     /// Bearer token or API key. Without it and without --cert, the admin token in --data-dir is used
     #[arg(long, env = "GREYLAG_TOKEN", hide_env_values = true)]
     pub token: Option<String>,
-    /// Data directory of a node on this machine, for its admin token
-    #[arg(long, default_value = "greylag-data")]
-    pub data_dir: PathBuf,
+    #[command(flatten)]
+    local: LocalNode,
     /// Certificate authorities (PEM) to trust instead of the public ones. All servers must then use TLS
     #[arg(long, env = "GREYLAG_TLS_CA")]
     pub tls_ca: Option<PathBuf>,
@@ -40,7 +42,16 @@ pub struct Target {
 
 impl Target {
     pub async fn connect(&self) -> anyhow::Result<Connection> {
-        Ok(Connection::open_as(&self.server, self.access()?).await?)
+        let access = self.access()?;
+        let server = match &self.server {
+            Some(server) => Some(server.clone()),
+            // Somebody with credentials of their own may not be allowed to read the node's configuration.
+            None => self.local.find_server().unwrap_or_else(|error| {
+                eprintln!("using {DEFAULT_SERVER}: {error}");
+                None
+            }),
+        };
+        Ok(Connection::open_as(server.as_deref().unwrap_or(DEFAULT_SERVER), access).await?)
     }
 
     fn access(&self) -> anyhow::Result<Access> {
@@ -52,20 +63,9 @@ impl Target {
         let token = match &self.token {
             Some(token) => Some(token.trim().to_owned()),
             None if identity.is_some() => None,
-            None => Some(self.admin_token()?),
+            None => Some(self.local.read_admin_token()?),
         };
         Ok(Access { token, tls })
-    }
-
-    fn admin_token(&self) -> anyhow::Result<String> {
-        let file = self.data_dir.join(ADMIN_TOKEN_FILE);
-        let token = std::fs::read_to_string(&file).with_context(|| {
-            format!(
-                "no credentials: pass --token, set GREYLAG_TOKEN, pass --cert and --key, or name a node's --data-dir (`{}` cannot be read)",
-                file.display()
-            )
-        })?;
-        Ok(token.trim().to_owned())
     }
 }
 
@@ -114,6 +114,14 @@ impl Connection {
     /// Ends a running statement. False if no node runs it.
     pub async fn cancel(&self, query: QueryId) -> Result<bool> {
         self.client.cancel(query).await
+    }
+
+    /// The members as the server sees them. For administrators only.
+    pub async fn describe_mesh(&self) -> Result<MeshOverview> {
+        match self.admin(&AdminCall::DescribeMesh).await? {
+            AdminReply::Mesh(mesh) => Ok(mesh),
+            _ => Err(MeshError::internal("unexpected reply about members")),
+        }
     }
 
     pub async fn admin(&self, call: &AdminCall) -> Result<AdminReply> {

@@ -4,21 +4,20 @@ use std::{
     io::Read,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, Instant},
 };
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::{Args, Subcommand};
 use greylag_config::NodeConfig;
-use greylag_protocol::{
-    NodeId,
-    postgres::DATABASE,
-    statement::{AdminCall, AdminReply},
-};
+use greylag_protocol::postgres::DATABASE;
 use tokio::signal::unix::{SignalKind, signal};
 use toml::Value;
 
-use super::connect::{Connection, Target};
+use super::{
+    local_node::{format_server, read_environment},
+    members::Change,
+    recover::{self, RecoverArgs},
+};
 use crate::{admin_token::ADMIN_TOKEN_FILE, assembly::Greylag, descriptors, gateways::USUAL};
 
 #[derive(Debug, Args)]
@@ -43,37 +42,21 @@ pub struct NodeArgs {
     #[arg(long)]
     explain: bool,
     #[command(subcommand)]
-    change: Option<Change>,
+    command: Option<NodeCommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Change {
-    /// Remove a node from the mesh; its certificate is revoked immediately
-    Remove(Which),
-    /// Move all roles off a node and wait until it is safe to stop
-    Drain(Which),
-    /// Allow a drained node to take roles again
-    Undrain(Which),
-}
-
-/// A node, and the server to connect to.
-#[derive(Debug, Args)]
-struct Which {
-    /// Id of the node, such as `n3`
-    node: String,
-    /// Longest wait for a drain, seconds
-    #[arg(long, default_value_t = 300)]
-    wait_secs: u64,
+enum NodeCommand {
     #[command(flatten)]
-    target: Target,
+    Change(Change),
+    /// Recover a mesh whose majority is lost for good, from the data directory of one stopped voter. All other nodes
+    /// must join again
+    Recover(RecoverArgs),
 }
-
-/// Pause between two checks of the roles that a draining node still holds.
-const LOOK: Duration = Duration::from_millis(100);
 
 impl NodeArgs {
     pub fn runs_a_node(&self) -> bool {
-        self.change.is_none() && !self.explain
+        self.command.is_none() && !self.explain
     }
 
     fn load(&self) -> anyhow::Result<greylag_config::Loaded> {
@@ -89,55 +72,9 @@ impl NodeArgs {
         }
         for pair in &self.set {
             let (key, value) = pair.split_once('=').with_context(|| format!("`--set {pair}` is not KEY=VALUE"))?;
-            let parsed = format!("v = {value}").parse::<toml::Table>().ok().and_then(|mut t| t.remove("v"));
-            flags.push((key.to_owned(), parsed.unwrap_or_else(|| Value::String(value.to_owned()))));
+            flags.push((key.to_owned(), greylag_config::parse_value(key, value)));
         }
-        Ok(greylag_config::load(self.config.as_deref(), std::env::vars(), &flags)?)
-    }
-}
-
-impl Change {
-    async fn carry_out(&self) -> anyhow::Result<ExitCode> {
-        let (Self::Remove(which) | Self::Drain(which) | Self::Undrain(which)) = self;
-        let id = which.node.trim_start_matches('n').parse().map(NodeId);
-        let id = id.with_context(|| format!("`{}` is not a node id", which.node))?;
-        let connection = which.target.connect().await?;
-        let (call, done) = match self {
-            Self::Remove(_) => (AdminCall::RemoveNode { node: id }, "removed"),
-            Self::Drain(_) => (AdminCall::DrainNode { node: id }, "drained"),
-            Self::Undrain(_) => (AdminCall::UndrainNode { node: id }, "allowed to take roles again:"),
-        };
-        connection.admin(&call).await?;
-        if let Self::Drain(_) = self
-            && !emptied(&connection, id, Duration::from_secs(which.wait_secs)).await?
-        {
-            eprintln!("{id} is still draining: it holds roles that no other node can take or that queries are using");
-            return Ok(ExitCode::FAILURE);
-        }
-        println!("{done} {id}");
-        Ok(ExitCode::SUCCESS)
-    }
-}
-
-/// Waits until a node holds no role, and prints the remaining roles whenever they change. It uses administrative calls,
-/// which a draining node still answers although it runs no statements.
-async fn emptied(connection: &Connection, node: NodeId, within: Duration) -> anyhow::Result<bool> {
-    let (started, mut said) = (Instant::now(), Vec::new());
-    loop {
-        let AdminReply::Roles(held) = connection.admin(&AdminCall::HeldRoles { node }).await? else {
-            bail!("unexpected reply to a request for the roles of {node}");
-        };
-        if held.is_empty() {
-            return Ok(true);
-        }
-        if held != said {
-            eprintln!("  {node} still holds {}", held.join(", "));
-            said = held;
-        }
-        if started.elapsed() >= within {
-            return Ok(false);
-        }
-        tokio::time::sleep(LOOK).await;
+        Ok(greylag_config::load(self.config.as_deref(), read_environment(), &flags)?)
     }
 }
 
@@ -146,12 +83,7 @@ async fn emptied(connection: &Connection, node: NodeId, within: Duration) -> any
 pub fn connect_commands(config: &NodeConfig, token_file: &Path) -> Vec<(&'static str, String, String)> {
     let (tls, data_dir) = (config.gateway.is_tls(), &config.data_dir);
     let mut commands = Vec::new();
-    if let Some(address) = config.flight.listen {
-        let server = match &config.flight.advertise {
-            Some(advertised) if tls => format!("grpc+tls://{advertised}"),
-            _ if tls => format!("grpc+tls://{address}"),
-            _ => address.to_string(),
-        };
+    if let Some((address, server)) = config.flight.listen.zip(format_server(config)) {
         let command = format!("greylag sql --server {server} --data-dir {}", quoted(&data_dir.to_string_lossy()));
         commands.push(("flight", format!("Flight SQL server on {address}"), command));
     }
@@ -201,10 +133,15 @@ async fn abandoned(watched: bool) {
 }
 
 pub async fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
-    if let Some(change) = &args.change {
-        return change.carry_out().await;
+    match &args.command {
+        Some(NodeCommand::Change(change)) => return change.carry_out().await,
+        Some(NodeCommand::Recover(args)) => return recover::run(args).await,
+        None => {}
     }
     let loaded = args.load()?;
+    for warning in &loaded.warnings {
+        eprintln!("greylag: ignoring a variable: {warning}");
+    }
     if args.explain {
         for (key, origin) in &loaded.origins {
             println!("{key}  {origin:?}");
@@ -225,9 +162,12 @@ pub async fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
         _ = terminate.recv() => return Ok(ExitCode::SUCCESS),
     };
     println!("node {} of mesh {} is up", started.mesh.node(), started.mesh.id());
+    if started.mesh.describe().await.leader.is_none() {
+        println!("it has not reached a leader yet and keeps trying; `greylag status` at a voter tells why");
+    }
     if let Some(token) = &started.bootstrap {
         println!("this node has created a new mesh. The administrator's token, shown only once:\n{token}");
-        println!("the token is also stored in `{}`; later starts reuse or renew it", token_file.display());
+        println!("the token is also stored in `{}`; the node renews it there", token_file.display());
     }
     if !connect.is_empty() && !started.serves_clients() {
         println!("this node's join token does not allow it to run statements: clients must connect to other nodes");

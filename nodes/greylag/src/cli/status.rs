@@ -1,12 +1,15 @@
 //! `greylag status`: problems first, then nodes, roles and sources, in 80 columns. `--wide` and all machine-readable
-//! formats show the complete system tables.
+//! formats show the complete system tables. A server that runs no statements still shows the members.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
+use futures::{StreamExt, stream};
+use greylag_protocol::{admin::MeshOverview, state::MemberStatus};
 
 use super::{
-    connect::{Connection, Target},
+    connect::Target,
+    overview::{explain_missing_leader, lacks_majority, list_missing_links, tabulate_members},
     render::{self, Format},
 };
 use crate::demo::texts;
@@ -21,6 +24,9 @@ pub struct StatusArgs {
     #[arg(long)]
     wide: bool,
 }
+
+/// Longest wait for a statement at a server without a leader.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One line for each problem that needs attention.
 const PROBLEMS: &str = "\
@@ -53,10 +59,26 @@ const WIDE: [(&str, &str); 3] = [
 
 pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     let connection = args.target.connect().await?;
-    let brief = args.format == Format::Table && !args.wide;
+    // Only administrators get this; others see what statements show them.
+    let mesh = connection.describe_mesh().await.ok();
+    let no_leader = mesh.as_ref().and_then(explain_missing_leader);
+    no_leader.iter().for_each(|why| print_problem(args.format, why));
+    let limit = if no_leader.is_some() { LEADERLESS_TIMEOUT } else { Duration::MAX };
+    let problems = match tokio::time::timeout(limit, connection.query(PROBLEMS)).await {
+        Ok(problems) => problems.map_err(anyhow::Error::from),
+        Err(_) => Err(anyhow::anyhow!("no reply in time")),
+    };
+    let problems = match (problems, &mesh) {
+        (Err(error), Some(mesh)) => return print_overview(args.format, mesh, &error).await,
+        (problems, _) => texts(&problems?, 0)?,
+    };
     if args.format == Format::Table {
-        tell_problems(&connection).await?;
+        if problems.is_empty() && no_leader.is_none() {
+            println!("no problems");
+        }
+        problems.iter().for_each(|problem| print_problem(args.format, problem));
     }
+    let brief = args.format == Format::Table && !args.wide;
     let mut out = std::io::stdout();
     for (title, sql) in if brief { BRIEF } else { WIDE } {
         let (schema, batches) = connection.stream(sql).await?;
@@ -65,16 +87,30 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
         }
         render::write(args.format, schema, batches, &mut out).await?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(if mesh.as_ref().is_some_and(lacks_majority) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-async fn tell_problems(connection: &Connection) -> anyhow::Result<()> {
-    let problems = texts(&connection.query(PROBLEMS).await?, 0)?;
-    if problems.is_empty() {
-        println!("no problems");
+/// Prints what a server knows that has rejected a statement with `error`. That is a failure unless it is drained.
+async fn print_overview(format: Format, mesh: &MeshOverview, error: &anyhow::Error) -> anyhow::Result<ExitCode> {
+    let is_drained =
+        mesh.members.iter().any(|member| member.id == mesh.node && member.status == MemberStatus::Draining);
+    list_missing_links(mesh).for_each(|line| print_problem(format, &line));
+    let node = mesh.node;
+    let why =
+        if is_drained { format!("it is draining until `greylag node undrain {node}`") } else { error.to_string() };
+    print_problem(format, &format!("{node} runs no statements, so sources are not shown:\n  {why}"));
+    if format == Format::Table {
+        println!("nodes");
     }
-    for problem in problems {
-        println!("! {problem}");
+    let members = tabulate_members(mesh)?;
+    render::write(format, members.schema(), stream::iter([Ok(members)]).boxed(), &mut std::io::stdout()).await?;
+    Ok(if is_drained && !lacks_majority(mesh) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Keeps the standard output of machine-readable formats free of text.
+fn print_problem(format: Format, problem: &str) {
+    match format {
+        Format::Table => println!("! {problem}"),
+        _ => eprintln!("! {problem}"),
     }
-    Ok(())
 }

@@ -27,19 +27,21 @@ pub fn find(dirs: &[PathBuf]) -> anyhow::Result<Vec<Folder>> {
 }
 
 fn look(dir: &Path, depth: u32, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
-    if !segment_files(&Folder::at(dir.to_owned()))?.is_empty() {
+    let has_chain = !segment_files(&Folder::at(dir.to_owned()))?.is_empty();
+    if has_chain {
         if found.len() >= FOLDERS_MAX {
             bail!("more than {FOLDERS_MAX} audit folders");
         }
         found.push(dir.canonicalize()?);
-        return Ok(());
     }
     if depth == 0 {
         return Ok(());
     }
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
-        if entry.file_type()?.is_dir() {
+        // An audit folder also keeps the chains of its node's former ids.
+        let is_searched = !has_chain || entry.file_name().to_string_lossy().starts_with("former-");
+        if is_searched && entry.file_type()?.is_dir() {
             look(&entry.path(), depth - 1, found)?;
         }
     }
