@@ -3,7 +3,7 @@
 //!
 //! `types: orders.o_orderdate=date, orders.o_totalprice=decimal(15,2), "a table"."a.column"=text`
 //!
-//! A declaration never changes a value: one that does not fit is GL3011, as for any other column.
+//! A value that does not fit its declared type is GL3011, as in any other column.
 
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
 
@@ -62,6 +62,15 @@ impl DeclaredTypes {
     pub(crate) fn stray(&self, table: &str, columns: &[&str]) -> Option<&str> {
         self.of(table).map(|(c, _)| c).find(|c| !columns.iter().any(|have| have.eq_ignore_ascii_case(c)))
     }
+}
+
+/// One entry of the option, with names in quotes where they need them.
+pub(crate) fn write_declaration(table: &str, column: &str, type_name: &str) -> String {
+    let write = |text: &str| match name(text) {
+        Ok((bare, _)) if bare == text => bare,
+        _ => format!("\"{}\"", text.replace('"', "\"\"")),
+    };
+    format!("{}.{}={type_name}", write(table), write(column))
 }
 
 /// Parses a name, bare or in double quotes (doubled inside). Returns it and the rest of the text.

@@ -106,7 +106,8 @@ pub(crate) fn decimal_from_double(value: f64, precision: u8, scale: i8) -> Optio
     decimal(value.to_string().as_bytes(), precision, scale)
 }
 
-fn within(value: i128, precision: u8) -> Option<i128> {
+/// The unscaled value, if it has at most `precision` digits.
+pub(crate) fn within(value: i128, precision: u8) -> Option<i128> {
     let bound = 10u128.checked_pow(u32::from(precision))?;
     (value.unsigned_abs() < bound).then_some(value)
 }

@@ -8,6 +8,7 @@
 pub(crate) mod checks;
 pub(crate) mod fixture;
 pub(crate) mod memory;
+pub(crate) mod text;
 
 use std::sync::Arc;
 

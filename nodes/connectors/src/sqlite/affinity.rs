@@ -48,6 +48,7 @@ pub(super) fn arrow_type(declared: &str) -> Option<DataType> {
         Affinity::Real => Some(DataType::Float64),
         Affinity::Numeric => match words.as_str() {
             "BOOL" | "BOOLEAN" => Some(DataType::Boolean),
+            "JSON" => Some(DataType::Utf8),
             "DATE" => Some(DataType::Date32),
             "DATETIME" | "TIMESTAMP" | "TIMESTAMP WITHOUT TIME ZONE" => {
                 Some(DataType::Timestamp(TimeUnit::Microsecond, None))
@@ -131,7 +132,7 @@ mod tests {
             ("POINT", None),
             ("FLOATING POINT", None),
             ("STRING", None),
-            ("JSON", None),
+            ("JSON", Some(DataType::Utf8)),
             ("TIME", None),
             ("ANY", None),
             ("", None),

@@ -121,10 +121,9 @@ impl Subject for File {
             ("SELECT 4242 AS flag".into(), field("flag", DataType::Boolean)),
             ("SELECT '4242-4-2' AS day".into(), field("day", DataType::Date32)),
             ("SELECT '4242-04-02 25:00:00' AS moment".into(), field("moment", moment)),
-            ("SELECT 42.4242 AS amount".into(), field("amount", DataType::Decimal128(15, 2))),
-            ("SELECT x'4242' AS words".into(), field("words", DataType::Utf8)),
+            ("SELECT 42424242424242.5 AS amount".into(), field("amount", DataType::Decimal128(15, 2))),
+            ("SELECT x'4242ff' AS words".into(), field("words", DataType::Utf8)),
             ("SELECT CAST(x'4242ff' AS TEXT) AS words".into(), field("words", DataType::Utf8)),
-            ("SELECT '4242' AS bytes".into(), field("bytes", DataType::Binary)),
             ("SELECT NULL AS id".into(), Field::new("id", DataType::Int64, false)),
         ]
     }

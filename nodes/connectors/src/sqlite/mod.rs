@@ -6,17 +6,16 @@
 //! | `types` | types of columns that the file does not declare, or declares otherwise: `orders.o_orderdate=date, ...` |
 //! | `verify` | `none` (default), `all`, or tables by name: their columns are checked before SQLite's order is relied on |
 //!
-//! **Types.** SQLite accepts any value in any column. Columns are read by their declared type: `INTEGER`, `REAL`,
-//! `TEXT`, `BLOB` and their variants, `BOOLEAN` (0 and 1), `DATE` (text `YYYY-MM-DD`), `DATETIME` and `TIMESTAMP` (ISO
-//! text), `DECIMAL(p,s)` (numbers, or text); `NUMERIC` without digits is a double. A column with another declaration or
-//! none, such as a computed column of a view, has the narrowest type that fits the rows that exist when the schema is
-//! read: an integer, a double, text or bytes. A value that does not fit is GL3011.
+//! **Types.** SQLite accepts any value in any column. Columns are read by their declared type (`affinity`), in the
+//! forms that common libraries write (`coerce`). A column with another declaration or none, such as a computed column
+//! of a view, has the narrowest type that fits its rows when the schema is read (`infer`). A value that does not fit is
+//! GL3011.
 //!
 //! **Order.** A filter, sort or join may run inside SQLite only on columns where SQLite's comparisons agree with
 //! Arrow's (`order_is_binary`). A file guarantees that for its rowids (`INTEGER PRIMARY KEY`) and for the columns of
 //! `STRICT` tables; elsewhere a `DATE` column could hold the text `yesterday`, and a filter would silently drop the
 //! row. `verify` closes that gap: the columns that a sub-query reads are scanned once for each state of the file, and
-//! one value that does not fit its type fails the sub-query with GL3011. It costs a scan of those columns after each
+//! one value that is not in canonical form fails the sub-query with GL3011. It costs a scan of those columns after each
 //! change of the file, so it is meant for files that seldom change. Timestamps, decimals of more than 15 digits, and
 //! text under a collation other than `BINARY` never qualify.
 //!
@@ -27,6 +26,7 @@
 //! a file that shrinks would crash the process.
 
 mod affinity;
+mod coerce;
 mod estimate;
 mod fault;
 mod infer;
@@ -41,6 +41,8 @@ mod verify;
 
 #[cfg(test)]
 mod conformance_test;
+#[cfg(test)]
+mod libraries_test;
 #[cfg(test)]
 mod sqlite_test;
 

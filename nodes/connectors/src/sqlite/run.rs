@@ -4,6 +4,7 @@
 //! needed (stream dropped, cancelled, out of time), whether it is computing or waiting to send.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, OnceLock},
     time::Instant,
 };
@@ -22,7 +23,7 @@ use super::{
     Source,
     fault::fault,
     schema::definition,
-    session::Session,
+    session::{Read, Session},
     stop::{Reason, Stop},
     value::Column,
 };
@@ -138,8 +139,8 @@ impl Work {
             // Rolled back when dropped. The definitions are compared, and the rows read, in one snapshot.
             let _transaction = session.connection().unchecked_transaction().map_err(fault)?;
             self.compare(session)?;
-            let (statement, _) = session.prepare(&self.sql)?;
-            let ended = self.deliver(statement, started);
+            let (statement, reads) = session.prepare(&self.sql)?;
+            let ended = self.deliver(statement, &reads, started);
             session.guard(false);
             return ended;
         }
@@ -153,7 +154,7 @@ impl Work {
         session.guard(false);
         self.source.verifier.ensure(session, settings, path, before, &reads)?;
         session.guard(true);
-        let ended = self.deliver(statement, started);
+        let ended = self.deliver(statement, &reads, started);
         session.guard(false);
         ended
     }
@@ -170,14 +171,27 @@ impl Work {
         Ok(())
     }
 
-    fn deliver(&self, mut statement: Statement<'_>, started: oneshot::Sender<()>) -> Result<()> {
+    /// The table that a column of the result comes from, or a placeholder. `reads` also has the tables below a view.
+    fn find_table<'a>(&'a self, column: &str, reads: &BTreeSet<Read>) -> &'a str {
+        let tables = self.definitions.iter().filter_map(|known| Some(table_of(known)?.1));
+        let mut tables = tables.filter(|table| reads.contains(&((*table).to_owned(), column.to_owned())));
+        tables.next().filter(|_| tables.next().is_none()).unwrap_or("<table>")
+    }
+
+    fn deliver(
+        &self,
+        mut statement: Statement<'_>,
+        reads: &BTreeSet<Read>,
+        started: oneshot::Sender<()>,
+    ) -> Result<()> {
         let width = self.schema.fields().len();
         if statement.column_count() != width {
             let message =
                 format!("the sub-query gives {} columns where {width} are expected", statement.column_count());
             return Err(MeshError::new(ErrorCode::SourceRefused, message));
         }
-        let mut columns = self.schema.fields().iter().map(|f| Column::new(f)).collect::<Result<Vec<_>>>()?;
+        let columns = self.schema.fields().iter().map(|field| Column::new(self.find_table(field.name(), reads), field));
+        let mut columns = columns.collect::<Result<Vec<_>>>()?;
         let _ = started.send(());
         let mut rows = statement.raw_query();
         let (mut count, mut bytes) = (0, 0);

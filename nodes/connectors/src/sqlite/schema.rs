@@ -25,6 +25,7 @@ pub(super) const SCHEMA: &str = "main";
 /// One table or view.
 pub(super) struct Table {
     pub(super) name: String,
+    /// A view or a virtual table: its rows are computed, and nothing about them is enforced.
     pub(super) view: bool,
     pub(super) without_rowid: bool,
     pub(super) strict: bool,
@@ -44,7 +45,7 @@ pub(super) struct Column {
     /// Whether the type was inferred from the values when the schema was read.
     pub(super) inferred: bool,
     /// Whether the type comes from the option `types`, not from the file.
-    overridden: bool,
+    pub(super) overridden: bool,
     /// Text is compared byte by byte as UTF-8.
     binary_text: bool,
 }
@@ -57,7 +58,7 @@ pub(super) fn describe(session: &Session, settings: &Settings) -> Result<Vec<Tab
     let mut described = Vec::new();
     for (table, mut columns) in survey(connection, settings)? {
         infer::complete(session, &table, &mut columns);
-        described.push(describe_table(connection, &table, &columns, settings).map_err(fault)?);
+        described.push(describe_table(connection, &table, &columns, settings)?);
     }
     Ok(described)
 }
@@ -81,19 +82,23 @@ fn survey(connection: &Connection, settings: &Settings) -> Result<Vec<(Table, Ve
     let utf8 = text_is_utf8(connection).map_err(fault)?;
     let mut survey = Vec::new();
     for table in tables(connection).map_err(fault)? {
-        match columns(connection, &table, settings, utf8).map_err(fault) {
-            Ok(columns) => {
-                check_declarations(&table, &columns, settings)?;
-                survey.push((table, columns));
-            }
-            // SQLite itself cannot read such a view either.
-            Err(error) if table.view && error.code == ErrorCode::SourceRefused => {
-                tracing::warn!(view = table.name, %error, "skipping a view that cannot be read");
-            }
-            Err(error) => return Err(error),
+        if let Some(columns) = skip_refused(&table, "columns", columns(connection, &table, settings, utf8))? {
+            check_declarations(&table, &columns, settings)?;
+            survey.push((table, columns));
         }
     }
     Ok(survey)
+}
+
+/// `None` if the fault lies with this table: it is damaged, or needs a module, function or collation of its application.
+fn skip_refused<T>(table: &Table, part: &str, read: rusqlite::Result<T>) -> Result<Option<T>> {
+    match read.map_err(fault) {
+        Err(error) if error.code == ErrorCode::SourceRefused => {
+            tracing::warn!(table = table.name, part, %error, "skipping what cannot be read of a table");
+            Ok(None)
+        }
+        read => read.map(Some),
+    }
 }
 
 fn describe_table(
@@ -101,10 +106,11 @@ fn describe_table(
     table: &Table,
     columns: &[Column],
     settings: &Settings,
-) -> rusqlite::Result<TableSchema> {
-    let indexes = if table.view { Vec::new() } else { keys::indexes(connection, table)? };
+) -> Result<TableSchema> {
+    let indexes = skip_refused(table, "indexes", keys::indexes(connection, table))?.unwrap_or_default();
     let rowid = columns.iter().find(|column| column.rowid).map(|column| &column.name);
-    let statistics = estimate::statistics(connection, table, &indexes, rowid)?;
+    let statistics = estimate::statistics(connection, table, &indexes, rowid);
+    let statistics = skip_refused(table, "statistics", statistics)?.unwrap_or_default();
     let mut fields = Vec::new();
     let mut native = Vec::new();
     let mut unsupported = Vec::new();
@@ -134,7 +140,7 @@ fn describe_table(
         rows: statistics.rows,
         bytes: None,
         row_groups: None,
-        definition: definition(connection, &table.name)?,
+        definition: definition(connection, &table.name).map_err(fault)?,
         unsupported,
         comment: None,
     })
@@ -146,8 +152,10 @@ pub(super) fn definition(connection: &Connection, table: &str) -> rusqlite::Resu
         "SELECT group_concat(sql, ';') FROM (SELECT sql FROM main.sqlite_schema \
          WHERE tbl_name = ?1 COLLATE NOCASE AND type <> 'trigger' ORDER BY type, name)",
     )?;
-    let text: Option<String> = statement.query_row([table], |row| row.get(0))?;
-    Ok(named(SCHEMA, table, &text.unwrap_or_default()))
+    // Comments and default values may be in any encoding.
+    statement.query_row([table], |row| {
+        Ok(named(SCHEMA, table, &String::from_utf8_lossy(row.get_ref(0)?.as_bytes().unwrap_or_default())))
+    })
 }
 
 /// Why SQLite's comparisons of a column agree with Arrow's, if they do.
@@ -190,13 +198,15 @@ fn order(table: &Table, column: &Column, data_type: &DataType, verified: bool) -
 
 fn tables(connection: &Connection) -> rusqlite::Result<Vec<Table>> {
     let mut statement = connection.prepare(
-        "SELECT name, type = 'view', wr, strict FROM pragma_table_list \
-         WHERE schema = 'main' AND type IN ('table', 'view') AND substr(name, 1, 7) <> 'sqlite_' ORDER BY name",
+        "SELECT name, type <> 'table', wr, strict FROM pragma_table_list \
+         WHERE schema = 'main' AND type IN ('table', 'view', 'virtual') \
+         AND substr(name, 1, 7) <> 'sqlite_' ORDER BY name",
     )?;
     let rows = statement.query_map([], |row| {
         Ok(Table { name: row.get(0)?, view: row.get(1)?, without_rowid: row.get(2)?, strict: row.get(3)? })
     })?;
-    rows.collect()
+    // No statement could name a table whose name is not UTF-8.
+    rows.filter(|row| !matches!(row, Err(rusqlite::Error::FromSqlConversionFailure(..)))).collect()
 }
 
 fn columns(connection: &Connection, table: &Table, settings: &Settings, utf8: bool) -> rusqlite::Result<Vec<Column>> {

@@ -22,7 +22,7 @@ use rusqlite::{
     hooks::{AuthAction, AuthContext, Authorization},
 };
 
-use super::{fault::fault, stop::Stop};
+use super::{estimate::quoted, fault::fault, stop::Stop};
 
 /// How long a statement waits for a writer's lock before the source counts as busy.
 const BUSY_WAIT: Duration = Duration::from_millis(500);
@@ -108,7 +108,9 @@ impl Session {
     fn harden(&self) -> rusqlite::Result<()> {
         let c = &self.connection;
         c.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
-        c.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
+        // Views may use virtual tables and their functions. Only SQLite's own exist here, and it never lets a view use
+        // those with side effects.
+        c.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, true)?;
         // Otherwise SQLite silently reads an unknown quoted name as a string.
         c.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
         c.busy_timeout(BUSY_WAIT)?;
@@ -166,6 +168,24 @@ impl Session {
 
     /// Prepares a sub-query under guard, and returns the columns that it reads. The guard stays on if it succeeds.
     pub(super) fn prepare(&self, sql: &str) -> Result<(Statement<'_>, BTreeSet<Read>)> {
+        self.prepare_guarded(sql).or_else(|_| {
+            self.connect_virtual_tables().map_err(fault)?;
+            self.prepare_guarded(sql)
+        })
+    }
+
+    /// At its first use, a virtual table prepares statements of its own, which the guard would refuse.
+    fn connect_virtual_tables(&self) -> rusqlite::Result<()> {
+        let sql = "SELECT name FROM main.sqlite_schema WHERE type IN ('table', 'view') AND rootpage = 0";
+        let mut list = self.connection.prepare(sql)?;
+        for name in list.query_map([], |row| row.get::<_, String>(0))?.flatten() {
+            // If the sub-query needs a table that fails here, it reports the same error.
+            let _ = self.connection.prepare(&format!("SELECT 1 FROM main.{}", quoted(&name)));
+        }
+        Ok(())
+    }
+
+    fn prepare_guarded(&self, sql: &str) -> Result<(Statement<'_>, BTreeSet<Read>)> {
         self.watched.reads.lock().clear();
         self.guard(true);
         let prepared = self.accepted(sql);
@@ -193,6 +213,8 @@ fn authorize(watched: &Watched, context: &AuthContext<'_>) -> Authorization {
     }
     match context.action {
         AuthAction::Select | AuthAction::Recursive => Authorization::Allow,
+        // FTS5 asks whether the file has changed.
+        AuthAction::Pragma { pragma_name: "data_version", pragma_value: None } => Authorization::Allow,
         AuthAction::Function { function_name } => {
             let refused = REFUSED_FUNCTIONS.iter().any(|name| name.eq_ignore_ascii_case(function_name));
             if refused { Authorization::Deny } else { Authorization::Allow }

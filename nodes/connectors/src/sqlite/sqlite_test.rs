@@ -270,9 +270,9 @@ async fn columns_without_a_type_have_that_of_their_values() {
         ("mixed", DataType::Utf8),
         ("nil", DataType::Null),
         ("bytes", DataType::Binary),
+        ("neither", DataType::Binary),
     ];
     assert_eq!(types(&v), expected.map(|(name, data_type)| (name.to_owned(), data_type)));
-    assert_eq!(v.unsupported, [("neither".to_owned(), "no type".to_owned())]);
     // Reading the schema does not wait for a slow view.
     assert_eq!(table(&connector, "slow").await.unsupported, [("late".to_owned(), "no type".to_owned())]);
     let batch = ask(&connector, "SELECT mixed FROM v ORDER BY id", DataType::Utf8).await.unwrap();

@@ -1,6 +1,6 @@
-//! Converts one stored value to one Arrow value, exactly or not at all.
+//! Converts one stored value to one Arrow value.
 //!
-//! INVARIANT: `verify` accepts exactly the values that are accepted here: both use [`Column`].
+//! INVARIANT: `verify` accepts only values that are read unchanged, so that SQLite compares them as Arrow does.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -18,10 +18,13 @@ use arrow::{
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use rusqlite::types::ValueRef;
 
-use crate::exact;
+use super::coerce;
+use crate::{declared::write_declaration, exact};
 
 /// Builds the array of one column.
 pub(super) struct Column {
+    /// For the advice in errors.
+    table: String,
     name: String,
     data_type: DataType,
     nullable: bool,
@@ -59,7 +62,7 @@ struct Misfit;
 
 impl Column {
     /// GL3006 for a type that no stored value can be read as.
-    pub(super) fn new(field: &Field) -> Result<Self> {
+    pub(super) fn new(table: &str, field: &Field) -> Result<Self> {
         let values = match field.data_type() {
             DataType::Null => Values::Null(0),
             DataType::Boolean => Values::Boolean(BooleanBuilder::new()),
@@ -93,6 +96,7 @@ impl Column {
             }
         };
         Ok(Self {
+            table: table.to_owned(),
             name: field.name().clone(),
             data_type: field.data_type().clone(),
             nullable: field.is_nullable(),
@@ -111,16 +115,30 @@ impl Column {
         }
     }
 
-    /// Like `append`, for a column that SQLite itself sorts. Decimals written as text, and numbers in a column of text,
-    /// are refused too: they fit the type, but SQLite compares them by their own storage classes.
+    /// Like `append`, for a column that SQLite itself compares. It would compare what is stored, not what is read.
     pub(super) fn append_in_order(&mut self, value: ValueRef<'_>) -> Result<usize> {
-        match (&self.values, value) {
-            (Values::Decimal { .. }, ValueRef::Text(_)) => Err(self.misfit(value)),
-            (Values::Text(_) | Values::LargeText(_), ValueRef::Integer(_) | ValueRef::Real(_)) => {
-                Err(self.misfit(value))
+        let is_canonical = match (&self.values, value) {
+            (_, ValueRef::Null) => true,
+            (Values::Decimal { precision, scale, .. }, ValueRef::Real(real)) => {
+                exact::decimal_from_double(real, *precision, *scale).is_some()
             }
-            _ => self.append(value),
+            (Values::Decimal { .. } | Values::Boolean(_), _) => matches!(value, ValueRef::Integer(_)),
+            (Values::Text(_) | Values::LargeText(_), _) => matches!(value, ValueRef::Text(_)),
+            (Values::Binary(_) | Values::LargeBinary(_), _) => matches!(value, ValueRef::Blob(_)),
+            (Values::Date(_), _) => matches!(value, ValueRef::Text(text) if exact::date(text).is_some()),
+            _ => true,
+        };
+        let bytes = self.append(value)?;
+        if is_canonical {
+            return Ok(bytes);
         }
+        let Self { table, name, data_type, .. } = self;
+        let message = format!(
+            "column `{name}` holds {} that SQLite does not compare as `{data_type}`; \
+             leave table `{table}` out of option `verify`",
+            name_class(value)
+        );
+        Err(MeshError::new(ErrorCode::ValueOutOfRange, message))
     }
 
     /// Drops the added values.
@@ -134,19 +152,36 @@ impl Column {
     }
 
     fn misfit(&self, value: ValueRef<'_>) -> MeshError {
-        let stored = match value {
-            ValueRef::Null => "a NULL",
-            ValueRef::Integer(_) => "an INTEGER",
-            ValueRef::Real(_) => "a REAL",
-            ValueRef::Text(_) => "a TEXT",
-            ValueRef::Blob(_) => "a BLOB",
-        };
+        let Self { table, name, data_type, .. } = self;
         let mut message =
-            format!("column `{}` holds {stored} that does not fit its type `{}`", self.name, self.data_type);
+            format!("column `{name}` holds {} that does not fit its type `{data_type}`", name_class(value));
         if value != ValueRef::Null {
-            message.push_str("; option `types` can declare another");
+            let declaration = write_declaration(table, name, suggest_type(data_type, value));
+            message = format!("{message}; add `{declaration}` to the source's option `types`");
         }
-        MeshError::new(ErrorCode::ValueOutOfRange, message)
+        // A column that held only NULL gets a type when the schema is read again.
+        let code = if data_type.is_null() { ErrorCode::TablesChanged } else { ErrorCode::ValueOutOfRange };
+        MeshError::new(code, message)
+    }
+}
+
+fn name_class(value: ValueRef<'_>) -> &'static str {
+    match value {
+        ValueRef::Null => "a NULL",
+        ValueRef::Integer(_) => "an INTEGER",
+        ValueRef::Real(_) => "a REAL",
+        ValueRef::Text(_) => "a TEXT",
+        ValueRef::Blob(_) => "a BLOB",
+    }
+}
+
+/// A type of the option `types` that holds this value beside those of `data_type`.
+fn suggest_type(data_type: &DataType, value: ValueRef<'_>) -> &'static str {
+    match data_type {
+        DataType::Date32 if coerce::read_timestamp(value, TimeUnit::Microsecond).is_some() => "timestamp",
+        _ if data_type.is_numeric() && double(value).is_ok() => "double",
+        _ if text(value).is_ok() => "text",
+        _ => "binary",
     }
 }
 
@@ -180,21 +215,21 @@ impl Values {
             }
             Self::Binary(b) => {
                 let bytes = blob(value)?;
-                b.append_option(bytes);
-                return Ok(4 + bytes.map_or(0, <[u8]>::len));
+                b.append_option(bytes.as_deref());
+                return Ok(4 + bytes.map_or(0, |bytes| bytes.len()));
             }
             Self::LargeBinary(b) => {
                 let bytes = blob(value)?;
-                b.append_option(bytes);
-                return Ok(8 + bytes.map_or(0, <[u8]>::len));
+                b.append_option(bytes.as_deref());
+                return Ok(8 + bytes.map_or(0, |bytes| bytes.len()));
             }
-            Self::Date(b) => b.append_option(parsed(value, exact::date)?),
+            Self::Date(b) => b.append_option(read_nullable(value, coerce::read_date)?),
             Self::Second(b) => append_timestamp(b, value)?,
             Self::Millisecond(b) => append_timestamp(b, value)?,
             Self::Microsecond(b) => append_timestamp(b, value)?,
             Self::Nanosecond(b) => append_timestamp(b, value)?,
             Self::Decimal { builder, precision, scale } => {
-                builder.append_option(decimal(value, *precision, *scale)?);
+                builder.append_option(read_nullable(value, |value| coerce::read_decimal(value, *precision, *scale))?);
                 return Ok(16);
             }
         }
@@ -234,6 +269,8 @@ fn boolean(value: ValueRef<'_>) -> Result<Option<bool>, Misfit> {
         ValueRef::Null => Ok(None),
         ValueRef::Integer(0) => Ok(Some(false)),
         ValueRef::Integer(1) => Ok(Some(true)),
+        ValueRef::Text(b"f" | b"F" | b"false" | b"False" | b"FALSE") => Ok(Some(false)),
+        ValueRef::Text(b"t" | b"T" | b"true" | b"True" | b"TRUE") => Ok(Some(true)),
         _ => Err(Misfit),
     }
 }
@@ -277,26 +314,26 @@ fn single(value: ValueRef<'_>) -> Result<Option<f32>, Misfit> {
 fn text(value: ValueRef<'_>) -> Result<Option<Cow<'_, str>>, Misfit> {
     match value {
         ValueRef::Null => Ok(None),
-        ValueRef::Text(bytes) => std::str::from_utf8(bytes).map(|text| Some(text.into())).map_err(|_| Misfit),
+        ValueRef::Text(bytes) | ValueRef::Blob(bytes) => {
+            std::str::from_utf8(bytes).map(|text| Some(text.into())).map_err(|_| Misfit)
+        }
         ValueRef::Integer(integer) => Ok(Some(integer.to_string().into())),
         ValueRef::Real(real) => Ok(Some(format!("{real:?}").into())),
-        ValueRef::Blob(_) => Err(Misfit),
     }
 }
 
-fn blob(value: ValueRef<'_>) -> Result<Option<&[u8]>, Misfit> {
+/// Any value fits: a number has the bytes of its text.
+fn blob(value: ValueRef<'_>) -> Result<Option<Cow<'_, [u8]>>, Misfit> {
     match value {
-        ValueRef::Null => Ok(None),
-        ValueRef::Blob(bytes) => Ok(Some(bytes)),
-        _ => Err(Misfit),
+        ValueRef::Blob(bytes) | ValueRef::Text(bytes) => Ok(Some(bytes.into())),
+        _ => Ok(text(value)?.map(|text| text.into_owned().into_bytes().into())),
     }
 }
 
-fn parsed<T>(value: ValueRef<'_>, parse: impl Fn(&[u8]) -> Option<T>) -> Result<Option<T>, Misfit> {
+fn read_nullable<T>(value: ValueRef<'_>, read: impl Fn(ValueRef<'_>) -> Option<T>) -> Result<Option<T>, Misfit> {
     match value {
         ValueRef::Null => Ok(None),
-        ValueRef::Text(bytes) => parse(bytes).map(Some).ok_or(Misfit),
-        _ => Err(Misfit),
+        _ => read(value).map(Some).ok_or(Misfit),
     }
 }
 
@@ -304,19 +341,8 @@ fn append_timestamp<T: ArrowTimestampType>(
     builder: &mut PrimitiveBuilder<T>,
     value: ValueRef<'_>,
 ) -> Result<(), Misfit> {
-    builder.append_option(parsed(value, |text| exact::timestamp(text, T::UNIT))?);
+    builder.append_option(read_nullable(value, |value| coerce::read_timestamp(value, T::UNIT))?);
     Ok(())
-}
-
-fn decimal(value: ValueRef<'_>, precision: u8, scale: i8) -> Result<Option<i128>, Misfit> {
-    let unscaled = match value {
-        ValueRef::Null => return Ok(None),
-        ValueRef::Integer(integer) => exact::decimal_from_integer(integer, precision, scale),
-        ValueRef::Real(real) => exact::decimal_from_double(real, precision, scale),
-        ValueRef::Text(text) => exact::decimal(text, precision, scale),
-        ValueRef::Blob(_) => None,
-    };
-    unscaled.map(Some).ok_or(Misfit)
 }
 
 #[cfg(test)]
@@ -330,11 +356,11 @@ mod tests {
     use super::*;
 
     fn fits(data_type: &DataType, value: ValueRef<'_>) -> bool {
-        Column::new(&Field::new("c", data_type.clone(), true)).unwrap().append(value).is_ok()
+        Column::new("t", &Field::new("c", data_type.clone(), true)).unwrap().append(value).is_ok()
     }
 
     #[test]
-    fn a_value_fits_its_type_exactly_or_not_at_all() {
+    fn a_value_fits_its_type_or_is_refused() {
         use DataType::{Binary, Boolean, Date32, Decimal128, Float32, Float64, Int8, Int64, UInt64, Utf8};
         let text = |text: &'static str| ValueRef::Text(text.as_bytes());
         for (data_type, value, expected) in [
@@ -349,7 +375,7 @@ mod tests {
             (UInt64, ValueRef::Integer(-1), false),
             (Boolean, ValueRef::Integer(1), true),
             (Boolean, ValueRef::Integer(2), false),
-            (Boolean, text("true"), false),
+            (Boolean, text("maybe"), false),
             (Float64, ValueRef::Integer(1 << 53), true),
             (Float64, ValueRef::Integer((1 << 53) + 1), false),
             (Float64, ValueRef::Integer(i64::MAX), false),
@@ -361,17 +387,17 @@ mod tests {
             (Utf8, ValueRef::Text(&[0xff, 0xfe]), false),
             (Utf8, ValueRef::Integer(7), true),
             (Utf8, ValueRef::Real(0.1 + 0.2), true),
-            (Utf8, ValueRef::Blob(b"x"), false),
+            (Utf8, ValueRef::Blob(&[0xff]), false),
             (Binary, ValueRef::Blob(b""), true),
-            (Binary, text("x"), false),
+            (Binary, text("x"), true),
             (Date32, text("1995-03-15"), true),
             (Date32, text("1995-3-15"), false),
-            (Date32, ValueRef::Integer(0), false),
+            (Date32, ValueRef::Integer(1), false),
             (Decimal128(15, 2), ValueRef::Real(173_665.47), true),
             (Decimal128(15, 2), ValueRef::Integer(901), true),
             (Decimal128(15, 2), text("-0.05"), true),
-            (Decimal128(15, 2), text("0.055"), false),
-            (Decimal128(15, 2), ValueRef::Real(0.055), false),
+            (Decimal128(15, 2), text("0.055x"), false),
+            (Decimal128(15, 2), ValueRef::Real(0.055), true),
             (Decimal128(3, 2), ValueRef::Integer(10), false),
             (Decimal128(15, 2), text("abc"), false),
             (DataType::Null, ValueRef::Integer(1), false),
@@ -383,12 +409,12 @@ mod tests {
 
     #[test]
     fn arrays_come_out_as_values_went_in_and_begin_anew() {
-        let mut column = Column::new(&Field::new("c", DataType::Int64, true)).unwrap();
+        let mut column = Column::new("t", &Field::new("c", DataType::Int64, true)).unwrap();
         column.append(ValueRef::Integer(7)).unwrap();
         column.append(ValueRef::Null).unwrap();
         assert_eq!(column.finish().as_primitive::<Int64Type>(), &Int64Array::from(vec![Some(7), None]));
         assert!(column.finish().is_empty());
-        let mut column = Column::new(&Field::new("c", DataType::Decimal128(15, 2), true)).unwrap();
+        let mut column = Column::new("t", &Field::new("c", DataType::Decimal128(15, 2), true)).unwrap();
         column.append(ValueRef::Real(0.07)).unwrap();
         let array = column.finish();
         assert_eq!(array.data_type(), &DataType::Decimal128(15, 2));
@@ -397,14 +423,14 @@ mod tests {
 
     #[test]
     fn a_misfit_names_its_column_and_not_its_value() {
-        let mut column = Column::new(&Field::new("o_orderdate", DataType::Date32, false)).unwrap();
+        let mut column = Column::new("t", &Field::new("o_orderdate", DataType::Date32, false)).unwrap();
         let error = column.append(ValueRef::Text(b"hunter2")).unwrap_err();
         assert_eq!(error.code, ErrorCode::ValueOutOfRange);
         let expected = "column `o_orderdate` holds a TEXT that does not fit its type `Date32`; \
-            option `types` can declare another";
+            add `t.o_orderdate=text` to the source's option `types`";
         assert_eq!(error.message, expected);
         assert!(column.append(ValueRef::Null).unwrap_err().message.contains("a NULL"));
-        let error = Column::new(&Field::new("t", DataType::Time64(TimeUnit::Microsecond), true)).err().unwrap();
+        let error = Column::new("t", &Field::new("t", DataType::Time64(TimeUnit::Microsecond), true)).err().unwrap();
         assert_eq!(error.code, ErrorCode::UnsupportedType);
     }
 }

@@ -142,7 +142,7 @@ fn check(session: &Session, table: &str, columns: &[(&str, &DataType)]) -> Resul
     let mut names = Vec::with_capacity(columns.len());
     for (name, data_type) in columns {
         // NULL does not affect the order, so it is accepted here even if the column is NOT NULL.
-        checks.push(Column::new(&Field::new(*name, (*data_type).clone(), true))?);
+        checks.push(Column::new(table, &Field::new(*name, (*data_type).clone(), true))?);
         names.push(quoted(name));
     }
     let sql = format!("SELECT {} FROM {SCHEMA}.{}", names.join(", "), quoted(table));
