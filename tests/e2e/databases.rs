@@ -1,6 +1,8 @@
 //! TPC-H with tables in PostgreSQL and MariaDB: the results of all 22 queries are correct, and the SQL sent to each
 //! source is compared with a snapshot (`tests/sql/tpch/pushed.txt`; `GREYLAG_TEST_UPDATE=1` rewrites it).
 
+mod mysql_dates;
+
 use std::{
     fmt::Write as _,
     io::Write as _,

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use arrow::datatypes::{Field, Schema};
+use arrow::datatypes::{DataType, Field, Schema};
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
     schema::{Dialect, NativeColumn, SourceSchema, TableSchema},
@@ -42,9 +42,6 @@ pub(super) async fn read(
             return Err(MeshError::new(ErrorCode::InvalidResource, message));
         }
     }
-    let version = session.rows("SELECT VERSION()").await?;
-    let version = version.first().map(|row| text(row, 0).into_owned()).unwrap_or_default();
-    let product = if session.is_mariadb { "MariaDB" } else { "MySQL" };
     let mut tables: BTreeMap<(String, String), Building> = BTreeMap::new();
     let sql = format!(
         "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, TABLE_ROWS, DATA_LENGTH, TABLE_COMMENT \
@@ -67,15 +64,18 @@ pub(super) async fn read(
     }
     let sql = format!(
         "SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, IS_NULLABLE, DATA_TYPE, COLUMN_TYPE, NUMERIC_PRECISION, \
-            NUMERIC_SCALE, CHARACTER_SET_NAME, COLLATION_NAME, COLUMN_COMMENT \
+            NUMERIC_SCALE, CHARACTER_SET_NAME, COLLATION_NAME, COLUMN_COMMENT, PRIVILEGES \
          FROM information_schema.COLUMNS WHERE TABLE_SCHEMA IN ({names}) \
          ORDER BY TABLE_SCHEMA, TABLE_NAME, ORDINAL_POSITION"
     );
     for row in session.rows(&sql).await? {
         if let Some(table) = tables.get_mut(&key(&row)) {
-            table.column(&row);
+            // Columns are listed with any privilege, also if the account may only write them.
+            if text(&row, 11).contains("select") { table.column(&row) } else { table.has_denied_columns = true }
         }
     }
+    // A broken view has no columns at all. It stays, so that a query gets the server's explanation.
+    tables.retain(|_, table| !table.has_denied_columns || !table.fields.is_empty());
     let enforced: Vec<_> = tables.iter().filter(|(_, table)| table.enforced).map(|(name, _)| name.clone()).collect();
     for (name, definition) in definition::read(session, &enforced).await? {
         if let Some(table) = tables.get_mut(&name) {
@@ -92,7 +92,7 @@ pub(super) async fn read(
         source: source.clone(),
         kind: "mysql".into(),
         dialect: Dialect::MySql,
-        version: format!("{product} {version}"),
+        version: session.version.clone(),
         default_schema: schemas.first().cloned().unwrap_or_default(),
         tables: tables.into_iter().map(|((schema, name), table)| table.finish(schema, name)).collect(),
     })
@@ -106,6 +106,7 @@ fn key(row: &Row) -> (String, String) {
 #[derive(Default)]
 struct Building {
     enforced: bool,
+    has_denied_columns: bool,
     definition: String,
     comment: Option<String>,
     rows: Option<u64>,
@@ -221,10 +222,15 @@ impl Building {
                 unique.push(columns.clone());
             }
         }
+        // Zero dates are read as NULL, also where the server stores none.
+        let fields = self.fields.into_iter().map(|field| match field.data_type() {
+            DataType::Date32 | DataType::Timestamp(..) => field.with_nullable(true),
+            _ => field,
+        });
         TableSchema {
             schema,
             name,
-            columns: Schema::new(self.fields).into(),
+            columns: Schema::new(fields.collect::<Vec<_>>()).into(),
             native: self.native,
             primary_key,
             unique,
@@ -238,10 +244,10 @@ impl Building {
     }
 }
 
-/// Quotes a string literal. Names with a backslash are written in hexadecimal, because settings change how a backslash
-/// is read.
+/// Quotes a string literal. Names with a backslash or beyond ASCII are written in hexadecimal, because settings change
+/// how they are read.
 fn literal(text: &str) -> String {
-    if text.contains('\\') {
+    if text.contains('\\') || !text.is_ascii() {
         let hex: String = text.bytes().map(|byte| format!("{byte:02x}")).collect();
         return format!("_utf8mb4 X'{hex}'");
     }

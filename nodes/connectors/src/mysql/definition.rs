@@ -3,11 +3,11 @@
 //! A definition is the output of `SHOW CREATE TABLE`. Before a sub-query runs, its transaction reads from each of its
 //! tables, which locks their definitions until it ends, and then compares them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
-use super::session::Session;
+use super::{errors, session::Session, settings::Purpose};
 use crate::definition::{named, table_of};
 
 /// Schema and name.
@@ -15,32 +15,32 @@ pub(super) type Table = (String, String);
 
 /// Returns the names of the tables' definitions, without those that the account may not read.
 pub(super) async fn read(session: &mut Session, tables: &[Table]) -> Result<BTreeMap<Table, String>> {
-    let statements: Vec<String> = tables.iter().map(|(schema, table)| shown(schema, table)).collect();
+    let statements: Vec<_> = tables.iter().map(|table| (table, shown(&table.0, &table.1))).collect();
     let found = tables.iter().zip(session.text_of_each(&statements).await?);
     Ok(found.filter_map(|(table, text)| Some((table.clone(), name(table, &text?)))).collect())
 }
 
-/// GL3015 if a table has changed. Leaves the session in a transaction.
-pub(super) async fn compare(session: &mut Session, definitions: &[String]) -> Result<()> {
+/// Enters the sub-query's transaction in the same round trip. GL3015 if a table has changed.
+pub(super) async fn compare(session: &mut Session, definitions: &[String], left: Duration) -> Result<()> {
     let known: Vec<(Table, &String)> = definitions
         .iter()
         .filter_map(|definition| {
             table_of(definition).map(|(schema, table)| ((schema.to_owned(), table.to_owned()), definition))
         })
         .collect();
-    let mut statements = Vec::new();
-    if !session.in_transaction {
-        statements.push("START TRANSACTION READ ONLY".to_owned());
+    if known.is_empty() {
+        return session.enter_transaction(Purpose::Query, left).await;
     }
+    let mut statements = session.write_preamble(Purpose::Query, left);
     for ((schema, table), _) in &known {
         statements.push(format!("SELECT 1 FROM {}.{} WHERE FALSE", quoted(schema), quoted(table)));
         statements.push(shown(schema, table));
     }
-    session.in_transaction = true;
     let (texts, failure) = session.texts(&statements.join("; ")).await;
     let same = known.iter().zip(&texts).all(|((table, definition), text)| name(table, text) == **definition);
-    match failure {
-        Some(error) if error.code != ErrorCode::SourceRefused => Err(error),
+    let is_locked = failure.as_ref().is_some_and(errors::is_lock_timeout);
+    match failure.as_ref().map(errors::to_mesh) {
+        Some(error) if is_locked || error.code != ErrorCode::SourceRefused => Err(error),
         None if same && texts.len() == known.len() => Ok(()),
         _ => Err(MeshError::new(ErrorCode::TablesChanged, "tables have changed since the statement was planned")),
     }

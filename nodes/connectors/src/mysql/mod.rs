@@ -2,22 +2,26 @@
 //! binary protocol, whose numbers are exact (the text protocol rounds `FLOAT`). Rows are streamed, never collected by
 //! the driver.
 //!
-//! It cannot write: sessions are read-only, and statements other than queries are refused.
+//! It cannot write: transactions are read-only, and statements other than queries are refused.
 //!
-//! Files: `target` (address and account), `session` (settings, stopping a statement), `statement` (runs a sub-query),
-//! `definition` (detects changed tables), `shared` (snapshots that several sub-queries read), `decode` (rows to Arrow),
-//! `types`, `catalog` (the source's schema), `ranges` (the least and greatest values of its columns), `errors`.
+//! Files: `url` and `target` (address, account, TLS), `session` (transactions), `settings` (session variables),
+//! `statement` (runs a sub-query), `abandon` (stops it), `definition` (detects changed tables), `shared` (snapshots that
+//! several sub-queries read), `decode` (rows to Arrow), `types`, `catalog` (the source's schema), `ranges` (the least and
+//! greatest values of its columns), `errors`.
 
+mod abandon;
 mod catalog;
 mod decode;
 mod definition;
 mod errors;
 mod ranges;
 mod session;
+mod settings;
 mod shared;
 mod statement;
 mod target;
 mod types;
+mod url;
 
 #[cfg(test)]
 mod live_test;
@@ -35,7 +39,7 @@ use greylag_protocol::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::{session::Session, shared::Snapshots, statement::Home, target::Target};
+use self::{session::Session, settings::Purpose, shared::Snapshots, statement::Home, target::Target};
 use crate::server::{Expiry, Lease, Pool, Producer, ServerOptions, check_is_query, pump};
 
 /// Time for reading the schema, or for a ping.
@@ -88,13 +92,7 @@ impl MySqlConnector {
     /// A working session, idle or new.
     async fn session(&self) -> Result<(Lease<Session>, Session)> {
         let lease = self.pool.lease(CATALOG_TIMEOUT).await?;
-        while let Some(mut session) = lease.take_idle() {
-            match session.ping().await {
-                Ok(()) => return Ok((lease, session)),
-                Err(_) => session.close().await,
-            }
-        }
-        let session = Session::connect(&self.target).await?;
+        let session = Session::check_out(&lease, &self.target).await?;
         Ok((lease, session))
     }
 
@@ -103,7 +101,7 @@ impl MySqlConnector {
         if let Some(snapshot) = snapshot {
             let mut turn = expiry.bound(self.snapshots.turn(snapshot)).await?;
             let session = turn.session.take().ok_or_else(|| MeshError::internal("a snapshot has no session"))?;
-            return Ok((Home::Snapshot(turn), session));
+            return Ok((Home::Snapshot(turn, self.pool.clone()), session));
         }
         let wait = expiry.left();
         let lease: Lease<Session> = expiry.bound(self.pool.lease(wait)).await?;
@@ -123,8 +121,7 @@ impl MySqlConnector {
         let mut begun = expiry.bound(run.begin(query, &basis.definitions, left)).await;
         if run.is_reused() && begun.as_ref().is_err_and(|error| error.code == ErrorCode::SourceUnreachable) {
             self.pool.forget_idle();
-            let session = expiry.bound(Session::connect(&self.target)).await?;
-            run.replace(session);
+            expiry.bound(run.reconnect()).await?;
             begun = expiry.bound(run.begin(query, &basis.definitions, left)).await;
         }
         match begun {
@@ -150,9 +147,10 @@ impl Connector for MySqlConnector {
         let mut expiry = Expiry::new(CATALOG_TIMEOUT, CancellationToken::new());
         let read = expiry.bound(async {
             let (lease, mut session) = self.session().await?;
-            let schema = catalog::read(&mut session, &self.source, &self.schemas, self.schemas_explicit).await?;
-            session.put_back(lease);
-            Ok(schema)
+            session.enter_transaction(Purpose::Catalog, CATALOG_TIMEOUT).await?;
+            let schema = catalog::read(&mut session, &self.source, &self.schemas, self.schemas_explicit).await;
+            session.release(lease).await;
+            schema
         });
         read.await.map_err(|error| error.of_source(self.source.clone()))
     }
@@ -160,9 +158,13 @@ impl Connector for MySqlConnector {
     async fn ping(&self) -> Result<()> {
         let mut expiry = Expiry::new(CATALOG_TIMEOUT, CancellationToken::new());
         let pinged = expiry.bound(async {
-            let (lease, mut session) = self.session().await?;
-            session.ping().await?;
-            session.put_back(lease);
+            // Sub-queries that use all connections, of the source or of the account, report failures themselves.
+            let Some(lease) = self.pool.try_lease() else { return Ok(()) };
+            match Session::check_out(&lease, &self.target).await {
+                Ok(session) => session.release(lease).await,
+                Err(error) if error.code == ErrorCode::SourceBusy && self.pool.bound().used() > 1 => {}
+                Err(error) => return Err(error),
+            }
             Ok(())
         });
         pinged.await.map_err(|error| error.of_source(self.source.clone()))

@@ -36,7 +36,7 @@ impl Ranged {
 
 /// The ranges that the server returns, by table and column.
 pub(super) async fn read(session: &mut Session, columns: Vec<Ranged>) -> Result<Vec<(Table, String, (i64, i64))>> {
-    let statements: Vec<String> = columns.iter().map(|column| column.sql.clone()).collect();
+    let statements: Vec<_> = columns.iter().map(|column| (&column.table, column.sql.clone())).collect();
     let found = session.text_of_each(&statements).await?;
     let ranges = columns.into_iter().zip(found);
     Ok(ranges.filter_map(|(Ranged { table, column, .. }, found)| Some((table, column, range(&found?)?))).collect())

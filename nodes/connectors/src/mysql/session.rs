@@ -1,80 +1,105 @@
-//! One read-only session with a MySQL or MariaDB server: settings, catalog queries, and stopping what it runs.
+//! One connection to a MySQL or MariaDB server: its transactions and internal statements.
 //!
-//! INVARIANT: whatever the account's own defaults are, a session is read-only, in UTC and `utf8mb4`, with no limit on
-//! the rows of a `SELECT` and a fixed `sql_mode`.
+//! INVARIANT: tables are read only in a read-only transaction. A session returns to the pool without a transaction,
+//! lock or prepared statement, and with the account's own settings.
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use greylag_protocol::{ErrorCode, MeshError, Result};
-use mysql_async::{Conn, Row, Value, prelude::Queryable};
+use mysql_async::{Conn, Row, Statement, Value, prelude::Queryable};
 
-use super::{errors, target::Target};
-use crate::server::{Lease, server_timeout_ms};
+use super::{
+    definition::Table,
+    errors,
+    settings::{Purpose, Settings},
+    target::Target,
+};
+use crate::server::Lease;
 
-/// Maximum time to stop a statement through another connection.
-const STOP_MAX: Duration = Duration::from_secs(10);
+/// Maximum time to end a transaction.
+const RELEASE_MAX: Duration = Duration::from_secs(10);
+/// Locked tables that one pass over the catalog waits for. After that it does without the rest.
+const LOCK_WAITS_MAX: usize = 2;
+/// The first versions that can limit the time of a statement.
+const MYSQL_OLDEST: (u16, u16, u16) = (5, 7, 8);
+const MARIADB_OLDEST: (u16, u16, u16) = (10, 1, 2);
 /// Maximum rows of one catalog query; more are refused, to bound memory.
 const CATALOG_ROWS_MAX: usize = 1_000_000;
 /// Statements sent in one round trip.
 const STATEMENTS_AT_ONCE: usize = 64;
-/// What every session sets, in this order. `sql_auto_is_null` changes what `IS NULL` finds, `sql_select_limit` cuts
-/// results, `sql_mode` changes how text is read and how `CHAR` is padded.
-const SETUP: [&str; 3] = [
-    "SET NAMES utf8mb4",
-    "SET SESSION sql_mode = 'STRICT_ALL_TABLES,ONLY_FULL_GROUP_BY,NO_ENGINE_SUBSTITUTION', SESSION time_zone = '+00:00', \
-        SESSION sql_auto_is_null = 0, SESSION sql_select_limit = 18446744073709551615, SESSION sql_big_selects = 1, \
-        SESSION div_precision_increment = 4",
-    "SET SESSION TRANSACTION READ ONLY",
-];
 
 pub(super) struct Session {
     pub conn: Conn,
-    pub is_mariadb: bool,
-    /// The server's time limit now in force, milliseconds.
-    timeout_ms: u64,
-    /// The account's own limit, milliseconds; 0 if it has none.
-    pub own_timeout_ms: u64,
+    /// Product and version.
+    pub version: String,
+    /// Tells servers behind one address apart.
+    pub server: String,
+    pub settings: Settings,
     /// Whether it was idle in the pool, where a lost connection goes unnoticed.
     pub is_reused: bool,
-    /// Whether a transaction is open.
-    pub in_transaction: bool,
+    in_transaction: bool,
+    prepared: Option<Statement>,
 }
 
 impl Session {
     pub(super) async fn connect(target: &Target) -> Result<Self> {
-        // The driver uses the process-wide provider. Two are linked, so it could not choose if none were installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let conn = Conn::new(target.opts.clone()).await.map_err(|error| errors::to_mesh(&error))?;
-        let mut session =
-            Self { conn, is_mariadb: false, timeout_ms: 0, own_timeout_ms: 0, is_reused: false, in_transaction: false };
-        for sql in SETUP {
-            session.run(sql).await?;
+        let mut conn = target.open_connection().await?;
+        let about =
+            read_row(&mut conn, "SELECT VERSION(), CONCAT_WS(':', @@hostname, @@port, @@server_id) LIMIT 1").await?;
+        let is_mariadb = text(&about, 0).contains("MariaDB");
+        let (product, oldest) = if is_mariadb { ("MariaDB", MARIADB_OLDEST) } else { ("MySQL", MYSQL_OLDEST) };
+        let (version, server) = (format!("{product} {}", text(&about, 0)), text(&about, 1).into_owned());
+        let mut settings = Settings::new(is_mariadb);
+        match read_row(&mut conn, &settings.select_own()).await {
+            Ok(own) => settings.record_own(&own),
+            // Not checked before, because proxies announce old versions.
+            Err(error) if error.code == ErrorCode::SourceRefused && conn.server_version() < oldest => {
+                let (major, minor, patch) = oldest;
+                let message = format!("{version} is too old; the oldest supported version is {major}.{minor}.{patch}");
+                return Err(MeshError::new(ErrorCode::SourceRefused, message));
+            }
+            Err(error) => return Err(error),
         }
-        let version = session.rows("SELECT VERSION()").await?;
-        session.is_mariadb = version.first().is_some_and(|row| text(row, 0).contains("MariaDB"));
-        let limit = if session.is_mariadb { "@@max_statement_time * 1000" } else { "@@max_execution_time" };
-        let limit = session.rows(&format!("SELECT CAST({limit} AS UNSIGNED)")).await?;
-        session.own_timeout_ms = limit.first().and_then(|row| text(row, 0).parse().ok()).unwrap_or(0);
-        session.timeout_ms = session.own_timeout_ms;
-        Ok(session)
+        Ok(Self { conn, version, server, settings, is_reused: false, in_transaction: false, prepared: None })
     }
 
-    /// Sets the server's time limit, which expires some time after the connector's own.
-    pub(super) async fn limit_time(&mut self, left: Duration) -> Result<()> {
-        let timeout_ms = server_timeout_ms(left, self.own_timeout_ms);
-        if timeout_ms == self.timeout_ms {
-            return Ok(());
+    /// A session that has just answered, idle or new.
+    pub(super) async fn check_out(lease: &Lease<Self>, target: &Target) -> Result<Self> {
+        while let Some(mut session) = lease.take_idle() {
+            match session.ping().await {
+                Ok(()) => return Ok(session),
+                Err(_) => session.close(),
+            }
         }
-        let sql = match self.is_mariadb {
-            true => format!("SET SESSION max_statement_time = {}.{:03}", timeout_ms / 1000, timeout_ms % 1000),
-            false => format!("SET SESSION max_execution_time = {timeout_ms}"),
-        };
-        self.run(&sql).await?;
-        self.timeout_ms = timeout_ms;
-        Ok(())
+        Self::connect(target).await
     }
 
-    async fn run(&mut self, sql: &str) -> Result<()> {
+    /// The statements that begin a transaction, unless one is open, and adapt its settings. The caller must run them.
+    pub(super) fn write_preamble(&mut self, purpose: Purpose, left: Duration) -> Vec<String> {
+        let was_open = std::mem::replace(&mut self.in_transaction, true);
+        let start = (!was_open).then(|| "START TRANSACTION READ ONLY".to_owned());
+        start.into_iter().chain(self.settings.adapt(purpose, left)).collect()
+    }
+
+    pub(super) async fn enter_transaction(&mut self, purpose: Purpose, left: Duration) -> Result<()> {
+        let preamble = self.write_preamble(purpose, left);
+        if preamble.is_empty() { Ok(()) } else { self.run(&preamble.join("; ")).await }
+    }
+
+    /// The statement stays prepared until the next one, or the end of the transaction.
+    pub(super) async fn prepare(&mut self, sql: &str) -> Result<Statement> {
+        self.close_statement().await?;
+        let statement = self.conn.prep(sql).await.map_err(|error| errors::to_mesh(&error))?;
+        Ok(self.prepared.insert(statement).clone())
+    }
+
+    async fn close_statement(&mut self) -> Result<()> {
+        let Some(statement) = self.prepared.take() else { return Ok(()) };
+        self.conn.close(statement).await.map_err(|error| errors::to_mesh(&error))
+    }
+
+    pub(super) async fn run(&mut self, sql: &str) -> Result<()> {
         self.conn.query_drop(sql).await.map_err(|error| errors::to_mesh(&error))
     }
 
@@ -92,38 +117,29 @@ impl Session {
         Ok(rows)
     }
 
+    /// A statement, because a proxy answers the protocol's own ping itself.
     pub(super) async fn ping(&mut self) -> Result<()> {
-        self.conn.ping().await.map_err(|error| errors::to_mesh(&error))
+        self.run("SELECT 1").await
     }
 
-    /// Returns the session to the pool. All results must have been read.
-    pub(super) fn put_back(mut self, lease: Lease<Self>) {
+    /// Ends the transaction, and returns the session to the pool. All results must have been read.
+    pub(super) async fn release(mut self, lease: Lease<Self>) {
         self.is_reused = true;
-        lease.put_back(self);
+        match tokio::time::timeout(RELEASE_MAX, self.end_transaction()).await {
+            Ok(Ok(())) => lease.put_back(self),
+            _ => self.close(),
+        }
     }
 
-    /// Stops only the statement whose rows are being sent; its transaction stays open. Fails if the session is no
-    /// longer usable.
-    pub(super) async fn interrupt(&mut self, target: &Target) -> Result<()> {
-        let interrupted = async {
-            let mut other = Conn::new(target.opts.clone()).await.map_err(|error| errors::to_mesh(&error))?;
-            let killed = other.query_drop(format!("KILL QUERY {}", self.conn.id())).await;
-            killed.map_err(|error| errors::to_mesh(&error))?;
-            let _ = other.disconnect().await;
-            // This first reads the rest of the result, which may end with an error. `KILL` may also hit this statement,
-            // if the other one was already over.
-            if self.rows("SELECT 1").await.is_err() {
-                self.rows("SELECT 1").await?;
-            }
-            Ok(())
-        };
-        let late = |_| MeshError::new(ErrorCode::SourceUnreachable, "a statement was not stopped in time");
-        tokio::time::timeout(STOP_MAX, interrupted).await.map_err(late)?
+    /// Ends the transaction of a statement that has failed, and closes the connection.
+    pub(super) async fn discard(mut self) {
+        let _ = tokio::time::timeout(RELEASE_MAX, self.end_transaction()).await;
+        self.close();
     }
 
     /// Runs internal statements in one round trip. Returns the second column of every row, and the error that ended
     /// them early, if any.
-    pub(super) async fn texts(&mut self, sql: &str) -> (Vec<String>, Option<MeshError>) {
+    pub(super) async fn texts(&mut self, sql: &str) -> (Vec<String>, Option<mysql_async::Error>) {
         let mut texts = Vec::new();
         let read: Result<(), mysql_async::Error> = async {
             let mut result = self.conn.query_iter(sql).await?;
@@ -137,66 +153,64 @@ impl Session {
             }
         }
         .await;
-        (texts, read.err().map(|error| errors::to_mesh(&error)))
+        (texts, read.err())
     }
 
     /// Runs internal statements that return one row each, many in one round trip. Returns the second column of each, or
-    /// `None` for those that the server refuses.
-    pub(super) async fn text_of_each(&mut self, statements: &[String]) -> Result<Vec<Option<String>>> {
+    /// `None` if the server refuses it or its table is locked. The statements of a table must be adjacent.
+    pub(super) async fn text_of_each(&mut self, statements: &[(&Table, String)]) -> Result<Vec<Option<String>>> {
         let mut found: Vec<Option<String>> = Vec::with_capacity(statements.len());
-        while let Some(rest) = statements.get(found.len()..).filter(|rest| !rest.is_empty()) {
-            let (texts, failure) = self.texts(&rest[..rest.len().min(STATEMENTS_AT_ONCE)].join("; ")).await;
+        let mut lock_waits = 0;
+        while found.len() < statements.len() && lock_waits < LOCK_WAITS_MAX {
+            let next = &statements[found.len()..statements.len().min(found.len() + STATEMENTS_AT_ONCE)];
+            let sql = next.iter().map(|(_, sql)| sql.as_str()).collect::<Vec<_>>().join("; ");
+            let (texts, failure) = self.texts(&sql).await;
             found.extend(texts.into_iter().map(Some));
-            match failure {
-                Some(error) if error.code != ErrorCode::SourceRefused => return Err(error),
-                // The server stops at the first refused statement.
-                Some(_) => found.push(None),
-                None => {}
+            // The server stops at the first statement that fails.
+            let Some(failure) = failure else { continue };
+            let error = errors::to_mesh(&failure);
+            if error.code == ErrorCode::SourceUnreachable {
+                return Err(error);
             }
+            lock_waits += usize::from(errors::is_lock_timeout(&failure) || error.code == ErrorCode::Cancelled);
+            let rest = statements.get(found.len()..).unwrap_or_default();
+            found.extend(rest.iter().take_while(|(table, _)| *table == rest[0].0).map(|_| None));
         }
+        found.resize(statements.len(), None);
         Ok(found)
     }
 
-    pub(super) async fn end_transaction(&mut self) -> Result<()> {
-        self.run("ROLLBACK").await?;
-        self.in_transaction = false;
-        Ok(())
+    async fn end_transaction(&mut self) -> Result<()> {
+        if !std::mem::take(&mut self.in_transaction) {
+            return Ok(());
+        }
+        self.close_statement().await?;
+        let restore = self.settings.restore().map(|sql| sql + "; ").unwrap_or_default();
+        // With `completion_type`, a plain `ROLLBACK` begins the next transaction or closes the connection.
+        self.run(&format!("{restore}ROLLBACK AND NO CHAIN NO RELEASE")).await
     }
 
     /// Begins a transaction that sees the current state until it ends. Returns a unique name for it.
     pub(super) async fn begin_snapshot(&mut self) -> Result<String> {
-        self.run("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
-        self.run("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY").await?;
         self.in_transaction = true;
-        let named = self.rows("SELECT UUID()").await?;
-        named.first().map(|row| text(row, 0).into_owned()).ok_or_else(|| MeshError::internal("UUID() gave no row"))
+        // In one packet, so that a pooler sends both to the same connection.
+        self.run(
+            "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY",
+        )
+        .await?;
+        Ok(text(&read_row(&mut self.conn, "SELECT UUID() LIMIT 1").await?, 0).into_owned())
     }
 
-    /// Closes the connection at once, even if the server is still sending.
-    pub(super) async fn close(self) {
-        if tokio::time::timeout(STOP_MAX, self.conn.disconnect()).await.is_err() {
-            tracing::debug!("a connection did not close in time");
-        }
+    /// Closes the connection at once. Awaited or dropped, the driver would first read all that the server still sends.
+    pub(super) fn close(self) {
+        let _ = self.conn.disconnect().now_or_never();
     }
+}
 
-    /// Stops the running statement through another connection, and closes this one. It kills the whole connection,
-    /// because `KILL QUERY` has no effect before the statement has begun.
-    pub(super) async fn stop(self, target: &Target) {
-        let id = self.conn.id();
-        let killed = tokio::time::timeout(STOP_MAX, async {
-            let mut other = Conn::new(target.opts.clone()).await?;
-            other.query_drop(format!("KILL CONNECTION {id}")).await?;
-            other.disconnect().await
-        });
-        match killed.await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::debug!(error = %errors::to_mesh(&error), "an abandoned statement was not stopped")
-            }
-            Err(_) => tracing::debug!("an abandoned statement was not stopped in time"),
-        }
-        self.close().await;
-    }
+/// The query needs a `LIMIT`, which overrides `sql_select_limit`.
+async fn read_row(conn: &mut Conn, sql: &str) -> Result<Row> {
+    let row = conn.query_first(sql).await.map_err(|error| errors::to_mesh(&error))?;
+    row.ok_or_else(|| MeshError::new(ErrorCode::SourceRefused, format!("`{sql}` returned no row")))
 }
 
 /// A field of a row as text; empty if it is NULL or missing.

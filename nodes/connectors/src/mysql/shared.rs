@@ -23,7 +23,7 @@ use crate::server::Lease;
 /// The connection of one snapshot. Without a session the snapshot is lost.
 pub(super) struct Place {
     pub session: Option<Session>,
-    lease: Option<Lease<Session>>,
+    pub lease: Option<Lease<Session>>,
 }
 
 /// Exclusive use of a snapshot's connection.
@@ -71,11 +71,8 @@ impl Drop for Held {
         // Waits for a sub-query that still uses the connection; it ends with the statement, too.
         self.runtime.spawn(async move {
             let mut place = place.lock_owned().await;
-            let (Some(mut session), Some(lease)) = (place.session.take(), place.lease.take()) else { return };
-            match session.end_transaction().await {
-                Ok(()) => session.put_back(lease),
-                Err(_) => session.close().await,
-            }
+            let (Some(session), Some(lease)) = (place.session.take(), place.lease.take()) else { return };
+            session.release(lease).await;
         });
     }
 }

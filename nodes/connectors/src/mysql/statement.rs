@@ -10,24 +10,25 @@ use std::{sync::Arc, time::Duration};
 use arrow::array::RecordBatch;
 use greylag_actors::ports::edge::ConnectorQuery;
 use greylag_protocol::{ErrorCode, MeshError, Result};
-use mysql_async::{BinaryProtocol, QueryResult, Row, Statement, prelude::Queryable};
+use mysql_async::{BinaryProtocol, Column, QueryResult, Row, consts::ColumnType, prelude::Queryable};
 use tokio::runtime::Handle;
 
-use super::{decode::RowDecoder, definition, errors, session::Session, shared::Turn, target::Target};
-use crate::server::{Expiry, Lease, Producer, label_comment};
+use super::{
+    abandon, decode::RowDecoder, definition, errors, session::Session, settings::Purpose, shared::Turn, target::Target,
+};
+use crate::server::{Expiry, Lease, Pool, Producer, label_comment};
 
 /// Where a session is returned after use.
 pub(super) enum Home {
     Pool(Lease<Session>),
-    /// The session holds a snapshot that other sub-queries read too.
-    Snapshot(Turn),
+    /// The session holds a snapshot that other sub-queries read too. The pool lends a connection for `KILL`.
+    Snapshot(Turn, Arc<Pool<Session>>),
 }
 
 pub(super) struct Run {
     target: Arc<Target>,
     home: Option<Home>,
     session: Option<Session>,
-    statement: Option<Statement>,
     decoder: Option<RowDecoder>,
     /// Whether the server may be running the statement.
     at_work: bool,
@@ -40,7 +41,6 @@ impl Run {
             target,
             home: Some(home),
             session: Some(session),
-            statement: None,
             decoder: None,
             at_work: false,
             runtime: Handle::current(),
@@ -53,61 +53,55 @@ impl Run {
     }
 
     /// Replaces a lost connection.
-    pub(super) fn replace(&mut self, session: Session) {
-        self.at_work = false;
-        self.statement = None;
-        if let Some(dead) = self.session.replace(session) {
-            self.runtime.spawn(dead.close());
+    pub(super) async fn reconnect(&mut self) -> Result<()> {
+        if let Some(lost) = self.session.take() {
+            lost.close();
         }
+        self.session = Some(Session::connect(&self.target).await?);
+        Ok(())
     }
 
     /// Sends the query and waits until the server has described its result. `definitions` are those that the plan was
     /// made with.
     pub(super) async fn begin(&mut self, query: &ConnectorQuery, definitions: &[String], left: Duration) -> Result<()> {
+        self.at_work = true;
+        let columns = self.send_query(query, definitions, left).await.inspect_err(|_| self.at_work = false)?;
+        self.decoder = Some(RowDecoder::new(query.schema.clone(), &columns, query.batch_rows)?);
+        Ok(())
+    }
+
+    async fn send_query(
+        &mut self,
+        query: &ConnectorQuery,
+        definitions: &[String],
+        left: Duration,
+    ) -> Result<Arc<[Column]>> {
         let session = self.session.as_mut().ok_or_else(|| MeshError::internal("a statement has no session"))?;
-        session.limit_time(left).await?;
-        if !definitions.is_empty() {
-            definition::compare(session, definitions).await?;
-        }
+        definition::compare(session, definitions, left).await?;
         let sql = format!("{}{}", label_comment(&query.label), query.sql);
-        let statement = session.conn.prep(sql).await.map_err(|error| errors::to_mesh(&error))?;
+        let mut statement = session.prepare(&sql).await?;
+        // The engine asks for Unix times instead, but that of an older node does not.
+        if statement.columns().iter().any(|column| column.column_type() == ColumnType::MYSQL_TYPE_TIMESTAMP) {
+            session.enter_transaction(Purpose::QueryInUtc, left).await?;
+            statement = session.prepare(&sql).await?;
+        }
         if statement.num_params() != 0 {
             return Err(MeshError::new(ErrorCode::SourceRefused, "the sub-query contains placeholders"));
         }
         if statement.num_columns() == 0 {
             return Err(MeshError::new(ErrorCode::ReadOnly, "the sub-query returns no result set"));
         }
-        self.at_work = true;
         let result = session.conn.exec_iter(&statement, ()).await.map_err(|error| errors::to_mesh(&error))?;
-        let columns = result.columns().unwrap_or_else(|| statement.columns());
-        drop(result);
-        self.decoder = Some(RowDecoder::new(query.schema.clone(), &columns, query.batch_rows)?);
-        self.statement = Some(statement);
-        Ok(())
+        Ok(result.columns().unwrap_or_else(|| statement.columns()))
     }
 
-    /// Returns the connection to the pool, after the whole result has been read.
-    async fn finish(&mut self) {
-        self.at_work = false;
-        if let (Some(mut session), Some(home)) = (self.session.take(), self.home.take()) {
-            let closed = match self.statement.take() {
-                Some(statement) => session.conn.close(statement).await,
-                None => Ok(()),
-            };
-            match (closed, home) {
-                (Ok(()), Home::Pool(lease)) if session.in_transaction => {
-                    // In the background, so that the reader does not wait for it.
-                    self.runtime.spawn(async move {
-                        match session.end_transaction().await {
-                            Ok(()) => session.put_back(lease),
-                            Err(_) => session.close().await,
-                        }
-                    });
-                }
-                (Ok(()), Home::Pool(lease)) => session.put_back(lease),
-                (Ok(()), Home::Snapshot(mut turn)) => turn.session = Some(session),
-                (Err(_), _) => session.close().await,
-            }
+    /// Gives the connection back, after the whole result has been read.
+    fn finish(&mut self) {
+        match (self.session.take(), self.home.take()) {
+            // In the background, so that the reader does not wait for it.
+            (Some(session), Some(Home::Pool(lease))) => drop(self.runtime.spawn(session.release(lease))),
+            (session, Some(Home::Snapshot(mut turn, _))) => turn.session = session,
+            _ => {}
         }
     }
 }
@@ -117,7 +111,8 @@ impl Producer for Run {
         let (Some(session), Some(decoder)) = (self.session.as_mut(), self.decoder.as_mut()) else { return Ok(None) };
         let mut result: QueryResult<'_, '_, BinaryProtocol> = QueryResult::new(&mut session.conn);
         loop {
-            let row: Option<Row> = result.next().await.map_err(|error| errors::to_mesh(&error))?;
+            let row = result.next().await.inspect_err(|_| self.at_work = false);
+            let row: Option<Row> = row.map_err(|error| errors::to_mesh(&error))?;
             let Some(row) = row else { break };
             decoder.row(&row)?;
             if decoder.is_full() {
@@ -125,7 +120,7 @@ impl Producer for Run {
             }
         }
         let last = if decoder.is_empty() { None } else { Some(decoder.finish()?) };
-        self.finish().await;
+        self.finish();
         Ok(last)
     }
 
@@ -136,11 +131,12 @@ impl Producer for Run {
         {
             lease.pool().forget_idle();
         }
-        let own_limit = self.session.as_ref().map_or(0, |session| session.own_timeout_ms);
-        match (error.code, expiry.check()) {
-            (ErrorCode::Cancelled, Some(reason)) => reason,
-            (ErrorCode::Cancelled, None) if own_limit > 0 && expiry.elapsed().as_millis() >= u128::from(own_limit) => {
-                MeshError::new(ErrorCode::Deadline, format!("the account's time limit of {own_limit} ms has passed"))
+        let own_limit = self.session.as_ref().and_then(|session| session.settings.get_time_limit());
+        match (error.code, expiry.check(), own_limit) {
+            (ErrorCode::Cancelled, Some(reason), _) => reason,
+            (ErrorCode::Cancelled, None, Some(limit)) if expiry.elapsed() >= limit => {
+                let message = format!("the account's time limit of {} ms has passed", limit.as_millis());
+                MeshError::new(ErrorCode::Deadline, message)
             }
             _ => error,
         }
@@ -149,23 +145,23 @@ impl Producer for Run {
 
 impl Drop for Run {
     fn drop(&mut self) {
-        let (Some(mut session), home) = (self.session.take(), self.home.take()) else { return };
+        let (Some(mut session), Some(home)) = (self.session.take(), self.home.take()) else { return };
         let (target, at_work, sends_rows) = (self.target.clone(), self.at_work, self.decoder.is_some());
         self.runtime.spawn(async move {
-            match home {
-                // Before rows are sent, a reply may be outstanding, which the next statement would take for its own.
-                Some(Home::Snapshot(mut turn)) if sends_rows => match session.interrupt(&target).await {
-                    Ok(()) => turn.session = Some(session),
-                    Err(_) => session.close().await,
-                },
-                home => {
-                    if at_work {
-                        session.stop(&target).await;
-                    } else {
-                        session.close().await;
+            let lease = match home {
+                Home::Pool(lease) => Some(lease),
+                Home::Snapshot(mut turn, pool) => {
+                    // Before rows are sent, a reply may be outstanding, which the next statement would take for its own.
+                    if at_work && sends_rows && abandon::interrupt_statement(&mut session, &pool, &target).await {
+                        turn.session = Some(session);
+                        return;
                     }
-                    drop(home);
+                    turn.lease.take()
                 }
+            };
+            match lease {
+                Some(lease) if at_work => abandon::kill_connection(session, lease, &target).await,
+                _ => session.discard().await,
             }
         });
     }

@@ -31,6 +31,18 @@ pub(crate) struct TableRef {
     pub(crate) name: String,
     /// What the rows are computed with, instead of a table that has a name.
     pub(crate) derived: Option<Box<Select>>,
+    /// For MySQL only.
+    pub(crate) dates: Vec<DateColumn>,
+}
+
+/// A `DATE`, `DATETIME` or `TIMESTAMP` column of MySQL, which is not compared as it is read: see `write::mysql_dates`.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct DateColumn {
+    pub(crate) name: String,
+    /// Whether it is a `TIMESTAMP`.
+    pub(crate) is_instant: bool,
+    /// Whether an index begins with it.
+    pub(crate) is_indexed: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]

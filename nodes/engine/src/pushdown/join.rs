@@ -7,10 +7,12 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use arrow::datatypes::DataType;
 use datafusion::{
     common::{JoinType, NullEquality, Result},
     logical_expr::{Expr, Join, utils::split_conjunction},
 };
+use greylag_protocol::schema::Dialect;
 
 use super::{
     capability::{Agreement, groupable},
@@ -64,6 +66,10 @@ impl Keys {
             };
             let dialect = left.source.dialect;
             if !groupable(dialect, l.traits) || !groupable(dialect, r.traits) {
+                return Ok(None);
+            }
+            // MySQL compares instants correctly only through a function, for which it has no index.
+            if dialect == Dialect::MySql && matches!(l.field.data_type(), DataType::Timestamp(_, Some(_))) {
                 return Ok(None);
             }
             let Some(equal) = compare_columns(l, BinaryOp::Eq, r).and_then(|form| form.exact) else {

@@ -30,7 +30,7 @@ use super::{
     ir::{JoinItem, OrderKey, OutputColumn, Scalar, Select, TableRef},
     selectivity::selectivity,
     source_query::{Rest, SourceQuery},
-    write::ROW_MARK,
+    write::{ROW_MARK, list_dates},
 };
 use crate::{
     catalog::SourceTable,
@@ -116,10 +116,11 @@ impl RemotePlan {
                 }
             })
             .collect();
+        let dates = list_dates(table.source().dialect, &base);
         let keys = std::iter::once(&described.primary_key).chain(&described.unique).filter(|key| !key.is_empty());
         Self {
             source: Arc::clone(table.source()),
-            from: TableRef { id, schema: described.schema.clone(), name: described.name.clone(), derived: None },
+            from: TableRef { id, schema: described.schema.clone(), name: described.name.clone(), derived: None, dates },
             joins: Vec::new(),
             output: base.iter().map(|base| Expr::Column(base.column.clone())).collect(),
             base,

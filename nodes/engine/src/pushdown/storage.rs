@@ -34,7 +34,7 @@ impl Storage {
         match (dialect, base.as_str()) {
             (Dialect::Postgres, "name") => Self::Bytes(POSTGRES_NAME_BYTES),
             (Dialect::Postgres, "character") if *data_type == DataType::Utf8 => Self::Padded,
-            (Dialect::MySql, "datetime" | "timestamp") => {
+            (Dialect::MySql, "datetime") => {
                 Self::Digits(length.and_then(|digits| u32::try_from(digits).ok()).unwrap_or_default())
             }
             (Dialect::MySql, "decimal") => match data_type {

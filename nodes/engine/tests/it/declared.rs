@@ -122,13 +122,18 @@ async fn what_mariadb_would_cut_is_checked_here() {
         &[
             (
                 "select id from fits where at = timestamp '2024-01-01 00:00:00'",
-                "SELECT `id` FROM `greylag_test`.`fits` WHERE `at` = TIMESTAMP '2024-01-01 00:00:00.000000'",
+                "SELECT `id` FROM `greylag_test`.`fits` WHERE `at` = TIMESTAMP '2024-01-01 00:00:00.000000' \
+                 AND DAY(`at`) > 0 AND DAY(`at`) <= DAY(LAST_DAY(`at`))",
             ),
             (
                 "select id from fits where at = timestamp '2024-01-01 00:00:00.4'",
                 "SELECT `id`, `at` FROM `greylag_test`.`fits`",
             ),
-            ("select id from fits where at is null", "SELECT `id`, `at` FROM `greylag_test`.`fits`"),
+            (
+                "select id from fits where at is null",
+                "SELECT `id` FROM `greylag_test`.`fits` \
+                 WHERE IF(DAY(`at`) > 0 AND DAY(`at`) <= DAY(LAST_DAY(`at`)), `at`, NULL) IS NULL",
+            ),
             (
                 "select id from fits where m = cast(1.01 as decimal(10,2))",
                 "SELECT `id` FROM `greylag_test`.`fits` WHERE `m` = 1.01",

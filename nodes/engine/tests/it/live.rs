@@ -48,7 +48,10 @@ impl Server {
         for table in tables {
             connection.query_drop(format!("DROP TABLE IF EXISTS `{}`", table.name)).await.unwrap();
         }
+        let version: String = connection.query_first("SELECT VERSION()").await.unwrap().unwrap();
+        let unpadded = if version.contains("MariaDB") { "utf8mb4_nopad_bin" } else { "utf8mb4_0900_bin" };
         for statement in statements_for(MySql, tables) {
+            let statement = statement.replace("utf8mb4_nopad_bin", unpadded);
             connection.query_drop(&statement).await.unwrap_or_else(|e| panic!("{e}: {statement}"));
         }
         drop(connection);

@@ -236,7 +236,7 @@ async fn to_mysql() {
         ),
         (
             "select id from odd where d < date '1995-03-15' and m >= 0.05",
-            "SELECT `id` FROM `greylag_test`.`odd` WHERE `d` < DATE '1995-03-15' AND `m` >= 0.05",
+            "SELECT `id` FROM `greylag_test`.`odd` WHERE `d` < DATE '1995-03-15' AND DAY(`d`) > 0 AND DAY(`d`) <= DAY(LAST_DAY(`d`)) AND `m` >= 0.05",
         ),
         ("select id from odd where b and f > 1.5", "SELECT `id`, `b` FROM `greylag_test`.`odd` WHERE `f` > 1.5e0"),
         ("select id, t from odd order by t limit 3", "SELECT `id`, `t` FROM `greylag_test`.`odd`"),
@@ -247,7 +247,7 @@ async fn to_mysql() {
         ("select t, count(*) from odd group by t", "SELECT `t` FROM `greylag_test`.`odd`"),
         (
             "select d, count(*), sum(s), sum(m) from odd group by d",
-            "SELECT `d`, count(*) AS `a1`, CAST(sum(`s`) AS SIGNED) AS `a2`, CAST(sum(`m`) AS DECIMAL(22,2)) AS `a3` FROM `greylag_test`.`odd` GROUP BY `d`",
+            "SELECT min(IF(DAY(`d`) > 0 AND DAY(`d`) <= DAY(LAST_DAY(`d`)), `d`, NULL)) AS `d_`, count(*) AS `a1`, CAST(sum(`s`) AS SIGNED) AS `a2`, CAST(sum(`m`) AS DECIMAL(22,2)) AS `a3` FROM `greylag_test`.`odd` GROUP BY IF(DAY(`d`) > 0 AND DAY(`d`) <= DAY(LAST_DAY(`d`)), `d`, NULL)",
         ),
         ("select sum(n) from odd", "SELECT CAST(sum(`n`) AS DECIMAL(29,0)) AS `a1` FROM `greylag_test`.`odd`"),
     ])

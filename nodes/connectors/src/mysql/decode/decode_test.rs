@@ -76,7 +76,7 @@ fn bits_and_decimals_are_exact() {
 }
 
 #[test]
-fn dates_that_do_not_exist_are_refused() {
+fn dates_that_do_not_exist_are_null() {
     use ColumnType::{MYSQL_TYPE_DATE as DATE, MYSQL_TYPE_DATETIME as DATETIME, MYSQL_TYPE_TIME as TIME};
     let timestamp = DataType::Timestamp(TimeUnit::Microsecond, None);
     let array =
@@ -86,8 +86,8 @@ fn dates_that_do_not_exist_are_refused() {
     assert_eq!(array.as_primitive::<TimestampMicrosecondType>().value(0), 1_000_005);
     for (year, month, day) in [(0, 0, 0), (2024, 0, 10), (2024, 1, 0), (2023, 2, 29), (2024, 13, 1), (0, 0, 1)] {
         for (column_type, data_type) in [(DATE, &DataType::Date32), (DATETIME, &timestamp)] {
-            let error = read(column_type, data_type, &[Value::Date(year, month, day, 0, 0, 0, 0)]).unwrap_err();
-            assert_eq!(error.code, ErrorCode::ValueOutOfRange, "{year}-{month}-{day}");
+            let array = read(column_type, data_type, &[Value::Date(year, month, day, 0, 0, 0, 0)]).unwrap();
+            assert!(array.is_null(0), "{year}-{month}-{day}");
         }
     }
     let time = DataType::Time64(TimeUnit::Microsecond);

@@ -76,6 +76,9 @@ impl RowDecoder {
 /// The decoder for one pair of types, if there is one.
 fn column(wire: Wire, data_type: &DataType, rows: usize) -> Option<Box<ValueColumn>> {
     match (wire, data_type) {
+        (Wire::Integer | Wire::Decimal, DataType::Timestamp(TimeUnit::Microsecond, Some(_))) => {
+            Some(time::decode_unix_time(data_type.clone(), rows))
+        }
         (Wire::Integer, _) => number::integer(data_type, rows),
         (Wire::Bit, _) => number::bit(data_type, rows),
         (Wire::Float | Wire::Double, _) => number::float(wire, data_type, rows),

@@ -2,6 +2,8 @@
 //! its own database. nextest's default profile skips these tests; without the variable they fail.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod accounts;
+mod guest;
 mod shared;
 mod types;
 
@@ -44,7 +46,31 @@ async fn fixture() -> Server {
 
 conformance!(fixture);
 
+async fn open_with(url: &str, options: &[(&str, &str)]) -> greylag_protocol::Result<Arc<dyn Connector>> {
+    let options: BTreeMap<_, _> =
+        [("url", url)].iter().chain(options).map(|(k, v)| (k.to_string(), v.to_string())).collect();
+    let name = SourceName::new("shop").unwrap();
+    let spec =
+        SourceSpec { name, kind: "mysql".into(), options: options.clone(), labels: BTreeMap::new(), replicas: 1 };
+    MySqlConnector::open(&spec, options).await
+}
+
 impl Server {
+    /// Runs statements in the test's database as the superuser, and returns that connection.
+    async fn set_up(&self, statements: &str) -> Conn {
+        let mut root = Conn::from_url(std::env::var("GREYLAG_TEST_MYSQL_ADMIN_URL").unwrap()).await.unwrap();
+        root.query_drop(format!("USE `{}`; {statements}", self.database)).await.unwrap();
+        root
+    }
+
+    /// Creates an account that may read the test's database, and returns its URL.
+    async fn create_account(&self, name: &str, clauses: &str) -> String {
+        let create = format!("CREATE USER {name} IDENTIFIED BY 'secret' {clauses}");
+        self.set_up(&format!("DROP USER IF EXISTS {name}; {create}; GRANT SELECT ON * TO {name}")).await;
+        let opts = Opts::from_url(&self.url).unwrap();
+        format!("mysql://{name}:secret@{}:{}/{}", opts.ip_or_hostname(), opts.tcp_port(), self.database)
+    }
+
     async fn admin(&self) -> Conn {
         Conn::new(Opts::from_url(&self.url).unwrap()).await.unwrap()
     }
@@ -149,12 +175,7 @@ impl Subject for Server {
     }
 
     async fn open(&self) -> Arc<dyn Connector> {
-        let options =
-            BTreeMap::from([("url".to_owned(), self.url.clone()), ("schemas".to_owned(), self.database.clone())]);
-        let name = SourceName::new("shop").unwrap();
-        let spec =
-            SourceSpec { name, kind: "mysql".into(), options: options.clone(), labels: BTreeMap::new(), replicas: 1 };
-        MySqlConnector::open(&spec, options).await.unwrap()
+        open_with(&self.url, &[("schemas", &self.database)]).await.unwrap()
     }
 
     fn table(&self, name: &str) -> String {
@@ -185,7 +206,6 @@ impl Subject for Server {
             ("SELECT 42424242424242424242 AS whole".into(), field("whole", DataType::Int64)),
             ("SELECT 42.4242 AS amount".into(), field("amount", DataType::Decimal128(15, 2))),
             ("SELECT 4242 AS amount".into(), field("amount", DataType::Decimal128(4, 2))),
-            ("SELECT CAST('4242-00-00' AS DATE) AS day".into(), field("day", DataType::Date32)),
             ("SELECT CAST('424:24:24' AS TIME) AS hour".into(), field("hour", DataType::Time64(TimeUnit::Microsecond))),
             ("SELECT CAST(NULL AS SIGNED) AS id".into(), Field::new("id", DataType::Int64, false)),
         ]

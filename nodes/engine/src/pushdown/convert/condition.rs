@@ -202,9 +202,7 @@ fn in_list(scope: Scope<'_>, column: &BaseColumn, list: &[Expr], negated: bool) 
 
 fn null_test(scope: Scope<'_>, inner: &Expr, test: IsTest) -> Option<Pushable> {
     let Operand::Column(column) = operand(scope, inner)? else { return None };
-    // MySQL treats the date 0000-00-00 as NULL, in columns that are NOT NULL.
-    let zero_is_null = scope.dialect == Dialect::MySql && matches!(column.traits.kind, Kind::Date | Kind::Timestamp);
-    if !column.traits.null_agrees || (zero_is_null && test == IsTest::Null) {
+    if !column.traits.null_agrees {
         return None;
     }
     Some(Pushable::exact(column.scalar.clone().is(test)))

@@ -80,7 +80,7 @@ fn what_has_no_literal_is_not_written() {
         (Dialect::Postgres, ScalarValue::TimestampNanosecond(Some(1), None)),
         (Dialect::Postgres, ScalarValue::Float64(Some(f64::INFINITY))),
         (Dialect::MySql, ScalarValue::Boolean(Some(true))),
-        (Dialect::MySql, ScalarValue::TimestampMicrosecond(Some(0), Some("UTC".into()))),
+        (Dialect::MySql, ScalarValue::TimestampNanosecond(Some(0), Some("UTC".into()))),
         (Dialect::Sqlite, ScalarValue::UInt64(Some(u64::MAX))),
         (Dialect::Sqlite, ScalarValue::Float64(Some(0.1 + 0.2))),
         (Dialect::Sqlite, ScalarValue::Decimal128(Some(10_i128.pow(15) + 1), 16, 2)),

@@ -5,6 +5,7 @@ mod datafusion;
 #[cfg(test)]
 mod literal_test;
 mod mysql;
+mod mysql_dates;
 mod postgres;
 mod select;
 mod sqlite;
@@ -14,6 +15,7 @@ use ::datafusion::common::ScalarValue;
 use arrow::datatypes::DataType;
 use greylag_protocol::{MeshError, Result, schema::Dialect};
 
+pub(crate) use self::mysql_dates::list_dates;
 use super::ir::{OrderKey, Select};
 
 /// Name of the placeholder column in a `SELECT` of which only the number of rows matters.
@@ -21,8 +23,11 @@ pub(crate) const ROW_MARK: &str = "one";
 
 /// The `SELECT` as text.
 pub(crate) fn sql(dialect: Dialect, select: &Select) -> Result<String> {
-    select::write(grammar(dialect), select)
-        .ok_or_else(|| MeshError::internal(format!("a pushed-down part cannot be written for {dialect:?}")))
+    let written = match dialect {
+        Dialect::MySql => mysql_dates::write(select),
+        _ => select::write(grammar(dialect), select),
+    };
+    written.ok_or_else(|| MeshError::internal(format!("a pushed-down part cannot be written for {dialect:?}")))
 }
 
 /// A literal that compares by value with columns of its type family. `None` if the dialect has none.
@@ -105,6 +110,11 @@ trait Grammar: Sync {
         let direction = if key.descending { "DESC" } else { "ASC" };
         let nulls = if key.nulls_first { "FIRST" } else { "LAST" };
         format!("{scalar} {direction} NULLS {nulls}")
+    }
+
+    /// Whether calls of functions may be written.
+    fn writes_functions(&self) -> bool {
+        self.is_datafusion()
     }
 
     /// Whether expressions other than comparisons may be written.

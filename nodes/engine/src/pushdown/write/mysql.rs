@@ -21,11 +21,17 @@ impl Grammar for MySql {
         if let Some(bytes) = values::bytes(value) {
             return Some(format!("X'{}'", values::hex(bytes)));
         }
+        // Compared with `UNIX_TIMESTAMP` of a column: see `mysql_dates`.
+        if let ScalarValue::TimestampMicrosecond(Some(micros), Some(_)) = value {
+            let seconds = values::decimal(&ScalarValue::Decimal128(Some((*micros).into()), 19, 6))?;
+            return Some(seconds.trim_end_matches(".000000").to_owned());
+        }
         if let Some((time, zone)) = values::timestamp(value) {
             let fits = zone.is_none() && !matches!(value, ScalarValue::TimestampNanosecond(_, _));
             return fits.then(|| format!("TIMESTAMP '{time}'"));
         }
         match value {
+            ScalarValue::Null => Some("NULL".to_owned()),
             ScalarValue::Date32(_) => values::date(value).map(|day| format!("DATE '{day}'")),
             _ => values::integer(value)
                 .or_else(|| values::decimal(value))
@@ -61,6 +67,10 @@ impl Grammar for MySql {
         Some(format!("CONVERT({text} USING utf8mb4) COLLATE utf8mb4_bin"))
     }
 
+    fn writes_functions(&self) -> bool {
+        true
+    }
+
     fn order(&self, scalar: &str, key: &OrderKey) -> String {
         let direction = if key.descending { " DESC" } else { "" };
         // NULLs sort as the smallest value; any other order needs a separate key.
@@ -78,10 +88,9 @@ pub(super) fn is_plain(text: &str) -> bool {
 }
 
 fn text_literal(text: &str) -> String {
-    if is_plain(text) {
+    // MariaDB's `EMPTY_STRING_IS_NULL` would read `''` as NULL.
+    if is_plain(text) && !text.is_empty() {
         values::quoted(text, '\'')
-    } else if text.is_empty() {
-        "''".into()
     } else {
         format!("_utf8mb4 X'{}'", values::hex(text.as_bytes()))
     }

@@ -161,7 +161,8 @@ impl Writer<'_> {
             Scalar::Negative(inner) => format!("- {}", self.grouped(inner)?),
             Scalar::Cast { scalar, to, trying: false } => self.grammar.cast(&self.scalar(scalar)?, to)?,
             Scalar::Cast { scalar, to, trying: true } => self.grammar.try_cast(&self.scalar(scalar)?, to)?,
-            Scalar::Case { .. } | Scalar::Function { .. } if !self.grammar.is_datafusion() => return None,
+            Scalar::Case { .. } if !self.grammar.is_datafusion() => return None,
+            Scalar::Function { .. } if !self.grammar.writes_functions() => return None,
             Scalar::Case { operand, branches, otherwise } => {
                 self.case(operand.as_deref(), branches, otherwise.as_deref())?
             }
