@@ -79,10 +79,12 @@ impl Target {
                 (endpoint, mode)
             })
             .collect();
-        let uses = |mode| endpoints.iter().any(|(_, used)| *used == mode);
+        let identity = server.tls_cert.as_deref().zip(server.tls_key.as_deref());
+        let build =
+            |mode| tls::build_client(mode, server.tls_ca.as_deref(), identity, rustls::ALL_VERSIONS).map(Arc::new);
         Ok(Self {
-            verifying: uses(TlsMode::Verify).then(|| tls::verifying(server.tls_ca.as_deref())).transpose()?,
-            unverifying: uses(TlsMode::Require).then(tls::unverifying).transpose()?,
+            verifying: Some(build(TlsMode::Verify)?),
+            unverifying: Some(build(TlsMode::Require)?),
             endpoints,
             user: parsed.user,
             password: parsed.password,
@@ -110,7 +112,7 @@ impl Target {
                 let config = match mode {
                     TlsMode::Disable => return Ok(Box::new(stream)),
                     TlsMode::Require => &self.unverifying,
-                    TlsMode::Verify => &self.verifying,
+                    TlsMode::VerifyCa | TlsMode::Verify => &self.verifying,
                 };
                 let Some(config) = config else { return Err(MeshError::internal("TLS was not set up")) };
                 encrypt(stream, host, config.clone()).await

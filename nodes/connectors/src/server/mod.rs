@@ -8,6 +8,7 @@ mod options;
 mod pool;
 mod pump;
 pub(crate) mod tls;
+mod verifier;
 
 pub(crate) use guard::check_is_query;
 pub(crate) use limits::{Expiry, label_comment, server_timeout_ms};

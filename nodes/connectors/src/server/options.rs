@@ -1,5 +1,5 @@
 //! Options of a source that is a database server, the same for every kind: either `url`, or `host`, `port`, `database`,
-//! `user` and `password`; then `tls` with `tls_ca`, `schemas` and `connections_max`.
+//! `user` and `password`; then `tls` with `tls_ca`, `tls_cert` and `tls_key`; `schemas` and `connections_max`.
 
 use std::path::PathBuf;
 
@@ -9,8 +9,20 @@ use greylag_protocol::{Result, state::SourceSpec};
 use crate::options::OptionReader;
 
 /// Keys that every kind of server knows.
-const COMMON_OPTIONS: [&str; 10] =
-    ["url", "host", "port", "database", "user", "password", "tls", "tls_ca", "schemas", "connections_max"];
+const COMMON_OPTIONS: [&str; 12] = [
+    "url",
+    "host",
+    "port",
+    "database",
+    "user",
+    "password",
+    "tls",
+    "tls_ca",
+    "tls_cert",
+    "tls_key",
+    "schemas",
+    "connections_max",
+];
 /// Default of `connections_max`: connections to one source from one edge.
 const CONNECTIONS_DEFAULT: usize = 8;
 /// Maximum of `connections_max`.
@@ -18,15 +30,28 @@ const CONNECTIONS_MAX: usize = 256;
 /// Maximum number of schemas that a source may expose.
 const SCHEMAS_MAX: usize = 64;
 
-/// How a connection is protected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// How a connection is protected, weakest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TlsMode {
     /// Unencrypted. The default for a loopback address or a Unix socket.
     Disable,
     /// Encrypted, with any certificate.
     Require,
+    /// Encrypted, and a given authority must have signed the certificate, for whichever host.
+    VerifyCa,
     /// Encrypted, and the certificate must be valid for the host. The default for any other address.
     Verify,
+}
+
+impl TlsMode {
+    /// A given authority is always checked. The public ones sign for anybody, so with them the host is checked too.
+    pub(crate) fn adjust_to_ca(self, has_ca: bool) -> Self {
+        match self {
+            Self::Require if has_ca => Self::VerifyCa,
+            Self::VerifyCa if !has_ca => Self::Verify,
+            mode => mode,
+        }
+    }
 }
 
 /// Address of the server.
@@ -51,6 +76,9 @@ pub(crate) struct ServerOptions {
     pub tls: Option<TlsMode>,
     /// PEM file with the trusted authorities; if not set, the public ones.
     pub tls_ca: Option<PathBuf>,
+    /// PEM files with the client's certificate and its key; both or neither.
+    pub tls_cert: Option<PathBuf>,
+    pub tls_key: Option<PathBuf>,
     /// Empty if not set.
     pub schemas: Vec<String>,
     pub connections_max: usize,
@@ -62,28 +90,37 @@ impl ServerOptions {
         let reader = OptionReader::new(spec, options, &COMMON_OPTIONS)?;
         let tls = match reader.text("tls") {
             None => None,
-            Some(_) => Some(match reader.choice("tls", &["disable", "require", "verify"])? {
+            Some(_) => Some(match reader.choice("tls", &["disable", "require", "verify-ca", "verify"])? {
                 "disable" => TlsMode::Disable,
                 "require" => TlsMode::Require,
+                "verify-ca" => TlsMode::VerifyCa,
                 _ => TlsMode::Verify,
             }),
         };
-        let tls_ca = reader.text("tls_ca").map(PathBuf::from);
-        if tls_ca.is_some() && tls.is_some_and(|mode| mode != TlsMode::Verify) {
-            return Err(reader.invalid("option `tls_ca` has no effect unless `tls` is `verify`"));
+        let files = ["tls_ca", "tls_cert", "tls_key"];
+        if let Some(key) = files.iter().find(|key| tls == Some(TlsMode::Disable) && reader.text(key).is_some()) {
+            return Err(reader.invalid(format!("option `{key}` has no effect if `tls` is `disable`")));
+        }
+        let [tls_ca, tls_cert, tls_key] = files.map(|key| reader.text(key).map(PathBuf::from));
+        if tls_cert.is_some() != tls_key.is_some() {
+            return Err(reader.invalid("options `tls_cert` and `tls_key` need each other"));
         }
         Ok(Self {
             place: place(&reader)?,
             tls,
             tls_ca,
+            tls_cert,
+            tls_key,
             schemas: schemas(&reader)?,
             connections_max: reader.number("connections_max", CONNECTIONS_DEFAULT, 1..=CONNECTIONS_MAX)?,
         })
     }
 
-    /// The configured mode, or the default for the address.
+    /// The configured mode, or the default for the address. A given certificate turns TLS on for local ones too.
     pub(crate) fn tls_for(&self, is_local: bool) -> TlsMode {
-        self.tls.unwrap_or(if is_local { TlsMode::Disable } else { TlsMode::Verify })
+        let is_plain = is_local && self.tls_ca.is_none() && self.tls_cert.is_none();
+        let mode = self.tls.unwrap_or(if is_plain { TlsMode::Disable } else { TlsMode::Verify });
+        mode.adjust_to_ca(self.tls_ca.is_some())
     }
 }
 
@@ -159,7 +196,8 @@ mod tests {
             (&[("host", "h"), ("user", "u")][..], "`database`"),
             (&[("host", "h"), ("user", "u"), ("database", "d"), ("port", "0")][..], "`port`"),
             (&[("url", "env:U"), ("tls", "maybe")][..], "`tls`"),
-            (&[("url", "env:U"), ("tls", "require"), ("tls_ca", "/ca")][..], "`tls_ca`"),
+            (&[("url", "env:U"), ("tls", "disable"), ("tls_ca", "/ca")][..], "`tls_ca`"),
+            (&[("url", "env:U"), ("tls_cert", "/crt")][..], "`tls_key`"),
             (&[("url", "env:U"), ("connections_max", "0")][..], "`connections_max`"),
             (&[("url", "env:U"), ("conections_max", "1")][..], "did you mean `connections_max`"),
         ] {

@@ -60,10 +60,17 @@ impl<C> Pool<C> {
             Err(_) => {
                 self.bound.refuse();
                 let (all, waited) = (self.bound.max(), wait.as_millis());
-                let message = format!("all {all} connections stayed in use for {waited} ms");
+                let message =
+                    format!("all {all} connections stayed in use for {waited} ms; see option `connections_max`");
                 Err(MeshError::new(ErrorCode::SourceBusy, message))
             }
         }
+    }
+
+    /// A lease, if one is free now.
+    pub(crate) fn try_lease(self: &Arc<Self>) -> Option<Lease<C>> {
+        let permit = self.leases.clone().try_acquire_owned().ok()?;
+        Some(Lease { _taken: self.bound.taken(), _permit: permit, pool: self.clone() })
     }
 
     /// Closes all idle connections: after one was found dead, the others may be too.
@@ -109,6 +116,7 @@ mod tests {
         let second = pool.lease(Duration::from_secs(1)).await.unwrap();
         let error = pool.lease(Duration::from_secs(1)).await.unwrap_err();
         assert_eq!(error.code, ErrorCode::SourceBusy);
+        assert!(pool.try_lease().is_none());
         let listed = Bounds::default();
         listed.list(&pool.bound());
         let row = || listed.rows(NodeId(1)).remove(0);

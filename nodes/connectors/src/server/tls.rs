@@ -1,86 +1,74 @@
-//! TLS for connections to database servers: rustls with ring, authorities from a PEM file or the public ones.
+//! TLS for connections to database servers: rustls with ring, authorities from a PEM file or the public ones, and the
+//! client's own certificate. `verifier` checks the server's.
 
 use std::{path::Path, sync::Arc};
 
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use rustls::{
-    ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature},
-    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+    ClientConfig, RootCertStore, SupportedProtocolVersion,
+    crypto::{CryptoProvider, ring},
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+    sign::{CertifiedKey, SingleCertAndKey},
 };
 
-/// A client that checks the server's certificate against `authorities`, or against the public ones.
-pub(crate) fn verifying(authorities: Option<&Path>) -> Result<Arc<ClientConfig>> {
-    let mut roots = RootCertStore::empty();
+use super::{TlsMode, verifier::Verifier};
+
+/// Builds a client that checks the server as `mode` says, against `authorities` or the public ones. `identity` names
+/// the files of the client's certificate and key. GL6002 if a file cannot be used.
+pub(crate) fn build_client(
+    mode: TlsMode,
+    authorities: Option<&Path>,
+    identity: Option<(&Path, &Path)>,
+    versions: &[&'static SupportedProtocolVersion],
+) -> Result<ClientConfig> {
+    let provider = Arc::new(ring::default_provider());
+    let (mut roots, mut given) = (RootCertStore::empty(), Vec::new());
     match authorities {
         None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
         Some(path) => {
-            let unreadable = |what: String| {
-                MeshError::new(ErrorCode::InvalidResource, format!("option `tls_ca`: `{}` {what}", path.display()))
-            };
-            let certificates =
-                CertificateDer::pem_file_iter(path).map_err(|error| unreadable(format!("cannot be read: {error}")))?;
-            for certificate in certificates {
-                let certificate = certificate.map_err(|error| unreadable(format!("is not PEM: {error}")))?;
-                roots.add(certificate).map_err(|error| unreadable(format!("holds a bad certificate: {error}")))?;
-            }
-            if roots.is_empty() {
-                return Err(unreadable("holds no certificate".into()));
+            given = read_certificates("CA", path)?;
+            for certificate in &given {
+                let added = roots.add(certificate.clone());
+                added.map_err(|error| refuse_file("CA", path, &format!("holds a bad certificate: {error}")))?;
             }
         }
     }
-    Ok(Arc::new(builder()?.with_root_certificates(roots).with_no_client_auth()))
+    let mode = mode.adjust_to_ca(authorities.is_some());
+    let verifier = Verifier { mode, roots, given, algorithms: provider.signature_verification_algorithms };
+    let builder = ClientConfig::builder_with_provider(provider.clone())
+        .with_protocol_versions(versions)
+        .map_err(|error| MeshError::internal(format!("TLS cannot be set up: {error}")))?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    Ok(match identity {
+        None => builder.with_no_client_auth(),
+        Some(files) => builder.with_client_cert_resolver(Arc::new(read_identity(files, &provider)?)),
+    })
 }
 
-/// A client that encrypts, and accepts any certificate.
-pub(crate) fn unverifying() -> Result<Arc<ClientConfig>> {
-    let provider = Arc::new(ring::default_provider());
-    let config = builder()?.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)));
-    Ok(Arc::new(config.with_no_client_auth()))
+fn read_identity((certificate, key): (&Path, &Path), provider: &CryptoProvider) -> Result<SingleCertAndKey> {
+    let chain = read_certificates("client certificate", certificate)?;
+    let refuse = |what: &str| refuse_file("client key", key, what);
+    let pem = std::fs::read(key).map_err(|error| refuse(&format!("cannot be read: {error}")))?;
+    // The parser's own message may quote the key.
+    let private = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| refuse("holds no unencrypted PEM key"))?;
+    let signer = provider.key_provider.load_private_key(private);
+    let identity = CertifiedKey::new(chain, signer.map_err(|error| refuse(&format!("cannot be used: {error}")))?);
+    // Other errors are left to the server: rustls cannot parse certificates of version 1.
+    if identity.keys_match() == Err(rustls::InconsistentKeys::KeyMismatch.into()) {
+        return Err(refuse("does not belong to the client certificate"));
+    }
+    Ok(identity.into())
 }
 
-fn builder() -> Result<rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier>> {
-    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| MeshError::internal(format!("TLS cannot be set up: {error}")))
+fn read_certificates(kind: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>> {
+    let certificates: Vec<_> = CertificateDer::pem_file_iter(path)
+        .map_err(|error| refuse_file(kind, path, &format!("cannot be read: {error}")))?
+        .collect::<Result<_, _>>()
+        .map_err(|_| refuse_file(kind, path, "is not PEM"))?;
+    if certificates.is_empty() { Err(refuse_file(kind, path, "holds no certificate")) } else { Ok(certificates) }
 }
 
-/// Accepts any certificate, but the server must hold its key.
-#[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+fn refuse_file(kind: &str, path: &Path, what: &str) -> MeshError {
+    MeshError::new(ErrorCode::InvalidResource, format!("the {kind} file `{}` {what}", path.display()))
 }
