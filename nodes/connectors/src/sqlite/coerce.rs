@@ -37,15 +37,13 @@ pub(super) fn read_timestamp(value: ValueRef<'_>, unit: TimeUnit) -> Option<i64>
     read_nanos(value)?.div_euclid(tick_nanos).try_into().ok()
 }
 
-/// Days since 1970 of a date, or of a timestamp at midnight in its own zone.
+/// Days since 1970 of the date that a text begins with. A number has no zone, so it must be midnight in UTC.
 pub(super) fn read_date(value: ValueRef<'_>) -> Option<i32> {
     let ValueRef::Text(text) = value else {
         return (read_nanos(value).filter(|nanos| nanos % DAY_NANOS == 0)? / DAY_NANOS).try_into().ok();
     };
     let (day, rest) = text.split_at_checked(DATE_BYTES)?;
-    let mut clock = rest.iter().skip(1).take_while(|byte| matches!(byte, b'0'..=b'9' | b':' | b'.'));
-    let is_day = rest.is_empty() || (!clock.any(|byte| matches!(byte, b'1'..=b'9')) && read_nanos(value).is_some());
-    exact::date(day).filter(|_| is_day)
+    exact::date(day).filter(|_| rest.is_empty() || read_nanos(value).is_some())
 }
 
 /// The unscaled value, rounded half away from zero, as a database with decimals would have stored it.
