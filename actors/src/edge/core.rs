@@ -73,9 +73,18 @@ pub fn check(subquery: &Subquery, signer: NodeId, facts: &Facts) -> Check {
         return refuse(ErrorCode::BadSignature, format!("the signature of {signer} is not valid"));
     }
     if !facts.signer_coordinates {
-        return refuse(ErrorCode::BadSignature, format!("{signer} does not hold the coordinator role"));
+        // A cached decision can be older than the signer's role.
+        return match facts.waited {
+            true => Check::Refuse(reject_caller(signer).at_node(facts.node)),
+            false => Check::WaitForEpoch(Epoch(facts.epoch.0 + 1)),
+        };
     }
     Check::Run
+}
+
+/// The error for a caller that does not coordinate.
+pub(super) fn reject_caller(caller: NodeId) -> MeshError {
+    MeshError::new(ErrorCode::BadSignature, format!("{caller} does not hold the coordinator role"))
 }
 
 /// The error GL2009.
@@ -148,7 +157,7 @@ mod tests {
             (Subquery { edge: NodeId(3), ..subquery() }, facts()),
             (Subquery { source: other_source, ..subquery() }, facts()),
             (subquery(), Facts { signature_holds: false, ..facts() }),
-            (subquery(), Facts { signer_coordinates: false, ..facts() }),
+            (subquery(), Facts { signer_coordinates: false, waited: true, ..facts() }),
         ];
         for (subquery, facts) in wrong {
             assert_eq!(code(&subquery, &facts), Some(ErrorCode::BadSignature), "{subquery:?} {facts:?}");
@@ -173,6 +182,8 @@ mod tests {
     #[test]
     fn a_newer_epoch_is_waited_for_once_and_then_refused_for_now() {
         let newer = Subquery { epoch: Epoch(6), ..subquery() };
+        let promoted = Facts { signer_coordinates: false, ..facts() };
+        assert_eq!(check(&subquery(), NodeId(1), &promoted), Check::WaitForEpoch(Epoch(6)));
         // This also applies to a signer that is not known yet.
         let unknown = Facts { signature_holds: false, signer_coordinates: false, ..facts() };
         assert_eq!(check(&newer, NodeId(1), &unknown), Check::WaitForEpoch(Epoch(6)));

@@ -19,7 +19,7 @@ use greylag_protocol::{
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::{
-    core::{Check, EPOCH_WAIT_MS_MAX, Facts, check},
+    core::{Check, EPOCH_WAIT_MS_MAX, Facts, check, reject_caller},
     detached_results::{DetachedResults, Serving},
     replay_window::ReplayWindow,
 };
@@ -135,6 +135,7 @@ async fn answer(
             send(writer, FrameKind::Reply, &EdgeReply::Schema(schema), deadline).await?;
         }
         EdgeRequest::Ping { source } => {
+            verify_coordinator(ctx, peer).await?;
             let took = edge(ctx, &source)?.ping(time).await?;
             let pong = EdgeReply::Pong { source_ms: took.as_millis() as u64 };
             send(writer, FrameKind::Reply, &pong, deadline).await?;
@@ -251,6 +252,16 @@ async fn verify(ctx: &NodeCtx, signed: &SignedSubquery, subquery: &Subquery) -> 
             Check::Refuse(error) => return Err(error.of_source(subquery.source.clone())),
             Check::WaitForEpoch(_) => waited = !matches!(timeout_at(give_up, states.changed()).await, Ok(Ok(()))),
         }
+    }
+}
+
+/// Rejects a caller whose sub-queries would be rejected, so that it does not take the source for ready.
+async fn verify_coordinator(ctx: &NodeCtx, peer: NodeId) -> Result<()> {
+    let mut states = ctx.mesh.watch();
+    let coordinates = states.wait_for(|state| state.holds(peer, &Role::Coordinator));
+    match timeout(Duration::from_millis(EPOCH_WAIT_MS_MAX), coordinates).await {
+        Ok(Ok(_)) => Ok(()),
+        _ => Err(reject_caller(peer)),
     }
 }
 

@@ -35,7 +35,9 @@ impl Parts {
         let Some(last) = request.entries.last().map(|entry| entry.log_id) else { return (request, None) };
         let part = Arc::new(part_for(self.to, &*self.machine.state_at(last.index).await));
         request.leader_commit = request.leader_commit.max(Some(last));
-        let mut commands = request.entries.iter_mut().filter(|entry| matches!(entry.payload, EntryPayload::Normal(_)));
+        // A new leader's blank entry counts too, so that a part from an earlier release is replaced without a command.
+        let mut commands =
+            request.entries.iter_mut().filter(|entry| !matches!(entry.payload, EntryPayload::Membership(_)));
         let changed = (self.last.as_ref() != Some(&part)).then_some(part);
         let reported = commands.next_back().and_then(|entry| {
             let written = changed.as_ref().map(|part| Written::Part(Box::new((**part).clone())));

@@ -65,6 +65,7 @@ async fn an_edge_s_log_has_its_part_of_the_state_and_nothing_else() {
     // A new leader continues.
     world.kill(leader.id().0).await;
     let next = world.leader().await;
+    assert_eq!(caught_up(&next, &edge).await, part_for(EDGE, &next.state()));
     declare(&next, "payroll_2027").await;
     assert_eq!(caught_up(&next, &edge).await, part_for(EDGE, &next.state()));
 

@@ -11,9 +11,9 @@ use greylag_protocol::{
     state::{Allowed, AllowedRoles, ControlState, Governance, Grant, Member, Role},
 };
 
-/// The part for an edge-only member: itself, the sources whose edges it holds, and how to reach the members that may
-/// request rows from it or admit nodes. A node that is not a member (yet, or any more) gets only the facts about the
-/// mesh.
+/// The part for an edge-only member: itself, the sources whose edges it holds, who coordinates, and how to reach the
+/// members that may request rows from it or admit nodes. A node that is not a member (yet, or any more) gets only the
+/// facts about the mesh.
 pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
     let ControlState {
         mesh,
@@ -58,6 +58,8 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
     let others = members.values().filter(|other| other.id != node);
     let others = others.filter(|other| !other.is_edge_only() || serves_the_same(other)).map(outline);
     part.members = others.chain([itself.clone()]).map(|member| (member.id, member)).collect();
+    // It accepts sub-queries only from these.
+    part.held.extend(held.get_key_value(&Role::Coordinator).map(owned));
     part.draining = draining.iter().filter(|id| part.members.contains_key(id)).copied().collect();
     part.idle_roles = idle_roles.get(&node).map(|roles| (node, roles.clone())).into_iter().collect();
     part.governance = Governance {
@@ -153,6 +155,7 @@ mod tests {
         let part = part_for(EDGE, &state);
         assert_eq!(part.sources.keys().map(ToString::to_string).collect::<Vec<_>>(), ["archive"]);
         assert_eq!(part.roles_of(EDGE), [edge("archive")]);
+        assert!(part.holds(NodeId(1), &Role::Coordinator) && !part.holds(NodeId(2), &Role::Coordinator));
         assert_eq!(part.member(EDGE), state.member(EDGE));
         assert_eq!(part.members.keys().copied().collect::<Vec<_>>(), [1, 2, 3].map(NodeId));
         assert_eq!(part.members[&NodeId(1)].address, state.members[&NodeId(1)].address);

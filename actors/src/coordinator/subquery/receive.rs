@@ -20,6 +20,8 @@ use greylag_protocol::{
         AfterKey, Compression, EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, Keyset, SignedSubquery, Subquery,
         Trailer,
     },
+    owner::Owner,
+    principal::PrincipalKind,
     schema::WireSchema,
     state::MemberStatus,
     wire,
@@ -154,6 +156,14 @@ async fn remote(arguments: &AttemptArguments, entry: &AttemptEntry, handed_over:
     receive(arguments, entry, &mut reader).await
 }
 
+/// A restricted edge learns nothing of people. The audit log has the owner of each query id.
+fn disclose_owner(ctx: &NodeCtx, edge: NodeId, owner: &Owner) -> Owner {
+    match ctx.mesh.state().member(edge) {
+        Some(member) if !member.is_edge_only() => owner.clone(),
+        _ => Owner { organisation: None, kind: PrincipalKind::Service, id: "mesh".to_owned(), acts_for: None },
+    }
+}
+
 /// The signed request.
 fn call(arguments: &AttemptArguments) -> Result<EdgeCall> {
     let AttemptArguments { facts, plan, id, edge, .. } = arguments;
@@ -165,7 +175,7 @@ fn call(arguments: &AttemptArguments) -> Result<EdgeCall> {
         source: plan.source.clone(),
         sql: plan.sql.clone(),
         schema: WireSchema(plan.schema.clone()),
-        owner: facts.owner.clone(),
+        owner: disclose_owner(ctx, *edge, &facts.owner),
         epoch: facts.epoch,
         expires_unix_ms: ctx.environment.clock.unix_ms() + left_ms + EXPIRY_SLACK_MS,
         batch_rows: facts.batch_rows,
