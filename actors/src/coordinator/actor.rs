@@ -20,6 +20,7 @@ pub struct CoordinatorActor;
 pub struct State {
     coordinator: Arc<Coordinator>,
     _revocations: TaskGuard,
+    _pings: TaskGuard,
     /// Dropped with the actor: gateways find no coordinator then.
     _guards: [RoleGuard; 2],
 }
@@ -41,7 +42,13 @@ impl Actor for CoordinatorActor {
         let offered = ctx.directory.offer(Role::Coordinator, coordinator.clone());
         let entered = ctx.directory.enter(Role::Coordinator, myself);
         let watching = watch_revocations(Arc::downgrade(&coordinator), ctx.clone());
-        Ok(State { coordinator, _revocations: TaskGuard::control(watching), _guards: [offered, entered] })
+        let pings = TaskGuard::control(coordinator.health.clone().watch_edges());
+        Ok(State {
+            coordinator,
+            _pings: pings,
+            _revocations: TaskGuard::control(watching),
+            _guards: [offered, entered],
+        })
     }
 
     async fn handle(

@@ -14,6 +14,8 @@ use tokio::time::Instant;
 pub const FAILURES_MAX: u32 = 5;
 /// Back-off of an open circuit. The longest is also the longest time until a recovered source is used again.
 const REST: Backoff = Backoff { min: Duration::from_millis(250), max: Duration::from_secs(1) };
+/// A circuit is idle if no sub-query has tried it for this long after its back-off.
+const IDLE_AFTER: Duration = Duration::from_secs(2);
 
 /// Health of a source as seen through one edge.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -83,6 +85,14 @@ impl Circuits {
     /// The source has responded: closes the circuit.
     pub fn answered(&self, source: &SourceName, edge: NodeId) {
         self.0.lock().remove(&(source.clone(), edge));
+    }
+
+    /// Closes a circuit that no sub-query tries. Others stay: a source can answer pings and fail every sub-query.
+    pub fn close_idle(&self, source: &SourceName, edge: NodeId, now: Instant) {
+        let (mut circuits, key) = (self.0.lock(), (source.clone(), edge));
+        if circuits.get(&key).is_some_and(|circuit| circuit.until + IDLE_AFTER <= now) {
+            circuits.remove(&key);
+        }
     }
 
     /// Counts a failed attempt. Only errors of the source itself count: the mesh reports lost nodes and connections.
@@ -179,6 +189,16 @@ mod tests {
         circuits.answered(&source(), EDGE);
         assert_eq!(circuits.condition(&source(), EDGE, later), Condition::default());
         assert_eq!(after(&circuits, 1, later), Condition::default(), "it counts from the start again");
+    }
+
+    #[test]
+    fn a_ping_closes_only_an_idle_circuit() {
+        let (circuits, now) = (Circuits::default(), Instant::now());
+        after(&circuits, FAILURES_MAX, now);
+        for (later, left) in [(IDLE_AFTER, 1), (IDLE_AFTER + REST.min, 0)] {
+            circuits.close_idle(&source(), EDGE, now + later);
+            assert_eq!(circuits.rows(NodeId(1), now).len(), left);
+        }
     }
 
     #[test]

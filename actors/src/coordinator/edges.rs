@@ -85,6 +85,36 @@ pub async fn get_schema(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within
     if edge == ctx.node {
         return local_edge(ctx, source)?.schema(within).await;
     }
+    match call_edge(ctx, source, edge, EdgeRequest::GetSchema { source: source.clone() }, within).await? {
+        EdgeReply::Schema(schema) => Ok(schema),
+        _ => Err(reject_reply("GetSchema", source, edge)),
+    }
+}
+
+/// Has one edge make a round trip to its source.
+pub(super) async fn ping_edge(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within: Duration) -> Result<()> {
+    if edge == ctx.node {
+        return local_edge(ctx, source)?.ping(within).await.map(drop);
+    }
+    match call_edge(ctx, source, edge, EdgeRequest::Ping { source: source.clone() }, within).await? {
+        EdgeReply::Pong { .. } => Ok(()),
+        _ => Err(reject_reply("Ping", source, edge)),
+    }
+}
+
+fn reject_reply(request: &str, source: &SourceName, edge: NodeId) -> MeshError {
+    let message = format!("the edge returned an unexpected reply to `{request}`");
+    MeshError::new(ErrorCode::MalformedFrame, message).of_source(source.clone()).at_node(edge)
+}
+
+/// Sends a request that has one reply to the edge of another node.
+async fn call_edge(
+    ctx: &NodeCtx,
+    source: &SourceName,
+    edge: NodeId,
+    request: EdgeRequest,
+    within: Duration,
+) -> Result<EdgeReply> {
     let call = async {
         let (send, recv) = ctx.mesh.open(edge, StreamTag::Data).await?;
         let mut writer = FrameWriter::new(send);
@@ -93,19 +123,14 @@ pub async fn get_schema(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within
             version: EDGE_CALL_VERSION,
             trace: TraceId(uuid::Uuid::new_v4().as_u128()),
             deadline_ms: within.as_millis() as u64,
-            request: EdgeRequest::GetSchema { source: source.clone() },
+            request,
         };
         writer.send(FrameKind::Request, &call).await?;
         writer.finish()?;
-        match reader.recv(FrameKind::Reply).await? {
-            EdgeReply::Schema(schema) => Ok(schema),
-            EdgeReply::Pong { .. } | EdgeReply::Began { .. } | EdgeReply::Snapshot(_) => {
-                Err(MeshError::new(ErrorCode::MalformedFrame, "the edge returned an unexpected reply to `GetSchema`"))
-            }
-        }
+        reader.recv(FrameKind::Reply).await
     };
     let late = || {
-        let message = format!("the edge did not return its schema within {} ms", within.as_millis());
+        let message = format!("the edge did not reply within {} ms", within.as_millis());
         MeshError::new(ErrorCode::SourceUnreachable, message)
     };
     let outcome = timeout_at(Instant::now() + within, call).await.unwrap_or_else(|_| Err(late()));

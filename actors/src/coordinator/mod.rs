@@ -1,7 +1,7 @@
 //! The coordinator role: runs statements for the gateways of its node.
 //!
 //! Owns: the admission queue, the actors of running statements (linked to its own), results of background statements,
-//! the catalog of schemas, the circuits of sources, and the recent history.
+//! the catalog of schemas, the health and circuits of sources, and the recent history.
 //! Calls: policy actors and other coordinators, through `Peers`; the planner of its node; edges, over data streams or
 //! directly on its node.
 //! Called by: the gateways of its node, through `StatementService`; other coordinators, to cancel and to observe
@@ -17,6 +17,7 @@ mod catalog;
 mod circuits;
 mod commands;
 mod edges;
+mod health;
 mod history;
 mod jobs;
 pub mod query;
@@ -54,6 +55,7 @@ pub(crate) use self::edges::get_schema;
 use self::{
     catalog::CatalogHandle,
     circuits::Circuits,
+    health::SourceHealth,
     history::QueryHistory,
     jobs::{Jobs, notes::JobNotes},
     query::{DescribedQueries, Ending, Query},
@@ -96,6 +98,7 @@ pub struct Coordinator {
     watched: AdmissionQueue,
     history: QueryHistory,
     circuits: Arc<Circuits>,
+    health: Arc<SourceHealth>,
     jobs: Jobs,
     notes: JobNotes,
     catalog: CatalogHandle,
@@ -112,6 +115,8 @@ struct Running {
 
 impl Coordinator {
     fn new(ctx: Arc<NodeCtx>, cell: ActorCell, catalog: CatalogHandle) -> Self {
+        let circuits = Arc::<Circuits>::default();
+        let health = SourceHealth::new(ctx.clone(), catalog.clone(), circuits.clone());
         let limits = &ctx.limits;
         let statements = AdmissionQueue::new(
             ctx.bounds.open("limits.running_statements_max", "", limits.running_statements_max.max(1).into()),
@@ -126,7 +131,8 @@ impl Coordinator {
             watched,
             cell,
             history: QueryHistory::default(),
-            circuits: Arc::default(),
+            circuits,
+            health,
             jobs: Jobs::new(&ctx),
             notes: JobNotes::default(),
             catalog,

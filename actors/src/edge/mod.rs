@@ -11,6 +11,7 @@ mod accept;
 mod actor;
 pub mod core;
 pub mod detached_results;
+mod ping;
 pub mod replay_window;
 mod serve;
 mod service;

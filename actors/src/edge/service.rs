@@ -17,7 +17,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::stream::{CancelOnDrop, EdgeStream, Format};
+use super::{
+    ping::Pinger,
+    stream::{CancelOnDrop, EdgeStream, Format},
+};
 use crate::{
     NodeCtx,
     limits::admission_queue::{AdmissionQueue, Entry, Permit},
@@ -41,6 +44,7 @@ pub struct SourceService {
     queue: AdmissionQueue,
     stop: CancellationToken,
     opened: Mutex<Opened>,
+    pinger: Pinger,
 }
 
 #[derive(Default)]
@@ -61,7 +65,7 @@ impl SourceService {
             ),
             ctx.bounds.open("edge.queue_max", source.to_string(), QUEUE_MAX),
         );
-        Self { ctx, source, queue, stop, opened: Mutex::default() }
+        Self { ctx, source, queue, stop, opened: Mutex::default(), pinger: Pinger::default() }
     }
 
     /// Opens the source ahead of the first call, so that a wrong declaration appears in the log immediately.
@@ -173,6 +177,7 @@ impl LocalEdge for SourceService {
             Ok((permit, answer))
         };
         let (permit, answer) = self.bounded(deadline, opening).await?;
+        self.pinger.note_answer();
         let owner = (self.source.clone(), self.ctx.node);
         // Rows after the key do not contain the ones already consumed, so nothing is left out.
         let resume = if answer.after_key { ResumePoint::default() } else { subquery.resume };
@@ -195,8 +200,7 @@ impl LocalEdge for SourceService {
     }
 
     async fn ping(&self, timeout: Duration) -> Result<Duration> {
-        let start = Instant::now();
-        let call = async { self.connector().await?.ping().await };
-        self.bounded(start + timeout, call).await.map(|()| start.elapsed())
+        let call = async { self.pinger.ping(&*self.connector().await?).await };
+        self.bounded(Instant::now() + timeout, call).await
     }
 }

@@ -69,7 +69,7 @@ pub trait Connector: Send + Sync + 'static {
     fn computes(&self) -> bool {
         false
     }
-    /// The connector's own limits, such as connections. Shown in `system.bounds` while the source is open.
+    /// The connector's own limits, that of its connections first. Shown in `system.bounds` while the source is open.
     fn bounds(&self) -> Vec<Arc<Bound>> {
         Vec::new()
     }

@@ -78,6 +78,14 @@ impl CatalogHandle {
         }
     }
 
+    /// Ends the back-off of a source whose schema could not be read.
+    pub(super) fn retry_read(&self, source: &SourceName) {
+        if self.view().failures.contains_key(source) {
+            // The catalog may have stopped meanwhile.
+            let _ = self.actor.cast(CatalogMessage::Renew(source.clone()));
+        }
+    }
+
     /// Returns the source of a table that differs from `catalog`. This reads schemas again, at most once per source in
     /// [`DOUBT_PAUSE`], because anybody can send statements that do not match.
     pub async fn changed(&self, catalog: &Catalog, tables: &[TableName]) -> Option<SourceName> {

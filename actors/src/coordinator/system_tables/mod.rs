@@ -80,7 +80,10 @@ impl SystemTables for Tables {
         match table {
             "nodes" => resources::nodes(coordinator, coordinator.ctx.mesh.health().await),
             "roles" => resources::roles(coordinator),
-            "sources" => resources::sources(coordinator, reader, &gather::circuits(coordinator).await),
+            "sources" => {
+                coordinator.health.ping_new_edges().await;
+                resources::sources(coordinator, reader, &gather::circuits(coordinator).await)
+            }
             "tables" => resources::tables(self.known().await?, reader),
             "views" => resources::views(coordinator, self.known().await?, reader),
             "columns" => resources::columns(coordinator, self.known().await?),

@@ -19,7 +19,7 @@ use super::{
     known::{Known, KnownTable},
 };
 use crate::{
-    coordinator::{Coordinator, edges::nearest},
+    coordinator::{Coordinator, edges::nearest, health::Route},
     ports::edge::SECRET_OPTIONS,
     quota::leased,
 };
@@ -96,7 +96,7 @@ pub fn roles(coordinator: &Coordinator) -> Result<RecordBatch> {
 }
 
 /// Only administrators see a source's options and errors, because both may contain host and file names. `circuits` are
-/// those of all coordinators: a source may have failed since its schema was read.
+/// those of all coordinators: a source may answer pings and fail sub-queries.
 pub fn sources(coordinator: &Coordinator, reader: &Principal, circuits: &[CircuitRow]) -> Result<RecordBatch> {
     let state = coordinator.ctx.mesh.state();
     let view = coordinator.catalog.view();
@@ -105,19 +105,27 @@ pub fn sources(coordinator: &Coordinator, reader: &Principal, circuits: &[Circui
         let known = view.catalog.sources.get(name);
         let failure = view.failures.get(name);
         let edges = nearest(&coordinator.ctx, name);
-        let failing: Vec<&CircuitRow> =
-            circuits.iter().filter(|row| row.is_open() && row.source == name.as_str()).collect();
+        let check_edge = |&edge: &NodeId| {
+            let pinged = coordinator.health.get_outcome(&Route { source: name.clone(), version: source.version, edge });
+            let open = circuits.iter().find(|row| row.is_open() && row.source == name.as_str() && row.edge == edge);
+            match (pinged, open) {
+                (Some(Err(error)), _) => Some(Err(error.to_string())),
+                (_, Some(circuit)) => Some(Err(circuit.error.clone())),
+                (pinged, None) => pinged.map(|_| Ok(())),
+            }
+        };
+        let checked: Vec<_> = edges.iter().filter_map(check_edge).collect();
+        let failing: Vec<String> = checked.iter().filter_map(|outcome| outcome.clone().err()).collect();
         let status = match (known, failure) {
             (None, Some(_)) => "unavailable",
             (None, None) => "pending",
-            _ if !failing.is_empty() && edges.iter().all(|edge| failing.iter().any(|row| row.edge == *edge)) => {
-                "unreachable"
-            }
+            _ if checked.is_empty() && !edges.is_empty() => "pending",
+            _ if failing.len() == checked.len() => "unreachable",
             _ if !failing.is_empty() => "degraded",
             (Some(_), None) => "ready",
             (Some(_), Some(_)) => "stale",
         };
-        let error = failure.map(ToString::to_string).or_else(|| failing.first().map(|row| row.error.clone()));
+        let error = failing.into_iter().next().or_else(|| failure.map(ToString::to_string));
         let edges: Vec<String> = edges.iter().map(ToString::to_string).collect();
         let shown: BTreeMap<String, String> = source
             .spec
