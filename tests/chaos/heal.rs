@@ -14,6 +14,8 @@ use crate::{
 
 /// Longest time from the end of the last fault until all nodes are up, all roles are held, and each gateway answers.
 pub const HEALED_MAX: Duration = Duration::from_secs(60);
+/// Returns a row if every source is ready.
+const ALL_READY: &str = "SELECT count(*) FROM system.sources HAVING bool_and(status = 'ready')";
 /// A statement that reads from every source.
 pub const ALL_SOURCES: &str = "SELECT n_name, count(*) AS n, sum(ps_availqty) AS q FROM lineitem \
     JOIN orders ON l_orderkey = o_orderkey JOIN customer ON o_custkey = c_custkey \
@@ -25,7 +27,7 @@ pub const ALL_SOURCES: &str = "SELECT n_name, count(*) AS n, sum(ps_availqty) AS
 pub async fn whole(stage: &Stage) -> anyhow::Result<Duration> {
     let began = Instant::now();
     for index in 0..NODES {
-        for sql in [everybody(), placed_roles(), format!("SELECT 1 FROM ({ALL_SOURCES}) t")] {
+        for sql in [everybody(), placed_roles(), ALL_READY.to_owned(), format!("SELECT 1 FROM ({ALL_SOURCES}) t")] {
             let left = HEALED_MAX.saturating_sub(began.elapsed());
             stage.wait_rows(index, &sql, left).await?;
         }

@@ -19,7 +19,7 @@ use crate::{
     net::{Place, Suffering},
     report::{Ledger, say},
     rolling,
-    schedule::{Event, Fault, NODES, Schedule},
+    schedule::{EDGE, Event, Fault, NODES, Schedule},
     stage::Stage,
 };
 
@@ -104,9 +104,9 @@ impl Nemesis {
                 tokio::task::spawn_blocking(move || stage.server(source).start(&stage.network)).await??;
             }
             Fault::AllAtOnce => {
-                (0..NODES).for_each(|node| stage.node(node).kill());
+                (0..=EDGE).for_each(|node| stage.node(node).kill());
                 tokio::time::sleep(lasts).await;
-                for node in 0..NODES {
+                for node in 0..=EDGE {
                     stage.node(node).start(&stage.network)?;
                 }
             }
@@ -152,7 +152,7 @@ impl Nemesis {
             Fault::LeaderAlone => {
                 let leader = leader(&self.stage).await?;
                 say(&format!("  the leader is node{}", leader + 1));
-                for other in (0..NODES).filter(|other| *other != leader) {
+                for other in (0..=EDGE).filter(|other| *other != leader) {
                     deafen(leader, Place::Node(other));
                     deafen(other, Place::Node(leader));
                 }
@@ -215,7 +215,7 @@ async fn leader(stage: &Stage) -> anyhow::Result<usize> {
 pub async fn revive(stage: Arc<Stage>, ledger: Arc<Ledger>) {
     loop {
         tokio::time::sleep(WATCH).await;
-        for index in 0..NODES {
+        for index in 0..=EDGE {
             let mut node = stage.node(index);
             if !node.desired {
                 continue;

@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::Context;
 
-use crate::schedule::NODES;
+use crate::schedule::EDGE;
 
 /// Prefix of all namespaces of all runs.
 const PREFIX: &str = "glchaos";
@@ -49,7 +49,7 @@ pub enum Place {
 
 impl Place {
     pub fn all() -> impl Iterator<Item = Self> {
-        (0..NODES).map(Self::Node).chain([Self::Postgres, Self::Mariadb, Self::Clients])
+        (0..=EDGE).map(Self::Node).chain([Self::Postgres, Self::Mariadb, Self::Clients])
     }
 
     fn name(self) -> String {

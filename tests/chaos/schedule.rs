@@ -16,6 +16,8 @@ use serde::Serialize;
 
 /// Nodes of the mesh.
 pub const NODES: usize = 7;
+/// Index of one more process: a restricted edge, the only one of its source.
+pub const EDGE: usize = NODES;
 /// Nodes that may be unavailable at a time: a minority of five voters.
 const AWAY_MAX: usize = 2;
 /// Faults that may be active at a time, each of another kind.

@@ -1,5 +1,5 @@
-//! The environment of a run: network, databases with TPC-H data, seven nodes that form a mesh by themselves, and
-//! gateways. Dropping it stops everything.
+//! The environment of a run: network, databases with TPC-H data, seven nodes that form a mesh by themselves, a
+//! restricted edge, and gateways. Dropping it stops everything.
 
 use std::{
     fs::File,
@@ -13,7 +13,7 @@ use arrow::array::RecordBatch;
 use greylag_config::{Limits, NodeConfig, Timing};
 use greylag_node::{
     cli::Connection,
-    demo::{Databases, Placed, generate, split},
+    demo::{Databases, Placed, configure_edge, generate, split},
 };
 use greylag_protocol::{
     state::Resource,
@@ -27,7 +27,7 @@ use crate::{
     net::{Network, Place},
     node::NodeProcess,
     report::say,
-    schedule::{NODES, Source},
+    schedule::{EDGE, NODES, Source},
     servers::Server,
 };
 
@@ -90,6 +90,12 @@ impl Stage {
         let mut stage = Self { nodes, servers, network, token: String::new() };
         let formed = stage.form().await?;
         say(&format!("the mesh formed in {} ms", formed.as_millis()));
+        let member = stage.node(0).config.clone();
+        let mut config = configure_edge(&stage.failover(0).await?, member, &mut placed, "shop").await?;
+        config.listen = (Place::Node(EDGE).address(), MESH_PORT).into();
+        let mut edge = NodeProcess::prepare(config, EDGE, binary, Vec::new())?;
+        edge.start(&stage.network)?;
+        stage.nodes.push(Mutex::new(edge));
         stage.declare(&placed).await?;
         Ok(stage)
     }
@@ -183,9 +189,9 @@ impl Stage {
     }
 }
 
-/// Returns a row if all nodes are up.
+/// Returns a row if all nodes are up, and the restricted edge too once it has joined.
 pub fn everybody() -> String {
-    format!("SELECT 1 FROM (SELECT count(*) AS n FROM system.nodes WHERE status = 'up') t WHERE n = {NODES}")
+    format!("SELECT count(*) FROM system.nodes HAVING count(*) >= {NODES} AND bool_and(status = 'up')")
 }
 
 /// Returns a row if live nodes hold all roles, and every node is a coordinator.

@@ -1,7 +1,9 @@
 //! TPC-H with tables in PostgreSQL and MariaDB: the results of all 22 queries are correct, and the SQL sent to each
 //! source is compared with a snapshot (`tests/sql/tpch/pushed.txt`; `GREYLAG_TEST_UPDATE=1` rewrites it).
 
+mod health;
 mod mysql_dates;
+mod restricted_edge;
 
 use std::{
     fmt::Write as _,

@@ -71,7 +71,7 @@ async fn hears(stolen: &Mesh, at: NodeId, tag: StreamTag) -> Result<()> {
 }
 
 /// The contents of all files in a folder.
-fn contents(dir: &Path) -> std::io::Result<Vec<u8>> {
+pub fn contents(dir: &Path) -> std::io::Result<Vec<u8>> {
     let mut all = Vec::new();
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();

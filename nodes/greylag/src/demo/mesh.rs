@@ -165,7 +165,7 @@ impl DemoMesh {
         let tables: usize = placed.iter().map(|p| p.tables.len()).sum();
         let edges: usize = placed.iter().map(|p| (p.spec.replicas as usize).min(self.processes.len())).sum();
         let seen = format!(
-            "SELECT 1 FROM (SELECT count(*) AS n FROM system.tables WHERE error IS NULL) t, \
+            "SELECT 1 FROM (SELECT count(*) AS n FROM system.tables WHERE error IS NULL AND kind = 'table') t, \
              (SELECT count(*) AS n FROM system.actors WHERE name LIKE 'edge/%' AND state = 'running') a \
              WHERE t.n >= {tables} AND a.n >= {edges}"
         );

@@ -1,8 +1,9 @@
 //! `greylag demo`: three node processes form a mesh by themselves on generated TPC-H data, spread over several kinds of
 //! sources, and run all 22 queries. An edge is killed during queries. Every result is compared row by row with
-//! single-process DataFusion over the same data.
+//! single-process DataFusion over the same data. One source is read through a restricted edge, a fourth process.
 
 mod audit_trail;
+mod edge;
 mod governance;
 mod hostile;
 mod kill;
@@ -13,6 +14,7 @@ mod report;
 mod split;
 mod tour;
 
+pub use edge::configure_edge;
 pub use mesh::{DemoMesh, first_integer, texts};
 pub use processes::{NodeProcess, configurations, free_port};
 pub use split::{Databases, Placed, generate, split};
@@ -107,7 +109,7 @@ pub async fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
                 Some(Tour::Governance) => governance::run(&dir, &mut report).await.map(|code| (None, code)),
                 Some(Tour::Hostile) => hostile::run(&dir, scale, &mut report).await.map(|code| (None, code)),
                 Some(Tour::Chaos) => tour::run(&dir, scale, &mut report).await.map(|code| (None, code)),
-                None => play(scale, &dir, &databases, &mut report).await.map(|(mesh, code)| (Some(mesh), code)),
+                None => play(scale, &dir, &databases, &mut report).await.map(|(mesh, edge, code)| (Some((mesh, edge)), code)),
             }
         } => played,
         _ = tokio::signal::ctrl_c() => {
@@ -120,7 +122,7 @@ pub async fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     };
     let (mesh, code) = played?;
     // At the prompt, Ctrl-C cancels the statement.
-    if let Some(mut mesh) = mesh.filter(|_| !args.headless) {
+    if let Some((mut mesh, _edge)) = mesh.filter(|_| !args.headless) {
         tokio::select! {
             stayed = stay(&mut mesh) => stayed?,
             _ = hung_up.recv() => return Ok(ExitCode::from(129)),
@@ -135,9 +137,9 @@ async fn play(
     dir: &std::path::Path,
     databases: &Databases,
     report: &mut Report,
-) -> anyhow::Result<(DemoMesh, ExitCode)> {
+) -> anyhow::Result<(DemoMesh, NodeProcess, ExitCode)> {
     report.step("generating TPC-H");
-    let placed = split(dir, databases)?;
+    let mut placed = split(dir, databases)?;
     generate(dir, &placed, databases, scale, |source, table| report.detail(&format!("{source}: {table}"))).await?;
     let reference = Reference::new(scale)?;
     report.done();
@@ -145,11 +147,15 @@ async fn play(
     report.step("starting three nodes");
     let (mut mesh, formed) = DemoMesh::start(dir, databases).await?;
     report.detail(&format!("formed in {} ms", formed.as_millis()));
+    let nodes = mesh.up().await?;
+    report.done();
+
+    report.step("adding an edge that may only serve `shop`, and only dials out");
+    let edge = mesh.start_edge(&mut placed, "shop").await?;
     mesh.apply(&placed).await?;
     report.done();
 
-    let mut outcome =
-        Outcome { nodes: mesh.up().await?, formed_ms: formed.as_millis().try_into()?, ..Outcome::default() };
+    let mut outcome = Outcome { nodes, formed_ms: formed.as_millis().try_into()?, ..Outcome::default() };
     report.step("22 queries against single-process DataFusion");
     for query in tpch::queries() {
         let expected = reference.answer(query.sql).await?;
@@ -179,7 +185,7 @@ async fn play(
 
     println!("{}", serde_json::to_string(&outcome)?);
     let held = outcome.held() && killed.failed == 0;
-    Ok((mesh, if held { ExitCode::SUCCESS } else { ExitCode::FAILURE }))
+    Ok((mesh, edge, if held { ExitCode::SUCCESS } else { ExitCode::FAILURE }))
 }
 
 /// Keeps the mesh running, with a prompt on the first node's server.

@@ -39,6 +39,11 @@ impl NodeProcess {
         self
     }
 
+    /// Prepares another node with the same binary and environment.
+    pub(super) fn prepare_sibling(&self, config: NodeConfig) -> anyhow::Result<Self> {
+        Ok(Self::prepare(config, &self.binary)?.with_environment(self.environment.clone()))
+    }
+
     pub fn running(&self) -> bool {
         self.child.is_some()
     }

@@ -72,9 +72,10 @@ pub async fn run(dir: &Path, scale: f64, report: &mut Report) -> anyhow::Result<
     let reference = Reference::new(scale)?;
     report.done();
 
-    report.step("starting five nodes");
+    report.step("starting five nodes, and a restricted edge for PostgreSQL");
     let (mut mesh, formed) = DemoMesh::start_of(dir, NODES, &databases, &std::env::current_exe()?).await?;
     report.detail(&format!("formed in {} ms", formed.as_millis()));
+    let _edge = mesh.start_edge(&mut placed, "pg").await?;
     mesh.apply(&placed).await?;
     report.done();
 
