@@ -3,6 +3,7 @@
 
 mod health;
 mod mysql_dates;
+mod postgres_accounts;
 mod restricted_edge;
 
 use std::{

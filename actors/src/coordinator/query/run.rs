@@ -178,7 +178,7 @@ impl SubqueryOpener for Opener {
         // One that waited for its reader would keep the others from the snapshot, and the reader may wait for those.
         let one_by_one = snapshot.as_ref().is_some_and(|snapshot| snapshot.shared.one_by_one);
         let buffering = match run.delivery {
-            _ if one_by_one => Buffering::Spool,
+            _ if one_by_one && plan.in_snapshot.is_some() => Buffering::Spool,
             Delivery::Spooled => Buffering::Spool,
             Delivery::Streamed if plan.blocks_consumer => Buffering::Build,
             Delivery::Streamed => Buffering::Window { bytes: run.facts.ctx.limits.hold_back_bytes_max },

@@ -1,5 +1,9 @@
 //! The snapshots that one run of a plan reads: one of each source that it reads more than once, so that all rows of the
-//! source are of one moment. An edge takes and holds each for as long as the run lives.
+//! source are of one moment. An edge takes and holds each until its sub-queries have their rows.
+//!
+//! A snapshot that is read one by one may occupy its source's last connection, and its run may then wait for another
+//! database. So the run also reserves a connection, by a snapshot, at each database with an earlier name that it reads
+//! only once: resource ordering.
 //!
 //! INVARIANT: no sub-query of a run begins before the run has all its snapshots, and it takes them in the order of the
 //! sources' names. So no two runs wait for connections that the other one holds.
@@ -17,6 +21,7 @@ use greylag_protocol::{
     frame::{FrameKind, StreamTag},
     messages::edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, SharedSnapshot},
 };
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -46,6 +51,8 @@ const NO_EDGE_MAX: Duration = Duration::from_millis(NO_EDGE_MS * NO_EDGE_PAUSES_
 const OUTAGE_MAX: Duration = Duration::from_millis(OUTAGE_MS_MAX);
 /// Longest wait for a source whose connections are all in use. Those who use them need nothing of this run.
 const QUEUE_MAX: Duration = Duration::from_secs(60);
+/// Kinds of sources whose snapshots occupy one of a limited number of connections.
+const SERVER_KINDS: [&str; 2] = ["postgres", "mysql"];
 
 /// A snapshot, and the edge that holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,39 +73,51 @@ impl Snapshot {
 }
 
 type Taken = Arc<BTreeMap<SourceName, Snapshot>>;
+/// What keeps each snapshot alive.
+type Guards = Arc<Mutex<BTreeMap<SourceName, Box<dyn Any + Send>>>>;
 
 /// The snapshots of one run. Dropping it gives them back.
 pub struct Snapshots {
     taken: Option<watch::Receiver<Option<Result<Taken>>>>,
     /// Sub-queries that may need them yet.
-    readers: BTreeSet<(u32, Option<Openings>)>,
-    holding: Option<TaskGuard>,
+    readers: BTreeMap<(u32, Openings), SourceName>,
+    guards: Guards,
+    _taking: Option<TaskGuard>,
 }
 
 impl Snapshots {
     /// Takes those that these sub-queries need; nothing is done if they need none.
     pub fn take(facts: &Arc<RunFacts>, subqueries: &[SubqueryPlan]) -> Self {
-        let sources: BTreeSet<SourceName> =
+        let shared: BTreeSet<SourceName> =
             subqueries.iter().filter(|s| s.in_snapshot.is_some()).map(|s| s.source.clone()).collect();
-        if sources.is_empty() {
-            return Self::none();
-        }
-        let (tell, taken) = watch::channel(None);
-        let holding = TaskGuard::control(hold(facts.clone(), sources, tell));
-        let readers = subqueries.iter().filter(|s| s.in_snapshot.is_some()).map(|s| (s.ordinal, s.in_snapshot));
-        Self { taken: Some(taken), readers: readers.collect(), holding: Some(holding) }
+        let Some(last) = shared.last() else { return Self::none() };
+        let state = facts.ctx.mesh.state();
+        let is_server =
+            |name: &SourceName| state.sources.get(name).is_some_and(|s| SERVER_KINDS.contains(&s.spec.kind.as_str()));
+        let readers: BTreeMap<_, _> = subqueries
+            .iter()
+            .filter(|s| s.in_snapshot.is_some() || (s.source < *last && is_server(&s.source)))
+            .map(|s| ((s.ordinal, s.in_snapshot.unwrap_or(Openings::Once)), s.source.clone()))
+            .collect();
+        let ((tell, taken), guards) = (watch::channel(None), Guards::default());
+        let (facts, sources, kept) = (facts.clone(), readers.values().cloned().collect(), guards.clone());
+        let taking = TaskGuard::control(async move {
+            tell.send_replace(Some(take_all(&facts, sources, &shared, &kept).await));
+        });
+        Self { taken: Some(taken), readers, guards, _taking: Some(taking) }
     }
 
     pub fn none() -> Self {
-        Self { taken: None, readers: BTreeSet::new(), holding: None }
+        Self { taken: None, readers: BTreeMap::new(), guards: Guards::default(), _taking: None }
     }
 
-    /// A sub-query has all its rows. With the last of them the snapshots are given back, however long the run computes
-    /// and its client reads.
+    /// A sub-query has all its rows. With the last one of a source its snapshot is given back, however long the run
+    /// computes and its client reads.
     pub fn has_read(&mut self, ordinal: u32) {
-        self.readers.remove(&(ordinal, Some(Openings::Once)));
-        if self.readers.is_empty() {
-            self.holding = None;
+        if let Some(source) = self.readers.remove(&(ordinal, Openings::Once))
+            && !self.readers.values().any(|other| *other == source)
+        {
+            self.guards.lock().remove(&source);
         }
     }
 
@@ -124,25 +143,29 @@ impl SnapshotReader {
     }
 }
 
-/// Takes the snapshots, and holds them until it is dropped.
-async fn hold(facts: Arc<RunFacts>, sources: BTreeSet<SourceName>, tell: watch::Sender<Option<Result<Taken>>>) {
-    let (mut taken, mut held) = (BTreeMap::new(), Vec::new());
+/// Takes a snapshot of each source. Those that are not `shared` are reservations, and kept only if they are needed.
+async fn take_all(
+    facts: &RunFacts,
+    sources: BTreeSet<SourceName>,
+    shared: &BTreeSet<SourceName>,
+    guards: &Guards,
+) -> Result<Taken> {
+    let mut all = Vec::new();
     for source in sources {
-        match take(&facts, &source).await {
-            Ok(Some((snapshot, holding))) => {
-                taken.insert(source, snapshot);
-                held.push(holding);
-            }
-            Ok(None) => tracing::info!(query = %facts.query, %source, "the source has no snapshot to share"),
-            Err(error) => {
-                tell.send_replace(Some(Err(error.of_source(source))));
-                return;
-            }
+        match take(facts, &source).await.map_err(|error| error.of_source(source.clone()))? {
+            Some(held) => all.push((source, held)),
+            None => tracing::info!(query = %facts.query, %source, "the source has no snapshot to share"),
         }
     }
-    tell.send_replace(Some(Ok(Arc::new(taken))));
-    std::future::pending::<()>().await;
-    drop(held);
+    let (mut taken, mut occupies_later) = (BTreeMap::new(), false);
+    for (source, (snapshot, guard)) in all.into_iter().rev() {
+        if shared.contains(&source) || (occupies_later && snapshot.shared.one_by_one) {
+            occupies_later |= snapshot.shared.one_by_one;
+            guards.lock().insert(source.clone(), guard);
+            taken.insert(source, snapshot);
+        }
+    }
+    Ok(Arc::new(taken))
 }
 
 type Held = (Snapshot, Box<dyn Any + Send>);

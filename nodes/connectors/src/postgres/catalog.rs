@@ -1,6 +1,9 @@
 //! Reads from `pg_catalog` what a PostgreSQL database offers: tables of every kind that the account may read, their
 //! columns, keys and estimates.
 //!
+//! Sizes, statistics and comments are optional: if a lock, a missing privilege or an encoding keeps the server from
+//! returning them, the tables are read without.
+//!
 //! INVARIANT: a column is reported as NOT NULL, and a set of columns as a key, only if the server itself enforces it
 //! for every row that a `SELECT` on the table returns. So foreign tables, views and parents of an inheritance tree have
 //! neither.
@@ -10,12 +13,14 @@ use std::collections::BTreeMap;
 use arrow::datatypes::Schema;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
-    schema::{Dialect, NativeColumn, SourceSchema, TableSchema},
+    schema::{Dialect, NativeColumn, RowGroups, SourceSchema, TableSchema},
 };
 
 use super::{
-    definition::DEFINITION,
+    definition::{DEFINITION, TREE},
+    held::{Held, REPEATABLE_READ},
     session::{Session, TextRow},
+    shared::can_export,
     types::{MONEY_DIGITS, NO_MODIFIER, PgType, Scalar, field},
 };
 use crate::server::comment;
@@ -31,23 +36,40 @@ const COMPOSITE: &str = "composite ";
 const NUMERIC_MODIFIER_BASE: i32 = ((MONEY_DIGITS as i32) << 16) + 4;
 /// Oid of the collation `default`: the database's own.
 const DEFAULT_COLLATION: &str = "100";
+/// Oid of the access method `heap`.
+const HEAP: u32 = 2;
+/// Partitions are listed only if they have at most so many columns together, so that the schema fits into a message.
+const PARTITION_COLUMNS_MAX: u32 = 50_000;
+/// Marks a table that cannot be read in parts.
+const ONE_PIECE: RowGroups = RowGroups { count: 1, digest: 0 };
 
+/// No view or function of the account runs here, so its settings need not apply.
+const SETTINGS: &str = "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL DateStyle = 'ISO, YMD'; \
+    SET LOCAL quote_all_identifiers = off; SET LOCAL jit = off; SET LOCAL statement_timeout = '30s'; \
+    SET LOCAL lock_timeout = '250ms'";
 const FACTS: &str = "SELECT current_setting('server_version'), current_setting('server_encoding'), \
     coalesce(to_jsonb(d)->>'datlocprovider', 'c'), d.datcollate FROM pg_database d WHERE d.datname = current_database()";
 
-/// Kinds of relations: ordinary, partitioned and foreign tables, views, materialised views. Partitions are read
-/// through their parent.
-const READABLE: &str = "c.relkind IN ('r', 'p', 'f', 'v', 'm') AND NOT c.relispartition \
+/// Kinds of relations: ordinary, partitioned and foreign tables, views, materialised views.
+const READABLE: &str = "c.relkind IN ('r', 'p', 'f', 'v', 'm') \
     AND has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT')";
 
 /// Reads the whole catalog. `schemas` are exposed in the order given; `source.table` refers to the first. `explicit`
 /// says that they are configured, so each must exist.
 pub(super) async fn read(
-    session: &mut Session,
+    mut held: Held,
     source: &SourceName,
     schemas: &[String],
     explicit: bool,
 ) -> Result<SourceSchema> {
+    let reads_parts = can_export(&held);
+    let facts = held.begin(REPEATABLE_READ, &format!("{SETTINGS}; {FACTS}")).await?;
+    let facts = facts.first().ok_or_else(|| MeshError::internal("pg_database has no row for this database"))?;
+    let session = held.session()?;
+    if text(facts, 1) == "SQL_ASCII" {
+        // Otherwise the server refuses a whole result for one byte that is not UTF-8.
+        session.text_rows("SET LOCAL client_encoding = SQL_ASCII").await?;
+    }
     let names = schemas.iter().map(|name| literal(name)).collect::<Vec<_>>().join(", ");
     if explicit {
         let sql = format!(
@@ -59,26 +81,28 @@ pub(super) async fn read(
             return Err(MeshError::new(ErrorCode::InvalidResource, message));
         }
     }
-    let facts = session.text_rows(FACTS).await?;
-    let facts = facts.first().ok_or_else(|| MeshError::internal("pg_database has no row for this database"))?;
     let database = DatabaseFacts {
         order_survives_encoding: matches!(text(facts, 1), "UTF8" | "SQL_ASCII"),
         collation_is_binary: collation_is_binary(text(facts, 2), text(facts, 3)),
     };
     let mut tables = BTreeMap::new();
-    for row in session.text_rows(&tables_sql(&names)).await? {
-        tables.insert(text(&row, 0).to_owned(), Building::new(&row));
+    let listed = select_relations(session, &names).await?;
+    for row in read_rows(session, |is_detailed| tables_sql(&listed, is_detailed)).await? {
+        if is_utf8(text(&row, 2)) {
+            tables.insert(text(&row, 0).to_owned(), Building::new(&row, reads_parts));
+        }
     }
-    for row in session.text_rows(&columns_sql(&names)).await? {
-        if let Some(table) = tables.get_mut(text(&row, 0)) {
+    for row in read_rows(session, |is_detailed| columns_sql(&listed, is_detailed)).await? {
+        if let Some(table) = tables.get_mut(text(&row, 0)).filter(|_| is_utf8(text(&row, 1))) {
             table.column(&row, &database);
         }
     }
-    for row in session.text_rows(&keys_sql(&names)).await? {
+    for row in session.text_rows(&keys_sql(&listed)).await? {
         if let Some(table) = tables.get_mut(text(&row, 0)) {
             table.key_column(&row);
         }
     }
+    session.end_transaction().await?;
     let mut tables: Vec<TableSchema> = tables.into_values().map(Building::finish).collect();
     tables.sort_by(|a, b| (&a.schema, &a.name).cmp(&(&b.schema, &b.name)));
     Ok(SourceSchema {
@@ -89,6 +113,29 @@ pub(super) async fn read(
         default_schema: schemas.first().cloned().unwrap_or_default(),
         tables,
     })
+}
+
+/// SQL for whether the relation `c` in the schema `n` is listed.
+async fn select_relations(session: &mut Session, schemas: &str) -> Result<String> {
+    let readable = format!("n.nspname IN ({schemas}) AND {READABLE}");
+    let too_many = format!(
+        "SELECT 1 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relispartition AND {readable} \
+         HAVING sum(c.relnatts) > {PARTITION_COLUMNS_MAX}"
+    );
+    Ok(if session.text_rows(&too_many).await?.is_empty() { readable } else { readable + " AND NOT c.relispartition" })
+}
+
+/// Runs a query with its optional details, or else without.
+async fn read_rows(session: &mut Session, write_sql: impl Fn(bool) -> String) -> Result<Vec<TextRow>> {
+    match session.try_text_rows(&write_sql(true)).await? {
+        Some(rows) => Ok(rows),
+        None => session.text_rows(&write_sql(false)).await,
+    }
+}
+
+/// Whether a name has arrived unchanged, so that a sub-query can use it.
+fn is_utf8(name: &str) -> bool {
+    !name.contains(char::REPLACEMENT_CHARACTER)
 }
 
 struct DatabaseFacts {
@@ -107,25 +154,38 @@ fn collation_is_binary(provider: &str, collate: &str) -> bool {
     }
 }
 
-fn tables_sql(schemas: &str) -> String {
+fn tables_sql(listed: &str, is_detailed: bool) -> String {
+    let estimated = "l.relpages::int8 * current_setting('block_size')::int8";
+    // Measuring waits for whoever holds or awaits an exclusive lock.
+    let measured = format!(
+        "CASE WHEN l.oid IN (SELECT relation FROM pg_locks WHERE mode = 'AccessExclusiveLock' AND relation > 0) \
+         THEN {estimated} ELSE pg_relation_size(l.oid) END"
+    );
+    let (bytes, comment) =
+        if is_detailed { (measured.as_str(), "obj_description(c.oid, 'pg_class')") } else { (estimated, "NULL") };
+    // The last field says whether `ctid` can divide the table: column grants do not cover it, and only heaps have pages.
     format!(
         "SELECT c.oid, n.nspname, c.relname, c.relkind, c.relhassubclass, \
-            CASE c.relkind WHEN 'p' THEN p.rows ELSE c.reltuples::float8 END, \
-            CASE c.relkind WHEN 'p' THEN p.bytes WHEN 'r' THEN pg_relation_size(c.oid) \
-                WHEN 'm' THEN pg_relation_size(c.oid) END, \
-            {DEFINITION}, obj_description(c.oid, 'pg_class') \
+            CASE c.relkind WHEN 'p' THEN p.rows ELSE c.reltuples::float8 END, p.bytes, {DEFINITION}, {comment}, \
+            p.is_heap AND has_table_privilege(c.oid, 'SELECT') \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
-         LEFT JOIN LATERAL (SELECT sum(greatest(l.reltuples::float8, 0)) AS rows, sum(pg_relation_size(l.oid)) AS bytes \
-            FROM pg_partition_tree(c.oid) t JOIN pg_class l ON l.oid = t.relid \
-            WHERE t.isleaf AND l.relkind = 'r') p ON c.relkind = 'p' \
-         WHERE n.nspname IN ({schemas}) AND {READABLE}"
+         CROSS JOIN LATERAL (SELECT sum(greatest(l.reltuples::float8, 0)) FILTER (WHERE l.relkind = 'r') AS rows, \
+            sum({bytes}) FILTER (WHERE l.relkind IN ('r', 'm') AND (c.relkind = 'p' OR l.oid = c.oid)) AS bytes, \
+            bool_and(l.relkind = 'p' OR l.relam = {HEAP}) AS is_heap FROM pg_class l WHERE l.oid = ANY ({TREE})) p \
+         WHERE {listed}"
     )
 }
 
 /// Types whose least and greatest values are numbers.
 const RANGED: &str = "'int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'date'::regtype";
 
-fn columns_sql(schemas: &str) -> String {
+/// Has the columns of `pg_stats`, and needs no privilege on it.
+const NO_STATISTICS: &str = "(SELECT '' AS schemaname, '' AS tablename, '' AS attname, false AS inherited, \
+    0 AS n_distinct, 0 AS null_frac, NULL AS histogram_bounds, NULL AS most_common_vals WHERE false)";
+
+fn columns_sql(listed: &str, is_detailed: bool) -> String {
+    let (statistics, comment) =
+        if is_detailed { ("pg_stats", "col_description(c.oid, a.attnum)") } else { (NO_STATISTICS, "NULL") };
     let money = "'money'::regtype, 'money[]'::regtype";
     format!(
         "WITH RECURSIVE resolved(oid, base, modifier) AS ( \
@@ -139,31 +199,31 @@ fn columns_sql(schemas: &str) -> String {
             a.attnotnull AND NOT EXISTS (SELECT FROM pg_constraint k WHERE k.conrelid = c.oid AND k.contype = 'n' \
                 AND NOT k.convalidated AND k.conkey = ARRAY[a.attnum]), \
             a.attcollation, coalesce(to_jsonb(l)->>'collprovider', 'c'), l.collcollate, b.typlen, s.n_distinct, \
-            col_description(c.oid, a.attnum), s.null_frac, v.least, v.greatest \
+            {comment}, s.null_frac, v.least, v.greatest \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped \
          JOIN resolved r ON r.oid = a.atttypid JOIN pg_type b ON b.oid = r.base \
          CROSS JOIN LATERAL (SELECT CASE WHEN a.atttypmod >= 0 THEN a.atttypmod ELSE r.modifier END) m(modifier) \
          LEFT JOIN pg_collation l ON l.oid = a.attcollation \
-         LEFT JOIN pg_stats s ON s.schemaname = n.nspname AND s.tablename = c.relname AND s.attname = a.attname \
+         LEFT JOIN {statistics} s ON s.schemaname = n.nspname AND s.tablename = c.relname AND s.attname = a.attname \
             AND s.inherited = (c.relkind = 'p') \
          LEFT JOIN LATERAL (SELECT min(day) AS least, max(day) AS greatest FROM ( \
             SELECT CASE WHEN r.base = 'date'::regtype THEN value::date - '1970-01-01'::date ELSE value::int8 END \
             FROM unnest(CASE WHEN r.base IN ({RANGED}) AND a.attndims = 0 \
                 THEN s.histogram_bounds::text::text[] || s.most_common_vals::text::text[] END) b(value) \
             WHERE value NOT LIKE '%infinity') known(day)) v ON true \
-         WHERE n.nspname IN ({schemas}) AND {READABLE} AND has_column_privilege(c.oid, a.attnum, 'SELECT') \
+         WHERE {listed} AND has_column_privilege(c.oid, a.attnum, 'SELECT') \
          ORDER BY c.oid, a.attnum"
     )
 }
 
-fn keys_sql(schemas: &str) -> String {
+fn keys_sql(listed: &str) -> String {
     format!(
         "SELECT c.oid, i.indexrelid, i.indisprimary, a.attname \
          FROM pg_index i JOIN pg_class c ON c.oid = i.indrelid JOIN pg_namespace n ON n.oid = c.relnamespace \
          CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY k(attnum, position) \
          JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = k.attnum \
-         WHERE n.nspname IN ({schemas}) AND {READABLE} AND c.relkind IN ('r', 'p') \
+         WHERE {listed} AND c.relkind IN ('r', 'p') \
             AND i.indisunique AND i.indisvalid AND NOT i.indisexclusion \
             AND i.indpred IS NULL AND i.indexprs IS NULL AND k.position <= i.indnkeyatts \
          ORDER BY c.oid, NOT i.indisprimary, i.indexrelid, k.position"
@@ -180,6 +240,7 @@ struct Building {
     /// The planner's estimate; negative if there is none.
     rows: f64,
     bytes: Option<u64>,
+    has_parts: bool,
     fields: Vec<arrow::datatypes::Field>,
     native: Vec<NativeColumn>,
     unsupported: Vec<(String, String)>,
@@ -197,7 +258,7 @@ enum Kind {
 }
 
 impl Building {
-    fn new(row: &TextRow) -> Self {
+    fn new(row: &TextRow, reads_parts: bool) -> Self {
         let has_children = text(row, 4) == "t";
         let kind = match text(row, 3) {
             "p" => Kind::Enforced,
@@ -212,6 +273,7 @@ impl Building {
             kind,
             rows: text(row, 5).parse().unwrap_or(-1.0),
             bytes: text(row, 6).parse().ok(),
+            has_parts: reads_parts && text(row, 9) == "t",
             fields: Vec::new(),
             native: Vec::new(),
             unsupported: Vec::new(),
@@ -291,7 +353,7 @@ impl Building {
             unique,
             rows,
             bytes: self.bytes,
-            row_groups: None,
+            row_groups: (!self.has_parts).then_some(ONE_PIECE),
             definition: self.definition,
             unsupported: self.unsupported,
             comment: self.comment,
@@ -300,13 +362,18 @@ impl Building {
 }
 
 /// A field of a row; empty if it is NULL or missing.
-fn text(row: &TextRow, index: usize) -> &str {
+pub(super) fn text(row: &TextRow, index: usize) -> &str {
     row.get(index).and_then(|field| field.as_deref()).unwrap_or_default()
 }
 
-/// As a string literal under `standard_conforming_strings`.
+/// As a string literal, whatever `standard_conforming_strings` is.
 pub(super) fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
+    let prefix = if text.contains('\\') { "E" } else { "" };
+    format!("{prefix}'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+pub(super) fn identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 #[cfg(test)]
@@ -329,6 +396,6 @@ mod tests {
 
     #[test]
     fn literals_are_closed() {
-        assert_eq!(literal("a'b\\"), "'a''b\\'");
+        assert_eq!(literal("a'b\\"), r"E'a''b\\'");
     }
 }

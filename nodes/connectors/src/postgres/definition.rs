@@ -10,20 +10,22 @@ use greylag_protocol::{ErrorCode, MeshError, Result};
 
 use super::{
     catalog::literal,
+    qualify::qualify_names,
     session::{Session, TextRow},
 };
 
-/// SQL for the definition of the relation `c`. Begins with its oid.
-pub(super) const DEFINITION: &str = "concat_ws('/', c.oid, c.relkind, c.relhassubclass, \
-    (SELECT coalesce(sum(a.xmin::text::int8), 0) FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0), \
-    (SELECT coalesce(sum(i.xmin::text::int8 + i.indexrelid::int8), 0) FROM pg_index i WHERE i.indrelid = c.oid))";
+/// SQL for the definition of the relation `c`. Begins with its oid. It runs with the account's search path, so it
+/// qualifies the names that [`qualify_names`] does not.
+pub(super) const DEFINITION: &str = "pg_catalog.concat_ws('/', c.oid, c.relkind, c.relhassubclass, \
+    (SELECT coalesce(sum(a.xmin::text::bigint), 0) FROM pg_catalog.pg_attribute a \
+        WHERE a.attrelid = c.oid AND a.attnum > 0), \
+    (SELECT coalesce(sum(i.xmin::text::bigint + i.indexrelid::bigint), 0) FROM pg_catalog.pg_index i \
+        WHERE i.indrelid = c.oid))";
 
-/// SQL for whether the relation `c` was rewritten or truncated after the current snapshot was taken. The snapshot would
-/// see it as empty.
-const REWRITTEN: &str = "CASE c.relkind WHEN 'r' THEN pg_relation_filenode(c.oid) <> c.relfilenode \
-    WHEN 'm' THEN pg_relation_filenode(c.oid) <> c.relfilenode \
-    WHEN 'p' THEN EXISTS (SELECT FROM pg_partition_tree(c.oid) p JOIN pg_class l ON l.oid = p.relid \
-        WHERE l.relkind = 'r' AND pg_relation_filenode(l.oid) <> l.relfilenode) END";
+/// SQL for the oids of the relation `c` and its descendants, as an array. `pg_partition_tree` would lock them.
+pub(super) const TREE: &str = "ARRAY(WITH RECURSIVE tree(oids) AS (SELECT ARRAY[c.oid] \
+    UNION ALL SELECT ARRAY(SELECT h.inhrelid FROM pg_catalog.pg_inherits h WHERE h.inhparent = ANY (tree.oids)) \
+    FROM tree WHERE c.relhassubclass AND tree.oids <> '{}') SELECT pg_catalog.unnest(oids) FROM tree)";
 
 /// The table definitions that a plan was made with.
 #[derive(Debug, Clone, Default)]
@@ -43,13 +45,32 @@ impl Definitions {
         self.known.is_empty()
     }
 
-    /// The parameters of [`statement`].
-    pub(super) fn parameters(&self) -> [String; 2] {
-        let oids: Vec<&str> = self.known.iter().filter_map(|definition| definition.split('/').next()).collect();
-        [format!("{{{}}}", oids.join(",")), self.in_snapshot.to_string()]
+    /// The name under which [`Self::statement`] is prepared.
+    pub(super) fn statement_name(&self) -> &'static str {
+        if self.in_snapshot { "greylag_definitions_in_snapshot" } else { "greylag_definitions" }
     }
 
-    /// Checks the result of [`statement`]. GL3015 if a table has changed, GL3014 if it cannot be read in this snapshot.
+    /// SQL that returns the definitions of the tables. In a snapshot also whether one was rewritten or truncated since:
+    /// the snapshot would see it as empty.
+    pub(super) fn statement(&self) -> String {
+        let rewritten = format!(
+            ", bool_or((SELECT bool_or(pg_catalog.pg_relation_filenode(l.oid) <> l.relfilenode) \
+             FROM pg_catalog.pg_class l WHERE l.oid = ANY ({TREE}) AND l.relkind IN ('r', 'm')))"
+        );
+        qualify_names(&format!(
+            "SELECT pg_catalog.string_agg({DEFINITION}, ' '){} \
+             FROM pg_catalog.pg_class c WHERE c.oid = ANY ($1::pg_catalog.oid[])",
+            if self.in_snapshot { &rewritten } else { "" }
+        ))
+    }
+
+    /// The parameter of [`Self::statement`].
+    pub(super) fn oids(&self) -> String {
+        let oids: Vec<&str> = self.known.iter().filter_map(|definition| definition.split('/').next()).collect();
+        format!("{{{}}}", oids.join(","))
+    }
+
+    /// Checks the result of the statement. GL3015 if a table has changed, GL3014 if it cannot be read in this snapshot.
     pub(super) fn check(&self, row: &TextRow) -> Result<()> {
         let now = row.first().and_then(|field| field.as_deref()).unwrap_or_default();
         if now.split(' ').collect::<BTreeSet<_>>() != self.known.iter().map(String::as_str).collect::<BTreeSet<_>>() {
@@ -65,20 +86,10 @@ impl Definitions {
 
     /// Replaces the error of a sub-query if its tables have changed.
     pub(super) async fn explain(&self, error: MeshError, session: &mut Session) -> MeshError {
-        let [oids, in_snapshot] = self.parameters().map(|parameter| literal(&parameter));
-        let sql = statement().replace("$1", &oids).replace("$2", &in_snapshot);
+        let sql = self.statement().replace("$1", &literal(&self.oids()));
         let changed = session.text_rows(&sql).await.ok().and_then(|rows| self.check(rows.first()?).err());
         changed.unwrap_or(error)
     }
-}
-
-/// SQL that returns the definitions of the tables with these oids and, if requested, whether one was rewritten.
-pub(super) fn statement() -> String {
-    format!(
-        "SELECT coalesce(string_agg({DEFINITION}, ' '), ''), \
-            coalesce(bool_or(CASE WHEN $2::bool THEN {REWRITTEN} END), false) \
-         FROM pg_class c WHERE c.oid = ANY ($1::oid[])"
-    )
 }
 
 #[cfg(test)]
@@ -89,7 +100,7 @@ mod tests {
     #[test]
     fn any_difference_is_a_change() {
         let known = Definitions::new(&["7/r/f/1/2".into(), String::new(), "9/r/f/3/4".into()], true);
-        assert_eq!(known.parameters(), ["{7,9}", "true"]);
+        assert_eq!(known.oids(), "{7,9}");
         let check = |now: &str, rewritten: &str| {
             known.check(&vec![Some(now.into()), Some(rewritten.into())]).err().map(|error| error.code)
         };

@@ -1,7 +1,7 @@
 //! Maps PostgreSQL errors to mesh errors.
 //!
 //! INVARIANT: no message carries a row's value. PostgreSQL quotes values in messages of some classes; of those, only
-//! the SQLSTATE is reported.
+//! the SQLSTATE and its meaning are reported.
 
 use std::io;
 
@@ -44,13 +44,41 @@ impl ServerError {
             "40001" | "40P01" | "55P03" | "57P01" | "57P02" | "57P03" | "57P04" | "57P05" => {
                 ErrorCode::SourceUnreachable
             }
-            // A protocol violation by this client would repeat.
-            "08P01" => ErrorCode::SourceRefused,
+            "08P01" => self.classify_pooler_error(),
             state if state.starts_with("08") || state.starts_with("53") => ErrorCode::SourceUnreachable,
             state if state.starts_with("22") => ErrorCode::Execution,
             _ => ErrorCode::SourceRefused,
         };
         MeshError::new(code, self.text())
+    }
+
+    /// For an error before any row was read, whose message can therefore be shown.
+    pub(super) fn to_start_up_error(&self) -> MeshError {
+        let code = match self.to_mesh().code {
+            ErrorCode::Execution => ErrorCode::SourceRefused,
+            code => code,
+        };
+        let advice = match self.sqlstate.as_str() {
+            "28P01" => "; check user and password, and that the password has not expired (`VALID UNTIL`)",
+            "28000" => "; check the role, `pg_hba.conf`, and whether the server requires TLS (option `tls`)",
+            "53300" => "; raise the server's limit, or lower option `connections_max`",
+            "22023" | "42704" | "42602" | "55P02" => "; see the URL's parameter `options`",
+            _ => "",
+        };
+        MeshError::new(code, format!("PostgreSQL: {} (SQLSTATE {}){advice}", self.message, self.sqlstate))
+    }
+
+    /// PgBouncer reports all its own errors as `08P01`, so only the text tells a passing one.
+    fn classify_pooler_error(&self) -> ErrorCode {
+        let says = |words: &[&str]| words.iter().any(|word| self.message.contains(word));
+        if says(&["query_wait_timeout", "no more connections"]) {
+            ErrorCode::SourceBusy
+        } else if says(&["server conn", "server login", "cannot connect", "shutting down", "login_timeout"]) {
+            ErrorCode::SourceUnreachable
+        } else {
+            // A wrong password, or a protocol violation by this client, would repeat.
+            ErrorCode::SourceRefused
+        }
     }
 
     fn text(&self) -> String {
@@ -60,8 +88,29 @@ impl ServerError {
         if quotes_no_values {
             format!("PostgreSQL: {} (SQLSTATE {})", self.message, self.sqlstate)
         } else {
-            format!("PostgreSQL returned SQLSTATE {}", self.sqlstate)
+            format!("PostgreSQL returned SQLSTATE {}: {}", self.sqlstate, describe_state(&self.sqlstate))
         }
+    }
+}
+
+/// Stands in for a message that may quote a value.
+fn describe_state(sqlstate: &str) -> &'static str {
+    match sqlstate {
+        "21000" => "a sub-query returned more than one row",
+        "22001" => "a text is too long for its type",
+        "22003" => "a number is out of range",
+        "22007" | "22008" => "a date or time is invalid or out of range",
+        "22012" => "division by zero",
+        "22021" | "22P05" => {
+            "a text cannot be converted between the database's encoding and UTF-8; leave that column or value out"
+        }
+        "22P02" => "a text is not a valid value of its type",
+        state if state.starts_with("22") => "a value is invalid; see the server's log",
+        state if ["P0", "2F", "38", "39"].iter().any(|class| state.starts_with(class)) => {
+            "a function of a view or policy raised an error; see the server's log"
+        }
+        state if state.starts_with("HV") => "a foreign table cannot be read; see the server's log",
+        _ => "see the server's log",
     }
 }
 
@@ -113,7 +162,7 @@ mod tests {
     #[test]
     fn values_do_not_leak_through_messages() {
         let message = error("22P02", "invalid input syntax for type integer: \"4111-1111\"").message;
-        assert_eq!(message, "PostgreSQL returned SQLSTATE 22P02");
+        assert_eq!(message, "PostgreSQL returned SQLSTATE 22P02: a text is not a valid value of its type");
         assert!(error("42P01", "relation \"t\" does not exist").message.contains("relation \"t\""));
         assert!(!error("P0001", "card 4111").message.contains("4111"));
         assert!(!error("23505", "Key (card)=(4111)").message.contains("4111"));

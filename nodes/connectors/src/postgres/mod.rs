@@ -1,29 +1,44 @@
 //! Connector for PostgreSQL: reads tables of one database in the server's own binary format, directly into Arrow.
 //!
 //! It has its own client, which uses `postgres-protocol` only to encode messages and to authenticate: general clients
-//! allocate every row separately, which costs more than decoding it. It cannot write: sessions are read-only, and
+//! allocate every row separately, which costs more than decoding it. It cannot write: transactions are read-only, and
 //! statements other than queries are refused.
 //!
-//! Files: `target` (address and account), `session` (start-up), `wire` (frames), `statement` (runs a sub-query),
-//! `definition` (detects changed tables), `snapshot` (names what a transaction sees), `shared` (snapshots that several
-//! sub-queries read), `abandon` (cancelling), `decode` (rows to Arrow), `types`, `catalog` (the source's schema),
-//! `errors`.
+//! - What to connect to: `url`, `target`, `settings`, `passfile`.
+//! - Connecting: `failover`, `socket`, `encryption`, `authentication`, `session`, `setup` (detects poolers), `wire`.
+//! - Sharing connections: `connections`, `held` (one in use), `abandon` (cancelling).
+//! - A sub-query: `statement`, `qualify`, `definition` (detects changed tables), `snapshot` (names what a transaction
+//!   sees), `shared` (snapshots that several sub-queries read), `decode` (rows to Arrow), `errors`.
+//! - The source's schema: `catalog`, `types`.
 
 mod abandon;
+mod authentication;
 mod catalog;
+mod connections;
 mod decode;
 mod definition;
+mod encryption;
 mod errors;
+mod failover;
+mod held;
+mod passfile;
+mod qualify;
 mod session;
+mod settings;
+mod setup;
 mod shared;
 mod snapshot;
+mod socket;
 mod statement;
 mod target;
 mod types;
+mod url;
 mod wire;
 
 #[cfg(test)]
 mod live_test;
+#[cfg(test)]
+mod parsing_test;
 
 use std::{sync::Arc, time::Duration};
 
@@ -39,8 +54,15 @@ use greylag_protocol::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::{definition::Definitions, session::Session, shared::Holders, statement::Run, target::Target};
-use crate::server::{Expiry, Lease, Pool, Producer, ServerOptions, check_is_query, pump};
+use self::{
+    connections::Connections,
+    definition::Definitions,
+    held::{Held, READ_COMMITTED},
+    shared::Snapshots,
+    statement::Run,
+    target::Target,
+};
+use crate::server::{Expiry, Producer, ServerOptions, check_is_query, pump};
 
 /// Time for reading the schema, or for a ping.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(30);
@@ -49,9 +71,8 @@ const SCHEMA_DEFAULT: &str = "public";
 /// An opened PostgreSQL source. Connections are made when they are needed.
 pub struct PostgresConnector {
     source: SourceName,
-    target: Arc<Target>,
-    pool: Arc<Pool<Session>>,
-    holders: Arc<Holders>,
+    connections: Arc<Connections>,
+    snapshots: Arc<Snapshots>,
     schemas: Vec<String>,
     /// Whether the schemas are configured.
     schemas_explicit: bool,
@@ -70,18 +91,23 @@ struct View {
 
 impl View {
     /// Begins the transaction that the sub-query needs, if any. Returns the name of its snapshot.
-    async fn begin(&self, session: &mut Session) -> Result<Option<String>> {
-        match (&self.shared, &self.keyset) {
-            (None, None) => Ok(None),
-            (None, Some(keyset)) => snapshot::begin(session, keyset).await,
-            (Some(shared), keyset) => {
-                snapshot::import(session, shared).await?;
-                match keyset {
-                    Some(keyset) => snapshot::name_imported(session, shared, keyset).await,
-                    None => Ok(None),
-                }
-            }
+    async fn begin(&self, held: &mut Held) -> Result<Option<String>> {
+        // The connection of a pinned snapshot is in its transaction already.
+        if let Some(shared) = &self.shared
+            && !held.session()?.in_transaction
+        {
+            snapshot::import(held, shared).await?;
         }
+        let name = match &self.keyset {
+            Some(keyset) if self.shared.is_some() => snapshot::name_shared(held.session()?, keyset).await?,
+            Some(keyset) => snapshot::begin(held, keyset).await?,
+            None => None,
+        };
+        let session = held.session()?;
+        if session.profile.is_pooled && !session.in_transaction {
+            held.begin(READ_COMMITTED, "").await?;
+        }
+        Ok(name)
     }
 }
 
@@ -106,24 +132,25 @@ impl PostgresConnector {
 
     fn new(spec: &SourceSpec, options: &Options) -> Result<Self> {
         let server = ServerOptions::read(spec, options)?;
+        let connections = Connections::new(&spec.name, Target::new(&server)?, server.connections_max);
         let schemas_explicit = !server.schemas.is_empty();
         let schemas = if schemas_explicit { server.schemas } else { vec![SCHEMA_DEFAULT.to_owned()] };
-        let target = Arc::new(Target::new(spec, options)?);
-        Ok(Self {
-            source: spec.name.clone(),
-            holders: Holders::new(&spec.name, target.clone()),
-            target,
-            pool: Pool::new(&spec.name, server.connections_max),
-            schemas,
-            schemas_explicit,
-        })
+        Ok(Self { source: spec.name.clone(), connections, snapshots: Arc::default(), schemas, schemas_explicit })
     }
 
-    /// A working connection, idle or new.
-    async fn session(&self, wait: Duration) -> Result<(Lease<Session>, Session)> {
-        let lease = self.pool.lease(wait).await?;
-        let session = Session::idle_or_new(&lease, &self.target).await?;
-        Ok((lease, session))
+    /// A connection that can see `view`.
+    async fn acquire(&self, view: &View, wait: Duration) -> Result<Held> {
+        let Some(shared) = &view.shared else { return self.connections.acquire(wait).await };
+        if let Some(held) = self.snapshots.borrow_pinned(shared).await? {
+            return Ok(held);
+        }
+        self.connections.acquire(wait).await.map_err(|error| match error.code {
+            // The snapshot itself may have taken the server's last connection. The next one will be pinned.
+            ErrorCode::SourceBusy if self.connections.is_server_full() => {
+                MeshError::new(ErrorCode::SnapshotLost, error.message)
+            }
+            _ => error,
+        })
     }
 
     /// Starts a sub-query; with a `keyset`, on a named snapshot if possible.
@@ -132,15 +159,8 @@ impl PostgresConnector {
         let mut after_key = false;
         let mut expiry = Expiry::new(query.timeout, query.cancel.clone());
         let wait = expiry.left();
-        let (lease, mut session) = expiry.bound(self.session(wait)).await?;
-        let snapshot = match expiry.bound(view.begin(&mut session)).await {
-            Ok(snapshot) => snapshot,
-            Err(error) if error.code == ErrorCode::SnapshotLost => {
-                lease.put_back(session);
-                return Err(error);
-            }
-            Err(error) => return Err(error),
-        };
+        let mut held = expiry.bound(self.acquire(&view, wait)).await?;
+        let snapshot = expiry.bound(view.begin(&mut held)).await?;
         if let Some(keyset) = &view.keyset {
             let after = keyset.after.as_ref().filter(|after| snapshot.as_ref() == Some(&after.snapshot));
             after_key = after.is_some();
@@ -150,23 +170,20 @@ impl PostgresConnector {
             }
         }
         let statement = (&query, &view.definitions);
-        match statement::begin(self.target.clone(), lease, session, statement, expiry).await {
+        match statement::begin(held, statement, expiry).await {
             Ok((run, expiry)) => Ok(Started { run, expiry, snapshot, after_key }),
-            Err(error) => Err(self.explained(error, &view.definitions).await),
+            Err(error) => Err(self.explained(error, &view).await),
         }
     }
 
     /// Checks whether the server refused a sub-query because its tables have changed.
-    async fn explained(&self, error: MeshError, definitions: &Definitions) -> MeshError {
-        if error.code != ErrorCode::SourceRefused || definitions.is_empty() {
+    async fn explained(&self, error: MeshError, view: &View) -> MeshError {
+        if error.code != ErrorCode::SourceRefused || view.definitions.is_empty() {
             return error;
         }
-        let Ok((lease, mut session)) = self.session(CATALOG_TIMEOUT).await else { return error };
-        let error = definitions.explain(error, &mut session).await;
-        if !session.wire.is_owed() {
-            lease.put_back(session);
-        }
-        error
+        let Ok(mut held) = self.acquire(view, CATALOG_TIMEOUT).await else { return error };
+        let Ok(session) = held.session() else { return error };
+        view.definitions.explain(error, session).await
     }
 
     async fn run(&self, query: ConnectorQuery, view: View) -> Result<EdgeRows> {
@@ -189,29 +206,21 @@ impl PostgresConnector {
 #[async_trait]
 impl Connector for PostgresConnector {
     fn bounds(&self) -> Vec<Arc<Bound>> {
-        vec![self.pool.bound()]
+        vec![self.connections.pool.bound()]
     }
 
     async fn schema(&self) -> Result<SourceSchema> {
         let mut expiry = Expiry::new(CATALOG_TIMEOUT, CancellationToken::new());
         let read = expiry.bound(async {
-            let (lease, mut session) = self.session(CATALOG_TIMEOUT).await?;
-            let read = catalog::read(&mut session, &self.source, &self.schemas, self.schemas_explicit).await?;
-            lease.put_back(session);
-            Ok(read)
+            let held = self.connections.acquire(CATALOG_TIMEOUT).await?;
+            catalog::read(held, &self.source, &self.schemas, self.schemas_explicit).await
         });
         read.await.map_err(|error| error.of_source(self.source.clone()))
     }
 
     async fn ping(&self) -> Result<()> {
         let mut expiry = Expiry::new(CATALOG_TIMEOUT, CancellationToken::new());
-        let pinged = expiry.bound(async {
-            let (lease, mut session) = self.session(CATALOG_TIMEOUT).await?;
-            session.text_rows("SELECT 1").await?;
-            lease.put_back(session);
-            Ok(())
-        });
-        pinged.await.map_err(|error| error.of_source(self.source.clone()))
+        expiry.bound(self.connections.ping()).await.map_err(|error| error.of_source(self.source.clone()))
     }
 
     async fn query(&self, query: ConnectorQuery) -> Result<BatchStream> {
@@ -223,7 +232,7 @@ impl Connector for PostgresConnector {
     }
 
     async fn snapshot(&self) -> Result<Option<HeldSnapshot>> {
-        self.holders.take().await.map_err(|error| error.of_source(self.source.clone()))
+        self.snapshots.take(&self.connections).await.map(Some).map_err(|error| error.of_source(self.source.clone()))
     }
 
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {

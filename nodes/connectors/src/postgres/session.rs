@@ -1,196 +1,137 @@
-//! One authenticated, read-only session with a PostgreSQL server: start-up, settings, small catalog queries,
-//! cancelling.
-//!
-//! INVARIANT: a session runs with `default_transaction_read_only = on`, each statement on a snapshot of its own, an
-//! empty search path, UTC, and standard-conforming string literals, whatever the account's own defaults are.
+//! One authenticated connection to a PostgreSQL server or a pooler: start-up, small internal queries, cancelling.
 
 use bytes::BytesMut;
+use greylag_actors::limits::bounds::Taken;
 use greylag_protocol::{ErrorCode, MeshError, Result};
-use postgres_protocol::{
-    authentication::{
-        md5_hash,
-        sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256},
-    },
-    message::frontend,
+use postgres_protocol::message::frontend;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::Instant,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{
     errors::{self, ServerError},
+    setup::Profile,
+    socket::Route,
     target::Target,
     wire::{READY, Wire},
 };
-use crate::server::Lease;
 
 /// Maximum rows of one catalog query; more are refused, to bound memory.
 const CATALOG_ROWS_MAX: usize = 1_000_000;
-/// Settings that older servers refuse. The first is for version 14 or later: it detects a lost client within half a
-/// second, and does not go on computing for a node that died. With the second, for version 12 or later, the statement
-/// that compares definitions is planned once for each session, which halves its time. No other has parameters.
-const OPTIONAL: [&str; 2] =
-    ["SET client_connection_check_interval = '500ms'", "SET plan_cache_mode = force_generic_plan"];
-/// The settings of every session. The last statement returns the account's own time limit.
-const SETUP: &str = "SET default_transaction_read_only = on; \
-    SET default_transaction_isolation = 'read committed'; SET synchronize_seqscans = off; \
-    SET extra_float_digits = 3; SET TimeZone = 'UTC'; SET DateStyle = 'ISO, YMD'; SET IntervalStyle = 'postgres'; \
-    SET bytea_output = 'hex'; SET standard_conforming_strings = on; SET transform_null_equals = off; \
-    SET search_path = pg_catalog; SHOW statement_timeout";
-
-/// Marks a session whose time limit has to be set before the next statement.
-const TIMEOUT_UNKNOWN: u64 = u64::MAX;
 
 /// Fields of a row as text, `None` for NULL.
 pub(super) type TextRow = Vec<Option<String>>;
 
 pub(super) struct Session {
     pub wire: Wire,
-    /// Index into the target's endpoints, for cancelling.
-    endpoint: usize,
-    process_id: i32,
-    secret_key: i32,
-    /// The server's time limit now in force, milliseconds.
-    pub timeout_ms: u64,
-    /// The account's own limit, milliseconds; 0 if it has none.
-    pub own_timeout_ms: u64,
+    pub key: CancelKey,
+    pub opened: Instant,
+    /// The server's major version, if it has announced one.
+    pub version: Option<u32>,
+    pub profile: Profile,
+    /// The time limit that was set for the session, milliseconds, if it is known.
+    pub timeout_ms: Option<u64>,
     /// Whether a transaction is open.
     pub in_transaction: bool,
-    /// Whether the statement that compares definitions has been prepared.
-    pub compares: bool,
+    /// Names of the statements that are known to be prepared.
+    pub prepared: Vec<&'static str>,
+    /// Counts this session among those of its source.
+    pub counted: Option<Taken>,
+    /// Set while a pooler has assigned a server process to this session's transaction.
+    pub assigned: Option<Taken>,
+}
+
+pub(super) struct CancelKey {
+    route: Route,
+    pub process_id: i32,
+    secret: i32,
 }
 
 impl Session {
-    /// A working session: idle in the pool, or new.
-    pub(super) async fn idle_or_new(lease: &Lease<Self>, target: &Target) -> Result<Self> {
-        while let Some(mut session) = lease.take_idle() {
-            if session.wire.is_quiet().await {
-                return Ok(session);
-            }
-        }
-        Self::connect(target).await
-    }
-
-    /// Connects to the first endpoint that accepts.
-    pub(super) async fn connect(target: &Target) -> Result<Self> {
-        let mut failure = None;
-        for endpoint in 0..target.endpoint_count() {
-            match Self::connect_to(target, endpoint).await {
-                Ok(session) => return Ok(session),
-                Err(error) => _ = failure.get_or_insert(error),
-            }
-        }
-        Err(failure.unwrap_or_else(|| MeshError::internal("a PostgreSQL source has no endpoint")))
-    }
-
-    async fn connect_to(target: &Target, endpoint: usize) -> Result<Self> {
-        let wire = Wire::new(target.dial(endpoint).await?);
+    /// Connects and authenticates.
+    pub(super) async fn open(target: &Target, route: Route) -> Result<Self> {
+        let (stream, certificate) = route.dial(target).await?;
+        let mut wire = Wire::new(stream);
+        // Poolers keep these apart for each client.
+        let parameters = [
+            ("user", target.account.user.as_str()),
+            ("database", target.account.database.as_str()),
+            ("client_encoding", "UTF8"),
+            ("application_name", target.application_name.as_str()),
+        ];
+        frontend::startup_message(parameters, wire.outbox()).map_err(|error| errors::lost(&error))?;
+        wire.flush().await?;
+        target.account.authenticate(&mut wire, &route.host, certificate.as_deref()).await?;
         let mut session = Self {
             wire,
-            endpoint,
-            process_id: 0,
-            secret_key: 0,
-            timeout_ms: 0,
-            own_timeout_ms: 0,
+            key: CancelKey { route, process_id: 0, secret: 0 },
+            opened: Instant::now(),
+            version: None,
+            profile: Profile::default(),
+            timeout_ms: None,
             in_transaction: false,
-            compares: false,
+            prepared: Vec::new(),
+            counted: None,
+            assigned: None,
         };
-        session.start_up(target).await?;
-        let rows = session.text_rows(SETUP).await?;
-        for setting in OPTIONAL {
-            if let Err(error) = session.text_rows(setting).await {
-                tracing::debug!(%error, setting, "the server refuses a setting");
-            }
-        }
-        let own = rows.first().and_then(|row| row.first().cloned().flatten()).unwrap_or_default();
-        session.own_timeout_ms = timeout_setting_ms(&own);
-        session.timeout_ms = session.own_timeout_ms;
+        session.read_greeting().await?;
         Ok(session)
     }
 
-    async fn start_up(&mut self, target: &Target) -> Result<()> {
-        let parameters = [
-            ("user", target.user.as_str()),
-            ("database", target.database.as_str()),
-            ("client_encoding", "UTF8"),
-            ("application_name", "greylag"),
-        ];
-        frontend::startup_message(parameters, self.wire.outbox()).map_err(|error| errors::lost(&error))?;
-        self.wire.flush().await?;
-        self.authenticate(target).await?;
+    async fn read_greeting(&mut self) -> Result<()> {
         loop {
             let frame = self.wire.next().await?;
             let body = self.wire.body(frame);
             match frame.tag {
                 b'K' => {
-                    let Ok([process_id, secret_key]) = <[[u8; 4]; 2]>::try_from(body.as_chunks().0) else {
+                    let Ok([process_id, secret]) = <[[u8; 4]; 2]>::try_from(body.as_chunks().0) else {
                         return Err(errors::malformed("invalid BackendKeyData"));
                     };
-                    self.process_id = i32::from_be_bytes(process_id);
-                    self.secret_key = i32::from_be_bytes(secret_key);
+                    self.key.process_id = i32::from_be_bytes(process_id);
+                    self.key.secret = i32::from_be_bytes(secret);
+                }
+                b'S' => {
+                    if let Some(version) = body.strip_prefix(b"server_version\0") {
+                        let major = version.split(|byte| !byte.is_ascii_digit()).next().unwrap_or_default();
+                        self.version = String::from_utf8_lossy(major).parse().ok();
+                    }
                 }
                 READY => return Ok(()),
-                b'E' => return Err(ServerError::parse(body).to_mesh()),
-                b'S' | b'N' | b'v' => {}
+                b'E' => return Err(ServerError::parse(body).to_start_up_error()),
+                b'N' | b'v' => {}
                 _ => return Err(errors::malformed("unexpected message during start-up")),
-            }
-        }
-    }
-
-    async fn authenticate(&mut self, target: &Target) -> Result<()> {
-        let mut scram: Option<ScramSha256> = None;
-        let mut server_proved = false;
-        loop {
-            let frame = self.wire.next().await?;
-            let body = self.wire.body(frame);
-            match frame.tag {
-                b'R' => {}
-                b'N' | b'v' => continue,
-                b'E' => return Err(ServerError::parse(body).to_mesh()),
-                _ => return Err(errors::malformed("unexpected message during authentication")),
-            }
-            let Some((kind, data)) = body.split_first_chunk::<4>() else {
-                return Err(errors::malformed("invalid Authentication message"));
-            };
-            let mut answer = BytesMut::new();
-            match i32::from_be_bytes(*kind) {
-                0 if scram.is_some() && !server_proved => return Err(refused("the server failed verification")),
-                0 => return Ok(()),
-                3 => frontend::password_message(password(target)?, &mut answer).map_err(|e| errors::lost(&e))?,
-                5 => {
-                    let salt = data.try_into().map_err(|_| errors::malformed("invalid MD5 salt"))?;
-                    let hash = md5_hash(target.user.as_bytes(), password(target)?, salt);
-                    frontend::password_message(hash.as_bytes(), &mut answer).map_err(|e| errors::lost(&e))?;
-                }
-                10 => {
-                    if !data.split(|byte| *byte == 0).any(|name| name == SCRAM_SHA_256.as_bytes()) {
-                        return Err(refused("the server requires an unsupported SASL mechanism"));
-                    }
-                    let exchange = ScramSha256::new(password(target)?, ChannelBinding::unsupported());
-                    frontend::sasl_initial_response(SCRAM_SHA_256, exchange.message(), &mut answer)
-                        .map_err(|e| errors::lost(&e))?;
-                    scram = Some(exchange);
-                }
-                11 => {
-                    let exchange = scram.as_mut().ok_or_else(|| errors::malformed("unexpected SASL message"))?;
-                    exchange.update(data).map_err(|_| refused("the SCRAM exchange failed"))?;
-                    frontend::sasl_response(exchange.message(), &mut answer).map_err(|e| errors::lost(&e))?;
-                }
-                12 => {
-                    let exchange = scram.as_mut().ok_or_else(|| errors::malformed("unexpected SASL message"))?;
-                    exchange.finish(data).map_err(|_| refused("the server failed verification"))?;
-                    server_proved = true;
-                }
-                _ => return Err(refused("the server requires an unsupported authentication method")),
-            }
-            if !answer.is_empty() {
-                self.wire.outbox().extend_from_slice(&answer);
-                self.wire.flush().await?;
             }
         }
     }
 
     /// Runs internal statements, and returns the rows of the last one that has any.
     pub(super) async fn text_rows(&mut self, sql: &str) -> Result<Vec<TextRow>> {
-        self.wire.put_query(sql).map_err(|error| errors::lost(&error))?;
+        self.run_simple(sql, ServerError::to_mesh).await
+    }
+
+    /// Like [`Self::text_rows`], within a transaction that stays usable if the server refuses; then `None`.
+    pub(super) async fn try_text_rows(&mut self, sql: &str) -> Result<Option<Vec<TextRow>>> {
+        match self.text_rows(&format!("SAVEPOINT attempt; {sql}; RELEASE attempt")).await {
+            Ok(rows) => Ok(Some(rows)),
+            Err(error) if self.wire.is_owed() => Err(error),
+            Err(error) => {
+                tracing::debug!(%error, "the server refuses an optional statement");
+                self.text_rows("ROLLBACK TO attempt; RELEASE attempt").await.map(|_| None).map_err(|_| error)
+            }
+        }
+    }
+
+    /// Like [`Self::text_rows`]; `convert` words the server's errors.
+    pub(super) async fn run_simple(
+        &mut self,
+        sql: &str,
+        convert: fn(&ServerError) -> MeshError,
+    ) -> Result<Vec<TextRow>> {
+        if let Err(error) = self.wire.put_query(sql) {
+            self.wire.discard();
+            return Err(errors::lost(&error));
+        }
         self.wire.flush().await?;
         let mut rows = Vec::new();
         let mut failure = None;
@@ -207,9 +148,9 @@ impl Session {
                 b'E' => {
                     let error = ServerError::parse(body);
                     if error.fatal {
-                        return Err(error.to_mesh());
+                        return Err(convert(&error));
                     }
-                    failure.get_or_insert(error.to_mesh());
+                    failure.get_or_insert(convert(&error));
                 }
                 READY => return failure.map_or(Ok(rows), Err),
                 b'C' | b'I' | b'N' | b'S' | b'A' => {}
@@ -218,26 +159,23 @@ impl Session {
         }
     }
 
-    /// Ends the transaction, whatever its state. Settings made in it may be lost.
+    /// Ends the transaction, if there is one. A rollback also undoes settings that a view's function has made.
     pub(super) async fn end_transaction(&mut self) -> Result<()> {
-        self.text_rows("ROLLBACK").await?;
-        self.in_transaction = false;
-        self.timeout_ms = TIMEOUT_UNKNOWN;
+        if self.in_transaction {
+            self.assigned = None;
+            self.text_rows("ROLLBACK").await?;
+            self.in_transaction = false;
+        }
         Ok(())
-    }
-
-    /// The argument for [`cancel`].
-    pub(super) fn key(&self) -> (usize, i32, i32) {
-        (self.endpoint, self.process_id, self.secret_key)
     }
 }
 
 /// Requests, over a separate connection, that the server stop the statement of the session with this key. Returns when
 /// the server has forwarded the request; the session's remaining output then ends soon.
-pub(super) async fn cancel(target: &Target, (endpoint, process_id, secret_key): (usize, i32, i32)) -> Result<()> {
-    let mut stream = target.dial(endpoint).await?;
+pub(super) async fn cancel(target: &Target, key: &CancelKey) -> Result<()> {
+    let (mut stream, _) = key.route.dial(target).await?;
     let mut request = BytesMut::new();
-    frontend::cancel_request(process_id, secret_key, &mut request);
+    frontend::cancel_request(key.process_id, key.secret, &mut request);
     let sent = async {
         stream.write_all(&request).await?;
         stream.flush().await?;
@@ -252,15 +190,11 @@ pub(super) async fn cancel(target: &Target, (endpoint, process_id, secret_key): 
     }
 }
 
-fn password(target: &Target) -> Result<&[u8]> {
-    target.password.as_deref().ok_or_else(|| refused("the server requires a password, but none is configured"))
+pub(super) fn first_field(rows: Vec<TextRow>) -> Option<String> {
+    rows.into_iter().next()?.into_iter().next()?
 }
 
-fn refused(what: &str) -> MeshError {
-    MeshError::new(ErrorCode::SourceRefused, what)
-}
-
-/// A `DataRow` in text format.
+/// A `DataRow` in text format. Bytes that are not UTF-8, which a `SQL_ASCII` catalog may hold, become U+FFFD.
 pub(super) fn text_row(body: &[u8]) -> Result<TextRow> {
     let malformed = || errors::malformed("invalid row");
     let (count, mut rest) = body.split_first_chunk::<2>().ok_or_else(malformed)?;
@@ -274,39 +208,17 @@ pub(super) fn text_row(body: &[u8]) -> Result<TextRow> {
                 let length = usize::try_from(length).map_err(|_| malformed())?;
                 let (field, after) = rest.split_at_checked(length).ok_or_else(malformed)?;
                 rest = after;
-                Some(String::from_utf8(field.to_vec()).map_err(|_| errors::malformed("text that is not UTF-8"))?)
+                Some(String::from_utf8_lossy(field).into_owned())
             }
         });
     }
     Ok(row)
 }
 
-/// A time as PostgreSQL shows it (`0`, `500ms`, `30s`, `5min`, `1h`, `1d`) in milliseconds; 0 if it cannot be parsed.
-fn timeout_setting_ms(text: &str) -> u64 {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().unwrap_or(0);
-    let scale = match unit {
-        "s" => 1_000,
-        "min" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => 1,
-    };
-    number.saturating_mul(scale)
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-
-    #[test]
-    fn time_settings_are_read_with_their_units() {
-        for (text, ms) in [("0", 0), ("500ms", 500), ("30s", 30_000), ("5min", 300_000), ("2h", 7_200_000), ("?", 0)] {
-            assert_eq!(timeout_setting_ms(text), ms, "{text}");
-        }
-    }
 
     #[test]
     fn text_rows_are_read_within_their_bounds() {

@@ -8,79 +8,63 @@
 //! Also reads a snapshot that another transaction holds (`shared`).
 //!
 //! INVARIANT: no name rather than a wrong one. There is none on a replica, for a table with children or row security,
-//! on an old server, or without the required privileges.
+//! or without the required privileges.
 
 use greylag_protocol::{ErrorCode, MeshError, Result, messages::edge::Keyset};
 
-use super::{catalog::literal, session::Session};
-
-const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+use super::{
+    catalog::{identifier, literal},
+    held::{Held, REPEATABLE_READ},
+    qualify::qualify_names,
+    session::{Session, first_field},
+};
 
 /// Begins a transaction on the snapshot of another transaction, and leaves it open. GL3014 if the snapshot does not
 /// exist.
-pub(super) async fn import(session: &mut Session, snapshot: &str) -> Result<()> {
-    session.in_transaction = true;
-    let sql = format!("{BEGIN}; SET TRANSACTION SNAPSHOT {}", literal(snapshot));
-    match session.text_rows(&sql).await {
+pub(super) async fn import(held: &mut Held, snapshot: &str) -> Result<()> {
+    match held.begin(REPEATABLE_READ, &format!("SET TRANSACTION SNAPSHOT {}", literal(snapshot))).await {
         Ok(_) => Ok(()),
-        Err(error) if session.wire.is_owed() => Err(error),
-        Err(error) => {
-            session.end_transaction().await?;
-            Err(MeshError::new(ErrorCode::SnapshotLost, error.message))
-        }
+        Err(error) if held.session()?.wire.is_owed() => Err(error),
+        Err(error) => Err(MeshError::new(ErrorCode::SnapshotLost, error.message)),
     }
 }
 
-/// Names what a transaction with an imported snapshot sees. The transaction stays usable if that fails.
-pub(super) async fn name_imported(session: &mut Session, snapshot: &str, keyset: &Keyset) -> Result<Option<String>> {
-    match session.text_rows(&naming(keyset)).await {
-        Ok(rows) => Ok(rows.into_iter().next().and_then(|row| row.into_iter().next().flatten())),
-        Err(error) if session.wire.is_owed() => Err(error),
-        Err(error) => {
-            tracing::debug!(%error, "the source cannot name its snapshot");
-            session.end_transaction().await?;
-            import(session, snapshot).await.map(|()| None)
-        }
-    }
+/// Names what a transaction on a shared snapshot sees. The transaction stays usable if that fails.
+pub(super) async fn name_shared(session: &mut Session, keyset: &Keyset) -> Result<Option<String>> {
+    Ok(session.try_text_rows(&naming(keyset)).await?.and_then(first_field))
 }
 
 /// Begins a transaction that sees one snapshot until it ends, and names the snapshot. If there is no name, the
 /// transaction is ended.
-pub(super) async fn begin(session: &mut Session, keyset: &Keyset) -> Result<Option<String>> {
-    session.in_transaction = true;
-    match session.text_rows(&format!("{BEGIN}; {}", naming(keyset))).await {
-        Ok(rows) => {
-            if let Some([Some(name)]) = rows.into_iter().next().as_deref() {
-                return Ok(Some(name.clone()));
-            }
-        }
-        Err(error) if session.wire.is_owed() => return Err(error),
+pub(super) async fn begin(held: &mut Held, keyset: &Keyset) -> Result<Option<String>> {
+    match held.begin(REPEATABLE_READ, &naming(keyset)).await.map(first_field) {
+        Ok(Some(name)) => return Ok(Some(name)),
+        Ok(None) => {}
+        Err(error) if held.session()?.wire.is_owed() => return Err(error),
         Err(error) => tracing::debug!(%error, "the source cannot name its snapshot"),
     }
-    session.end_transaction().await?;
+    held.session()?.end_transaction().await?;
     Ok(None)
 }
 
-/// SQL that locks the table, and names what is visible of it. The name includes the table's file, because an imported
+/// SQL that locks the table, and names what is visible of it. The name includes the table's file, because a shared
 /// snapshot is older than the lock.
 fn naming(Keyset { schema, table, .. }: &Keyset) -> String {
-    format!(
+    qualify_names(&format!(
         "LOCK TABLE ONLY {schema_name}.{table_name} IN ACCESS SHARE MODE; \
-         SELECT concat_ws('/', (pg_control_system()).system_identifier, pg_postmaster_start_time(), \
-         checkpoint.timeline_id, checkpoint.checkpoint_lsn, current_database(), c.oid, pg_relation_filenode(c.oid), \
-         pg_current_snapshot()) \
-         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, pg_control_checkpoint() checkpoint \
+         SELECT pg_catalog.concat_ws('/', (pg_catalog.pg_control_system()).system_identifier, \
+            pg_catalog.pg_postmaster_start_time(), checkpoint.timeline_id, checkpoint.checkpoint_lsn, \
+            pg_catalog.current_database(), c.oid, pg_catalog.pg_relation_filenode(c.oid), \
+            pg_catalog.txid_current_snapshot()) \
+         FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace, \
+            pg_catalog.pg_control_checkpoint() checkpoint \
          WHERE n.nspname = {schema} AND c.relname = {table} AND c.relkind = 'r' \
-         AND NOT c.relhassubclass AND NOT c.relrowsecurity AND NOT pg_is_in_recovery()",
+         AND NOT c.relhassubclass AND NOT c.relrowsecurity AND NOT pg_catalog.pg_is_in_recovery()",
         schema_name = identifier(schema),
         table_name = identifier(table),
         schema = literal(schema),
         table = literal(table),
-    )
-}
-
-fn identifier(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
+    ))
 }
 
 #[cfg(test)]
@@ -90,7 +74,7 @@ mod tests {
     #[test]
     fn names_are_closed() {
         let keyset = Keyset { schema: "it's".into(), table: "a \"b\"".into(), after: None };
-        let statements = naming(&keyset);
+        let statements = naming(&keyset).replace("OPERATOR(pg_catalog.=)", "=");
         assert!(statements.contains(r#"LOCK TABLE ONLY "it's"."a ""b""" IN"#), "{statements}");
         assert!(statements.contains(r#"n.nspname = 'it''s' AND c.relname = 'a "b"' AND"#), "{statements}");
     }

@@ -13,42 +13,35 @@
 //! INVARIANT: the stream ends without an error only after `CommandComplete` with the number of rows that were decoded.
 //! Anything else is an error.
 
-use std::sync::Arc;
-
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use bytes::BytesMut;
 use greylag_actors::ports::edge::ConnectorQuery;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use postgres_protocol::{IsNull, message::frontend};
-use tokio::runtime::Handle;
 
 use super::{
-    abandon::abandon,
     decode::RowDecoder,
-    definition::{self, Definitions},
+    definition::Definitions,
     errors::{self, ServerError},
+    held::Held,
+    qualify::qualify_names,
     session::{Session, text_row},
-    target::Target,
     types::{PgType, wire_format},
     wire::READY,
 };
-use crate::server::{Expiry, Lease, Producer, label_comment, server_timeout_ms};
+use crate::server::{Expiry, Producer, label_comment, server_timeout_ms};
 
 /// Format code of text.
 const TEXT: i16 = 0;
-/// Name of the prepared statement that compares definitions.
-const COMPARE: &str = "greylag_definitions";
+/// The portal of a sub-query behind a pooler. It ends with the transaction, which a named statement would not.
+const PORTAL: &str = "greylag_rows";
 
 /// Sends the query and waits until the server has described its result.
 pub(super) async fn begin(
-    target: Arc<Target>,
-    lease: Lease<Session>,
-    session: Session,
+    held: Held,
     (query, definitions): (&ConnectorQuery, &Definitions),
     mut expiry: Expiry,
 ) -> Result<(Box<Run>, Expiry)> {
-    let (session, lease, runtime) = (Some(session), Some(lease), Handle::current());
-    let held = Held { session, lease, target, state: ServerState::Ready, runtime };
     let mut run = Box::new(Run { held, decoder: None, prelude: false, rows: 0, ready: None });
     let left = expiry.left();
     let described = expiry.bound(async {
@@ -59,6 +52,7 @@ pub(super) async fn begin(
         Ok(oids) => oids,
         Err(error) => return Err(run.explain(error, &expiry)),
     };
+    run.held.connections.record_contact(true);
     run.decoder = Some(decoder(&query.schema, &oids, query.batch_rows)?);
     Ok((run, expiry))
 }
@@ -70,63 +64,6 @@ fn decoder(schema: &SchemaRef, oids: &[u32], batch_rows: usize) -> Result<RowDec
             let message = "a column of the sub-query has a type that is not supported";
             Err(MeshError::new(ErrorCode::UnsupportedType, message))
         }
-    }
-}
-
-/// State of the server, as far as the client can know it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ServerState {
-    /// It waits for a statement.
-    Ready,
-    /// It may be running the statement.
-    Running,
-    /// The statement has failed, and the server will soon be ready.
-    Failed,
-}
-
-/// The session of a statement. Returns it to the pool, or closes it.
-struct Held {
-    session: Option<Session>,
-    lease: Option<Lease<Session>>,
-    target: Arc<Target>,
-    state: ServerState,
-    runtime: Handle,
-}
-
-impl Held {
-    /// Returns the connection to the pool, after the whole result has been read.
-    fn put_back(&mut self) {
-        self.state = ServerState::Ready;
-        if self.session.as_ref().is_some_and(|session| session.in_transaction) {
-            // The transaction must be ended first.
-            return self.abandon();
-        }
-        if let (Some(mut session), Some(lease)) = (self.session.take(), self.lease.take()) {
-            session.wire.shrink();
-            lease.put_back(session);
-        }
-    }
-
-    /// Stops the statement in the background, and keeps the connection if that succeeds.
-    fn abandon(&mut self) {
-        let (session, lease) = (self.session.take(), self.lease.take());
-        let state = std::mem::replace(&mut self.state, ServerState::Ready);
-        match (session, lease) {
-            (Some(session), Some(lease)) if state == ServerState::Ready && !session.in_transaction => {
-                lease.put_back(session);
-            }
-            (Some(session), lease) => {
-                let at_work = state == ServerState::Running;
-                self.runtime.spawn(abandon(self.target.clone(), session, lease, at_work));
-            }
-            (None, _) => {}
-        }
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        self.abandon();
     }
 }
 
@@ -170,12 +107,10 @@ impl Producer for Box<Run> {
 
     /// The server reports `57014` for a cancel as well as for a time limit.
     fn explain(&mut self, error: MeshError, expiry: &Expiry) -> MeshError {
-        if error.code == ErrorCode::SourceUnreachable
-            && let Some(lease) = &self.held.lease
-        {
-            lease.pool().forget_idle();
+        if error.code == ErrorCode::SourceUnreachable {
+            self.held.connections.pool.forget_idle();
         }
-        let own_limit = self.held.session.as_ref().map_or(0, |session| session.own_timeout_ms);
+        let own_limit = self.held.session.as_ref().map_or(0, |session| session.profile.own_timeout_ms);
         match (error.code, expiry.check()) {
             (ErrorCode::Cancelled, Some(reason)) => reason,
             (ErrorCode::Cancelled, None) if own_limit > 0 && expiry.elapsed().as_millis() >= u128::from(own_limit) => {
@@ -205,25 +140,16 @@ impl Run {
         definitions: &Definitions,
         left: std::time::Duration,
     ) -> Result<()> {
-        let session = self.held.session.as_mut().ok_or_else(|| MeshError::internal("a statement has no session"))?;
-        let timeout_ms = server_timeout_ms(left, session.own_timeout_ms);
-        self.prelude = timeout_ms != session.timeout_ms;
+        let session = self.held.session()?;
+        let timeout_ms = server_timeout_ms(left, session.profile.own_timeout_ms);
+        self.prelude = Some(timeout_ms) != session.timeout_ms;
         session.wire.discard();
         let written = (|| {
             if self.prelude {
-                session.wire.put_query(&format!("SET statement_timeout = {timeout_ms}"))?;
+                let scope = if session.in_transaction { "LOCAL" } else { "SESSION" };
+                session.wire.put_query(&format!("SET {scope} statement_timeout = {timeout_ms}"))?;
             }
-            let outbox = session.wire.outbox();
-            frontend::parse("", &format!("{}{}", label_comment(&query.label), query.sql), [], outbox)?;
-            if !definitions.is_empty() {
-                compare(definitions, session.compares, outbox)?;
-            }
-            let no_values: [(); 0] = [];
-            let formats = query.schema.fields().iter().map(|field| wire_format(field.data_type()));
-            frontend::bind("", "", [], no_values, |(), _| Ok(IsNull::Yes), formats, outbox)
-                .map_err(|_| std::io::Error::from(std::io::ErrorKind::InvalidInput))?;
-            frontend::describe(b'P', "", outbox)?;
-            frontend::execute("", 0, outbox)
+            put_statement(session, query, definitions)
         })();
         if written.is_err() {
             session.wire.discard();
@@ -233,10 +159,9 @@ impl Run {
             ));
         }
         session.wire.put_sync();
-        session.timeout_ms = timeout_ms;
-        // Not certain until the server has replied.
-        session.compares &= definitions.is_empty();
-        self.held.state = ServerState::Running;
+        if !session.in_transaction {
+            session.timeout_ms = Some(timeout_ms);
+        }
         session.wire.flush().await
     }
 
@@ -249,7 +174,8 @@ impl Run {
             match frame.tag {
                 b'T' => return row_description(body, schema),
                 b'E' => {
-                    self.held.state = ServerState::Failed;
+                    // After a failed `SET`, the sub-query still runs.
+                    self.held.has_failed = !self.prelude;
                     return Err(ServerError::parse(body).to_mesh());
                 }
                 READY if self.prelude => self.prelude = false,
@@ -258,7 +184,9 @@ impl Run {
                 }
                 b'D' if !definitions.is_empty() => {
                     let row = text_row(body)?;
-                    session.compares = true;
+                    if !session.profile.is_pooled && !session.prepared.contains(&definitions.statement_name()) {
+                        session.prepared.push(definitions.statement_name());
+                    }
                     definitions.check(&row)?;
                 }
                 b'C' if self.prelude || !definitions.is_empty() => {}
@@ -286,11 +214,11 @@ impl Run {
                 b'C' => check_count(body, self.rows)?,
                 READY => {
                     let last = if decoder.is_empty() { None } else { Some(decoder.finish()?) };
-                    self.held.put_back();
+                    self.held.release();
                     return Ok(Step::Over(last));
                 }
                 b'E' => {
-                    self.held.state = ServerState::Failed;
+                    self.held.has_failed = true;
                     return Err(ServerError::parse(body).to_mesh());
                 }
                 b'N' | b'S' | b'A' => {}
@@ -301,18 +229,42 @@ impl Run {
     }
 }
 
-/// Requests the definitions of the tables that the previously parsed statement has locked.
-fn compare(definitions: &Definitions, is_prepared: bool, outbox: &mut BytesMut) -> std::io::Result<()> {
-    if !is_prepared {
-        // It may already exist: after an error it is not known whether it was prepared.
-        frontend::close(b'S', COMPARE, outbox)?;
-        frontend::parse(COMPARE, &definition::statement(), [], outbox)?;
+/// Writes the sub-query, and the comparison of definitions between its parsing and its execution.
+fn put_statement(session: &mut Session, query: &ConnectorQuery, definitions: &Definitions) -> std::io::Result<()> {
+    let qualified = session.profile.hides_built_ins.then(|| qualify_names(&query.sql));
+    let sql = format!("{}{}", label_comment(&query.label), qualified.as_ref().unwrap_or(&query.sql));
+    let (is_pooled, outbox) = (session.profile.is_pooled, session.wire.outbox());
+    frontend::parse("", &sql, [], outbox)?;
+    if !definitions.is_empty() && !is_pooled {
+        let name = definitions.statement_name();
+        if !session.prepared.contains(&name) {
+            // It may already exist: after an error it is not known whether it was prepared.
+            frontend::close(b'S', name, outbox)?;
+            frontend::parse(name, &definitions.statement(), [], outbox)?;
+        }
+        compare(definitions, name, outbox)?;
     }
+    let portal = if is_pooled { PORTAL } else { "" };
+    let no_values: [(); 0] = [];
+    let formats = query.schema.fields().iter().map(|field| wire_format(field.data_type()));
+    frontend::bind(portal, "", [], no_values, |(), _| Ok(IsNull::Yes), formats, outbox)
+        .map_err(|_| std::io::Error::from(std::io::ErrorKind::InvalidInput))?;
+    if !definitions.is_empty() && is_pooled {
+        // The portal has its plan, so the unnamed statement is free again.
+        frontend::parse("", &definitions.statement(), [], outbox)?;
+        compare(definitions, "", outbox)?;
+    }
+    frontend::describe(b'P', portal, outbox)?;
+    frontend::execute(portal, 0, outbox)
+}
+
+/// Requests the definitions of the tables that the previously parsed sub-query has locked.
+fn compare(definitions: &Definitions, statement: &str, outbox: &mut BytesMut) -> std::io::Result<()> {
     let put = |parameter: String, buffer: &mut BytesMut| {
         buffer.extend_from_slice(parameter.as_bytes());
         Ok(IsNull::No)
     };
-    frontend::bind("", COMPARE, [TEXT], definitions.parameters(), put, [TEXT], outbox)
+    frontend::bind("", statement, [TEXT], [definitions.oids()], put, [TEXT], outbox)
         .map_err(|_| std::io::Error::from(std::io::ErrorKind::InvalidInput))?;
     frontend::execute("", 0, outbox)
 }

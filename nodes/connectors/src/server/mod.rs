@@ -13,7 +13,7 @@ mod verifier;
 pub(crate) use guard::check_is_query;
 pub(crate) use limits::{Expiry, label_comment, server_timeout_ms};
 pub(crate) use options::{Place, ServerOptions, TlsMode};
-pub(crate) use pool::{Lease, Pool};
+pub(crate) use pool::{LEASE_WAIT_MAX, Lease, Pool};
 pub(crate) use pump::{Producer, pump};
 
 /// Longest comment of a table or column that is kept, characters.

@@ -17,7 +17,7 @@ impl Fixture {
     async fn definitions(&self) -> Vec<String> {
         let tables = self.connector.schema().await.unwrap().tables;
         let found: Vec<String> = tables.into_iter().map(|table| table.definition).collect();
-        assert!(found.len() == 2 && found.iter().all(|definition| !definition.is_empty()), "{found:?}");
+        assert!(found.len() == 3 && found.iter().all(|definition| !definition.is_empty()), "{found:?}");
         found
     }
 

@@ -2,15 +2,21 @@
 //! schema. nextest's default profile skips them; without the variable they fail.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod account;
+mod database;
 mod definition;
 mod ending;
 mod measure;
+mod odd_tables;
+mod pooler;
 mod schema;
+mod server;
 mod sessions;
 mod shared;
 mod snapshot;
 mod suite;
 mod types;
+mod urls;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

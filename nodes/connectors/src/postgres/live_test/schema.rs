@@ -49,7 +49,7 @@ async fn the_schema_says_what_holds_and_nothing_more() {
     assert!(schema.version.starts_with("PostgreSQL "), "{}", schema.version);
     assert_eq!(schema.default_schema, fixture.schema);
     let names: Vec<&str> = schema.tables.iter().map(|table| table.name.as_str()).collect();
-    assert_eq!(names, ["Mixed \"Case", "bare", "child", "fresh", "mv", "parent", "parts", "v"]);
+    assert_eq!(names, ["Mixed \"Case", "bare", "child", "fresh", "mv", "parent", "parts", "parts_1", "parts_2", "v"]);
     let table = |name: &str| schema.tables.iter().find(|table| table.name == name).unwrap();
 
     let mixed = table("Mixed \"Case");

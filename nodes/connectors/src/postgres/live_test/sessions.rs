@@ -15,11 +15,6 @@ async fn the_session_is_set_up_and_read_only() {
     let settings = [
         ("default_transaction_read_only", "on"),
         ("synchronize_seqscans", "off"),
-        ("extra_float_digits", "3"),
-        ("TimeZone", "UTC"),
-        ("bytea_output", "hex"),
-        ("standard_conforming_strings", "on"),
-        ("search_path", "pg_catalog"),
         ("application_name", "greylag"),
         ("client_encoding", "UTF8"),
     ];
@@ -145,7 +140,7 @@ async fn tls_is_used_and_verified_where_asked_for() {
         ..query("SELECT pg_sleep(30)::text", schema_of(&[DataType::Utf8]))
     };
     assert_eq!(failure(&connector, sleep).await.code, ErrorCode::Deadline);
-    tokio::time::timeout(Duration::from_secs(2), connector.ping()).await.unwrap().unwrap();
+    tokio::time::timeout(Duration::from_secs(20), connector.schema()).await.unwrap().unwrap();
 }
 
 #[tokio::test]

@@ -20,12 +20,12 @@ use greylag_protocol::{
     messages::edge::{AfterKey, Keyset},
 };
 
-use super::{Fixture, admin, query, schema_of, url};
+use super::{Fixture, admin, connector, query, schema_of, url};
 
 const SETUP: &str = "CREATE TABLE a (id int8 PRIMARY KEY, money int8); INSERT INTO a SELECT id, 100 FROM \
     generate_series(1, 50) id; CREATE TABLE b AS SELECT * FROM a; ALTER TABLE b ADD PRIMARY KEY (id)";
 const ALL: i64 = 10_000;
-const TOTALS: usize = 300;
+const TOTALS: usize = 150;
 
 impl Fixture {
     async fn take(&self) -> HeldSnapshot {
@@ -61,7 +61,7 @@ impl Fixture {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn while_money_moves_between_two_tables_no_total_differs() {
-    let fixture = Fixture::with("shared_money", SETUP, &[("connections_max", "1")]).await;
+    let mut fixture = Fixture::with("shared_money", SETUP, &[("connections_max", "1")]).await;
     let (stop, schema) = (Arc::new(AtomicBool::new(false)), fixture.schema.clone());
     let stopped = stop.clone();
     let moving = tokio::spawn(async move {
@@ -79,9 +79,14 @@ async fn while_money_moves_between_two_tables_no_total_differs() {
         moments += 1;
         assert!(moments < 100_000, "this test would not notice reads from different moments");
     }
-    for _ in 0..TOTALS {
-        let held = fixture.take().await;
-        assert_eq!(fixture.total(Some(&held)).await, ALL);
+    let options = [("url", &*url()), ("connections_max", "4")];
+    // Pinned snapshots, then exported ones.
+    for source in [fixture.connector.clone(), connector(&options).await.unwrap()] {
+        fixture.connector = source;
+        for _ in 0..TOTALS {
+            let held = fixture.take().await;
+            assert_eq!(fixture.total(Some(&held)).await, ALL);
+        }
     }
     stop.store(true, Ordering::Relaxed);
     moving.await.unwrap();
@@ -90,7 +95,7 @@ async fn while_money_moves_between_two_tables_no_total_differs() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_number_of_snapshots_is_held_at_once_and_each_is_of_its_own_moment() {
-    let fixture = Fixture::with("shared_many", SETUP, &[("connections_max", "1")]).await;
+    let fixture = Fixture::with("shared_many", SETUP, &[("connections_max", "4")]).await;
     let sql = format!("SELECT max(id) FROM {}.a", fixture.schema);
     let mut held = Vec::new();
     for id in 51..71 {
@@ -111,19 +116,22 @@ async fn any_number_of_snapshots_is_held_at_once_and_each_is_of_its_own_moment()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_that_is_gone_is_told_and_the_connection_goes_on() {
-    let fixture = Fixture::with("shared_gone", SETUP, &[("connections_max", "1")]).await;
-    let sql = format!("SELECT count(*) FROM {}.a", fixture.schema);
-    let code = |result: Result<i64>| result.map_err(|error| error.code);
-    let first = fixture.take().await;
-    let end = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'greylag' \
+    for connections_max in ["2", "4"] {
+        let fixture = Fixture::with("shared_gone", SETUP, &[("connections_max", connections_max)]).await;
+        let sql = format!("SELECT count(*) FROM {}.a", fixture.schema);
+        let code = |result: Result<i64>| result.map_err(|error| error.code);
+        let first = fixture.take().await;
+        let end = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'greylag' \
         AND state = 'idle in transaction'";
-    assert_eq!(fixture.admin.query_one(end, &[]).await.unwrap().get::<_, i64>(0), 1);
-    assert_eq!(code(fixture.number(&sql, Some(&first)).await), Err(ErrorCode::SnapshotLost));
-    assert_eq!(fixture.number(&sql, None).await.unwrap(), 50);
-    let second = fixture.take().await;
-    assert_eq!(fixture.number(&sql, Some(&second)).await.unwrap(), 50);
-    drop((first, second));
-    fixture.nothing_is_open().await;
+        assert_eq!(fixture.admin.query_one(end, &[]).await.unwrap().get::<_, i64>(0), 1);
+        fixture.nothing_is_open().await;
+        assert_eq!(code(fixture.number(&sql, Some(&first)).await), Err(ErrorCode::SnapshotLost));
+        assert_eq!(fixture.number(&sql, None).await.unwrap(), 50);
+        let second = fixture.take().await;
+        assert_eq!(fixture.number(&sql, Some(&second)).await.unwrap(), 50);
+        drop((first, second));
+        fixture.nothing_is_open().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
