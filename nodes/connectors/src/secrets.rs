@@ -95,6 +95,16 @@ pub(crate) fn resolve_options(spec: &SourceSpec, secrets: &dyn Secrets) -> Resul
     Ok(options)
 }
 
+/// Replaces resolved credentials by what their files contain now. The environment of a process does not change.
+pub(crate) fn reread_files(spec: &SourceSpec, mut options: Options) -> Result<Options> {
+    for key in SECRET_OPTIONS {
+        if let Some(Ok(Reference::File(path))) = spec.options.get(key).map(|value| Reference::parse(value)) {
+            options.insert(key.to_owned(), read_secret(path).map_err(|error| about(spec, key, error))?);
+        }
+    }
+    Ok(options)
+}
+
 fn about(spec: &SourceSpec, key: &str, error: MeshError) -> MeshError {
     MeshError::new(error.code, format!("option `{key}`: {}", error.message)).of_source(spec.name.clone())
 }

@@ -8,7 +8,7 @@ use greylag_protocol::Result;
 use tokio::time::{sleep, timeout};
 
 use super::{session::Session, target::Target};
-use crate::server::{Lease, Pool};
+use crate::server::{Lease, Pool, Reloading};
 
 /// Maximum time to stop a statement through another connection.
 const STOP_MAX: Duration = Duration::from_secs(10);
@@ -18,7 +18,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(2);
 const CLOSE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Closes the connection, and uses its lease to end it in the server too, which may go on computing otherwise.
-pub(super) async fn kill_connection(session: Session, lease: Lease<Session>, target: &Target) {
+pub(super) async fn kill_connection(session: Session, lease: Lease<Session>, target: &Reloading<Target>) {
     // `KILL QUERY` would have no effect before the statement has begun.
     let (sql, server) = (format!("KILL CONNECTION {}", session.conn.id()), session.server.clone());
     session.close();
@@ -31,7 +31,11 @@ pub(super) async fn kill_connection(session: Session, lease: Lease<Session>, tar
 }
 
 /// Ends only the statement whose rows are being sent. Returns whether the session and its transaction are still usable.
-pub(super) async fn interrupt_statement(session: &mut Session, pool: &Arc<Pool<Session>>, target: &Target) -> bool {
+pub(super) async fn interrupt_statement(
+    session: &mut Session,
+    pool: &Arc<Pool<Session>>,
+    target: &Reloading<Target>,
+) -> bool {
     let sql = format!("KILL QUERY {}", session.conn.id());
     let killed = match pool.try_lease() {
         Some(lease) => {
@@ -46,7 +50,7 @@ pub(super) async fn interrupt_statement(session: &mut Session, pool: &Arc<Pool<S
     timeout(if killed { STOP_MAX } else { DRAIN_MAX }, drained).await.unwrap_or(false)
 }
 
-async fn send_kill(sql: &str, server: &str, lease: Lease<Session>, target: &Target) -> Result<()> {
+async fn send_kill(sql: &str, server: &str, lease: Lease<Session>, target: &Reloading<Target>) -> Result<()> {
     let mut other = Session::check_out(&lease, target).await?;
     // At another server behind the same address, the number belongs to somebody else's connection.
     let sent = if other.server == server { other.run(sql).await } else { Ok(()) };

@@ -40,7 +40,7 @@ use greylag_protocol::{
 use tokio_util::sync::CancellationToken;
 
 use self::{session::Session, settings::Purpose, shared::Snapshots, statement::Home, target::Target};
-use crate::server::{Expiry, Lease, Pool, Producer, ServerOptions, check_is_query, pump};
+use crate::server::{Expiry, Lease, Pool, Producer, Reloading, ServerOptions, check_is_query, pump};
 
 /// Time for reading the schema, or for a ping.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,7 +48,7 @@ const CATALOG_TIMEOUT: Duration = Duration::from_secs(30);
 /// An opened MySQL or MariaDB source. Connections are made when they are needed.
 pub struct MySqlConnector {
     source: SourceName,
-    target: Arc<Target>,
+    target: Arc<Reloading<Target>>,
     pool: Arc<Pool<Session>>,
     snapshots: Arc<Snapshots>,
     schemas: Vec<String>,
@@ -69,9 +69,9 @@ impl MySqlConnector {
 
     fn new(spec: &SourceSpec, options: &Options) -> Result<Self> {
         let server = ServerOptions::read(spec, options)?;
-        let target = Target::new(&server)?;
+        let target = Reloading::new(spec, options, Target::new)?;
         let schemas_explicit = !server.schemas.is_empty();
-        let schemas = match (schemas_explicit, &target.database) {
+        let schemas = match (schemas_explicit, &target.get_last().database) {
             (true, _) => server.schemas,
             (false, Some(database)) => vec![database.clone()],
             (false, None) => {
@@ -156,6 +156,7 @@ impl Connector for MySqlConnector {
     }
 
     async fn ping(&self) -> Result<()> {
+        self.target.retire_outdated(&self.pool);
         let mut expiry = Expiry::new(CATALOG_TIMEOUT, CancellationToken::new());
         let pinged = expiry.bound(async {
             // Sub-queries that use all connections, of the source or of the account, report failures themselves.

@@ -15,7 +15,7 @@ use super::{
     settings::{Purpose, Settings},
     target::Target,
 };
-use crate::server::Lease;
+use crate::server::{Lease, Reloading};
 
 /// Maximum time to end a transaction.
 const RELEASE_MAX: Duration = Duration::from_secs(10);
@@ -43,8 +43,8 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) async fn connect(target: &Target) -> Result<Self> {
-        let mut conn = target.open_connection().await?;
+    pub(super) async fn connect(target: &Reloading<Target>) -> Result<Self> {
+        let mut conn = target.reload_target()?.open_connection().await?;
         let about =
             read_row(&mut conn, "SELECT VERSION(), CONCAT_WS(':', @@hostname, @@port, @@server_id) LIMIT 1").await?;
         let is_mariadb = text(&about, 0).contains("MariaDB");
@@ -65,7 +65,7 @@ impl Session {
     }
 
     /// A session that has just answered, idle or new.
-    pub(super) async fn check_out(lease: &Lease<Self>, target: &Target) -> Result<Self> {
+    pub(super) async fn check_out(lease: &Lease<Self>, target: &Reloading<Target>) -> Result<Self> {
         while let Some(mut session) = lease.take_idle() {
             match session.ping().await {
                 Ok(()) => return Ok(session),

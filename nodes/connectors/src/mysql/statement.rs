@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use super::{
     abandon, decode::RowDecoder, definition, errors, session::Session, settings::Purpose, shared::Turn, target::Target,
 };
-use crate::server::{Expiry, Lease, Pool, Producer, label_comment};
+use crate::server::{Expiry, Lease, Pool, Producer, Reloading, label_comment};
 
 /// Where a session is returned after use.
 pub(super) enum Home {
@@ -26,7 +26,7 @@ pub(super) enum Home {
 }
 
 pub(super) struct Run {
-    target: Arc<Target>,
+    target: Arc<Reloading<Target>>,
     home: Option<Home>,
     session: Option<Session>,
     decoder: Option<RowDecoder>,
@@ -36,7 +36,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn new(target: Arc<Target>, home: Home, session: Session) -> Self {
+    pub(super) fn new(target: Arc<Reloading<Target>>, home: Home, session: Session) -> Self {
         Self {
             target,
             home: Some(home),

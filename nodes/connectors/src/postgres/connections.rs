@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use super::{failover::Failover, held::Held, session::Session, target::Target};
-use crate::server::{LEASE_WAIT_MAX, Lease, Pool};
+use crate::server::{LEASE_WAIT_MAX, Lease, Pool, Reloading};
 
 /// An older connection is replaced, so that changes of the account's settings and of the servers' roles take effect.
 const LIFETIME_MAX: Duration = Duration::from_secs(600);
@@ -33,7 +33,7 @@ const RECONNECT_AFTER: Duration = Duration::from_millis(500);
 const PING_CHECK_EVERY: Duration = Duration::from_millis(200);
 
 pub(super) struct Connections {
-    pub target: Target,
+    pub target: Reloading<Target>,
     pub pool: Arc<Pool<Session>>,
     /// Counts the transactions to which a pooler has assigned a server connection.
     pub assigned: Arc<Bound>,
@@ -52,7 +52,7 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    pub(super) fn new(source: &SourceName, target: Target, connections_max: usize) -> Arc<Self> {
+    pub(super) fn new(source: &SourceName, target: Reloading<Target>, connections_max: usize) -> Arc<Self> {
         Arc::new(Self {
             target,
             pool: Pool::new(source, connections_max),
@@ -99,6 +99,7 @@ impl Connections {
 
     /// Asks the server. While this source's own statements use every connection, their last contact stands in.
     pub(super) async fn ping(&self) -> Result<()> {
+        self.target.retire_outdated(&self.pool);
         let lease = loop {
             match self.pool.try_lease() {
                 Some(lease) => break lease,
@@ -161,12 +162,12 @@ impl Connections {
     }
 
     async fn connect(&self) -> Result<Session> {
+        let target = self.target.reload_target()?;
         // Boxed, so that the future of a look-up stays small.
-        let mut session =
-            Box::pin(self.failover.connect(&self.target)).await.inspect_err(|error| match error.code {
-                ErrorCode::SourceBusy => *self.full_at.lock() = Some(Instant::now()),
-                _ => self.record_contact(false),
-            })?;
+        let mut session = Box::pin(self.failover.connect(&target)).await.inspect_err(|error| match error.code {
+            ErrorCode::SourceBusy => *self.full_at.lock() = Some(Instant::now()),
+            _ => self.record_contact(false),
+        })?;
         let limit = session.profile.connection_limit.unwrap_or(u64::MAX);
         self.capacity.store(limit.clamp(1, self.pool.bound().max()), Relaxed);
         self.record_contact(true);

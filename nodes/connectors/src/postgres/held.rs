@@ -94,7 +94,7 @@ impl Drop for Held {
 async fn recover(connections: Arc<Connections>, owner: Owner, mut session: Session, has_failed: bool) {
     let is_borrowed = matches!(owner, Owner::Lender(_));
     let recovering = async {
-        stop_statement(&connections.target, &mut session, has_failed).await?;
+        stop_statement(&connections.target.get_last(), &mut session, has_failed).await?;
         if is_borrowed {
             return session.text_rows(&format!("ROLLBACK TO {BORROWED}")).await.map(drop);
         }

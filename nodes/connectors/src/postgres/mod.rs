@@ -62,7 +62,7 @@ use self::{
     statement::Run,
     target::Target,
 };
-use crate::server::{Expiry, Producer, ServerOptions, check_is_query, pump};
+use crate::server::{Expiry, Producer, Reloading, ServerOptions, check_is_query, pump};
 
 /// Time for reading the schema, or for a ping.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(30);
@@ -132,7 +132,8 @@ impl PostgresConnector {
 
     fn new(spec: &SourceSpec, options: &Options) -> Result<Self> {
         let server = ServerOptions::read(spec, options)?;
-        let connections = Connections::new(&spec.name, Target::new(&server)?, server.connections_max);
+        let connections =
+            Connections::new(&spec.name, Reloading::new(spec, options, Target::new)?, server.connections_max);
         let schemas_explicit = !server.schemas.is_empty();
         let schemas = if schemas_explicit { server.schemas } else { vec![SCHEMA_DEFAULT.to_owned()] };
         Ok(Self { source: spec.name.clone(), connections, snapshots: Arc::default(), schemas, schemas_explicit })

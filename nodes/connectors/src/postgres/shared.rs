@@ -51,7 +51,7 @@ pub(super) struct Snapshots {
 pub(super) fn can_export(held: &Held) -> bool {
     held.session.as_ref().is_some_and(|session| !session.profile.is_pooled)
         && held.connections.capacity() >= 2 * EXPORTERS_MIN
-        && !held.connections.target.shuffles_hosts
+        && !held.connections.target.get_last().shuffles_hosts
 }
 
 impl Snapshots {

@@ -7,6 +7,7 @@ mod limits;
 mod options;
 mod pool;
 mod pump;
+mod reloading;
 pub(crate) mod tls;
 mod verifier;
 
@@ -15,6 +16,7 @@ pub(crate) use limits::{Expiry, label_comment, server_timeout_ms};
 pub(crate) use options::{Place, ServerOptions, TlsMode};
 pub(crate) use pool::{LEASE_WAIT_MAX, Lease, Pool};
 pub(crate) use pump::{Producer, pump};
+pub(crate) use reloading::Reloading;
 
 /// Longest comment of a table or column that is kept, characters.
 const COMMENT_CHARS_MAX: usize = 1_000;

@@ -5,7 +5,13 @@
 //! INVARIANT: never more than `connections_max` leases at a time, and every connection belongs to one of them or is
 //! idle.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use greylag_actors::limits::bounds::{Bound, Taken};
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName};
@@ -26,6 +32,8 @@ pub(crate) struct Pool<C> {
     /// Connections in use.
     bound: Arc<Bound>,
     idle: Mutex<Vec<(C, Instant)>>,
+    /// Connections that were leased in an earlier generation are not taken back.
+    generation: AtomicU64,
 }
 
 /// The right to hold one connection. Dropping it frees the place in the pool, and closes the connection unless it was
@@ -36,6 +44,7 @@ pub(crate) struct Lease<C> {
     _taken: Taken,
     _permit: OwnedSemaphorePermit,
     pool: Arc<Pool<C>>,
+    generation: u64,
 }
 
 impl<C> Pool<C> {
@@ -44,6 +53,7 @@ impl<C> Pool<C> {
             leases: Arc::new(Semaphore::new(connections_max)),
             bound: Bound::named("source.connections_max", source.to_string(), connections_max as u64),
             idle: Mutex::new(Vec::new()),
+            generation: AtomicU64::new(0),
         })
     }
 
@@ -55,7 +65,7 @@ impl<C> Pool<C> {
     pub(crate) async fn lease(self: &Arc<Self>, wait: Duration) -> Result<Lease<C>> {
         let wait = wait.min(LEASE_WAIT_MAX);
         match tokio::time::timeout(wait, self.leases.clone().acquire_owned()).await {
-            Ok(Ok(permit)) => Ok(Lease { _taken: self.bound.taken(), _permit: permit, pool: self.clone() }),
+            Ok(Ok(permit)) => Ok(self.grant_lease(permit)),
             Ok(Err(_)) => Err(MeshError::internal("a connection pool was closed")),
             Err(_) => {
                 self.bound.refuse();
@@ -70,7 +80,19 @@ impl<C> Pool<C> {
     /// A lease, if one is free now.
     pub(crate) fn try_lease(self: &Arc<Self>) -> Option<Lease<C>> {
         let permit = self.leases.clone().try_acquire_owned().ok()?;
-        Some(Lease { _taken: self.bound.taken(), _permit: permit, pool: self.clone() })
+        Some(self.grant_lease(permit))
+    }
+
+    fn grant_lease(self: &Arc<Self>, permit: OwnedSemaphorePermit) -> Lease<C> {
+        let generation = self.generation.load(Ordering::Relaxed);
+        Lease { _taken: self.bound.taken(), _permit: permit, pool: self.clone(), generation }
+    }
+
+    /// Closes idle connections now, and the others when they are put back.
+    pub(crate) fn retire_connections(&self) {
+        let mut idle = self.idle.lock();
+        self.generation.fetch_add(1, Ordering::Relaxed);
+        idle.clear();
     }
 
     /// Closes all idle connections: after one was found dead, the others may be too.
@@ -89,7 +111,10 @@ impl<C> Lease<C> {
 
     /// Returns the connection to the pool, and frees the lease.
     pub(crate) fn put_back(self, connection: C) {
-        self.pool.idle.lock().push((connection, Instant::now()));
+        let mut idle = self.pool.idle.lock();
+        if self.generation == self.pool.generation.load(Ordering::Relaxed) {
+            idle.push((connection, Instant::now()));
+        }
     }
 
     pub(crate) fn pool(&self) -> &Pool<C> {
