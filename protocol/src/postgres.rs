@@ -3,7 +3,7 @@
 
 use arrow::datatypes::{DataType, Field, IntervalUnit};
 
-use crate::text::json;
+use crate::{decimal::UNCONSTRAINED, text::json};
 
 /// The version that clients are told. They choose their catalog queries by it.
 pub const VERSION: &str = "15.0";
@@ -183,6 +183,7 @@ fn scalar(data_type: &DataType) -> (&'static PgType, i32) {
         DataType::UInt64 => return (&NUMERIC, modifier(20, 0)),
         DataType::Float16 | DataType::Float32 => &FLOAT4,
         DataType::Float64 => &FLOAT8,
+        decimal if *decimal == UNCONSTRAINED => &NUMERIC,
         DataType::Decimal32(precision, scale)
         | DataType::Decimal64(precision, scale)
         | DataType::Decimal128(precision, scale)

@@ -6,7 +6,7 @@ use arrow::{
 };
 
 use super::{elements, moment_at, point, written};
-use crate::Result;
+use crate::{Result, infinity::Infinity};
 
 /// Marks a column as JSON, with the name from Arrow's canonical extension types.
 pub const MARK: (&str, &str) = ("ARROW:extension:name", "arrow.json");
@@ -34,7 +34,7 @@ pub fn value(array: &ArrayRef, row: usize, field: &Field) -> Result<String> {
             let number = written(array, row)?;
             if number.ends_with(|last: char| last.is_ascii_digit()) { number } else { quoted(&number) }
         }
-        DataType::Timestamp(..) => match moment_at(array, row) {
+        DataType::Timestamp(..) if Infinity::find(array, row).is_none() => match moment_at(array, row) {
             Some(moment) => quoted(&point(moment, array.data_type(), 'T')),
             None => quoted(&written(array, row)?),
         },

@@ -10,16 +10,16 @@ use arrow::{
     array::{Array, ArrayRef, AsArray},
     compute::cast,
     datatypes::{
-        DataType, Date32Type, Decimal128Type, DurationMicrosecondType, Float32Type, Float64Type, Int8Type, Int16Type,
-        Int32Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, Time64NanosecondType,
-        TimeUnit, TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType, TimestampSecondType,
-        UInt8Type, UInt16Type, UInt32Type, UInt64Type,
+        DataType, Date32Type, Decimal128Type, Decimal256Type, DurationMicrosecondType, Float32Type, Float64Type,
+        Int8Type, Int16Type, Int32Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit,
+        Time64NanosecondType, TimeUnit, TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType,
+        TimestampSecondType, UInt8Type, UInt16Type, UInt32Type, UInt64Type,
     },
     util::display::{ArrayFormatter, FormatOptions},
 };
 
 use self::calendar::{Civil, DAY_NANOS, HOUR_NANOS, MINUTE_NANOS, Moment, SECOND_NANOS};
-use crate::{ErrorCode, MeshError, Result};
+use crate::{ErrorCode, MeshError, Result, decimal::UNCONSTRAINED, infinity::Infinity};
 
 /// Characters that need quotes inside a list.
 const QUOTED: [char; 6] = ['"', '\\', '{', '}', ',', ' '];
@@ -52,11 +52,13 @@ pub fn write(out: &mut impl Write, array: &ArrayRef, row: usize) -> Result<()> {
         DataType::UInt32 => number!(UInt32Type),
         DataType::UInt64 => number!(UInt64Type),
         DataType::Decimal128(_, scale @ 0..) => decimal(out, array.as_primitive::<Decimal128Type>().value(row), *scale),
+        DataType::Decimal256(_, scale @ 0..) => write_wide_decimal(out, array, row, scale.unsigned_abs().into()),
         DataType::Float64 => put(out, double(array.as_primitive::<Float64Type>().value(row))),
         DataType::Float32 => put(out, single(array.as_primitive::<Float32Type>().value(row))),
-        DataType::Date32 | DataType::Timestamp(..) => match moment_at(array, row) {
-            Some(moment) => put(out, point(moment, array.data_type(), ' ')),
-            None => unsupported("a date or time that is out of range"),
+        DataType::Date32 | DataType::Timestamp(..) => match (Infinity::find(array, row), moment_at(array, row)) {
+            (Some(infinity), _) => put(out, infinity.text()),
+            (None, Some(moment)) => put(out, point(moment, array.data_type(), ' ')),
+            (None, None) => unsupported("a date or time that is out of range"),
         },
         DataType::Time32(_) | DataType::Time64(_) => {
             let times = converted(array, row, &DataType::Time64(TimeUnit::Nanosecond))?;
@@ -176,6 +178,15 @@ fn decimal(out: &mut impl Write, value: i128, scale: i8) -> Result<()> {
     let unit = 10_u128.pow(u32::from(scale.unsigned_abs()));
     let width = usize::from(scale.unsigned_abs());
     put(out, format_args!("{sign}{}.{:0width$}", digits / unit, digits % unit))
+}
+
+fn write_wide_decimal(out: &mut impl Write, array: &ArrayRef, row: usize, scale: usize) -> Result<()> {
+    let value = array.as_primitive::<Decimal256Type>().value(row);
+    let digits = format!("{:0>1$}", value.to_string().trim_start_matches('-'), scale + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    let fraction = if *array.data_type() == UNCONSTRAINED { fraction.trim_end_matches('0') } else { fraction };
+    let (sign, point) = (if value.is_negative() { "-" } else { "" }, if fraction.is_empty() { "" } else { "." });
+    put(out, format_args!("{sign}{whole}{point}{fraction}"))
 }
 
 /// The fewest digits that identify this number.

@@ -141,11 +141,11 @@ fn from_binary(mut bytes: Bytes, kind: &PgType) -> Result<ArrayRef> {
         "float4" => Arc::new(Float32Array::from(vec![bytes.get_f32()])),
         "float8" => Arc::new(Float64Array::from(vec![bytes.get_f64()])),
         "bytea" => Arc::new(BinaryArray::from(vec![bytes.as_ref()])),
-        "date" => Arc::new(Date32Array::from(vec![bytes.get_i32().saturating_add(EPOCH_DAYS)])),
+        "date" => Arc::new(Date32Array::from(vec![read_days(bytes.get_i32())])),
         "time" => Arc::new(Time64MicrosecondArray::from(vec![bytes.get_i64()])),
-        "timestamp" => Arc::new(TimestampMicrosecondArray::from(vec![bytes.get_i64().saturating_add(EPOCH_MICROS)])),
+        "timestamp" => Arc::new(TimestampMicrosecondArray::from(vec![read_micros(bytes.get_i64())])),
         "timestamptz" => {
-            let micros = bytes.get_i64().saturating_add(EPOCH_MICROS);
+            let micros = read_micros(bytes.get_i64());
             Arc::new(TimestampMicrosecondArray::from(vec![micros]).with_timezone("UTC"))
         }
         "interval" => {
@@ -158,6 +158,15 @@ fn from_binary(mut bytes: Bytes, kind: &PgType) -> Result<ArrayRef> {
         "jsonb" => Arc::new(StringArray::from(vec![text(bytes.get(1..).unwrap_or_default())?])),
         _ => Arc::new(StringArray::from(vec![text(&bytes)?])),
     })
+}
+
+/// The ends of the range are the infinities, in both formats.
+fn read_days(days: i32) -> i32 {
+    if days == i32::MIN { days } else { days.saturating_add(EPOCH_DAYS) }
+}
+
+fn read_micros(micros: i64) -> i64 {
+    if micros == i64::MIN { micros } else { micros.saturating_add(EPOCH_MICROS) }
 }
 
 fn numeric(mut bytes: Bytes) -> Result<String> {

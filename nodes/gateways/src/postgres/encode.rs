@@ -11,6 +11,7 @@ use arrow::{
 use bytes::{BufMut, BytesMut};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    infinity::Infinity,
     postgres::{self, ColumnType},
     text::{self, calendar::DAY_NANOS, elements, json, moment_at, text_at},
 };
@@ -128,8 +129,10 @@ fn binary(kind: ColumnType, field: &Field, array: &ArrayRef, row: usize, out: &m
             let date = one(if kind.of.name == "date" { DataType::Date32 } else { array.data_type().clone() })?;
             let Some(moment) = moment_at(&date, 0) else { return Err(too_large("a date out of range")) };
             let days = moment.day - EPOCH_DAYS;
-            match i32::try_from(days) {
-                Ok(days) if kind.of.name == "date" => out.put_i32(days),
+            match (Infinity::find(&date, 0), i32::try_from(days)) {
+                (Some(infinity), _) if kind.of.name == "date" => out.put_i32(infinity.choose(i32::MIN, i32::MAX)),
+                (Some(infinity), _) => out.put_i64(infinity.choose(i64::MIN, i64::MAX)),
+                (None, Ok(days)) if kind.of.name == "date" => out.put_i32(days),
                 _ => out.put_i64(days * DAY_MICROS + moment.nanos / 1_000),
             }
         }

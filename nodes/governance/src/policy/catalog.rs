@@ -10,6 +10,7 @@ use std::{
 use arrow::datatypes::{DataType, Field};
 use greylag_protocol::{
     Result,
+    decimal::find_narrow_type,
     messages::control::{CONTROL_BYTES_MAX, RequestedTable, TableName},
     schema::SourceSchema,
     state::TagPlace,
@@ -129,7 +130,7 @@ impl TableFacts {
                 kind: kind_of(field.data_type()),
                 nullable: field.is_nullable(),
                 is_int64: *field.data_type() == DataType::Int64,
-                type_name: field.data_type().to_string(),
+                type_name: find_narrow_type(field).as_ref().unwrap_or(field.data_type()).to_string(),
                 tags: tags
                     .iter()
                     .filter(|t| t.columns.as_ref().is_some_and(|c| c.matches(field.name())))

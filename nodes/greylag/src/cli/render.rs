@@ -3,13 +3,16 @@
 //!
 //! INVARIANT: a statement that fails before its first row writes nothing, so a file with a header is a result.
 
-use std::io::{IsTerminal, Write};
+use std::{
+    io::{IsTerminal, Write},
+    sync::Arc,
+};
 
 use anyhow::Context;
 use arrow::{
-    array::RecordBatch,
+    array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, StringArray},
     csv::WriterBuilder,
-    datatypes::SchemaRef,
+    datatypes::{Field, SchemaRef},
     ipc::writer::StreamWriter,
     json::LineDelimitedWriter,
     util::display::{ArrayFormatter, FormatOptions},
@@ -17,7 +20,9 @@ use arrow::{
 use clap::ValueEnum;
 use comfy_table::{Table, presets::UTF8_FULL_CONDENSED};
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_protocol::{schema::distinct_names, statement::BatchStream};
+use greylag_protocol::{
+    decimal::UNCONSTRAINED, infinity::Infinity, schema::distinct_names, statement::BatchStream, text::written,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -57,6 +62,36 @@ pub fn counted_rows(rows: u64) -> String {
     if rows == 1 { "1 row".to_owned() } else { format!("{rows} rows") }
 }
 
+/// Replaces columns that Arrow's writers cannot print, or would fill with zeros, by their texts.
+fn spell_batch(batch: &RecordBatch, format: Format) -> anyhow::Result<RecordBatch> {
+    if batch.num_columns() == 0 {
+        return Ok(batch.clone());
+    }
+    let columns = batch.schema_ref().fields().iter().zip(batch.columns());
+    let columns = columns.map(|(field, column)| Ok((field.name(), spell_column(column, format)?)));
+    Ok(RecordBatch::try_from_iter(columns.collect::<anyhow::Result<Vec<_>>>()?)?)
+}
+
+fn spell_column(column: &ArrayRef, format: Format) -> anyhow::Result<ArrayRef> {
+    if let Some(lists) = column.as_list_opt::<i32>() {
+        let (_, offsets, elements, nulls) = lists.clone().into_parts();
+        let elements = spell_column(&elements, format)?;
+        let item = Arc::new(Field::new_list_field(elements.data_type().clone(), true));
+        return Ok(Arc::new(ListArray::try_new(item, offsets, elements, nulls)?));
+    }
+    // In JSON, a number must stay one.
+    let is_trimmed = *column.data_type() == UNCONSTRAINED && format != Format::Json;
+    let is_spelled = |row| is_trimmed || Infinity::find(column, row).is_some();
+    if !(0..column.len()).any(is_spelled) {
+        return Ok(Arc::clone(column));
+    }
+    let options = FormatOptions::default();
+    let formatter = ArrayFormatter::try_new(column, &options)?;
+    let spell = |row| Ok(if is_spelled(row) { written(column, row)? } else { formatter.value(row).try_to_string()? });
+    let texts = (0..column.len()).map(|row| column.is_valid(row).then(|| spell(row)).transpose());
+    Ok(Arc::new(texts.collect::<anyhow::Result<StringArray>>()?))
+}
+
 async fn counted(batches: BatchStream) -> anyhow::Result<usize> {
     Ok(batches.try_fold(0, async |rows, batch| Ok(rows + batch.num_rows())).await?)
 }
@@ -67,7 +102,7 @@ async fn table(schema: &SchemaRef, mut batches: BatchStream, out: &mut impl Writ
     table.set_header(schema.fields().iter().map(|f| f.name().clone()));
     let mut rows = 0;
     while let Some(batch) = batches.try_next().await? {
-        add_rows(&mut table, &batch, TABLE_ROWS_MAX.saturating_sub(rows))?;
+        add_rows(&mut table, &spell_batch(&batch, Format::Table)?, TABLE_ROWS_MAX.saturating_sub(rows))?;
         rows += batch.num_rows();
     }
     writeln!(out, "{table}")?;
@@ -92,7 +127,7 @@ async fn csv(schema: &SchemaRef, mut batches: BatchStream, out: &mut impl Write)
     // Writes the header even if there are no rows.
     WriterBuilder::new().with_header(true).build(&mut *out).write(&RecordBatch::new_empty(schema.clone()))?;
     while let Some(batch) = batches.try_next().await? {
-        WriterBuilder::new().with_header(false).build(&mut *out).write(&batch)?;
+        WriterBuilder::new().with_header(false).build(&mut *out).write(&spell_batch(&batch, Format::Csv)?)?;
         rows += batch.num_rows();
     }
     Ok(rows)
@@ -106,7 +141,7 @@ async fn json(mut batches: BatchStream, out: &mut impl Write) -> anyhow::Result<
         // Objects cannot have two keys of one name.
         let named =
             if schema == batch.schema() { batch } else { RecordBatch::try_new(schema, batch.columns().to_vec())? };
-        writer.write(&named)?;
+        writer.write(&spell_batch(&named, Format::Json)?)?;
         writer.finish()?;
         rows += named.num_rows();
     }
