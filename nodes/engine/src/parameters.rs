@@ -10,9 +10,12 @@ use datafusion::{
     common::{ParamValues, ScalarValue},
     logical_expr::LogicalPlan,
 };
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{ErrorCode, MeshError, Result, infinity::Infinity};
 
-use crate::error::mesh_error;
+use crate::{
+    error::mesh_error,
+    infinity::{find_infinity, make_value},
+};
 
 /// Most placeholders in one statement.
 const PARAMETERS_MAX: usize = 4096;
@@ -98,6 +101,12 @@ impl Parameters {
 fn taken_as(value: ScalarValue, desired: &DataType) -> Option<ScalarValue> {
     if value.is_null() {
         return ScalarValue::try_from(desired).ok();
+    }
+    let infinity = value.try_as_str().flatten().and_then(Infinity::parse).or_else(|| find_infinity(&value));
+    if let Some(infinite) =
+        infinity.filter(|_| desired.is_temporal()).and_then(|infinity| make_value(infinity, desired))
+    {
+        return Some(infinite);
     }
     let is_text = value.data_type().is_string();
     let taken = value.cast_to(desired).ok().filter(|taken| !taken.is_null());

@@ -30,6 +30,7 @@ use crate::{
     corrections::{as_written, large_limits_apart},
     error::mesh_error,
     exec::{Run, conform},
+    infinity::protect_cut,
     join_keys, join_order,
     largest_source::largest_source,
     limits::{Roomy, with_room},
@@ -103,7 +104,7 @@ impl QueryPlan {
         let is_whole = hides_sizes || request.fallback.whole_tables;
         let parts_max = if is_whole { 1 } else { state.config().target_partitions().min(PARTS_MAX) };
         let plan = join_order::chosen(plan).map_err(mesh_error)?;
-        let cut = pushdown::cut(plan, EdgeWork::of(request), parts_max).map_err(mesh_error)?;
+        let cut = pushdown::cut(plan, EdgeWork::of(request), parts_max).and_then(protect_cut).map_err(mesh_error)?;
         let operators = Operators::plan(sessions, &state, &cut.plan).await.map_err(mesh_error)?;
         let blocking = blocking(&operators.root);
         let cores = cores(&cut, &operators.root);

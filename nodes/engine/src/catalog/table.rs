@@ -13,26 +13,37 @@ use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::logical_expr::TableSource;
 use greylag_protocol::{
     ErrorCode, MeshError,
+    decimal::find_narrow_type,
+    postgres,
     schema::{SourceSchema, TableSchema},
 };
 
-use crate::functions;
+use crate::logical_types::LogicalType;
 
 /// The table at one index of a source's schema.
 pub(crate) struct SourceTable {
     source: Arc<SourceSchema>,
     index: usize,
     columns: SchemaRef,
+    logical_types: Vec<Option<Arc<LogicalType>>>,
 }
 
 impl SourceTable {
     pub(crate) fn new(source: Arc<SourceSchema>, index: usize) -> Self {
         let table = &source.tables[index];
-        let readable = functions::marked_columns(table);
-        let fields = readable.fields().iter().map(|field| field.as_ref().clone().with_nullable(true));
+        let readable = table.columns.0.fields();
+        let logical_types: Vec<_> = readable.iter().map(|field| LogicalType::read_mark(field)).collect();
+        let fields = readable.iter().zip(&logical_types).enumerate().map(|(at, (field, logical_type))| {
+            // The connector's marks would be copied from node to node, and into results.
+            let field = match logical_type.is_some() || find_narrow_type(field).is_some() {
+                true => Field::new(field.name(), field.data_type().clone(), true),
+                false => Field::clone(field).with_nullable(true),
+            };
+            postgres::marked(&field, table.native.get(at).map(|native| native.type_name.as_str())).unwrap_or(field)
+        });
         let unsupported = table.unsupported.iter().map(|(name, _)| Field::new(name, DataType::Utf8, true));
         let columns = Arc::new(Schema::new(fields.chain(unsupported).collect::<Vec<_>>()));
-        Self { source, index, columns }
+        Self { source, index, columns, logical_types }
     }
 
     pub(crate) fn source(&self) -> &Arc<SourceSchema> {
@@ -58,6 +69,11 @@ impl SourceTable {
     /// The columns as the plan sees them.
     pub(crate) fn columns(&self) -> &SchemaRef {
         &self.columns
+    }
+
+    /// By position, for the columns that can be read.
+    pub(crate) fn logical_types(&self) -> &[Option<Arc<LogicalType>>] {
+        &self.logical_types
     }
 
     /// Downcasts DataFusion's trait object to this type.

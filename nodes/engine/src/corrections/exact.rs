@@ -18,7 +18,7 @@ const PRODUCT_SCALE_EXACT: i8 = 30;
 const PRODUCT_SCALE: i8 = 20;
 
 /// Integer digits and fractional digits.
-fn digits(data_type: &DataType) -> Option<(i16, i8)> {
+pub(super) fn digits(data_type: &DataType) -> Option<(i16, i8)> {
     Some(match data_type {
         DataType::Decimal128(precision, scale) | DataType::Decimal256(precision, scale) => {
             (i16::from(*precision) - i16::from(*scale), *scale)
@@ -30,6 +30,10 @@ fn digits(data_type: &DataType) -> Option<(i16, i8)> {
         DataType::UInt64 => (20, 0),
         _ => return None,
     })
+}
+
+pub(super) fn choose_product_scale(left: i8, right: i8) -> i8 {
+    left.checked_add(right).filter(|exact| *exact <= PRODUCT_SCALE_EXACT).unwrap_or(left.max(right).max(PRODUCT_SCALE))
 }
 
 fn wide(expr: Expr, scale: i8) -> Expr {
@@ -61,7 +65,7 @@ pub(super) fn arithmetic(binary: BinaryExpr, schema: &DFSchema) -> Transformed<E
     let Some((left, right)) = scales else { return Transformed::no(Expr::BinaryExpr(binary)) };
     let scale = match binary.op {
         Operator::Divide => left.max(right).max(QUOTIENT_SCALE),
-        Operator::Multiply if left + right > PRODUCT_SCALE_EXACT => left.max(right).max(PRODUCT_SCALE),
+        Operator::Multiply if left + right > PRODUCT_SCALE_EXACT => choose_product_scale(left, right),
         _ => return Transformed::no(Expr::BinaryExpr(binary)),
     };
     let dividend = match binary.op {

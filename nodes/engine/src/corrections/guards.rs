@@ -119,7 +119,11 @@ fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
             Expr::BinaryExpr(binary) => {
                 matches!(binary.op, Operator::Divide | Operator::Modulo) && !is_constant(&binary.right)
             }
-            Expr::ScalarFunction(call) => checked_operator(&call.func).is_some(),
+            Expr::ScalarFunction(call) => {
+                checked_operator(&call.func).is_some()
+                    || super::wide::is_wide_arithmetic(&call.func)
+                    || crate::logical_types::may_reject_text(expr)
+            }
             Expr::Cast(cast) => {
                 let (from, to) = (cast.expr.get_type(schema).unwrap_or(DataType::Null), cast.field.data_type());
                 let narrows = to.is_integer() && (from.is_floating() || from.is_decimal());

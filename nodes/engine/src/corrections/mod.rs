@@ -10,15 +10,16 @@
 //! 3. the logical plan is changed right after planning ([`planned`]): `any`, `set_operations`, `star`, `using`,
 //!    `order_by`, `grouping_sets`, `windows`;
 //! 4. the analyzer runs additional rules before and after DataFusion's ([`analyzer`]): `numbers`, which uses `exact`,
-//!    `dates`, `intervals`, `rounding`, `texts`, `unsigned`; then `overflow` and `guards`;
+//!    `dates`, `rounding`, `texts`, `unsigned`, `wide`; then `overflow` and `guards`;
 //! 5. optimizer rules are skipped for plans whose result they would change: `joins`, `projections`, `aggregates`,
 //!    `filters`, `sorts`, `properties`; `nested_casts` runs between them;
-//! 6. functions replace DataFusion's: `totals`.
+//! 6. functions replace DataFusion's: `totals`, with its `accumulators`.
 //!
 //! `unary` holds the common parts of the one-argument functions that some corrections add to plans.
 //!
 //! Sub-queries have a module of their own, [`crate::subqueries`].
 
+mod accumulators;
 mod aggregates;
 mod any;
 mod calls;
@@ -30,7 +31,6 @@ mod exact;
 mod filters;
 mod grouping_sets;
 mod guards;
-mod intervals;
 mod joins;
 mod names;
 mod nested_casts;
@@ -56,6 +56,7 @@ mod totals;
 mod unary;
 mod unsigned;
 mod using;
+mod wide;
 mod windows;
 
 use std::sync::Arc;
@@ -81,16 +82,26 @@ pub(crate) use precedence::{infix, next_precedence, precedence_of};
 pub(crate) use sorts::large_limits_apart;
 pub(crate) use synonyms::replace_synonyms;
 pub(crate) use syntax::{call, correct as correct_syntax, literal};
+pub(crate) use texts::find_conversion;
 pub(crate) use tokens::understood;
+pub(crate) use wide::{is_wide, plan_wide_operation};
+pub(crate) use windows::correct as compute_window_keys;
 
-use crate::{subqueries::Subqueries, trees::rewriter};
+use crate::{
+    infinity::{self, InfiniteLiterals},
+    logical_types::{self, LogicalTypes},
+    subqueries::Subqueries,
+    trees::rewriter,
+};
 
 /// Adds our analyzer rules before and after DataFusion's.
 pub(crate) fn analyzer(own: Vec<Arc<dyn AnalyzerRule + Send + Sync>>) -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
-    let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> = vec![Arc::new(numbers::ExactNumbers)];
+    let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> =
+        vec![Arc::new(LogicalTypes), Arc::new(numbers::ExactNumbers)];
     rules.extend(own);
     rules.push(Arc::new(Subqueries));
     rules.push(Arc::new(overflow::CheckedArithmetic));
+    rules.push(Arc::new(InfiniteLiterals));
     rules
 }
 
@@ -182,6 +193,9 @@ pub(crate) fn optimize_operators(
 /// Whether a function is one of these: they allocate at most a few times the size of their arguments.
 pub(crate) fn is_ours(function: &ScalarUDF) -> bool {
     checked_operator(function).is_some()
+        || wide::is_wide_arithmetic(function)
+        || infinity::is_ours(function)
+        || logical_types::is_ours(function)
         || unary::is_unary(function)
         || grouping_sets::is_opaque(function)
         || crate::subqueries::is_ours(function)

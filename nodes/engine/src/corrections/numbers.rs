@@ -26,7 +26,10 @@ use datafusion::{
     scalar::ScalarValue,
 };
 
-use super::{dates, exact, intervals, rounding, texts, unsigned};
+use super::{
+    dates, exact, rounding, texts, unsigned,
+    wide::{plan_wide_operation, widen_decimals},
+};
 use crate::{stop::check, subqueries::outer_types, trees::rewriter};
 
 /// Functions that return one of their arguments.
@@ -119,6 +122,11 @@ pub(super) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
             Some(casts) => Transformed::yes(casts),
             None => Transformed::no(Expr::ScalarFunction(call)),
         }),
+        Expr::ScalarFunction(mut call) if matches!(call.name(), "mod" | "div") => {
+            let [left, right] = &mut call.args[..] else { return Ok(Transformed::no(Expr::ScalarFunction(call))) };
+            let wide = plan_wide_operation(call.func.name(), [left, right], schema);
+            Ok(wide.map_or(Transformed::no(Expr::ScalarFunction(call)), Transformed::yes))
+        }
         Expr::Cast(_) | Expr::TryCast(_) => Ok(cast_expression(expr, schema)),
         expr if unsigned::is_count(&expr) => Ok(Transformed::yes(cast(expr, DataType::Int64))),
         Expr::InSubquery(InSubquery { mut expr, mut subquery, negated }) => {
@@ -175,12 +183,17 @@ fn binary_expression(mut binary: BinaryExpr, schema: &DFSchema) -> Result<Transf
             let changed = alike(&mut sides, schema)
                 | dates::comparable(&mut sides, schema)
                 | texts::same_bytes(&mut sides, schema)
-                | exact::comparable(&mut sides, schema)
-                | intervals::comparable(&mut sides, schema);
+                | exact::comparable(&mut sides, schema);
             Ok(Transformed::new_transformed(Expr::BinaryExpr(binary), changed))
         }
         Divide | Modulo if unsigned::divided(&mut sides, schema) => Ok(Transformed::yes(Expr::BinaryExpr(binary))),
         Plus | Minus | Multiply | Divide | Modulo => {
+            if !matches!(binary.op, Plus | Minus)
+                && let [left, right] = &mut sides
+                && let Some(call) = plan_wide_operation(&binary.op.to_string(), [left, right], schema)
+            {
+                return Ok(Transformed::yes(call));
+            }
             if alike(&mut sides, schema) | wide(&mut sides, schema) || dates::exact(&mut sides, schema) {
                 return Ok(Transformed::yes(Expr::BinaryExpr(binary)));
             }
@@ -215,14 +228,15 @@ fn is_zero(expr: &Expr) -> bool {
     }
 }
 
-/// Casts decimals to doubles if there is a double among the expressions.
+/// Casts decimals to doubles if there is a double among the expressions, or else to the kind of the widest.
 fn alike(exprs: &mut [&mut Expr], schema: &DFSchema) -> bool {
-    if !exprs.iter().any(|expr| is_float(expr, schema)) {
-        return false;
+    let types: Vec<DataType> = exprs.iter().map(|expr| expr.get_type(schema).unwrap_or(DataType::Null)).collect();
+    if !types.iter().any(DataType::is_floating) {
+        return widen_decimals(exprs, &types);
     }
     let mut changed = false;
-    for expr in exprs {
-        if expr.get_type(schema).is_ok_and(|data_type| is_decimal(&data_type)) {
+    for (expr, data_type) in exprs.iter_mut().zip(&types) {
+        if is_decimal(data_type) {
             **expr = double(std::mem::take(*expr));
             changed = true;
         }

@@ -114,7 +114,8 @@ pub(crate) fn checked(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>
 
 fn read(text: &Expr, to: &DataType, schema: &DFSchema) -> Result<Option<Expr>> {
     // The type of a long chain is computed only where it matters.
-    let may_differ = to.is_temporal() || to.is_decimal() || to.is_binary() || to.is_list();
+    let may_differ =
+        to.is_temporal() || to.is_decimal() || to.is_binary() || to.is_list() || to.is_string() || to.is_floating();
     Ok(if may_differ { texts::read(text, &text.get_type(schema)?, to) } else { None })
 }
 

@@ -17,12 +17,19 @@ use datafusion::{
     logical_expr::{Expr, ExprSchemable, ScalarUDF, cast},
     scalar::ScalarValue,
 };
-use greylag_protocol::text::{list::elements, text_at};
+use greylag_protocol::{
+    infinity::Infinity,
+    text::{list::elements, text_at},
+};
 
-use super::unary::{Unary, call};
+use super::{
+    unary::{Unary, call},
+    wide,
+};
 use crate::{
     error::external,
     functions::{self, readable},
+    infinity::make_value,
 };
 
 /// Converts a value to text the way PostgreSQL does, before it is cast.
@@ -56,9 +63,19 @@ static WRITTEN: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
     )
 });
 
-/// Rewrites a text that is about to be cast so that Arrow can parse it. Bytes are parsed immediately.
+/// The operand and the type of a function that stands for a cast to text or to a double.
+pub(crate) fn find_conversion(expr: &Expr) -> Option<(&Expr, DataType)> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let mut known = [(&WRITTEN, DataType::Utf8), (&wide::DOUBLE, DataType::Float64)].into_iter();
+    call.args.first().zip(known.find_map(|(function, to)| (**function == call.func).then_some(to)))
+}
+
+/// Rewrites the operand of a cast so that Arrow converts it correctly. Bytes are parsed immediately.
 pub(super) fn read(text: &Expr, from: &DataType, to: &DataType) -> Option<Expr> {
-    if !from.is_string() {
+    if wide::is_wide(from) && (to.is_string() || to.is_floating()) {
+        return Some(call(if to.is_string() { &WRITTEN } else { &wide::DOUBLE }, text.clone()));
+    }
+    if !from.is_string() || to.is_string() {
         return None;
     }
     if to.is_list() {
@@ -66,6 +83,9 @@ pub(super) fn read(text: &Expr, from: &DataType, to: &DataType) -> Option<Expr> 
     }
     if let Expr::Literal(value, metadata) = text {
         let value = value.try_as_str().flatten()?;
+        if let Some(infinite) = Infinity::parse(value).and_then(|infinity| make_value(infinity, to)) {
+            return Some(Expr::Literal(infinite, None));
+        }
         return match to {
             DataType::Binary => {
                 functions::bytes(value).map(|bytes| Expr::Literal(ScalarValue::Binary(Some(bytes)), None))

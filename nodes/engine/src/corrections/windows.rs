@@ -12,7 +12,7 @@ use datafusion::{
 /// Prefix of the computed columns' names.
 const COMPUTED: &str = "__window_order";
 
-pub(super) fn correct(window: Window) -> Result<Transformed<LogicalPlan>> {
+pub(crate) fn correct(window: Window) -> Result<Transformed<LogicalPlan>> {
     let columns = window.schema.columns();
     let mut below: Vec<Expr> = window.input.schema().columns().into_iter().map(Expr::Column).collect();
     let own = below.len();

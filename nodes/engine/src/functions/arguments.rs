@@ -9,8 +9,8 @@ use arrow::{
         StringBuilder,
     },
     datatypes::{
-        DataType, Decimal128Type, Field, FieldRef, Float64Type, Int64Type, IntervalMonthDayNano,
-        IntervalMonthDayNanoType,
+        DataType, Decimal128Type, Decimal256Type, Field, FieldRef, Float64Type, Int64Type, IntervalMonthDayNano,
+        IntervalMonthDayNanoType, i256,
     },
     error::ArrowError,
 };
@@ -97,9 +97,12 @@ impl Arguments {
         Some(array.as_primitive_opt::<Float64Type>()?.value(row))
     }
 
-    /// The unscaled value of a decimal, and its scale.
+    /// The unscaled value of a decimal, and its scale. A wide one is shortened first.
     pub(super) fn decimal(&self, arg: usize, row: usize) -> Option<(i128, i8)> {
         let (array, row) = self.place(arg, row)?;
+        if let Some(wide) = array.as_primitive_opt::<Decimal256Type>() {
+            return Some(shorten_decimal(wide.value(row), wide.scale()));
+        }
         let DataType::Decimal128(_, scale) = array.data_type() else { return None };
         Some((array.as_primitive_opt::<Decimal128Type>()?.value(row), *scale))
     }
@@ -181,4 +184,16 @@ fn local(arg: &ColumnarValue, args: &ScalarFunctionArgs) -> Result<ColumnarValue
         return_field: field(DataType::Timestamp(unit, None)),
         config_options: Arc::clone(&args.config_options),
     })
+}
+
+/// Drops trailing zeros and decimal places beyond 28 digits, which leaves room to compute, and all digits beyond 38.
+fn shorten_decimal(mut digits: i256, mut scale: i8) -> (i128, i8) {
+    loop {
+        match digits.to_i128() {
+            Some(short) if scale <= 0 || short % 10 != 0 && short.unsigned_abs() < 10_u128.pow(28) => {
+                return (short, scale);
+            }
+            _ => (digits, scale) = (digits / i256::from_i128(10), scale.saturating_sub(1)),
+        }
+    }
 }

@@ -146,7 +146,7 @@ impl Kind {
             (Self::Text, Null) => (1, Utf8),
             (Self::Integer, Int64) => (0, Int64),
             (Self::Integer, Int8 | Int16 | Int32 | UInt8 | UInt16 | UInt32 | UInt64 | Null) => (1, Int64),
-            (Self::Decimal, Decimal128(..)) => (0, data_type.clone()),
+            (Self::Decimal, Decimal128(..) | DataType::Decimal256(..)) => (0, data_type.clone()),
             (Self::Decimal, Int8 | Int16 | Int32 | Int64 | UInt8 | UInt16 | UInt32 | UInt64) => (2, Decimal128(20, 0)),
             (Self::Double, Float64) => (0, Float64),
             (Self::Double, Float16 | Float32 | Null) => (1, Float64),

@@ -10,6 +10,7 @@ use datafusion::{
     functions::datetime::date_part,
     logical_expr::{Expr, lit, simplify::SimplifyContext},
 };
+use greylag_protocol::infinity::Infinity;
 
 use super::{
     arguments::{Arguments, UTC},
@@ -95,6 +96,10 @@ pub(super) static FUNCTIONS: [Scalar; 14] = [
         form(&[Text, Timestamp, Timestamp], Gives::Always(DataType::Int64), |args| difference(args, Unit::begun)),
         form(&[Timestamp, Timestamp], Gives::Always(DataType::Int64), days_between)),
 ];
+
+pub(crate) fn list_date_functions() -> impl Iterator<Item = &'static str> {
+    FUNCTIONS.iter().chain(&PARTS).map(Scalar::name)
+}
 
 fn part(args: &Arguments, of: fn(Moment) -> i64) -> Result<ArrayRef> {
     args.each::<i32, Int32Array>(|row| Some(i32::try_from(of(args.moment(0, row)?)).or_else(|_| out_of_range())))
@@ -198,7 +203,9 @@ fn justify(args: &Arguments, hours: bool, month: bool) -> Result<ArrayRef> {
 }
 
 fn finite(args: &Arguments) -> Result<ArrayRef> {
-    args.each::<bool, BooleanArray>(|row| args.place(0, row).map(|_| Ok(true)))
+    args.each::<bool, BooleanArray>(|row| {
+        args.place(0, row).map(|(dates, row)| Ok(Infinity::find(dates, row).is_none()))
+    })
 }
 
 fn made(args: &Arguments) -> Result<ArrayRef> {

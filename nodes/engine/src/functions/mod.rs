@@ -46,7 +46,8 @@ use self::{call::Scalar, parts::DatePart};
 use crate::{error::external, memory::Growth};
 
 pub(crate) use self::{
-    json::marked_columns,
+    dates::list_date_functions,
+    json::{Json, read as read_json},
     reading::{bytes, readable, without_exponent},
 };
 

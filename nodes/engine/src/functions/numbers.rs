@@ -11,7 +11,7 @@ use super::{
         Scalar, failed, form, out_of_range, repeating, scalar,
     },
 };
-use crate::memory::Growth::Fixed;
+use crate::{corrections::is_wide, memory::Growth::Fixed};
 
 /// Most digits of a decimal.
 const DIGITS_MAX: u8 = 38;
@@ -65,6 +65,10 @@ fn rest_near(args: &Arguments) -> Result<ArrayRef> {
 
 /// As many integer digits and as many fractional digits as the operand with more of them.
 fn rest_type(types: &[DataType]) -> Result<DataType> {
+    // The analyzer replaces such a call.
+    if let Some(wide) = types.iter().find(|operand| is_wide(operand)) {
+        return Ok(wide.clone());
+    }
     let [DataType::Decimal128(left, left_scale), DataType::Decimal128(right, right_scale)] = types else {
         return failed("`mod` takes two numbers");
     };

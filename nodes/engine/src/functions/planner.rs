@@ -20,7 +20,11 @@ use super::{
     parts::DatePart,
     scalar_function,
 };
-use crate::memory::Growth::Constants;
+use crate::{
+    corrections::{is_wide, plan_wide_operation},
+    logical_types::plan_type,
+    memory::Growth::Constants,
+};
 
 /// Precision and scale of the decimal that a number in a text literal becomes.
 const DECIMAL_DIGITS: u8 = 38;
@@ -39,7 +43,14 @@ pub(super) struct Planner;
 
 impl ExprPlanner for Planner {
     /// Plans `->`, `->>`, `#>` and `#>>`, and arithmetic whose operand types only PostgreSQL accepts.
-    fn plan_binary_op(&self, expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+    fn plan_binary_op(&self, mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+        // The planner would fail to derive the type before the analyzer could correct it.
+        if !matches!(expr.op, ast::BinaryOperator::And | ast::BinaryOperator::Or)
+            && schema.fields().iter().any(|field| is_wide(field.data_type()))
+            && let Some(call) = plan_wide_operation(&expr.op.to_string(), [&mut expr.left, &mut expr.right], schema)
+        {
+            return Ok(PlannerResult::Planned(call));
+        }
         let Some(function) = json::of_operator(&expr.op.to_string()) else { return arithmetic(expr, schema) };
         Ok(match expr.left.get_type(schema)? {
             DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View | DataType::Null => {
@@ -166,21 +177,19 @@ fn truth(text: &Expr) -> Option<bool> {
     }
 }
 
-/// `json` and `jsonb` are text columns marked as JSON.
+/// `json` is a text that is marked as JSON. So are logical types, with marks of their own.
 #[derive(Debug)]
 pub(super) struct Types;
 
 impl TypePlanner for Types {
     fn plan_type_field(&self, sql_type: &ast::DataType) -> Result<Option<FieldRef>> {
         Ok(match sql_type {
-            ast::DataType::JSON | ast::DataType::JSONB => {
-                Some(Arc::new(json::marked(Field::new("json", DataType::Utf8, true))))
-            }
+            ast::DataType::JSON => Some(Arc::new(json::marked(Field::new("json", DataType::Utf8, true)))),
             // A time has microsecond precision.
             ast::DataType::Time(..) => {
                 Some(Arc::new(Field::new("time", DataType::Time64(TimeUnit::Microsecond), true)))
             }
-            _ => None,
+            other => plan_type(other),
         })
     }
 }

@@ -26,6 +26,7 @@ pub(crate) use self::shape::Shape;
 use crate::{
     error::mesh_error,
     limits::Roomy,
+    logical_types::fold_constant,
     optimized::Optimized,
     parameters::Parameters,
     plan::{Executable, QueryPlan},
@@ -105,7 +106,7 @@ fn exchangeable(value: ScalarValue, column: &DataType) -> Option<ScalarValue> {
 /// Puts values in place of placeholders.
 fn with_values(plan: &LogicalPlan, values: &[ScalarValue]) -> DataFusionResult<LogicalPlan> {
     let value = |expr: Expr| {
-        let Expr::Placeholder(placeholder) = &expr else { return Ok(Transformed::no(expr)) };
+        let Expr::Placeholder(placeholder) = &expr else { return fold_constant(expr) };
         let number = placeholder.id.trim_start_matches('$').parse::<usize>().ok();
         let value = number.and_then(|number| values.get(number.checked_sub(1)?)).cloned();
         Ok(value.map_or(Transformed::no(expr), |value| Transformed::yes(Expr::Literal(value, None))))

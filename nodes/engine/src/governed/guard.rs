@@ -37,7 +37,7 @@ use datafusion::{
 };
 
 use super::mask::is_ours;
-use crate::trees::rewriter;
+use crate::{logical_types, trees::rewriter};
 
 /// Placed above a row filter.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -231,7 +231,7 @@ fn is_total(expr: &Expr, schema: &DFSchema) -> bool {
                     | Operator::IsNotDistinctFrom
             ),
             Expr::Cast(cast) => cast.expr.get_type(schema).is_ok_and(|from| widens(&from, cast.field.data_type())),
-            Expr::ScalarFunction(call) => is_ours(&call.func),
+            Expr::ScalarFunction(call) => is_ours(&call.func) || logical_types::is_total(expr),
             _ => false,
         };
         Ok(if total { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })

@@ -34,7 +34,7 @@ pub(crate) use guard::{GuardPlanner, lower, passable};
 pub(crate) use mask::is_ours;
 
 use self::{condition::Row, guard::GuardNode, mask::MaskFunction};
-use crate::error::external;
+use crate::{error::external, logical_types::exempt_condition};
 
 /// A table as visible to a statement.
 pub(crate) struct GovernedTable {
@@ -58,7 +58,7 @@ impl GovernedTable {
         let row = Row::of(&reference, &schema);
         let mut builder = LogicalPlanBuilder::scan(reference.clone(), Arc::clone(&table), None)?;
         if let Some(filter) = &obligation.filter {
-            builder = builder.filter(condition::expr(filter, &row).map_err(external)?)?;
+            builder = builder.filter(exempt_condition(condition::expr(filter, &row).map_err(external)?))?;
             builder = LogicalPlanBuilder::from(GuardNode::over(builder.build()?));
         }
         times.add(Step::RowFilters, began.elapsed().as_micros() as u64);
@@ -118,7 +118,7 @@ fn masked(column: Column, mask: &ColumnMask, row: &Row<'_>, schema: &DFSchema, s
                 None => Ok(shown),
             };
         };
-        let holds = condition::expr(filter, row).map_err(external)?;
+        let holds = exempt_condition(condition::expr(filter, row).map_err(external)?);
         case = Some(match case {
             Some(mut case) => case.when(holds, shown),
             None => when(holds, shown),

@@ -83,7 +83,9 @@ fn grouped(remote_plan: &RemotePlan, aggregate: &Aggregate, values: Vec<Computed
                 Some(sent) => Arc::new(fields[at].as_ref().clone().with_data_type(sent)),
                 None => Arc::clone(&fields[at]),
             };
+            let grouped = remote_plan.base.iter().find(|base| base.scalar == value.scalar);
             BaseColumn {
+                logical_type: grouped.and_then(|base| base.logical_type.clone()),
                 column,
                 field,
                 scalar: value.scalar,
@@ -221,7 +223,9 @@ fn foreign(scope: Scope<'_>, name: &str, distinct: bool, argument: &Expr, result
         "count" if distinct => groupable(scope.dialect, column.traits).then(|| count(aggregate(Some(scalar())))),
         "count" => column.traits.null_agrees.then(|| count(aggregate(Some(column.scalar.clone())))),
         "min" | "max" => {
-            let ordered = sortable(scope.dialect, column.traits) && column.traits.kind != Kind::Binary && !forced;
+            let ordered = sortable(scope.dialect, column.traits)
+                && !matches!(column.traits.kind, Kind::Binary | Kind::Uuid)
+                && !forced;
             let scalar = aggregate(Some(column.scalar.clone()));
             ordered.then_some(Computed { scalar, sent: None, traits: column.traits, distinct: None })
         }
@@ -249,12 +253,12 @@ fn sum(dialect: Dialect, column: &BaseColumn, summed: Scalar, result: &DataType)
         // A sum of BIGINT is a decimal that is large enough.
         (Dialect::MySql | Dialect::Postgres, DataType::Int64, DataType::Decimal128(..)) => true,
         (Dialect::MySql, DataType::Decimal128(digits, _), DataType::Decimal128(..)) => *digits <= MYSQL_SUM_DIGITS_MAX,
-        (Dialect::Postgres, DataType::Decimal128(..), DataType::Decimal128(..)) => true,
+        (Dialect::Postgres, DataType::Decimal128(..) | DataType::Decimal256(..), _) => result.is_decimal(),
         (Dialect::Postgres | Dialect::Sqlite, _, DataType::Int64) => column.traits.kind == Kind::Signed,
         _ => false,
     };
     // A cast would round the sum of a `numeric` without a scale; the edge converts the exact sum, or fails.
-    let as_it_is = dialect == Dialect::Postgres && matches!(result, DataType::Decimal128(..));
+    let as_it_is = dialect == Dialect::Postgres && result.is_decimal();
     let scalar = match as_it_is {
         true => summed,
         false => Scalar::Cast { scalar: Box::new(summed), to: result.clone(), trying: false },

@@ -8,6 +8,7 @@ use arrow::datatypes::{DataType, TimeUnit};
 use greylag_protocol::schema::{Dialect, NativeColumn};
 
 use super::storage::Storage;
+use crate::logical_types::{LogicalType, Rules};
 
 /// Type families. Sources compare values within one family by value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -21,6 +22,10 @@ pub(crate) enum Kind {
     Binary,
     Date,
     Timestamp,
+    /// Held as text, which has the same order.
+    Uuid,
+    /// Held as text, which has the same equality within one logical type, but another order.
+    Label,
     Other,
 }
 
@@ -52,6 +57,18 @@ impl Traits {
     pub(crate) fn native(kind: Kind) -> Self {
         Self { kind, agreement: Agreement::Native, null_agrees: true, storage: Storage::Any }
     }
+
+    /// The properties of a text column that has this logical type.
+    pub(crate) fn adjust_to_type(self, of: Option<&LogicalType>) -> Self {
+        match of.filter(|_| self.kind == Kind::Text).map(|of| (&of.rules, &of.operator_schema)) {
+            Some((Rules::Uuid, _)) => Self::native(Kind::Uuid),
+            Some((Rules::Enum(_), Some(_)) | (Rules::MariaDbUuid, _)) => Self::native(Kind::Label),
+            Some((Rules::MySqlEnum(_) | Rules::MySqlSet(_), _)) => {
+                Self { agreement: Agreement::Forced, null_agrees: true, ..self }
+            }
+            _ => self,
+        }
+    }
 }
 
 /// Most digits of a decimal that SQLite's binary floating point preserves.
@@ -62,6 +79,8 @@ const POSTGRES_TEXT: [&str; 2] = ["text", "character varying"];
 /// Prefix of the connector's names for PostgreSQL's composite types. A composite value whose fields are all NULL `IS
 /// NULL` there.
 const POSTGRES_COMPOSITE: &str = "composite ";
+/// Types that compare with a finite literal as doubles do. MySQL's `double(m,d)` compares with a tolerance.
+const FLOATS: [&str; 3] = ["double precision", "real", "double"];
 /// The text types of MySQL and MariaDB.
 const MYSQL_TEXT: [&str; 6] = ["varchar", "char", "text", "tinytext", "mediumtext", "longtext"];
 
@@ -71,7 +90,7 @@ pub(crate) fn kind(data_type: &DataType) -> Kind {
         DataType::Int8 | DataType::Int16 | DataType::Int32 | DataType::Int64 => Kind::Signed,
         DataType::UInt8 | DataType::UInt16 | DataType::UInt32 | DataType::UInt64 => Kind::Unsigned,
         DataType::Float32 | DataType::Float64 => Kind::Float,
-        DataType::Decimal128(_, _) => Kind::Decimal,
+        DataType::Decimal128(_, _) | DataType::Decimal256(_, _) => Kind::Decimal,
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => Kind::Text,
         DataType::Binary | DataType::LargeBinary | DataType::BinaryView => Kind::Binary,
         DataType::Date32 => Kind::Date,
@@ -91,6 +110,9 @@ pub(crate) fn column(dialect: Dialect, data_type: &DataType, native: Option<&Nat
     let agreement = match (kind, trusted) {
         (Kind::Other, _) => Agreement::Unknown,
         (_, true) => Agreement::Native,
+        (Kind::Float, false) if dialect != Dialect::Sqlite && FLOATS.contains(&native.type_name.as_str()) => {
+            Agreement::Native
+        }
         (Kind::Text, false) if collated_text(dialect, &native.type_name) => Agreement::Forced,
         _ => Agreement::Unknown,
     };
@@ -138,6 +160,7 @@ pub(crate) fn sortable(dialect: Dialect, traits: Traits) -> bool {
         (Dialect::DataFusion, _) => true,
         // Because of NaN and negative zero.
         (_, Kind::Float | Kind::Other | Kind::Boolean) => false,
+        (_, Kind::Label) => false,
         // `max_sort_length` truncates the compared values.
         (Dialect::MySql, Kind::Text | Kind::Binary) => false,
         (Dialect::Postgres, Kind::Text) => traits.agreement != Agreement::Unknown,

@@ -92,6 +92,13 @@ pub(crate) enum Scalar {
         left: Box<Scalar>,
         right: Box<Scalar>,
     },
+    /// An operator of an extension, whatever the account's search path is. For PostgreSQL only.
+    Operator {
+        schema: String,
+        op: BinaryOp,
+        left: Box<Scalar>,
+        right: Box<Scalar>,
+    },
     /// Has at least one element.
     And(Vec<Scalar>),
     /// Has at least one element.

@@ -6,10 +6,11 @@
 //! is the part that is being collected for a source, `join` and `aggregate` decide when those can be added to it, and
 //! `parts` divides large ones. `convert` converts expressions, `ir` represents a `SELECT` and `write` turns it into SQL.
 //! `source_query` can add conditions to it later. `selectivity` and `estimate` guess sizes. `storage` knows which
-//! literals a source would truncate.
+//! literals a source would truncate, and `casts` which columns it has to convert.
 
 mod aggregate;
 mod capability;
+mod casts;
 mod convert;
 mod estimate;
 mod hint;

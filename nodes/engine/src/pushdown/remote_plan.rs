@@ -25,6 +25,7 @@ use greylag_protocol::{
 
 use super::{
     capability,
+    casts::push_casts,
     convert::{self, BaseColumn, PARTS_MAX, Pushable, Scope},
     estimate::{HAVING_SELECTIVITY, width},
     ir::{JoinItem, OrderKey, OutputColumn, Scalar, Select, TableRef},
@@ -102,11 +103,14 @@ impl RemotePlan {
             .iter()
             .map(|at| {
                 let (field, native) = (&columns.fields()[*at], described.native.get(*at));
+                let logical_type = table.logical_types().get(*at).cloned().flatten();
                 BaseColumn {
                     column: Column::new(Some(relation.clone()), field.name()),
                     field: Arc::clone(field),
                     scalar: Scalar::Column { table: id, name: field.name().clone() },
-                    traits: capability::column(table.source().dialect, field.data_type(), native),
+                    traits: capability::column(table.source().dialect, field.data_type(), native)
+                        .adjust_to_type(logical_type.as_deref()),
+                    logical_type,
                     distinct: native.and_then(|native| native.distinct),
                     range: native.and_then(|native| native.range),
                     nulls: native
@@ -257,7 +261,8 @@ impl RemotePlan {
     }
 
     /// The leaf, with the remaining filter and projection above it.
-    pub(crate) fn into_plan(self, ordinal: u32) -> Result<(LogicalPlan, Arc<EdgeScan>)> {
+    pub(crate) fn into_plan(mut self, ordinal: u32) -> Result<(LogicalPlan, Arc<EdgeScan>)> {
+        push_casts(&mut self)?;
         let rechecks = self.rechecks();
         let plain: Option<Vec<usize>> = self.output.iter().map(|expr| self.base_index(expr)).collect();
         let direct = plain

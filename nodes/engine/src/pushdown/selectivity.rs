@@ -8,7 +8,7 @@ use datafusion::{
 };
 
 use super::convert::{BaseColumn, Operand, Scope, operand};
-use crate::numbers::number;
+use crate::{logical_types::unwrap_comparison, numbers::number};
 
 /// Assumed parts, without statistics.
 const RANGE: f64 = 0.33;
@@ -94,7 +94,7 @@ fn part(scope: Scope<'_>, condition: &Expr) -> f64 {
             }
             _ => Bound::of(scope, condition).map_or(RANGE, |bound| bound.part),
         },
-        _ => OTHER,
+        other => unwrap_comparison(other).map_or(OTHER, |(_, plain)| part(scope, &plain)),
     }
 }
 
@@ -136,6 +136,7 @@ mod tests {
 
     fn kept(conditions: &[Expr]) -> f64 {
         let columns = [BaseColumn {
+            logical_type: None,
             column: Column::from_name("x"),
             field: Arc::new(Field::new("x", DataType::Int64, true)),
             scalar: Scalar::Column { table: 0, name: "x".into() },

@@ -470,7 +470,16 @@ fn name(at: usize) -> Column {
 
 fn computed(at: usize, field: &arrow::datatypes::FieldRef, scalar: Scalar, distinct: Option<u64>) -> BaseColumn {
     let traits = Traits::native(kind(field.data_type()));
-    BaseColumn { column: name(at), field: Arc::clone(field), scalar, traits, distinct, range: None, nulls: None }
+    BaseColumn {
+        column: name(at),
+        field: Arc::clone(field),
+        scalar,
+        traits,
+        logical_type: None,
+        distinct,
+        range: None,
+        nulls: None,
+    }
 }
 
 fn outputs(columns: &[BaseColumn]) -> Vec<OutputColumn> {

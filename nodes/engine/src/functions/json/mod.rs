@@ -4,20 +4,16 @@ mod path;
 mod scan;
 mod write;
 
-use std::{borrow::Cow, sync::Arc};
+use std::borrow::Cow;
 
 use arrow::{
     array::{ArrayRef, BooleanArray},
-    datatypes::{DataType, Field, Schema, SchemaRef},
+    datatypes::{DataType, Field},
 };
 use datafusion::common::Result;
-use greylag_protocol::{
-    postgres,
-    schema::TableSchema,
-    text::json::{MARK, marked_as},
-};
+use greylag_protocol::text::json::{MARK, marked_as};
 
-use self::scan::{Json, read};
+pub(crate) use self::scan::{Json, read};
 use super::{
     arguments::Arguments,
     call::{
@@ -51,22 +47,6 @@ pub(super) fn kind_of(aggregate: &str) -> &'static str {
 /// Marks the field as JSON.
 pub(super) fn marked(field: Field) -> Field {
     marked_as(field, MARK.1)
-}
-
-/// The columns of a table, with a mark on texts of which the source knows more, such as JSON.
-pub(crate) fn marked_columns(table: &TableSchema) -> SchemaRef {
-    let columns = &table.columns.0;
-    let own: Vec<Option<Field>> = columns
-        .fields()
-        .iter()
-        .zip(&table.native)
-        .map(|(field, native)| postgres::marked(field, Some(&native.type_name)))
-        .collect();
-    if own.iter().all(Option::is_none) {
-        return Arc::clone(columns);
-    }
-    let fields = columns.fields().iter().zip(own).map(|(field, own)| own.map_or_else(|| Arc::clone(field), Arc::new));
-    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
 const TEXT: Gives = Gives::Always(DataType::Utf8);

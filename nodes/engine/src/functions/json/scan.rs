@@ -11,7 +11,7 @@ use crate::functions::call::failed;
 const DEPTH_MAX: usize = 200;
 
 /// One value, with its children as slices of the text.
-pub(super) enum Json<'a> {
+pub(crate) enum Json<'a> {
     Object(Vec<(Cow<'a, str>, &'a str)>),
     Array(Vec<&'a str>),
     Text(Cow<'a, str>),
@@ -34,7 +34,7 @@ impl Json<'_> {
 }
 
 /// Parses a text that holds one value.
-pub(super) fn read(text: &str) -> Result<Json<'_>> {
+pub(crate) fn read(text: &str) -> Result<Json<'_>> {
     let mut scanner = Scanner { text, at: 0, depth: 0 };
     let value = scanner.value(true);
     scanner.blanks();

@@ -11,7 +11,7 @@ use datafusion::{
 };
 use greylag_protocol::schema::Dialect;
 
-use super::{BaseColumn, DEPTH_MAX, Operand, PARTS_MAX, Pushable, Scope, like, operand};
+use super::{BaseColumn, DEPTH_MAX, Operand, PARTS_MAX, Pushable, Scope, like, logical, operand};
 use crate::pushdown::{
     capability::{Agreement, Kind, comparable, kind},
     ir::{BinaryOp, IsTest, Scalar},
@@ -21,6 +21,9 @@ use crate::pushdown::{
 pub(super) fn condition(scope: Scope<'_>, expr: &Expr, depth: usize) -> Option<Pushable> {
     if depth > DEPTH_MAX {
         return None;
+    }
+    if let Some(typed) = logical::convert_condition(scope, expr) {
+        return Some(typed);
     }
     match expr {
         Expr::Alias(alias) => condition(scope, &alias.expr, depth + 1),
@@ -73,7 +76,7 @@ fn disjunction(scope: Scope<'_>, expr: &Expr, depth: usize) -> Option<Pushable> 
     Some(Pushable { loose, exact: exact.and_then(Scalar::any) })
 }
 
-fn comparison_op(op: Operator) -> Option<BinaryOp> {
+pub(super) fn comparison_op(op: Operator) -> Option<BinaryOp> {
     Some(match op {
         Operator::Eq => BinaryOp::Eq,
         Operator::NotEq => BinaryOp::NotEq,
@@ -98,6 +101,12 @@ fn comparison(scope: Scope<'_>, left: &Expr, op: BinaryOp, right: &Expr) -> Opti
 pub(crate) fn columns(left: &BaseColumn, op: BinaryOp, right: &BaseColumn) -> Option<Pushable> {
     let same_unit = left.traits.kind != Kind::Timestamp || left.field.data_type() == right.field.data_type();
     if !comparable(left.traits, right.traits) || !same_unit || left.traits.kind == Kind::Float {
+        return None;
+    }
+    // Labels are compared as texts here, which have another order.
+    if left.traits.kind == Kind::Label
+        && (left.logical_type != right.logical_type || !matches!(op, BinaryOp::Eq | BinaryOp::NotEq))
+    {
         return None;
     }
     let native = left.traits.agreement == Agreement::Native && right.traits.agreement == Agreement::Native;

@@ -7,15 +7,19 @@
 
 mod condition;
 mod like;
+mod logical;
 mod native;
 mod operand;
 mod padding;
+
+use std::sync::Arc;
 
 use arrow::datatypes::FieldRef;
 use datafusion::{common::Column, logical_expr::Expr};
 use greylag_protocol::schema::Dialect;
 
 use super::{capability::Traits, ir::Scalar};
+use crate::logical_types::LogicalType;
 
 pub(crate) use condition::columns as compare_columns;
 pub(crate) use native::scalar as native_scalar;
@@ -35,6 +39,7 @@ pub(crate) struct BaseColumn {
     pub(crate) field: FieldRef,
     pub(crate) scalar: Scalar,
     pub(crate) traits: Traits,
+    pub(crate) logical_type: Option<Arc<LogicalType>>,
     pub(crate) distinct: Option<u64>,
     /// Least and greatest value of integers, and of dates as days. Estimated.
     pub(crate) range: Option<(i64, i64)>,

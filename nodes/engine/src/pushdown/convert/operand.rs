@@ -44,7 +44,8 @@ fn innermost<'a>(scope: Scope<'a>, expr: &'a Expr) -> Option<&'a DataType> {
 pub(crate) fn keeps_value(from: &DataType, to: &DataType) -> bool {
     match (from, to) {
         _ if from == to => true,
-        (DataType::Decimal128(p, s), DataType::Decimal128(wider, finer)) => {
+        (DataType::Decimal128(p, s), DataType::Decimal128(wider, finer))
+        | (DataType::Decimal256(p, s), DataType::Decimal256(wider, finer)) => {
             finer >= s && i16::from(*wider) - i16::from(*finer) >= i16::from(*p) - i16::from(*s)
         }
         _ => match (kind(from), kind(to)) {

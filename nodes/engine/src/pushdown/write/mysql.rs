@@ -41,6 +41,10 @@ impl Grammar for MySql {
 
     fn cast(&self, scalar: &str, to: &DataType) -> Option<String> {
         Some(match to {
+            // Only times are cast to text. PostgreSQL prints them without trailing zeros.
+            DataType::Utf8 => {
+                format!("TRIM(TRAILING '.' FROM TRIM(TRAILING '0' FROM TIME_FORMAT({scalar}, '%H:%i:%s.%f')))")
+            }
             DataType::Int64 => format!("CAST({scalar} AS SIGNED)"),
             DataType::Decimal128(precision, scale) => format!("CAST({scalar} AS DECIMAL({precision},{scale}))"),
             _ => return None,

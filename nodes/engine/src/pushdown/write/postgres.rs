@@ -5,7 +5,7 @@ use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 
 use super::{Grammar, values};
-use crate::pushdown::ir::OrderKey;
+use crate::{infinity::find_infinity, pushdown::ir::OrderKey};
 
 pub(super) struct Postgres;
 
@@ -16,6 +16,9 @@ impl Grammar for Postgres {
         }
         if let Some(bytes) = values::bytes(value) {
             return Some(bytes_literal(bytes));
+        }
+        if let Some(infinity) = find_infinity(value) {
+            return text_literal(infinity.text());
         }
         if let Some((time, zone)) = values::timestamp(value) {
             return match (value, zone) {
@@ -46,6 +49,8 @@ impl Grammar for Postgres {
 
     fn cast(&self, scalar: &str, to: &DataType) -> Option<String> {
         Some(match to {
+            DataType::Utf8 => format!("CAST({scalar} AS varchar)"),
+            DataType::Float64 => format!("CAST({scalar} AS double precision)"),
             DataType::Int64 => format!("CAST({scalar} AS bigint)"),
             DataType::Decimal128(precision, scale) => format!("CAST({scalar} AS numeric({precision},{scale}))"),
             _ => return None,

@@ -130,6 +130,10 @@ impl Writer<'_> {
             Scalar::Literal(value) => self.grammar.literal(value)?,
             Scalar::Page(number) => self.grammar.page(*number)?,
             Scalar::Binary { op, left, right } => self.binary(*op, left, right)?,
+            Scalar::Operator { schema, op, left, right } => {
+                let (left, right) = (self.grouped(left)?, self.grouped(right)?);
+                format!("{left} OPERATOR({}.{}) {right}", self.grammar.quote(schema), op.sql())
+            }
             Scalar::And(all) => self.conditions(all)?,
             Scalar::Or(any) => {
                 let parts: Option<Vec<String>> = any.iter().map(|one| self.operand(one)).collect();

@@ -5,7 +5,10 @@ use std::fmt::Write as _;
 use arrow::datatypes::TimeUnit;
 use chrono::{Datelike, NaiveDate};
 use datafusion::common::ScalarValue;
+use greylag_protocol::text::written;
 
+/// Most digits of a literal that every dialect reads exactly: the limit is MySQL's.
+const DECIMAL_DIGITS_MAX: usize = 65;
 /// Years that every dialect writes with four digits.
 const YEARS: std::ops::RangeInclusive<i32> = 1000..=9999;
 
@@ -76,12 +79,13 @@ pub(super) fn double(value: &ScalarValue) -> Option<f64> {
 
 /// `-12.340` for an unscaled value of -12340 and a scale of 3.
 pub(super) fn decimal(value: &ScalarValue) -> Option<String> {
-    let ScalarValue::Decimal128(Some(unscaled), _, scale) = value else { return None };
-    let scale = usize::try_from(*scale).ok()?;
-    let digits = format!("{:0>width$}", unscaled.unsigned_abs(), width = scale + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - scale);
-    let sign = if *unscaled < 0 { "-" } else { "" };
-    Some(if scale == 0 { format!("{sign}{whole}") } else { format!("{sign}{whole}.{fraction}") })
+    match value {
+        ScalarValue::Decimal128(Some(_), _, 0..) => written(&value.to_array().ok()?, 0).ok(),
+        ScalarValue::Decimal256(Some(_), _, 0..) => {
+            written(&value.to_array().ok()?, 0).ok().filter(|text| text.len() <= DECIMAL_DIGITS_MAX)
+        }
+        _ => None,
+    }
 }
 
 /// `YYYY-MM-DD`.
