@@ -29,6 +29,8 @@ use greylag_tests::{SCALE, Stage};
 
 use crate::large_tables;
 
+mod values;
+
 /// Databases that contain nothing else.
 fn databases() -> anyhow::Result<Databases> {
     let own = |name| anyhow::Ok(Some(format!("{}_e2e", url(name)?)));

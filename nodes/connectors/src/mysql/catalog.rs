@@ -185,6 +185,7 @@ impl Building {
             return;
         };
         let not_null = self.enforced && text(row, 3) == "NO";
+        self.fields.push(declared.mark_field(Field::new(&name, data_type, !not_null), &column_type));
         self.native.push(NativeColumn {
             type_name: column_type,
             order_is_binary: declared.order_is_binary(),
@@ -193,7 +194,6 @@ impl Building {
             nulls: None,
             comment: comment(&text(row, 10)),
         });
-        self.fields.push(Field::new(name, data_type, !not_null));
     }
 
     /// Columns whose least and greatest value an index has at its ends.

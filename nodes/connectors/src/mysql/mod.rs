@@ -40,7 +40,7 @@ use greylag_protocol::{
 use tokio_util::sync::CancellationToken;
 
 use self::{session::Session, settings::Purpose, shared::Snapshots, statement::Home, target::Target};
-use crate::server::{Expiry, Lease, Pool, Producer, Reloading, ServerOptions, check_is_query, pump};
+use crate::server::{Expiry, Lease, Pool, Producer, Reloading, ServerOptions, check_is_query, narrow_decimals, pump};
 
 /// Time for reading the schema, or for a ping.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,6 +54,7 @@ pub struct MySqlConnector {
     schemas: Vec<String>,
     /// Whether the schemas are configured.
     schemas_explicit: bool,
+    wide_decimals: bool,
 }
 
 /// Checks a resource without opening anything; credentials may still be references.
@@ -86,6 +87,7 @@ impl MySqlConnector {
             snapshots: Arc::default(),
             schemas,
             schemas_explicit,
+            wide_decimals: server.wide_decimals,
         })
     }
 
@@ -152,7 +154,8 @@ impl Connector for MySqlConnector {
             session.release(lease).await;
             schema
         });
-        read.await.map_err(|error| error.of_source(self.source.clone()))
+        let schema = read.await.map_err(|error| error.of_source(self.source.clone()))?;
+        Ok(if self.wide_decimals { schema } else { narrow_decimals(schema) })
     }
 
     async fn ping(&self) -> Result<()> {

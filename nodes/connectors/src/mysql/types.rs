@@ -2,14 +2,15 @@
 //!
 //! Less obvious mappings:
 //! - `TINYINT(1)`, which some read as a boolean, holds -128 to 127 and is `Int8`.
-//! - `DECIMAL(p,s)` is `Decimal128(p,s)`; with more than 38 digits `Decimal128(38,s)`, and a value that needs more is
-//!   GL3011.
-//! - `DATETIME` has no time zone, `TIMESTAMP` is UTC. Zero dates (`0000-00-00`, `2024-01-00`) are GL3011.
+//! - `DECIMAL(p,s)` is `Decimal128(p,s)`, and `Decimal256(p,s)` with more than 38 digits.
+//! - `DATETIME` has no time zone, `TIMESTAMP` is UTC. Dates that do not exist (`0000-00-00`, `2024-01-00`) are NULL.
 //! - `TIME` outside of 00:00:00 to 23:59:59.999999 is GL3011. `BIT(n)` is `UInt64`, `YEAR` is `Int16`.
-//! - `ENUM`, `SET`, `JSON`, `UUID` and the network addresses are text.
+//! - `ENUM`, `SET`, `JSON`, `UUID` and the network addresses are text, each with its logical type.
 //! - Geometry is binary, as the server stores it: four bytes with the number of its reference system, then WKB.
 
-use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
+use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Field, TimeUnit};
+use greylag_engine::{LogicalType, Rules};
+use greylag_protocol::decimal::mark_wide;
 use mysql_async::{
     Column,
     consts::{ColumnFlags, ColumnType},
@@ -126,8 +127,23 @@ impl Declared {
 
     fn decimal(&self) -> Option<DataType> {
         let (precision, scale) = (self.precision?, i8::try_from(self.scale?).ok()?);
-        let precision = u8::try_from(precision).ok()?.min(DECIMAL128_MAX_PRECISION);
-        (scale <= precision.cast_signed()).then_some(DataType::Decimal128(precision, scale))
+        let precision = u8::try_from(precision).ok()?;
+        let decimal = if precision <= DECIMAL128_MAX_PRECISION { DataType::Decimal128 } else { DataType::Decimal256 };
+        (scale <= precision.cast_signed()).then_some(decimal(precision, scale))
+    }
+
+    /// Adds what Arrow's type does not say. `column_type` is in its own case.
+    pub(super) fn mark_field(&self, field: Field, column_type: &str) -> Field {
+        let rules = match (self.data_type.as_str(), field.data_type()) {
+            (_, &DataType::Decimal256(_, scale)) => return mark_wide(field, scale),
+            ("enum", _) => Rules::MySqlEnum(parse_labels(column_type)),
+            ("set", _) => Rules::MySqlSet(parse_labels(column_type)),
+            ("json", _) => Rules::MySqlJson,
+            ("uuid", _) => Rules::MariaDbUuid,
+            ("inet4" | "inet6", _) => Rules::Network { prints_mask: false },
+            _ => return field,
+        };
+        LogicalType::new(&self.data_type, rules).mark_field(field)
     }
 
     /// Whether `=`, `<` and `ORDER BY` agree with Arrow's on the returned values.
@@ -149,9 +165,31 @@ impl Declared {
     }
 }
 
+/// The labels of `enum('a','it''s')`.
+fn parse_labels(column_type: &str) -> Vec<String> {
+    let mut labels = Vec::new();
+    let mut rest = column_type.chars().peekable();
+    while rest.any(|character| character == '\'') {
+        let label = std::iter::from_fn(|| match rest.next()? {
+            '\'' => rest.next_if_eq(&'\''),
+            '\\' => Some(match rest.next()? {
+                '0' => '\0',
+                'n' => '\n',
+                'r' => '\r',
+                other => other,
+            }),
+            other => Some(other),
+        });
+        labels.push(label.collect());
+    }
+    labels
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use proptest::{prelude::*, test_runner::RngSeed};
+
     use super::*;
 
     fn declared(data_type: &str, column_type: &str) -> Declared {
@@ -168,11 +206,21 @@ mod tests {
     }
 
     #[test]
-    fn decimals_are_bounded_by_38_digits() {
-        for (precision, scale, expected) in [(15, 2, Some((15, 2))), (65, 2, Some((38, 2))), (65, 38, Some((38, 38)))] {
-            let column = Declared { precision: Some(precision), scale: Some(scale), ..declared("decimal", "") };
-            assert_eq!(column.arrow(), expected.map(|(p, s)| DataType::Decimal128(p, s)));
+    fn decimals_keep_their_digits() {
+        for (precision, expected) in [(38, DataType::Decimal128(38, 2)), (65, DataType::Decimal256(65, 2))] {
+            let column = Declared { precision: Some(precision), scale: Some(2), ..declared("decimal", "") };
+            assert_eq!(column.arrow(), Some(expected));
         }
+    }
+
+    #[test]
+    fn labels_are_read_as_they_were_written() {
+        let config = ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() };
+        proptest!(config, |(labels in prop::collection::vec("[an',)é\\\\\n]{0,4}", 1..4))| {
+            let escape = |label: &String| label.replace('\\', "\\\\").replace('\n', "\\n").replace('\'', "''");
+            let written = labels.iter().map(escape).collect::<Vec<_>>().join("','");
+            prop_assert_eq!(parse_labels(&format!("enum('{written}')")), labels);
+        });
     }
 
     #[test]

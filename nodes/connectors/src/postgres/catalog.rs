@@ -19,6 +19,7 @@ use greylag_protocol::{
 use super::{
     definition::{DEFINITION, TREE},
     held::{Held, REPEATABLE_READ},
+    logical_types,
     session::{Session, TextRow},
     shared::can_export,
     types::{MONEY_DIGITS, NO_MODIFIER, PgType, Scalar, field},
@@ -186,6 +187,7 @@ const NO_STATISTICS: &str = "(SELECT '' AS schemaname, '' AS tablename, '' AS at
 fn columns_sql(listed: &str, is_detailed: bool) -> String {
     let (statistics, comment) =
         if is_detailed { ("pg_stats", "col_description(c.oid, a.attnum)") } else { (NO_STATISTICS, "NULL") };
+    let type_facts = logical_types::select_facts();
     let money = "'money'::regtype, 'money[]'::regtype";
     format!(
         "WITH RECURSIVE resolved(oid, base, modifier) AS ( \
@@ -199,7 +201,7 @@ fn columns_sql(listed: &str, is_detailed: bool) -> String {
             a.attnotnull AND NOT EXISTS (SELECT FROM pg_constraint k WHERE k.conrelid = c.oid AND k.contype = 'n' \
                 AND NOT k.convalidated AND k.conkey = ARRAY[a.attnum]), \
             a.attcollation, coalesce(to_jsonb(l)->>'collprovider', 'c'), l.collcollate, b.typlen, s.n_distinct, \
-            {comment}, s.null_frac, v.least, v.greatest \
+            {comment}, s.null_frac, v.least, v.greatest, {type_facts} \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped \
          JOIN resolved r ON r.oid = a.atttypid JOIN pg_type b ON b.oid = r.base \
@@ -303,7 +305,13 @@ impl Building {
                 DEFAULT_COLLATION => database.collation_is_binary,
                 _ => collation_is_binary(text(row, 8), text(row, 9)),
             };
-        self.fields.push(field(name, pg_type, modifier, !not_null));
+        let field = field(name, pg_type, modifier, !not_null);
+        self.fields.push(
+            match logical_types::find_type(pg_type, type_name, std::array::from_fn(|at| text(row, 16 + at))) {
+                Some(logical_type) => logical_type.mark_field(field),
+                None => field,
+            },
+        );
         self.native.push(NativeColumn {
             type_name: type_name.to_owned(),
             order_is_binary: pg_type.order_is_binary(collation_is_binary),

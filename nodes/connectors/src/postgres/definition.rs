@@ -15,10 +15,14 @@ use super::{
 };
 
 /// SQL for the definition of the relation `c`. Begins with its oid. It runs with the account's search path, so it
-/// qualifies the names that [`qualify_names`] does not.
+/// qualifies the names that [`qualify_names`] does not. The labels of enums belong to it; built-in types, whose oids
+/// are below 16384, have none.
 pub(super) const DEFINITION: &str = "pg_catalog.concat_ws('/', c.oid, c.relkind, c.relhassubclass, \
-    (SELECT coalesce(sum(a.xmin::text::bigint), 0) FROM pg_catalog.pg_attribute a \
-        WHERE a.attrelid = c.oid AND a.attnum > 0), \
+    (SELECT coalesce(sum(a.xmin::text::bigint + CASE WHEN a.atttypid::bigint < 16384 THEN 0 ELSE \
+            (SELECT coalesce(sum(e.xmin::text::bigint), 0)::bigint FROM pg_catalog.pg_enum e WHERE e.enumtypid = \
+                (SELECT CASE WHEN t.typtype = 'd' THEN t.typbasetype ELSE t.oid END FROM pg_catalog.pg_type t \
+                    WHERE t.oid = a.atttypid)) END), 0) \
+        FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0), \
     (SELECT coalesce(sum(i.xmin::text::bigint + i.indexrelid::bigint), 0) FROM pg_catalog.pg_index i \
         WHERE i.indrelid = c.oid))";
 

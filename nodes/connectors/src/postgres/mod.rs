@@ -21,6 +21,7 @@ mod encryption;
 mod errors;
 mod failover;
 mod held;
+mod logical_types;
 mod passfile;
 mod qualify;
 mod session;
@@ -62,7 +63,7 @@ use self::{
     statement::Run,
     target::Target,
 };
-use crate::server::{Expiry, Producer, Reloading, ServerOptions, check_is_query, pump};
+use crate::server::{Expiry, Producer, Reloading, ServerOptions, check_is_query, narrow_decimals, pump};
 
 /// Time for reading the schema, or for a ping.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(30);
@@ -76,6 +77,7 @@ pub struct PostgresConnector {
     schemas: Vec<String>,
     /// Whether the schemas are configured.
     schemas_explicit: bool,
+    wide_decimals: bool,
 }
 
 /// The state of the database that a sub-query must see.
@@ -136,7 +138,14 @@ impl PostgresConnector {
             Connections::new(&spec.name, Reloading::new(spec, options, Target::new)?, server.connections_max);
         let schemas_explicit = !server.schemas.is_empty();
         let schemas = if schemas_explicit { server.schemas } else { vec![SCHEMA_DEFAULT.to_owned()] };
-        Ok(Self { source: spec.name.clone(), connections, snapshots: Arc::default(), schemas, schemas_explicit })
+        Ok(Self {
+            source: spec.name.clone(),
+            connections,
+            snapshots: Arc::default(),
+            schemas,
+            schemas_explicit,
+            wide_decimals: server.wide_decimals,
+        })
     }
 
     /// A connection that can see `view`.
@@ -216,7 +225,8 @@ impl Connector for PostgresConnector {
             let held = self.connections.acquire(CATALOG_TIMEOUT).await?;
             catalog::read(held, &self.source, &self.schemas, self.schemas_explicit).await
         });
-        read.await.map_err(|error| error.of_source(self.source.clone()))
+        let schema = read.await.map_err(|error| error.of_source(self.source.clone()))?;
+        Ok(if self.wide_decimals { schema } else { narrow_decimals(schema) })
     }
 
     async fn ping(&self) -> Result<()> {

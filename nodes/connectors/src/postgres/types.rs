@@ -1,18 +1,19 @@
 //! Maps PostgreSQL types to the Arrow types of a source's schema.
 //!
 //! Less obvious mappings:
-//! - `numeric(p,s)` is `Decimal128(p,s)`; with more than 38 digits, `Decimal128(38,s)`. `numeric` without precision is
-//!   `Decimal128(38,10)`. In each case a value that needs more digits, NaN and the infinities are GL3011 when read.
+//! - `numeric(p,s)` is `Decimal128(p,s)`, and `Decimal256` with more than 38 digits or without a precision. A value that
+//!   needs more than 76 digits, NaN and the infinities are GL3011 when read.
 //! - `money` is a decimal with the scale that the database's `lc_monetary` gives it.
 //! - `interval` keeps months, days and microseconds apart, as PostgreSQL stores it.
 //! - a domain is its base type; an array of a basic type is a list, unless it is declared with several dimensions.
 //! - every other type is text, as the server prints it: `character(n)` without its padding, enums, `uuid`, `json`,
 //!   networks, ranges, geometry, composite types and their arrays, and whatever extensions bring. The protocol can send
-//!   any type in that form. [`PgType::order_is_binary`] says whether a type's order and equality match Arrow's.
+//!   any type in that form. `logical_types` says how they compare.
 
 use std::fmt;
 
-use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Field, IntervalUnit, TimeUnit};
+use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Field, IntervalUnit, TimeUnit};
+use greylag_protocol::decimal::{UNCONSTRAINED, mark_wide};
 
 /// Format codes of the protocol.
 pub(super) const TEXT_FORMAT: i16 = 0;
@@ -20,7 +21,7 @@ pub(super) const BINARY_FORMAT: i16 = 1;
 /// Digits of the largest `money`, and its scale in most places.
 pub(super) const MONEY_DIGITS: u8 = 19;
 const MONEY_SCALE: i8 = 2;
-/// Scale of a `numeric` without one.
+/// Scale of a `numeric` without one, if it has to fit 38 digits.
 const FREE_NUMERIC_SCALE: i8 = 10;
 /// The modifier of a type that has none.
 pub(super) const NO_MODIFIER: i32 = -1;
@@ -189,23 +190,31 @@ impl fmt::Display for PgType {
 
 /// `numeric`'s modifier holds precision and, in 11 bits with sign, scale.
 fn decimal(modifier: i32) -> DataType {
-    let widest = DECIMAL128_MAX_PRECISION;
     if modifier < 4 {
-        return DataType::Decimal128(widest, FREE_NUMERIC_SCALE);
+        return UNCONSTRAINED;
     }
     let (precision, scale) = (((modifier - 4) >> 16) & 0xffff, (((modifier - 4) & 0x7ff) ^ 1024) - 1024);
     // A negative scale means trailing zeros before the point; a scale above the precision, zeros after it.
     let (precision, scale) = if scale < 0 { (precision - scale, 0) } else { (precision.max(scale), scale) };
     match (u8::try_from(precision), i8::try_from(scale)) {
         (Ok(precision @ 1..=DECIMAL128_MAX_PRECISION), Ok(scale)) => DataType::Decimal128(precision, scale),
-        (_, Ok(scale)) if scale <= widest.cast_signed() => DataType::Decimal128(widest, scale),
-        _ => DataType::Decimal128(widest, widest.cast_signed()),
+        (Ok(precision @ 1..=DECIMAL256_MAX_PRECISION), Ok(scale)) => DataType::Decimal256(precision, scale),
+        (_, Ok(scale)) if scale.cast_unsigned() < DECIMAL128_MAX_PRECISION => {
+            DataType::Decimal256(DECIMAL256_MAX_PRECISION, scale)
+        }
+        _ => UNCONSTRAINED,
     }
 }
 
 /// A field of a table's schema.
 pub(super) fn field(name: &str, pg_type: PgType, modifier: i32, nullable: bool) -> Field {
-    Field::new(name, pg_type.arrow(modifier), nullable)
+    let field = Field::new(name, pg_type.arrow(modifier), nullable);
+    let (PgType::Scalar(scalar) | PgType::Array(scalar)) = pg_type;
+    match scalar.arrow(modifier) {
+        DataType::Decimal256(..) if modifier == NO_MODIFIER => mark_wide(field, FREE_NUMERIC_SCALE),
+        DataType::Decimal256(_, scale) => mark_wide(field, scale.min(DECIMAL128_MAX_PRECISION.cast_signed())),
+        _ => field,
+    }
 }
 
 #[cfg(test)]
@@ -222,16 +231,17 @@ mod tests {
         for (precision, scale, expected) in [
             (15, 2, (15, 2)),
             (38, 0, (38, 0)),
-            (1000, 4, (38, 4)),
-            (40, 2, (38, 2)),
+            (1000, 4, (76, 4)),
+            (40, 2, (40, 2)),
             (3, 5, (5, 5)),
             (2, -3, (5, 0)),
-            (500, 500, (38, 38)),
+            (500, 500, (76, 38)),
         ] {
             let (p, s) = expected;
-            assert_eq!(decimal(modifier(precision, scale)), DataType::Decimal128(p, s), "numeric({precision},{scale})");
+            let expected = if p > 38 { DataType::Decimal256(p, s) } else { DataType::Decimal128(p, s) };
+            assert_eq!(decimal(modifier(precision, scale)), expected, "numeric({precision},{scale})");
         }
-        assert_eq!(decimal(NO_MODIFIER), DataType::Decimal128(38, 10));
+        assert_eq!(decimal(NO_MODIFIER), UNCONSTRAINED);
     }
 
     #[test]

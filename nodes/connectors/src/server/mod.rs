@@ -11,6 +11,9 @@ mod reloading;
 pub(crate) mod tls;
 mod verifier;
 
+use arrow::datatypes::{Field, Schema};
+use greylag_protocol::{decimal::find_narrow_type, schema::SourceSchema};
+
 pub(crate) use guard::check_is_query;
 pub(crate) use limits::{Expiry, label_comment, server_timeout_ms};
 pub(crate) use options::{Place, ServerOptions, TlsMode};
@@ -25,4 +28,17 @@ const COMMENT_CHARS_MAX: usize = 1_000;
 pub(crate) fn comment(text: &str) -> Option<String> {
     let text = text.trim();
     (!text.is_empty()).then(|| text.chars().take(COMMENT_CHARS_MAX).collect())
+}
+
+/// Gives all decimals at most 38 digits, for clients that cannot read Arrow's `Decimal256`.
+pub(crate) fn narrow_decimals(mut source: SourceSchema) -> SourceSchema {
+    for table in &mut source.tables {
+        let fields = table.columns.0.fields().iter().map(|field| match find_narrow_type(field) {
+            Some(narrow) => Field::new(field.name(), narrow, field.is_nullable()),
+            None => Field::clone(field),
+        });
+        table.columns =
+            Schema::new_with_metadata(fields.collect::<Vec<_>>(), table.columns.0.metadata().clone()).into();
+    }
+    source
 }

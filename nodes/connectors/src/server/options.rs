@@ -1,5 +1,6 @@
 //! Options of a source that is a database server, the same for every kind: either `url`, or `host`, `port`, `database`,
-//! `user` and `password`; then `tls` with `tls_ca`, `tls_cert` and `tls_key`; `schemas` and `connections_max`.
+//! `user` and `password`; then `tls` with `tls_ca`, `tls_cert` and `tls_key`; `schemas`, `connections_max` and
+//! `wide_decimals`.
 
 use std::path::PathBuf;
 
@@ -9,7 +10,7 @@ use greylag_protocol::{Result, state::SourceSpec};
 use crate::options::OptionReader;
 
 /// Keys that every kind of server knows.
-const COMMON_OPTIONS: [&str; 12] = [
+const COMMON_OPTIONS: [&str; 13] = [
     "url",
     "host",
     "port",
@@ -22,6 +23,7 @@ const COMMON_OPTIONS: [&str; 12] = [
     "tls_key",
     "schemas",
     "connections_max",
+    "wide_decimals",
 ];
 /// Default of `connections_max`: connections to one source from one edge.
 const CONNECTIONS_DEFAULT: usize = 8;
@@ -82,6 +84,8 @@ pub(crate) struct ServerOptions {
     /// Empty if not set.
     pub schemas: Vec<String>,
     pub connections_max: usize,
+    /// Whether decimals may have more than 38 digits.
+    pub wide_decimals: bool,
 }
 
 impl ServerOptions {
@@ -113,6 +117,7 @@ impl ServerOptions {
             tls_key,
             schemas: schemas(&reader)?,
             connections_max: reader.number("connections_max", CONNECTIONS_DEFAULT, 1..=CONNECTIONS_MAX)?,
+            wide_decimals: reader.flag("wide_decimals", true)?,
         })
     }
 

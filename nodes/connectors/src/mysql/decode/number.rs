@@ -7,11 +7,12 @@ use arrow::{
     array::{
         ArrowPrimitiveType,
         types::{
-            Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type, UInt8Type, UInt16Type,
-            UInt32Type, UInt64Type,
+            Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
+            UInt8Type, UInt16Type, UInt32Type, UInt64Type,
         },
     },
-    datatypes::DataType,
+    compute::kernels::cast_utils::parse_decimal,
+    datatypes::{DataType, i256},
 };
 use mysql_async::Value;
 
@@ -107,6 +108,17 @@ impl Read<Decimal128Type, Value> for Decimal {
     }
 }
 
+impl Read<Decimal256Type, Value> for Decimal {
+    fn read(&self, value: &Value) -> Result<i256, Misfit> {
+        let Value::Bytes(text) = value else { return Err(Misfit::Malformed) };
+        let text = std::str::from_utf8(text).map_err(|_| Misfit::Malformed)?;
+        // Arrow would drop further digits.
+        let places = text.split_once('.').map_or(0, |(_, fraction)| fraction.trim_end_matches('0').len());
+        let parsed = parse_decimal::<Decimal256Type>(text, self.precision, self.scale).ok();
+        parsed.filter(|_| places <= self.scale.unsigned_abs().into()).ok_or(TOO_LARGE)
+    }
+}
+
 struct Single;
 struct Double;
 
@@ -179,7 +191,11 @@ pub(super) fn decimal(data_type: &DataType, rows: usize) -> Option<Box<ValueColu
     match data_type {
         DataType::Decimal128(precision, scale) => {
             let reader = Decimal { precision: *precision, scale: *scale };
-            Some(Primitive::boxed(reader, data_type.clone(), rows))
+            Some(Primitive::<Decimal128Type, _>::boxed(reader, data_type.clone(), rows))
+        }
+        DataType::Decimal256(precision, scale) => {
+            let reader = Decimal { precision: *precision, scale: *scale };
+            Some(Primitive::<Decimal256Type, _>::boxed(reader, data_type.clone(), rows))
         }
         _ => checked::<Wholes>(data_type, rows),
     }

@@ -4,7 +4,7 @@
 //! One file for each concern: `fixed` (numbers of a fixed width), `numeric`, `text` (text and bytes), `time`, `list`.
 //!
 //! INVARIANT: a column is filled only by a decoder made for both its PostgreSQL type and its Arrow type. A pair without
-//! a decoder, or a value that does not fit, is an error that names the column; nothing is rounded or truncated.
+//! a decoder, or a value that does not fit, is an error that names the column; only `numeric` ever rounds.
 
 mod fixed;
 mod list;

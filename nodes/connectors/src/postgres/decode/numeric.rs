@@ -1,12 +1,13 @@
 //! Decodes binary `numeric`: a count of base-10000 digits, the weight of the first, a sign, a display scale, the
 //! digits. The conversion is exact: a value with more digits than the decimal can hold, on either side of the point, is
-//! GL3011, and so are NaN and the infinities. Zeros beyond the decimal's scale do not count.
+//! GL3011, and so are NaN and the infinities. Zeros beyond the decimal's scale do not count. The one exception is a wide
+//! decimal with at least 20 significant digits, such as a product of two quotients, which is rounded to its scale.
 //!
 //! Layout: `numeric_send` in PostgreSQL's `numeric.c`.
 
 use arrow::{
-    array::types::{Decimal128Type, Int64Type},
-    datatypes::DataType,
+    array::types::{Decimal128Type, Decimal256Type, DecimalType, Int64Type},
+    datatypes::{DataType, i256},
 };
 
 use super::BinaryColumn;
@@ -21,6 +22,9 @@ const MINUS_INFINITY: u16 = 0xF000;
 const GROUP: i32 = 4;
 const TOO_LARGE: Misfit = Misfit::Range("a number with too many digits before the point");
 const TOO_FINE: Misfit = Misfit::Range("a number with too many digits after the point");
+
+/// Significant digits that a rounded number keeps at least.
+const ROUNDED_DIGITS_MIN: u8 = 20;
 
 /// Powers of ten that fit 128 bits.
 const POWERS: [u128; 39] = {
@@ -39,6 +43,11 @@ struct AsDecimal {
     bound: u128,
 }
 
+struct AsWideDecimal {
+    precision: u8,
+    scale: i32,
+}
+
 /// Returns a whole number as an integer, such as the sum of a `bigint` column.
 struct AsInteger;
 
@@ -48,6 +57,10 @@ pub(super) fn column(data_type: &DataType, rows: usize) -> Option<Box<BinaryColu
             let bound = *POWERS.get(usize::from(*precision))?;
             let reader = AsDecimal { scale: i32::from(*scale), bound };
             Some(Primitive::<Decimal128Type, _>::boxed(reader, data_type.clone(), rows))
+        }
+        DataType::Decimal256(precision, scale) => {
+            let reader = AsWideDecimal { precision: *precision, scale: i32::from(*scale) };
+            Some(Primitive::<Decimal256Type, _>::boxed(reader, data_type.clone(), rows))
         }
         DataType::Int64 => Some(Primitive::<Int64Type, _>::boxed(AsInteger, data_type.clone(), rows)),
         _ => None,
@@ -67,6 +80,35 @@ impl Read<Decimal128Type, [u8]> for AsDecimal {
     }
 }
 
+impl Read<Decimal256Type, [u8]> for AsWideDecimal {
+    fn read(&self, bytes: &[u8]) -> Result<i256, Misfit> {
+        let (negative, groups, weight) = split_number(bytes)?;
+        let (mut value, mut is_rounded) = (i256::ZERO, false);
+        for (at, digits) in (0..).zip(groups).filter(|(_, digits)| **digits != [0, 0]) {
+            // The group is worth 10^shift units.
+            let (digits, shift) = (group(*digits)?, (weight - at) * GROUP + self.scale);
+            let units = match usize::try_from(shift) {
+                Ok(shift) => {
+                    let unit = *Decimal256Type::MAX_FOR_EACH_PRECISION.get(shift).ok_or(TOO_LARGE)? + i256::ONE;
+                    i256::from_parts(digits, 0).checked_mul(unit).ok_or(TOO_LARGE)?
+                }
+                Err(_) => {
+                    let unit = POWERS[(-shift).min(GROUP + 1) as usize];
+                    is_rounded |= digits % unit != 0;
+                    i256::from_parts((digits + unit / 2) / unit, 0)
+                }
+            };
+            value = value.checked_add(units).ok_or(TOO_LARGE)?;
+        }
+        let fits = |digits| Decimal256Type::is_valid_decimal_precision(value, digits);
+        match fits(self.precision) {
+            false => Err(TOO_LARGE),
+            true if is_rounded && fits(ROUNDED_DIGITS_MIN - 1) => Err(TOO_FINE),
+            true => Ok(if negative { -value } else { value }),
+        }
+    }
+}
+
 impl Read<Int64Type, [u8]> for AsInteger {
     fn read(&self, bytes: &[u8]) -> Result<i64, Misfit> {
         let (negative, magnitude) = read(bytes, 0)?;
@@ -78,6 +120,13 @@ impl Read<Int64Type, [u8]> for AsInteger {
 /// Whether it is negative, and its magnitude in units of `10^-scale`.
 #[inline]
 fn read(bytes: &[u8], scale: i32) -> Result<(bool, u128), Misfit> {
+    let (negative, groups, weight) = split_number(bytes)?;
+    Ok((negative, magnitude(groups, weight, scale)?))
+}
+
+/// Whether it is negative, its groups of four digits, and the weight of the first.
+#[inline]
+fn split_number(bytes: &[u8]) -> Result<(bool, &[[u8; 2]], i32), Misfit> {
     let (head, digits) = bytes.split_first_chunk::<8>().ok_or(Misfit::Malformed)?;
     let [c0, c1, w0, w1, s0, s1, _, _] = *head;
     let negative = match u16::from_be_bytes([s0, s1]) {
@@ -91,8 +140,7 @@ fn read(bytes: &[u8], scale: i32) -> Result<(bool, u128), Misfit> {
     if groups.len() != usize::from(u16::from_be_bytes([c0, c1])) {
         return Err(Misfit::Malformed);
     }
-    let weight = i32::from(i16::from_be_bytes([w0, w1]));
-    Ok((negative, magnitude(groups, weight, scale)?))
+    Ok((negative, groups, i16::from_be_bytes([w0, w1]).into()))
 }
 
 /// Groups of four digits, the first worth `10000^weight`, as a multiple of `10^-scale`.

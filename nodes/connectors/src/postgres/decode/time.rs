@@ -1,5 +1,6 @@
 //! Decodes dates and times. PostgreSQL counts from 2000-01-01 in days and microseconds, Arrow from 1970-01-01 in the
-//! same units, so every value is exact. Infinities and values outside Arrow's range are GL3011.
+//! same units, so every value is exact. Infinite dates are the ends of the range in both. Infinite intervals and
+//! values outside Arrow's range are GL3011.
 
 use arrow::{
     array::types::{
@@ -27,7 +28,7 @@ impl Read<Date32Type, [u8]> for Date {
     #[inline]
     fn read(&self, bytes: &[u8]) -> Result<i32, Misfit> {
         match i32::from_be_bytes(exactly(bytes)?) {
-            i32::MIN | i32::MAX => Err(INFINITE),
+            infinite @ (i32::MIN | i32::MAX) => Ok(infinite),
             days => days.checked_add(EPOCH_DAYS).ok_or(OUT_OF_RANGE),
         }
     }
@@ -47,8 +48,8 @@ impl Read<TimestampMicrosecondType, [u8]> for Timestamp {
     #[inline]
     fn read(&self, bytes: &[u8]) -> Result<i64, Misfit> {
         match i64::from_be_bytes(exactly(bytes)?) {
-            i64::MIN | i64::MAX => Err(INFINITE),
-            micros => micros.checked_add(EPOCH_MICROS).ok_or(OUT_OF_RANGE),
+            infinite @ (i64::MIN | i64::MAX) => Ok(infinite),
+            micros => micros.checked_add(EPOCH_MICROS).filter(|micros| *micros < i64::MAX).ok_or(OUT_OF_RANGE),
         }
     }
 }

@@ -64,13 +64,15 @@ fn torture() -> Vec<(&'static str, [&'static str; 3], ArrayRef)> {
         ),
         ("numeric(2,-3)", ["99000", "-1000", "499"], decimal([Some(99_000), Some(-1000), Some(0)], 5, 0)),
         ("numeric(3,5)", ["0.00999", "-0.00001", "NULL"], decimal([Some(999), Some(-1), None], 5, 5)),
-        ("numeric", ["1234567890123456789012345678.0123456789", "-1", "1.50"], {
-            decimal(
-                [Some(12_345_678_901_234_567_890_123_456_780_123_456_789), Some(-10_000_000_000), Some(15_000_000_000)],
-                38,
-                10,
-            )
+        ("numeric", ["12345678901234567890123456789012345678.5", "-1 / 3.0", "(2 / 3.0) * (2 / 3.0)"], {
+            let texts = [
+                "12345678901234567890123456789012345678.5",
+                "-0.33333333333333333333",
+                "0.44444444444444444444888888888888888889",
+            ];
+            arrow::compute::cast(&text(texts.map(Some)), &DataType::Decimal256(76, 38)).unwrap()
         }),
+        ("date", ["'-infinity'", "'infinity'", "'epoch'"], Arc::new(Date32Array::from(vec![i32::MIN, i32::MAX, 0]))),
         ("text", ["''", "E'tab\\tquote''\\\\ \u{1F986} e\u{301}'", "NULL"], {
             text([Some(""), Some("tab\tquote'\\ \u{1F986} e\u{301}"), None])
         }),
@@ -91,8 +93,8 @@ fn torture() -> Vec<(&'static str, [&'static str; 3], ArrayRef)> {
         }),
         (
             "timestamp",
-            ["'1969-12-31 23:59:59.999999'", "'0001-01-01 00:00:00 BC'", "'294247-01-10 04:00:54.775807'"],
-            Arc::new(micros([Some(-1), Some(-62_167_219_200_000_000), Some(i64::MAX)])),
+            ["'1969-12-31 23:59:59.999999'", "'0001-01-01 00:00:00 BC'", "'294247-01-10 04:00:54.775806'"],
+            Arc::new(micros([Some(-1), Some(-62_167_219_200_000_000), Some(i64::MAX - 1)])),
         ),
         (
             "timestamptz",
@@ -214,14 +216,12 @@ async fn what_does_not_fit_is_refused_by_name() {
         ("-100000000::numeric", decimal.clone()),
         ("1e500::numeric", decimal.clone()),
         ("1e-500::numeric", decimal.clone()),
+        ("1e38::numeric", DataType::Decimal256(76, 38)),
+        ("1.5e-38::numeric", DataType::Decimal256(76, 38)),
         ("0.5::numeric", DataType::Int64),
         ("9223372036854775808::numeric", DataType::Int64),
         ("2147483647::int", DataType::Decimal128(9, 0)),
-        ("'infinity'::date", DataType::Date32),
-        ("'-infinity'::date", DataType::Date32),
-        ("'infinity'::timestamp", DataType::Timestamp(TimeUnit::Microsecond, None)),
         ("'294276-12-31'::timestamp", DataType::Timestamp(TimeUnit::Microsecond, None)),
-        ("'-infinity'::timestamptz", DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()))),
         ("'24:00:00'::time", DataType::Time64(TimeUnit::Microsecond)),
         ("'100000000 hours'::interval", DataType::Interval(arrow::datatypes::IntervalUnit::MonthDayNano)),
         ("'{{1,2},{3,4}}'::int[]", DataType::new_list(DataType::Int32, true)),

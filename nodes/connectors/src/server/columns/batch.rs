@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::{
     array::{RecordBatch, RecordBatchOptions},
-    datatypes::SchemaRef,
+    datatypes::{DataType, SchemaRef},
 };
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
@@ -102,8 +102,11 @@ fn misfit_error(schema: &SchemaRef, index: usize, misfit: Misfit) -> MeshError {
         ),
         Misfit::Range(what) => {
             let (name, desired) = (field.name(), field.data_type());
-            let message =
-                format!("column `{name}` holds {what}, which does not fit {desired}; a view can cast it to text");
+            let advice = match desired {
+                DataType::Date32 | DataType::Timestamp(..) => "leave its row out with a condition",
+                _ => "cast it to text in a `SELECT` or a view that reads only its table",
+            };
+            let message = format!("column `{name}` holds {what}, which does not fit {desired}: {advice}");
             MeshError::new(ErrorCode::ValueOutOfRange, message)
         }
     }

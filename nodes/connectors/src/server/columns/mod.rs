@@ -2,7 +2,7 @@
 //! format, or a driver's own type. Each connector interprets its values through small implementations of `Read` and
 //! `Spell`.
 //!
-//! INVARIANT: a value that does not fit its column is an error that names the column; nothing is rounded or truncated.
+//! INVARIANT: a value that does not fit its column is an error that names the column.
 
 mod batch;
 mod bytes;
