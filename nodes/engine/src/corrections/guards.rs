@@ -19,8 +19,8 @@ use datafusion::{
     },
 };
 
-use super::overflow::checked_operator;
-use crate::{error::external, limits::too_much, stop::check, trees::rewriter};
+use super::{overflow::checked_operator, wide::is_wide_arithmetic};
+use crate::{error::external, limits::too_much, logical_types::may_reject_text, stop::check, trees::rewriter};
 
 /// Most nodes that are copied to protect the parts of one condition. Nested conditions would double at each level.
 const COPIED_MAX: usize = 200_000;
@@ -120,9 +120,7 @@ fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
                 matches!(binary.op, Operator::Divide | Operator::Modulo) && !is_constant(&binary.right)
             }
             Expr::ScalarFunction(call) => {
-                checked_operator(&call.func).is_some()
-                    || super::wide::is_wide_arithmetic(&call.func)
-                    || crate::logical_types::may_reject_text(expr)
+                checked_operator(&call.func).is_some() || is_wide_arithmetic(&call.func) || may_reject_text(expr)
             }
             Expr::Cast(cast) => {
                 let (from, to) = (cast.expr.get_type(schema).unwrap_or(DataType::Null), cast.field.data_type());

@@ -84,7 +84,7 @@ pub(crate) use synonyms::replace_synonyms;
 pub(crate) use syntax::{call, correct as correct_syntax, literal};
 pub(crate) use texts::find_conversion;
 pub(crate) use tokens::understood;
-pub(crate) use wide::{is_wide, plan_wide_operation};
+pub(crate) use wide::{ANY_SCALE, is_wide, plan_wide_operation};
 pub(crate) use windows::correct as compute_window_keys;
 
 use crate::{

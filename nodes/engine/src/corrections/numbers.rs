@@ -28,7 +28,7 @@ use datafusion::{
 
 use super::{
     dates, exact, rounding, texts, unsigned,
-    wide::{plan_wide_operation, widen_decimals},
+    wide::{ANY_SCALE, is_wide, plan_wide_operation, widen_decimals},
 };
 use crate::{stop::check, subqueries::outer_types, trees::rewriter};
 
@@ -144,6 +144,10 @@ pub(super) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
 
 fn cast_expression(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
     match expr {
+        Expr::Cast(to) if to.field.name() == ANY_SCALE => Transformed::yes(match to.expr.get_type(schema) {
+            Ok(from) if is_wide(&from) => *to.expr,
+            _ => cast(*to.expr, to.field.data_type().clone()),
+        }),
         Expr::Cast(cast) if *cast.field.data_type() == DataType::Float64 && matches!(*cast.expr, Expr::Literal(..)) => {
             let is_exact = cast.expr.get_type(schema).is_ok_and(|data_type| is_decimal(&data_type));
             let value = if is_exact { double(*cast.expr) } else { Expr::Cast(cast) };

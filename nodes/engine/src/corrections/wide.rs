@@ -22,6 +22,8 @@ use super::{
     unary::Unary,
 };
 
+/// Names the field of a cast to `numeric` without a precision, which leaves a wide decimal as it is.
+pub(crate) const ANY_SCALE: &str = "numeric";
 const PRECISION: u8 = DECIMAL256_MAX_PRECISION;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -86,7 +86,7 @@ fn scalars() -> impl Iterator<Item = &'static Scalar> {
 }
 
 /// One of these functions, for use in an expression.
-fn scalar_function(name: &str) -> Result<ScalarUDF> {
+pub(crate) fn scalar_function(name: &str) -> Result<ScalarUDF> {
     match scalars().find(|scalar| scalar.name() == name) {
         Some(scalar) => Ok(scalar.function()),
         None => internal_err!("unknown function `{name}`"),

@@ -21,7 +21,7 @@ use super::{
     scalar_function,
 };
 use crate::{
-    corrections::{is_wide, plan_wide_operation},
+    corrections::{ANY_SCALE, is_wide, plan_wide_operation},
     logical_types::plan_type,
     memory::Growth::Constants,
 };
@@ -123,14 +123,14 @@ fn name_with_casts(arg: &mut Expr) {
 /// `INTERVAL '1 day' * 2` and `'5' + 1`: a text literal takes the type of the other operand.
 fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
     let is_text = |expr: &Expr| matches!(expr, Expr::Literal(ScalarValue::Utf8(Some(_)), _));
-    use ast::BinaryOperator::{Divide, Eq, Minus, Modulo, Multiply, NotEq, Plus};
-    if matches!(expr.op, Eq | NotEq) && is_text(&expr.left) != is_text(&expr.right) {
+    use ast::BinaryOperator::{Divide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus};
+    if matches!(expr.op, Eq | NotEq | Lt | LtEq | Gt | GtEq) && is_text(&expr.left) != is_text(&expr.right) {
         let RawBinaryExpr { left, right, .. } = &mut expr;
         let (text, other) = if is_text(left) { (left, right) } else { (right, left) };
-        if let Some(truth) = truth(text)
-            && other.get_type(schema)? == DataType::Boolean
-        {
-            *text = lit(truth);
+        match (other.get_type(schema), truth(text)) {
+            (Ok(DataType::Boolean), Some(truth)) => *text = lit(truth),
+            (Ok(interval @ DataType::Interval(_)), _) => *text = cast(std::mem::take(text), interval),
+            _ => {}
         }
     }
     if !matches!(expr.op, Plus | Minus | Multiply | Divide | Modulo) {
@@ -188,6 +188,9 @@ impl TypePlanner for Types {
             // A time has microsecond precision.
             ast::DataType::Time(..) => {
                 Some(Arc::new(Field::new("time", DataType::Time64(TimeUnit::Microsecond), true)))
+            }
+            ast::DataType::Numeric(ast::ExactNumberInfo::None) | ast::DataType::Decimal(ast::ExactNumberInfo::None) => {
+                Some(Arc::new(Field::new(ANY_SCALE, DataType::Decimal128(DECIMAL_DIGITS, TEXT_SCALE), true)))
             }
             other => plan_type(other),
         })

@@ -10,12 +10,13 @@ use datafusion::{
 use super::{
     LogicalType, Rules,
     definition::{Method, Relation},
-    functions::{Operation, find_call},
+    functions::Operation,
     operands::{
         Meaning, Operand, complete_meaning, find_text, insert_keys, is_list, make_comparable, make_partition_key,
         needs_keys, resolve_operands, unite_operands,
     },
 };
+use crate::functions::scalar_function;
 
 /// Functions that `citext` replaces with ones that ignore the case of their second argument.
 const SEARCHING: [&str; 8] = [
@@ -31,6 +32,10 @@ const SEARCHING: [&str; 8] = [
 
 pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFSchema) -> Result<Meaning> {
     let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return Ok(Meaning::Plain) };
+    // `jsonb_agg(DISTINCT ..)` must not quote values that are JSON already.
+    if func.name() == "json_of_elements" && matches!(children, [Meaning::Typed(of), _] if of.rules == Rules::Jsonb) {
+        *func = Arc::new(scalar_function("json_of_values")?);
+    }
     let name = func.name();
     let operation = format_args!("`{name}`");
     let mut operands: Vec<Operand<'_>> = args.iter_mut().zip(children).collect();
@@ -65,7 +70,7 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
                 insert_keys(&of, &mut operands, Relation::Equality, &operation)?;
             } else if name == "nullif" && !operands.iter().any(|(expr, _)| is_list(expr, schema)) {
                 *expr = Operation::NullIf.call(&of, std::mem::take(args));
-            } else if name != "array_remove_all" || !operands.last().is_some_and(|(expr, _)| is_null(expr)) {
+            } else {
                 return Err(of.refuse_operation(operation.to_string().replace("value_most_frequent", "mode")));
             }
             (Some(of), None)
@@ -77,14 +82,6 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         _ => return check_text_function(name, &operands),
     };
     Ok(finish_call(expr, (of, finish)))
-}
-
-/// Whether this is NULL, read as some type.
-fn is_null(expr: &Expr) -> bool {
-    match find_call(expr) {
-        Some((_, [text])) => is_null(text),
-        _ => matches!(expr, Expr::Literal(value, _) if value.is_null()),
-    }
 }
 
 /// The type of a call's result, and what turns the result into a value of it.
@@ -149,6 +146,12 @@ fn check_text_function(name: &str, operands: &[Operand<'_>]) -> Result<Meaning> 
         if differs {
             return Err(of.refuse_operation(format_args!("`{name}`")));
         }
+    }
+    // In JSON, these are arrays and objects, and not their texts.
+    let has_parts = |name: &str| name.ends_with("[]") || name.starts_with("composite ") || name.ends_with(".hstore");
+    let mut types = operands.iter().filter_map(|(_, meaning)| meaning.logical_type());
+    if let Some(of) = types.find(|of| name.contains("json") && has_parts(&of.name)) {
+        return Err(of.refuse_operation(format_args!("`{name}`")));
     }
     let is_jsonb = match name {
         "json_get" | "json_get_path" | "json_extract_path" => first.is_some_and(|of| of.rules == Rules::Jsonb),

@@ -6,8 +6,8 @@ use datafusion::{
     common::{DFSchema, Result},
     functions_aggregate::expr_fn::min,
     logical_expr::{
-        Aggregate, Distinct, Expr, GroupingSet, LogicalPlan, Projection, ScalarUDF, Window, col, expr::ScalarFunction,
-        when,
+        Aggregate, Cast, Distinct, Expr, GroupingSet, LogicalPlan, Projection, ScalarUDF, Window, col,
+        expr::ScalarFunction, lit, when,
     },
 };
 
@@ -139,12 +139,15 @@ fn finish_columns(node: &LogicalPlan, finishers: Vec<Option<Arc<ScalarUDF>>>, sc
 
 fn restore_names(node: LogicalPlan, columns: Vec<Expr>, schema: &DFSchema) -> Result<LogicalPlan> {
     let columns = columns.into_iter().zip(schema.iter()).map(|(column, (table, field))| {
-        if column == Expr::from((table, field)) {
-            return column;
-        }
-        // The metadata tells clients that a text is JSON.
-        let metadata = (!field.metadata().is_empty()).then(|| field.metadata().into());
-        column.alias_qualified_with_metadata(table.cloned(), field.name(), metadata)
+        let column = match column {
+            // DataFusion removes this column again, and nothing above reads it.
+            _ if field.name() == Aggregate::INTERNAL_GROUPING_ID => lit(0),
+            same if same == Expr::from((table, field)) => return same,
+            plain if field.metadata().is_empty() => plain,
+            // The metadata says that a text is JSON.
+            marked => Expr::Cast(Cast::new_from_field(Box::new(marked), Arc::clone(field))),
+        };
+        column.alias_qualified(table.cloned(), field.name())
     });
     Ok(LogicalPlan::Projection(Projection::try_new(columns.collect(), Arc::new(node))?))
 }

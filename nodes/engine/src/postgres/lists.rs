@@ -178,7 +178,10 @@ pub(super) fn bound(left: &Expr, list: &mut Expr, origins: &Origins) {
 pub(super) fn written(list: &mut Expr) {
     let Expr::Value(value) = list else { return };
     let Value::SingleQuotedString(text) = &value.value else { return };
-    let Some(inside) = text.strip_prefix('{').and_then(|text| text.strip_suffix('}')) else { return };
-    let texts = [inside.replace('"', ""), ",".to_owned()].map(|text| literal(Value::SingleQuotedString(text)));
+    let Ok(elements) = greylag_protocol::text::list::elements(text) else { return };
+    // Control characters stand for the comma and for NULL, which elements may contain as text.
+    let (separator, null) = ("\u{1f}", "\u{1e}");
+    let joined = elements.iter().map(|element| element.as_deref().unwrap_or(null)).collect::<Vec<_>>().join(separator);
+    let texts = [joined.as_str(), separator, null].map(|text| literal(Value::SingleQuotedString(text.to_owned())));
     *list = call(Ident::new("string_to_array"), texts.into());
 }

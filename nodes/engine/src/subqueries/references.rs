@@ -166,12 +166,18 @@ fn is_equal_by_key(plan: &LogicalPlan, outer: &DFSchema) -> Result<bool> {
         LogicalPlan::Filter(filter) => {
             let conditions = split_conjunction(&filter.predicate);
             let plain = conditions.into_iter().all(|condition| {
-                (!is_outer(condition, outer) || equation(condition).is_some()) && !has_subquery(condition)
+                (!is_outer(condition, outer) || equation(condition).is_some_and(|(_, inner)| is_column(inner)))
+                    && !has_subquery(condition)
             });
             plain && is_equal_by_key(&filter.input, outer)?
         }
         other => !depends_on(other, outer)?,
     })
+}
+
+/// DataFusion groups an aggregate only by such a key, and not by a computed one.
+fn is_column(key: &Expr) -> bool {
+    matches!(if let Expr::Cast(cast) = key { &cast.expr } else { key }, Expr::Column(_))
 }
 
 /// Matches `outer = inner`; returns the side with outer columns first, then the one with the sub-query's own.

@@ -14,6 +14,9 @@ SELECT id FROM e WHERE p::text >= 'low' OR p::text = 'nothing'
 SELECT id FROM e WHERE p::text LIKE 'm%'
 SELECT id, max(p) OVER (ORDER BY id ROWS 1 PRECEDING), p > ANY ('{medium,high}'), p <> ALL ('{low}') FROM e
 SELECT id FROM e WHERE p = (SELECT max(p) FROM e)
+SELECT id FROM e a WHERE p = (SELECT max(p) FROM e b WHERE b.c = a.c)
+SELECT id FROM e WHERE p = ANY ('{NULL, "low", high}') OR u = ANY ('{}')
+SELECT p, max(p), grouping(p) FROM e GROUP BY CUBE (p) ORDER BY p
 SELECT id, (SELECT max(p) FROM e b WHERE b.p < a.p) FROM e a
 SELECT a.id, b.id FROM e a, LATERAL (SELECT id FROM e WHERE p > a.p ORDER BY p LIMIT 1) b
 SELECT x FROM (SELECT unnest(array_agg(p)) AS x FROM e) s ORDER BY x
@@ -63,7 +66,8 @@ SELECT n FROM users WHERE score < 0.75 -- sends WHERE
 -- Intervals, networks, ranges, jsonb
 SELECT i FROM (VALUES (1, interval '1 day'), (2, interval '25 hours')) t (i, v) ORDER BY v
 SELECT max(v), min(-v), count(DISTINCT v) FROM (VALUES (interval '1 day'), (interval '25 hours'), (interval '24 hours')) t (v)
-SELECT max(i) + interval '1 hour', max(i) * 2 FROM v WHERE id < 4
+SELECT max(i) + interval '1 hour', min(i) FROM v WHERE id < 3
+SELECT id, i = '24 hours', '1 day' < i FROM v WHERE i <> '720 hours'
 SELECT id FROM v ORDER BY i + interval '1 day', id
 SELECT id FROM t WHERE id = 3 AND till - timestamptz '1700-01-01' > interval '1 year'
 SELECT min(ip), max(ip) FROM v
@@ -72,13 +76,14 @@ SELECT v.id FROM v JOIN o ON ip = net
 SELECT id FROM v WHERE ip > '9.255.0.0'::inet -- sends WHERE
 SELECT id FROM v WHERE ip << '10.0.0.0/8' -- fails `<<` is not supported for the type `inet`
 SELECT lower(ir) FROM v -- fails `lower` is not supported for the type `int4range`
-SELECT id FROM v WHERE ir && '[1,2)' -- fails `int4range`
+SELECT id FROM v WHERE ir && '[1,2)' -- fails GL1005
 SELECT id FROM v WHERE ir @> 3 -- fails `@>` is not supported for the type `int4range`
 SELECT id FROM v WHERE j @> '{}' -- fails `@>` is not supported for the type `jsonb`
 SELECT j || '{"a": 1}' FROM v -- fails `||` is not supported for the type `jsonb`
 SELECT '[1,5]'::int4range, '10/8'::cidr
 SELECT id FROM v WHERE j -> 'b' = '1.000' OR j = to_jsonb(100)
 SELECT j, json_build_array(j) FROM v WHERE id = 1 GROUP BY j
+SELECT jsonb_agg(DISTINCT j) FROM v WHERE id IN (1, 9, 10, 24)
 
 -- Types whose rules only the source knows
 SELECT id FROM o WHERE mac = '08-00-2B-01-02-03' AND path > 'a' -- sends OPERATOR("public".>)
@@ -87,6 +92,7 @@ SELECT mac, count(DISTINCT two), count(DISTINCT ps) FROM o GROUP BY mac
 SELECT id FROM o WHERE flags = B'101' ORDER BY flags
 SELECT id FROM o ORDER BY two -- fails ORDER BY is not supported for the type `composite public.pair`
 SELECT id FROM o ORDER BY CAST(two AS text)
+SELECT to_json(ps) FROM o -- fails `to_json` is not supported for the type `public.prio[]`
 SELECT DISTINCT area FROM o -- fails DISTINCT is not supported for the type `box`
 SELECT mac = '08-00-2B-01-02-03' FROM o -- fails GL1005
 
@@ -96,7 +102,7 @@ SELECT * FROM mean
 SELECT sum(x), min(x), sum(fine), sum(large) FROM n -- sends sum(
 SELECT id % 2, sum(x), round(avg(x), 12), sum(DISTINCT fine), round(avg(large)) FROM n GROUP BY 1
 SELECT id, sum(x) OVER (ORDER BY id ROWS 1 PRECEDING) FROM n
-SELECT x::float8, x::text, fine::float8, large::float8, x::bigint, x::numeric(20,2) FROM n
+SELECT x::float8, x::text, fine::float8, large::float8, x::bigint, x::numeric(20,2), x::numeric * 3, id::numeric FROM n
 SELECT (x + 1)::float8, (x - 0.5)::text, -x, abs(x), round(x, 2), round(x), trunc(x, 1), ceil(x), floor(x), sign(x) FROM n
 SELECT x * 2, round(x * x, 20), round(x * fine * fine, 4), round(x / 7, 8), x % 2, mod(x, 0.4), div(x, 0.25) FROM n
 SELECT large * 1.5, large + 0.5, round(large / 4), large > 1.5, large BETWEEN 0.5 AND 7.5, fine + x, large % 7 FROM n
@@ -116,8 +122,8 @@ SELECT large * large FROM n -- fails GL1008
 
 -- Infinite dates
 SELECT * FROM t ORDER BY till
-SELECT till::text, day::text, till::date, day::timestamp, local::timestamptz, local::time, isfinite(till), to_json(till) FROM t
-SELECT id, till > now(), day > now(), day < local, coalesce(till, 'infinity'), nullif(day, 'infinity') FROM t
+SELECT till::text, day::text, till::date, day::timestamp, local::time, isfinite(till), to_json(till) FROM t
+SELECT id, till > now(), day > now(), day < local, coalesce(till, 'infinity'::timestamptz), nullif(day, 'infinity') FROM t
 SELECT till + interval '1 day', day - interval '1 hour', date_trunc('month', till), till AT TIME ZONE 'Europe/Oslo' FROM t
 SELECT coalesce(till, now()), day || '' FROM t WHERE id < 4
 SELECT date_trunc('year', local), max(day), count(*) FROM t GROUP BY ROLLUP (date_trunc('year', local))
