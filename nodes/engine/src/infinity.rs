@@ -146,7 +146,11 @@ fn protect_expression(expr: Expr, schema: &DFSchema) -> Result<Expr> {
         operands.push(operand);
         Ok(Transformed::yes(Expr::default()))
     }))?;
-    Ok(step.call(operands, returns))
+    Ok(match step {
+        // It has the name of its column, which DataFusion expects of a join's key only if that is a cast.
+        Step::Cast { .. } => Expr::Cast(Cast::new(Box::new(step.call(operands, returns.clone())), returns)),
+        _ => step.call(operands, returns),
+    })
 }
 
 /// What is done with the finite values.
