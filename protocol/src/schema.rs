@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _, ser::Error as _};
 
-use crate::{ids::SourceName, ipc};
+use crate::{ids::SourceName, ipc, name};
 
 /// An Arrow schema in its IPC encoding, so that it can be part of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,8 +13,26 @@ pub struct WireSchema(pub SchemaRef);
 
 /// More than any field takes in the IPC encoding besides its name and metadata, bytes.
 const FIELD_BYTES_MAX: usize = 256;
+/// Key of the metadata that names the ancestors of a partition.
+const PARTITION_OF: &str = "greylag.partition_of";
 
 impl WireSchema {
+    /// Marks the columns as those of a partition. `ancestors` are schemas and tables, the root last. They are kept with
+    /// the columns because a request for a decision carries those.
+    pub fn with_ancestors(self, ancestors: &[[String; 2]]) -> Self {
+        let mut schema = Arc::unwrap_or_clone(self.0);
+        if !ancestors.is_empty() {
+            schema.metadata.insert(PARTITION_OF.into(), name::dotted(ancestors.iter().flatten().map(String::as_str)));
+        }
+        schema.into()
+    }
+
+    /// See [`Self::with_ancestors`]; empty unless the table is a partition.
+    pub fn ancestors(&self) -> Vec<[String; 2]> {
+        let parts = self.0.metadata().get(PARTITION_OF).and_then(|text| name::read(text)).unwrap_or_default();
+        parts.as_chunks::<2>().0.iter().map(|[schema, table]| [schema.text.clone(), table.text.clone()]).collect()
+    }
+
     /// An upper bound of the encoded size in bytes, which is much cheaper than encoding.
     pub fn bytes_max(&self) -> usize {
         let metadata = |all: &std::collections::HashMap<String, String>| -> usize {
@@ -136,7 +154,8 @@ impl TableSchema {
             return Arc::clone(&self.columns.0);
         }
         let left_out = self.unsupported.iter().map(|(name, _)| Arc::new(Field::new(name, DataType::Null, true)));
-        Arc::new(Schema::new(self.columns.0.fields().iter().cloned().chain(left_out).collect::<Vec<_>>()))
+        let fields: Vec<_> = self.columns.0.fields().iter().cloned().chain(left_out).collect();
+        Arc::new(Schema::new_with_metadata(fields, self.columns.0.metadata().clone()))
     }
 }
 

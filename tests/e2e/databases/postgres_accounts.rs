@@ -54,6 +54,13 @@ async fn column_grants_one_connection_and_a_pooler_are_enough() -> anyhow::Resul
     for rows in try_join_all(crossed.iter().cycle().take(12).map(|sql| connection.query(sql))).await? {
         assert_eq!(first_integer(&rows), Some(2));
     }
+    // A partition is no way around the policies of its table.
+    let file = dir.path().join("policy.cedar");
+    let forbid = r#"@id("no-a") forbid (principal, action, resource is Row in Table::"narrow.modest.t")
+        when { resource has v && resource.v == "a" };"#;
+    std::fs::write(&file, forbid)?;
+    at(&mesh, &["apply", "-f", &file.to_string_lossy()]);
+    assert_eq!(texts(&connection.query("SELECT v FROM narrow.t_all").await?, 0)?, ["b"]);
     drop(mesh);
     let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'pooled'";
     Ok(admin.batch_execute(&format!("{end}; {CLEAN}")).await?)

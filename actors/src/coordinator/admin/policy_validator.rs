@@ -14,6 +14,7 @@ use greylag_protocol::{
     claims::Claims,
     messages::control::{Action, TableName, Verdict},
     principal::Principal,
+    schema::WireSchema,
     state::Governance,
 };
 use tokio::sync::oneshot;
@@ -125,7 +126,7 @@ impl PolicyValidator {
             for table in &schema.tables {
                 let (schema, table_name) = (table.schema.clone(), table.name.clone());
                 let name = TableName { source: source.to_string(), schema, table: table_name };
-                catalog.insert(TableFacts::new(name, table.every_column().fields().iter().map(AsRef::as_ref), &tags));
+                catalog.add_table(name, &WireSchema(table.every_column()), &tags);
             }
         }
         for (table, columns) in system_tables::schemas() {

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use arrow::datatypes::Schema;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
-    schema::{Dialect, NativeColumn, RowGroups, SourceSchema, TableSchema},
+    schema::{Dialect, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
 };
 
 use super::{
@@ -101,6 +101,11 @@ pub(super) async fn read(
     for row in session.text_rows(&keys_sql(&listed)).await? {
         if let Some(table) = tables.get_mut(text(&row, 0)) {
             table.key_column(&row);
+        }
+    }
+    for row in session.text_rows(&ancestors_sql(&listed)).await? {
+        if let Some(table) = tables.get_mut(text(&row, 0)) {
+            table.ancestors.push([1, 2].map(|index| text(&row, index).to_owned()));
         }
     }
     session.end_transaction().await?;
@@ -232,6 +237,18 @@ fn keys_sql(listed: &str) -> String {
     )
 }
 
+/// The tables above each partition, the root last, whether or not they are listed: their policies govern it.
+fn ancestors_sql(listed: &str) -> String {
+    format!(
+        "WITH RECURSIVE above(start, oid, depth) AS ( \
+            SELECT c.oid, c.oid, 0 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+            WHERE c.relispartition AND {listed} \
+            UNION ALL SELECT a.start, h.inhparent, a.depth + 1 FROM above a JOIN pg_inherits h ON h.inhrelid = a.oid) \
+         SELECT a.start, n.nspname, c.relname FROM above a JOIN pg_class c ON c.oid = a.oid \
+         JOIN pg_namespace n ON n.oid = c.relnamespace WHERE a.depth > 0 ORDER BY a.depth"
+    )
+}
+
 /// A table while its catalog rows are being read.
 struct Building {
     schema: String,
@@ -243,6 +260,7 @@ struct Building {
     rows: f64,
     bytes: Option<u64>,
     has_parts: bool,
+    ancestors: Vec<[String; 2]>,
     fields: Vec<arrow::datatypes::Field>,
     native: Vec<NativeColumn>,
     unsupported: Vec<(String, String)>,
@@ -276,6 +294,7 @@ impl Building {
             rows: text(row, 5).parse().unwrap_or(-1.0),
             bytes: text(row, 6).parse().ok(),
             has_parts: reads_parts && text(row, 9) == "t",
+            ancestors: Vec::new(),
             fields: Vec::new(),
             native: Vec::new(),
             unsupported: Vec::new(),
@@ -355,7 +374,7 @@ impl Building {
         TableSchema {
             schema: self.schema,
             name: self.name,
-            columns: Schema::new(self.fields).into(),
+            columns: WireSchema::from(Schema::new(self.fields)).with_ancestors(&self.ancestors),
             native: self.native,
             primary_key,
             unique,

@@ -12,7 +12,7 @@ use greylag_protocol::{
     Result,
     decimal::find_narrow_type,
     messages::control::{CONTROL_BYTES_MAX, RequestedTable, TableName},
-    schema::SourceSchema,
+    schema::{SourceSchema, WireSchema},
     state::TagPlace,
     wire,
 };
@@ -74,6 +74,8 @@ impl Tagging {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalog {
     tables: BTreeMap<TableName, Arc<TableFacts>>,
+    /// For each partition: its columns with the name and tags of each ancestor, the root last.
+    ancestors: BTreeMap<TableName, Vec<TableFacts>>,
 }
 
 impl Catalog {
@@ -86,7 +88,7 @@ impl Catalog {
                     schema: table.schema.clone(),
                     table: table.name.clone(),
                 };
-                catalog.insert(TableFacts::new(name, table.every_column().fields().iter().map(AsRef::as_ref), tags));
+                catalog.add_table(name, &WireSchema(table.every_column()), tags);
             }
         }
         catalog
@@ -96,7 +98,7 @@ impl Catalog {
     pub fn of_asked(requested: &[RequestedTable], tags: &[Tagging]) -> Self {
         let mut catalog = Self::default();
         for RequestedTable { table, columns } in requested {
-            catalog.insert(TableFacts::new(table.clone(), columns.0.fields().iter().map(AsRef::as_ref), tags));
+            catalog.add_table(table.clone(), columns, tags);
         }
         catalog
     }
@@ -104,6 +106,23 @@ impl Catalog {
     /// Identifies these tables with their current columns.
     pub fn digest(requested: &[RequestedTable]) -> Result<[u8; 32]> {
         Ok(Sha256::digest(wire::encode(&requested, CONTROL_BYTES_MAX)?).into())
+    }
+
+    /// Adds a table of a source, which may be a partition.
+    pub fn add_table(&mut self, name: TableName, columns: &WireSchema, tags: &[Tagging]) {
+        let describe = |name: TableName| TableFacts::new(name, columns.0.fields().iter().map(AsRef::as_ref), tags);
+        let ancestors = columns.ancestors().into_iter();
+        let ancestors: Vec<TableFacts> = ancestors
+            .map(|[schema, table]| describe(TableName { source: name.source.clone(), schema, table }))
+            .collect();
+        if !ancestors.is_empty() {
+            self.ancestors.insert(name.clone(), ancestors);
+        }
+        self.insert(describe(name));
+    }
+
+    pub(super) fn ancestors(&self, name: &TableName) -> &[TableFacts] {
+        self.ancestors.get(name).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Adds or replaces a table.

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use cedar_policy::{Schema, ValidationMode, Validator};
+use cedar_policy::{Effect, Schema, ValidationMode, Validator};
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, Result,
     messages::control::{Action, DecideRequest, Decision, TableName, Verdict},
@@ -85,6 +85,8 @@ pub(super) struct TableRules {
     schema: OnceLock<Arc<Schema>>,
     /// Indexes of the policies about it.
     policies: Vec<usize>,
+    /// For a partition: the rules for its columns under the name of its parent.
+    parent: Option<Box<TableRules>>,
 }
 
 /// Evaluations of the policies about one table of a statement.
@@ -99,9 +101,23 @@ pub(super) struct TableEvaluations<'e> {
 }
 
 impl TableRules {
-    fn new(facts: Arc<TableFacts>, policies: &[Policy]) -> Self {
-        let about = policies.iter().enumerate().filter(|(_, p)| p.is_about(&facts.name)).map(|(at, _)| at).collect();
-        Self { facts, is_mesh: false, schema: OnceLock::new(), policies: about }
+    fn new(facts: Arc<TableFacts>, ancestors: &[TableFacts], policies: &[Policy]) -> Self {
+        let parent =
+            ancestors.split_first().map(|(parent, rest)| Box::new(Self::new(Arc::new(parent.clone()), rest, policies)));
+        let mut rules = Self { facts, is_mesh: false, schema: OnceLock::new(), policies: Vec::new(), parent };
+        rules.policies =
+            policies.iter().enumerate().filter(|(_, p)| rules.is_subject_to(p)).map(|(at, _)| at).collect();
+        rules
+    }
+
+    /// Only the root permits a partition: a permit for all tables but the root would otherwise open it.
+    fn is_subject_to(&self, policy: &Policy) -> bool {
+        policy.is_about(&self.facts.name) && (self.parent.is_none() || policy.effect == Effect::Forbid)
+    }
+
+    /// These rules, and those of the ancestors.
+    fn lineage(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |rules| rules.parent.as_deref())
     }
 
     /// Tables with the same columns have the same schema.
@@ -126,12 +142,16 @@ impl PolicyEngine {
         digest: [u8; 32],
         declared: DeclaredAttributes,
     ) -> Self {
-        let tables =
-            catalog.tables().map(|facts| (facts.name.clone(), TableRules::new(facts.clone(), &policies))).collect();
+        let tables = catalog
+            .tables()
+            .map(|facts| {
+                (facts.name.clone(), TableRules::new(facts.clone(), catalog.ancestors(&facts.name), &policies))
+            })
+            .collect();
         let nothing = TableName { source: String::new(), schema: String::new(), table: String::new() };
         let nowhere = Arc::new(TableFacts::new(nothing, std::iter::empty(), &[]));
         let mesh =
-            TableRules { is_mesh: true, policies: (0..policies.len()).collect(), ..TableRules::new(nowhere, &[]) };
+            TableRules { is_mesh: true, policies: (0..policies.len()).collect(), ..TableRules::new(nowhere, &[], &[]) };
         Self { epoch, policies, catalog: digest, tables, mesh, declared, schemas: Mutex::default() }
     }
 
@@ -176,7 +196,7 @@ impl PolicyEngine {
             ));
         }
         let mut reached = 0;
-        let tables = self.tables.values().filter(|rules| policy.is_about(&rules.facts.name));
+        let tables = self.tables.values().filter(|rules| rules.is_subject_to(policy));
         for rules in tables.chain([&self.mesh]) {
             if !self.reaches_any(policy, rules)? {
                 continue;
@@ -236,7 +256,8 @@ impl PolicyEngine {
     }
 
     pub(super) fn evaluations(&self, question: &Question<'_>) -> Result<Vec<TableEvaluations<'_>>> {
-        let tables: Vec<TableName> = question.referenced.iter().map(|t| t.table.clone()).collect();
+        let rules = question.referenced.iter().filter_map(|t| self.tables.get(&t.table)).flat_map(TableRules::lineage);
+        let tables: Vec<TableName> = rules.map(|rules| rules.facts.name.clone()).collect();
         let requester = Requester {
             principal: question.principal,
             uid: vocabulary::principal_uid(question.principal)?,
@@ -267,9 +288,17 @@ impl PolicyEngine {
         requester: &Requester<'_>,
     ) -> Result<TableEvaluations<'e>> {
         let schema = || self.schema(rules);
-        let find = |target, column: Option<&str>| {
-            let candidates = rules.policies.iter().filter_map(|at| Some((*at, self.policies.get(*at)?)));
-            find(&Resource { target, table: &rules.facts, column, schema: &schema }, requester, candidates)
+        let find = |target: Target, column: Option<&str>| -> Result<Vec<Evaluation>> {
+            let mut all: Vec<Evaluation> = Vec::new();
+            for level in rules.lineage() {
+                let candidates = level.policies.iter().filter_map(|at| Some((*at, self.policies.get(*at)?)));
+                let resource = Resource { target, table: &level.facts, column, schema: &schema };
+                let mut found = find(&resource, requester, candidates)?;
+                found
+                    .retain(|new| !all.iter().any(|old| old.policy == new.policy && new.outcome.repeats(&old.outcome)));
+                all.extend(found);
+            }
+            Ok(all)
         };
         let (of_rows, of_columns, of_explain) = match action {
             Action::Select => (Target::SelectRow, Some(Target::SelectColumn), None),
@@ -295,7 +324,8 @@ impl PolicyEngine {
     pub(super) fn context_reads(&self, referenced: &[ReferencedTable]) -> Option<BTreeSet<&str>> {
         let mut reads = BTreeSet::new();
         let of_mesh = referenced.is_empty().then_some(&self.mesh);
-        let rules = referenced.iter().filter_map(|t| self.tables.get(&t.table)).chain(of_mesh);
+        let rules =
+            referenced.iter().filter_map(|t| self.tables.get(&t.table)).flat_map(TableRules::lineage).chain(of_mesh);
         for policy in rules.flat_map(|rules| &rules.policies).filter_map(|at| self.policies.get(*at)) {
             if policy.reads().whole {
                 return None;

@@ -59,6 +59,14 @@ impl Outcome {
         }
     }
 
+    /// Whether it says nothing that `other`, of the same policy, does not.
+    pub fn repeats(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Depends { residual, .. }, Self::Depends { residual: known, .. }) => residual == known,
+            _ => std::mem::discriminant(self) == std::mem::discriminant(other),
+        }
+    }
+
     /// Whether it may hold for some row.
     pub fn may_hold(&self) -> bool {
         self.when().as_constant() != Some(false)

@@ -26,6 +26,8 @@
 //! - **Describe** is decided for the table and hides columns; **explain** requires `explain` on the table and
 //!   everything that `select` requires; **manage** is always allowed for administrators, otherwise decided for the
 //!   table or for `Mesh::"mesh"`.
+//! - **Partitions** are evaluated under their own name and under that of each ancestor. Every forbid counts, but only
+//!   the permits of the root, so a partition never shows more than its root.
 //! - **No table**: a statement that references none is permitted.
 //! - **Modes.** A policy in mode `warn` or `log` changes nothing; what it would have changed becomes a notice.
 //!
@@ -46,6 +48,8 @@ mod decision;
 mod engine;
 mod evaluation;
 pub mod mask;
+#[cfg(test)]
+mod partition_test;
 mod pattern;
 pub mod reference;
 mod request_context;
