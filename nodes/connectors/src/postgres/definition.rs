@@ -27,9 +27,12 @@ pub(super) const DEFINITION: &str = "pg_catalog.concat_ws('/', c.oid, c.relkind,
         WHERE i.indrelid = c.oid))";
 
 /// SQL for the oids of the relation `c` and its descendants, as an array. `pg_partition_tree` would lock them.
+/// Each level is one row; the `LIMIT` tells the planner so, whose estimate would otherwise turn on JIT compilation.
 pub(super) const TREE: &str = "ARRAY(WITH RECURSIVE tree(oids) AS (SELECT ARRAY[c.oid] \
-    UNION ALL SELECT ARRAY(SELECT h.inhrelid FROM pg_catalog.pg_inherits h WHERE h.inhparent = ANY (tree.oids)) \
-    FROM tree WHERE c.relhassubclass AND tree.oids <> '{}') SELECT pg_catalog.unnest(oids) FROM tree)";
+    UNION ALL SELECT ARRAY(SELECT h.inhrelid FROM pg_catalog.pg_inherits h \
+        WHERE h.inhparent IN (SELECT pg_catalog.unnest(above.oids))) \
+    FROM (SELECT oids FROM tree LIMIT 1) above WHERE c.relhassubclass AND above.oids <> '{}') \
+    SELECT pg_catalog.unnest(oids) FROM tree)";
 
 /// The table definitions that a plan was made with.
 #[derive(Debug, Clone, Default)]

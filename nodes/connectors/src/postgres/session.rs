@@ -53,12 +53,11 @@ impl Session {
     pub(super) async fn open(target: &Target, route: Route) -> Result<Self> {
         let (stream, certificate) = route.dial(target).await?;
         let mut wire = Wire::new(stream);
-        // Poolers keep these apart for each client.
+        // Not `application_name`: PgBouncer would leave it to the next client that has none of its own.
         let parameters = [
             ("user", target.account.user.as_str()),
             ("database", target.account.database.as_str()),
             ("client_encoding", "UTF8"),
-            ("application_name", target.application_name.as_str()),
         ];
         frontend::startup_message(parameters, wire.outbox()).map_err(|error| errors::lost(&error))?;
         wire.flush().await?;

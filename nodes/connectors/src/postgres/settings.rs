@@ -9,7 +9,7 @@ use super::{
 };
 
 /// Assignments such as `"work_mem" = '8MB'`, in order.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Settings(Vec<String>);
 
 impl Settings {
@@ -43,6 +43,10 @@ impl Settings {
             _ => literal(value),
         };
         self.0.push(format!("{} = {value}", identifier(name)));
+    }
+
+    pub(super) fn add_all(&mut self, others: &Self) {
+        self.0.extend_from_slice(&others.0);
     }
 
     /// Statements that each end with `;`. `scope` is `LOCAL` or `SESSION`.

@@ -13,6 +13,7 @@ use super::{
     errors::ServerError,
     qualify,
     session::{Session, TextRow},
+    settings::Settings,
     target::{ServerKind, Target},
 };
 
@@ -53,7 +54,9 @@ pub(super) async fn set_up(session: &mut Session, target: &Target, kind: ServerK
     let limits = read_optional_row(session, target, LIMITS).await?.unwrap_or_default();
     let hidden = read_optional_row(session, target, &qualify::detection_sql()).await?;
 
-    let mut settings = target.settings.clone();
+    let mut settings = Settings::default();
+    settings.add("application_name", &target.application_name);
+    settings.add_all(&target.settings);
     // A repeated scan must return its rows in the same order.
     settings.add("synchronize_seqscans", "off");
     if session.version >= Some(CLIENT_CHECK_VERSION_MIN)

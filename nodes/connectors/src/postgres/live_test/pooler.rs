@@ -15,7 +15,8 @@ const SETUP: &str = "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t V
     CREATE VIEW untidy AS SELECT set_config('work_mem', '77MB', false)";
 const COUNTER: &str = "SELECT n::text FROM public.t";
 /// All that another client could leave on a server connection.
-const STATE: &str = "SELECT name || '=' || setting FROM pg_settings UNION ALL SELECT name FROM pg_prepared_statements \
+const STATE: &str = "SELECT name || '=' || setting FROM pg_settings WHERE setting <> reset_val \
+    UNION ALL SELECT name FROM pg_prepared_statements \
     UNION ALL SELECT name FROM pg_cursors UNION ALL SELECT nullif(current_setting('app.tenant', true), '')";
 /// PgBouncer's `default_pool_size`.
 const POOL_SIZE: usize = 20;

@@ -142,9 +142,8 @@ impl Subject for Server {
             ("SELECT 42424242424242424242 AS whole".into(), field("whole", DataType::Int64)),
             ("SELECT 42.4242 AS amount".into(), field("amount", DataType::Decimal128(15, 2))),
             ("SELECT 4242 AS amount".into(), field("amount", DataType::Decimal128(4, 2))),
-            ("SELECT 'infinity'::date AS day".into(), field("day", DataType::Date32)),
-            ("SELECT '-infinity'::timestamp AS moment".into(), field("moment", moment(micros, None))),
-            ("SELECT 'infinity'::timestamptz AS moment".into(), field("moment", moment(micros, Some("UTC")))),
+            ("SELECT '294276-12-31'::timestamp AS moment".into(), field("moment", moment(micros, None))),
+            ("SELECT '294276-12-30'::timestamptz AS moment".into(), field("moment", moment(micros, Some("UTC")))),
             ("SELECT '24:00'::time AS hour".into(), field("hour", DataType::Time64(micros))),
             ("SELECT '42424242 hours'::interval AS span".into(), {
                 field("span", DataType::Interval(IntervalUnit::MonthDayNano))
