@@ -73,6 +73,11 @@ impl Machine {
         self.state()
     }
 
+    /// Whether an entry after `index` has been applied, published or not.
+    pub fn has_applied_after(&self, index: u64) -> bool {
+        self.shared.inner.lock().applied.is_some_and(|applied| applied.index > index)
+    }
+
     pub fn state(&self) -> Arc<ControlState> {
         self.shared.published.borrow().clone()
     }

@@ -30,7 +30,7 @@ impl Parts {
     }
 
     /// Returns the same entries without commands, once they are applied here. If the member's part has changed, it
-    /// replaces the last command, and is returned too.
+    /// replaces the last command, and is returned too if the member is sure to have it once it accepts the entries.
     pub async fn instead_of(&self, mut request: Request) -> (Request, Option<Arc<ControlState>>) {
         let Some(last) = request.entries.last().map(|entry| entry.log_id) else { return (request, None) };
         let part = Arc::new(part_for(self.to, &*self.machine.state_at(last.index).await));
@@ -45,7 +45,9 @@ impl Parts {
             changed
         });
         commands.for_each(|entry| entry.payload = EntryPayload::Blank);
-        (request, reported)
+        // After a lost reply the member has these entries already, and keeps the part that they had then. What later
+        // entries have changed must therefore be sent with those too.
+        (request, reported.filter(|_| !self.machine.has_applied_after(last.index)))
     }
 
     /// Records that the member has accepted this part, if one was sent.

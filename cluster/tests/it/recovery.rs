@@ -88,7 +88,7 @@ fn joining_again_takes_a_removal_and_a_new_valid_token() {
     // Its token has uses left.
     assert_is_turned_away(edge.start());
     let token = create_edge_token(&node);
-    edge.config.join_token = Some(format!("{token}00"));
+    edge.config.join_token = Some(format!("{token}ff"));
     assert_is_turned_away(edge.start());
     assert!(!edge.dir.path().join("former-n2").exists());
     edge.config.join_token = Some(token);
