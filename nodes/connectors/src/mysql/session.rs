@@ -100,7 +100,7 @@ impl Session {
     }
 
     pub(super) async fn run(&mut self, sql: &str) -> Result<()> {
-        self.conn.query_drop(sql).await.map_err(|error| errors::to_mesh(&error))
+        self.texts(sql).await.1.map_or(Ok(()), |error| Err(errors::to_mesh(&error)))
     }
 
     /// Returns the rows of an internal statement.
@@ -148,7 +148,8 @@ impl Session {
                     texts.push(text(&row, 1).into_owned());
                 }
                 if result.is_empty() {
-                    return Ok(());
+                    // The driver keeps the error of any statement but the first until the next read.
+                    return result.next().await.map(drop);
                 }
             }
         }

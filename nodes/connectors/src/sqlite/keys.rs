@@ -1,7 +1,8 @@
 //! Primary keys and unique sets, as far as they hold for the returned values.
 //!
 //! SQLite enforces uniqueness of stored values, and allows NULLs in most primary keys. A set is reported only if its
-//! columns cannot be NULL and two different stored values are never returned as the same one.
+//! columns cannot be NULL and two different stored values are never returned as the same one, as long as they have
+//! the canonical form of their type. Plans rely on keys only where that is enforced or verified.
 
 use arrow::datatypes::DataType;
 use rusqlite::Connection;

@@ -91,6 +91,11 @@ async fn a_column_of_nulls_can_get_values() {
     assert_eq!(read_with(&*connector, &bare).await.unwrap_err().code, ErrorCode::TablesChanged);
     assert_eq!(read_table(&*connector, "bare").await.unwrap(), "7");
 
+    file.write("CREATE VIRTUAL TABLE search USING fts5(body)");
+    let search = find_table(&*connector, "search").await;
+    file.write("INSERT INTO search VALUES ('goose')");
+    assert_eq!(read_with(&*connector, &search).await.unwrap(), "goose");
+
     let rows = series(400_000);
     file.write(&format!("CREATE VIEW late AS SELECT iif(value = 400000, 'x', NULL) AS c FROM {rows}"));
     assert!(read_table(&*connector, "late").await.unwrap().ends_with("NULL; x"));

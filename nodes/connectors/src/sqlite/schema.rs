@@ -27,6 +27,7 @@ pub(super) struct Table {
     pub(super) name: String,
     /// A view or a virtual table: its rows are computed, and nothing about them is enforced.
     pub(super) view: bool,
+    pub(super) is_virtual: bool,
     pub(super) without_rowid: bool,
     pub(super) strict: bool,
 }
@@ -198,12 +199,18 @@ fn order(table: &Table, column: &Column, data_type: &DataType, verified: bool) -
 
 fn tables(connection: &Connection) -> rusqlite::Result<Vec<Table>> {
     let mut statement = connection.prepare(
-        "SELECT name, type <> 'table', wr, strict FROM pragma_table_list \
+        "SELECT name, type <> 'table', wr, strict, type = 'virtual' FROM pragma_table_list \
          WHERE schema = 'main' AND type IN ('table', 'view', 'virtual') \
          AND substr(name, 1, 7) <> 'sqlite_' ORDER BY name",
     )?;
     let rows = statement.query_map([], |row| {
-        Ok(Table { name: row.get(0)?, view: row.get(1)?, without_rowid: row.get(2)?, strict: row.get(3)? })
+        Ok(Table {
+            name: row.get(0)?,
+            view: row.get(1)?,
+            without_rowid: row.get(2)?,
+            strict: row.get(3)?,
+            is_virtual: row.get(4)?,
+        })
     })?;
     // No statement could name a table whose name is not UTF-8.
     rows.filter(|row| !matches!(row, Err(rusqlite::Error::FromSqlConversionFailure(..)))).collect()

@@ -83,7 +83,9 @@ impl Dates<'_> {
 
     /// Whether an index has the column's order, because a filter leaves only dates that exist.
     fn sorts_as_stored(&self, column: &Scalar) -> bool {
-        self.find_date(column).is_some_and(|date| date.is_indexed)
+        // MySQL may sort a join in a temporary table, into which it copies an instant as local time.
+        let joins = !self.0.joins.is_empty() || self.0.filters.iter().any(|one| matches!(one, Scalar::InSelect { .. }));
+        self.find_date(column).is_some_and(|date| date.is_indexed && !(date.is_instant && joins))
             && self.0.filters.iter().any(|filter| list_strict_operands(filter).contains(&column))
     }
 
