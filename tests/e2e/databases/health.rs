@@ -151,6 +151,8 @@ async fn a_busy_source_stays_ready_and_takes_a_new_url_after_its_statement() -> 
     let file = dir.path().join("url");
     fs::write(&file, &old)?;
     let (mut mesh, _edge) = serve_source(dir.path(), "postgres", &format!("url: 'file:{}'", file.display())).await?;
+    let lost = "SELECT count(*) FROM system.events WHERE event = 'source lost'";
+    let lost_at_start = first_integer(&mesh.wait_rows(lost).await?);
     let connection = mesh.connection(0).await?;
     let slow = tokio::spawn(async move { connection.query("SELECT name FROM slow_account").await });
     let sleeping = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query LIKE '%slow_account%'";
@@ -158,8 +160,7 @@ async fn a_busy_source_stays_ready_and_takes_a_new_url_after_its_statement() -> 
     fs::write(&file, new)?;
     assert_eq!(texts(&slow.await??, 0)?, ["greylag"]);
     mesh.wait_rows("SELECT name FROM own_account WHERE name = 'postgres'").await?;
-    let lost = "SELECT count(*) FROM system.events WHERE event = 'source lost' AND detail LIKE '%GL30%'";
-    assert_eq!(first_integer(&mesh.wait_rows(lost).await?), Some(0));
+    assert_eq!(first_integer(&mesh.wait_rows(lost).await?), lost_at_start);
     run_psql(&old, "DROP VIEW slow_account, own_account");
     Ok(())
 }
