@@ -127,7 +127,11 @@ impl ScalarUDFImpl for WideArithmetic {
             Operation::Remainder => (power(result - left), power(result - right)),
             _ => (power(result + right - left), power(left - right - result)),
         };
+        let factor = i128::try_from(&up).ok().filter(|_| self.operation == Operation::Divide && down == power(0));
         let results: Decimal256Array = try_binary(&operand(0)?, &operand(1)?, |left, right| {
+            if let Some(quotient) = factor.and_then(|factor| divide_narrow(left, factor, right)) {
+                return Ok(quotient);
+            }
             let (left, right) = (unpack(left) * &up, unpack(right));
             pack(&match self.operation {
                 Operation::Multiply => divide_rounding(left * right, &down),
@@ -145,6 +149,12 @@ impl ScalarUDFImpl for WideArithmetic {
 fn divide_rounding(dividend: BigInt, divisor: &BigInt) -> BigInt {
     let half = BigInt::from_biguint(dividend.sign(), divisor.magnitude() >> 1_u8);
     (dividend + half) / divisor
+}
+
+/// The same without allocations, if 128 bits are enough. Edges that read files get every division as a wide one.
+fn divide_narrow(dividend: i256, factor: i128, divisor: i256) -> Option<i256> {
+    let (dividend, divisor) = (dividend.to_i128()?.checked_mul(factor)?, divisor.to_i128()?);
+    dividend.checked_add((divisor / 2).abs() * dividend.signum())?.checked_div(divisor).map(i256::from_i128)
 }
 
 fn unpack(number: i256) -> BigInt {

@@ -37,6 +37,7 @@ use arrow::array::ArrayRef;
 use datafusion::{
     common::{Result, internal_err},
     execution::SessionStateBuilder,
+    functions_aggregate::all_default_aggregate_functions,
     logical_expr::{AggregateUDF, ScalarUDF, planner::TypePlanner},
 };
 
@@ -111,9 +112,11 @@ pub(crate) fn growth(name: &str) -> Option<Growth> {
 /// Whether there is an aggregate function of this name.
 pub(crate) fn is_aggregate(name: &str) -> bool {
     static NAMES: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
-        let functions = SessionStateBuilder::new().with_functions().aggregate_functions().take().unwrap_or_default();
-        let aliases = functions.iter().flat_map(|function| function.aliases()).cloned();
-        functions.iter().map(|function| function.name().to_owned()).chain(aliases).collect()
+        let mut functions = all_default_aggregate_functions();
+        functions.extend(aggregates::functions().map(Arc::new));
+        let aliases = functions.iter().flat_map(|function| function.aliases()).map(String::as_str);
+        let added = AGGREGATE_ALIASES.iter().flat_map(|(_, aliases)| aliases.iter().copied());
+        functions.iter().map(|function| function.name()).chain(aliases).chain(added).map(str::to_owned).collect()
     });
     NAMES.contains(name)
 }

@@ -19,6 +19,8 @@ impl Grammar for DataFusion {
             ScalarValue::Boolean(Some(value)) => Some(if *value { "TRUE" } else { "FALSE" }.into()),
             ScalarValue::Int64(Some(v)) if *v > i64::MIN => Some(v.to_string()),
             ScalarValue::Utf8(Some(text)) => Some(values::quoted(text, '\'')),
+            // The edge would compute with it by the slower rules for wide decimals.
+            ScalarValue::Decimal256(..) => None,
             ScalarValue::Date32(_) => values::date(value).map(|day| format!("DATE '{day}'")),
             _ => {
                 let text = if let Some(text) = values::text(value) {
