@@ -138,6 +138,7 @@ fn logical(state: &SessionState, request: &PlanRequest, query: &SqlStatement) ->
 
 fn plan_syntax(state: &SessionState, request: &PlanRequest, query: &SqlStatement) -> Result<(LogicalPlan, StepTimes)> {
     limits::check_expressions(query)?;
+    limits::check_lists(query)?;
     corrections::check_calls(query, |name| state.scalar_functions().contains_key(name))?;
     corrections::check_common_tables(query, |name| {
         state.scalar_functions().get(name).is_some_and(|found| found.signature().volatility == Volatility::Volatile)

@@ -147,8 +147,7 @@ pub(crate) fn optimize(
         joins::EXTRACT_EQUIJOIN => joins::extract_equijoin(rule, plan, config),
         aggregates::MOVES_CONDITIONS => aggregates::move_condition(rule, plan, config),
         aggregates::GROUPS_DISTINCT => aggregates::group_distinct(rule, plan, config),
-        projections::RULE => projections::rewrite(rule, plan, config)?
-            .transform_data(|plan| plan.transform_up_with_subqueries(nested_casts::separate_casts)),
+        projections::RULE => projections::rewrite(rule, plan, config)?.transform_data(nested_casts::separate_all_casts),
         nested_casts::SIMPLIFIES => {
             nested_casts::separate_casts(plan)?.transform_data(|plan| rule.rewrite(plan, config))
         }

@@ -11,8 +11,8 @@ use std::{
 
 use arrow::datatypes::Field;
 use datafusion::sql::sqlparser::ast::{
-    DataType, Expr, Ident, ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, Statement,
-    TrimWhereField, VisitorMut, WildcardAdditionalOptions,
+    AccessExpr, DataType, Expr, Ident, ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
+    Statement, TrimWhereField, VisitorMut, WildcardAdditionalOptions,
 };
 
 use crate::{limits::folded, trees::visit_mut};
@@ -151,7 +151,13 @@ fn weak_name(expr: &Expr) -> Result<String, Option<String>> {
     match expr {
         Expr::Identifier(name) => Ok(folded(name)),
         Expr::CompoundIdentifier(parts) => parts.last().map(folded).ok_or(None),
-        Expr::CompoundFieldAccess { root, .. } => weak_name(root),
+        Expr::CompoundFieldAccess { root, access_chain } => {
+            let field = access_chain.iter().rev().find_map(|access| match access {
+                AccessExpr::Dot(field) => Some(field),
+                AccessExpr::Subscript(_) => None,
+            });
+            weak_name(field.unwrap_or(root))
+        }
         Expr::Function(function) => last(&function.name).ok_or(None),
         Expr::Nested(expr) | Expr::Collate { expr, .. } => weak_name(expr),
         Expr::Cast { expr, data_type, .. } => weak_name(expr).map_err(|_| Some(type_name(data_type))),

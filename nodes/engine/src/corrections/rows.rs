@@ -12,7 +12,12 @@ use datafusion::sql::sqlparser::{
 use greylag_protocol::{MeshError, Result};
 
 use super::syntax::{Copies, invalid, literal};
-use crate::trees::copy_expr;
+use crate::{limits::too_much, trees::copy_expr};
+
+/// Most conditions that are nested from the left.
+const CHAIN_MAX: usize = 64;
+/// Most values of rows that are compared by `<` or the like: each adds levels to the condition.
+const ORDERED_VALUES_MAX: usize = 250;
 
 /// Rewrites `row IN (subquery)` in a WHERE condition, where unknown counts as false.
 pub(super) fn in_condition(select: &mut Select) {
@@ -109,7 +114,12 @@ fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
     Expr::BinaryOp { left: nested(left), op, right: nested(right) }
 }
 
-fn join(exprs: Vec<Expr>, op: BinaryOperator) -> Result<Expr> {
+/// A long list becomes a balanced tree.
+fn join(mut exprs: Vec<Expr>, op: BinaryOperator) -> Result<Expr> {
+    if exprs.len() > CHAIN_MAX {
+        let right = join(exprs.split_off(exprs.len() / 2), op.clone())?;
+        return Ok(binary(join(exprs, op.clone())?, op, right));
+    }
     let joined = exprs.into_iter().reduce(|left, right| binary(left, op.clone(), right));
     joined.ok_or_else(|| invalid("a row has no values"))
 }
@@ -135,6 +145,9 @@ fn comparison(left: &[Expr], op: &BinaryOperator, right: &[Expr]) -> Result<Expr
         Gt | GtEq => Gt,
         _ => return Err(invalid(&format!("`{op}` does not apply to rows"))),
     };
+    if left.len() > ORDERED_VALUES_MAX {
+        return Err(too_much(format_args!("{ORDERED_VALUES_MAX} values in rows that are compared by `{op}`")));
+    }
     equal(left, right)?;
     // The first values that differ decide. Only the last ones are compared with the operator itself.
     let mut decided: Option<Expr> = None;

@@ -9,10 +9,13 @@ use datafusion::{
     logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Window, expr_rewriter::NamePreserver},
 };
 
+use crate::stop::check;
+
 /// Prefix of the computed columns' names.
 const COMPUTED: &str = "__window_order";
 
 pub(crate) fn correct(window: Window) -> Result<Transformed<LogicalPlan>> {
+    check()?;
     let columns = window.schema.columns();
     let mut below: Vec<Expr> = window.input.schema().columns().into_iter().map(Expr::Column).collect();
     let own = below.len();

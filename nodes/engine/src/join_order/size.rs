@@ -34,6 +34,7 @@ struct Distinct {
 impl Size {
     /// `None` if a source does not say how many rows it has.
     pub(super) fn of(plan: &LogicalPlan) -> Result<Option<Self>> {
+        crate::stop::check()?;
         if let Some(remote) = pushdown::of_one_source(plan)? {
             return Ok(Self::of_remote(&remote));
         }

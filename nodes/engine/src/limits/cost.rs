@@ -113,6 +113,11 @@ impl Cost {
         Self { field: case.nodes + case.data_type + case.nullable, truth: case.nullable, ..case }.add_own_work()
     }
 
+    /// Whether deriving its field visits its nodes many times.
+    pub(super) fn repeats_work(&self) -> bool {
+        self.field > 16.0 * self.once
+    }
+
     /// The cost of so many copies.
     pub(super) fn repeat(self, times: usize) -> Self {
         self.combine(self, |own, _| own * times as f64)

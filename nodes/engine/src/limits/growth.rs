@@ -96,6 +96,11 @@ pub(crate) fn check_arguments(arguments: &[Expr]) -> Result<()> {
     total.check().map_err(external)
 }
 
+/// Whether an expression is on the way to doubling its work with each level, and should not be nested any further.
+pub(crate) fn repeats_work(expr: &Expr) -> Result<bool> {
+    Ok(estimate(expr, false, &|_| Cost::leaf(Kind::Other))?.repeats_work())
+}
+
 fn columns(plan: &LogicalPlan, inputs: &[&[Weight]], computed: Vec<Weight>) -> Vec<Weight> {
     let mut columns = match plan {
         LogicalPlan::Projection(_) => computed,
@@ -155,6 +160,8 @@ fn estimate(expr: &Expr, rewritten: bool, column: &dyn Fn(&Column) -> Cost) -> R
             Cost::literal(classify_type(&value.data_type()), value.try_as_str().flatten().map_or(0, str::len))
         }
         (_, []) => Cost::leaf(Kind::Untyped),
+        // Aliases are removed where expressions are merged.
+        (Expr::Alias(_), [inner]) if rewritten => *inner,
         (Expr::Alias(_), [inner]) => inner.alias(),
         (Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }), _) => Cost::connective(&operands),
         (Expr::BinaryExpr(_) | Expr::Negative(_), _) => Cost::operator(&operands),
@@ -183,13 +190,13 @@ fn estimate_rewrite(expr: &Expr, operands: &[Cost]) -> Option<Cost> {
             }
             // `floor(x) = 1` becomes a range of `x`.
             Operator::Eq | Operator::NotEq | Operator::IsDistinctFrom | Operator::IsNotDistinctFrom
-                if is_floor(left) || is_floor(right) =>
+                if has_preimage(left) || has_preimage(right) =>
             {
                 Cost::connective(operands).repeat(3)
             }
             _ => return None,
         },
-        Expr::InList(list) if rest.len() <= 3 && is_floor(&list.expr) => repeat_first(2 * rest.len()),
+        Expr::InList(list) if rest.len() <= 3 && has_preimage(&list.expr) => repeat_first(2 * rest.len()),
         // A short list becomes comparisons before its column is inlined.
         Expr::InList(list) if rest.len() <= 3 && matches!(*list.expr, Expr::Column(_)) => repeat_first(rest.len()),
         Expr::ScalarFunction(call) => match call.name() {
@@ -231,6 +238,7 @@ fn count_alternatives(pattern: &Expr) -> usize {
     text.map_or(ALTERNATIVES_MAX, |text| text.split('|').count().min(ALTERNATIVES_MAX))
 }
 
-fn is_floor(expr: &Expr) -> bool {
-    matches!(expr, Expr::ScalarFunction(call) if call.name() == "floor")
+/// Whether comparisons of this call become comparisons of its argument.
+fn has_preimage(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call) if matches!(call.name(), "floor" | "date_part"))
 }

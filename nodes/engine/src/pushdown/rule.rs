@@ -25,7 +25,7 @@ use crate::{
     catalog::SourceTable,
     error::external,
     governed::passable,
-    limits::{PLAN_DEPTH_MAX, too_much},
+    limits::{PLAN_DEPTH_MAX, repeats_work, too_much},
     scan::EdgeScan,
 };
 
@@ -374,6 +374,9 @@ fn carried(remote_plan: &RemotePlan, exprs: &[Expr]) -> Result<Option<Vec<Expr>>
             used[remote_plan.schema.index_of_column(column)?] += count;
         }
         let expr = remote_plan.to_base(&expr.clone().unalias_nested().data)?;
+        if repeats_work(&expr)? {
+            return Ok(None);
+        }
         expr.apply(|_| {
             nodes += 1;
             Ok(TreeNodeRecursion::Continue)

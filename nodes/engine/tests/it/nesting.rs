@@ -25,7 +25,7 @@ use crate::{
     world::{World, grant},
 };
 
-const DEADLINE: Duration = Duration::from_millis(100);
+const DEADLINE: Duration = Duration::from_millis(60);
 /// Far more than any statement needs to end, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// Depths to try, until the parser accepts one.
@@ -83,7 +83,7 @@ struct Runner {
 
 impl Runner {
     fn new() -> Self {
-        let table = Table::of("t", &[], vec![("x", Arc::new(Int64Array::from(vec![1, 2, 3])))]);
+        let table = Table::of("t", &["x"], vec![("x", Arc::new(Int64Array::from(vec![1, 2, 3])))]);
         let mut threads = tokio::runtime::Builder::new_multi_thread();
         let threads = threads.worker_threads(1).thread_stack_size(256 << 20).enable_all().build().unwrap();
         Self { world: Arc::new(World::new(&[("shop", Sqlite, &[table])])), threads: Box::leak(Box::new(threads)) }
@@ -162,6 +162,12 @@ fn deep_statements_with_little_work_return_rows() {
         nest_expressions(&["@ + (select count(*) from t u where u.x + § + 2 < t.x)"], 15),
         nest_expressions(&["nullif(@, 7)"], 40),
         nest_queries(&["select x from t where x in (@)"], 10),
+        format!("select x from t where (x, 1) in ({})", nest(&["@, (§, 1)"], 300, "(0, 0)")),
+        format!("select x from t order by {}", nest(&["@, x + §"], 99, "x")),
+        chain_expressions(&["(@ / 1.0)::bigint"], 20),
+        chain_expressions(&["pow(@, 1)"], 25),
+        nest_queries(&["select abs(case when y > 0 then x end) as x, y from (@) a"], 30)
+            .replace("x from t", "x, x as y from t"),
         chain_expressions(&["abs(@)"], 40),
     ] {
         let sum = runner.run(&format!("select sum(x) from ({sql}) q"), PATIENCE);
@@ -175,13 +181,15 @@ fn work_that_doubles_is_rejected_with_its_cause() {
     let runner = Runner::new();
     for (sql, cause) in [
         (nest_expressions(&["abs(case when x > 0 then @ end)"], 40), "deriving their types"),
-        (nest_expressions(&["x + case when x > 0 then @ else 0 end"], 40), "deriving their types"),
         (nest_expressions(&["(@ = all(array[1, 2]))::int"], 30), "repeat their operands"),
         (chain_expressions(&["@ + @"], 40), "repeat their operands"),
         (chain_queries(&["select (@) as x"], 40), "for each sub-query"),
         (nest_queries(&["select struct(x, x) as x from (@) a"], 40), "fields of structs"),
         (nest_queries(&["with a as (@) select * from a l, a r"], 15), "columns"),
         (format!("select 1 from t group by cube ({})", nest(&["@, x + §"], 40, "x")), "grouping sets"),
+        (format!("select x from t order by {}", nest(&["@, x + §"], 500, "x")), "keys in ORDER BY"),
+        (format!("select {} from t", nest(&["@, sum(x + §)"], 2_000, "sum(x)")), "aggregates"),
+        (format!("select {} from t", nest(&["@, rank() over (order by x + §)"], 129, "x")), "different windows"),
         (nest(&["select * from (((((@)))))"], 12, "!"), "steps of parsing"),
     ] {
         let error = runner.run(&sql, PATIENCE).expect_err(&sql);

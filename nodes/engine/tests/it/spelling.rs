@@ -27,7 +27,7 @@ fn make_world() -> World {
     let album =
         vec![("AlbumId", make_numbers([1, 2])), ("Title", texts(["b", "a"])), ("ArtistId", make_numbers([7, 7]))];
     let artist = vec![("ArtistId", make_numbers([7, 8])), ("Name", texts(["x", "y"]))];
-    let music = [Table::of("Album", &["AlbumId"], album), Table::of("Artist", &[], artist)];
+    let music = [Table::of("Album", &["AlbumId"], album), Table::of("Artist", &["ArtistId"], artist)];
     World::new(&[("music", Sqlite, &music), ("lake", DataFusion, &[make_twins()])])
 }
 
