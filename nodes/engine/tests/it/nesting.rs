@@ -170,7 +170,7 @@ fn deep_statements_with_little_work_return_rows() {
             .replace("x from t", "x, x as y from t"),
         chain_expressions(&["abs(@)"], 40),
     ] {
-        let sum = runner.run(&format!("select sum(x) from ({sql}) q"), PATIENCE);
+        let sum = runner.run(&format!("select sum(x)::bigint from ({sql}) q"), PATIENCE);
         assert_eq!(sum, Ok(vec![vec!["`6`".to_owned()]]), "{sql}");
     }
 }
@@ -183,6 +183,7 @@ fn work_that_doubles_is_rejected_with_its_cause() {
         (nest_expressions(&["abs(case when x > 0 then @ end)"], 40), "deriving their types"),
         (nest_expressions(&["(@ = all(array[1, 2]))::int"], 30), "repeat their operands"),
         (chain_expressions(&["@ + @"], 40), "repeat their operands"),
+        (chain_expressions(&["(@ = any(array[1, 2]))::int"], 40), "repeat their operands"),
         (chain_queries(&["select (@) as x"], 40), "for each sub-query"),
         (nest_queries(&["select struct(x, x) as x from (@) a"], 40), "fields of structs"),
         (nest_queries(&["with a as (@) select * from a l, a r"], 15), "columns"),
