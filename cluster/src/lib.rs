@@ -9,6 +9,7 @@ mod digest;
 pub mod environment;
 pub mod health;
 pub mod identity;
+mod level_file;
 pub mod mesh;
 pub mod placement;
 pub mod raft;

@@ -7,6 +7,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, MeshId, NodeId, Result,
     authorization::Requirement,
     frame::StreamTag,
+    level::Level,
     messages::join::Authority,
     obligation::MaskSalt,
     request::Request,
@@ -27,6 +28,7 @@ use crate::{
 };
 
 mod join;
+mod levels;
 mod overview;
 mod start;
 
@@ -52,6 +54,7 @@ struct Inner {
     me: NodeId,
     id: MeshId,
     founded: bool,
+    level_max: Level,
     environment: Environment,
     key: Arc<NodeKey>,
     raft: RaftNode,
@@ -271,11 +274,12 @@ impl Mesh {
         Ok(token::format(&token))
     }
 
-    /// Resolves when this node's membership has ended for good, with the reason: it was removed (GL4001), its disk
-    /// failed, or it was shut down. Nothing is committed or applied here after that.
+    /// Resolves when this node's membership has ended for good, with the reason: it was removed (GL4001), it is
+    /// too old (GL4009), its disk failed, or it was shut down. Nothing is committed or applied here after that.
     pub async fn stopped(&self) -> MeshError {
         tokio::select! {
             error = self.inner.raft.stopped() => error,
+            error = levels::await_left_behind(&self.inner.raft, self.inner.level_max) => error,
             () = join::told_removed(&self.inner.proposer, self.inner.board.links()) => join::removed(self.inner.me),
         }
     }

@@ -180,6 +180,7 @@ pub(crate) fn known_keys() -> BTreeMap<String, Value> {
     whole.flight = FlightServer { advertise: Some(String::new()), ..whole.listen.into() };
     whole.postgres = whole.listen.into();
     whole.http = whole.listen.into();
+    whole.level_max = Some(Default::default());
     whole.metrics = Some(whole.listen);
     let path = || Some(std::path::PathBuf::new());
     whole.gateway = Gateway { certificate: path(), key: path(), client_ca: path(), ..Gateway::default() };

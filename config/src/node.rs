@@ -3,7 +3,10 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    level::{Level, Release},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -53,6 +56,11 @@ pub struct NodeConfig {
     pub outbound_only: bool,
     /// A single node on loopback, for development.
     pub dev: bool,
+    /// Highest protocol level that the node accepts; the release's newest if absent.
+    pub level_max: Option<Level>,
+    /// The commit that the binary was built from. Not a key: the binary sets it.
+    #[serde(skip)]
+    pub commit: Option<String>,
     pub gateway: Gateway,
     pub identity: Identity,
     pub limits: Limits,
@@ -157,6 +165,8 @@ impl Default for NodeConfig {
             metrics_exposed: false,
             outbound_only: false,
             dev: false,
+            level_max: None,
+            commit: None,
             gateway: Gateway::default(),
             identity: Identity::default(),
             limits: Limits::default(),
@@ -250,12 +260,21 @@ impl NodeConfig {
         if self.labels.contains_key("node") {
             return wrong("the label `node` is set to the node's name and cannot be changed".into());
         }
+        if self.level_max.is_some_and(|level| level < Level::OLDEST) {
+            return wrong(format!("`level_max` must be at least {}", Level::OLDEST));
+        }
         self.flight.validate()?;
         self.gateway.validate()?;
         self.identity.validate(&self.gateway)?;
         self.timing.validate()?;
         self.audit.validate()?;
         self.limits.validate()
+    }
+
+    /// The release as this node presents it to its mesh.
+    pub fn release(&self) -> Release {
+        let level_max = self.level_max.unwrap_or(Level::NEWEST).min(Level::NEWEST);
+        Release { level_max, ..Release::current(self.commit.as_deref()) }
     }
 
     /// Directory of the audit log.

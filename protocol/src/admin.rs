@@ -12,6 +12,7 @@ use crate::{
     claims::Claims,
     filter::RowFilter,
     ids::{Epoch, NodeId},
+    level::{Level, Release},
     messages::control::{Action, TableName, Verdict},
     obligation::{ColumnMask, HiddenColumn, Notice},
     principal::Principal,
@@ -58,6 +59,28 @@ impl MeshOverview {
         };
         Err(MeshError::new(ErrorCode::InvalidResource, message))
     }
+}
+
+/// How far an upgrade has come.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LevelOverview {
+    /// The mesh's protocol level.
+    pub level: Level,
+    /// The highest that all members allow.
+    pub possible: Level,
+    /// The highest that any member supports, edge-only ones excepted.
+    pub newest: Level,
+    pub members: Vec<MemberRelease>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberRelease {
+    pub id: NodeId,
+    pub name: String,
+    /// `None` until it has reported one.
+    pub release: Option<Release>,
+    /// The highest level of the mesh that it allows.
+    pub ceiling: Level,
 }
 
 /// The id that `n3` or `3` stands for. Any other text is a member's name.

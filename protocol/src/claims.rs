@@ -11,11 +11,12 @@ use crate::{
     Result,
     error::{ErrorCode, MeshError},
     principal::{Principal, PrincipalKind, Priority, attribute},
+    wire::unknown_fields::skip_unknown_fields_of_nodes,
 };
 
 /// The claims made with one statement. Their length is limited and checked by the gateway.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(remote = "Self", deny_unknown_fields, default)]
 pub struct Claims {
     pub agent_id: Option<String>,
     /// The framework that the agent is built with.
@@ -24,6 +25,7 @@ pub struct Claims {
     pub request_id: Option<String>,
     pub priority: Option<Priority>,
 }
+skip_unknown_fields_of_nodes!(Claims);
 
 impl Claims {
     /// The claims that are present, by their names in policies.

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::ids::{NodeId, SourceName};
 
@@ -27,19 +27,34 @@ macro_rules! codes {
     ($($name:ident $num:literal $state:literal $class:ident $what:literal $hint:literal;)*) => {
         /// Every error that a process can return.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        pub enum ErrorCode { $(#[doc = $what] $name,)* }
+        #[serde(remote = "Self")]
+        pub enum ErrorCode {
+            $(#[doc = $what] $name,)*
+            /// A code of a later release. Its class still tells whether to retry.
+            Unknown { number: u16, class: ErrorClass },
+        }
 
         impl ErrorCode {
             pub const ALL: &'static [ErrorCode] = &[$(ErrorCode::$name,)*];
             /// The digits of `GL####`.
-            pub const fn number(self) -> u16 { match self { $(ErrorCode::$name => $num,)* } }
+            pub const fn number(self) -> u16 {
+                match self { $(Self::$name => $num,)* Self::Unknown { number, .. } => number }
+            }
             /// Five characters, as known to PostgreSQL and ODBC clients.
-            pub const fn sqlstate(self) -> &'static str { match self { $(ErrorCode::$name => $state,)* } }
-            pub const fn class(self) -> ErrorClass { match self { $(ErrorCode::$name => ErrorClass::$class,)* } }
+            pub const fn sqlstate(self) -> &'static str {
+                match self { $(Self::$name => $state,)* Self::Unknown { .. } => "58000" }
+            }
+            pub const fn class(self) -> ErrorClass {
+                match self { $(Self::$name => ErrorClass::$class,)* Self::Unknown { class, .. } => class }
+            }
             /// What happened, in one line without details.
-            pub const fn summary(self) -> &'static str { match self { $(ErrorCode::$name => $what,)* } }
+            pub const fn summary(self) -> &'static str {
+                match self { $(Self::$name => $what,)* Self::Unknown { .. } => "an error of a later release" }
+            }
             /// What the reader can do.
-            pub const fn hint(self) -> &'static str { match self { $(ErrorCode::$name => $hint,)* } }
+            pub const fn hint(self) -> &'static str {
+                match self { $(Self::$name => $hint,)* Self::Unknown { .. } => "see docs/errors.md of a later release" }
+            }
         }
     };
 }
@@ -80,6 +95,7 @@ codes! {
     BadSignature 3005 "28000" Permanent "a sub-query's signature is invalid" "the signer must be a member with the coordinator role";
     UnsupportedType 3006 "0A000" Permanent "a column type of the source is not supported" "leave the named column out, or cast it in a view at the source";
     TruncatedStream 3007 "08006" Transient "a stream ended without its trailer" "run the statement again";
+    DigestMismatch 3008 "XX001" Transient "a stream's digest does not match its trailer (deprecated: only earlier releases return it)" "run the statement again; if it repeats, check the network hardware";
     UnknownSource 3009 "3D000" Permanent "unknown source" "`SELECT * FROM system.sources` lists all sources";
     SourceBusy 3010 "53300" Overload "the source accepts no more connections" "run the statement again later";
     ValueOutOfRange 3011 "22003" Permanent "a value of the source does not fit its type" "cast or filter the named column at the source";
@@ -96,7 +112,7 @@ codes! {
     JoinTokenSpent 4006 "28P01" Permanent "the join token has been used up" "create a new one with `greylag token create`";
     NoLeader 4007 "57P03" Transient "this node cannot reach a leader" "a majority of voters must be up; see `greylag status`";
     VersionConflict 4008 "40001" Transient "the resource has changed since it was read" "read it again and repeat the change";
-    ProtocolVersion 4009 "08P01" Permanent "the peer uses another version of the protocol" "run the same release on every node, or one release apart";
+    ProtocolVersion 4009 "08P01" Permanent "a release is too old for a peer, its mesh or its data" "install a later release on the older side; see docs/upgrades.md";
     FormationMismatch 4010 "08P01" Permanent "the nodes' settings for forming the mesh differ" "mesh name, `expect` and `seeds` must be the same on every node";
     MalformedFrame 4011 "08P01" Permanent "a malformed frame was received" "the peer is faulty or hostile: see its log";
     FrameTooLarge 4012 "08P01" Permanent "a frame exceeds its size limit" "lower the batch size, or split the value";
@@ -105,6 +121,7 @@ codes! {
     ClockSkew 4015 "08P01" Transient "the clocks of two nodes are too far apart" "connect to another node, and correct the clock of the named node or of the one you were connected to";
     NotAllowed 4016 "42501" Permanent "the node's join token does not allow this" "use another node, or let this one join again with a token whose `--role` allows it";
     NodesLost 4017 "40003" Permanent "nodes were lost while running the statement, so it is not retried" "the statement may be the cause: check their logs and `greylag audit verify` before you run it again";
+    LevelTooLow 4018 "55000" Permanent "the change needs a higher protocol level than the mesh is at" "upgrade all nodes, then run `greylag upgrade finalize`";
     // 5xxx: resources.
     QueueFull 5001 "53300" Overload "the admission queue is full" "run the statement again later, or raise `limits.queue_statements_max`";
     Deadline 5002 "57014" Permanent "the deadline has passed" "raise the time limit or narrow the statement";
@@ -129,6 +146,32 @@ impl ErrorCode {
     /// The code with this number, if there is one.
     pub fn from_number(number: u16) -> Option<Self> {
         Self::ALL.iter().copied().find(|c| c.number() == number)
+    }
+}
+
+/// A code between nodes. In JSON it is its name.
+#[derive(Serialize, Deserialize)]
+struct SentCode {
+    number: u16,
+    class: ErrorClass,
+}
+
+impl Serialize for ErrorCode {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            return Self::serialize(self, serializer);
+        }
+        SentCode { number: self.number(), class: self.class() }.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for ErrorCode {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        if deserializer.is_human_readable() {
+            return Self::deserialize(deserializer);
+        }
+        let SentCode { number, class } = SentCode::deserialize(deserializer)?;
+        Ok(Self::from_number(number).unwrap_or(Self::Unknown { number, class }))
     }
 }
 

@@ -12,10 +12,10 @@ use crate::{
     wire,
 };
 
-/// ALPN for members. Requires a client certificate.
-pub const ALPN_MESH: &[u8] = b"greylag/1";
-/// ALPN for nodes that are not members yet.
-pub const ALPN_JOIN: &[u8] = b"greylag-join/1";
+/// ALPN for members at the newest protocol level, which follows the dot. Requires a client certificate.
+pub const ALPN_MESH: &[u8] = b"greylag/2.2";
+/// The same for nodes that are not members yet.
+pub const ALPN_JOIN: &[u8] = b"greylag-join/2.2";
 
 /// First byte of a bi-stream on [`ALPN_MESH`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +79,7 @@ pub const HEAD_BYTES: usize = 5;
 /// Maximum size of an edge call's request, which contains the SQL text and a schema.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Maximum size of the reply to `GetSchema`.
-pub const REPLY_BYTES_MAX: usize = 16 << 20;
+pub const REPLY_BYTES_MAX: usize = 48 << 20;
 /// Maximum size of a trailer or an error.
 pub const SMALL_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of a forwarded command or its outcome.

@@ -15,6 +15,7 @@ pub mod frame;
 pub mod ids;
 pub mod infinity;
 pub mod ipc;
+pub mod level;
 pub mod messages;
 pub mod name;
 pub mod obligation;

@@ -19,28 +19,34 @@ use crate::{
 /// A request to another node. Its frame starts with the version (two bytes, little endian).
 pub trait Request: Serialize + DeserializeOwned {
     type Reply: Serialize + DeserializeOwned;
-    /// Changes with every change of the request or its reply. A node refuses other versions with GL4009.
+    /// The oldest version that a node accepts. New fields and variants leave it alone: see [`crate::level`].
     const VERSION: u16;
     /// The kind of both frames, which limits their size.
     const FRAME: FrameKind;
 
     /// The payload of the request's frame. GL4012 if it exceeds the size limit.
     fn encode(&self) -> Result<Vec<u8>> {
-        wire::encode(&(Self::VERSION.to_le_bytes(), self), Self::FRAME.limit())
+        let version = Self::VERSION.to_le_bytes();
+        Ok([&version[..], &wire::encode(self, Self::FRAME.limit() - version.len())?].concat())
     }
 
-    /// GL4009 for another version, whatever follows it. GL4011 for invalid data.
+    /// GL4009 for an older version, whatever follows it. GL4011 for invalid data.
     fn decode(payload: &[u8]) -> Result<Self> {
         let Some((version, request)) = payload.split_first_chunk() else {
             return Err(MeshError::new(ErrorCode::MalformedFrame, "a request has no version"));
         };
-        let version = u16::from_le_bytes(*version);
-        if version != Self::VERSION {
-            let message = format!("a {:?} request has version {version}, not {}", Self::FRAME, Self::VERSION);
-            return Err(MeshError::new(ErrorCode::ProtocolVersion, message));
-        }
+        check_version(u16::from_le_bytes(*version), Self::VERSION)?;
         wire::decode(request, Self::FRAME.limit())
     }
+}
+
+/// GL4009 if a peer's request is older than this node accepts.
+pub fn check_version(version: u16, oldest: u16) -> Result<()> {
+    if version >= oldest {
+        return Ok(());
+    }
+    let message = format!("the caller is too old: its request has version {version}, and {oldest} is needed");
+    Err(MeshError::new(ErrorCode::ProtocolVersion, message))
 }
 
 impl Request for AuthorityRequest {
@@ -80,13 +86,15 @@ mod tests {
     use crate::ids::NodeId;
 
     #[test]
-    fn another_version_is_refused_before_anything_is_decoded() {
+    fn only_an_older_version_is_refused_before_anything_is_decoded() {
         let request = HealthRequest { of: NodeId(700) };
         let mut bytes = request.encode().unwrap();
-        assert_eq!(HealthRequest::decode(&bytes), Ok(request));
+        assert_eq!(HealthRequest::decode(&bytes), Ok(request.clone()));
         assert_eq!(HealthRequest::decode(&bytes[..3]).unwrap_err().code, ErrorCode::MalformedFrame);
         assert_eq!(HealthRequest::decode(&bytes[..1]).unwrap_err().code, ErrorCode::MalformedFrame);
         bytes[0] += 1;
+        assert_eq!(HealthRequest::decode(&bytes), Ok(request));
+        bytes[0] -= 2;
         for end in 2..=bytes.len() {
             assert_eq!(HealthRequest::decode(&bytes[..end]).unwrap_err().code, ErrorCode::ProtocolVersion);
         }

@@ -46,7 +46,7 @@ impl WireSchema {
 
 impl Serialize for WireSchema {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        ipc::encode_schema(&self.0).map_err(S::Error::custom)?.serialize(serializer)
+        serializer.serialize_bytes(&ipc::encode_schema(&self.0).map_err(S::Error::custom)?)
     }
 }
 

@@ -11,10 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Result,
-    admin::{Explanation, KeyInfo, MeshOverview, WhyRequest},
+    admin::{Explanation, KeyInfo, LevelOverview, MeshOverview, WhyRequest},
     claims::Claims,
     error::MeshError,
     ids::{JobId, NodeId, QueryId},
+    level::Level,
     principal::Principal,
     resume::{Digests, ResumePoint},
     state::{AllowedRoles, BearerToken, History, Network, RegisterOp, RegisterRequest, Resource, ResourceId, Scope},
@@ -270,6 +271,12 @@ pub enum AdminCall {
     },
     /// Describes the members as the receiving node sees them. It needs neither a leader nor a role for that.
     DescribeMesh,
+    /// Describes the mesh's protocol level and the releases of its members.
+    DescribeLevels,
+    /// Raises the protocol level, for good. `None`: to [`LevelOverview::newest`].
+    RaiseLevel {
+        to: Option<Level>,
+    },
 }
 
 impl AdminCall {
@@ -342,6 +349,7 @@ pub enum AdminReply {
     /// Sorted by name.
     Roles(Vec<String>),
     Mesh(MeshOverview),
+    Levels(LevelOverview),
 }
 
 /// The coordinator's service for gateways.

@@ -1,6 +1,8 @@
 //! The steps of a statement's execution, with the names used in `system.queries`, metrics, spans, `EXPLAIN` and the
 //! audit log.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 macro_rules! steps {
@@ -38,9 +40,22 @@ steps! {
     Planning "planning" None, "from text to a plan that can run";
 }
 
-/// Time spent in each step, microseconds.
+/// Time spent in each step, microseconds. Sent by name, so that steps can be added.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "BTreeMap<String, u64>", into = "BTreeMap<&'static str, u64>")]
 pub struct StepTimes([u64; Step::ALL.len()]);
+
+impl From<BTreeMap<String, u64>> for StepTimes {
+    fn from(named: BTreeMap<String, u64>) -> Self {
+        Self(std::array::from_fn(|at| named.get(Step::ALL[at].name()).copied().unwrap_or_default()))
+    }
+}
+
+impl From<StepTimes> for BTreeMap<&'static str, u64> {
+    fn from(times: StepTimes) -> Self {
+        times.iter().filter(|(_, us)| *us > 0).map(|(step, us)| (step.name(), us)).collect()
+    }
+}
 
 impl StepTimes {
     pub fn add(&mut self, step: Step, us: u64) {

@@ -13,6 +13,7 @@ use greylag_protocol::{
     frame::{FrameKind, REQUEST_BYTES_MAX},
     ipc::{BATCH_ROWS_MAX, Encoder},
     messages::edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, SignedSubquery, Subquery, Trailer},
+    request::check_version,
     state::Role,
     wire,
 };
@@ -121,11 +122,7 @@ async fn answer(
     let ctx = &server.ctx;
     let late = || MeshError::new(ErrorCode::Deadline, "the request of an edge call did not arrive in time");
     let call: EdgeCall = timeout(REQUEST_MAX, reader.recv(FrameKind::Request)).await.unwrap_or_else(|_| Err(late()))?;
-    if call.version != EDGE_CALL_VERSION {
-        let message =
-            format!("an edge call has version {}, but this node supports version {EDGE_CALL_VERSION}", call.version);
-        return Err(MeshError::new(ErrorCode::ProtocolVersion, message).into());
-    }
+    check_version(call.version, EDGE_CALL_VERSION)?;
     let time = Duration::from_millis(call.deadline_ms).min(CALL_MAX);
     let deadline = Instant::now() + time;
     match call.request {

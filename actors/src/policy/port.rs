@@ -32,8 +32,8 @@ use crate::{
 pub const DECISION_TRY_MS_MAX: u64 = 1_000;
 /// Policy actors asked about one statement.
 pub const DECISION_TRIES_MAX: usize = 5;
-/// Bytes of tables in one question: the rest of the message is the principal and the names of all tables.
-const ASKED_BYTES_MAX: usize = CONTROL_BYTES_MAX / 2;
+/// Bytes of tables in one question. Far below the size of a message, because the answer may be many times larger.
+const ASKED_BYTES_MAX: usize = CONTROL_BYTES_MAX / 15;
 /// More than a table takes in a question besides its names and columns, bytes.
 const TABLE_BYTES_MAX: usize = 64;
 /// Until all are asked again: somebody's state was behind, or the role is on its way from one node to another.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use greylag_protocol::{
     ErrorCode, MeshError, MeshId, NodeId, Result,
+    level::Level,
     messages::join::{Candidate, Enrolment, JoinBody, JoinReplyBody, JoinToken},
     state::{Command, ControlState, Grant, Member, MemberStatus, Outcome},
 };
@@ -62,11 +63,11 @@ impl Admissions {
     }
 
     /// Handles a request from a node that has proved that it knows the token's secret.
-    pub(super) async fn answer(&self, token: &str, body: JoinBody) -> JoinReplyBody {
-        self.consider(token, body).await.unwrap_or_else(JoinReplyBody::Refused)
+    pub(super) async fn answer(&self, token: &str, body: JoinBody, level: Level) -> JoinReplyBody {
+        self.consider(token, body, level).await.unwrap_or_else(JoinReplyBody::Refused)
     }
 
-    async fn consider(&self, token: &str, body: JoinBody) -> Result<JoinReplyBody> {
+    async fn consider(&self, token: &str, body: JoinBody, level: Level) -> Result<JoinReplyBody> {
         let state = self.proposer.state();
         let (JoinBody::Hello(candidate) | JoinBody::Enrol { candidate, .. }) = &body;
         core::check_name(&self.mesh_name, candidate)?;
@@ -79,6 +80,9 @@ impl Admissions {
             JoinBody::Hello(_) => Ok(JoinReplyBody::Formed { mesh: self.mesh, members: self.addresses(&state) }),
             JoinBody::Enrol { candidate, csr } => match self.authority.keyring.held() {
                 Some(held) if state.mesh.is_some() => {
+                    // Before the token is used up.
+                    let is_edge_only = state.grants.get(token).is_some_and(Grant::is_edge_only);
+                    state.check_node_level("the joining node", level, is_edge_only)?;
                     let enrolment = self.enrol(&held.ca, token, candidate, &csr).await?;
                     Ok(JoinReplyBody::Enrolled(Box::new(enrolment)))
                 }

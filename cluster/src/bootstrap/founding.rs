@@ -8,8 +8,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, MeshId, NodeId, NodeUuid, Result,
+    level::Level,
     messages::join::{Candidate, Enrolment, JoinBody, JoinReplyBody, JoinToken},
-    state::{Command, ControlState, DesiredRole, Grant, Member, MeshFacts, Role, RoleCount},
+    state::{Command, ControlState, Grant, Member, MeshFacts, list_standard_roles},
 };
 use tokio::sync::Mutex;
 use uuid::Uuid;
@@ -23,9 +24,6 @@ use crate::{
         store::{Founder, Founding, IdentityStore, Membership},
     },
 };
-
-/// Policy nodes of a new mesh, if it has that many members.
-const POLICY_NODES: u32 = 3;
 
 /// Creates a new mesh's facts and keys. `members` are in order of id; `token` is shared by all of them.
 pub(crate) fn mint(name: &str, members: Vec<Candidate>, token: Option<&JoinToken>, unix_ms: u64) -> Result<Founding> {
@@ -164,7 +162,7 @@ impl FoundingService {
     }
 
     /// The log's first command. An internal error until every member is enrolled.
-    pub(crate) async fn form_command(&self) -> Result<Command> {
+    pub(crate) async fn form_command(&self, level: Level) -> Result<Command> {
         let founding = self.founding.lock().await;
         let members: Option<Vec<Member>> =
             founding.members.iter().map(|m| member(m, founding.founded_unix_ms)).collect();
@@ -184,13 +182,8 @@ impl FoundingService {
                 founded_unix_ms: founding.founded_unix_ms,
             },
             members,
-            desired: [
-                (Role::Coordinator, RoleCount::All),
-                (Role::Planner, RoleCount::All),
-                (Role::Policy, RoleCount::AtMost(POLICY_NODES)),
-            ]
-            .map(|(role, count)| (role, DesiredRole { count, labels: Default::default() }))
-            .into(),
+            desired: list_standard_roles(level),
+            level,
             grants: founding.token.iter().map(spent).collect(),
         })
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use greylag_protocol::{
     ErrorCode, MeshError,
+    level::Level,
     messages::{
         authority::{AuthorityReply, AuthorityRequest},
         join::{JoinBody, JoinReply, JoinReplyBody, JoinRequest, JoinToken},
@@ -64,7 +65,7 @@ impl JoinService {
 
 #[async_trait]
 impl Joins for JoinService {
-    async fn answer(&self, request: JoinRequest, channel: Channel) -> JoinReply {
+    async fn answer(&self, request: JoinRequest, channel: Channel, level: Level) -> JoinReply {
         let stage = self.stage();
         let known = match &stage {
             Stage::Closed => Err(MeshError::new(ErrorCode::NoLeader, "the node is starting")),
@@ -84,7 +85,7 @@ impl Joins for JoinService {
             Stage::Closed => JoinReplyBody::Refused(wrong_token()),
             Stage::Fresh { known_peers, .. } => greet(&known_peers, request.body),
             Stage::Founding(service) => service.answer(request.body).await,
-            Stage::Member(admissions) => admissions.answer(&request.token_id, request.body).await,
+            Stage::Member(admissions) => admissions.answer(&request.token_id, request.body, level).await,
         };
         if let JoinReplyBody::Refused(error) = &body {
             tracing::warn!(token = %request.token_id, %error, "join request refused");

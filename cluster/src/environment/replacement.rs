@@ -17,7 +17,7 @@ use super::disk::{LOCK_FILE, sync_directory};
 const STAGED: &str = "identity.staged";
 const COMMITTED: &str = "identity.committed";
 /// The files of one member. They are listed because operators keep files of their own in the directory.
-const MEMBER_FILES: [&str; 9] = [
+const MEMBER_FILES: [&str; 10] = [
     "node.key",
     "membership",
     "founding",
@@ -26,6 +26,7 @@ const MEMBER_FILES: [&str; 9] = [
     "authorities",
     "raft.redb",
     "raft.redb.made",
+    "level",
     "admin.token",
 ];
 

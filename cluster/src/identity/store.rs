@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Format version of all these files: two bytes, little endian. The content follows, with its digest.
-const FILE_VERSION: u16 = 3;
+const FILE_VERSION: u16 = 4;
 const FILE_BYTES_MAX: usize = 4 << 20;
 
 const NODE: &str = "node.key";

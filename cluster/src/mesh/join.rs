@@ -48,7 +48,8 @@ pub(super) async fn begin(
         let members = service.members().await.into_iter().filter(|member| member.voter);
         raft.initialize(members.map(|member| member.id).collect()).await?;
     }
-    let form = service.form_command().await?;
+    // After a restart of the founder, links may be missing. The level can be raised later, but not lowered.
+    let form = service.form_command(proposer.board.find_common_level().unwrap_or_default()).await?;
     while raft.state().mesh.is_none() {
         if let Err(error) = proposer.propose(form.clone()).await {
             tracing::warn!(%error, "could not form the mesh yet");

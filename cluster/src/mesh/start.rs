@@ -13,7 +13,7 @@ use greylag_protocol::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Alive, Inner, Mesh, MeshStart, join};
+use super::{Alive, Inner, Mesh, MeshStart, join, levels};
 use crate::{
     bootstrap::{
         Admissions, DiscoveredPeers, DiscoveryOutcome, FOUNDERS_MAX, FoundingService, JoinService, PeerDiscovery,
@@ -28,6 +28,7 @@ use crate::{
         store::{Founding, IdentityStore, Membership},
         token,
     },
+    level_file::check_level,
     raft::{self, RaftNode},
     state::MEMBER_BYTES_MAX,
     transport::{Endpoint, Links, Proposer, Switchboard, Wiring, accept_all},
@@ -68,6 +69,8 @@ pub(super) async fn start(start: MeshStart) -> Result<Mesh> {
 impl Startup {
     async fn open(MeshStart { config, environment }: MeshStart) -> Result<Self> {
         config.validate()?;
+        let level_max = config.release().level_max;
+        check_level(environment.disk.as_ref(), level_max)?;
         let store = IdentityStore::new(&environment);
         let token = match config.join_token.as_deref().map(read_token).transpose() {
             Err(error) if store.membership().await?.is_some() || store.founding().await?.is_some() => {
@@ -81,6 +84,7 @@ impl Startup {
         }
         let (uuid, key) = store.node().await?;
         let endpoint = Endpoint::bind(config.listen, &key, &environment, &config.limits, &config.timing).await?;
+        let endpoint = endpoint.limit_level(level_max);
         let alive = Alive { stop: CancellationToken::new(), endpoint: endpoint.clone() };
         let address = advertised(&config, &endpoint)?;
         check_size(&config, &address)?;
@@ -211,13 +215,7 @@ impl Startup {
             join::begin(&founding, &raft, &links, &proposer).await?;
         }
         self.service.admit(admissions);
-        let taking_part = join::take_part(&proposer, &links, &self.config.mesh, returns);
-        let is_current = tokio::select! {
-            part = taking_part => part?,
-            error = raft.stopped() => return Err(error),
-        };
-        self.keep(join::describe(proposer.clone(), self.candidate()));
-        if is_current {
+        if self.take_part(&proposer, &links, returns).await? {
             tracing::info!(node = %me, mesh = %membership.mesh, "joined the mesh");
         }
         Ok(Mesh {
@@ -225,6 +223,7 @@ impl Startup {
                 me,
                 id: membership.mesh,
                 founded,
+                level_max: self.config.release().level_max,
                 environment: self.environment,
                 key: self.key,
                 raft,
@@ -237,6 +236,26 @@ impl Startup {
                 alive: self.alive,
             }),
         })
+    }
+
+    /// Waits until this node is an active member, and tells the mesh about it. Returns whether its state is current.
+    async fn take_part(&self, proposer: &Proposer, links: &Links, returns: bool) -> Result<bool> {
+        let (raft, release) = (&proposer.raft, self.config.release());
+        let noted = check_level(self.environment.disk.as_ref(), release.level_max)?;
+        self.keep(levels::keep_level_noted(raft.clone(), self.environment.clone(), noted, release.level_max));
+        let is_current = tokio::select! {
+            biased;
+            error = levels::await_left_behind(raft, release.level_max) => return Err(error),
+            error = raft.stopped() => return Err(error),
+            part = join::take_part(proposer, links, &self.config.mesh, returns) => part?,
+        };
+        self.keep(join::describe(proposer.clone(), self.candidate()));
+        if is_current {
+            // So that the level can be raised as soon as the node is up. The task below repeats a failed report.
+            let _ = levels::report_release(proposer, &release).await;
+        }
+        self.keep(levels::keep_release_reported(proposer.clone(), release));
+        Ok(is_current)
     }
 
     /// Starts keeping links to the other members.

@@ -32,7 +32,7 @@ const SNAPSHOT: TableDefinition<&str, &[u8]> = TableDefinition::new("snapshot");
 const META_KEYS: [&str; 5] = ["format", "node", "vote", "committed", "purged"];
 
 /// Format of the file.
-const FORMAT: u64 = 3;
+const FORMAT: u64 = 4;
 /// Length of redb's magic number at the start of each file, which is never all zero.
 const HEAD_BYTES: usize = 9;
 /// redb's page cache, bytes. Entries are read from memory, so the cache only helps writes.

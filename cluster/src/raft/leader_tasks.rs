@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use greylag_protocol::{
     Backoff, NodeId, SourceName,
-    state::{Command, ControlState, Member, MemberStatus, Role, RoleChange, Unreached},
+    state::{Command, ControlState, Member, MemberStatus, Role, RoleChange, Unreached, list_standard_roles},
 };
 
 use super::{types::Reader, voters::desired_voters};
@@ -71,6 +71,7 @@ pub(super) fn leader_tasks(view: &ClusterView<'_>) -> Vec<LeaderTask> {
     leader_tasks.extend(voter_flags(view));
     leader_tasks.extend(reset_backoffs(view));
     leader_tasks.extend(rotation_ends(view));
+    leader_tasks.extend(add_missing_roles(view.state));
     // A placement is valid only for the epoch it was computed from, so no other command may raise the epoch first.
     if !leader_tasks.iter().any(|task| matches!(task, LeaderTask::Propose(_))) {
         let mut changes = plan(view.state);
@@ -162,6 +163,13 @@ fn rotation_ends(view: &ClusterView<'_>) -> Option<LeaderTask> {
     let left = |member: &Member| member.status == MemberStatus::Down || member.certified_by == new;
     let over = view.now_unix_ms >= rotation.until_unix_ms && view.state.members.values().all(left);
     over.then(|| LeaderTask::Propose(Command::EndRotation { former_ca: rotation.former_ca.clone() }))
+}
+
+/// Gives the mesh the standard roles that did not exist when it was founded, as far as its level allows.
+fn add_missing_roles(state: &ControlState) -> impl Iterator<Item = LeaderTask> {
+    let missing = list_standard_roles(state.level).into_iter().filter(|(role, _)| !state.desired.contains_key(role));
+    let commands = missing.map(|(role, desired)| Command::AddRole { role, desired });
+    commands.filter(|command| command.level() <= state.level).map(LeaderTask::Propose)
 }
 
 /// Resets the back-off of nodes that may try a source again.

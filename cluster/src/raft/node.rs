@@ -154,6 +154,11 @@ impl RaftNode {
     pub async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
         let limit = if matches!(command, Command::Restore { .. }) { RESTORE_BYTES_MAX } else { FORWARD_BYTES_MAX };
         wire::encode(&command, limit).map_err(ProposeError::Failed)?;
+        if command.level() > self.state().level {
+            // A new leader may not have applied the last raise yet.
+            self.ensure_linearizable().await.map_err(ProposeError::Failed)?;
+            self.state().check_command_level(&command).map_err(ProposeError::Failed)?;
+        }
         match timeout(self.inner.limit, self.inner.raft.client_write(Written::Command(command))).await {
             Err(_) => Err(ProposeError::Failed(outcome_unknown("no majority replied in time"))),
             Ok(Ok(written)) => Ok(written.data),

@@ -10,10 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, Result,
+    level::Level,
     state::{Command, ControlState, DesiredRole, Grant, Member, MeshFacts, Outcome, QuotaOutcome, Role, RoleChange},
 };
 
-use super::{MEMBERS_MAX, WANTED_BYTES_MAX, authority, governance, grants, members, registers, resources, sources};
+use super::{
+    MEMBERS_MAX, WANTED_BYTES_MAX, authority, governance, grants, levels, members, registers, resources, sources,
+};
 
 /// The result of a command, before the epoch is updated.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +67,9 @@ fn change(state: &mut ControlState, command: &Command) -> Result<Change> {
         return Err(refused("the mesh has not been formed yet"));
     }
     match command {
-        Command::Form { facts, members, desired, grants } => form(state, facts, members, desired, grants),
+        Command::Form { facts, members, desired, grants, level } => {
+            form(state, facts, members, desired, grants, *level)
+        }
         Command::Restore { state: kept } => restore(state, kept),
         Command::Admit { grant, member, now_unix_ms } => members::admit(state, grant, member, *now_unix_ms),
         Command::Describe { node, uuid, name, address, gateway, labels, outbound_only } => {
@@ -98,6 +103,10 @@ fn change(state: &mut ControlState, command: &Command) -> Result<Change> {
         Command::Govern(command) => governance::govern(state, command),
         Command::Quota(command) => governance::quota(&mut state.governance.quotas, command).map(Change::Quota),
         Command::ReportIdleRoles { node, roles } => members::rest(state, *node, roles),
+        Command::ReportRelease { node, release } => levels::report_release(state, *node, release),
+        Command::RaiseLevel { to } => levels::raise_level(state, *to),
+        Command::AddRole { role, .. } if state.desired.contains_key(role) => Ok(Change::None),
+        Command::AddRole { role, desired } => want(state, role, Some(desired)),
     }
 }
 
@@ -107,6 +116,7 @@ fn form(
     members: &[Member],
     desired: &BTreeMap<Role, DesiredRole>,
     grants: &[Grant],
+    level: Level,
 ) -> Result<Change> {
     if let Some(known) = &state.mesh {
         // The founder lost the reply and retries.
@@ -134,6 +144,7 @@ fn form(
     state.desired = desired.clone();
     state.grants = grants.iter().map(|g| (g.id.clone(), g.clone())).collect();
     state.governance = governance::founding();
+    state.level = level;
     state.mesh = Some(facts.clone());
     Ok(Change::Made)
 }

@@ -81,7 +81,13 @@ fn nothing_before_form_and_form_once() {
     assert_eq!(state.members.len(), 3);
     assert_eq!(state.mesh, Some(facts()));
     let other = MeshFacts { id: greylag_protocol::MeshId(Uuid::from_u128(9)), ..facts() };
-    let again = Command::Form { facts: other, members: vec![member(1)], desired: BTreeMap::new(), grants: vec![] };
+    let again = Command::Form {
+        facts: other,
+        members: vec![member(1)],
+        desired: BTreeMap::new(),
+        grants: vec![],
+        level: state.level,
+    };
     assert_eq!(refused(&mut state, again), ErrorCode::ProposalRefused);
 }
 

@@ -44,6 +44,7 @@ pub(crate) fn facts() -> MeshFacts {
 
 pub(crate) fn form(members: impl IntoIterator<Item = u64>) -> Command {
     Command::Form {
+        level: Default::default(),
         facts: facts(),
         members: members.into_iter().map(member).collect(),
         desired: BTreeMap::new(),

@@ -34,7 +34,7 @@ fn pop_first(history: &mut History) -> usize {
 }
 
 fn size(change: &ResourceChange) -> usize {
-    wire::encode(change, BYTES_MAX).map_or(BYTES_MAX, |bytes| bytes.len())
+    wire::measure(change).unwrap_or(BYTES_MAX).min(BYTES_MAX)
 }
 
 #[cfg(test)]

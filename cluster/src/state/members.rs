@@ -166,6 +166,7 @@ pub(super) fn remove(state: &mut ControlState, node: NodeId) -> Result<Change> {
     }
     state.members.remove(&node);
     state.removed.insert(node);
+    state.releases.remove(&node);
     state.draining.remove(&node);
     state.idle_roles.remove(&node);
     state.unreached.retain(|_, nodes| {

@@ -11,6 +11,7 @@ mod bearers;
 mod governance;
 mod grants;
 mod history;
+mod levels;
 mod members;
 mod part;
 mod registers;

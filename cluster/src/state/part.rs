@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use greylag_protocol::{
     NodeId, SourceName,
+    level::Level,
     state::{Allowed, AllowedRoles, ControlState, Governance, Grant, Member, Role},
 };
 
@@ -33,15 +34,20 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
         governance,
         views: _,
         history: _,
+        level,
+        releases,
     } = state;
+    let understood = state.find_level_of(node);
     let mut part = ControlState {
         mesh: mesh.clone(),
         epoch: *epoch,
+        level: *level,
+        releases: releases.get_key_value(&node).map(owned).into_iter().collect(),
         // Only ids, so that it can reject removed members.
         removed: removed.clone(),
         rotation: rotation.clone(),
         // It refers joining nodes to other members, and has to check their tokens for that.
-        grants: grants.iter().map(|(id, grant)| (id.clone(), without_purpose(grant))).collect(),
+        grants: grants.iter().map(|(id, grant)| (id.clone(), without_purpose(grant, understood))).collect(),
         ..ControlState::default()
     };
     let Some(itself) = members.get(&node) else { return part };
@@ -56,7 +62,8 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
     // A draining node must know whether another node serves its sources.
     let serves_the_same = |other: &Member| part.held.values().any(|nodes| nodes.contains(&other.id));
     let others = members.values().filter(|other| other.id != node);
-    let others = others.filter(|other| !other.is_edge_only() || serves_the_same(other)).map(outline);
+    let others = others.filter(|other| !other.is_edge_only() || serves_the_same(other));
+    let others = others.map(|other| outline(other, understood));
     part.members = others.chain([itself.clone()]).map(|member| (member.id, member)).collect();
     // It accepts sub-queries only from these.
     part.held.extend(held.get_key_value(&Role::Coordinator).map(owned));
@@ -76,7 +83,7 @@ fn owned<K: Clone, V: Clone>((key, value): (&K, &V)) -> (K, V) {
 
 /// Reduces another member to what is needed to reach it and to check its requests. An edge-only member is never
 /// contacted from here, so its address is left out too.
-fn outline(member: &Member) -> Member {
+fn outline(member: &Member, understood: Level) -> Member {
     let reached = !member.is_edge_only();
     Member {
         id: member.id,
@@ -90,19 +97,19 @@ fn outline(member: &Member) -> Member {
         status: member.status,
         status_since_unix_ms: member.status_since_unix_ms,
         public_key: member.public_key.clone(),
-        allowed: without_sources(&member.allowed),
+        allowed: reduce_allowed(&member.allowed, understood),
         certified_by: member.certified_by.clone(),
     }
 }
 
-fn without_purpose(grant: &Grant) -> Grant {
-    Grant { allowed: without_sources(&grant.allowed), ..grant.clone() }
+fn without_purpose(grant: &Grant, understood: Level) -> Grant {
+    Grant { allowed: reduce_allowed(&grant.allowed, understood), ..grant.clone() }
 }
 
-/// Removes source names, since tokens name the sources that they are for.
-fn without_sources(allowed: &AllowedRoles) -> AllowedRoles {
-    let allowed = allowed.as_ref()?;
-    Some(allowed.iter().filter(|allowed| !matches!(allowed, Allowed::Edge(_))).cloned().collect())
+/// Removes source names, since tokens name the sources that they are for, and roles that the edge could not decode.
+fn reduce_allowed(allowed: &AllowedRoles, understood: Level) -> AllowedRoles {
+    let stays = |allowed: &&Allowed| !matches!(allowed, Allowed::Edge(_)) && allowed.level() <= understood;
+    Some(allowed.as_ref()?.iter().filter(stays).cloned().collect())
 }
 
 #[cfg(test)]

@@ -8,17 +8,19 @@ use std::{
 use async_trait::async_trait;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    frame::{ALPN_JOIN, ALPN_MESH},
+    level::Level,
     messages::{
         authority::{AuthorityReply, AuthorityRequest},
         join::{JoinReply, JoinRequest},
     },
 };
-use quinn::{Connection, crypto::rustls::HandshakeData};
+use quinn::Connection;
 use tokio::time::Instant;
 
 use super::{
-    Endpoint, PeerIdentity, PeerStatus, REMOVED, Switchboard, dial,
+    Endpoint, PeerIdentity, PeerStatus, REMOVED, Switchboard,
+    alpn::{self, Protocol},
+    dial,
     handshakes::{Admission, Handshakes},
     joiners::Joiners,
     refusal,
@@ -32,7 +34,8 @@ const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Handles the join protocol.
 #[async_trait]
 pub(crate) trait Joins: Send + Sync + 'static {
-    async fn answer(&self, request: JoinRequest, channel: Channel) -> JoinReply;
+    /// `level` is the newest that both nodes support.
+    async fn answer(&self, request: JoinRequest, channel: Channel, level: Level) -> JoinReply;
     /// Handles a renewal request of a member whose certificate has expired.
     async fn renew(&self, request: AuthorityRequest) -> AuthorityReply;
 }
@@ -61,13 +64,13 @@ pub(crate) async fn accept_all(endpoint: Endpoint, joins: Arc<dyn Joins>, member
         tokio::spawn(async move {
             let Some(connection) = shake_hands(incoming).await else { return };
             drop(handshake);
-            match protocol(&connection).as_deref() {
-                Some(ALPN_JOIN) => joiners.serve(&connection).await,
-                Some(ALPN_MESH) => match members.get() {
+            match alpn::read_agreement(&connection) {
+                Ok((Protocol::Join, level)) => joiners.serve(&connection, level).await,
+                Ok((Protocol::Mesh, _)) => match members.get() {
                     Some(board) => serve_member(board.clone(), connection).await,
                     None => connection.close(refusal::code(ErrorCode::NoLeader), b"the node is starting"),
                 },
-                _ => connection.close(refusal::code(ErrorCode::ProtocolVersion), b"unknown protocol"),
+                Err(error) => note_old_peer(members.get(), &connection, error),
             }
         });
     }
@@ -91,8 +94,12 @@ async fn shake_hands(incoming: quinn::Incoming) -> Option<Connection> {
     }
 }
 
-fn protocol(connection: &Connection) -> Option<Vec<u8>> {
-    connection.handshake_data()?.downcast::<HandshakeData>().ok()?.protocol
+/// Keeps the reason for `greylag status`: a member that only dials out is never dialled from here.
+fn note_old_peer(board: Option<&Arc<Switchboard>>, connection: &Connection, error: MeshError) {
+    match board.zip(dial::identified(connection).ok()) {
+        Some((board, peer)) => board.note_too_old(peer.node, error),
+        None => tracing::debug!(address = %connection.remote_address(), %error, "refused a node"),
+    }
 }
 
 async fn serve_member(board: Arc<Switchboard>, connection: Connection) {

@@ -10,14 +10,14 @@ use std::{
 };
 
 use greylag_config::{Limits, Timing};
-use greylag_protocol::{ErrorCode, MeshError, Result, messages::join::JOIN_BYTES_MAX};
+use greylag_protocol::{ErrorCode, MeshError, Result, level::Level, messages::join::JOIN_BYTES_MAX};
 use parking_lot::RwLock;
 use quinn::{
     ClientConfig, Connection, EndpointConfig, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 
-use super::{refusal, tls};
+use super::{alpn, refusal, tls};
 use crate::{
     environment::Environment,
     identity::{NodeKey, certificate::COMMON_NAME},
@@ -55,6 +55,7 @@ pub(crate) struct Endpoint {
     /// Set once the node is a member.
     dialler: Arc<RwLock<Option<ClientConfig>>>,
     dial_timeout: Duration,
+    pub(super) level_max: Level,
 }
 
 impl Endpoint {
@@ -90,24 +91,30 @@ impl Endpoint {
             environment: environment.clone(),
             dialler: Arc::default(),
             dial_timeout: Duration::from_millis(timing.idle_timeout_ms.max(1000)),
+            level_max: Level::NEWEST,
         })
+    }
+
+    /// Offers no higher protocol level than this.
+    pub(crate) fn limit_level(self, level_max: Level) -> Self {
+        Self { level_max, ..self }
     }
 
     /// Accepts only joining nodes, as a node without a mesh.
     pub(crate) fn serve_fresh(&self) -> Result<()> {
-        self.serve(tls::fresh_server(self.environment.clock.clone())?)
+        self.serve(tls::fresh_server(self.environment.clock.clone(), self.level_max)?)
     }
 
     /// Accepts members and joining nodes, and enables dialling members.
     pub(crate) fn serve_member(&self, credentials: &tls::Credentials) -> Result<()> {
-        let client = tls::member_client(credentials, self.environment.clock.clone())?;
+        let client = tls::member_client(credentials, self.environment.clock.clone(), self.level_max)?;
         *self.dialler.write() = Some(client_of(client, &self.member)?);
-        self.serve(tls::member_server(credentials, self.environment.clock.clone())?)
+        self.serve(tls::member_server(credentials, self.environment.clock.clone(), self.level_max)?)
     }
 
     /// Client configuration for dialling seeds, with a token that pins this CA or none.
     pub(crate) fn join_dialler(&self, pin: Option<[u8; 32]>) -> Result<ClientConfig> {
-        client_of(tls::join_client(pin, self.environment.clock.clone())?, &self.unknown)
+        client_of(tls::join_client(pin, self.environment.clock.clone(), self.level_max)?, &self.unknown)
     }
 
     /// Dials a member. The caller must check which member replied, and that it replies at all: with TLS 1.3, a client
@@ -122,7 +129,7 @@ impl Endpoint {
         let dialling = self.quinn.connect_with(config, address, COMMON_NAME);
         let dialling = dialling.map_err(|error| refusal::of_connect(&error))?;
         match tokio::time::timeout(self.dial_timeout, dialling).await {
-            Ok(Ok(connection)) => Ok(connection),
+            Ok(Ok(connection)) => alpn::read_agreement(&connection).map(|_| connection),
             Ok(Err(error)) => Err(refusal::of_connection(&error)),
             Err(_) => Err(refusal::unreachable_peer("the peer did not reply in time")),
         }

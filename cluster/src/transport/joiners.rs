@@ -9,6 +9,7 @@ use bytes::Bytes;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     frame::FrameKind,
+    level::Level,
     messages::{authority::AuthorityRequest, join::JoinRequest},
     request::Request,
 };
@@ -48,8 +49,8 @@ impl Joiners {
         Self { joins, silent: Mutex::default(), joining, renewing }
     }
 
-    pub(super) async fn serve(&self, connection: &Connection) {
-        let code = match tokio::time::timeout(CONNECTION_TIMEOUT, self.converse(connection)).await {
+    pub(super) async fn serve(&self, connection: &Connection, level: Level) {
+        let code = match tokio::time::timeout(CONNECTION_TIMEOUT, self.converse(connection, level)).await {
             Ok(Ok(())) => refusal::CODE_BYE.into(),
             Ok(Err(error)) => {
                 tracing::debug!(address = %connection.remote_address(), %error, "a join connection failed");
@@ -60,14 +61,14 @@ impl Joiners {
         connection.close(code, b"");
     }
 
-    async fn converse(&self, connection: &Connection) -> Result<()> {
+    async fn converse(&self, connection: &Connection, level: Level) -> Result<()> {
         let (mut send, _recv, (kind, frame)) = self.request(connection).await?;
         match kind {
             FrameKind::Join => {
                 let request = JoinRequest::decode(&frame)?;
                 let busy = || MeshError::new(ErrorCode::QueueFull, "too many nodes are joining at once; try again");
                 let turn = self.joining.try_acquire().map_err(|_| busy())?;
-                let reply = self.joins.answer(request, Channel::of(connection)?).await;
+                let reply = self.joins.answer(request, Channel::of(connection)?, level).await;
                 drop(turn);
                 send.send(kind, &reply).await?;
             }

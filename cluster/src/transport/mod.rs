@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `endpoint`, `tls` | the port and its certificates |
 //! | `accept`, `dial` | how connections are made, and which nodes are refused with which code |
+//! | `alpn` | the protocol and level of a connection |
 //! | `handshakes` | limits on handshakes of unidentified peers |
 //! | `joiners` | connections of nodes without a valid certificate |
 //! | `links`, `membership` | which connections exist, and which nodes may connect |
@@ -17,6 +18,7 @@
 //! token allows the request.
 
 mod accept;
+mod alpn;
 mod calls;
 mod dial;
 pub(crate) mod endpoint;

@@ -46,6 +46,11 @@ impl Proposer {
     }
 
     pub(crate) async fn propose(&self, command: Command) -> Result<Outcome> {
+        // The leader checks this too, but may be too old to decode the command.
+        if command.level() > self.state().level {
+            self.catch_up().await?;
+            self.state().check_command_level(&command)?;
+        }
         match self.ask_leader(ForwardRequest::Propose(Box::new(command))).await? {
             ForwardReply::Committed(Outcome::Refused(error)) => Err(error),
             ForwardReply::Committed(outcome) => Ok(outcome),

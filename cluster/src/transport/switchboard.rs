@@ -9,7 +9,7 @@ use std::{
 };
 
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, Result, authorization::Requirement, frame::StreamTag, request::Request,
+    ErrorCode, MeshError, NodeId, Result, authorization::Requirement, frame::StreamTag, level::Level, request::Request,
 };
 use parking_lot::Mutex;
 use quinn::{Connection, RecvStream, SendStream};
@@ -17,7 +17,7 @@ use tokio::{sync::mpsc, task::AbortHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Endpoint, Incoming, Links, Membership, PeerIdentity, PeerStatus, calls, dial,
+    Endpoint, Incoming, Links, Membership, PeerIdentity, PeerStatus, alpn, calls, dial,
     membership::{Peer, dialler},
     pace::Pace,
     refusal, rpc,
@@ -193,6 +193,10 @@ impl Switchboard {
         peer: NodeId,
         dialled_by: NodeId,
     ) -> Result<()> {
+        self.check_level(&connection, peer).inspect_err(|error| {
+            connection.close(refusal::code(error.code), error.message.as_bytes());
+            self.note_too_old(peer, error.clone());
+        })?;
         tokio::spawn(self.clone().serve_streams(connection.clone(), peer));
         calls::beat(&connection).await.inspect_err(|_| {
             connection.close(refusal::CODE_BYE.into(), b"no reply");
@@ -209,6 +213,30 @@ impl Switchboard {
             links.closed(peer, &connection, why);
         });
         Ok(())
+    }
+
+    /// GL4009 if the peer is too old for the mesh. Only the newer of two nodes learns the other's newest level.
+    fn check_level(&self, connection: &Connection, peer: NodeId) -> Result<()> {
+        let ((_, level), state) = (alpn::read_agreement(connection)?, self.raft.state());
+        match state.member(peer).filter(|_| level < self.endpoint.level_max) {
+            Some(member) => state.check_node_level(&peer.to_string(), level, member.is_edge_only()),
+            None => Ok(()),
+        }
+    }
+
+    /// Records why a member has no link, and warns once: it keeps dialling.
+    pub(super) fn note_too_old(&self, peer: NodeId, error: MeshError) {
+        if self.membership.peer_status(peer) == PeerStatus::Member && self.links.error(peer).as_ref() != Some(&error) {
+            tracing::warn!(%peer, %error, "refused a member");
+        }
+        self.links.failed(peer, error);
+    }
+
+    /// The newest level that all members support. `None` unless all of them are linked.
+    pub(crate) fn find_common_level(&self) -> Option<Level> {
+        self.membership.peers().into_keys().try_fold(self.endpoint.level_max, |common, peer| {
+            Some(alpn::read_agreement(&self.links.connection(peer)?).ok()?.1.min(common))
+        })
     }
 
     /// Which of the two nodes dials the other.

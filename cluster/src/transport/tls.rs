@@ -3,10 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use greylag_protocol::{
-    MeshError, Result,
-    frame::{ALPN_JOIN, ALPN_MESH},
-};
+use greylag_protocol::{MeshError, Result, level::Level};
 use rustls::{
     ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme,
     client::{
@@ -20,6 +17,7 @@ use rustls::{
     version::TLS13,
 };
 
+use super::alpn::Protocol;
 use crate::{
     environment::Clock,
     identity::{
@@ -44,7 +42,11 @@ impl Credentials {
 /// Server for members and joining nodes. Clients may connect without a certificate, because joining nodes have none. A
 /// client that uses the mesh protocol without one is refused after the handshake, with an error code instead of a bare
 /// TLS alert.
-pub(super) fn member_server(credentials: &Credentials, clock: Arc<dyn Clock>) -> Result<ServerConfig> {
+pub(super) fn member_server(
+    credentials: &Credentials,
+    clock: Arc<dyn Clock>,
+    level_max: Level,
+) -> Result<ServerConfig> {
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(&credentials.trust)?, provider())
         .allow_unauthenticated()
         .build()
@@ -55,25 +57,29 @@ pub(super) fn member_server(credentials: &Credentials, clock: Arc<dyn Clock>) ->
         .with_client_cert_verifier(verifier)
         .with_single_cert(credentials.chain(), credentials.key.clone_key())
         .map_err(failed)?;
-    config.alpn_protocols = vec![ALPN_MESH.to_vec(), ALPN_JOIN.to_vec()];
+    config.alpn_protocols = [Protocol::Mesh.list_names(level_max), Protocol::Join.list_names(level_max)].concat();
     Ok(without_tickets(config))
 }
 
 /// Client for dialling members as a member.
-pub(super) fn member_client(credentials: &Credentials, clock: Arc<dyn Clock>) -> Result<ClientConfig> {
+pub(super) fn member_client(
+    credentials: &Credentials,
+    clock: Arc<dyn Clock>,
+    level_max: Level,
+) -> Result<ClientConfig> {
     let mut config = ClientConfig::builder_with_details(provider(), Arc::new(NodeTime(clock)))
         .with_protocol_versions(&[&TLS13])
         .map_err(failed)?
         .with_root_certificates(roots(&credentials.trust)?)
         .with_client_auth_cert(credentials.chain(), credentials.key.clone_key())
         .map_err(failed)?;
-    config.alpn_protocols = vec![ALPN_MESH.to_vec()];
+    config.alpn_protocols = Protocol::Mesh.list_names(level_max);
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
 /// Server for the join protocol before the mesh exists. Its certificate proves nothing; the join token's proofs do.
-pub(super) fn fresh_server(clock: Arc<dyn Clock>) -> Result<ServerConfig> {
+pub(super) fn fresh_server(clock: Arc<dyn Clock>, level_max: Level) -> Result<ServerConfig> {
     let key = NodeKey::generate()?;
     let certificate = rcgen::CertificateParams::new(vec![COMMON_NAME.to_owned()])
         .and_then(|params| params.self_signed(&rcgen::KeyPair::try_from(key.pkcs8())?))
@@ -84,20 +90,20 @@ pub(super) fn fresh_server(clock: Arc<dyn Clock>) -> Result<ServerConfig> {
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], key.tls_key())
         .map_err(failed)?;
-    config.alpn_protocols = vec![ALPN_JOIN.to_vec()];
+    config.alpn_protocols = Protocol::Join.list_names(level_max);
     Ok(without_tickets(config))
 }
 
 /// Client for dialling seeds. With a pin, the server must present a certificate of exactly that CA. Without one any
 /// certificate is accepted, and the proofs over the channel decide.
-pub(super) fn join_client(pin: Option<[u8; 32]>, clock: Arc<dyn Clock>) -> Result<ClientConfig> {
+pub(super) fn join_client(pin: Option<[u8; 32]>, clock: Arc<dyn Clock>, level_max: Level) -> Result<ClientConfig> {
     let mut config = ClientConfig::builder_with_details(provider(), Arc::new(NodeTime(clock)))
         .with_protocol_versions(&[&TLS13])
         .map_err(failed)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(SeedVerifier { pin, provider: provider() }))
         .with_no_client_auth();
-    config.alpn_protocols = vec![ALPN_JOIN.to_vec()];
+    config.alpn_protocols = Protocol::Join.list_names(level_max);
     config.resumption = Resumption::disabled();
     Ok(config)
 }

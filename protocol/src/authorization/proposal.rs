@@ -54,12 +54,14 @@ fn proposer(command: &Command) -> Proposer {
         Command::Form { .. } | Command::Restore { .. } | Command::Admit { .. } | Command::RotateAuthority { .. } => {
             Proposer::Allowed(Voter)
         }
-        Command::Describe { node, .. } | Command::Certified { node, .. } | Command::ReportIdleRoles { node, .. } => {
-            Proposer::Itself(*node, Member)
-        }
+        Command::Describe { node, .. }
+        | Command::Certified { node, .. }
+        | Command::ReportIdleRoles { node, .. }
+        | Command::ReportRelease { node, .. } => Proposer::Itself(*node, Member),
         Command::ReportSourceHealth { node, source, .. } => Proposer::Holder(*node, Role::Edge(source.clone())),
         Command::SetStatus { .. }
         | Command::SetVoter { .. }
+        | Command::AddRole { .. }
         | Command::Assign { .. }
         | Command::ResetBackoff { .. }
         | Command::EndRotation { .. } => Proposer::Leader,
@@ -70,6 +72,7 @@ fn proposer(command: &Command) -> Proposer {
         | Command::PutGrant { .. }
         | Command::RevokeGrant { .. }
         | Command::SetDraining { .. }
+        | Command::RaiseLevel { .. }
         | Command::Register { .. } => Proposer::Allowed(Coordinator),
         Command::Govern(command) => governor(command),
         Command::Quota(QuotaCommand::Lease { lease, .. } | QuotaCommand::Report { lease, .. }) => {

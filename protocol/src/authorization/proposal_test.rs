@@ -9,11 +9,12 @@ use uuid::Uuid;
 use super::check_proposal;
 use crate::{
     Epoch, ErrorCode, MeshId, NodeId, NodeUuid, SourceName,
+    level::{Level, Release},
     principal::{Principal, PrincipalKind},
     state::{
-        Allowed, ApiKey, AuditHead, Command, ControlState, GovernCommand, Grant, LeaseId, Member, MemberStatus,
-        MeshFacts, Period, QuotaCommand, QuotaKey, RegisterOp, RegisterRequest, Resource, ResourceId, Role, Rotation,
-        SourceSpec,
+        Allowed, ApiKey, AuditHead, Command, ControlState, DesiredRole, GovernCommand, Grant, LeaseId, Member,
+        MemberStatus, MeshFacts, Period, QuotaCommand, QuotaKey, RegisterOp, RegisterRequest, Resource, ResourceId,
+        Role, RoleCount, Rotation, SourceSpec,
     },
 };
 
@@ -83,6 +84,7 @@ fn of_itself(node: NodeId) -> Vec<Command> {
             labels: BTreeMap::new(),
             outbound_only: false,
         },
+        Command::ReportRelease { node, release: Release::current(None) },
         Command::Certified { node, authority: Vec::new() },
         Command::ReportIdleRoles { node, roles: BTreeSet::new() },
         Command::Govern(GovernCommand::AuditHead { head }),
@@ -104,7 +106,13 @@ fn spending(node: NodeId) -> [Command; 2] {
 fn of_voters() -> Vec<Command> {
     let rotation = Rotation { former_ca: vec![], new_by_former: vec![], former_by_new: vec![], until_unix_ms: 0 };
     vec![
-        Command::Form { facts: facts(), members: vec![], desired: BTreeMap::new(), grants: vec![] },
+        Command::Form {
+            facts: facts(),
+            members: vec![],
+            desired: BTreeMap::new(),
+            grants: vec![],
+            level: Level::NEWEST,
+        },
         Command::Restore { state: Box::default() },
         Command::Admit { grant: "g".into(), member: Box::new(member(NodeId(9))), now_unix_ms: 0 },
         Command::RotateAuthority { ca_certificate: vec![], rotation: Box::new(rotation) },
@@ -146,6 +154,7 @@ fn of_administrators() -> Vec<Command> {
         GovernCommand::KeysUsed { uses: vec![] },
     ];
     let others = [
+        Command::RaiseLevel { to: Level::NEWEST },
         Command::Remove { node: FOUNDER },
         Command::put(Resource::Source(spec)),
         Command::DeleteResource { id: ResourceId::Source(source("archive")), by: String::new(), now_unix_ms: 0 },
@@ -164,6 +173,10 @@ fn of_the_leader() -> Vec<Command> {
     let (from, to) = (MemberStatus::Up, MemberStatus::Down);
     vec![
         Command::SetStatus { node: EDGE, from, to, now_unix_ms: 0 },
+        Command::AddRole {
+            role: Role::Policy,
+            desired: DesiredRole { count: RoleCount::All, labels: BTreeMap::new() },
+        },
         Command::SetVoter { node: EDGE, voter: true },
         Command::Assign { at: Epoch(0), changes: vec![] },
         Command::ResetBackoff { node: EDGE, source: source("archive"), tries: 1 },

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Maximum size of an encoded control message, bytes.
-pub const CONTROL_BYTES_MAX: usize = 64 << 10;
+pub const CONTROL_BYTES_MAX: usize = 512 << 10;
 
 /// Maximum number of observed rows in one reply. Further rows are left out and `truncated` is set.
 pub const OBSERVED_ROWS_MAX: usize = 200;

@@ -15,7 +15,7 @@ use crate::{
     schema::{SourceSchema, WireSchema},
 };
 
-/// Version of everything in this module. A node refuses unsupported versions with GL4009.
+/// The oldest version that an edge accepts. New fields and variants leave it alone: see [`crate::level`].
 pub const EDGE_CALL_VERSION: u16 = 6;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

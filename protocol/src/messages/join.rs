@@ -1,4 +1,4 @@
-//! The join protocol (`greylag-join/1`), for callers without a certificate.
+//! The join protocol, for callers without a certificate.
 //!
 //! One connection carries one bi-stream, one request and one reply, each a `Join` frame of at most [`JOIN_BYTES_MAX`]
 //! bytes. The token's secret is never sent. The joiner signs the TLS exporter of this connection with a key derived

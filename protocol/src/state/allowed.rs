@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Member, Role};
+use super::{Grant, Member, Role};
 use crate::{
     error::{ErrorCode, MeshError},
     ids::SourceName,
@@ -49,9 +49,20 @@ impl Member {
 
     /// Whether it may only serve sources. Such a member receives only its part of the state.
     pub fn is_edge_only(&self) -> bool {
-        let is_edge = |allowed: &Allowed| matches!(allowed, Allowed::AnyEdge | Allowed::Edge(_));
-        self.allowed.as_ref().is_some_and(|allowed| allowed.iter().all(is_edge))
+        allows_only_edges(&self.allowed)
     }
+}
+
+impl Grant {
+    /// Whether the nodes that it admits may only serve sources.
+    pub fn is_edge_only(&self) -> bool {
+        allows_only_edges(&self.allowed)
+    }
+}
+
+fn allows_only_edges(allowed: &AllowedRoles) -> bool {
+    let is_edge = |allowed: &Allowed| matches!(allowed, Allowed::AnyEdge | Allowed::Edge(_));
+    allowed.as_ref().is_some_and(|allowed| allowed.iter().all(is_edge))
 }
 
 impl fmt::Display for Allowed {

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     error::MeshError,
     ids::{Epoch, NodeId, NodeUuid, SourceName},
+    level::{Level, Release},
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +26,9 @@ pub enum Command {
         members: Vec<Member>,
         desired: BTreeMap<Role, DesiredRole>,
         grants: Vec<Grant>,
+        /// The newest level that all founding members support.
+        #[serde(default)]
+        level: Level,
     },
     /// Spends one use of a grant and allocates an id, in one step. `member.id` is ignored.
     Admit {
@@ -142,6 +146,20 @@ pub enum Command {
         node: NodeId,
         roles: BTreeSet<Role>,
     },
+    /// Records what a node runs since its last start.
+    ReportRelease {
+        node: NodeId,
+        release: Release,
+    },
+    /// Raises the protocol level, if the releases of all members allow it.
+    RaiseLevel {
+        to: Level,
+    },
+    /// Makes a standard role desired, unless it is already.
+    AddRole {
+        role: Role,
+        desired: DesiredRole,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -210,6 +228,9 @@ impl fmt::Display for Command {
             Command::Quota(QuotaCommand::Lease { key, lease, .. }) => write!(f, "lease of {key} for {}", lease.node),
             Command::Quota(QuotaCommand::Report { key, lease, .. }) => write!(f, "use of {key} at {}", lease.node),
             Command::ReportIdleRoles { node, roles } => write!(f, "{node} has {} idle roles", roles.len()),
+            Command::ReportRelease { node, release } => write!(f, "{node} supports level {}", release.level_max),
+            Command::RaiseLevel { to } => write!(f, "raise the level to {to}"),
+            Command::AddRole { role, .. } => write!(f, "add role {role}"),
         }
     }
 }

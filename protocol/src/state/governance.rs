@@ -13,6 +13,7 @@ use super::{ApiKey, AuditHead, BearerToken, ControlState, CredentialStatus, Quot
 use crate::{
     error::{ErrorCode, MeshError, Result},
     ids::{Epoch, NodeId, SourceName},
+    wire::unknown_fields::skip_unknown_fields_of_nodes,
 };
 
 /// A declared resource with its whole content, current or desired. All of them are put, checked, deleted and shown in
@@ -212,7 +213,7 @@ pub struct StoredPolicy {
 
 /// Tables, or columns of tables, by patterns with `*`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(remote = "Self", deny_unknown_fields)]
 pub struct TagPlace {
     /// `source.schema.table`.
     pub tables: String,
@@ -220,6 +221,7 @@ pub struct TagPlace {
     #[serde(default)]
     pub columns: Option<String>,
 }
+skip_unknown_fields_of_nodes!(TagPlace);
 
 /// The type of a principal's attribute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -234,7 +236,7 @@ pub enum AttributeKind {
 
 /// Settings of the whole mesh.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(remote = "Self", deny_unknown_fields, default)]
 pub struct GovernanceSettings {
     /// `context.environment` in policies.
     pub environment: String,
@@ -247,6 +249,7 @@ pub struct GovernanceSettings {
     /// Each organisation's share of the statement slots when the node is busy. 1 by default.
     pub weights: BTreeMap<String, u32>,
 }
+skip_unknown_fields_of_nodes!(GovernanceSettings);
 
 impl Default for GovernanceSettings {
     fn default() -> Self {
@@ -262,7 +265,7 @@ impl Default for GovernanceSettings {
 
 /// Prices in nano-credits per unit (for bytes: per KiB). `governance::quota` defines the units.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(remote = "Self", default, deny_unknown_fields)]
 pub struct Prices {
     pub statement: u64,
     pub row_returned: u64,
@@ -272,6 +275,7 @@ pub struct Prices {
     pub source_ms: u64,
     pub cpu_ms: u64,
 }
+skip_unknown_fields_of_nodes!(Prices);
 
 impl Default for Prices {
     fn default() -> Self {
@@ -289,7 +293,7 @@ impl Default for Prices {
 
 /// Limits on the estimated input of a statement.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(remote = "Self", deny_unknown_fields, default)]
 pub struct Budget {
     /// The principals to which it applies: all fields that are set must match.
     pub organisation: Option<String>,
@@ -298,6 +302,7 @@ pub struct Budget {
     pub rows_max: Option<u64>,
     pub bytes_max: Option<u64>,
 }
+skip_unknown_fields_of_nodes!(Budget);
 
 /// Initial policies of a new mesh, id and text: only administrators can read data. They can be changed and dropped like
 /// all others.

@@ -7,6 +7,7 @@ mod calendar;
 mod command;
 mod governance;
 mod history;
+mod levels;
 mod quota;
 mod register;
 mod view;
@@ -15,7 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Epoch, MeshId, NodeId, NodeUuid, SourceName};
+use crate::{
+    ids::{Epoch, MeshId, NodeId, NodeUuid, SourceName},
+    level::{Level, Release},
+    wire::unknown_fields::skip_unknown_fields_of_nodes,
+};
 
 pub use access::{ApiKey, AuditHead, BearerToken, CredentialStatus, Network, Scope};
 pub use allowed::{Allowed, AllowedRoles};
@@ -26,12 +31,13 @@ pub use governance::{
     ResourceId, StoredPolicy, TagPlace, Versioned,
 };
 pub use history::{History, ResourceChange};
+pub use levels::list_standard_roles;
 pub use quota::{Lease, LeaseId, PeriodUse, Quota, QuotaCommand, QuotaKey, QuotaLedger, QuotaOutcome};
 pub use register::{RecentChange, Register, RegisterExpect, RegisterOp, RegisterRequest, Registers};
 pub use view::{VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views};
 
-/// Version of the snapshot format.
-pub const STATE_VERSION: u16 = 9;
+/// Version of the snapshot format. New fields and variants leave it alone: see [`crate::level`].
+pub const STATE_VERSION: u16 = 10;
 
 /// Everything stored in the log. Only ordered maps are used, so that every node iterates in the same order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +71,12 @@ pub struct ControlState {
     pub views: Views,
     /// Former contents of declared resources.
     pub history: History,
+    /// The agreed protocol level.
+    #[serde(default)]
+    pub level: Level,
+    /// What the members run, as last reported by themselves.
+    #[serde(default)]
+    pub releases: BTreeMap<NodeId, Release>,
 }
 
 /// Facts about the mesh, set when it is founded.
@@ -147,7 +159,7 @@ pub enum RoleCount {
 
 /// A source as declared by an administrator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(remote = "Self", deny_unknown_fields)]
 pub struct SourceSpec {
     pub name: SourceName,
     /// Connector kind: `sqlite`, `files`, `postgres`, `mysql`.
@@ -162,6 +174,7 @@ pub struct SourceSpec {
     #[serde(default = "one")]
     pub replicas: u32,
 }
+skip_unknown_fields_of_nodes!(SourceSpec);
 
 /// The option of every source that says whether join keys of other sources may be sent to it.
 pub const JOIN_KEYS: &str = "join_keys";

@@ -44,7 +44,7 @@ const WITH_DATAFUSION: [&str; 5] =
 
 /// Third-party crates that only these of our crates may use.
 const ONLY_IN: [(&str, &[&str]); 6] = [
-    ("postcard", &["greylag-protocol"]),
+    ("postcard", &["greylag-protocol", "greylag-cluster"]),
     ("openraft", &["greylag-cluster", "greylag-simulations"]),
     ("ractor_cluster", &["greylag-actors"]),
     ("jsonwebtoken", &["greylag-gateways", "greylag-governance"]),
@@ -107,7 +107,7 @@ fn guarded_crates_stay_behind_their_module() {
         }
     }
     let outside_wire = files("rs").into_iter().filter(|f| {
-        f.code().contains("postcard::") && f.path != "protocol/src/wire.rs" && !f.path.starts_with("tests/tidy")
+        f.code().contains("postcard::") && f.path != "protocol/src/wire/mod.rs" && !f.path.starts_with("tests/tidy")
     });
     breaches.extend(outside_wire.map(|f| format!("{} uses postcard", f.path)));
     assert_none("guarded crates stay where they are wrapped", breaches);

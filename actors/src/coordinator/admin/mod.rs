@@ -4,6 +4,7 @@
 mod audit_copy;
 mod bearers;
 mod keys;
+mod levels;
 mod made;
 mod members;
 pub mod policy_validator;
@@ -112,7 +113,7 @@ async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, c
     }
 }
 
-/// Calls about declared resources and access control. Each first applies everything committed before it on any node.
+/// Calls about declared resources, access control and levels. Each first applies all that was committed before it.
 /// Otherwise a policy could be accepted although a tag that it conflicts with was set on another node a moment ago.
 async fn govern(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call: AdminCall) -> Result<AdminReply> {
     ctx.mesh.catch_up().await?;
@@ -140,6 +141,8 @@ async fn govern(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call
         AdminCall::RevokeKey { id } => keys::revoke(ctx, id).await,
         AdminCall::ListBearers { after } => Ok(bearers::list(ctx, after.as_deref())),
         AdminCall::RevokeBearer { id } => bearers::revoke(ctx, id).await,
+        AdminCall::DescribeLevels => Ok(AdminReply::Levels(levels::describe_levels(&ctx.mesh.state()))),
+        AdminCall::RaiseLevel { to } => levels::raise_level(ctx, to).await,
         AdminCall::Why(request) => why::explain(&coordinator?, session, *request).await,
         other => {
             let message = format!("this coordinator does not support `{}`", recorded::subject(&other).0);

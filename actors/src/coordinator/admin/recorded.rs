@@ -29,6 +29,7 @@ pub(super) fn only_reads(call: &AdminCall) -> bool {
         | AdminCall::ListResources
         | AdminCall::ListHistory { .. }
         | AdminCall::DescribeMesh
+        | AdminCall::DescribeLevels
         | AdminCall::HeldRoles { .. } => true,
         _ => false,
     }
@@ -66,6 +67,10 @@ pub(super) fn subject(call: &AdminCall) -> (&'static str, String) {
         AdminCall::ListResources => ("list resources", String::new()),
         AdminCall::ListHistory { .. } => ("list history", String::new()),
         AdminCall::DescribeMesh => ("describe mesh", String::new()),
+        AdminCall::DescribeLevels => ("describe levels", String::new()),
+        AdminCall::RaiseLevel { to } => {
+            ("raise level", to.map_or_else(|| "to the newest".into(), |to| format!("to {to}")))
+        }
         AdminCall::HeldRoles { node } => ("held roles", node.to_string()),
     }
 }

@@ -47,6 +47,10 @@ const NODES: &[Column] = &[
     ("link", Text, false),
     ("health", Text, false),
     ("detail", Text, true),
+    ("release", Text, true),
+    ("level_min", Small, true),
+    ("level_max", Small, true),
+    ("mesh_level", Small, false),
 ];
 const ROLES: &[Column] = &[
     ("role", Text, false),

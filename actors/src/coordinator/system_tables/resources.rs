@@ -46,6 +46,7 @@ pub fn nodes(coordinator: &Coordinator, mut health: BTreeMap<NodeId, Health>) ->
             MemberStatus::Down => "down",
             MemberStatus::Draining => "draining",
         };
+        let release = state.releases.get(&member.id);
         vec![
             member.id.to_string().into(),
             member.uuid.to_string().into(),
@@ -62,6 +63,10 @@ pub fn nodes(coordinator: &Coordinator, mut health: BTreeMap<NodeId, Health>) ->
             link(member.id).into(),
             problem.into(),
             detail.into(),
+            release.map(|release| release.name.clone()).into(),
+            release.map(|release| release.level_min.0).into(),
+            release.map(|release| release.level_max.0).into(),
+            state.level.0.into(),
         ]
     };
     batch("nodes", state.members.values().map(&mut row).collect::<Vec<_>>())

@@ -8,6 +8,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
     admin::{WhyRequest, parse_node_id},
     claims::Claims,
+    level::Level,
     principal::{Principal, PrincipalKind, attribute},
     state::{Allowed, Network, Resource, ResourceId, Scope},
     statement::{AdminCall, AdminReply, Session},
@@ -307,6 +308,18 @@ pub(super) async fn rotate_ca(call: Call) -> Result<Response> {
     plain(call, |call| {
         let overlap_secs = overlap(call).map_err(|_| invalid("`overlap_secs` must be a number".into()))?.unwrap_or(0);
         Ok(AdminCall::RotateAuthority { overlap_secs })
+    })
+    .await
+}
+
+pub(super) async fn describe_levels(call: Call) -> Result<Response> {
+    plain(call, |_| Ok(AdminCall::DescribeLevels)).await
+}
+
+pub(super) async fn raise_level(call: Call) -> Result<Response> {
+    plain(call, |call| {
+        let to = call.query.get("to").map(|to| to.parse().map(Level)).transpose();
+        Ok(AdminCall::RaiseLevel { to: to.map_err(|_| invalid("`to` must be a number".into()))? })
     })
     .await
 }

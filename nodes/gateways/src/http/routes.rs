@@ -90,6 +90,8 @@ routes! {
     GET "/v1/join-tokens" Authenticated admin::join_tokens "Tokens with which nodes can join";
     POST "/v1/join-tokens" Authenticated admin::create_join_token "Create a token with which nodes can join; the reply shows it once";
     DELETE "/v1/join-tokens/{token}" Authenticated admin::revoke_join_token "Revoke a join token";
+    GET "/v1/upgrade" Authenticated admin::describe_levels "The mesh's protocol level, and the releases of its nodes";
+    POST "/v1/upgrade/finalize" Authenticated admin::raise_level "Raise the protocol level to `to`, or to the newest; nodes cannot go back after this";
     POST "/v1/ca/rotate" Authenticated admin::rotate_ca "Replace the certificate authority";
 }
 

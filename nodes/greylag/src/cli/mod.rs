@@ -24,21 +24,26 @@ mod snapshot;
 mod sql;
 mod status;
 mod token;
+mod upgrade;
 
 pub use connect::{Connection, Target};
 pub use node::connect_commands;
 pub use render::{Format, counted_rows};
 pub use sql::prompt;
 
-use std::process::ExitCode;
+use std::{process::ExitCode, sync::LazyLock};
 
 use clap::{Parser, Subcommand};
 use greylag_cluster::environment::QUERY_STACK_BYTES;
-use greylag_protocol::MeshError;
+use greylag_protocol::{MeshError, level::Release};
+
+/// Set by the build script, if the sources are a git checkout.
+const COMMIT: Option<&str> = option_env!("GREYLAG_BUILD_COMMIT");
+static VERSION: LazyLock<String> = LazyLock::new(|| Release::current(COMMIT).to_string());
 
 /// A federated query mesh: one binary, many nodes.
 #[derive(Debug, Parser)]
-#[command(name = "greylag", version, propagate_version = true)]
+#[command(name = "greylag", version = VERSION.as_str(), propagate_version = true)]
 pub struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -76,6 +81,8 @@ enum Command {
     Register(register::RegisterArgs),
     /// Back up the control state to a file, or restore a lost mesh from it
     Snapshot(snapshot::SnapshotArgs),
+    /// Show the releases of the nodes, or complete a rolling upgrade
+    Upgrade(upgrade::UpgradeArgs),
     /// Replace the mesh's certificate authority
     Ca(ca::CaArgs),
     /// Create, list and revoke join tokens and bearer tokens
@@ -118,6 +125,7 @@ impl Cli {
             Command::Audit(args) => audit::run(args),
             Command::Register(args) => runtime.block_on(register::run(args)),
             Command::Snapshot(args) => runtime.block_on(snapshot::run(args)),
+            Command::Upgrade(args) => runtime.block_on(upgrade::run(args)),
             Command::Ca(args) => runtime.block_on(ca::run(args)),
             Command::Token(args) => runtime.block_on(token::run(args)),
             Command::Demo(args) => runtime.block_on(crate::demo::run(args)),

@@ -149,10 +149,10 @@ pub async fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    let config = loaded.config;
+    let config = NodeConfig { commit: super::COMMIT.map(str::to_owned), ..loaded.config };
     let (name, token_file) = (config.name.clone(), config.data_dir.join(ADMIN_TOKEN_FILE));
     let connect = connect_commands(&config, &token_file);
-    tracing::info!(name, listen = %config.listen, seeds = config.seeds.len(), "starting");
+    tracing::info!(name, release = %config.release(), listen = %config.listen, seeds = config.seeds.len(), "starting");
     let mut abandoned = std::pin::pin!(abandoned(args.until_stdin_closes));
     descriptors::allow_most();
     let started = tokio::select! {

@@ -12,6 +12,7 @@ use greylag_protocol::{
     admin::*,
     claims::Claims,
     filter::{Comparison, FilterNode, FilterValue, LikePart, RowFilter, Term},
+    level::{Level, Release},
     messages::{authority::*, control::*, edge::*, forward::*, health::*, join::*},
     obligation::{ColumnMask, DateUnit, HiddenColumn, Mask, MaskRule, MaskSalt, Notice, NoticeMode, TableObligation},
     owner::Owner,
@@ -160,6 +161,11 @@ impl Each for StepTimes {
         vec![times]
     }
 }
+impl Each for Level {
+    fn each(dice: &mut Dice) -> Vec<Self> {
+        vec![Level(Roll::roll(dice))]
+    }
+}
 impl Each for MaskSalt {
     fn each(dice: &mut Dice) -> Vec<Self> {
         vec![MaskSalt(Roll::roll(dice))]
@@ -264,7 +270,7 @@ enums! {
     RegisterExpect { Version(0), Value(0) }
     RegisterOp { Write { value }, CompareAndSet { expect, value }, Add { delta }, Remove }
     Command {
-        Form { facts, members, desired, grants }, Restore { state }, Admit { grant, member, now_unix_ms },
+        Form { facts, members, desired, grants, level }, Restore { state }, Admit { grant, member, now_unix_ms },
         Describe { node, uuid, name, address, gateway, labels, outbound_only },
         SetStatus { node, from, to, now_unix_ms }, SetVoter { node, voter }, Remove { node },
         PutResource { resource, expect_version, by, now_unix_ms }, DeleteResource { id, by, now_unix_ms }, Want { role, desired }, Assign { at, changes },
@@ -272,6 +278,7 @@ enums! {
         ReportSourceHealth { node, source, version, reached, now_unix_ms }, ResetBackoff { node, source, tries },
         RotateAuthority { ca_certificate, rotation }, Certified { node, authority }, EndRotation { former_ca },
         Register { name, op, request }, Govern(0), Quota(0), ReportIdleRoles { node, roles },
+        ReportRelease { node, release }, RaiseLevel { to }, AddRole { role, desired },
     }
     AdminCall {
         PutResource { resource, expect_version }, CheckResource { resource, beside }, DeleteResource { id },
@@ -281,11 +288,11 @@ enums! {
         ReadRegister { name }, ChangeRegister { name, op, request },
         CreateKey { principal, scopes, networks, ttl_secs }, ListKeys { after }, RevokeKey { id }, ShowResource { of },
         Why(0), ListBearers { after }, RevokeBearer { id }, HeldRoles { node }, ListResources, ListHistory { of },
-        DescribeMesh,
+        DescribeMesh, DescribeLevels, RaiseLevel { to },
     }
     AdminReply { Applied { version, changed }, Token { token }, Tokens(0), Snapshot { hex, bytes, digest },
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
-        Mesh(0),
+        Mesh(0), Levels(0),
     }
     ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0) }
     Resource {
@@ -359,7 +366,10 @@ structs! {
     Candidate { mesh_name, expect, uuid, name, address, labels, gateway, outbound_only, knows }
     Enrolment { mesh, node, certificate, ca_certificate, authority, members, rotation, epoch }
     Authority { ca_key, bearer_key }
-    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history }
+    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases }
+    Release { name, level_min, level_max }
+    LevelOverview { level, possible, newest, members }
+    MemberRelease { id, name, release, ceiling }
     Governance { decided_since, policies, tags, attributes, settings, keys, quotas, audit_heads, bearers }
     BearerToken { id, principal, created_by, created_unix_ms, expires_unix_ms, revoked_unix_ms, last_used_unix_ms }
     View { name, sql, description, measures, query }

@@ -1,0 +1,58 @@
+//! Protocol levels. A release supports a range of them, and a mesh works at the one that its log states.
+//! `state::levels` lists what needs which level.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Stands for all commands, roles and messages that were added up to some release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Level(pub u32);
+
+impl Level {
+    /// Named fields and levels themselves. It stays supported, so that every mesh can be opened.
+    pub const OLDEST: Self = Self(1);
+    /// The leader adds the standard roles that a mesh lacks.
+    pub const ADDED_ROLES: Self = Self(2);
+    pub const NEWEST: Self = Self::ADDED_ROLES;
+}
+
+/// The level of a mesh whose log states none.
+impl Default for Level {
+    fn default() -> Self {
+        Self::OLDEST
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Maximum length of a release's name, bytes.
+pub const RELEASE_NAME_BYTES_MAX: usize = 64;
+
+/// What a node runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Release {
+    /// Version and commit, for display: `0.2.0+1a2b3c4`.
+    pub name: String,
+    pub level_min: Level,
+    pub level_max: Level,
+}
+
+impl Release {
+    /// This release, as built from `commit`.
+    pub fn current(commit: Option<&str>) -> Self {
+        let version = env!("CARGO_PKG_VERSION");
+        let name = commit.map_or_else(|| version.to_owned(), |commit| format!("{version}+{commit}"));
+        Self { name, level_min: Level::OLDEST, level_max: Level::NEWEST }
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (protocol levels {} to {})", self.name, self.level_min, self.level_max)
+    }
+}

@@ -1,0 +1,150 @@
+//! What needs which protocol level: commands, roles, resources, and members at a mesh's level.
+//!
+//! INVARIANT: no `match` here has a wildcard, so a new variant does not compile until it has a level.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Allowed, Command, ControlState, DesiredRole, GovernCommand, Member, QuotaCommand, RegisterOp, ResourceId, Role,
+    RoleCount,
+};
+use crate::{ErrorCode, MeshError, NodeId, Result, level::Level};
+
+/// Policy nodes of a mesh, if it has that many members.
+const POLICY_NODES: u32 = 3;
+/// Levels by which an edge-only member may be behind its mesh.
+const EDGE_LAG_MAX: u32 = 1;
+
+/// The roles that every mesh at this level has. New meshes are founded with them, and older ones get them added.
+pub fn list_standard_roles(level: Level) -> BTreeMap<Role, DesiredRole> {
+    [
+        (Role::Coordinator, RoleCount::All),
+        (Role::Planner, RoleCount::All),
+        (Role::Policy, RoleCount::AtMost(POLICY_NODES)),
+    ]
+    .into_iter()
+    .filter(|(role, _)| role.level() <= level)
+    .map(|(role, count)| (role, DesiredRole { count, labels: BTreeMap::new() }))
+    .collect()
+}
+
+impl Role {
+    pub fn level(&self) -> Level {
+        match self {
+            Self::Coordinator | Self::Planner | Self::Policy | Self::Edge(_) => Level::OLDEST,
+        }
+    }
+}
+
+impl Allowed {
+    pub fn level(&self) -> Level {
+        match self {
+            Self::Coordinator | Self::Policy | Self::AnyEdge | Self::Edge(_) | Self::Voter => Level::OLDEST,
+        }
+    }
+}
+
+impl ResourceId {
+    pub fn level(&self) -> Level {
+        match self {
+            Self::Source(_)
+            | Self::Policy(_)
+            | Self::Tag(_)
+            | Self::Attribute(_)
+            | Self::Governance
+            | Self::Quota(_)
+            | Self::View(_) => Level::OLDEST,
+        }
+    }
+}
+
+impl Command {
+    /// The lowest level at which every member can apply it.
+    pub fn level(&self) -> Level {
+        match self {
+            Self::AddRole { role, .. } => role.level().max(Level::ADDED_ROLES),
+            Self::Want { role, .. } => role.level(),
+            Self::Assign { changes, .. } => changes.iter().map(|change| change.role.level()).max().unwrap_or_default(),
+            Self::ReportIdleRoles { roles, .. } => roles.iter().map(Role::level).max().unwrap_or_default(),
+            Self::PutGrant { grant } => grant.allowed.iter().flatten().map(Allowed::level).max().unwrap_or_default(),
+            Self::PutResource { resource, .. } => resource.id().level(),
+            Self::DeleteResource { id, .. } => id.level(),
+            Self::Form { .. }
+            | Self::Admit { .. }
+            | Self::Restore { .. }
+            | Self::Describe { .. }
+            | Self::SetStatus { .. }
+            | Self::SetVoter { .. }
+            | Self::Remove { .. }
+            | Self::RevokeGrant { .. }
+            | Self::SetDraining { .. }
+            | Self::ReportSourceHealth { .. }
+            | Self::ResetBackoff { .. }
+            | Self::RotateAuthority { .. }
+            | Self::Certified { .. }
+            | Self::EndRotation { .. }
+            | Self::ReportRelease { .. }
+            | Self::RaiseLevel { .. }
+            | Self::Quota(QuotaCommand::Lease { .. } | QuotaCommand::Report { .. })
+            | Self::Register {
+                op:
+                    RegisterOp::Write { .. }
+                    | RegisterOp::CompareAndSet { .. }
+                    | RegisterOp::Add { .. }
+                    | RegisterOp::Remove,
+                ..
+            }
+            | Self::Govern(
+                GovernCommand::PutKey { .. }
+                | GovernCommand::RevokeKey { .. }
+                | GovernCommand::KeysUsed { .. }
+                | GovernCommand::AuditHead { .. }
+                | GovernCommand::PutBearer { .. }
+                | GovernCommand::RevokeBearer { .. },
+            ) => Level::OLDEST,
+        }
+    }
+}
+
+impl ControlState {
+    /// GL4018 if the command has to wait for a higher level.
+    pub fn check_command_level(&self, command: &Command) -> Result<()> {
+        let (needed, level) = (command.level(), self.level);
+        if needed <= level {
+            return Ok(());
+        }
+        let message = format!("`{command}` needs protocol level {needed}, but the mesh is at level {level}");
+        Err(MeshError::new(ErrorCode::LevelTooLow, message))
+    }
+
+    /// GL4009 if a node that supports levels up to `level_max` is too old for this mesh.
+    pub fn check_node_level(&self, name: &str, level_max: Level, is_edge_only: bool) -> Result<()> {
+        if add_lag(level_max, is_edge_only) >= self.level {
+            return Ok(());
+        }
+        let message = format!(
+            "{name} is too old: it supports protocol levels up to {level_max}, and the mesh is at level {}; give it a \
+             later release, without a lower `level_max`",
+            self.level
+        );
+        Err(MeshError::new(ErrorCode::ProtocolVersion, message))
+    }
+
+    /// The level of what may be sent to a member: the mesh's, unless it is an edge that is or may be behind.
+    pub fn find_level_of(&self, node: NodeId) -> Level {
+        match self.member(node) {
+            Some(member) if !member.is_edge_only() => self.level,
+            Some(_) | None => self.releases.get(&node).map_or(Level::OLDEST, |known| known.level_max.min(self.level)),
+        }
+    }
+
+    /// The highest level of a mesh in which this member can stay. The present one if its release is unknown.
+    pub fn find_ceiling(&self, member: &Member) -> Level {
+        let ceiling = self.releases.get(&member.id).map(|release| add_lag(release.level_max, member.is_edge_only()));
+        ceiling.unwrap_or_default().max(self.level)
+    }
+}
+
+fn add_lag(level_max: Level, is_edge_only: bool) -> Level {
+    Level(level_max.0.saturating_add(if is_edge_only { EDGE_LAG_MAX } else { 0 }))
+}
