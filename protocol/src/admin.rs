@@ -19,6 +19,9 @@ use crate::{
     state::{ApiKey, MemberStatus, Network, Scope},
 };
 
+#[allow(deprecated, reason = "their former paths")]
+pub use crate::deprecated::{CheckBeside, ResourceContent, ResourceId};
+
 /// Maximum number of keys in one reply.
 pub const KEYS_LISTED_MAX: usize = 500;
 
@@ -129,6 +132,7 @@ pub struct WhyRequest {
     /// `None`: now.
     pub at_unix_ms: Option<u64>,
     /// The claims that the caller would make.
+    #[serde(default)]
     pub claims: Claims,
 }
 

@@ -9,6 +9,7 @@ pub mod authorization;
 pub mod backoff;
 pub mod claims;
 pub mod decimal;
+pub mod deprecated;
 pub mod error;
 pub mod filter;
 pub mod frame;
@@ -34,5 +35,6 @@ pub mod text;
 pub mod wire;
 
 pub use backoff::Backoff;
+pub use deprecated::prefix;
 pub use error::{ErrorClass, ErrorCode, MeshError, Result};
 pub use ids::{AttemptId, Epoch, JobId, MeshId, NodeId, NodeUuid, QueryId, SourceName, SubqueryId, TraceId};

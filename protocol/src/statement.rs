@@ -14,11 +14,14 @@ use crate::{
     admin::{Explanation, KeyInfo, LevelOverview, MeshOverview, WhyRequest},
     claims::Claims,
     error::MeshError,
-    ids::{JobId, NodeId, QueryId},
+    ids::{JobId, NodeId, QueryId, SourceName},
     level::Level,
     principal::Principal,
     resume::{Digests, ResumePoint},
-    state::{AllowedRoles, BearerToken, History, Network, RegisterOp, RegisterRequest, Resource, ResourceId, Scope},
+    state::{
+        AllowedRoles, AttributeKind, BearerToken, GovernanceSettings, History, Network, QuotaKey, RegisterOp,
+        RegisterRequest, Resource, ResourceId, Scope, SourceSpec, TagPlace,
+    },
 };
 
 /// Batches of one result, in order, ending after the last row or at the first error. Dropping it cancels the query.
@@ -276,6 +279,53 @@ pub enum AdminCall {
     /// Raises the protocol level, for good. `None`: to [`LevelOverview::newest`].
     RaiseLevel {
         to: Option<Level>,
+    },
+    #[deprecated(note = "use `PutResource`")]
+    ApplySource {
+        spec: SourceSpec,
+        expect_version: Option<u64>,
+    },
+    #[deprecated(note = "use `DeleteResource`")]
+    DropSource {
+        name: SourceName,
+    },
+    #[deprecated(note = "use `PutResource`")]
+    PutPolicy {
+        id: String,
+        text: String,
+        expect_version: Option<u64>,
+    },
+    #[deprecated(note = "use `CheckResource`")]
+    CheckPolicy {
+        id: String,
+        text: String,
+        #[serde(default)]
+        beside: crate::deprecated::CheckBeside,
+    },
+    #[deprecated(note = "use `DeleteResource`")]
+    DropPolicy {
+        id: String,
+    },
+    #[deprecated(note = "use `PutResource` or `DeleteResource`")]
+    PutTag {
+        tag: String,
+        places: Vec<TagPlace>,
+        expect_version: Option<u64>,
+    },
+    #[deprecated(note = "use `PutResource` or `DeleteResource`")]
+    DeclareAttribute {
+        name: String,
+        kind: Option<AttributeKind>,
+    },
+    #[deprecated(note = "use `PutResource`")]
+    PutSettings {
+        settings: Box<GovernanceSettings>,
+        expect_version: Option<u64>,
+    },
+    #[deprecated(note = "use `PutResource` or `DeleteResource`")]
+    SetQuota {
+        key: QuotaKey,
+        limit: Option<u64>,
     },
 }
 

@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::error::{ErrorCode, MeshError, Result};
 
+pub use unknown_fields::skip_unknown_fields;
+
 /// Maximum depth of nested lists, maps and structs, also within skipped fields.
 pub const DEPTH_MAX: usize = 32;
 /// Most characters of a peer's name for a variant that an error repeats.

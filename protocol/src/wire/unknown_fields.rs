@@ -1,9 +1,22 @@
 //! For structs that both people and nodes write. In a person's file an unknown field is a typing error; in a node's
 //! message it comes from a later release, and is skipped.
 
-use std::fmt;
+use std::{cell::Cell, fmt};
 
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, IntoDeserializer, MapAccess, Visitor};
+
+thread_local! {
+    /// Whether the text being read is a node's. serde has no way to pass that to nested values.
+    pub(crate) static FROM_NODE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `read`, which deserializes JSON that a node has sent, from a slice.
+pub fn skip_unknown_fields<T>(read: impl FnOnce() -> T) -> T {
+    let before = FROM_NODE.replace(true);
+    let value = read();
+    FROM_NODE.set(before);
+    value
+}
 
 /// Implements serde's traits for structs with `#[serde(remote = "Self", deny_unknown_fields)]`.
 macro_rules! skip_unknown_fields_of_nodes {
@@ -16,7 +29,7 @@ macro_rules! skip_unknown_fields_of_nodes {
 
         impl<'de> serde::Deserialize<'de> for $name {
             fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> std::result::Result<Self, D::Error> {
-                match deserializer.is_human_readable() {
+                match deserializer.is_human_readable() && !$crate::wire::unknown_fields::FROM_NODE.get() {
                     true => Self::deserialize(deserializer),
                     false => Self::deserialize($crate::wire::unknown_fields::SkipUnknown(deserializer)),
                 }

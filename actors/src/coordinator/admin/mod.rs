@@ -56,6 +56,7 @@ type Beside = Result<Arc<Coordinator>>;
 
 /// Runs one call and records it in the audit log.
 pub async fn run(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call: AdminCall) -> Result<AdminReply> {
+    let call = call.replace_deprecated();
     let subject = recorded::subject(&call);
     if recorded::only_reads(&call) {
         let before = ctx.mesh.state().epoch;

@@ -72,6 +72,16 @@ pub(super) fn subject(call: &AdminCall) -> (&'static str, String) {
             ("raise level", to.map_or_else(|| "to the newest".into(), |to| format!("to {to}")))
         }
         AdminCall::HeldRoles { node } => ("held roles", node.to_string()),
+        #[allow(deprecated, reason = "recorded like the calls that replace them")]
+        AdminCall::ApplySource { .. }
+        | AdminCall::DropSource { .. }
+        | AdminCall::PutPolicy { .. }
+        | AdminCall::CheckPolicy { .. }
+        | AdminCall::DropPolicy { .. }
+        | AdminCall::PutTag { .. }
+        | AdminCall::DeclareAttribute { .. }
+        | AdminCall::PutSettings { .. }
+        | AdminCall::SetQuota { .. } => subject(&call.clone().replace_deprecated()),
     }
 }
 
