@@ -176,6 +176,11 @@ impl Mesh {
         self.inner.board.links().error(peer)
     }
 
+    /// When the last link to a member ended, if it ended because the member stopped cleanly.
+    pub fn find_clean_stop(&self, peer: NodeId) -> Option<tokio::time::Instant> {
+        self.inner.board.links().find_clean_stop(peer)
+    }
+
     /// The current health of every member, as far as it can be determined within about a second.
     pub async fn health(&self) -> BTreeMap<NodeId, Health> {
         self.inner.gatherer.gather().await

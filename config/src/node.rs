@@ -126,6 +126,8 @@ pub struct Timing {
     pub voter_grace_ms: u64,
     /// How long running queries may take to finish on a draining node before its roles are moved.
     pub drain_grace_ms: u64,
+    /// How long statements wait for the only edge of a source after its node has stopped cleanly.
+    pub restart_grace_ms: u64,
     /// Time limit of a statement if the client sets none.
     pub statement_timeout_ms: u64,
     /// Time for a client to authenticate after connecting.
@@ -209,6 +211,7 @@ impl Default for Timing {
             idle_timeout_ms: 1500,
             voter_grace_ms: 30_000,
             drain_grace_ms: 10_000,
+            restart_grace_ms: 15_000,
             statement_timeout_ms: 300_000,
             authentication_ms: 10_000,
             request_ms: 30_000,

@@ -56,6 +56,15 @@ pub async fn some_edge(ctx: &NodeCtx, source: &SourceName) {
     }
 }
 
+/// How much longer an edge of the source is expected back. A node that stops cleanly is usually being restarted, and
+/// keeps the role only if no other node can take it.
+pub(super) fn find_restart_grace(ctx: &NodeCtx, source: &SourceName) -> Duration {
+    let state = ctx.mesh.state();
+    let holders = state.held.get(&Role::Edge(source.clone())).into_iter().flatten();
+    let stopped = holders.filter_map(|node| ctx.mesh.find_clean_stop(*node)).max();
+    stopped.map_or(Duration::ZERO, |at| Duration::from_millis(ctx.timing.restart_grace_ms).saturating_sub(at.elapsed()))
+}
+
 /// Live holders, the nearest first.
 pub fn nearest(ctx: &NodeCtx, source: &SourceName) -> Vec<NodeId> {
     let mut edges = reachable(ctx, source);

@@ -189,7 +189,7 @@ impl Endpoint {
 
     /// Closes all connections, and waits at most `limit` for the peers to be notified.
     pub(crate) async fn close(&self, limit: Duration) {
-        self.quinn.close(VarInt::from_u32(refusal::CODE_BYE), b"the node is shutting down");
+        self.quinn.close(VarInt::from_u32(refusal::CODE_BYE), super::STOPPED);
         // After the time limit the peers notice by themselves.
         let _ = tokio::time::timeout(limit, self.quinn.wait_idle()).await;
     }

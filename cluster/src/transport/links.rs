@@ -11,7 +11,7 @@ use std::{
 
 use greylag_protocol::{ErrorCode, MeshError, NodeId, messages::health::PeerHealth};
 use parking_lot::Mutex;
-use quinn::{Connection, VarInt};
+use quinn::{Connection, ConnectionError, VarInt};
 use tokio::{sync::watch, time::Instant};
 
 use super::refusal;
@@ -37,6 +37,8 @@ struct Table {
     addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     /// When a connection attempt last came from a peer's address.
     heard: BTreeMap<NodeId, Instant>,
+    /// When the last link to a peer ended, if the peer stopped cleanly.
+    stopped: BTreeMap<NodeId, Instant>,
     /// Whether this node was told that it is no longer a member.
     removed: bool,
 }
@@ -80,6 +82,7 @@ impl Links {
         table.errors.retain(|peer, _| peers.contains(peer));
         table.addresses.retain(|peer, _| peers.contains(peer));
         table.heard.retain(|peer, _| peers.contains(peer));
+        table.stopped.retain(|peer, _| peers.contains(peer));
         table.peers = peers;
         self.publish(&table);
     }
@@ -110,6 +113,12 @@ impl Links {
         if table.links.get(&peer).is_some_and(|link| link.connection.stable_id() == connection.stable_id()) {
             table.links.remove(&peer);
             table.record_error(peer, why);
+            match connection.close_reason() {
+                Some(ConnectionError::ApplicationClosed(close)) if close.reason == super::STOPPED => {
+                    table.stopped.insert(peer, Instant::now())
+                }
+                _ => table.stopped.remove(&peer),
+            };
             // Attempts received before the loss say nothing about the time after it.
             table.heard.remove(&peer);
             self.publish(&table);
@@ -146,6 +155,8 @@ impl Links {
         let table = self.inner.table.lock();
         let health = |peer: &NodeId| match table.heard.get(peer) {
             _ if table.is_connected(peer) => PeerHealth::Linked,
+            // It is heard and refused, which says nothing against the network.
+            _ if table.errors.get(peer).is_some_and(|why| why.code == ErrorCode::ProtocolVersion) => PeerHealth::Silent,
             Some(heard) => PeerHealth::Heard { ago_ms: now.duration_since(*heard).as_millis() as u64 },
             None => PeerHealth::Silent,
         };
@@ -155,6 +166,10 @@ impl Links {
     /// Why there is no link to a peer.
     pub(crate) fn error(&self, peer: NodeId) -> Option<MeshError> {
         self.inner.table.lock().errors.get(&peer).cloned()
+    }
+
+    pub(crate) fn find_clean_stop(&self, peer: NodeId) -> Option<Instant> {
+        self.inner.table.lock().stopped.get(&peer).copied()
     }
 
     /// Whether another node has reported that this one was removed.

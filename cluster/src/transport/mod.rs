@@ -47,5 +47,7 @@ pub use streams::Incoming;
 pub(crate) use switchboard::{Switchboard, Wiring};
 pub(crate) use tls::Credentials;
 
+/// Close reason of a node that stops cleanly, and may be about to restart.
+const STOPPED: &[u8] = b"the node has stopped";
 /// Close reason for nodes that were removed from the mesh.
 pub(crate) const REMOVED: &str = "the node was removed from the mesh";

@@ -30,7 +30,7 @@ use tokio::{
 use super::run::RunFacts;
 use crate::{
     coordinator::{
-        edges::{candidates, local_edge},
+        edges::{candidates, find_restart_grace, local_edge},
         subquery::{
             core::{Candidate, NO_EDGE_MS, NO_EDGE_PAUSES_MAX, OUTAGE_MS_MAX, RETRY},
             node_lost,
@@ -185,7 +185,8 @@ async fn take(facts: &RunFacts, source: &SourceName) -> Result<Option<Held>> {
             },
             Err(none) => none,
         };
-        if began.elapsed() >= patience {
+        let is_restarting = error.is_retryable() && !find_restart_grace(&facts.ctx, source).is_zero();
+        if began.elapsed() >= patience && !is_restarting {
             return Err(error);
         }
         tries += 1;

@@ -16,7 +16,7 @@ use super::{
     edges,
 };
 use crate::{
-    coordinator::edges::some_edge,
+    coordinator::edges::{find_restart_grace, some_edge},
     supervision::tree::{ActorState, TreeEntry},
     task::TaskGuard,
 };
@@ -196,10 +196,12 @@ impl SubqueryState {
             (self.subquery.run.clone(), self.subquery.plan.clone(), self.subquery.snapshot.clone());
         let me = myself.clone();
         self.timer = Some(TaskGuard::control(async move {
-            match or_edge {
+            if or_edge {
+                let pause = pause.max(find_restart_grace(&run.facts.ctx, &plan.source));
                 // Which of the two it was does not matter.
-                true => drop(timeout(pause, some_edge(&run.facts.ctx, &plan.source)).await),
-                false => sleep(pause).await,
+                let _ = timeout(pause, some_edge(&run.facts.ctx, &plan.source)).await;
+            } else {
+                sleep(pause).await;
             }
             let edges = edges(&run.facts, &plan, snapshot.as_ref());
             let _ = me.cast(SubqueryMessage::Happened(Event::Waited { attempt, edges }));
