@@ -1,5 +1,7 @@
 //! The procedures of docs/operations.md, with its commands, on processes that are configured from the presets.
 
+mod upgrades;
+
 use std::{
     fs,
     net::SocketAddr,

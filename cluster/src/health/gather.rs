@@ -8,7 +8,7 @@ use std::{
 };
 
 use greylag_protocol::{
-    NodeId,
+    ErrorCode, NodeId,
     frame::StreamTag,
     messages::health::{HealthReply, HealthReport, HealthRequest, PeerHealth},
     state::ControlState,
@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     Health, Stalls,
-    core::{Signs, judge},
+    core::{HealthProblem, Signs, judge},
 };
 use crate::{
     environment::{Probe, SocketFactory},
@@ -43,6 +43,8 @@ impl Gatherer {
     /// The health of every member, as far as it can be determined within about a second.
     pub(crate) async fn gather(&self) -> BTreeMap<NodeId, Health> {
         let state = self.raft.state();
+        let too_old: Vec<_> =
+            state.members.keys().filter_map(|node| Some((*node, self.judge_too_old(*node)?))).collect();
         let own = self.own_report();
         let me = own.node;
         let mut reports = BTreeMap::from([(me, own)]);
@@ -57,7 +59,14 @@ impl Gatherer {
         let (relayed, probed) = futures::join!(futures::future::join_all(relayed), futures::future::join_all(probed));
         reports.extend(relayed.into_iter().flatten().map(|report| (report.node, report)));
         let probes = missing.into_iter().zip(probed).collect();
-        judge(&Signs { state: &state, reports: &reports, probes: &probes })
+        let mut judged = judge(&Signs { state: &state, reports: &reports, probes: &probes });
+        judged.extend(too_old);
+        judged
+    }
+
+    fn judge_too_old(&self, node: NodeId) -> Option<Health> {
+        let error = self.board.links().error(node).filter(|error| error.code == ErrorCode::ProtocolVersion)?;
+        Some(Health { problem: HealthProblem::Unreachable, detail: Some(error.message) })
     }
 
     /// Handles health requests of other members until the streams end.

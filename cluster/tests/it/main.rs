@@ -10,6 +10,7 @@ mod crash;
 mod health;
 mod joining;
 mod key_transfer;
+mod levels;
 mod loss;
 mod node;
 mod recovery;

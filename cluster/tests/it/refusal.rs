@@ -38,8 +38,12 @@ pub fn client(own: Option<(Vec<u8>, NodeKey)>, protocol: &[u8]) -> quinn::Client
 /// Dials a node with a hand-made certificate or none, and returns how the connection ends. The server's certificate is
 /// not verified, so that only the server can refuse.
 fn dial(node: &Node, own: Option<(Vec<u8>, NodeKey)>) -> MeshError {
+    dial_as(node, own, ALPN_MESH)
+}
+
+pub fn dial_as(node: &Node, own: Option<(Vec<u8>, NodeKey)>, protocol: &[u8]) -> MeshError {
     let address: SocketAddr = node.mesh.state().member(node.id()).unwrap().address.parse().unwrap();
-    let config = client(own, ALPN_MESH);
+    let config = client(own, protocol);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let endpoint = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();

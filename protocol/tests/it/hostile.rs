@@ -311,15 +311,16 @@ fn survives<T: Serialize + DeserializeOwned + PartialEq + Debug>(kind: FrameKind
         // serde itself reserves at most 1 MiB for each list based on its stated length.
         assert!(held <= 12 * bytes.len() + SLACK + (3 << 20), "{held} bytes held for {}", bytes.len());
         if let Err(error) = result {
-            assert_eq!(error.code, ErrorCode::MalformedFrame);
+            // A spoilt name of a variant looks like that of a later release.
+            assert!(matches!(error.code, ErrorCode::MalformedFrame | ErrorCode::ProtocolVersion), "{error}");
         }
     });
 }
 
 #[test]
 fn a_string_of_hostile_length_is_not_allocated() {
-    for length in [1u64 << 20, 1 << 32, 1 << 60, u64::MAX] {
-        let bytes = [&wire::encode(&length, 10).unwrap()[..], b"abc"].concat();
+    for length in [1 << 20, 1 << 31, u32::MAX] {
+        let bytes = [&[0xdb], &length.to_be_bytes()[..], b"abc"].concat();
         let (result, largest, _) = measured(|| wire::decode::<String>(&bytes, 1 << 20));
         assert_eq!(result.unwrap_err().code, ErrorCode::MalformedFrame);
         assert!(largest <= 2048, "{largest} bytes for a string of {length}");

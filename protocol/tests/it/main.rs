@@ -5,6 +5,7 @@
 
 mod frames;
 mod generate;
+mod growth;
 mod hostile;
 mod ipc;
 mod resume;

@@ -5,12 +5,17 @@ use std::{process::ExitCode, time::Duration};
 
 use clap::Args;
 use futures::{StreamExt, stream};
-use greylag_protocol::{admin::MeshOverview, state::MemberStatus};
+use greylag_protocol::{
+    admin::MeshOverview,
+    state::MemberStatus,
+    statement::{AdminCall, AdminReply},
+};
 
 use super::{
     connect::Target,
     overview::{explain_missing_leader, lacks_majority, list_missing_links, tabulate_members},
     render::{self, Format},
+    upgrade::explain_next_step,
 };
 use crate::demo::texts;
 
@@ -77,6 +82,12 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
             println!("no problems");
         }
         problems.iter().for_each(|problem| print_problem(args.format, problem));
+        if mesh.as_ref().is_some_and(|mesh| mesh.leader.is_some())
+            && let Ok(AdminReply::Levels(levels)) = connection.admin(&AdminCall::DescribeLevels).await
+            && levels.level < levels.newest
+        {
+            println!("{}", explain_next_step(&levels));
+        }
     }
     let brief = args.format == Format::Table && !args.wide;
     let mut out = std::io::stdout();

@@ -23,6 +23,7 @@ use greylag_protocol::{
     statement::{AdminCall, AdminReply, Delivery, JobState, JoinTokenInfo, Progress, SessionOptions},
     step::{Step, StepTimes},
 };
+use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
 use super::{Dice, column_types};
@@ -43,6 +44,11 @@ impl<T: Each> Roll for T {
     }
 }
 
+pub trait TypeVisitor {
+    /// `shapes` has the names of variant and fields for each value of `T::each`.
+    fn visit<T: Each + Serialize + DeserializeOwned>(&mut self, name: &str, shapes: &[&str]);
+}
+
 macro_rules! structs {
     ($($name:ident { $($field:ident),* $(,)? })*) => {
         $(impl Each for $name {
@@ -50,6 +56,10 @@ macro_rules! structs {
                 vec![Self { $($field: Roll::roll(dice)),* }]
             }
         })*
+
+        pub fn visit_structs(visitor: &mut impl TypeVisitor) {
+            $(visitor.visit::<$name>(stringify!($name), &[concat!($(" ", stringify!($field)),*)]);)*
+        }
     };
 }
 
@@ -63,6 +73,10 @@ macro_rules! enums {
                 vec![$(Self::$variant $(($({ stringify!($item); Roll::roll(dice) }),*))? $({ $($field: Roll::roll(dice)),* })?),*]
             }
         })*
+
+        pub fn visit_enums(visitor: &mut impl TypeVisitor) {
+            $(visitor.visit::<$name>(stringify!($name), &[$(concat!(" ", stringify!($variant) $($(, " ", stringify!($field))*)?)),*]);)*
+        }
     };
 }
 
@@ -214,6 +228,7 @@ impl Each for RowFilter {
 enums! {
     Comparison { Equal, NotEqual, Less, LessOrEqual }
     FilterValue { Bool(0), Integer(0), Text(0), Decimal(0), Instant(0) }
+    FilterNode { Constant(0), IsNull(0), IsNotNull(0), Compare { op, left, right }, In { column, values }, Like { column, pattern }, And(0), Or(0), Not(0) }
     Term { Column(0), Value(0) }
     LikePart { Text(0), Any }
     DateUnit { Hour, Day, Month, Quarter, Year }
@@ -304,6 +319,7 @@ enums! {
 structs! {
     MeshError { code, message, node, source }
     Principal { id, kind, roles, attributes }
+    ControlCall { deadline_ms, role, request }
     SignedCall { caller, payload, signature }
     AddressedCall { to, request }
     BearerRequest { claim, signature }
