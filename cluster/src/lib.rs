@@ -11,6 +11,7 @@ pub mod health;
 pub mod identity;
 mod level_file;
 pub mod mesh;
+mod migration;
 pub mod placement;
 pub mod raft;
 pub mod state;

@@ -229,6 +229,10 @@ pub enum AdminCall {
     },
     /// Returns a part, starting at this byte, of a snapshot of the control state and the mesh's keys. The receiving
     /// node must be a CA holder.
+    SaveBackup {
+        from: u64,
+    },
+    /// The same in the format that command lines of release 0.1.0 read, as long as that can hold the state.
     SaveSnapshot {
         from: u64,
     },

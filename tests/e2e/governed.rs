@@ -376,6 +376,7 @@ async fn every_call_of_the_gateway_needs_a_decision() -> anyhow::Result<()> {
     for call in [
         AdminCall::ListJoinTokens,
         AdminCall::SaveSnapshot { from: 0 },
+        AdminCall::SaveBackup { from: 0 },
         AdminCall::DeleteResource { id: ResourceId::Policy("no-ssn".into()) },
         AdminCall::ListKeys { after: None },
     ] {

@@ -15,6 +15,7 @@ use futures::future::join_all;
 use greylag_config::{Limits, Timing};
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
+    level::Level,
     state::{ControlState, Member},
 };
 
@@ -22,6 +23,7 @@ use super::restore::{Restored, install_archive};
 use crate::{
     environment::Environment,
     identity::{NodeKey, certificate::fingerprint, store::IdentityStore},
+    migration::migrate_directory,
     raft::{ReplayedLog, replay_log},
     state::Archive,
     transport::{Endpoint, identified},
@@ -48,6 +50,7 @@ impl Recovery {
             MeshError::new(ErrorCode::InvalidConfig, format!("cannot recover from `{}`: {why}", data_dir.display()))
         };
         let environment = open_directory(data_dir).map_err(|why| refuse(&why))?;
+        migrate_directory(&environment, Level::NEWEST).await?;
         let store = IdentityStore::new(&environment);
         let is_restored = store.founding().await?.is_some_and(|founding| founding.restored.is_some());
         let without_mesh = || if is_restored { Ok(None) } else { Err(refuse("it contains no state of a mesh")) };
@@ -115,8 +118,12 @@ async fn probe_voter(voter: &Member, ca: &[u8], environment: &Environment) -> Op
         let Ok(endpoint) = Endpoint::bind(SocketAddr::new(local, 0), &key, environment, &limits, &timing).await else {
             continue;
         };
-        if let Ok(connection) = endpoint.dial_with(endpoint.join_dialler(Some(fingerprint(ca))).ok()?, address).await {
-            return Some(format!("{} at {}", identified(&connection).ok()?.node, voter.address));
+        match endpoint.dial_with(endpoint.join_dialler(Some(fingerprint(ca))).ok()?, address).await {
+            Ok(connection) => return Some(format!("{} at {}", identified(&connection).ok()?.node, voter.address)),
+            Err(error) if error.code == ErrorCode::ProtocolVersion => {
+                return Some(format!("one of release 0.1.0 at {}", voter.address));
+            }
+            Err(_) => {}
         }
     }
     None

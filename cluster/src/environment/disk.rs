@@ -56,6 +56,31 @@ impl DataDir {
         let plain = !name.is_empty() && name != "." && name != ".." && !name.contains(['/', '\\', '\0']);
         if plain { Ok(self.path.join(name)) } else { Err(io::ErrorKind::InvalidInput.into()) }
     }
+
+    fn place_staged(&self, name: &str) -> io::Result<PathBuf> {
+        self.place(&format!("{name}.new"))
+    }
+
+    fn stage_file(&self, name: &str, content: &[u8], secret: bool) -> io::Result<()> {
+        // A file left by a crash may have another mode, so create a fresh one.
+        self.discard_staged(name)?;
+        let mode = if secret { 0o600 } else { 0o644 };
+        let mut file = OpenOptions::new().create_new(true).write(true).mode(mode).open(self.place_staged(name)?)?;
+        file.write_all(content)?;
+        file.sync_all()
+    }
+
+    fn discard_staged(&self, name: &str) -> io::Result<()> {
+        match std::fs::remove_file(self.place_staged(name)?) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    fn install_file(&self, name: &str) -> io::Result<()> {
+        std::fs::rename(self.place_staged(name)?, self.place(name)?)?;
+        sync_directory(&self.path)
+    }
 }
 
 pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
@@ -90,20 +115,18 @@ impl Disk for DataDir {
     }
 
     fn write(&self, name: &str, content: &[u8], secret: bool) -> io::Result<()> {
-        let place = self.place(name)?;
-        let beside = self.place(&format!("{name}.new"))?;
+        self.place(name)?;
         let _one = self.writing.lock();
-        // A file left by a crash may have another mode, so create a fresh one.
-        match std::fs::remove_file(&beside) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mode = if secret { 0o600 } else { 0o644 };
-        let mut file = OpenOptions::new().create_new(true).write(true).mode(mode).open(&beside)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        std::fs::rename(&beside, &place)?;
-        sync_directory(&self.path)
+        self.stage_file(name, content, secret)?;
+        self.install_file(name)
+    }
+
+    fn replace_files(&self, files: &[(&str, Vec<u8>)]) -> io::Result<()> {
+        let _one = self.writing.lock();
+        let staged = files.iter().try_for_each(|(name, content)| self.stage_file(name, content, true));
+        // Gives the space back, for the release that can still use the old files.
+        staged.inspect_err(|_| files.iter().for_each(|(name, _)| drop(self.discard_staged(name))))?;
+        files.iter().try_for_each(|(name, _)| self.install_file(name))
     }
 
     fn replace_identity(&self, former: Option<NodeId>, files: &[(&str, Vec<u8>)]) -> io::Result<()> {

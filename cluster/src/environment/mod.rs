@@ -4,7 +4,7 @@
 
 use std::{any::Any, fmt::Debug, io, net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc};
 
-use greylag_protocol::NodeId;
+use greylag_protocol::{MeshError, NodeId};
 use quinn::AsyncUdpSocket;
 use tokio::sync::mpsc;
 
@@ -128,6 +128,10 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn replace_identity(&self, _former: Option<NodeId>, _files: &[(&str, Vec<u8>)]) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// Replaces these secret files one after the other, once all new contents are durable. The log must be closed.
+    fn replace_files(&self, _files: &[(&str, Vec<u8>)]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Checks the disk with one small durable write, and returns the free space afterwards if it is known. The default
     /// does nothing.
     fn free_bytes(&self) -> io::Result<Option<u64>> {
@@ -203,6 +207,16 @@ pub struct Environment {
 }
 
 impl Environment {
+    /// Runs file operations off the async worker threads.
+    pub(crate) async fn use_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Disk) -> Result<T, MeshError> + Send + 'static,
+    ) -> Result<T, MeshError> {
+        let (disk, (done, result)) = (self.disk.clone(), tokio::sync::oneshot::channel());
+        self.blocking.run(Box::new(move || drop(done.send(work(disk.as_ref()))))).await;
+        result.await.unwrap_or_else(|_| Err(MeshError::internal("an operation on the data directory was cancelled")))
+    }
+
     /// The real clock, network and disk, with the node's files in `data_dir` (created, mode 0700, locked against a
     /// second process).
     pub fn real(data_dir: PathBuf) -> io::Result<Self> {

@@ -21,15 +21,17 @@ use crate::{
 };
 
 /// Format version of all these files: two bytes, little endian. The content follows, with its digest.
-const FILE_VERSION: u16 = 4;
-const FILE_BYTES_MAX: usize = 4 << 20;
+pub(crate) const FILE_VERSION: u16 = 4;
+const FILE_BYTES_MAX: usize = 16_000_000;
 
-const NODE: &str = "node.key";
-const MEMBERSHIP: &str = "membership";
-const AUTHORITY: &str = "authority";
-const FOUNDING: &str = "founding";
-const AUTHORITIES: &str = "authorities";
-const TRUST: &str = "trust";
+pub(crate) const NODE: &str = "node.key";
+pub(crate) const MEMBERSHIP: &str = "membership";
+pub(crate) const AUTHORITY: &str = "authority";
+pub(crate) const FOUNDING: &str = "founding";
+pub(crate) const AUTHORITIES: &str = "authorities";
+pub(crate) const TRUST: &str = "trust";
+/// Every release reads the first of them before it changes anything.
+pub(crate) const FILES: [&str; 6] = [NODE, MEMBERSHIP, AUTHORITY, FOUNDING, AUTHORITIES, TRUST];
 
 /// How far the node of a data directory has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -247,13 +249,13 @@ impl Files {
     }
 }
 
-fn encode_file<T: Serialize>(value: &T) -> Result<Vec<u8>> {
+pub(crate) fn encode_file<T: Serialize>(value: &T) -> Result<Vec<u8>> {
     let mut bytes = FILE_VERSION.to_le_bytes().to_vec();
     bytes.extend(with_digest(&wire::encode(value, FILE_BYTES_MAX)?));
     Ok(bytes)
 }
 
-fn broken(name: &str, error: &std::io::Error) -> MeshError {
+pub(crate) fn broken(name: &str, error: &std::io::Error) -> MeshError {
     let full = matches!(error.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded);
     let code = if full { ErrorCode::DiskFull } else { ErrorCode::Internal };
     MeshError::new(code, format!("`{name}` in the data directory: {error}"))

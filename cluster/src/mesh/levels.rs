@@ -8,9 +8,14 @@ use greylag_protocol::{
     level::{Level, Release},
     state::{Command, ControlState},
 };
-use tokio::{sync::oneshot, time::sleep};
+use tokio::time::sleep;
 
-use crate::{environment::Environment, level_file::write_level, raft::RaftNode, transport::Proposer};
+use crate::{
+    environment::Environment,
+    level_file::{check_level, write_level},
+    raft::RaftNode,
+    transport::Proposer,
+};
 
 /// Pause after a report or a write has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -35,14 +40,13 @@ pub(super) async fn keep_release_reported(proposer: Proposer, release: Release) 
     }
 }
 
-/// Writes the level to the data directory whenever it rises above `noted`. An edge that is behind notes its own.
-pub(super) async fn keep_level_noted(raft: RaftNode, environment: Environment, mut noted: Level, level_max: Level) {
+/// Writes the level to the data directory whenever it rises. An edge that is behind notes its own.
+pub(super) async fn keep_level_noted(raft: RaftNode, environment: Environment, level_max: Level) {
+    let mut noted = environment.use_disk(move |disk| check_level(disk, level_max)).await.unwrap_or_default();
     let mut states = raft.watch();
     while states.wait_for(|state| state.level.min(level_max) > noted).await.is_ok() {
         let level = raft.state().level.min(level_max);
-        let (disk, (done, written)) = (environment.disk.clone(), oneshot::channel());
-        environment.blocking.run(Box::new(move || drop(done.send(write_level(disk.as_ref(), level))))).await;
-        if let Ok(Ok(())) = written.await {
+        if environment.use_disk(move |disk| write_level(disk, level)).await.is_ok() {
             tracing::info!(%level, "the data directory is at a new protocol level");
             noted = level;
         } else {

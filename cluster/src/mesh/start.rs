@@ -28,7 +28,7 @@ use crate::{
         store::{Founding, IdentityStore, Membership},
         token,
     },
-    level_file::check_level,
+    migration::migrate_directory,
     raft::{self, RaftNode},
     state::MEMBER_BYTES_MAX,
     transport::{Endpoint, Links, Proposer, Switchboard, Wiring, accept_all},
@@ -70,7 +70,7 @@ impl Startup {
     async fn open(MeshStart { config, environment }: MeshStart) -> Result<Self> {
         config.validate()?;
         let level_max = config.release().level_max;
-        check_level(environment.disk.as_ref(), level_max)?;
+        migrate_directory(&environment, level_max).await?;
         let store = IdentityStore::new(&environment);
         let token = match config.join_token.as_deref().map(read_token).transpose() {
             Err(error) if store.membership().await?.is_some() || store.founding().await?.is_some() => {
@@ -241,8 +241,7 @@ impl Startup {
     /// Waits until this node is an active member, and tells the mesh about it. Returns whether its state is current.
     async fn take_part(&self, proposer: &Proposer, links: &Links, returns: bool) -> Result<bool> {
         let (raft, release) = (&proposer.raft, self.config.release());
-        let noted = check_level(self.environment.disk.as_ref(), release.level_max)?;
-        self.keep(levels::keep_level_noted(raft.clone(), self.environment.clone(), noted, release.level_max));
+        self.keep(levels::keep_level_noted(raft.clone(), self.environment.clone(), release.level_max));
         let is_current = tokio::select! {
             biased;
             error = levels::await_left_behind(raft, release.level_max) => return Err(error),

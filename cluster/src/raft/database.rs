@@ -25,14 +25,15 @@ use crate::{
     state::SNAPSHOT_BYTES_MAX,
 };
 
-const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
-const SNAPSHOT: TableDefinition<&str, &[u8]> = TableDefinition::new("snapshot");
+pub(crate) const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
+pub(crate) const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
+pub(crate) const SNAPSHOT: TableDefinition<&str, &[u8]> = TableDefinition::new("snapshot");
 
-const META_KEYS: [&str; 5] = ["format", "node", "vote", "committed", "purged"];
+pub(crate) const META_KEYS: [&str; 5] = ["format", "node", "vote", "committed", "purged"];
 
+pub(crate) const FILE: &str = "raft.redb";
 /// Format of the file.
-const FORMAT: u64 = 4;
+pub(crate) const FORMAT: u64 = 4;
 /// Length of redb's magic number at the start of each file, which is never all zero.
 const HEAD_BYTES: usize = 9;
 /// redb's page cache, bytes. Entries are read from memory, so the cache only helps writes.
@@ -42,7 +43,7 @@ pub(super) const META_BYTES_MAX: usize = 1 << 20;
 
 /// The contents of a log file.
 #[derive(Debug, Default)]
-pub(super) struct Content {
+pub(crate) struct Content {
     /// Entries with their encoded sizes.
     pub entries: BTreeMap<u64, (Entry, usize)>,
     pub vote: Option<Vote>,
@@ -53,7 +54,7 @@ pub(super) struct Content {
 
 /// One encoded write.
 #[derive(Debug)]
-pub(super) enum Change {
+pub(crate) enum Change {
     Append(Vec<(u64, Vec<u8>)>),
     Vote(Vec<u8>),
     Committed(Vec<u8>),
@@ -73,7 +74,7 @@ pub(super) enum Change {
 /// from an interrupted creation and is created again; with the mark it is damaged, which is an error.
 pub(super) fn open(disk: &dyn Disk, name: &str, node: NodeId) -> Result<(Database, Content)> {
     let failed = |e: io::Error| broken(format!("`{name}` could not be opened: {e}"));
-    let mark = format!("{name}.made");
+    let mark = name_mark(name);
     let made = disk.read(&mark).map_err(failed)?.is_some();
     let backend = disk.database(name).map_err(failed)?;
     if !made {
@@ -84,6 +85,10 @@ pub(super) fn open(disk: &dyn Disk, name: &str, node: NodeId) -> Result<(Databas
         disk.write(&mark, b"", false).map_err(failed)?;
     }
     Ok(opened)
+}
+
+pub(crate) fn name_mark(name: &str) -> String {
+    format!("{name}.made")
 }
 
 /// Reopens the file after a write to it has failed.
@@ -104,7 +109,7 @@ fn clear_unmade(backend: &dyn StorageBackend) -> io::Result<()> {
     Ok(())
 }
 
-fn open_file(backend: Box<dyn StorageBackend>, node: NodeId) -> Result<(Database, Content)> {
+pub(crate) fn open_file(backend: Box<dyn StorageBackend>, node: NodeId) -> Result<(Database, Content)> {
     let database = Database::builder()
         .set_cache_size(CACHE_BYTES)
         .create_with_backend(Backend(backend))
@@ -187,7 +192,12 @@ fn stored(bytes: &[u8]) -> Result<&[u8]> {
 }
 
 fn decoded<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T> {
-    wire::decode(bytes, limit).map_err(|error| damaged(error.message))
+    wire::decode(bytes, limit).map_err(|error| match error.code {
+        ErrorCode::ProtocolVersion => {
+            MeshError::new(error.code, format!("a later release wrote the log: {}", error.message))
+        }
+        _ => damaged(error.message),
+    })
 }
 
 fn checked(mut content: Content) -> Result<Content> {
@@ -205,7 +215,7 @@ fn checked(mut content: Content) -> Result<Content> {
 }
 
 /// Makes all changes durable, in order, in one transaction; either all or none of them.
-pub(super) fn commit(database: &Database, changes: &[Change]) -> Result<(), redb::Error> {
+pub(crate) fn commit(database: &Database, changes: &[Change]) -> Result<(), redb::Error> {
     let write = database.begin_write()?;
     {
         let mut log = write.open_table(LOG)?;

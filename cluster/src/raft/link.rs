@@ -6,7 +6,7 @@ use std::{io, time::Duration};
 use greylag_protocol::NodeId;
 
 /// Largest request or reply of a Raft call, bytes: fits the largest snapshot.
-pub const RAFT_CALL_BYTES_MAX: usize = 64 << 20;
+pub const RAFT_CALL_BYTES_MAX: usize = 96 << 20;
 
 /// This node's view of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

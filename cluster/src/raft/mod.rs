@@ -5,7 +5,7 @@
 //! the transport implements. Nor does it decide about the state: that is `state::apply`.
 
 mod contacts;
-mod database;
+pub(crate) mod database;
 mod disk_watch;
 mod leader;
 mod leader_tasks;
@@ -18,7 +18,7 @@ mod node;
 mod offline;
 mod part;
 mod settings;
-mod types;
+pub(crate) mod types;
 mod voters;
 mod writer;
 

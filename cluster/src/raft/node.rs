@@ -25,7 +25,8 @@ use tokio::{
 };
 
 use super::{
-    DiskWatch, RaftLink, database,
+    DiskWatch, RaftLink,
+    database::{self, FILE},
     log::LogStore,
     machine::Machine,
     network,
@@ -36,10 +37,8 @@ use super::{
 };
 use crate::environment::Environment;
 
-/// The log's file.
-pub(super) const FILE: &str = "raft.redb";
-/// Largest state that can be restored, bytes. It is never forwarded, but must fit into the founder's file of 4 MiB.
-pub(crate) const RESTORE_BYTES_MAX: usize = 4_000_000;
+/// Largest state that can be restored, bytes. It is never forwarded, but must fit into the founder's file of 16 MB.
+pub(crate) const RESTORE_BYTES_MAX: usize = 15_000_000;
 /// Time limit for processing a peer's call; longer than any peer waits.
 const SERVE_TIME_MAX: Duration = Duration::from_secs(30);
 

@@ -4,10 +4,12 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use greylag_protocol::{MeshError, NodeId, Result, state::ControlState};
-use tokio::sync::oneshot;
+use greylag_protocol::{NodeId, Result, state::ControlState};
 
-use super::{database, machine::Inner, node::FILE};
+use super::{
+    database::{self, FILE},
+    machine::Inner,
+};
 use crate::environment::Environment;
 
 /// The result of applying all entries of a log.
@@ -19,13 +21,7 @@ pub(crate) struct ReplayedLog {
 }
 
 pub(crate) async fn replay_log(node: NodeId, environment: &Environment) -> Result<ReplayedLog> {
-    let (disk, (done, read)) = (environment.disk.clone(), oneshot::channel());
-    let reading = move || {
-        let content = database::open(disk.as_ref(), FILE, node).map(|(_, content)| content);
-        let _ = done.send(content);
-    };
-    environment.blocking.run(Box::new(reading)).await;
-    let content = read.await.map_err(|_| MeshError::internal("reading the log was cancelled"))??;
+    let content = environment.use_disk(move |disk| Ok(database::open(disk, FILE, node)?.1)).await?;
     let mut machine = Inner::from_snapshot(content.snapshot)?;
     for (index, (entry, _)) in content.entries {
         if machine.applied.is_none_or(|applied| applied.index < index) {

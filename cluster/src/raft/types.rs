@@ -21,7 +21,8 @@ openraft::declare_raft_types!(
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Written {
     Command(Command),
-    /// Only in the log of an edge-only member: its part of the state, as of this entry or a later one. See `part`.
+    /// Replaces the state. An edge-only member gets its part in this way, as of this entry or a later one: see `part`.
+    /// The last entries of a log that was converted from format 1 have the whole state.
     Part(Box<ControlState>),
 }
 

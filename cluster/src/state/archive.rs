@@ -1,8 +1,7 @@
 //! A backup of the control state and the CA keys in one file, for restoring the mesh when all nodes are lost.
 //!
 //! Layout: `greylag snapshot`, the version of the layout and that of the state (two bytes each, little endian), both
-//! parts in the control codec, SHA-256 over everything before. A truncated or modified file, or one of another version,
-//! is rejected.
+//! parts in the control codec, SHA-256 over everything before. `migration` unpacks it, whichever release wrote it.
 //!
 //! INVARIANT: node ids of the lost mesh are never assigned again. Their former holders are removed members of the new
 //! mesh, because their certificates are still valid.
@@ -20,6 +19,7 @@ use crate::digest::{DIGEST_BYTES, sha256};
 
 const MAGIC: &[u8; 16] = b"greylag snapshot";
 const ARCHIVE_VERSION: u16 = 1;
+const HEAD_BYTES: usize = MAGIC.len() + 4;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Archive {
@@ -34,33 +34,33 @@ impl Archive {
 
     /// Deterministic: the same state and keys give the same bytes.
     pub fn pack(&self) -> Result<Vec<u8>> {
-        let mut bytes = MAGIC.to_vec();
-        bytes.extend([ARCHIVE_VERSION, STATE_VERSION].map(u16::to_le_bytes).as_flattened());
-        bytes.extend(wire::encode(self, SNAPSHOT_BYTES_MAX)?);
-        bytes.extend(sha256(&bytes));
-        Ok(bytes)
+        Ok(Self::frame_body(STATE_VERSION, &wire::encode(self, SNAPSHOT_BYTES_MAX)?))
     }
 
-    /// GL6002 for a damaged file or one of another kind, GL4009 for another version.
-    pub fn unpack(bytes: &[u8]) -> Result<Self> {
-        let damaged = |why: &str| MeshError::new(ErrorCode::InvalidResource, format!("the snapshot {why}"));
-        let rest = bytes.strip_prefix(MAGIC).ok_or_else(|| damaged("was not written by `greylag snapshot save`"))?;
-        let (versions, rest) = rest.split_first_chunk::<4>().ok_or_else(|| damaged("is truncated"))?;
-        let [a, b, c, d] = *versions;
-        for (what, version, known) in
-            [("format", [a, b], ARCHIVE_VERSION), ("a state of version", [c, d], STATE_VERSION)]
-        {
-            let version = u16::from_le_bytes(version);
-            if version != known {
-                let message = format!("the snapshot has {what} {version}, this release reads {known}");
-                return Err(MeshError::new(ErrorCode::ProtocolVersion, message));
+    pub(crate) fn frame_body(state_version: u16, body: &[u8]) -> Vec<u8> {
+        let mut bytes = [MAGIC, [ARCHIVE_VERSION, state_version].map(u16::to_le_bytes).as_flattened(), body].concat();
+        bytes.extend(sha256(&bytes));
+        bytes
+    }
+
+    /// GL6002 for a file of another kind, GL4009 for a later layout.
+    pub(crate) fn read_state_version(bytes: &[u8]) -> Result<u16> {
+        let rest = bytes.strip_prefix(MAGIC).ok_or_else(|| refuse("was not written by `greylag snapshot save`"))?;
+        let [a, b, c, d] = *rest.first_chunk().ok_or_else(|| refuse("is truncated"))?;
+        match u16::from_le_bytes([a, b]) {
+            ARCHIVE_VERSION => Ok(u16::from_le_bytes([c, d])),
+            layout => {
+                let message = format!("the snapshot has format {layout}: this release is too old for it");
+                Err(MeshError::new(ErrorCode::ProtocolVersion, message))
             }
         }
-        let Some(at) = rest.len().checked_sub(DIGEST_BYTES) else { return Err(damaged("is truncated")) };
-        if sha256(&bytes[..bytes.len() - DIGEST_BYTES]) != rest[at..] {
-            return Err(damaged("is damaged: its digest does not match"));
-        }
-        wire::decode(&rest[..at], SNAPSHOT_BYTES_MAX)
+    }
+
+    /// Checks that a backup of any release is whole, and returns its body. GL6002 if not.
+    pub fn verify_digest(bytes: &[u8]) -> Result<&[u8]> {
+        let (content, digest) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or_else(|| refuse("is truncated"))?;
+        let body = content.get(HEAD_BYTES..).filter(|_| sha256(content) == *digest);
+        body.ok_or_else(|| refuse("is damaged: its digest does not match"))
     }
 
     /// The state of a new mesh with one member, which gets the next id. It lists no bearer tokens, since some may have
@@ -75,11 +75,16 @@ impl Archive {
             held: Default::default(),
             draining: Default::default(),
             idle_roles: Default::default(),
+            releases: Default::default(),
             unreached: Default::default(),
             governance: Governance { bearers: Default::default(), ..old.governance.clone() },
             ..old.clone()
         }
     }
+}
+
+fn refuse(why: &str) -> MeshError {
+    MeshError::new(ErrorCode::InvalidResource, format!("the snapshot {why}"))
 }
 
 #[cfg(test)]

@@ -305,7 +305,7 @@ pub struct Budget {
 skip_unknown_fields_of_nodes!(Budget);
 
 /// Initial policies of a new mesh, id and text: only administrators can read data. They can be changed and dropped like
-/// all others.
+/// all others. Applying `Form` inserts them, so other texts need a new protocol level.
 pub const FOUNDING_POLICIES: [(&str, &str); 3] = [
     (
         "admins-read",

@@ -43,7 +43,9 @@ const WITH_DATAFUSION: [&str; 5] =
     ["greylag-engine", "greylag-connectors", "greylag", "greylag-simulations", "greylag-tests"];
 
 /// Third-party crates that only these of our crates may use.
-const ONLY_IN: [(&str, &[&str]); 6] = [
+const ONLY_IN: [(&str, &[&str]); 8] = [
+    ("rmp-serde", &["greylag-protocol"]),
+    ("bincode", &["greylag-cluster"]),
     ("postcard", &["greylag-protocol", "greylag-cluster"]),
     ("openraft", &["greylag-cluster", "greylag-simulations"]),
     ("ractor_cluster", &["greylag-actors"]),
@@ -106,10 +108,18 @@ fn guarded_crates_stay_behind_their_module() {
             }
         }
     }
-    let outside_wire = files("rs").into_iter().filter(|f| {
-        f.code().contains("postcard::") && f.path != "protocol/src/wire/mod.rs" && !f.path.starts_with("tests/tidy")
-    });
-    breaches.extend(outside_wire.map(|f| format!("{} uses postcard", f.path)));
+    let (wire, legacy) = ("protocol/src/wire/", "cluster/src/migration/legacy/");
+    for file in files("rs").into_iter().filter(|file| !file.path.starts_with("tests/tidy")) {
+        for (codec, places) in [
+            ("rmp_serde::", &[wire][..]),
+            ("postcard::", &[wire, legacy, "protocol/src/deprecated"]),
+            ("bincode::", &[legacy]),
+        ] {
+            if file.code().contains(codec) && !places.iter().any(|place| file.path.starts_with(place)) {
+                breaches.push(format!("{} uses {codec}", file.path));
+            }
+        }
+    }
     assert_none("guarded crates stay where they are wrapped", breaches);
 }
 

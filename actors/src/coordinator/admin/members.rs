@@ -1,5 +1,6 @@
 //! Administration of members: draining nodes and exporting a snapshot of the control state.
 
+use greylag_cluster::state::Archive;
 use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, state::Command, statement::AdminReply};
 
 use super::done;
@@ -22,8 +23,12 @@ pub(super) fn check(ctx: &NodeCtx, node: NodeId) -> Result<()> {
 }
 
 /// Returns a piece of the snapshot. Each call creates the snapshot anew; the digest shows whether it is still the same.
-pub(super) async fn save_snapshot(ctx: &NodeCtx, from: u64) -> Result<AdminReply> {
-    let bytes = ctx.mesh.archive().await?.pack()?;
+pub(super) async fn save_snapshot(
+    ctx: &NodeCtx,
+    from: u64,
+    pack: fn(&Archive) -> Result<Vec<u8>>,
+) -> Result<AdminReply> {
+    let bytes = pack(&ctx.mesh.archive().await?)?;
     let piece = bytes.get(from as usize..).unwrap_or_default();
     let piece = &piece[..piece.len().min(SNAPSHOT_PIECE_BYTES)];
     // The last 32 bytes are the digest of everything before them.

@@ -19,6 +19,7 @@ mod why;
 
 use std::{sync::Arc, time::Duration};
 
+use greylag_cluster::state::Archive;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     principal::Principal,
@@ -98,7 +99,8 @@ async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, c
             let overlap = Duration::from_millis(ttl_ms(overlap_secs, OVERLAP_MAX)?);
             ctx.mesh.rotate_authority(overlap).await.map(|()| AdminReply::Done)
         }
-        AdminCall::SaveSnapshot { from } => members::save_snapshot(ctx, from).await,
+        AdminCall::SaveBackup { from } => members::save_snapshot(ctx, from, Archive::pack).await,
+        AdminCall::SaveSnapshot { from } => members::save_snapshot(ctx, from, Archive::pack_for_old_clients).await,
         AdminCall::ReadRegister { name } => {
             let (version, value) = ctx.mesh.read_register(&name).await?.map(|r| (r.version, r.value)).unzip();
             Ok(AdminReply::Register { version: version.unwrap_or(0), value })

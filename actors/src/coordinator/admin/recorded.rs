@@ -19,7 +19,7 @@ use crate::{NodeCtx, task::caught};
 /// Whether the call is recorded only if it is denied.
 pub(super) fn only_reads(call: &AdminCall) -> bool {
     match call {
-        AdminCall::SaveSnapshot { from } => *from > 0,
+        AdminCall::SaveBackup { from } | AdminCall::SaveSnapshot { from } => *from > 0,
         AdminCall::ListJoinTokens
         | AdminCall::ReadRegister { .. }
         | AdminCall::CheckResource { .. }
@@ -51,7 +51,9 @@ pub(super) fn subject(call: &AdminCall) -> (&'static str, String) {
         AdminCall::DrainNode { node } => ("drain node", node.to_string()),
         AdminCall::UndrainNode { node } => ("undrain node", node.to_string()),
         AdminCall::RotateAuthority { overlap_secs } => ("rotate authority", format!("{overlap_secs} s of overlap")),
-        AdminCall::SaveSnapshot { .. } => ("save snapshot", "the control state with the mesh's keys".into()),
+        AdminCall::SaveBackup { .. } | AdminCall::SaveSnapshot { .. } => {
+            ("save snapshot", "the control state with the mesh's keys".into())
+        }
         AdminCall::CreateKey { principal, .. } => ("create key", format!("for {}", principal.id)),
         AdminCall::RevokeKey { id } => ("revoke key", id.clone()),
         AdminCall::Why(request) => ("why", format!("as {}", request.principal.id)),

@@ -11,7 +11,10 @@ use std::{
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use greylag_cluster::state::Archive;
-use greylag_protocol::statement::{AdminCall, AdminReply};
+use greylag_protocol::{
+    ErrorCode,
+    statement::{AdminCall, AdminReply},
+};
 
 use super::connect::{Connection, Target};
 
@@ -70,11 +73,17 @@ async fn save(file: &Path, connection: &Connection) -> anyhow::Result<()> {
             return Err(error);
         }
     };
-    let archive = Archive::unpack(&bytes)?;
     out.write_all(&bytes)?;
     out.sync_all()?;
-    let state = &archive.state;
-    println!("saved epoch {}: {} sources, {} members", state.epoch, state.sources.len(), state.members.len());
+    match Archive::unpack(&bytes) {
+        Ok(Archive { state, .. }) => {
+            println!("saved epoch {}: {} sources, {} members", state.epoch, state.sources.len(), state.members.len())
+        }
+        Err(error) if error.code == ErrorCode::ProtocolVersion => {
+            println!("saved {} bytes; restoring them takes the node's release or a later one", bytes.len())
+        }
+        Err(error) => return Err(error.into()),
+    }
     Ok(())
 }
 
@@ -83,7 +92,14 @@ async fn fetch(connection: &Connection) -> anyhow::Result<Vec<u8>> {
     for _ in 0..TRIES_MAX {
         let (mut all, mut known) = (Vec::new(), None);
         loop {
-            let reply = connection.admin(&AdminCall::SaveSnapshot { from: all.len() as u64 }).await?;
+            let from = all.len() as u64;
+            let reply = match connection.admin(&AdminCall::SaveBackup { from }).await {
+                // Nodes of release 0.1.0 know only this call.
+                Err(error) if error.code == ErrorCode::ProtocolVersion => {
+                    connection.admin(&AdminCall::SaveSnapshot { from }).await?
+                }
+                reply => reply?,
+            };
             let AdminReply::Snapshot { hex, bytes, digest } = reply else { bail!("unexpected reply") };
             if known.get_or_insert_with(|| digest.clone()) != &digest {
                 break;
@@ -92,6 +108,7 @@ async fn fetch(connection: &Connection) -> anyhow::Result<Vec<u8>> {
             let ends = piece.is_empty();
             all.extend(piece);
             if all.len() as u64 >= bytes {
+                Archive::verify_digest(&all)?;
                 return Ok(all);
             }
             if ends {

@@ -1,5 +1,7 @@
 //! Random values of all messages. `each` returns one value per variant, so that tests cannot miss one.
 
+#![allow(deprecated, reason = "deprecated calls are messages too")]
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -19,7 +21,7 @@ use greylag_protocol::{
     principal::{Principal, PrincipalKind, Priority},
     resume::ResumePoint,
     schema::{Dialect, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
-    state::*,
+    state::{ResourceId, *},
     statement::{AdminCall, AdminReply, Delivery, JobState, JoinTokenInfo, Progress, SessionOptions},
     step::{Step, StepTimes},
 };
@@ -303,7 +305,10 @@ enums! {
         ReadRegister { name }, ChangeRegister { name, op, request },
         CreateKey { principal, scopes, networks, ttl_secs }, ListKeys { after }, RevokeKey { id }, ShowResource { of },
         Why(0), ListBearers { after }, RevokeBearer { id }, HeldRoles { node }, ListResources, ListHistory { of },
-        DescribeMesh, DescribeLevels, RaiseLevel { to },
+        DescribeMesh, SaveBackup { from }, DescribeLevels, RaiseLevel { to },
+        ApplySource { spec, expect_version }, DropSource { name }, PutPolicy { id, text, expect_version },
+        CheckPolicy { id, text, beside }, DropPolicy { id }, PutTag { tag, places, expect_version },
+        DeclareAttribute { name, kind }, PutSettings { settings, expect_version }, SetQuota { key, limit },
     }
     AdminReply { Applied { version, changed }, Token { token }, Tokens(0), Snapshot { hex, bytes, digest },
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
@@ -319,6 +324,7 @@ enums! {
 structs! {
     MeshError { code, message, node, source }
     Principal { id, kind, roles, attributes }
+    CheckBeside { attributes, tags }
     ControlCall { deadline_ms, role, request }
     SignedCall { caller, payload, signature }
     AddressedCall { to, request }
