@@ -5,6 +5,7 @@
 //! a similar one, suggests it. Only environment variables that may be somebody else's are ignored, with a warning.
 
 mod audit;
+mod deprecated;
 #[cfg(test)]
 mod examples_test;
 mod gateways;

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use toml::{Table, Value};
 
 use crate::{
+    deprecated::{self, Renamer, resolve_key},
     gateways::FlightServer,
     identity::{CertificatesConfig, Gateway},
     nearest::nearest,
@@ -30,13 +31,9 @@ const ENV_OTHER: [&str; 7] = [
 /// Prefix of variables used by tests only.
 const ENV_TEST_PREFIX: &str = "GREYLAG_TEST_";
 
-/// Keys that stand for others: a gateway's address alone is short for its section, and one key had another name.
-const SHORT: [(&str, &str); 4] = [
-    ("flight", "flight.listen"),
-    ("postgres", "postgres.listen"),
-    ("http", "http.listen"),
-    ("gateway.advertise", "flight.advertise"),
-];
+/// A gateway's address alone is short for its section.
+const SHORT: [(&str, &str); 3] =
+    [("flight", "flight.listen"), ("postgres", "postgres.listen"), ("http", "http.listen")];
 
 /// Where a value came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +51,8 @@ pub struct Loaded {
     pub origins: BTreeMap<String, Origin>,
     /// A warning for each `GREYLAG_*` variable that sets no key and that the configuration does not refer to.
     pub warnings: Vec<String>,
+    /// A warning for each deprecated key, which names the current one.
+    pub deprecations: Vec<String>,
 }
 
 /// Merges all layers. `flags` are dotted keys with TOML values, as given on the command line. Errors: GL6001 naming the
@@ -65,31 +64,36 @@ pub fn load(
 ) -> Result<Loaded> {
     let mut merged = Table::new();
     let mut origins = BTreeMap::new();
+    let mut renamer = Renamer::default();
     if let Some(path) = file {
         let table = read(path)?;
         for (key, value) in flatten("", &table) {
-            let key = whole_key(key);
+            let key = renamer.rename_key(&whole_key(key), &value, &path.display().to_string())?;
             check_key(&key, &path.display().to_string())?;
             origins.insert(key.clone(), Origin::File(path.display().to_string()));
             set(&mut merged, &key, value)?;
         }
     }
     let mut unknown = Vec::new();
+    renamer.begin_layer();
     for (name, text) in environment {
         let Some(rest) = name.strip_prefix(ENV_PREFIX) else { continue };
         if ENV_OTHER.contains(&name.as_str()) || name.starts_with(ENV_TEST_PREFIX) {
             continue;
         }
         let key = whole_key(rest.to_ascii_lowercase().replace("__", "."));
+        let value = parse_value(&key, &text);
+        let key = renamer.rename_key(&key, &value, &name)?;
         if let Err(error) = check_key(&key, &name) {
             unknown.push((name, key, error));
             continue;
         }
-        set(&mut merged, &key, parse_value(&key, &text))?;
+        set(&mut merged, &key, value)?;
         origins.insert(key, Origin::Environment(name));
     }
+    renamer.begin_layer();
     for (key, value) in flags {
-        let key = whole_key(key.clone());
+        let key = renamer.rename_key(&whole_key(key.clone()), value, "the command line")?;
         check_key(&key, "the command line")?;
         set(&mut merged, &key, value.clone())?;
         origins.insert(key, Origin::Flag);
@@ -105,7 +109,7 @@ pub fn load(
     let config = NodeConfig::deserialize(merged)
         .map_err(|e| invalid(format!("the configuration cannot be read: {}", e.to_string().trim())))?;
     config.validate()?;
-    Ok(Loaded { config, origins, warnings })
+    Ok(Loaded { config, origins, warnings, deprecations: renamer.warnings })
 }
 
 fn whole_key(key: String) -> String {
@@ -130,13 +134,15 @@ fn refers_to(value: &Value, variable: &str) -> bool {
 }
 
 fn is_in_section(key: &str) -> bool {
-    key.find('.').is_some_and(|dot| known_keys().keys().any(|known| known.starts_with(&key[..=dot])))
+    let known = known_keys();
+    let mut keys = known.keys().map(String::as_str).chain(deprecated::list_keys());
+    key.find('.').is_some_and(|dot| keys.any(|known| known.starts_with(&key[..=dot])))
 }
 
 /// Parses the text of a variable or flag as a TOML value. Plain words become strings, and so does `7` for a key that
 /// takes a string.
 pub fn parse_value(key: &str, text: &str) -> Value {
-    let takes_string = key.starts_with("labels.") || known_keys().get(key).is_some_and(Value::is_str);
+    let takes_string = key.starts_with("labels.") || known_keys().get(resolve_key(key)).is_some_and(Value::is_str);
     let parsed: Option<Table> = format!("v = {text}").parse().ok();
     let parsed = parsed.and_then(|mut t| t.remove("v")).filter(|value| value.is_str() || !takes_string);
     parsed.unwrap_or_else(|| Value::String(text.to_owned()))
@@ -199,8 +205,8 @@ fn check_key(key: &str, origin: &str) -> Result<()> {
     if in_map || known.contains_key(key) {
         return Ok(());
     }
-    let hint =
-        nearest(key, known.keys().map(String::as_str)).map(|k| format!("; did you mean `{k}`?")).unwrap_or_default();
+    let meant = nearest(key, known.keys().map(String::as_str).chain(deprecated::list_keys()));
+    let hint = meant.map(resolve_key).map(|k| format!("; did you mean `{k}`?")).unwrap_or_default();
     Err(invalid(format!("`{key}` (from {origin}) is not a configuration key{hint}")))
 }
 

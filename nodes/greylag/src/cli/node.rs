@@ -142,6 +142,9 @@ pub async fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
     for warning in &loaded.warnings {
         eprintln!("greylag: ignoring a variable: {warning}");
     }
+    for warning in &loaded.deprecations {
+        eprintln!("greylag: warning: {warning}");
+    }
     if args.explain {
         for (key, origin) in &loaded.origins {
             println!("{key}  {origin:?}");
