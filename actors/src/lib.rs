@@ -6,6 +6,7 @@ pub mod audit;
 mod cluster_test;
 pub mod context;
 pub mod coordinator;
+mod deprecated;
 pub mod disclosure;
 pub mod edge;
 pub mod events;

@@ -9,7 +9,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use greylag_protocol::{ErrorCode, messages::control::BoundRow};
-use metrics::{Counter, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use metrics::{Counter, Label, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use parking_lot::Mutex;
 
 const STATEMENTS: &str = "greylag_statements_total";
@@ -51,7 +51,7 @@ use Kind::{Counter as Sum, Gauge, Histogram};
 
 /// All metrics.
 pub const METRICS: [Metric; 14] = [
-    metric(STATEMENTS, Sum, &["gateway", "outcome", "code"], "finished statements"),
+    metric(STATEMENTS, Sum, &["gateway", "outcome", "code", "door"], "finished statements; `door` is deprecated"),
     metric(STEP, Histogram, &["step"], "time a statement spent in each step"),
     metric(ROWS, Sum, &[], "rows returned to clients"),
     metric(BYTES, Sum, &[], "bytes of the rows returned to clients, as batches in memory"),
@@ -113,7 +113,13 @@ impl Outcome {
 /// Counts a finished statement; `code` is set if it failed.
 pub fn statement(gateway: &str, outcome: Outcome, code: Option<ErrorCode>) {
     let code = code.map(|code| code.to_string()).unwrap_or_default();
-    counter!(STATEMENTS, "gateway" => gateway.to_owned(), "outcome" => outcome.as_str(), "code" => code).increment(1);
+    let mut labels = vec![
+        Label::new("gateway", gateway.to_owned()),
+        Label::new("outcome", outcome.as_str()),
+        Label::new("code", code),
+    ];
+    crate::deprecated::add_labels(STATEMENTS, &mut labels);
+    counter!(STATEMENTS, labels).increment(1);
 }
 
 /// Records the time a statement spent in a step.
@@ -304,7 +310,7 @@ mod tests {
             assert!(metric.labels.iter().all(|label| shown.contains(&format!("{label}=\""))), "{shown}");
         }
         for line in [
-            r#"greylag_statements_total{gateway="flight",outcome="failed",code="GL5007"} 1"#,
+            r#"greylag_statements_total{gateway="flight",outcome="failed",code="GL5007",door="flight"} 1"#,
             "greylag_returned_bytes_total 4096",
             r#"greylag_subquery_attempts_total{source="orders",rule="R3",outcome="done"} 1"#,
             r#"greylag_decisions_total{verdict="permit",cached="no"} 1"#,

@@ -57,7 +57,6 @@ type Beside = Result<Arc<Coordinator>>;
 
 /// Runs one call and records it in the audit log.
 pub async fn run(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call: AdminCall) -> Result<AdminReply> {
-    let call = call.replace_deprecated();
     let subject = recorded::subject(&call);
     if recorded::only_reads(&call) {
         let before = ctx.mesh.state().epoch;
@@ -120,6 +119,7 @@ async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, c
 /// Otherwise a policy could be accepted although a tag that it conflicts with was set on another node a moment ago.
 async fn govern(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call: AdminCall) -> Result<AdminReply> {
     ctx.mesh.catch_up().await?;
+    let call = crate::deprecated::replace_call(&ctx.mesh.state(), call)?;
     match call {
         AdminCall::PutResource { resource, expect_version } => {
             resources::put(ctx, coordinator, session, resource, expect_version).await

@@ -31,6 +31,8 @@ pub(super) fn only_reads(call: &AdminCall) -> bool {
         | AdminCall::DescribeMesh
         | AdminCall::DescribeLevels
         | AdminCall::HeldRoles { .. } => true,
+        #[allow(deprecated, reason = "recorded like `CheckResource`")]
+        AdminCall::CheckPolicy { .. } => true,
         _ => false,
     }
 }

@@ -1,9 +1,9 @@
 //! Names, columns and types of the system tables, and a builder that fills a batch row by row.
 //!
 //! INVARIANT: a row has exactly the columns that its table declares, in the same order and with the same types, or the
-//! result is GL9001.
+//! result is GL9001. Rows leave out deprecated columns, which repeat others.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::{
     array::{
@@ -12,6 +12,8 @@ use arrow::{
     datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit},
 };
 use greylag_protocol::{MeshError, Result};
+
+use crate::deprecated::resolve_column;
 
 /// Type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +53,7 @@ const NODES: &[Column] = &[
     ("level_min", Small, true),
     ("level_max", Small, true),
     ("mesh_level", Small, false),
+    ("door", Text, true),
 ];
 const ROLES: &[Column] = &[
     ("role", Text, false),
@@ -145,6 +148,8 @@ const QUERIES: &[Column] = &[
     ("restarts", Small, false),
     ("error", Text, true),
     ("own", Flag, false),
+    ("door", Text, false),
+    ("healing_us", Count, true),
 ];
 const SUBQUERIES: &[Column] = &[
     ("query", Text, false),
@@ -294,6 +299,7 @@ const AUDIT: &[Column] = &[
     ("outcome", Text, true),
     ("code", Text, true),
     ("claimed", Text, false),
+    ("door", Text, false),
 ];
 const DECISIONS: &[Column] = &[
     ("node", Text, false),
@@ -456,14 +462,16 @@ impl Builder {
 pub fn batch(name: &str, rows: impl IntoIterator<Item = Vec<Cell>>) -> Result<RecordBatch> {
     let broken = || MeshError::internal(format!("a row of `system.{name}` does not fit its columns"));
     let (_, columns) = TABLES.iter().find(|(table, _)| *table == name).ok_or_else(broken)?;
-    let mut builders: Vec<Builder> = columns.iter().map(|(_, kind, _)| Builder::new(*kind)).collect();
+    let filled = || columns.iter().filter(|(column, ..)| resolve_column(name, column) == *column);
+    let mut builders: Vec<Builder> = filled().map(|(_, kind, _)| Builder::new(*kind)).collect();
     for row in rows {
         let fits = row.len() == builders.len() && builders.iter_mut().zip(row).all(|(b, cell)| b.append(cell));
         if !fits {
             return Err(broken());
         }
     }
-    let arrays = builders.into_iter().map(Builder::finish).collect();
+    let built: BTreeMap<_, _> = filled().zip(builders).map(|((column, ..), b)| (*column, b.finish())).collect();
+    let arrays = columns.iter().filter_map(|(column, ..)| built.get(resolve_column(name, column)).cloned()).collect();
     RecordBatch::try_new(schema(columns), arrays).map_err(|_| broken())
 }
 
@@ -475,8 +483,9 @@ mod tests {
 
     #[test]
     fn each_step_has_its_column_in_order() {
+        let current = QUERIES.iter().filter(|(name, ..)| resolve_column("queries", name) == *name);
         let columns: Vec<String> =
-            QUERIES.iter().filter_map(|(name, ..)| name.strip_suffix("_us")).map(str::to_owned).collect();
+            current.filter_map(|(name, ..)| name.strip_suffix("_us")).map(str::to_owned).collect();
         assert_eq!(columns, Step::ALL.iter().map(|step| step.name().to_owned()).collect::<Vec<_>>());
     }
 }

@@ -18,7 +18,10 @@ use greylag_protocol::{
 };
 use sha2::{Digest, Sha256};
 
-use super::pattern::{NamePattern, TablePattern};
+use super::{
+    deprecated::list_names,
+    pattern::{NamePattern, TablePattern},
+};
 
 /// The Cedar types that columns can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -143,6 +146,9 @@ impl TableFacts {
     pub fn new<'a>(name: TableName, fields: impl Iterator<Item = &'a Field>, tags: &[Tagging]) -> Self {
         let tags: Vec<&Tagging> = tags.iter().filter(|t| t.tables.matches(&name)).collect();
         let on_table = tags.iter().filter(|t| t.columns.is_none()).map(|t| t.tag.clone()).collect();
+        let covers = |pattern: &NamePattern, field: &Field| {
+            list_names(&name, field.name(), pattern.as_str()).any(|column| pattern.matches(column))
+        };
         let columns = fields
             .map(|field| ColumnFacts {
                 name: field.name().clone(),
@@ -152,7 +158,7 @@ impl TableFacts {
                 type_name: find_narrow_type(field).as_ref().unwrap_or(field.data_type()).to_string(),
                 tags: tags
                     .iter()
-                    .filter(|t| t.columns.as_ref().is_some_and(|c| c.matches(field.name())))
+                    .filter(|t| t.columns.as_ref().is_some_and(|c| covers(c, field)))
                     .map(|t| t.tag.clone())
                     .collect(),
             })

@@ -13,6 +13,7 @@ use greylag_protocol::{
 
 use super::{
     condition::{Shared, and, not, or},
+    deprecated::list_names,
     engine::{PolicyDecision, PolicyEngine, Question, ReferencedTable, TableEvaluations},
     evaluation::{Evaluation, Outcome},
     mask,
@@ -201,7 +202,9 @@ fn masks(counted: &Counted<'_>, referenced: Option<&ReferencedTable>, found: &Ta
         found.rules.facts.columns.iter().filter(|c| requested.is_none_or(|requested| requested.contains(&c.name)))
     {
         let of_column = found.columns.get(&column.name).map(|f| counted.of(f)).into_iter().flatten();
-        let of_rows = counted.of(&found.rows).filter(|(policy, _)| policy.names_column(&column.name));
+        let of_rows = counted.of(&found.rows).filter(|(policy, _)| {
+            list_names(&found.rules.facts.name, &column.name, &policy.text).any(|name| policy.names_column(name))
+        });
         let mut requested: Vec<(Mask, Shared, &str)> = of_column
             .chain(of_rows)
             .filter(|(_, outcome)| outcome.may_hold())

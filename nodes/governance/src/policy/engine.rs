@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use super::{
     catalog::{Catalog, TableFacts},
     decision,
+    deprecated::find_other_name,
     evaluation::{Evaluation, Requester, Resource, find},
     request_context::{self, RequestContext},
     stored::Policy,
@@ -311,7 +312,17 @@ impl PolicyEngine {
         let requested =
             rules.facts.columns.iter().filter(|c| columns.is_none_or(|requested| requested.contains(&c.name)));
         for (column, target) in requested.filter_map(|c| Some((c, of_columns?))) {
-            let found = find(target, Some(&column.name))?;
+            let mut found = find(target, Some(&column.name))?;
+            if let Some(other) = find_other_name(&rules.facts.name, &column.name) {
+                for new in find(target, Some(other.name))? {
+                    let is_meant = self.policies.get(new.policy).is_some_and(|policy| other.is_meant_by(&policy.text));
+                    if is_meant
+                        && !found.iter().any(|old| old.policy == new.policy && new.outcome.repeats(&old.outcome))
+                    {
+                        found.push(new);
+                    }
+                }
+            }
             if !found.is_empty() {
                 by_column.insert(column.name.clone(), found);
             }

@@ -45,6 +45,7 @@ mod cache;
 mod catalog;
 mod condition;
 mod decision;
+mod deprecated;
 mod engine;
 mod evaluation;
 pub mod mask;
