@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 
 use arrow::datatypes::{Schema, SchemaRef};
 use arrow_flight::{
-    Action, CancelFlightInfoRequest, CancelFlightInfoResult, CancelStatus, Empty, FlightDescriptor, FlightInfo,
-    PollInfo, SchemaResult, Ticket,
+    Action, CancelFlightInfoRequest, CancelFlightInfoResult, CancelStatus, Empty, FlightData, FlightDescriptor,
+    FlightInfo, PollInfo, SchemaAsIpc, SchemaResult, Ticket,
     decode::{DecodedPayload, FlightDataDecoder, FlightRecordBatchStream},
     error::FlightError,
     flight_service_client::FlightServiceClient,
@@ -15,8 +15,8 @@ use arrow_flight::{
 use futures::{StreamExt, TryStreamExt};
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
-    resume::ResumePoint,
     statement::{AdminCall, AdminReply, BatchStream, Delivery, SessionOptions},
+    wire::skip_unknown_fields,
 };
 use parking_lot::Mutex;
 use prost::Message;
@@ -28,11 +28,12 @@ use tonic::{
 
 use crate::{
     address::GatewayAddress,
+    deprecated::{explain_unknown_call, needs_ticket},
     status::{CODE, from_status},
     tls::{ClientTls, with_causes},
     wire::{
-        ADMIN_ACTION, BATCH_ROWS_HEADER, CANCEL_ACTION, DELIVERY_HEADER, GATEWAYS_HEADER, MESSAGE_BYTES_MAX,
-        QUERY_HEADER, REQUEST_BYTES_MAX, RESUMABLE_HEADER, RESUME_HEADER, TIMEOUT_HEADER,
+        ADMIN_ACTION, BATCH_ROWS_HEADER, CANCEL_ACTION, CLIENT_HEADER, DELIVERY_HEADER, GATEWAYS_HEADER,
+        MESSAGE_BYTES_MAX, QUERY_HEADER, REQUEST_BYTES_MAX, RESUMABLE_HEADER, RESUME_HEADER, TIMEOUT_HEADER,
     },
 };
 
@@ -138,6 +139,7 @@ impl Client {
             .max_encoding_message_size(REQUEST_BYTES_MAX)
             .max_decoding_message_size(MESSAGE_BYTES_MAX + (64 << 10));
         let mut client = Self { service, headers: MetadataMap::new(), cookies };
+        client.set_header(CLIENT_HEADER, env!("CARGO_PKG_VERSION"))?;
         if let Some(token) = &access.token {
             client.set_header("authorization", &format!("Bearer {token}"))?;
         }
@@ -190,7 +192,10 @@ impl Client {
 
     /// Plans a statement without running it, and returns the info needed to fetch its result.
     pub async fn flight_info(&self, sql: &str) -> Result<FlightInfo> {
-        let descriptor = self.request(statement(sql));
+        self.request_info(self.request(statement(sql))).await
+    }
+
+    async fn request_info(&self, descriptor: Request<FlightDescriptor>) -> Result<FlightInfo> {
         let response = self.service.clone().get_flight_info(descriptor).await.map_err(mesh_error)?;
         self.cookies.keep(response.metadata());
         Ok(response.into_inner())
@@ -240,7 +245,7 @@ impl Client {
     /// Runs a statement and streams its rows with back-pressure.
     pub async fn query(&self, sql: &str) -> Result<Answer> {
         let Redeemed { query, mut messages, .. } =
-            self.redeem(&statement_ticket(sql), ResumePoint::default(), self.cookies.held()).await?;
+            self.redeem(&statement_ticket(sql), None, self.cookies.held()).await?;
         let first = messages.next().await.transpose().map_err(flight_error)?;
         let Some(DecodedPayload::Schema(schema)) = first.map(|message| message.payload) else {
             return Err(no_schema());
@@ -252,8 +257,7 @@ impl Client {
     /// Fetches the result of a flight info.
     pub async fn fetch(&self, info: &FlightInfo) -> Result<Answer> {
         let Some(ticket) = ticket_of(info) else { return Answer::empty(info) };
-        let Redeemed { query, messages, .. } =
-            self.redeem(&ticket, ResumePoint::default(), self.cookies.held()).await?;
+        let Redeemed { query, messages, .. } = self.redeem(&ticket, None, self.cookies.held()).await?;
         let batches = FlightRecordBatchStream::new(messages).map_err(flight_error).boxed();
         Ok(Answer { query, schema: schema_of(info)?, batches })
     }
@@ -262,13 +266,42 @@ impl Client {
     pub(crate) async fn redeem(
         &self,
         ticket: &Ticket,
-        resume: ResumePoint,
+        resume: Option<AsciiMetadataValue>,
+        cookie: Option<AsciiMetadataValue>,
+    ) -> Result<Redeemed> {
+        match self.open_result(ticket, resume.clone(), cookie.clone()).await {
+            Err(error) if needs_ticket(&error) => self.plan_and_open_result(ticket, resume, cookie).await,
+            redeemed => redeemed,
+        }
+    }
+
+    /// Runs a statement in two calls, as plain Flight SQL does.
+    async fn plan_and_open_result(
+        &self,
+        statement: &Ticket,
+        resume: Option<AsciiMetadataValue>,
+        cookie: Option<AsciiMetadataValue>,
+    ) -> Result<Redeemed> {
+        let request = self.request_of(FlightDescriptor::new_cmd(statement.ticket.clone()), cookie.clone());
+        let info = self.request_info(request).await?;
+        let Some(ticket) = ticket_of(&info) else {
+            let schema = FlightData::from(SchemaAsIpc::new(&*schema_of(&info)?, &Default::default()));
+            let messages = FlightDataDecoder::new(futures::stream::iter([Ok(schema)]));
+            return Ok(Redeemed { query: None, gateways: String::new(), messages });
+        };
+        let locations = info.endpoint.iter().flat_map(|endpoint| &endpoint.location);
+        let gateways = locations.map(|location| location.uri.as_str()).collect::<Vec<_>>().join(" ");
+        Ok(Redeemed { gateways, ..self.open_result(&ticket, resume, cookie).await? })
+    }
+
+    async fn open_result(
+        &self,
+        ticket: &Ticket,
+        resume: Option<AsciiMetadataValue>,
         cookie: Option<AsciiMetadataValue>,
     ) -> Result<Redeemed> {
         let mut request = self.request_of(ticket.clone(), cookie);
-        if !resume.is_empty() {
-            let resume = AsciiMetadataValue::try_from(resume.to_string());
-            let resume = resume.map_err(|_| MeshError::internal("the resume point is not plain text"))?;
+        if let Some(resume) = resume {
             request.metadata_mut().insert(RESUME_HEADER, resume);
         }
         let response = self.service.clone().do_get(request).await.map_err(mesh_error)?;
@@ -280,10 +313,11 @@ impl Client {
         Ok(Redeemed { query, gateways, messages })
     }
 
+    /// GL4009 if the node is too old to know the call.
     pub async fn admin(&self, call: &AdminCall) -> Result<AdminReply> {
         let body = serde_json::to_vec(call)
             .map_err(|e| MeshError::internal(format!("the call cannot be encoded as JSON: {e}")))?;
-        self.json_action(ADMIN_ACTION, body).await
+        self.json_action(ADMIN_ACTION, body).await.map_err(explain_unknown_call)
     }
 
     /// Cancels a query of this principal. False if no such query runs at this gateway's node.
@@ -296,8 +330,9 @@ impl Client {
         let mut answers = self.service.clone().do_action(action).await.map_err(mesh_error)?.into_inner();
         let answer = answers.message().await.map_err(mesh_error)?;
         let answer = answer.ok_or_else(|| MeshError::internal(format!("no reply to action `{name}`")))?;
-        serde_json::from_slice(&answer.body).map_err(|e| {
-            MeshError::new(ErrorCode::ProtocolVersion, format!("the reply to `{name}` cannot be read: {e}"))
+        skip_unknown_fields(|| serde_json::from_slice(&answer.body)).map_err(|e| {
+            let message = format!("the reply to `{name}` cannot be read, so the node has another release: {e}");
+            MeshError::new(ErrorCode::ProtocolVersion, message)
         })
     }
 }

@@ -29,7 +29,6 @@ use arrow_flight::{
 use futures::{StreamExt, stream};
 use greylag_protocol::{
     Backoff, ErrorCode, MeshError, QueryId, Result,
-    resume::ResumePoint,
     statement::{AdminCall, AdminReply, SessionOptions},
 };
 use parking_lot::Mutex;
@@ -53,6 +52,8 @@ const LATE_MAX: Duration = Duration::from_secs(1);
 const SERVERS_LOST_MAX: u32 = 2;
 /// Pauses after all gateways have been tried.
 const PAUSE: Backoff = Backoff { min: Duration::from_millis(50), max: Duration::from_millis(800) };
+/// Longest resume point, bytes: it goes back in a header.
+const RESUME_BYTES_MAX: usize = 1 << 10;
 /// Maximum number of remembered gateways.
 const GATEWAYS_MAX: usize = 64;
 
@@ -338,8 +339,8 @@ struct Reading {
     /// Whether the gateway sends resume points. If not, rows are returned as they arrive and a lost connection ends the
     /// result.
     reported: bool,
-    /// Covers the rows that have been returned or are ready.
-    has: ResumePoint,
+    /// Covers the rows that have been returned or are ready. It is not parsed: its form is up to the gateways.
+    has: Option<AsciiMetadataValue>,
     /// Parts of a batch that is not complete yet.
     parts: Vec<RecordBatch>,
     ready: std::collections::VecDeque<RecordBatch>,
@@ -357,7 +358,7 @@ impl Reading {
             schema,
             messages: None,
             reported: false,
-            has: ResumePoint::default(),
+            has: None,
             parts: Vec::new(),
             ready: Default::default(),
             ended: false,
@@ -367,8 +368,8 @@ impl Reading {
 
     /// Redeems the ticket at the first gateway that can continue.
     async fn open(&mut self, mut search: Search) -> Result<Option<QueryId>> {
-        let (ticket, has, cookie) = (&self.ticket, self.has, &self.cookie);
-        let redeem = |client: Client| async move { client.redeem(ticket, has, cookie.clone()).await };
+        let (ticket, has, cookie) = (&self.ticket, &self.has, &self.cookie);
+        let redeem = |client: Client| async move { client.redeem(ticket, has.clone(), cookie.clone()).await };
         let Redeemed { query, gateways, messages } = search.ask(&self.shared, redeem).await?;
         if self.shared.options.resumable {
             self.shared.learn(gateways.split_ascii_whitespace());
@@ -429,8 +430,9 @@ impl Reading {
             DecodedPayload::None => {}
         }
         if self.reported && !progress.is_empty() {
-            let text = std::str::from_utf8(progress).unwrap_or_default();
-            self.has = text.parse()?;
+            let point = AsciiMetadataValue::try_from(progress).ok().filter(|_| progress.len() <= RESUME_BYTES_MAX);
+            let wrong = || MeshError::new(ErrorCode::MalformedFrame, "a resume point must be a short text");
+            self.has = Some(point.ok_or_else(wrong)?);
         }
         if !self.reported || !progress.is_empty() {
             self.ready.extend(self.parts.drain(..));

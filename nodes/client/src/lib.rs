@@ -6,6 +6,7 @@
 
 mod address;
 mod client;
+mod deprecated;
 mod failover;
 mod job_handle;
 pub mod pem;

@@ -69,12 +69,18 @@ pub fn from_status(status: &Status) -> MeshError {
     let headers = status.metadata();
     let text = |name: &str| headers.get(name).and_then(|v| v.to_str().ok());
     let number = text(CODE).and_then(|code| code.strip_prefix("GL")).and_then(|digits| digits.parse().ok());
-    let Some(code) = number.and_then(ErrorCode::from_number) else {
+    let Some(number) = number else {
         // A gateway that cancels a call sends its own code, so this stream was interrupted.
         let broken = status.code() == Code::Cancelled;
         let error = foreign(status);
         return if broken { MeshError { code: ErrorCode::PeerUnreachable, ..error } } else { error };
     };
+    let class = match (text(RETRYABLE), status.code()) {
+        (Some("true"), Code::ResourceExhausted) => ErrorClass::Overload,
+        (Some("true"), _) => ErrorClass::Transient,
+        _ => ErrorClass::Permanent,
+    };
+    let code = ErrorCode::from_number(number).unwrap_or(ErrorCode::Unknown { number, class });
     let mut error = MeshError::new(code, "");
     error.source = text(SOURCE).and_then(|name| SourceName::new(name).ok());
     error.node = text(NODE).and_then(|node| node.parse().ok()).map(NodeId);
@@ -119,7 +125,9 @@ mod tests {
 
     #[test]
     fn every_error_survives_the_trip() {
-        for code in ErrorCode::ALL {
+        let classes = [ErrorClass::Transient, ErrorClass::Overload, ErrorClass::Permanent];
+        let later = classes.map(|class| ErrorCode::Unknown { number: 8999, class });
+        for code in ErrorCode::ALL.iter().chain(&later) {
             let plain = MeshError::new(*code, "something went wrong: `gås`");
             let source = plain.clone().of_source(SourceName::new("orders").unwrap());
             for error in [plain.clone().at_node(NodeId(4)), source.clone(), source.at_node(NodeId(7)), plain] {

@@ -1,5 +1,7 @@
 //! Names and sizes that gateways and clients agree on beyond Flight SQL: headers, actions and message limits.
 
+/// Request header of this library: its version.
+pub const CLIENT_HEADER: &str = "greylag-client";
 /// Response header of a running statement: its `QueryId`.
 pub const QUERY_HEADER: &str = "greylag-query";
 /// Request header of a call that fetches a result: the resume point from the last message received.

@@ -6,6 +6,7 @@ pub mod bearer;
 mod client_types;
 mod clock;
 mod csv;
+mod deprecated;
 pub mod flight;
 pub mod front;
 pub mod http;

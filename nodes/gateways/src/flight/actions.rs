@@ -19,14 +19,17 @@ use greylag_protocol::{
     statement::{AdminCall, Session},
 };
 use prost::Message;
-use tonic::{Response, Status, metadata::MetadataValue};
+use tonic::{
+    Response, Status,
+    metadata::{MetadataMap, MetadataValue},
+};
 
 use super::{
     gateway::Gateway,
     headers,
     ticket::{Purpose, Ticket},
 };
-use crate::{clock::now_unix_ms, session};
+use crate::{clock::now_unix_ms, deprecated::first_client, session};
 
 pub(super) const CANCEL_FLIGHT_INFO: &str = "CancelFlightInfo";
 
@@ -45,9 +48,14 @@ pub(super) fn listed() -> Vec<ActionType> {
     .into()
 }
 
-pub(super) async fn run(gateway: &Gateway, session: &Session, action: Action) -> Result<Answers> {
+pub(super) async fn run(
+    gateway: &Gateway,
+    session: &Session,
+    action: &Action,
+    metadata: &MetadataMap,
+) -> Result<Answers> {
     match action.r#type.as_str() {
-        ADMIN_ACTION => admin(gateway, session, &action.body).await,
+        ADMIN_ACTION => admin(gateway, session, &action.body, metadata).await,
         CANCEL_ACTION => {
             let text = std::str::from_utf8(&action.body).unwrap_or_default();
             let query: QueryId = text.parse().map_err(|_| unreadable(CANCEL_ACTION, "a query's id"))?;
@@ -71,11 +79,20 @@ pub(super) async fn run(gateway: &Gateway, session: &Session, action: Action) ->
     }
 }
 
-async fn admin(gateway: &Gateway, session: &Session, body: &[u8]) -> Result<Answers> {
+async fn admin(gateway: &Gateway, session: &Session, body: &[u8], metadata: &MetadataMap) -> Result<Answers> {
     let call: AdminCall = serde_json::from_slice(body).map_err(|e| {
-        MeshError::new(ErrorCode::InvalidResource, format!("the body of `{ADMIN_ACTION}` cannot be read: {e}"))
+        // Clients recognise an older node by the beginning of this message.
+        let is_unknown = e.to_string().starts_with("unknown ");
+        let cause = if is_unknown { "; if the name is right, this node is older than the client" } else { "" };
+        MeshError::new(ErrorCode::InvalidResource, format!("the body of `{ADMIN_ACTION}` cannot be read: {e}{cause}"))
     })?;
-    json(&gateway.service.admin(session, call).await?)
+    let reply = gateway.service.admin(session, call).await?;
+    if first_client::is_caller(metadata)
+        && let Some(reshaped) = first_client::reshape_reply(&reply)
+    {
+        return json(&reshaped);
+    }
+    json(&reply)
 }
 
 /// Cancels all statements running on these tickets. Every ticket must belong to the caller.

@@ -424,7 +424,7 @@ impl FlightSqlService for Gateway {
         request: Request<Action>,
     ) -> Answer<Response<<Self as FlightService>::DoActionStream>> {
         let session = session(&request)?;
-        or_status(actions::run(self, &session, request.into_inner()).await)
+        or_status(actions::run(self, &session, request.get_ref(), request.metadata()).await)
     }
 
     async fn list_custom_actions(&self) -> Option<Vec<Result<ActionType, Status>>> {

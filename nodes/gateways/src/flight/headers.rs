@@ -11,7 +11,10 @@ use greylag_protocol::{
 use tonic::metadata::MetadataMap;
 
 use super::ticket::{Purpose, Sealer, Ticket};
-use crate::session::{cookie, header_text, with_headers};
+use crate::{
+    deprecated::first_client,
+    session::{cookie, header_text, with_headers},
+};
 
 /// Name of the session cookie.
 pub const COOKIE: &str = "greylag_session";
@@ -36,14 +39,16 @@ pub(super) fn options_of(
 /// The resume point, if the client already has part of the result.
 pub(super) fn resume(headers: &MetadataMap) -> Result<ResumePoint> {
     match header_text(headers.as_ref(), RESUME_HEADER)? {
-        Some(text) => text.parse().map_err(|_| invalid(format!("header `{RESUME_HEADER}` cannot be read"))),
+        Some(text) => first_client::trim_resume_point(text)?
+            .parse()
+            .map_err(|_| invalid(format!("header `{RESUME_HEADER}` cannot be read"))),
         None => Ok(ResumePoint::default()),
     }
 }
 
 /// Whether the client supports failover to other servers.
 pub(super) fn follows(headers: &MetadataMap) -> bool {
-    headers.get(FAILOVER_HEADER).is_some_and(|value| value == "true")
+    headers.get(FAILOVER_HEADER).is_some_and(|value| value == "true") || first_client::is_caller(headers)
 }
 
 fn invalid(message: impl Into<String>) -> MeshError {

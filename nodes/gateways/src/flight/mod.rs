@@ -28,12 +28,13 @@ pub mod ticket;
 use std::{sync::Arc, time::Duration};
 
 use arrow_flight::flight_service_server::FlightServiceServer;
-use greylag_client::wire::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX};
+use greylag_client::wire;
 use greylag_protocol::{MeshError, Result};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
+pub use crate::deprecated::paths::flight::*;
 pub use gateway::Gateways;
 pub use headers::COOKIE;
 pub use jobs::POLL_WAIT_MAX;
@@ -82,8 +83,8 @@ pub async fn serve(listener: TcpListener, parts: GatewayParts, closing: Cancella
     let authenticator = parts.front.authenticator.clone();
     let own = parts.advertised.clone().unwrap_or_else(|| address.to_string());
     let front = FlightServiceServer::new(sessions::Sessions::new(parts, own, closing.clone()))
-        .max_decoding_message_size(REQUEST_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX + (64 << 10));
+        .max_decoding_message_size(wire::REQUEST_BYTES_MAX)
+        .max_encoding_message_size(wire::MESSAGE_BYTES_MAX + (64 << 10));
     let server = Server::builder()
         .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
         .initial_stream_window_size(CALL_WINDOW_BYTES)

@@ -9,7 +9,7 @@ use arrow_flight::{
     Action, Criteria, Empty, FlightData, FlightDescriptor, FlightInfo, HandshakeRequest, HandshakeResponse, PollInfo,
     SchemaResult, Ticket, flight_service_server::FlightService,
 };
-use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use greylag_client::status::{normal, to_status};
 use greylag_protocol::{ErrorCode, MeshError, principal::Principal, statement::Session};
 use tokio_util::sync::CancellationToken;
@@ -21,6 +21,7 @@ use tonic::{
 use super::{GatewayParts, authenticate::authorization, gateway::Gateway, headers, needs, ticket::Sealer};
 use crate::{
     clock::now_unix_ms,
+    deprecated::first_client,
     front::{session, shutting_down},
     identity::{Need, secret},
     listener::Client,
@@ -132,7 +133,10 @@ impl FlightService for Sessions {
     async fn do_get(&self, request: Request<Ticket>) -> Result<Response<Self::DoGetStream>, Status> {
         let need = needs::of_ticket(request.get_ref());
         let request = self.admit(request, need)?;
-        self.until_closing(FlightService::do_get(&self.gateway, request)).await
+        let pads = first_client::is_caller(request.metadata());
+        let response = self.until_closing(FlightService::do_get(&self.gateway, request)).await?;
+        Ok(response
+            .map(|messages| if pads { messages.map_ok(first_client::pad_resume_point).boxed() } else { messages }))
     }
 
     async fn do_put(&self, request: Request<Streaming<FlightData>>) -> Result<Response<Self::DoPutStream>, Status> {

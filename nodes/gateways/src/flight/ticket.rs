@@ -15,6 +15,8 @@ use ring::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::deprecated::tickets::unseal_ticket;
+
 /// Maximum length of an encoded ticket, bytes. It contains the statement and its parameters.
 pub const TICKET_BYTES_MAX: usize = 6 << 20;
 
@@ -142,12 +144,7 @@ impl Ticket {
         purposes: &[Purpose],
         caller: &Principal,
     ) -> Result<Self> {
-        let sealed: Sealed = wire::decode(bytes, TICKET_BYTES_MAX).map_err(|_| refused("it cannot be read"))?;
-        if !sealer.is_genuine(&sealed.payload, &sealed.seal) {
-            return Err(refused("its seal is not valid here"));
-        }
-        let ticket: Self =
-            wire::decode(&sealed.payload, TICKET_BYTES_MAX).map_err(|_| refused("it is from another version"))?;
+        let ticket = Self::unseal(sealer, bytes)?;
         if !purposes.contains(&ticket.purpose) {
             return Err(refused("it was issued for another purpose"));
         }
@@ -155,6 +152,17 @@ impl Ticket {
             return Err(refused("it belongs to another user"));
         }
         Ok(ticket)
+    }
+
+    fn unseal(sealer: &dyn Sealer, bytes: &[u8]) -> Result<Self> {
+        let Ok(sealed) = wire::decode::<Sealed>(bytes, TICKET_BYTES_MAX) else {
+            let why = "it cannot be read; if it is from before an upgrade, reconnect and send the statement again";
+            return unseal_ticket(sealer, bytes).ok_or_else(|| refused(why));
+        };
+        if !sealer.is_genuine(&sealed.payload, &sealed.seal) {
+            return Err(refused("its seal is not valid here"));
+        }
+        wire::decode(&sealed.payload, TICKET_BYTES_MAX).map_err(|_| refused("it is from another version"))
     }
 }
 

@@ -5,6 +5,8 @@
 
 mod server;
 
+#[allow(deprecated, reason = "its former path")]
+pub use crate::deprecated::paths::ClientTls;
 pub use server::{ServerTls, TlsFiles};
 
 use std::{path::Path, sync::Arc};
