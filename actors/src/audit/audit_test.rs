@@ -384,8 +384,8 @@ async fn room_is_bounded_and_off_keeps_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn what_was_under_way_when_a_process_died_is_told_by_the_next_one() {
-    let (shared, disk) = (Arc::new(Shared::default()), MemoryStorage::default());
     for mode in [AuditMode::Relaxed, AuditMode::Strict] {
+        let (shared, disk) = (Arc::new(Shared::default()), MemoryStorage::default());
         let config = AuditConfig { mode, ..AuditConfig::default() };
         let first = node(1, &shared, disk.clone(), config.clone()).await;
         let [deadly, harmless] = [1, 2].map(|n| Began { at_unix_ms: 7, facts: facts(n), cut: false });

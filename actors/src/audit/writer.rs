@@ -46,6 +46,7 @@ impl Audit {
         match opened {
             Ok(log) => {
                 self.reported.lock().opened(log.head());
+                self.load_recent(&log);
                 *chain = Some(log);
                 if let Err(error) = self.take_up() {
                     tracing::error!(%error, "the file of running statements cannot be read");
@@ -56,6 +57,20 @@ impl Audit {
                 self.queue.lock().failed(&error);
                 Err(error)
             }
+        }
+    }
+
+    /// Lets `system.audit` show the statements and changes from before this start.
+    fn load_recent(&self, log: &AuditLog) {
+        match log.read_recent(RECENT_RECORDS_MAX) {
+            Ok(mut records) => {
+                records.retain(|(_, record)| record.facts().is_some() || matches!(record, AuditRecord::Change(_)));
+                *self.recent.lock() = records
+                    .into_iter()
+                    .map(|(sequence, record)| Recorded { sequence, record: Arc::new(record) })
+                    .collect();
+            }
+            Err(error) => tracing::warn!(%error, "the latest audit records cannot be read"),
         }
     }
 

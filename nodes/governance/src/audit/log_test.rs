@@ -215,10 +215,10 @@ fn a_folder_of_somebody_else_or_of_another_time_is_told() {
     }
     open(&storage.copied(), Opening { known: Some(early), ..opening(1) }).unwrap();
 
-    let newer = String::from_utf8(storage.content(&names(&storage)[0]).unwrap()).unwrap();
+    let edited = String::from_utf8(storage.content(&names(&storage)[0]).unwrap()).unwrap();
     let copy = storage.copied();
-    copy.put(&names(&storage)[0], Some(newer.replace("\"format\":1", "\"format\":2").into_bytes()));
-    assert!(reported(opening(1), &copy).contains("format 2"));
+    copy.put(&names(&storage)[0], Some(edited.replace("\"format\":1", "\"format\":2").into_bytes()));
+    assert!(reported(opening(1), &copy).contains("its hash is wrong"));
 }
 
 #[test]

@@ -11,6 +11,7 @@
 //! INVARIANT: a record is acknowledged only when it is durable, and an acknowledged record is never taken back.
 
 mod cut;
+mod deprecated;
 #[cfg(test)]
 mod fixture;
 mod line;
@@ -24,6 +25,7 @@ mod running;
 mod segment;
 mod storage;
 pub mod verify;
+mod versions;
 
 pub use cut::{RECORD_BYTES_MAX, STATEMENT_BYTES_MAX};
 pub use line::{Chain, FORMAT, Line, RecordHash};
@@ -38,3 +40,4 @@ pub use record::{
 pub use running::Running;
 pub use segment::{Ending, Entries, Entry, segment_files};
 pub use storage::{AuditFiles, AuditStorage, Folder};
+pub use versions::{AnyRecord, find_later_format};

@@ -9,16 +9,20 @@
 //! counts as the decision to continue without the old one: the chain continues after the last known record, and every
 //! verification reports what is missing.
 
-use std::io::{self, Read};
+use std::{
+    collections::VecDeque,
+    io::{self, Read},
+};
 
 use greylag_protocol::{ErrorCode, MeshError, Result, state::AuditHead};
 
 use super::{
-    line::{Chain, FORMAT, RecordHash, is_beginning_of},
+    line::{Chain, RecordHash, is_beginning_of},
     log::{AuditLog, BATCH_RECORDS_MAX, Rotation, Segment, refused},
     record::{AuditRecord, OpenedRecord},
     segment::{Ending, Entries, segment_files},
     storage::AuditStorage,
+    versions::find_later_format,
 };
 
 /// What the node knows when it opens its chain.
@@ -61,10 +65,14 @@ fn wrong(file: &str, line: u64, what: &str) -> MeshError {
 }
 
 impl AuditLog {
-    /// Opens or creates the chain, and records that it was opened.
+    /// Opens or creates the chain, and records that it was opened. GL4009 if a file has a later format.
     pub fn open(storage: Box<dyn AuditStorage>, opening: Opening) -> Result<Self> {
         let mut log = Self::over(storage, opening.chain, opening.rotation);
         let names = segment_files(&*log.storage).map_err(|error| refused("list", "its folder", &error))?;
+        let later = find_later_format(&*log.storage, &names).map_err(|error| refused("read", "its folder", &error))?;
+        if let Some(message) = later {
+            return Err(MeshError::new(ErrorCode::ProtocolVersion, message));
+        }
         let (mut repaired_bytes, mut lost_upto) = (0, None);
         if names.is_empty() {
             if let Some(known) = opening.known {
@@ -81,6 +89,23 @@ impl AuditLog {
         let opened = OpenedRecord { at_unix_ms, mesh, node, release, repaired_bytes, lost_upto };
         log.append(at_unix_ms, vec![AuditRecord::Opened(opened)])?;
         Ok(log)
+    }
+
+    /// The known records among the last `count` lines, oldest first, with their sequences. Skips those with a wrong hash.
+    pub fn read_recent(&self, count: usize) -> io::Result<Vec<(u64, AuditRecord)>> {
+        let first = self.sequence.saturating_sub(count as u64) + 1;
+        let from = self.segments.iter().rposition(|segment| segment.first <= first).unwrap_or(0);
+        let mut entries = VecDeque::new();
+        for segment in &self.segments[from..] {
+            for entry in Entries::of(&*self.storage, &segment.name)? {
+                entries.push_back(entry?);
+                if entries.len() > count {
+                    entries.pop_front();
+                }
+            }
+        }
+        let lines = entries.iter().filter_map(|entry| entry.line().ok()).filter(|line| line.is_of(&self.chain));
+        Ok(lines.filter_map(|line| Some((line.sequence, serde_json::from_slice(line.record).ok()?))).collect())
     }
 
     /// Continues after the last record of these files. Returns what an incomplete write has left.
@@ -161,10 +186,6 @@ impl AuditLog {
         let Some(AuditRecord::Segment(whose)) = entry.record() else {
             return Err(wrong(name, 1, "it does not name its owner"));
         };
-        if whose.format > FORMAT {
-            let what = format!("it has format {}, but this release supports up to {FORMAT}", whose.format);
-            return Err(wrong(name, 1, &what));
-        }
         if (whose.mesh, whose.node) != (self.chain.mesh, self.chain.node) {
             let what = format!(
                 "it belongs to {} in mesh {}, but this is {} in mesh {}",

@@ -125,7 +125,7 @@ pub struct Who {
     /// `low`, `normal`, `high`, `critical`.
     pub priority: String,
     /// `agent_id`, `framework`, `request_id` and `priority` as the caller claims them, unverified.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(flatten, with = "super::deprecated::claimed")]
     pub claimed: BTreeMap<String, String>,
 }
 
@@ -152,6 +152,7 @@ impl Who {
 pub struct StatementFacts {
     pub query: QueryId,
     pub coordinator: NodeId,
+    #[serde(flatten, with = "super::deprecated::gateway")]
     pub gateway: String,
     /// The client's address, as the gateway sees it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -373,6 +374,7 @@ pub struct Began {
 pub struct ChangeRecord {
     pub at_unix_ms: u64,
     pub who: Who,
+    #[serde(flatten, with = "super::deprecated::gateway")]
     pub gateway: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<String>,

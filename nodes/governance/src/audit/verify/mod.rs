@@ -5,8 +5,8 @@
 //! collect what it says about others; compare each chain with what others say about it. Memory is bounded by the number
 //! of folders and by the constants below, not by the number of records.
 //!
-//! INVARIANT: an unchanged folder has no findings. If the confirmed part of a folder was changed, it has at least one,
-//! unless everything that confirms it was changed as well.
+//! INVARIANT: an unchanged folder has no findings. If the confirmed part of a folder was changed, it has at least one
+//! or is refused, unless everything that confirms it was changed as well.
 
 mod anchors;
 mod owner;
@@ -25,6 +25,7 @@ use super::{
     line::Chain,
     segment::{Entries, segment_files},
     storage::AuditFiles,
+    versions::find_later_format,
 };
 
 /// Most findings kept for each folder; the rest is counted.
@@ -133,6 +134,10 @@ pub struct ChainReport {
     /// Statements whose first row may have been sent and that have no end: at most [`UNENDED_MAX`] of them.
     pub unended: Vec<QueryId>,
     pub unended_count: u64,
+    /// Records with kinds, fields or values of a later release. Their hashes and positions are verified like all others.
+    pub later_records: u64,
+    /// Why this release cannot verify the folder: a file has a later format.
+    pub refused: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -148,7 +153,7 @@ pub struct Report {
 
 impl Report {
     pub fn is_clean(&self) -> bool {
-        self.findings.is_empty()
+        self.findings.is_empty() && self.chains.iter().all(|chain| chain.refused.is_none())
     }
 }
 
@@ -223,9 +228,12 @@ pub fn verify(copies: &[Copy<'_>], known: &Knowledge) -> io::Result<Report> {
         .collect();
     let mut anchors = Anchors::given(known, cases.iter().filter_map(|case| case.chain));
     for case in &mut cases {
-        by_itself(case, &mut anchors)?;
+        case.report.refused = find_later_format(case.copy.files, &case.segments)?;
+        if case.report.refused.is_none() {
+            by_itself(case, &mut anchors)?;
+        }
     }
-    for case in &mut cases {
+    for case in cases.iter_mut().filter(|case| case.report.refused.is_none()) {
         against_others(case, &anchors)?;
     }
     let here: Vec<Chain> = cases.iter().filter_map(|case| case.chain).collect();

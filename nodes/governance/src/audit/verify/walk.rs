@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use greylag_protocol::QueryId;
+use serde_json::Value;
 
 use super::{
     super::{
@@ -14,6 +15,7 @@ use super::{
         line::{Chain, Line, RecordHash, is_beginning_of},
         record::AuditRecord,
         segment::{Ending, Entry},
+        versions::{AnyRecord, describe_later_format},
     },
     ChainReport, Fault, Found, Place, UNENDED_MAX,
     anchors::Anchors,
@@ -217,20 +219,21 @@ impl<'a> Walk<'a> {
 
     /// Collects what a record says about its chain and about others. Its hash is correct.
     fn note(&mut self, line: &Line<'_>, place: &Place) {
-        let Ok(record) = serde_json::from_slice::<AuditRecord>(line.record) else {
-            let what = "its hash is correct, but this release does not know this kind of record".into();
+        let Some(record) = AnyRecord::parse(line.record) else {
+            let what = "its hash is correct, but it has no kind, or a field twice".into();
             self.found.add(Fault::Forged, place, line.sequence, line.sequence, what);
             return;
         };
-        let at = record.at_unix_ms();
+        self.report.later_records += u64::from(record.is_later());
+        let at = record.json["at_unix_ms"].as_u64().unwrap_or(self.report.last_unix_ms);
         if self.report.first == 0 || line.sequence < self.report.first {
             (self.report.first, self.report.first_unix_ms) = (line.sequence, at);
         }
         self.report.last_unix_ms = self.report.last_unix_ms.max(at);
-        match record {
+        let Some(known) = record.known else { return self.note_unknown(&record.json) };
+        match known {
             AuditRecord::Segment(r) if r.format > FORMAT => {
-                let what = format!("its file has format {}, but this release supports up to {FORMAT}", r.format);
-                self.found.add(Fault::Forged, place, line.sequence, line.sequence, what);
+                self.report.refused = Some(describe_later_format(&place.file, r.format.into()));
             }
             AuditRecord::Segment(_) | AuditRecord::Change(_) => {}
             AuditRecord::Opened(r) => {
@@ -249,6 +252,16 @@ impl<'a> Walk<'a> {
                 let fits = r.upto.checked_add(1) == Some(self.begin) && self.begin_previous.is_none_or(|p| p == r.hash);
                 self.retired_before |= fits;
             }
+        }
+    }
+
+    /// A statement begins and ends even if its records have values of a later release.
+    fn note_unknown(&mut self, record: &Value) {
+        let Some(query) = record["query"].as_str().and_then(|id| id.parse().ok()) else { return };
+        if record["kind"] == "began" {
+            self.began(query);
+        } else if record["kind"] == "statement" {
+            self.open.remove(&query);
         }
     }
 

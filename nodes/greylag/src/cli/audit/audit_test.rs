@@ -9,8 +9,8 @@ use arrow::{
     datatypes::UInt64Type,
 };
 use greylag_governance::audit::{
-    AuditLog, Chain, ChangeRecord, Folder, Opening, Outcome, Rotation, SourceRead, StatementFacts, StatementRecord,
-    StepTime, TableRead, Who, segment_files,
+    AuditLog, AuditRecord, Chain, ChangeRecord, Folder, Opening, Outcome, Rotation, SourceRead, StatementFacts,
+    StatementRecord, StepTime, TableRead, Who, segment_files,
 };
 use greylag_protocol::{
     MeshId,

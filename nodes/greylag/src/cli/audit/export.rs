@@ -16,10 +16,11 @@ use arrow::{
     json::LineDelimitedWriter,
 };
 use clap::ValueEnum;
-use greylag_governance::audit::{
-    AuditRecord, DecisionRecord, StatementFacts, StatementRecord, TableRead, Verdict, Who,
-};
+use greylag_governance::audit::TableRead;
+use greylag_protocol::name::part;
 use parquet::{arrow::ArrowWriter, basic::Compression, file::properties::WriterProperties};
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::folders::{Row, find, rows};
 
@@ -120,168 +121,98 @@ enum Fill {
     Texts(fn(&Row) -> Option<Vec<String>>),
 }
 
-fn who(row: &Row) -> Option<&Who> {
-    match &row.record {
-        AuditRecord::Change(r) => Some(&r.who),
-        record => record.facts().map(|facts| &facts.who),
-    }
+fn read_number(row: &Row, pointer: &str) -> Option<u64> {
+    row.record.json.pointer(pointer)?.as_u64()
 }
 
-fn facts(row: &Row) -> Option<&StatementFacts> {
-    row.record.facts()
+fn read_text(row: &Row, pointer: &str) -> Option<String> {
+    row.record.json.pointer(pointer).filter(|value| !value.is_null()).map(format_value)
 }
 
-fn decision(row: &Row) -> Option<&DecisionRecord> {
-    facts(row)?.decision.as_ref()
+fn read_list<T>(row: &Row, pointer: &str, convert: fn(&Value) -> T) -> Option<Vec<T>> {
+    Some(row.record.json.pointer(pointer)?.as_array()?.iter().map(convert).collect())
 }
 
-fn ended(row: &Row) -> Option<&StatementRecord> {
-    match &row.record {
-        AuditRecord::Statement(r) => Some(r),
-        _ => None,
-    }
+/// Records omit an empty list of roles.
+fn read_roles(row: &Row) -> Option<Vec<String>> {
+    row.record.json.get("who").map(|_| read_list(row, "/who/roles", format_value).unwrap_or_default())
 }
 
-fn gateway(row: &Row) -> Option<String> {
-    match &row.record {
-        AuditRecord::Change(r) => Some(r.gateway.clone()),
-        _ => facts(row).map(|f| f.gateway.clone()),
-    }
+fn read_columns(row: &Row) -> Option<Vec<String>> {
+    let tables = read_list(row, "/tables", |table| TableRead::deserialize(table).ok())?;
+    Some(tables.iter().flatten().flat_map(TableRead::columns_read).collect())
 }
 
-fn client(row: &Row) -> Option<String> {
-    match &row.record {
-        AuditRecord::Change(r) => r.client.clone(),
-        _ => facts(row).and_then(|f| f.client.clone()),
-    }
+fn format_value(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-fn outcome(row: &Row) -> Option<String> {
-    match &row.record {
-        AuditRecord::Statement(r) => Some(r.outcome.name().into()),
-        AuditRecord::Change(r) => Some(r.outcome.name().into()),
-        _ => None,
-    }
+fn format_column(item: &Value) -> String {
+    format!("{}.{}", format_value(&item["table"]), part(&format_value(&item["column"])))
 }
 
-fn code(row: &Row) -> Option<String> {
-    match &row.record {
-        AuditRecord::Statement(r) => r.code.clone(),
-        AuditRecord::Change(r) => r.code.clone(),
-        _ => None,
-    }
+fn join_fields(item: &Value, first: &str, separator: &str, second: &str) -> String {
+    format!("{}{separator}{}", format_value(&item[first]), format_value(&item[second]))
 }
 
-fn columns_read(row: &Row) -> Option<Vec<String>> {
-    Some(facts(row)?.tables.iter().flat_map(TableRead::columns_read).collect())
-}
-
-fn change<T>(row: &Row, of: impl Fn(&greylag_governance::audit::ChangeRecord) -> T) -> Option<T> {
-    match &row.record {
-        AuditRecord::Change(r) => Some(of(r)),
-        _ => None,
-    }
-}
-
-/// Principal, statement, time and place.
-static ASKED: [(&str, Fill); 26] = [
+/// Filled from the JSON, so that a record of a later release has all the columns that this one knows.
+static COLUMNS: &[(&str, Fill)] = &[
     ("node", Fill::Number(|r| r.node.map(|n| n.0))),
     ("sequence", Fill::Number(|r| Some(r.sequence))),
     ("hash", Fill::Text(|r| Some(r.hash.to_string()))),
-    ("at", Fill::Instant(|r| r.record.at_unix_ms())),
-    ("kind", Fill::Text(|r| Some(r.record.kind().into()))),
-    ("query", Fill::Text(|r| facts(r).map(|f| f.query.to_string()))),
-    ("coordinator", Fill::Number(|r| facts(r).map(|f| f.coordinator.0))),
-    ("gateway", Fill::Text(gateway)),
-    ("client", Fill::Text(client)),
-    ("principal", Fill::Text(|r| who(r).map(|w| w.principal.clone()))),
-    ("principal_kind", Fill::Text(|r| who(r).map(|w| w.principal_kind.clone()))),
-    ("organisation", Fill::Text(|r| who(r)?.organisation.clone())),
-    ("roles", Fill::Texts(|r| who(r).map(|w| w.roles.clone()))),
-    ("credential", Fill::Text(|r| who(r)?.credential.clone())),
-    ("acts_for", Fill::Text(|r| who(r)?.acts_for.clone())),
-    ("agent_id", Fill::Text(|r| who(r)?.agent_id.clone())),
-    ("framework", Fill::Text(|r| who(r)?.framework.clone())),
-    ("priority", Fill::Text(|r| who(r).map(|w| w.priority.clone()))),
-    ("claimed_agent_id", Fill::Text(|r| who(r)?.claimed.get("agent_id").cloned())),
-    ("claimed_framework", Fill::Text(|r| who(r)?.claimed.get("framework").cloned())),
-    ("claimed_request_id", Fill::Text(|r| who(r)?.claimed.get("request_id").cloned())),
-    ("claimed_priority", Fill::Text(|r| who(r)?.claimed.get("priority").cloned())),
-    ("action", Fill::Text(|r| facts(r).map(|f| f.action.clone()))),
-    ("statement", Fill::Text(|r| facts(r).map(|f| f.statement.clone()))),
-    ("tables", Fill::Texts(|r| facts(r).map(|f| f.tables.iter().map(|t| t.table.clone()).collect()))),
-    ("columns", Fill::Texts(columns_read)),
+    ("at", Fill::Instant(|r| read_number(r, "/at_unix_ms").unwrap_or_default())),
+    ("kind", Fill::Text(|r| read_text(r, "/kind"))),
+    ("query", Fill::Text(|r| read_text(r, "/query"))),
+    ("coordinator", Fill::Number(|r| read_number(r, "/coordinator"))),
+    ("gateway", Fill::Text(|r| read_text(r, "/gateway"))),
+    ("client", Fill::Text(|r| read_text(r, "/client"))),
+    ("principal", Fill::Text(|r| read_text(r, "/who/principal"))),
+    ("principal_kind", Fill::Text(|r| read_text(r, "/who/principal_kind"))),
+    ("organisation", Fill::Text(|r| read_text(r, "/who/organisation"))),
+    ("roles", Fill::Texts(read_roles)),
+    ("credential", Fill::Text(|r| read_text(r, "/who/credential"))),
+    ("acts_for", Fill::Text(|r| read_text(r, "/who/acts_for"))),
+    ("agent_id", Fill::Text(|r| read_text(r, "/who/agent_id"))),
+    ("framework", Fill::Text(|r| read_text(r, "/who/framework"))),
+    ("priority", Fill::Text(|r| read_text(r, "/who/priority"))),
+    ("claimed_agent_id", Fill::Text(|r| read_text(r, "/who/claimed/agent_id"))),
+    ("claimed_framework", Fill::Text(|r| read_text(r, "/who/claimed/framework"))),
+    ("claimed_request_id", Fill::Text(|r| read_text(r, "/who/claimed/request_id"))),
+    ("claimed_priority", Fill::Text(|r| read_text(r, "/who/claimed/priority"))),
+    ("action", Fill::Text(|r| read_text(r, "/action"))),
+    ("statement", Fill::Text(|r| read_text(r, "/statement"))),
+    ("tables", Fill::Texts(|r| read_list(r, "/tables", |t| format_value(&t["table"])))),
+    ("columns", Fill::Texts(read_columns)),
+    ("verdict", Fill::Text(|r| read_text(r, "/decision/verdict"))),
+    ("reason", Fill::Text(|r| read_text(r, "/decision/reason"))),
+    ("policies", Fill::Texts(|r| read_list(r, "/decision/policies", format_value))),
+    ("epoch", Fill::Number(|r| read_number(r, "/decision/epoch"))),
+    ("decided_by", Fill::Number(|r| read_number(r, "/decision/decided_by"))),
+    ("row_filters", Fill::Texts(|r| read_list(r, "/decision/row_filters", |f| format_value(&f["table"])))),
+    ("masks", Fill::Texts(|r| read_list(r, "/decision/masks", |m| format_column(m) + "=" + &format_value(&m["mask"])))),
+    ("hidden", Fill::Texts(|r| read_list(r, "/decision/hidden", format_column))),
+    ("notices", Fill::Texts(|r| read_list(r, "/decision/notices", |n| join_fields(n, "mode", ": ", "change")))),
+    ("sources", Fill::Texts(|r| read_list(r, "/sources", |s| join_fields(s, "source", "@n", "edge")))),
+    ("rows", Fill::Number(|r| read_number(r, "/rows"))),
+    ("bytes", Fill::Number(|r| read_number(r, "/bytes").filter(|_| r.record.json["kind"] != "retired"))),
+    ("attempts", Fill::Number(|r| read_number(r, "/attempts"))),
+    ("restarts", Fill::Number(|r| read_number(r, "/restarts"))),
+    ("cost_micro_credits", Fill::Number(|r| read_number(r, "/cost_micro_credits"))),
+    ("steps", Fill::Texts(|r| read_list(r, "/steps", |s| join_fields(s, "step", "=", "us") + "us"))),
+    ("duration_us", Fill::Number(|r| read_number(r, "/duration_us"))),
+    ("outcome", Fill::Text(|r| read_text(r, "/outcome"))),
+    ("code", Fill::Text(|r| read_text(r, "/code"))),
+    ("call", Fill::Text(|r| read_text(r, "/call"))),
+    ("what", Fill::Text(|r| read_text(r, "/what"))),
+    ("epoch_before", Fill::Number(|r| read_number(r, "/epoch_before"))),
+    ("epoch_after", Fill::Number(|r| read_number(r, "/epoch_after"))),
+    ("door", Fill::Text(|r| read_text(r, "/door"))),
+    ("request_id", Fill::Text(|r| read_text(r, "/who/request_id"))),
+    ("later_record", Fill::Text(|r| r.record.is_later().then(|| r.record.json.to_string()))),
 ];
-
-/// The decision.
-static DECIDED: [(&str, Fill); 9] = [
-    (
-        "verdict",
-        Fill::Text(|r| {
-            decision(r).map(|d| match d.verdict {
-                Verdict::Permit => "permit".into(),
-                Verdict::Deny => "deny".into(),
-            })
-        }),
-    ),
-    ("reason", Fill::Text(|r| decision(r)?.reason.clone())),
-    ("policies", Fill::Texts(|r| decision(r).map(|d| d.policies.clone()))),
-    ("epoch", Fill::Number(|r| decision(r).map(|d| d.epoch))),
-    ("decided_by", Fill::Number(|r| decision(r).map(|d| d.decided_by.0))),
-    ("row_filters", Fill::Texts(|r| decision(r).map(|d| d.row_filters.iter().map(|f| f.table.clone()).collect()))),
-    (
-        "masks",
-        Fill::Texts(|r| {
-            let masks = &decision(r)?.masks;
-            Some(
-                masks
-                    .iter()
-                    .map(|m| format!("{}.{}={}", m.table, greylag_protocol::name::part(&m.column), m.mask))
-                    .collect(),
-            )
-        }),
-    ),
-    (
-        "hidden",
-        Fill::Texts(|r| {
-            decision(r).map(|d| {
-                d.hidden.iter().map(|h| format!("{}.{}", h.table, greylag_protocol::name::part(&h.column))).collect()
-            })
-        }),
-    ),
-    (
-        "notices",
-        Fill::Texts(|r| decision(r).map(|d| d.notices.iter().map(|n| format!("{}: {}", n.mode, n.change)).collect())),
-    ),
-];
-
-/// The outcome.
-static ENDED: [(&str, Fill); 14] = [
-    (
-        "sources",
-        Fill::Texts(|r| ended(r).map(|s| s.sources.iter().map(|s| format!("{}@{}", s.source, s.edge)).collect())),
-    ),
-    ("rows", Fill::Number(|r| ended(r).map(|s| s.rows))),
-    ("bytes", Fill::Number(|r| ended(r).map(|s| s.bytes))),
-    ("attempts", Fill::Number(|r| ended(r).map(|s| s.attempts.into()))),
-    ("restarts", Fill::Number(|r| ended(r).map(|s| s.restarts.into()))),
-    ("cost_micro_credits", Fill::Number(|r| ended(r).map(|s| s.cost_micro_credits))),
-    ("steps", Fill::Texts(|r| ended(r).map(|s| s.steps.iter().map(|s| format!("{}={}us", s.step, s.us)).collect()))),
-    ("duration_us", Fill::Number(|r| ended(r).map(|s| s.duration_us))),
-    ("outcome", Fill::Text(outcome)),
-    ("code", Fill::Text(code)),
-    ("call", Fill::Text(|r| change(r, |c| c.call.clone()))),
-    ("what", Fill::Text(|r| change(r, |c| c.what.clone()))),
-    ("epoch_before", Fill::Number(|r| change(r, |c| c.epoch_before))),
-    ("epoch_after", Fill::Number(|r| change(r, |c| c.epoch_after)?)),
-];
-
-fn columns() -> impl Iterator<Item = &'static (&'static str, Fill)> {
-    ASKED.iter().chain(&DECIDED).chain(&ENDED)
-}
 
 fn schema() -> SchemaRef {
-    let fields = columns().map(|(name, fill)| match fill {
+    let fields = COLUMNS.iter().map(|(name, fill)| match fill {
         Fill::Instant(_) => Field::new(*name, DataType::Timestamp(TimeUnit::Millisecond, Some("UTC".into())), false),
         Fill::Number(_) => Field::new(*name, DataType::UInt64, true),
         Fill::Text(_) => Field::new(*name, DataType::Utf8, true),
@@ -291,7 +222,7 @@ fn schema() -> SchemaRef {
 }
 
 fn batch(rows: &[Row]) -> anyhow::Result<RecordBatch> {
-    let arrays = columns().map(|(_, fill)| -> ArrayRef {
+    let arrays = COLUMNS.iter().map(|(_, fill)| -> ArrayRef {
         match fill {
             Fill::Instant(of) => {
                 let instants = rows.iter().map(|row| i64::try_from(of(row)).unwrap_or(i64::MAX));

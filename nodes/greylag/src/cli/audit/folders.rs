@@ -4,8 +4,10 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use greylag_governance::audit::{AuditRecord, Entries, Folder, RecordHash, segment_files, verify::owner};
-use greylag_protocol::NodeId;
+use greylag_governance::audit::{
+    AnyRecord, Entries, Folder, RecordHash, find_later_format, segment_files, verify::owner,
+};
+use greylag_protocol::{ErrorCode, MeshError, NodeId};
 
 /// Levels of folders searched below a given one: `copies/n1/audit`.
 const DEPTH_MAX: u32 = 4;
@@ -48,19 +50,27 @@ fn look(dir: &Path, depth: u32, found: &mut Vec<PathBuf>) -> anyhow::Result<()> 
     Ok(())
 }
 
+pub fn refuse_folder(folder: &str, reason: &str) -> anyhow::Error {
+    let message = format!("`{folder}`: {reason}; if no later release has run on that node, the file was changed");
+    MeshError::new(ErrorCode::ProtocolVersion, message).into()
+}
+
 /// One record and its position.
 #[derive(Debug, Clone)]
 pub struct Row {
     pub node: Option<NodeId>,
     pub sequence: u64,
     pub hash: RecordHash,
-    pub record: AuditRecord,
+    pub record: AnyRecord,
 }
 
-/// All lines of a folder; `None` for a line that is not a record.
+/// All lines of a folder; `None` for a line that is not a record. GL4009 if a file has a later format.
 pub fn rows(folder: &Folder) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Option<Row>>>> {
     let node = owner(folder)?.map(|chain| chain.node);
     let files = segment_files(folder)?;
+    if let Some(reason) = find_later_format(folder, &files)? {
+        return Err(refuse_folder(&folder.path().to_string_lossy(), &reason));
+    }
     let lines = files.into_iter().flat_map(move |(_, name)| {
         let (entries, error) = match Entries::of(folder, &name) {
             Ok(entries) => (Some(entries), None),
@@ -72,6 +82,6 @@ pub fn rows(folder: &Folder) -> anyhow::Result<impl Iterator<Item = anyhow::Resu
         let entry = entry?;
         let Ok(line) = entry.line() else { return Ok(None) };
         let (sequence, hash) = (line.sequence, line.hash);
-        Ok(entry.record().map(|record| Row { node, sequence, hash, record }))
+        Ok(AnyRecord::parse(line.record).map(|record| Row { node, sequence, hash, record }))
     }))
 }

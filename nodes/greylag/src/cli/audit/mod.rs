@@ -15,12 +15,12 @@ use std::{
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use greylag_governance::audit::{
-    AuditRecord, RecordHash,
+    RecordHash,
     verify::{ChainReport, Copy, Knowledge, Report, verify},
 };
 use greylag_protocol::{NodeId, QueryId, state::AuditHead};
 
-use self::folders::{find, rows};
+use self::folders::{Row, find, refuse_folder, rows};
 
 #[derive(Debug, Args)]
 pub struct AuditArgs {
@@ -109,6 +109,9 @@ fn prove(dirs: &[PathBuf], known: &Knowledge, json: bool) -> anyhow::Result<Exit
         write_report(&report, &mut out)?;
     }
     out.flush()?;
+    if let Some(error) = report.chains.iter().find_map(|c| Some(refuse_folder(&c.folder, c.refused.as_ref()?))) {
+        return Err(error);
+    }
     Ok(if report.is_clean() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -129,6 +132,7 @@ fn write_report(report: &Report, out: &mut impl Write) -> anyhow::Result<()> {
     let (folders, records) = (report.chains.len(), report.chains.iter().map(|c| c.records).sum::<u64>());
     let findings = report.findings.len() as u64 + report.findings_left_out;
     match findings {
+        0 if !report.is_clean() => writeln!(out, "NOT VERIFIED: a folder needs a later release")?,
         0 => writeln!(out, "clean: {records} records in {folders} folders")?,
         _ => writeln!(out, "NOT CLEAN: {findings} findings in {records} records in {folders} folders")?,
     }
@@ -138,11 +142,17 @@ fn write_report(report: &Report, out: &mut impl Write) -> anyhow::Result<()> {
 fn write_chain(chain: &ChainReport, out: &mut impl Write) -> anyhow::Result<()> {
     let node = chain.node.map_or_else(|| "unknown node".to_owned(), |node| node.to_string());
     let ChainReport { folder, files, first, last, first_unix_ms, last_unix_ms, .. } = chain;
+    if let Some(reason) = &chain.refused {
+        return Ok(writeln!(out, "{node}: not verified: {reason} ({folder})")?);
+    }
     write!(out, "{node}: records {first} to {last} in {files} files, ")?;
     write!(out, "{} to {}, ", instant(*first_unix_ms), instant(*last_unix_ms))?;
     match &chain.vouched {
         Some(vouched) => write!(out, "confirmed up to {} by {}", vouched.upto, vouched.by)?,
         None => write!(out, "not confirmed by any other node")?,
+    }
+    if chain.later_records > 0 {
+        write!(out, ", {} records of a later release checked by their hashes", chain.later_records)?;
     }
     if chain.crashes > 0 {
         write!(out, ", not closed cleanly {} times", chain.crashes)?;
@@ -171,15 +181,16 @@ fn instant(unix_ms: u64) -> String {
 }
 
 fn show(dirs: &[PathBuf], query: QueryId) -> anyhow::Result<ExitCode> {
+    let query = query.to_string();
     let (mut found, mut ended) = (false, false);
     let mut out = BufWriter::new(std::io::stdout().lock());
     for folder in find(dirs)? {
         for row in rows(&folder)? {
             let Some(row) = row? else { continue };
-            if row.record.facts().is_some_and(|facts| facts.query == query) {
-                write_row(row.node, row.sequence, &row.record, &mut out)?;
+            if row.record.json["query"] == query {
+                write_row(&row, &mut out)?;
                 found = true;
-                ended |= matches!(row.record, AuditRecord::Statement(_));
+                ended |= row.record.json["kind"] == "statement";
             }
         }
     }
@@ -192,8 +203,8 @@ fn show(dirs: &[PathBuf], query: QueryId) -> anyhow::Result<ExitCode> {
     Ok(if found { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn write_row(node: Option<NodeId>, sequence: u64, record: &AuditRecord, out: &mut impl Write) -> anyhow::Result<()> {
-    let row = serde_json::json!({ "node": node, "sequence": sequence, "record": record });
+fn write_row(row: &Row, out: &mut impl Write) -> anyhow::Result<()> {
+    let row = serde_json::json!({ "node": row.node, "sequence": row.sequence, "record": row.record.json });
     writeln!(out, "{}", serde_json::to_string_pretty(&row)?)?;
     Ok(())
 }
