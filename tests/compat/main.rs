@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "test code")]
 
+mod audit;
 mod fixture;
+mod formats;
 mod programs;
 mod stored;
+mod surface;

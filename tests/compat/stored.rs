@@ -10,6 +10,14 @@ pub const ROWS: &str = "SELECT id, name, ward FROM clinic.main.people ORDER BY i
 const REMOTE_ROWS: &str = "SELECT id, name, ward FROM remote.main.people ORDER BY id";
 const QUOTA_USED: &str = "SELECT settled_microcredits + leased_microcredits FROM system.quotas WHERE period = 'month'";
 
+/// Leaves out what may differ: the texts of built-in policies, and a quota's second row for an earlier period.
+fn normalize_rows(csv: &str) -> Vec<&str> {
+    let policies = csv.split(";\"\n").filter_map(|row| row.split(",foundation,").next());
+    let mut lines: Vec<_> = policies.flat_map(str::lines).collect();
+    lines.dedup();
+    lines
+}
+
 /// Checks all that does not expire.
 pub fn check_answers(fixture: &mut Fixture, node: &str) {
     let answers = fixture.answers(node).clone();
@@ -24,7 +32,11 @@ pub fn check_answers(fixture: &mut Fixture, node: &str) {
     stderr_of_failure(&fixture.run_as_admin(node, &["register", "get", "deleted"]));
     assert_eq!(fixture.wait_for_rows(node, &answers.key, ROWS), answers.rows);
     for (sql, rows) in &answers.state {
-        assert_eq!(&fixture.wait_for_rows(node, &answers.admin_key, sql), rows, "at {node}");
+        assert_eq!(
+            normalize_rows(&fixture.wait_for_rows(node, &answers.admin_key, sql)),
+            normalize_rows(rows),
+            "at {node}"
+        );
     }
     let revoked = stderr_of_failure(&fixture.run_as(node, &answers.revoked_key, &["sql", "-c", ROWS]));
     assert!(revoked.contains("GL200"), "{revoked}");
@@ -77,7 +89,13 @@ fn every_single_node_opens_with_its_tokens_and_quota() {
         assert_eq!(used.lines().last().unwrap(), answers.quota_used);
         check_answers(&mut fixture, "single");
         check_resource_files(&fixture, "single");
-        assert_eq!(fixture.wait_for_rows("single", &answers.bearer, ROWS), answers.rows);
+        if commit == "c2e87b9" {
+            // Its bearer tokens end, because nobody could list or revoke them.
+            let refused = stderr_of_failure(&fixture.run_as("single", &answers.bearer, &["sql", "-c", ROWS]));
+            assert!(refused.contains("GL2001"), "{refused}");
+        } else {
+            assert_eq!(fixture.wait_for_rows("single", &answers.bearer, ROWS), answers.rows);
+        }
 
         stdout_of(&fixture.run_as_admin("single", &["register", "set", "later", "kept"]));
         fixture.kill_nodes();
