@@ -5,6 +5,8 @@ mod backup;
 mod directory;
 mod legacy;
 mod log_image;
+#[cfg(test)]
+mod migration_test;
 
 use std::fmt::Display;
 
