@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn observations_fit_into_a_message() {
-        let (fit, truncated) = fitting(vec!["x".repeat(1_000); 150]);
+        let (fit, truncated) = fitting(vec!["x".repeat(CONTROL_BYTES_MAX / 64); 150]);
         assert!(truncated && fit.len() > 50, "{}", fit.len());
         assert!(wire::encode(&fit, CONTROL_BYTES_MAX).is_ok());
         let (fit, truncated) = fitting(vec![7u64; 10]);

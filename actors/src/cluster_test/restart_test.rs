@@ -212,7 +212,10 @@ async fn an_edges_node_goes_in_the_middle(peers: PeersKind) {
 
 over_both!(with_no_second_edge_there_is_a_prompt_error);
 async fn with_no_second_edge_there_is_a_prompt_error(peers: PeersKind) {
-    let mut world = World::with_edges(1, ROWS, Setup::over(peers)).await;
+    // The node below stops cleanly, so its return is awaited for this long.
+    let mut setup = Setup::over(peers);
+    setup.timing.restart_grace_ms = 1_000;
+    let mut world = World::with_edges(1, ROWS, setup).await;
     world.source.tell(1, Act::HangAfter(2_500));
     let statements = world.statements();
     let running = tokio::spawn(async move { read(statements.execute(&anybody(), "stream a", None).await?).await });

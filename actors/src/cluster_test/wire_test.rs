@@ -196,18 +196,19 @@ async fn an_edge_runs_only_what_a_coordinator_has_signed() {
         call
     };
     let other = SourceName::new("b").unwrap();
+    let EdgeRequest::Query(changed) = call(&world, 0, 1, |s| s.batch_rows += 1).request else { unreachable!() };
     let refused = [
         (resigned(&|signed| signed.signature[5] ^= 1), ErrorCode::BadSignature),
         (resigned(&|signed| signed.signer = NodeId(77)), ErrorCode::BadSignature),
         (resigned(&|signed| signed.signer = world.id(1)), ErrorCode::BadSignature),
-        (resigned(&|signed| signed.payload[10] ^= 1), ErrorCode::BadSignature),
+        (resigned(&|signed| signed.payload.clone_from(&changed.payload)), ErrorCode::BadSignature),
         (resigned(&|signed| signed.payload.push(0)), ErrorCode::MalformedFrame),
         (call(&world, 0, 1, |s| s.expires_unix_ms = 1), ErrorCode::ClockSkew),
         (call(&world, 0, 1, |s| s.edge = NodeId(77)), ErrorCode::BadSignature),
         (call(&world, 0, 1, |s| s.batch_rows = 0), ErrorCode::MalformedFrame),
         (call(&world, 0, 1, |s| s.source = other.clone()), ErrorCode::NoEdge),
         (call(&world, 0, 1, |s| s.epoch = Epoch(u64::MAX)), ErrorCode::NoLeader),
-        (EdgeCall { version: EDGE_CALL_VERSION + 1, ..call(&world, 0, 1, |_| {}) }, ErrorCode::ProtocolVersion),
+        (EdgeCall { version: EDGE_CALL_VERSION - 1, ..call(&world, 0, 1, |_| {}) }, ErrorCode::ProtocolVersion),
     ];
     for (call, code) in &refused {
         let error = ask(&world, 0, 1, call).await.unwrap_err();

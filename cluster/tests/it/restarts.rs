@@ -80,3 +80,23 @@ fn only_a_fresh_node_needs_its_join_token() {
         assert_code(&fresh.start().refused(), ErrorCode::InvalidConfig);
     }
 }
+
+#[test]
+fn a_clean_stop_is_told_from_a_kill() {
+    let sites = founding_sites(3);
+    let mut nodes = form(&sites);
+    for is_clean in [true, false] {
+        let leaving = nodes.pop().unwrap();
+        let id = leaving.id();
+        until("they are linked", || {
+            nodes[0].mesh.link_error(id).is_none() && nodes[0].link(id) == Some(LinkState::Connected)
+        });
+        if is_clean {
+            leaving.shut_down()
+        } else {
+            leaving.kill()
+        }
+        until("the link has ended", || nodes[0].mesh.link_error(id).is_some());
+        assert_eq!(nodes[0].mesh.find_clean_stop(id).is_some(), is_clean);
+    }
+}

@@ -71,7 +71,8 @@ fn comes_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(kind: FrameKi
     let other = if kind == FrameKind::Error { FrameKind::Reply } else { FrameKind::Error };
     assert_eq!(frame.decode::<T>(other).unwrap_err().code, ErrorCode::MalformedFrame);
 
-    for end in 0..bytes.len() {
+    // Each cut decodes all that is before it, so long messages get a sample.
+    for end in (0..bytes.len()).step_by(1 + bytes.len() / 128) {
         let error = wire::decode::<T>(&bytes[..end], kind.limit()).unwrap_err();
         assert_eq!(error.code, ErrorCode::MalformedFrame, "cut to {end} of {}", bytes.len());
     }

@@ -306,7 +306,12 @@ fn stated_frame_lengths_are_not_reserved() {
 
 fn survives<T: Serialize + DeserializeOwned + PartialEq + Debug>(kind: FrameKind, message: &T) {
     let bytes = wire::encode(message, kind.limit()).unwrap();
+    // Each defect decodes all that is before it, so long messages get a sample.
+    let (mut dice, one_in) = (Dice::new(bytes.len() as u64), 1 + bytes.len() / 256);
     spoilt(&bytes, |bytes| {
+        if dice.below(one_in) > 0 {
+            return;
+        }
         let (result, _, held) = measured(|| wire::decode::<T>(bytes, kind.limit()));
         // serde itself reserves at most 1 MiB for each list based on its stated length.
         assert!(held <= 12 * bytes.len() + SLACK + (3 << 20), "{held} bytes held for {}", bytes.len());
