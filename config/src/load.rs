@@ -18,8 +18,10 @@ use crate::{
 /// Prefix of environment variables: `GREYLAG_LIMITS__RUNNING_STATEMENTS_MAX` sets `limits.running_statements_max`.
 const ENV_PREFIX: &str = "GREYLAG_";
 
-/// Variables with that prefix that are not configuration keys.
-const ENV_OTHER: [&str; 7] = [
+/// Variables with that prefix that are not configuration keys. `cargo run` passes on those of the build.
+const ENV_OTHER: [&str; 9] = [
+    "GREYLAG_BUILD_COMMIT",
+    "GREYLAG_COMMIT",
     "GREYLAG_TOKEN",
     "GREYLAG_SERVER",
     "GREYLAG_LOG",

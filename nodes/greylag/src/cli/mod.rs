@@ -37,8 +37,8 @@ use clap::{Parser, Subcommand};
 use greylag_cluster::environment::QUERY_STACK_BYTES;
 use greylag_protocol::{MeshError, level::Release};
 
-/// Set by the build script, if the sources are a git checkout.
-const COMMIT: Option<&str> = option_env!("GREYLAG_BUILD_COMMIT");
+/// Set by the build script, if it knows the commit.
+const COMMIT: Option<&str> = option_env!("GREYLAG_COMMIT");
 static VERSION: LazyLock<String> = LazyLock::new(|| Release::current(COMMIT).to_string());
 
 /// A federated query mesh: one binary, many nodes.
