@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use greylag_protocol::ErrorCode;
+use greylag_protocol::{ErrorCode, deprecated::ALIASES};
 
 use crate::tree::{assert_none, root};
 
@@ -33,6 +33,13 @@ fn every_error_code_is_documented() {
     let page = fs::read_to_string(&path).unwrap();
     let breaches = ErrorCode::ALL.iter().map(|c| line_of(*c)).filter(|line| !page.contains(line.as_str())).collect();
     assert_none("docs/errors.md must list every error code with its current text", breaches);
+}
+
+#[test]
+fn every_deprecated_name_is_documented() {
+    let page = fs::read_to_string(root().join("docs/upgrades.md")).unwrap();
+    let missing = ALIASES.iter().map(|alias| format!("`{}`", alias.old)).filter(|name| !page.contains(name));
+    assert_none("docs/upgrades.md must list every deprecated name", missing.collect());
 }
 
 #[test]
