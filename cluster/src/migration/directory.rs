@@ -15,8 +15,8 @@ use crate::{
     raft::database::{FILE, FORMAT, name_mark},
 };
 
-/// GL4009 if the directory is of a later release, GL5011 if old files are damaged, GL5006
-/// without room for the new ones; nothing was changed then.
+/// GL4009 if the directory is of a later release, GL5011 if old files are damaged, GL5006 without room for the new
+/// ones; nothing was changed then.
 pub(crate) async fn migrate_directory(environment: &Environment, level_max: Level) -> Result<()> {
     environment
         .use_disk(move |disk| {
@@ -24,10 +24,10 @@ pub(crate) async fn migrate_directory(environment: &Environment, level_max: Leve
             let files = convert_files(disk)?;
             if !files.is_empty() {
                 disk.replace_files(&files).map_err(|error| {
-                    let bytes: usize = files.iter().map(|(_, content)| content.len()).sum();
+                    let mib: usize = files.iter().map(|(_, content)| content.len().div_ceil(1 << 20)).sum();
                     let message = format!(
-                        "the data directory could not be converted, which needs {bytes} free bytes: {error}. Nothing \
-                         is lost; start again"
+                        "the data directory could not be converted, which needs up to {mib} MiB of free space: \
+                         {error}. Nothing is lost; start again"
                     );
                     MeshError::new(broken(FILE, &error).code, message)
                 })?;
