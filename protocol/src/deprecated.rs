@@ -27,6 +27,8 @@ pub enum Surface<'a> {
     MetricLabel(&'a str),
     /// A dotted path in the JSON of an audit record.
     AuditField,
+    /// In the text of a policy.
+    PolicyAttribute,
 }
 
 /// A deprecated name, and the current one that it stands for.
@@ -52,6 +54,7 @@ pub const ALIASES: &[Alias] = &[
     Alias::new(Surface::MetricLabel("greylag_statements_total"), "door", "gateway"),
     Alias::new(Surface::AuditField, "door", "gateway"),
     Alias::new(Surface::AuditField, "who.request_id", "who.claimed.request_id"),
+    Alias::new(Surface::PolicyAttribute, "context.framework", "principal.framework"),
 ];
 
 impl Alias {

@@ -63,7 +63,7 @@ impl PolicyEngines {
         let before = std::mem::take(&mut self.parsed);
         for (id, stored) in &governance.policies {
             let known = before.get(id).filter(|known| known.as_ref().is_ok_and(|policy| policy.text == stored.text));
-            let policy = known.cloned().unwrap_or_else(|| Policy::parse(id, &stored.text));
+            let policy = known.cloned().unwrap_or_else(|| Policy::parse_stored(id, &stored.text));
             self.parsed.insert(id.clone(), policy);
         }
         self.policies = Some(self.parsed.values().cloned().collect());
@@ -177,4 +177,22 @@ impl Evaluation {
 /// Which columns a statement reads is not known before it is planned: what may not be read is an obligation.
 fn referenced(requested: &[RequestedTable]) -> Vec<ReferencedTable> {
     requested.iter().map(|requested| ReferencedTable { table: requested.table.clone(), columns: None }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use greylag_protocol::state::StoredPolicy;
+
+    use super::*;
+
+    #[test]
+    fn only_a_policy_that_no_release_can_have_stored_stops_all_decisions() {
+        let unquoted = r#"forbid (principal, action, resource == Column::"db.main.people.address.zip");"#;
+        for (text, is_readable) in [(unquoted, true), ("forbid (", false)] {
+            let policy = StoredPolicy { text: text.into(), version: 1, changed_by: String::new(), changed_unix_ms: 0 };
+            let mut engines = PolicyEngines::default();
+            engines.update(&Governance { policies: [("p".into(), policy)].into(), ..Governance::default() });
+            assert_eq!(engines.engine(&[]).is_ok(), is_readable, "{text}");
+        }
+    }
 }

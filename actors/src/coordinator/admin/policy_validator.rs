@@ -108,7 +108,7 @@ impl PolicyValidator {
         let mut unreadable = BTreeMap::new();
         let mut policies = Vec::new();
         for (id, stored) in &self.governance.policies {
-            match Policy::parse(id, &stored.text) {
+            match Policy::parse_stored(id, &stored.text) {
                 Ok(policy) => policies.push(policy),
                 Err(error) => {
                     unreadable.insert(id.clone(), error);

@@ -19,7 +19,7 @@ pub async fn policies(coordinator: &Arc<Coordinator>) -> Result<RecordBatch> {
     let state = coordinator.ctx.mesh.state();
     let mut problems = PolicyValidator::of(coordinator, state.governance.clone()).problems().await?;
     let rows = state.governance.policies.iter().map(|(id, stored)| {
-        let policy = Policy::parse(id, &stored.text).ok();
+        let policy = Policy::parse_stored(id, &stored.text).ok();
         let of = |what: fn(&Policy) -> Option<String>| policy.as_ref().and_then(what);
         vec![
             id.clone().into(),

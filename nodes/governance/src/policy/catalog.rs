@@ -19,7 +19,7 @@ use greylag_protocol::{
 use sha2::{Digest, Sha256};
 
 use super::{
-    deprecated::list_names,
+    deprecated::columns::list_names,
     pattern::{NamePattern, TablePattern},
 };
 
@@ -68,7 +68,7 @@ impl Tagging {
     pub fn of(tag: &str, places: &[TagPlace]) -> Vec<Self> {
         let read = |place: &TagPlace| {
             let columns = place.columns.as_deref().map(NamePattern::new);
-            Some(Self { tag: tag.to_owned(), tables: TablePattern::parse(&place.tables)?, columns })
+            Some(Self { tag: tag.to_owned(), tables: TablePattern::parse_stored(&place.tables)?, columns })
         };
         places.iter().filter_map(read).collect()
     }

@@ -13,7 +13,7 @@ use greylag_protocol::{
 
 use super::{
     condition::{Shared, and, not, or},
-    deprecated::list_names,
+    deprecated::columns::list_names,
     engine::{PolicyDecision, PolicyEngine, Question, ReferencedTable, TableEvaluations},
     evaluation::{Evaluation, Outcome},
     mask,

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::{
     catalog::{Catalog, TableFacts},
     decision,
-    deprecated::find_other_name,
+    deprecated::columns::find_other_name,
     evaluation::{Evaluation, Requester, Resource, find},
     request_context::{self, RequestContext},
     stored::Policy,
@@ -199,6 +199,10 @@ impl PolicyEngine {
         let mut reached = 0;
         let tables = self.tables.values().filter(|rules| rules.is_subject_to(policy));
         for rules in tables.chain([&self.mesh]) {
+            if let Some(why) = policy.explain_ambiguity(&rules.facts) {
+                let message = format!("policy `{}`: on table `{}`: {why}", policy.id, rules.facts.name);
+                return Err(MeshError::new(ErrorCode::InvalidPolicy, message));
+            }
             if !self.reaches_any(policy, rules)? {
                 continue;
             }

@@ -116,6 +116,13 @@ pub fn find<'p>(
     let mut requested: Option<(PartialRequest, PartialEntities, &Schema)> = None;
     let mut evaluations = Vec::new();
     for (index, policy) in candidates {
+        if resource.column.is_none()
+            && let Some(why) = policy.explain_ambiguity(resource.table)
+            && policy.concerns(&requester.uid, &requester.parents)
+        {
+            evaluations.push(Evaluation { policy: index, outcome: Outcome::Unusable(why) });
+            continue;
+        }
         if !policy.may_be(resource.target) || !policy.reaches(&uid, &ancestors) {
             continue;
         }

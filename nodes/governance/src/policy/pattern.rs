@@ -67,6 +67,12 @@ impl TablePattern {
         Some(Self(parts.each_ref().map(NamePattern::of)))
     }
 
+    /// Also reads what the first release has stored: a table's part with dots or quotes in it.
+    pub fn parse_stored(text: &str) -> Option<Self> {
+        let unquoted = || <[&str; 3]>::try_from(Vec::from_iter(text.trim().splitn(3, '.'))).ok();
+        Self::parse(text).or_else(|| Some(Self(unquoted()?.map(NamePattern::with_marks))))
+    }
+
     pub fn matches(&self, table: &TableName) -> bool {
         let [source, schema, name] = &self.0;
         source.matches(&table.source) && schema.matches(&table.schema) && name.matches(&table.table)

@@ -279,7 +279,9 @@ fn context(principal: &Principal, request_context: &RequestContext, tables: &[Ta
         ("tables", RestrictedExpression::new_set(tables.iter().map(|table| text(&table.to_string())))),
         ("claimed", RestrictedExpression::new_record(claimed).map_err(failed)?),
     ];
-    Context::from_pairs(pairs.into_iter().map(|(name, value)| (name.to_owned(), value))).map_err(failed)
+    let deprecated = principal.attribute("framework").map(|framework| ("framework", text(framework)));
+    Context::from_pairs(pairs.into_iter().chain(deprecated).map(|(name, value)| (name.to_owned(), value)))
+        .map_err(failed)
 }
 
 fn resource(subject: Subject<'_>) -> Result<Entity> {

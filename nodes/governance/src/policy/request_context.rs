@@ -11,7 +11,10 @@ use greylag_protocol::{
     state::AttributeKind,
 };
 
-use super::vocabulary::{self, ACTS_FOR, DeclaredAttributes, PRINCIPAL, principal_uid, uid};
+use super::{
+    deprecated::list_context_attributes,
+    vocabulary::{self, ACTS_FOR, DeclaredAttributes, PRINCIPAL, principal_uid, uid},
+};
 
 /// Time and origin of a statement. All but `claims` is set by the mesh, not by the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +46,7 @@ impl RequestContext {
     pub fn context(&self, principal: &Principal, tables: &[TableName]) -> Result<Context> {
         let (hour, minute, weekday) = self.local_time();
         let tables = tables.iter().map(|t| RestrictedExpression::new_string(t.to_string()));
-        let pairs = vec![
+        let mut pairs = vec![
             ("origin".to_owned(), RestrictedExpression::new_string(self.origin.clone())),
             ("environment".into(), RestrictedExpression::new_string(self.environment.clone())),
             ("priority".into(), RestrictedExpression::new_long(priority(principal.priority()))),
@@ -54,6 +57,10 @@ impl RequestContext {
             ("tables".into(), RestrictedExpression::new_set(tables)),
             ("claimed".into(), claimed(&self.claims)?),
         ];
+        for name in list_context_attributes() {
+            let value = principal.attribute(name).map(|value| RestrictedExpression::new_string(value.to_owned()));
+            pairs.extend(value.map(|value| (name.to_owned(), value)));
+        }
         Context::from_pairs(pairs).map_err(cannot_be_made)
     }
 }

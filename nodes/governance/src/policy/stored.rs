@@ -22,6 +22,8 @@ use miette::Diagnostic;
 use serde::{Deserialize, Serialize};
 
 use super::{
+    catalog::TableFacts,
+    deprecated::unquoted::{UnquotedName, quote_names},
     mask,
     pattern::{NamePattern, TablePattern},
     residual,
@@ -76,6 +78,8 @@ pub struct Policy {
     reads: ContextReads,
     /// It has no condition: it holds wherever its scope applies.
     unconditional: bool,
+    /// Only a stored policy can have any.
+    unquoted: Vec<UnquotedName>,
 }
 
 /// Attributes of the context that a policy's condition may read.
@@ -107,15 +111,29 @@ fn diagnosed(error: &dyn Diagnostic) -> (Option<usize>, String) {
 impl Policy {
     /// Parses one policy and checks everything that does not need the catalog. GL6003 if anything is wrong.
     pub fn parse(id: &str, text: &str) -> Result<Self> {
-        check_text(id, text)?;
-        let cedar = CedarPolicy::parse(Some(PolicyId::new(id)), text).map_err(|errors| {
-            let (at, why) = errors.iter().next().map_or_else(|| (None, errors.to_string()), |e| diagnosed(e));
-            refused(id, text, at, &why)
-        })?;
-        Self::from_cedar(id, text, cedar)
+        let cedar = parse_cedar(id, text)?;
+        cedar
+            .entity_literals()
+            .iter()
+            .try_for_each(vocabulary::check_name)
+            .map_err(|why| refused(id, text, None, &why))?;
+        Self::from_cedar(id, text, cedar, TablePattern::parse)
     }
 
-    fn from_cedar(id: &str, text: &str, cedar: CedarPolicy) -> Result<Self> {
+    /// The same for a policy that some release has accepted, whose names may lack quotes.
+    pub fn parse_stored(id: &str, text: &str) -> Result<Self> {
+        let cedar = parse_cedar(id, text)?;
+        let unquoted = UnquotedName::list_in(&cedar);
+        let cedar = quote_names(cedar, &unquoted).map_err(|why| refused(id, text, None, &why))?;
+        Ok(Self { unquoted, ..Self::from_cedar(id, text, cedar, TablePattern::parse_stored)? })
+    }
+
+    fn from_cedar(
+        id: &str,
+        text: &str,
+        cedar: CedarPolicy,
+        parse_pattern: fn(&str) -> Option<TablePattern>,
+    ) -> Result<Self> {
         let refuse = |why: &str| refused(id, text, None, why);
         if let Some((unknown, _)) = cedar.annotations().find(|(name, _)| !ANNOTATIONS.contains(name)) {
             return Err(refuse(&format!("`@{unknown}` is not an annotation: {}", ANNOTATIONS.join(", "))));
@@ -131,9 +149,7 @@ impl Policy {
             cedar.annotation("columns").map(|list| listed(list).into_iter().map(NamePattern::new).collect::<Vec<_>>());
         let tables = cedar
             .annotation("tables")
-            .map(|list| {
-                listed(list).into_iter().map(|t| TablePattern::parse(t).ok_or(t)).collect::<Result<Vec<_>, &str>>()
-            })
+            .map(|list| listed(list).into_iter().map(|t| parse_pattern(t).ok_or(t)).collect::<Result<Vec<_>, &str>>())
             .transpose()
             .map_err(|wrong| refuse(&format!("`{wrong}` is not a table pattern such as `source.schema.*`")))?;
         if columns.as_ref().is_some_and(Vec::is_empty) || tables.as_ref().is_some_and(Vec::is_empty) {
@@ -152,6 +168,7 @@ impl Policy {
             alone,
             reads: ContextReads::default(),
             unconditional: false,
+            unquoted: Vec::new(),
         };
         policy.check_scope().map_err(|why| refuse(&why))?;
         policy.check_condition().map_err(|why| refuse(&why))?;
@@ -184,7 +201,6 @@ impl Policy {
         if self.cedar.entity_literals().iter().any(|uid| uid.type_name().to_string() == "Row") {
             return Err("a row cannot be named: use its columns".into());
         }
-        self.cedar.entity_literals().iter().try_for_each(vocabulary::check_name)?;
         Ok(())
     }
 
@@ -268,6 +284,11 @@ impl Policy {
         self.columns.as_ref().is_some_and(|patterns| patterns.iter().any(|p| p.matches(column)))
     }
 
+    /// Why it cannot be applied to this table, if one of its names might mean the table but is read otherwise.
+    pub(super) fn explain_ambiguity(&self, table: &TableFacts) -> Option<String> {
+        self.unquoted.iter().find_map(|name| name.explain_ambiguity(table))
+    }
+
     /// The id in the text's own `@id`.
     pub fn named(&self) -> Option<&str> {
         self.cedar.annotation("id")
@@ -301,6 +322,14 @@ impl Policy {
         let place = table.map_or_else(|| "on the mesh".to_owned(), |table| format!("on table `{table}`"));
         refused(&self.id, &self.text, at, &format!("{place}: {why}{advice}"))
     }
+}
+
+fn parse_cedar(id: &str, text: &str) -> Result<CedarPolicy> {
+    check_text(id, text)?;
+    CedarPolicy::parse(Some(PolicyId::new(id)), text).map_err(|errors| {
+        let (at, why) = errors.iter().next().map_or_else(|| (None, errors.to_string()), |e| diagnosed(e));
+        refused(id, text, at, &why)
+    })
 }
 
 /// Parses a file of policies, each with its `@id`.

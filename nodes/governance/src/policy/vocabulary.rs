@@ -23,7 +23,10 @@ use greylag_protocol::{
 };
 use serde_json::{Map, Value, json};
 
-use super::catalog::{TableFacts, ValueKind};
+use super::{
+    catalog::{TableFacts, ValueKind},
+    deprecated::list_context_attributes,
+};
 
 /// Attributes of principals that policies may use by name, besides the built-in ones. A value of another kind counts as
 /// missing.
@@ -107,16 +110,21 @@ pub const fn principal_type(kind: PrincipalKind) -> &'static str {
     }
 }
 
+/// The parts of the entity's name, if it has several.
+pub fn find_shape(entity: &EntityUid) -> Option<&'static str> {
+    match entity.type_name().to_string().as_str() {
+        "Schema" => Some("source.schema"),
+        "Table" => Some("source.schema.table"),
+        "Column" => Some("source.schema.table.column"),
+        _ => None,
+    }
+}
+
 /// Checks the spelling of names in entities. Each name has exactly one spelling (see [`greylag_protocol::name`]): any
 /// other matches nothing, so a forbid with it would forbid nothing. Such a policy is rejected, with the reason.
 pub fn check_name(entity: &EntityUid) -> Result<(), String> {
-    let (kind, id): (String, &str) = (entity.type_name().to_string(), entity.id().as_ref());
-    let shape = match kind.as_str() {
-        "Schema" => "source.schema",
-        "Table" => "source.schema.table",
-        "Column" => "source.schema.table.column",
-        _ => return Ok(()),
-    };
+    let (kind, id): (_, &str) = (entity.type_name(), entity.id().as_ref());
+    let Some(shape) = find_shape(entity) else { return Ok(()) };
     let wrong = |why: &str| Err(format!("`{kind}::{id:?}` matches nothing: {why}"));
     match name::read(id) {
         Some(parts) if parts.len() == shape.split('.').count() => {
@@ -275,7 +283,7 @@ fn context_type() -> Value {
     let always = |of_type: Value| attribute(of_type, true);
     let claimed = CLAIMED.map(|(name, of_type)| (name.to_owned(), attribute(json!({ "type": of_type }), false)));
     let claimed: Map<String, Value> = claimed.into_iter().collect();
-    json!({
+    let mut context = json!({
         "type": "Record",
         "attributes": {
             "origin": always(json!({ "type": "String" })),
@@ -288,5 +296,9 @@ fn context_type() -> Value {
             "weekday": always(json!({ "type": "Long" })),
             "tables": always(json!({ "type": "Set", "element": { "type": "String" } })),
         },
-    })
+    });
+    for name in list_context_attributes() {
+        context["attributes"][name] = attribute(json!({ "type": "String" }), false);
+    }
+    context
 }

@@ -11,12 +11,12 @@ use greylag_protocol::{
 
 /// The names by which the `text` of a policy or pattern may mean this column. Its deprecated name counts only if the
 /// text has it: otherwise "all columns but `gateway`" would hide `gateway` for being `door`.
-pub(super) fn list_names<'a>(table: &'a TableName, column: &'a str, text: &'a str) -> impl Iterator<Item = &'a str> {
+pub fn list_names<'a>(table: &'a TableName, column: &'a str, text: &'a str) -> impl Iterator<Item = &'a str> {
     std::iter::once(column).chain(find_other_name(table, column).filter(|o| o.is_meant_by(text)).map(|o| o.name))
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct OtherName {
+pub struct OtherName {
     pub name: &'static str,
     is_deprecated: bool,
 }
@@ -27,7 +27,7 @@ impl OtherName {
     }
 }
 
-pub(super) fn find_other_name(table: &TableName, column: &str) -> Option<OtherName> {
+pub fn find_other_name(table: &TableName, column: &str) -> Option<OtherName> {
     let [source, system, _] = RESERVED_NAMES;
     if table.source != source || table.schema != system {
         return None;

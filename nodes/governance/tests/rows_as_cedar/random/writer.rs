@@ -234,6 +234,7 @@ impl<'a> Writer<'a> {
                 "principal has acts_for",
                 "principal has agent_id",
                 "context.claimed has framework",
+                "context has framework",
                 "principal.hasTag(\"desk\")",
                 "principal.hasTag(\"organisation\")",
                 "principal has nothing_of_that_name",
