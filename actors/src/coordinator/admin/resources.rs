@@ -181,7 +181,10 @@ fn check_places(tag: &str, places: &[TagPlace]) -> Result<()> {
     }
     for place in places {
         if TablePattern::parse(&place.tables).is_none() {
-            return wrong(format!("`{}` is not a table pattern such as `source.schema.*`", place.tables));
+            return wrong(format!(
+                "`{}` is not a table pattern such as `source.schema.*` or `source.schema.\"a.b\"`",
+                place.tables
+            ));
         }
         if place.columns.as_deref().is_some_and(|columns| NamePattern::new(columns.trim()).as_str().is_empty()) {
             return wrong("the column pattern is empty".into());

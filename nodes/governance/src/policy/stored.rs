@@ -151,7 +151,11 @@ impl Policy {
             .annotation("tables")
             .map(|list| listed(list).into_iter().map(|t| parse_pattern(t).ok_or(t)).collect::<Result<Vec<_>, &str>>())
             .transpose()
-            .map_err(|wrong| refuse(&format!("`{wrong}` is not a table pattern such as `source.schema.*`")))?;
+            .map_err(|wrong| {
+                refuse(&format!(
+                    "`{wrong}` is not a table pattern such as `source.schema.*` or `source.schema.\"a.b\"`"
+                ))
+            })?;
         if columns.as_ref().is_some_and(Vec::is_empty) || tables.as_ref().is_some_and(Vec::is_empty) {
             return Err(refuse("the list of tables or columns is empty"));
         }
