@@ -46,6 +46,13 @@ impl AnyRecord {
     }
 }
 
+/// The record, if it is no longer than this release would write it, and so has no unknown field. Far cheaper than
+/// [`AnyRecord`].
+pub(super) fn parse_known(bytes: &[u8]) -> Option<AuditRecord> {
+    let known = serde_json::from_slice(bytes).ok()?;
+    (bytes.len() <= serde_json::to_vec(&known).ok()?.len()).then_some(known)
+}
+
 fn has_more_fields(whole: &Value, part: &Value) -> bool {
     match (whole, part) {
         (Value::Object(whole), _) => {
@@ -105,7 +112,7 @@ mod tests {
             json.as_object_mut().unwrap().remove(outer).unwrap();
             json["who"].as_object_mut().unwrap().remove(inner).unwrap();
             let read = parse(&json);
-            assert!(!read.is_later());
+            assert!(!read.is_later() && parse_known(json.to_string().as_bytes()) == read.known);
             assert_eq!((&read.json, read.known), (&written, Some(fixture::record(1))));
         }
     }
@@ -121,7 +128,8 @@ mod tests {
                     json.pointer_mut(object).unwrap()[name] = value;
                     let read = parse(&json);
                     assert_eq!(read.json, json);
-                    assert!(read.is_later() || name != "new", "{json}");
+                    let is_later = read.is_later() && parse_known(json.to_string().as_bytes()).is_none();
+                    assert!(is_later || name != "new", "{json}");
                 }
             }
         }

@@ -15,7 +15,7 @@ use super::{
         line::{Chain, Line, RecordHash, is_beginning_of},
         record::AuditRecord,
         segment::{Ending, Entry},
-        versions::{AnyRecord, describe_later_format},
+        versions::{AnyRecord, describe_later_format, parse_known},
     },
     ChainReport, Fault, Found, Place, UNENDED_MAX,
     anchors::Anchors,
@@ -219,18 +219,23 @@ impl<'a> Walk<'a> {
 
     /// Collects what a record says about its chain and about others. Its hash is correct.
     fn note(&mut self, line: &Line<'_>, place: &Place) {
-        let Some(record) = AnyRecord::parse(line.record) else {
+        let (known, json) = if let Some(known) = parse_known(line.record) {
+            (Some(known), Value::Null)
+        } else if let Some(record) = AnyRecord::parse(line.record) {
+            self.report.later_records += u64::from(record.is_later());
+            (record.known, record.json)
+        } else {
             let what = "its hash is correct, but it has no kind, or a field twice".into();
             self.found.add(Fault::Forged, place, line.sequence, line.sequence, what);
             return;
         };
-        self.report.later_records += u64::from(record.is_later());
-        let at = record.json["at_unix_ms"].as_u64().unwrap_or(self.report.last_unix_ms);
+        let at = known.as_ref().map(AuditRecord::at_unix_ms).or(json["at_unix_ms"].as_u64());
+        let at = at.unwrap_or(self.report.last_unix_ms);
         if self.report.first == 0 || line.sequence < self.report.first {
             (self.report.first, self.report.first_unix_ms) = (line.sequence, at);
         }
         self.report.last_unix_ms = self.report.last_unix_ms.max(at);
-        let Some(known) = record.known else { return self.note_unknown(&record.json) };
+        let Some(known) = known else { return self.note_unknown(&json) };
         match known {
             AuditRecord::Segment(r) if r.format > FORMAT => {
                 self.report.refused = Some(describe_later_format(&place.file, r.format.into()));
