@@ -4,7 +4,9 @@
 mod health;
 mod mysql_dates;
 mod postgres_accounts;
+mod proxy;
 mod restricted_edge;
+mod stopping;
 
 use std::{
     fmt::Write as _,
@@ -25,7 +27,7 @@ use greylag_node::{
     demo::{Databases, texts},
     tpch::{Reference, difference, queries},
 };
-use greylag_tests::{SCALE, Stage};
+use greylag_tests::{SCALE, Stage, stdout_of};
 
 use crate::large_tables;
 
@@ -173,8 +175,7 @@ const BANK: &str = "DROP TABLE IF EXISTS bank_a; DROP TABLE IF EXISTS bank_b; \
 const TOTAL: &str = "2000";
 const TOTALS: usize = 60;
 
-/// A MariaDB client that runs the statements of its standard input in order.
-fn mariadb(url: &str) -> anyhow::Result<Child> {
+fn build_mariadb_command(url: &str) -> anyhow::Result<Command> {
     let parts = url.strip_prefix("mysql://").and_then(|rest| rest.split_once('@'));
     let ((user, password), (server, database)) = parts
         .and_then(|(account, place)| Some((account.split_once(':')?, place.split_once('/')?)))
@@ -182,8 +183,18 @@ fn mariadb(url: &str) -> anyhow::Result<Child> {
     let (host, port) = server.split_once(':').context("no port")?;
     let options = [format!("-h{host}"), format!("-P{port}"), format!("-u{user}"), format!("-p{password}")];
     let mut client = Command::new("mariadb");
-    client.arg("--no-defaults").args(options).arg(database).stdin(Stdio::piped()).stdout(Stdio::null());
-    Ok(client.spawn()?)
+    client.arg("--no-defaults").args(options).arg(database);
+    Ok(client)
+}
+
+/// A MariaDB client that runs the statements of its standard input in order.
+fn mariadb(url: &str) -> anyhow::Result<Child> {
+    Ok(build_mariadb_command(url)?.stdin(Stdio::piped()).stdout(Stdio::null()).spawn()?)
+}
+
+/// Runs a query in MariaDB, and returns its rows.
+fn ask_mariadb(url: &str, sql: &str) -> anyhow::Result<String> {
+    Ok(stdout_of(&build_mariadb_command(url)?.args(["--skip-column-names", "-e", sql]).output()?))
 }
 
 /// Runs statements in MariaDB.

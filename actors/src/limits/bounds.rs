@@ -43,6 +43,10 @@ impl Bounds {
         all.push(Arc::downgrade(bound));
     }
 
+    pub fn is_any_used(&self) -> bool {
+        self.0.lock().iter().filter_map(Weak::upgrade).any(|bound| bound.used() > 0)
+    }
+
     pub fn rows(&self, node: NodeId) -> Vec<BoundRow> {
         let all = self.0.lock();
         let mut rows: Vec<BoundRow> = all.iter().filter_map(Weak::upgrade).map(|bound| bound.row(node)).collect();

@@ -1,9 +1,12 @@
 //! Opens the connector for a source's kind. Contains nothing specific to one kind.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use greylag_actors::ports::edge::{Connector, ConnectorFactory, Secrets};
+use greylag_actors::{
+    limits::bounds::Bounds,
+    ports::edge::{Connector, ConnectorFactory, Secrets},
+};
 use greylag_engine::NodeMemory;
 use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
 
@@ -19,17 +22,27 @@ use crate::{
 
 /// All kinds, in the order shown to users.
 const KINDS: [&str; 4] = ["sqlite", "files", "postgres", "mysql"];
+const RETURN_CHECK_EVERY: Duration = Duration::from_millis(10);
 
 /// The connectors that this binary was built with.
 #[derive(Debug, Clone)]
 pub struct Connectors {
     memory: NodeMemory,
+    /// The connections of every database that was opened. They may outlive their connector.
+    connections: Arc<Bounds>,
 }
 
 impl Connectors {
     /// Batches that connectors read are charged to `memory`.
     pub fn new(memory: NodeMemory) -> Self {
-        Self { memory }
+        Self { memory, connections: Arc::default() }
+    }
+
+    /// Waits until no connection is in use. That of an abandoned statement is, until its server has stopped it.
+    pub async fn await_idle_connections(&self) {
+        while self.connections.is_any_used() {
+            tokio::time::sleep(RETURN_CHECK_EVERY).await;
+        }
     }
 }
 
@@ -61,6 +74,7 @@ impl ConnectorFactory for Connectors {
             "mysql" => MySqlConnector::open(spec, options).await?,
             _ => return Err(unknown_kind(spec)),
         };
+        connector.bounds().iter().for_each(|bound| self.connections.list(bound));
         Ok(Metered::over(spec.name.clone(), connector, self.memory.clone()))
     }
 }

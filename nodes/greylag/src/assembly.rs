@@ -17,7 +17,7 @@ use greylag_gateways::bearer;
 use greylag_protocol::{
     ErrorCode, MeshError, MeshId, Result, messages::join::Authority, principal::Principal, state::Member,
 };
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -30,6 +30,10 @@ use crate::{
 
 /// Longest wait for open calls at the gateways when the node stops.
 const GATEWAY_DRAIN: Duration = Duration::from_secs(5);
+/// Longest wait for sources to stop the node's statements.
+const SOURCE_DRAIN: Duration = Duration::from_secs(5);
+/// A shorter wait for them is not logged.
+const SOURCE_DRAIN_QUIET: Duration = Duration::from_secs(1);
 
 /// A running node with all its parts.
 pub struct Greylag {
@@ -37,6 +41,7 @@ pub struct Greylag {
     pub node: Arc<Node>,
     /// The administrator's first token, if this start created the mesh.
     pub bootstrap: Option<String>,
+    connectors: Arc<Connectors>,
     gateways: Servers,
     page: Option<JoinHandle<()>>,
     closing: CancellationToken,
@@ -69,7 +74,7 @@ impl Greylag {
             ..EngineConfig::default()
         })?;
         let cache_bytes_max = usize::try_from(limits.column_cache_bytes_max).unwrap_or(usize::MAX);
-        let connectors = Connectors::new(engine.memory().clone().with_cache(cache_bytes_max));
+        let connectors = Arc::new(Connectors::new(engine.memory().clone().with_cache(cache_bytes_max)));
         let issuer = MeshIssuer { mesh: mesh.id() };
         let (closing, own) = (CancellationToken::new(), OwnToken::default());
         let token = admin_token::write(&mesh, &own, &closing).await?;
@@ -79,7 +84,7 @@ impl Greylag {
         let node = Node::start(NodeParts {
             mesh: mesh.clone(),
             engine: Arc::new(engine),
-            connectors: Arc::new(connectors),
+            connectors: connectors.clone(),
             secrets: Arc::new(NodeSecrets),
             limits,
             timing,
@@ -92,7 +97,7 @@ impl Greylag {
         let render = records.then(|| metrics::record(node.clone(), &closing)).transpose()?;
         let gateways = gateways.open(identity, own, &node, render.clone(), &closing).await?;
         let page = page.zip(render).map(|(page, render)| page.open(render, closing.clone()));
-        Ok(Self { mesh, node, bootstrap, gateways, page, closing })
+        Ok(Self { mesh, node, bootstrap, connectors, gateways, page, closing })
     }
 
     /// Whether its join token allows it to run statements.
@@ -105,15 +110,28 @@ impl Greylag {
         self.gateways.contains_key(section)
     }
 
-    /// Closes the gateways, stops the actors, leaves the mesh cleanly.
+    /// Closes the gateways, stops the actors, leaves the mesh cleanly, lets the sources stop its statements.
     pub async fn stop(self) {
         self.closing.cancel();
-        let _ = tokio::time::timeout(GATEWAY_DRAIN, join_all(self.gateways.into_values())).await;
+        let _ = timeout(GATEWAY_DRAIN, join_all(self.gateways.into_values())).await;
         if let Some(page) = self.page {
             let _ = page.await;
         }
         self.node.shutdown().await;
         self.mesh.shutdown().await;
+        drain_sources(&self.connectors).await;
+    }
+}
+
+/// If the process ended first, MySQL would go on computing, and PgBouncer 1.18 would exit over a cancel request whose
+/// sender is gone.
+async fn drain_sources(connectors: &Connectors) {
+    if timeout(SOURCE_DRAIN_QUIET, connectors.await_idle_connections()).await.is_ok() {
+        return;
+    }
+    tracing::info!("waiting for sources to stop this node's statements");
+    if timeout(SOURCE_DRAIN - SOURCE_DRAIN_QUIET, connectors.await_idle_connections()).await.is_err() {
+        tracing::warn!("a source has not stopped a statement within {} s; it may still run", SOURCE_DRAIN.as_secs());
     }
 }
 

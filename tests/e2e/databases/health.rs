@@ -3,56 +3,14 @@
 
 use std::{fs, path::Path, time::Instant};
 
-use anyhow::Context;
-use greylag_node::demo::{Databases, DemoMesh, NodeProcess, first_integer, free_port, texts};
+use greylag_node::demo::{Databases, DemoMesh, NodeProcess, first_integer, texts};
 use greylag_tests::binary;
-use tokio::{
-    net::{TcpListener, TcpStream},
-    task::{JoinHandle, JoinSet},
-};
 
-use super::{restricted_edge::run_psql, run_mariadb, url};
+use super::{proxy::Proxy, restricted_edge::run_psql, run_mariadb, url};
 use crate::membership::{at, joiner, token_with};
 
-/// The way to a database, which a test can cut.
-struct Proxy {
-    port: u16,
-    server: String,
-    task: Option<JoinHandle<()>>,
-}
-
-impl Proxy {
-    async fn start(url: &str) -> anyhow::Result<Self> {
-        let server = url.rsplit(['@', '/']).nth(1).context("the URL names no server")?.to_owned();
-        let mut proxy = Self { port: free_port()?, server, task: None };
-        proxy.reopen().await?;
-        Ok(proxy)
-    }
-
-    /// Closes all connections, and accepts new ones.
-    async fn reopen(&mut self) -> anyhow::Result<()> {
-        self.close().await;
-        let (listener, server) = (TcpListener::bind(("127.0.0.1", self.port)).await?, self.server.clone());
-        self.task = Some(tokio::spawn(async move {
-            let mut connections = JoinSet::new();
-            while let Ok((mut client, _)) = listener.accept().await {
-                let mut server = TcpStream::connect(&server).await.unwrap();
-                connections.spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
-            }
-        }));
-        Ok(())
-    }
-
-    async fn close(&mut self) {
-        if let Some(task) = self.task.take() {
-            task.abort();
-            task.await.unwrap_err();
-        }
-    }
-}
-
 /// Starts a node and an edge, and declares the source `db`.
-async fn serve_source(dir: &Path, kind: &str, options: &str) -> anyhow::Result<(DemoMesh, NodeProcess)> {
+pub async fn serve_source(dir: &Path, kind: &str, options: &str) -> anyhow::Result<(DemoMesh, NodeProcess)> {
     let (mut mesh, _) = DemoMesh::start_of(dir, 1, &Databases::default(), &binary()).await?;
     let mut edge =
         NodeProcess::prepare(joiner(&mesh, dir, "far", &token_with(&mesh, &["--role", "edge"]))?, &binary())?;
