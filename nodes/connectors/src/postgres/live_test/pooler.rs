@@ -1,5 +1,7 @@
 //! Behind PgBouncer in transaction mode, beside an application that uses the same account.
 
+use std::time::Duration;
+
 use arrow::datatypes::DataType;
 use futures::future::join_all;
 use greylag_actors::ports::edge::Basis;
@@ -94,4 +96,8 @@ async fn one_server_connection_is_enough_and_is_left_as_it_was() {
     assert_eq!(error.code, ErrorCode::Cancelled);
     ask(&database.admin, "ALTER TABLE t ADD more int").await;
     assert_eq!(read(&source, COUNTER, &basis).await.unwrap_err().code, ErrorCode::TablesChanged);
+    // That one is being cancelled. PgBouncer 1.18 would exit if this process ended first.
+    while source.bounds()[0].used() > 0 {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }
