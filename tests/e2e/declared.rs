@@ -1,16 +1,20 @@
 //! Declared resources by SQL and by files: views, sources, their history, and exporting everything.
 
-use std::path::Path;
+use std::{fs, path::Path, time::Duration};
 
-use greylag_tests::{greylag, stderr_of_failure, stdout_of};
+use greylag_node::demo::{Databases, DemoMesh, NodeProcess};
+use greylag_tests::{binary, greylag, stderr_of_failure, stdout_of};
 
-use crate::cli::DevNode;
+use crate::{
+    cli::DevNode,
+    membership::{at, joiner, token_with},
+};
 
 fn with_pets(dir: &Path) -> DevNode {
     let node = DevNode::start(dir);
     let lake = dir.join("lake");
-    std::fs::create_dir(&lake).unwrap();
-    std::fs::write(lake.join("pets.csv"), "name,legs,price\ncat,4,10\nhen,2,5\ndog,4,20\n").unwrap();
+    fs::create_dir(&lake).unwrap();
+    fs::write(lake.join("pets.csv"), "name,legs,price\ncat,4,10\nhen,2,5\ndog,4,20\n").unwrap();
     let create = format!("CREATE SOURCE farm USING files WITH (path = '{}')", lake.display());
     assert_eq!(stdout_of(&node.sql(&create, "csv")), "result\nsource farm created\n");
     node.wait_rows("SELECT 1 FROM system.tables WHERE source = 'farm' AND error IS NULL");
@@ -76,9 +80,30 @@ fn changes_are_listed_and_taken_back() {
     assert_eq!(stdout_of(&node.sql("SELECT * FROM pairs", "csv")), "a\n1\n");
     // What is exported can be applied, and everything else can be deleted with it.
     let file = dir.path().join("all.yaml");
-    std::fs::write(&file, stdout_of(&run(&["export"]))).unwrap();
+    fs::write(&file, stdout_of(&run(&["export"]))).unwrap();
     stdout_of(&node.sql("CREATE VIEW later AS SELECT 3 AS a", "csv"));
     let applied = stdout_of(&run(&["apply", "--prune", "-f", file.to_str().unwrap()]));
     assert!(applied.contains("view pairs: unchanged") && applied.contains("view later: deleted"), "{applied}");
     assert!(!applied.contains("applied, version"), "{applied}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_source_at_a_restricted_edge_shows_its_new_tables() -> anyhow::Result<()> {
+    /// Half of `timing.schema_ttl_ms`, after which former tables would be replaced anyway.
+    const PATIENCE: Duration = Duration::from_secs(30);
+    let dir = tempfile::tempdir()?;
+    let (mut mesh, _) = DemoMesh::start_of(dir.path(), 1, &Databases::default(), &binary()).await?;
+    let config = joiner(&mesh, dir.path(), "far", &token_with(&mesh, &["--role", "edge:lake"]))?;
+    let mut edge = NodeProcess::prepare(config, &binary())?;
+    edge.start()?;
+    for round in 0..20 {
+        let (lake, file) = (dir.path().join(format!("lake{round}")), dir.path().join("source.yaml"));
+        fs::create_dir(&lake)?;
+        fs::write(lake.join(format!("t{round}.csv")), "n\n1\n")?;
+        let place = format!("options: {{ path: '{}' }}\nlabels: {{ node: far }}", lake.display());
+        fs::write(&file, format!("kind: Source\nname: lake\nconnector: files\n{place}"))?;
+        at(&mesh, &["apply", "-f", &file.to_string_lossy()]);
+        tokio::time::timeout(PATIENCE, mesh.wait_rows(&format!("SELECT n FROM lake.t{round}"))).await??;
+    }
+    Ok(())
 }

@@ -227,25 +227,38 @@ async fn an_edge_runs_only_what_a_coordinator_has_signed() {
     world.stop().await;
 }
 
+/// Makes a call that has one reply, from node 0 to the edge of node 1.
+async fn ask_for_reply(world: &World, request: EdgeRequest) -> Result<EdgeReply> {
+    let (send, recv) = world.node(0).ctx().mesh.open(world.id(1), StreamTag::Data).await?;
+    let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv));
+    let call = EdgeCall { version: EDGE_CALL_VERSION, trace: TraceId(1), deadline_ms: 5_000, request };
+    writer.send(FrameKind::Request, &call).await?;
+    writer.finish()?;
+    let reply: EdgeReply = reader.recv(FrameKind::Reply).await?;
+    reader.expect_end().await?;
+    Ok(reply)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edge_that_is_behind_its_caller_describes_nothing() {
+    let world = World::with_edges(1, ROWS, Limits::default()).await;
+    let ask = |epoch| ask_for_reply(&world, EdgeRequest::GetSchema { source: SourceName::new("a").unwrap(), epoch });
+    let applied = world.node(1).ctx().mesh.state().epoch;
+    assert!(matches!(ask(Some(applied)).await, Ok(EdgeReply::Schema(_))));
+    let error = ask(Some(Epoch(applied.0 + 1_000))).await.unwrap_err();
+    assert!(error.code == ErrorCode::NoLeader && error.is_retryable(), "{error}");
+    world.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_other_two_calls() {
     let world = World::with_edges(1, ROWS, Limits::default()).await;
     let name = SourceName::new("a").unwrap();
-    let ask = |request: EdgeRequest| {
-        let world = &world;
-        async move {
-            let (send, recv) = world.node(0).ctx().mesh.open(world.id(1), StreamTag::Data).await?;
-            let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv));
-            let call = EdgeCall { version: EDGE_CALL_VERSION, trace: TraceId(1), deadline_ms: 5_000, request };
-            writer.send(FrameKind::Request, &call).await?;
-            writer.finish()?;
-            let reply: EdgeReply = reader.recv(FrameKind::Reply).await?;
-            reader.expect_end().await?;
-            Ok::<_, MeshError>(reply)
-        }
-    };
+    let ask = |request| ask_for_reply(&world, request);
     assert!(matches!(ask(EdgeRequest::Ping { source: name.clone() }).await, Ok(EdgeReply::Pong { .. })));
-    let Ok(EdgeReply::Schema(schema)) = ask(EdgeRequest::GetSchema { source: name }).await else { panic!("no schema") };
+    let Ok(EdgeReply::Schema(schema)) = ask(EdgeRequest::GetSchema { source: name, epoch: None }).await else {
+        panic!("no schema")
+    };
     assert_eq!((schema.source.as_str(), schema.tables.len()), ("a", 1));
     let nowhere = SourceName::new("nowhere").unwrap();
     let error = ask(EdgeRequest::Ping { source: nowhere }).await.unwrap_err();

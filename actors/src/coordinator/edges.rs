@@ -94,7 +94,8 @@ pub async fn get_schema(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within
     if edge == ctx.node {
         return local_edge(ctx, source)?.schema(within).await;
     }
-    match call_edge(ctx, source, edge, EdgeRequest::GetSchema { source: source.clone() }, within).await? {
+    let request = EdgeRequest::GetSchema { source: source.clone(), epoch: Some(ctx.mesh.state().epoch) };
+    match call_edge(ctx, source, edge, request, within).await? {
         EdgeReply::Schema(schema) => Ok(schema),
         _ => Err(reject_reply("GetSchema", source, edge)),
     }

@@ -9,7 +9,7 @@ use greylag_cluster::{
     transport::{FrameReader, FrameWriter},
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, Result, SourceName,
+    Epoch, ErrorCode, MeshError, NodeId, Result, SourceName,
     frame::{FrameKind, REQUEST_BYTES_MAX},
     ipc::{BATCH_ROWS_MAX, Encoder},
     messages::edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, SignedSubquery, Subquery, Trailer},
@@ -127,7 +127,10 @@ async fn answer(
     let deadline = Instant::now() + time;
     match call.request {
         EdgeRequest::Query(signed) => query(server, peer, signed, deadline, writer, under_way).await?,
-        EdgeRequest::GetSchema { source } => {
+        EdgeRequest::GetSchema { source, epoch } => {
+            if let Some(epoch) = epoch {
+                await_epoch(ctx, epoch).await?;
+            }
             let schema = edge(ctx, &source)?.schema(time).await?;
             send(writer, FrameKind::Reply, &EdgeReply::Schema(schema), deadline).await?;
         }
@@ -250,6 +253,17 @@ async fn verify(ctx: &NodeCtx, signed: &SignedSubquery, subquery: &Subquery) -> 
             Check::WaitForEpoch(_) => waited = !matches!(timeout_at(give_up, states.changed()).await, Ok(Ok(()))),
         }
     }
+}
+
+/// Waits briefly if this node's state lags behind the caller's.
+async fn await_epoch(ctx: &NodeCtx, epoch: Epoch) -> Result<()> {
+    let mut states = ctx.mesh.watch();
+    let caught_up = states.wait_for(|state| state.epoch >= epoch);
+    if matches!(timeout(Duration::from_millis(EPOCH_WAIT_MS_MAX), caught_up).await, Ok(Ok(_))) {
+        return Ok(());
+    }
+    let lag = format!("this node has applied epoch {}, but its caller has epoch {epoch}", ctx.mesh.state().epoch);
+    Err(MeshError::new(ErrorCode::NoLeader, lag))
 }
 
 /// Rejects a caller whose sub-queries would be rejected, so that it does not take the source for ready.

@@ -32,6 +32,9 @@ pub enum EdgeRequest {
     Query(SignedSubquery),
     GetSchema {
         source: SourceName,
+        /// The caller's epoch. An edge that is behind it could describe a former declaration of the source.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        epoch: Option<Epoch>,
     },
     Ping {
         source: SourceName,

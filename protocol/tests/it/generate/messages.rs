@@ -261,7 +261,7 @@ enums! {
         JobNoted { begun, cancelled },
     }
     JobState { Running, Done, Failed(0) }
-    EdgeRequest { Query(0), GetSchema { source }, Ping { source }, Snapshot { source } }
+    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source }, Snapshot { source } }
     EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0) }
     JoinBody { Hello(0), Enrol { candidate, csr } }
     JoinReplyBody { Fresh { me, others }, Formed { mesh, members }, Enrolled(0), AskOthers(0), Refused(0) }

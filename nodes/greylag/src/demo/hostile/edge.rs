@@ -148,7 +148,7 @@ async fn schema(mesh: &Mesh, node: NodeId) -> Result<()> {
         version: EDGE_CALL_VERSION,
         trace: TraceId(1),
         deadline_ms: ATTEMPT_MAX.as_millis() as u64,
-        request: EdgeRequest::GetSchema { source: SourceName::new(OTHER)? },
+        request: EdgeRequest::GetSchema { source: SourceName::new(OTHER)?, epoch: None },
     };
     writer.send(FrameKind::Request, &call).await?;
     writer.finish()?;
