@@ -27,7 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const DAY_MS: u64 = 86_400_000;
 
 #[track_caller]
-fn wait_until(mut holds: impl FnMut() -> bool) {
+pub fn wait_until(mut holds: impl FnMut() -> bool) {
     let since = Instant::now();
     while !holds() {
         assert!(since.elapsed() < PATIENCE, "timed out");

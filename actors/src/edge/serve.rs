@@ -14,7 +14,7 @@ use greylag_protocol::{
     ipc::{BATCH_ROWS_MAX, Encoder},
     messages::edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, SignedSubquery, Subquery, Trailer},
     request::check_version,
-    state::Role,
+    state::{ControlState, Role},
     wire,
 };
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -255,11 +255,15 @@ async fn verify(ctx: &NodeCtx, signed: &SignedSubquery, subquery: &Subquery) -> 
     }
 }
 
-/// Waits briefly if this node's state lags behind the caller's.
-async fn await_epoch(ctx: &NodeCtx, epoch: Epoch) -> Result<()> {
+/// Whether this node's state meets a condition, after a brief wait if it lags behind.
+async fn await_state(ctx: &NodeCtx, holds: impl Fn(&ControlState) -> bool) -> bool {
     let mut states = ctx.mesh.watch();
-    let caught_up = states.wait_for(|state| state.epoch >= epoch);
-    if matches!(timeout(Duration::from_millis(EPOCH_WAIT_MS_MAX), caught_up).await, Ok(Ok(_))) {
+    let reached = states.wait_for(|state| holds(state));
+    matches!(timeout(Duration::from_millis(EPOCH_WAIT_MS_MAX), reached).await, Ok(Ok(_)))
+}
+
+async fn await_epoch(ctx: &NodeCtx, epoch: Epoch) -> Result<()> {
+    if await_state(ctx, |state| state.epoch >= epoch).await {
         return Ok(());
     }
     let lag = format!("this node has applied epoch {}, but its caller has epoch {epoch}", ctx.mesh.state().epoch);
@@ -268,12 +272,8 @@ async fn await_epoch(ctx: &NodeCtx, epoch: Epoch) -> Result<()> {
 
 /// Rejects a caller whose sub-queries would be rejected, so that it does not take the source for ready.
 async fn verify_coordinator(ctx: &NodeCtx, peer: NodeId) -> Result<()> {
-    let mut states = ctx.mesh.watch();
-    let coordinates = states.wait_for(|state| state.holds(peer, &Role::Coordinator));
-    match timeout(Duration::from_millis(EPOCH_WAIT_MS_MAX), coordinates).await {
-        Ok(Ok(_)) => Ok(()),
-        _ => Err(reject_caller(peer)),
-    }
+    let coordinates = await_state(ctx, |state| state.holds(peer, &Role::Coordinator)).await;
+    if coordinates { Ok(()) } else { Err(reject_caller(peer)) }
 }
 
 async fn send<T: serde::Serialize>(

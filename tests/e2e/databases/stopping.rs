@@ -1,9 +1,6 @@
 //! An edge gets SIGTERM while a statement runs in its database, and the way there has become slow.
 
-use std::{
-    fs,
-    time::{Duration, Instant},
-};
+use std::{fs, time::Duration};
 
 use nix::{
     sys::signal::{Signal, kill},
@@ -11,21 +8,13 @@ use nix::{
 };
 
 use super::{ask_mariadb, health::serve_source, proxy::Proxy, restricted_edge::run_psql, run_mariadb, url};
+use crate::operations::wait_until;
 
 /// Far longer than an edge takes to stop if it waits for nothing.
 const SLOW: Duration = Duration::from_millis(300);
 const NEVER: Duration = Duration::from_secs(3600);
-const PATIENCE: Duration = Duration::from_secs(60);
 const SLEEPING: &str = "FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query LIKE '%endless%'";
 const CREATE_SLEEPER: &str = "CREATE OR REPLACE VIEW endless AS SELECT 1 AS n FROM pg_sleep(600)";
-
-async fn wait_until(mut holds: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !holds() {
-        assert!(since.elapsed() < PATIENCE, "timed out");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
 
 /// Reads the view `endless`, and stops the edge once the database computes it. Returns the edge's log.
 async fn stop_edge(kind: &str, url: &str, delay: Duration, is_running: impl FnMut() -> bool) -> anyhow::Result<String> {
@@ -35,10 +24,10 @@ async fn stop_edge(kind: &str, url: &str, delay: Duration, is_running: impl FnMu
     let (mesh, mut edge) = serve_source(dir.path(), kind, &format!("url: 'file:{}'", file.display())).await?;
     let connection = mesh.connection(0).await?;
     let reading = tokio::spawn(async move { connection.query("SELECT n FROM endless").await });
-    wait_until(is_running).await;
+    wait_until(is_running);
     proxy.delay_new_connections(delay);
     kill(Pid::from_raw(edge.pid().unwrap().cast_signed()), Signal::SIGTERM)?;
-    wait_until(|| edge.ended().is_some()).await;
+    wait_until(|| edge.ended().is_some());
     reading.abort();
     Ok(fs::read_to_string(edge.log_file())?)
 }
@@ -61,7 +50,7 @@ async fn a_stopping_edge_kills_what_mysql_would_go_on_computing() -> anyhow::Res
     run_mariadb(&mysql, view)?;
     let is_running = || ask_mariadb(&mysql, "SELECT IS_FREE_LOCK('endless')").unwrap() == "0\n";
     stop_edge("mysql", &mysql, SLOW, is_running).await?;
-    wait_until(|| !is_running()).await;
+    wait_until(|| !is_running());
     run_mariadb(&mysql, "DROP VIEW endless;")
 }
 
