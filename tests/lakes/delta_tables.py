@@ -1,0 +1,211 @@
+"""Delta tables with histories, written by `deltalake` and polars.
+
+What these cannot write (deletion vectors, renamed and dropped columns) is committed as Delta's protocol describes it.
+The expected rows are always those that `deltalake` reads.
+"""
+
+import json
+import struct
+import uuid
+import zlib
+from collections.abc import Callable
+from typing import Any
+
+import deltalake
+import polars
+import pyarrow
+from pyroaring import BitMap
+
+from places import Place
+from samples import NESTED, ODD, TYPES, add_notes, generate_sales
+
+DELETION_VECTOR_MAGIC = 1681511377
+COLUMN_MAPPING = "delta.columnMapping.mode"
+
+
+class Delta:
+    """A table in `folder` of a place. It need not exist yet."""
+
+    def __init__(self, place: Place, folder: str) -> None:
+        self.place, self.folder, self.url = place, folder, place.locate(folder)
+
+    def open(self) -> deltalake.DeltaTable:
+        return deltalake.DeltaTable(self.url, storage_options=self.place.delta_options)
+
+    def read(self, condition: str | None = None) -> pyarrow.Table:
+        table = self.open()
+        return pyarrow.table(table.scan(predicate=condition)).select([field.name for field in table.schema().fields])
+
+    def write(self, rows: pyarrow.Table, mode: Any = "append", **options: Any) -> None:
+        deltalake.write_deltalake(self.url, rows, mode=mode, storage_options=self.place.delta_options, **options)
+
+    def find_first_action(self, kind: str) -> Any:
+        lines = self.place.get(f"{self.folder}/_delta_log/{0:020}.json").splitlines()
+        return next(action[kind] for action in map(json.loads, lines) if kind in action)
+
+    def commit(self, *actions: dict[str, Any]) -> None:
+        content = "".join(json.dumps(action) + "\n" for action in actions).encode()
+        self.place.put(self.folder, {f"_delta_log/{self.open().version() + 1:020}.json": content})
+
+
+def append(table: Delta, **options: Any) -> None:
+    table.write(generate_sales(0, 6), **options)
+    table.write(generate_sales(6, 12))
+
+
+def update(table: Delta) -> None:
+    table.open().update({"amount": "amount + 1"}, predicate="id % 2 = 0")
+
+
+def delete(table: Delta) -> None:
+    table.open().delete("id IN (1, 7) OR region IS NULL")
+
+
+def merge(table: Delta) -> None:
+    merger = table.open().merge(generate_sales(10, 15), "t.id = s.id", source_alias="s", target_alias="t")
+    merger.when_matched_update({"amount": "-1"}).when_not_matched_insert_all().execute()
+
+
+def compact(table: Delta) -> None:
+    table.write(generate_sales(15, 18))
+    assert table.open().optimize.compact()["numFilesRemoved"] > 0
+
+
+def checkpoint(table: Delta) -> None:
+    """Afterwards, the earlier commits are only in the checkpoint."""
+    table.open().alter.set_table_properties({"delta.logRetentionDuration": "interval 0 seconds"})
+    table.open().create_checkpoint()
+    table.open().cleanup_metadata()
+    table.write(generate_sales(18, 21))
+
+
+def vacuum(table: Delta) -> None:
+    assert table.open().vacuum(retention_hours=0, dry_run=False, enforce_retention_duration=False)
+
+
+def overwrite_partition(table: Delta) -> None:
+    table.write(generate_sales(21, 22), "overwrite", predicate="region = 'north'")
+
+
+def add_column(table: Delta) -> None:
+    table.write(add_notes(generate_sales(22, 25)), schema_mode="merge")
+
+
+def overwrite(table: Delta) -> None:
+    table.write(add_notes(generate_sales(30, 33)), "overwrite")
+
+
+def restore(table: Delta) -> None:
+    table.open().restore(table.open().version() - 1)
+
+
+def replace_schema(table: Delta) -> None:
+    table.write(pyarrow.table({"id": [1], "region": ["west"], "amount": [0.5]}), "overwrite", schema_mode="overwrite")
+
+
+def delete_all(table: Delta) -> None:
+    table.open().delete()
+
+
+# Steps that follow each other on one table.
+HISTORY = (
+    update,
+    delete,
+    merge,
+    compact,
+    checkpoint,
+    vacuum,
+    overwrite_partition,
+    add_column,
+    overwrite,
+    restore,
+    replace_schema,
+    delete_all,
+)
+
+
+def write_deleted(table: Delta) -> None:
+    append(table)
+    update(table)
+    delete(table)
+
+
+def write_with_polars(table: Delta) -> None:
+    for start in (0, 6):
+        rows = polars.DataFrame(generate_sales(start, start + 6))
+        rows.write_delta(table.url, mode="append", storage_options=table.place.delta_options)
+
+
+def write_empty(table: Delta) -> None:
+    deltalake.DeltaTable.create(table.url, generate_sales(0, 0).schema, storage_options=table.place.delta_options)
+
+
+def write_mapped(table: Delta, mode: str) -> None:
+    append(table, partition_by="region", configuration={COLUMN_MAPPING: mode})
+    delete(table)
+
+
+def write_renamed(table: Delta) -> None:
+    """`amount` becomes `total`. `note` is dropped, and a new column of that name must not show its values."""
+    table.write(add_notes(generate_sales(0, 6)), configuration={COLUMN_MAPPING: "name"})
+    metadata = table.find_first_action("metaData")
+    schema = json.loads(metadata["schemaString"])
+    _, _, amount, note = schema["fields"]
+    amount["name"] = "total"
+    note["metadata"] = {"delta.columnMapping.id": 5, "delta.columnMapping.physicalName": "col-new"}
+    metadata["configuration"]["delta.columnMapping.maxColumnId"] = "5"
+    table.commit({"metaData": metadata | {"schemaString": json.dumps(schema)}})
+
+
+def write_deletion_vector(table: Delta) -> None:
+    """Deletes rows of several row groups and batches of one file. A second file has no vector."""
+    properties = deltalake.WriterProperties(max_row_group_size=4000)
+    configuration = {"delta.enableDeletionVectors": "true"}
+    table.write(generate_sales(0, 10_000), configuration=configuration, writer_properties=properties)
+    positions = BitMap([0, 3, 3999, 4000, 8192, 9998])
+    vector = struct.pack("<iqi", DELETION_VECTOR_MAGIC, 1, 0) + positions.serialize()
+    content = b"\x01" + struct.pack(">i", len(vector)) + vector + struct.pack(">I", zlib.crc32(vector))
+    # In Z85, twenty zeros are the UUID of sixteen zero bytes.
+    table.place.put(table.folder, {f"deletion_vector_{uuid.UUID(int=0)}.bin": content})
+    where = {"storageType": "u", "pathOrInlineDv": "0" * 20, "offset": 1}
+    added = table.find_first_action("add")
+    table.commit(
+        {"remove": {"path": added["path"], "dataChange": True, "deletionTimestamp": added["modificationTime"]}},
+        {"add": added | {"deletionVector": where | {"sizeInBytes": len(vector), "cardinality": len(positions)}}},
+    )
+    table.write(generate_sales(10_000, 10_003))
+    assert table.read().num_rows == 10_003 - len(positions)
+
+
+def write_unknown_feature(table: Delta, feature: str) -> None:
+    table.write(generate_sales(0, 6))
+    features = {"readerFeatures": [feature], "writerFeatures": [feature]}
+    table.commit({"protocol": {"minReaderVersion": 3, "minWriterVersion": 7} | features})
+
+
+TABLES: dict[str, Callable[[Delta], None]] = {
+    "deleted": write_deleted,
+    "by_polars": write_with_polars,
+    "empty": write_empty,
+    "types": lambda table: table.write(TYPES),
+    "nested": lambda table: table.write(NESTED),
+    "odd_partitions": lambda table: table.write(ODD, partition_by="region"),
+    "typed_partitions": lambda table: table.write(TYPES, partition_by=["flag", "small", "day", "local", "instant"]),
+    "mapped_by_name": lambda table: write_mapped(table, "name"),
+    "mapped_by_id": lambda table: write_mapped(table, "id"),
+    "renamed": write_renamed,
+    "deletion_vector": write_deletion_vector,
+}
+
+# Conditions that could skip a file or a row by mistake. `deltalake` evaluates the same text.
+CONDITIONS = [
+    ("odd_partitions", "region IS NULL"),
+    ("odd_partitions", "region IN ('a/b', 'a%20b', 'null')"),
+    ("odd_partitions", "region <> 'x y' OR id = 1"),
+    ("typed_partitions", "day < '1970-01-01' AND flag"),
+    # Statistics of timestamps are cut to milliseconds.
+    ("types", "local > '2024-02-29 12:30:15.123'"),
+    ("mapped_by_name", "region = 'south' AND amount > 40"),
+    ("renamed", "total >= 30 AND note IS NULL"),
+    ("deletion_vector", "id BETWEEN 3998 AND 4002 OR id > 9996"),
+]

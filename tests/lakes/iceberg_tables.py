@@ -1,0 +1,255 @@
+"""Iceberg tables with histories, written by `pyiceberg` and polars.
+
+`pyiceberg` deletes by rewriting files, so position deletes are committed with its manifest writer. The expected rows
+are always those that it reads.
+"""
+
+import uuid
+from collections.abc import Callable
+from datetime import UTC, datetime, time, timedelta
+from typing import Any
+
+import polars
+import pyarrow
+from pyiceberg import transforms
+from pyiceberg.catalog import Catalog
+from pyiceberg.manifest import DataFile, DataFileContent, FileFormat, ManifestContent, ManifestWriter, ManifestWriterV2
+from pyiceberg.partitioning import PartitionSpec
+from pyiceberg.table import Table
+from pyiceberg.table.snapshots import Operation
+from pyiceberg.table.update.snapshot import _FastAppendFiles
+from pyiceberg.typedef import Record
+from pyiceberg.types import LongType, StringType
+
+from samples import NESTED, ODD, TYPES, add_notes, generate_sales
+from writers import to_parquet
+
+NAMESPACE = "shop"
+# The field ids that Iceberg reserves for files of position deletes.
+DELETES_SCHEMA = pyarrow.schema(
+    [
+        pyarrow.field("file_path", "string", False, {"PARQUET:field_id": "2147483546"}),
+        pyarrow.field("pos", "int64", False, {"PARQUET:field_id": "2147483545"}),
+    ]
+)
+VISITS = pyarrow.table(
+    {
+        "id": range(6),
+        "seen": [datetime(1969, 12, 31, 23) + timedelta(hours=hours) for hours in (0, 1, 2, 30, 900, 9000)],
+        "town": ["Malmö", "Malta", "Graz", None, "Ma", "Gravesend"],
+    }
+)
+
+
+class Iceberg:
+    """A table of a catalog. It need not exist yet."""
+
+    def __init__(self, catalog: Catalog, name: str) -> None:
+        self.catalog, self.name = catalog, f"{NAMESPACE}.{name}"
+
+    def open(self) -> Table:
+        return self.catalog.load_table(self.name)
+
+    def read(self, condition: str = "true") -> pyarrow.Table:
+        return self.open().scan(condition).to_arrow()
+
+    def create(self, rows: pyarrow.Table, version: int = 2, **partitions: str) -> Table:
+        """`partitions` has a transform for each column."""
+        table = self.catalog.create_table(self.name, rows.schema, properties={"format-version": str(version)})
+        for column, transform in partitions.items():
+            table.update_spec().add_field(column, transforms.parse_transform(transform)).commit()
+        if rows.num_rows:
+            table.append(rows)
+        return table
+
+
+def append(table: Table) -> None:
+    table.append(generate_sales(6, 12))
+
+
+def delete(table: Table) -> None:
+    table.delete("id IN (1, 7) OR region IS NULL")
+
+
+def update(table: Table) -> None:
+    rows = generate_sales(9, 11)
+    table.upsert(rows.set_column(2, "amount", pyarrow.array([-1, -2], "int32")), ["id"])
+
+
+def overwrite_partition(table: Table) -> None:
+    table.overwrite(generate_sales(21, 22), "region = 'north'")
+
+
+def compact(table: Table) -> None:
+    table.overwrite(table.scan().to_arrow())
+
+
+def expire_snapshots(table: Table) -> None:
+    table.maintenance.expire_snapshots().older_than(datetime.now(UTC)).commit()
+
+
+def add_column(table: Table) -> None:
+    table.update_schema().add_column("note", StringType()).commit()
+    table.append(add_notes(generate_sales(22, 25)))
+
+
+def widen_column(table: Table) -> None:
+    table.update_schema().update_column("amount", LongType()).commit()
+    table.append(add_notes(generate_sales(25, 26)).set_column(2, "amount", pyarrow.array([2**40])))
+
+
+def rename_column(table: Table) -> None:
+    table.update_schema().rename_column("amount", "total").commit()
+
+
+def drop_column(table: Table) -> None:
+    table.update_schema().delete_column("note").commit()
+
+
+def add_dropped_column(table: Table) -> None:
+    """The new column must not show the values of the dropped one."""
+    table.update_schema().add_column("note", StringType()).move_first("note").commit()
+
+
+def change_partitions(table: Table) -> None:
+    table.update_spec().remove_field("region").add_field("id", transforms.BucketTransform(2)).commit()
+    table.append(pyarrow.table({"id": [40, 41, 42], "region": ["north", "west", None]}))
+
+
+def roll_back(table: Table) -> None:
+    table.manage_snapshots().rollback_to_snapshot(table.history()[-2].snapshot_id).commit()
+
+
+def delete_all(table: Table) -> None:
+    table.delete()
+
+
+# Steps that follow each other on one table.
+HISTORY = (
+    append,
+    delete,
+    update,
+    overwrite_partition,
+    compact,
+    expire_snapshots,
+    add_column,
+    widen_column,
+    rename_column,
+    drop_column,
+    add_dropped_column,
+    change_partitions,
+    roll_back,
+    delete_all,
+)
+
+
+class DeleteManifestWriter(ManifestWriterV2):
+    def content(self) -> ManifestContent:
+        return ManifestContent.DELETES
+
+    @property
+    def _meta(self) -> dict[str, str]:
+        return super()._meta | {"content": "deletes"}
+
+
+class AppendDeletes(_FastAppendFiles):
+    def new_manifest_writer(self, spec: PartitionSpec) -> ManifestWriter:
+        return DeleteManifestWriter(spec, self.schema(), self.new_manifest_output(), self.snapshot_id, "deflate")
+
+
+def write_position_deletes(iceberg: Iceberg) -> None:
+    """Deletes rows of several batches of one file. A second file has no deletes."""
+    table, positions = iceberg.create(generate_sales(0, 10_000)), [0, 3, 3999, 4000, 8192, 9998]
+    (task,) = table.scan().plan_files()
+    content = to_parquet(pyarrow.table([[task.file.file_path] * len(positions), positions], DELETES_SCHEMA))
+    path = f"{table.location()}/data/deletes.parquet"
+    with table.io.new_output(path).create() as file:
+        file.write(content)
+    facts: dict[str, Any] = {"record_count": len(positions), "file_size_in_bytes": len(content), "partition": Record()}
+    deletes = DataFile.from_args(
+        content=DataFileContent.POSITION_DELETES, file_path=path, file_format=FileFormat.PARQUET, **facts
+    )
+    deletes.spec_id = table.spec().spec_id
+    with table.transaction() as transaction, AppendDeletes(Operation.DELETE, transaction, table.io) as snapshot:
+        snapshot.append_data_file(deletes)
+    table.append(generate_sales(10_000, 10_003))
+    assert iceberg.read().num_rows == 10_003 - len(positions)
+
+
+def write_deleted(iceberg: Iceberg, version: int = 2) -> None:
+    iceberg.create(generate_sales(0, 6), version).delete("id = 1")
+
+
+def write_with_polars(iceberg: Iceberg) -> None:
+    polars.DataFrame(generate_sales(0, 6)).write_iceberg(iceberg.create(generate_sales(0, 0)), "append")
+
+
+def write_swapped(iceberg: Iceberg) -> None:
+    """Two columns exchange their names, so reading by name gives the other one's values."""
+    table = iceberg.create(add_notes(generate_sales(0, 6)))
+    for old, new in (("note", "former"), ("region", "note"), ("former", "region")):
+        table.update_schema().rename_column(old, new).commit()
+
+
+def write_imported(iceberg: Iceberg) -> None:
+    """A file without field ids, whose columns are found by the table's name mapping."""
+    table = iceberg.create(generate_sales(0, 0))
+    path = f"{table.location()}/data/imported.parquet"
+    with table.io.new_output(path).create() as file:
+        file.write(to_parquet(generate_sales(0, 6).select(["amount", "id", "region"])))
+    table.add_files([path])
+    rename_column(table)
+
+
+def write_branch(iceberg: Iceberg) -> None:
+    """The newest snapshot is not the current one."""
+    table = iceberg.create(generate_sales(0, 6))
+    table.manage_snapshots().create_branch(table.snapshots()[0].snapshot_id, "draft").commit()
+    table.append(generate_sales(6, 9), branch="draft")
+
+
+def write_own_types(iceberg: Iceberg) -> None:
+    columns = {
+        "id": [1, 2],
+        "clock": [time(12, 1, 2, 345678), None],
+        "fixed": pyarrow.array([b"abc", None], pyarrow.binary(3)),
+    }
+    iceberg.create(pyarrow.table(columns))
+
+
+UUID = uuid.UUID("00000000-0000-4000-8000-000000000001")
+UUIDS = pyarrow.table({"id": [1, 2], "u": pyarrow.array([UUID.bytes, None], pyarrow.uuid())})
+
+TABLES: dict[str, Callable[[Iceberg], object]] = {
+    "deleted": write_deleted,
+    "version_1": lambda table: write_deleted(table, 1),
+    "by_polars": write_with_polars,
+    "empty": lambda table: table.create(generate_sales(0, 0)),
+    "types": lambda table: table.create(TYPES),
+    "own_types": write_own_types,
+    "nested": lambda table: table.create(NESTED),
+    "odd_partitions": lambda table: table.create(ODD, region="identity"),
+    "typed_partitions": lambda table: table.create(TYPES, flag="identity", price="identity", day="identity"),
+    "by_day": lambda table: table.create(VISITS, seen="day"),
+    "by_month_and_bucket": lambda table: table.create(VISITS, seen="month", id="bucket[3]"),
+    "by_hour_and_prefix": lambda table: table.create(VISITS, seen="hour", town="truncate[3]"),
+    "swapped": write_swapped,
+    "imported": write_imported,
+    "branch": write_branch,
+    "position_deletes": write_position_deletes,
+}
+
+# Conditions that could skip a file or a row by mistake. `pyiceberg` evaluates the same text.
+CONDITIONS = [
+    ("odd_partitions", "region IS NULL"),
+    ("odd_partitions", "region IN ('a/b', 'a%20b', 'null')"),
+    ("typed_partitions", "day < '1970-01-01' AND price = 1.25"),
+    ("by_day", "seen < '1970-01-01T00:30:00'"),
+    ("by_month_and_bucket", "id IN (2, 4) OR seen > '1970-06-01T00:00:00'"),
+    ("by_month_and_bucket", "id > 3"),
+    ("by_hour_and_prefix", "town > 'Malm'"),
+    ("by_hour_and_prefix", "town LIKE 'Gra%'"),
+    ("swapped", "note = 'north'"),
+    ("imported", "total >= 30"),
+    ("position_deletes", "(id >= 3998 AND id <= 4002) OR id > 9996"),
+]

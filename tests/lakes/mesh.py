@@ -1,0 +1,154 @@
+"""A private mesh of real processes, used as its users do: through HTTP and the command line.
+
+Statements go to `node-1`. Local folders are read by `node-2` and the store by the restricted `edge`, so all rows cross
+the mesh.
+"""
+
+import http.client
+import json
+import secrets
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pyarrow
+
+from processes import HOST, PATIENCE_SECONDS, Process, find_free_port, wait_for
+from store import KEY_VARIABLE, SECRET, SECRET_VARIABLE
+
+Row = tuple[Any, ...]
+
+# Only edges may use `http://` endpoints.
+EDGE_SETTINGS = "outbound_only = true\n[sources]\nallow_http = true\n"
+# A busy machine must not look like a lost node.
+TIMING = "[timing]\nidle_timeout_ms = 4000\nelection_ms_min = 1500\nelection_ms_max = 2500\ncall_timeout_ms = 30000\n"
+# The codes left out are those of an edge that has not taken over yet.
+SETTLED_SOURCES = "SELECT name FROM system.sources WHERE status = 'ready' OR error !~ '^GL(3001|4|5)'"
+
+
+class Refusal(Exception):
+    """An error that the mesh has returned."""
+
+
+@dataclass(frozen=True)
+class Source:
+    name: str
+    connector: str
+    options: Mapping[str, str]
+    site: str
+    replicas: int = 1
+
+    def to_yaml(self) -> str:
+        """Names of options are not quoted, as people write them: `null: NA`."""
+        options = "".join(f"  {name}: {json.dumps(value)}\n" for name, value in self.options.items())
+        head = f"kind: Source\nname: {self.name}\nconnector: {self.connector}\nreplicas: {self.replicas}\n"
+        return f"{head}labels:\n  site: {self.site}\noptions:\n{options}"
+
+
+class Mesh:
+    def __init__(self, binary: Path, folder: Path) -> None:
+        self._binary, self._folder = str(binary), folder
+        self._seeds = [f"{HOST}:{find_free_port()}" for _ in range(3)]
+        self._http_port, self._flight_port = find_free_port(), find_free_port()
+        self._token = ""
+        self.nodes: dict[str, Process] = {}
+
+    def start(self) -> None:
+        founding = f'expect = 3\njoin_token = "gl1.-.lakes.{secrets.token_hex(16)}"\n'
+        gateways = f'flight = "{HOST}:{self._flight_port}"\nhttp = "{HOST}:{self._http_port}"\n'
+        self._start_node("node-1", "gateway", self._seeds[0], founding + gateways)
+        self._start_node("node-2", "disk", self._seeds[1], founding)
+        self._start_node("node-3", "spare", self._seeds[2], founding)
+        first = self.nodes["node-1"]
+        self._token = first.wait_for("the token", (self._folder / "node-1/admin.token").read_text).strip()
+        first.wait_for("the mesh", lambda: self._send("GET", "/health/ready", "", None)[0] == 200)
+        self.start_edges("cloud", "edge")
+
+    def start_edges(self, site: str, *names: str) -> None:
+        for name in names:
+            token = self.run("token", "create", "--role", "edge").split()[0]
+            self._start_node(name, site, f"{HOST}:{find_free_port()}", f'join_token = "{token}"\n{EDGE_SETTINGS}')
+        for name in names:
+            self.nodes[name].wait_for(name, lambda: set(names) <= set(self.column("SELECT name FROM system.nodes")))
+
+    def _start_node(self, name: str, site: str, listen: str, settings: str) -> None:
+        file = self._folder / f"{name}.toml"
+        own = f'name = "{name}"\ndata_dir = "{name}"\nlisten = "{listen}"\nseeds = {json.dumps(self._seeds)}\n'
+        file.write_text(f'{own}{settings}{TIMING}[labels]\nsite = "{site}"\n')
+        keys = {KEY_VARIABLE: name, SECRET_VARIABLE: SECRET}
+        self.nodes[name] = Process([self._binary, "node", "--config", str(file)], file.with_suffix(".log"), keys)
+
+    def kill(self) -> None:
+        for node in self.nodes.values():
+            node.kill()
+
+    def run(self, *arguments: str) -> str:
+        """Runs a `greylag` command as the administrator."""
+        variables = {"GREYLAG_SERVER": f"{HOST}:{self._flight_port}", "GREYLAG_TOKEN": self._token}
+        command = [self._binary, *arguments]
+        done = subprocess.run(
+            command, env=variables, capture_output=True, text=True, check=False, timeout=PATIENCE_SECONDS
+        )
+        if done.returncode != 0:
+            raise Refusal(done.stderr)
+        return done.stdout
+
+    def apply(self, name: str, text: str) -> None:
+        (self._folder / name).write_text(text)
+        self.run("apply", "-f", str(self._folder / name))
+
+    @contextmanager
+    def declare(self, *sources: Source) -> Iterator[None]:
+        """Declares sources for a block, which begins when each is ready or has said why it is not."""
+        self.apply("sources.yaml", "---\n".join(source.to_yaml() for source in sources))
+        names = {source.name for source in sources}
+        try:
+            wait_for(f"the sources {sorted(names)}", lambda: names <= set(self.column(SETTLED_SOURCES)))
+            yield
+        finally:
+            for name in names:
+                self._call("DELETE", f"/v1/resources/source/{name}", "", None)
+
+    def read(self, sql: str, token: str | None = None) -> pyarrow.Table:
+        return pyarrow.ipc.open_stream(self._call("POST", "/v1/sql?format=arrow", sql, token)).read_all()
+
+    def rows(self, sql: str, token: str | None = None) -> list[Row]:
+        return list(zip(*(column.to_pylist() for column in self.read(sql, token).columns), strict=True))
+
+    def column(self, sql: str) -> list[Any]:
+        return [value for (value,) in self.rows(sql)]
+
+    def rows_or_error(self, sql: str, errors: Sequence[str], token: str | None = None) -> list[Row] | None:
+        """The rows, or `None` after an error that contains one of `errors`."""
+        try:
+            return self.rows(sql, token)
+        except Refusal as refusal:
+            if any(error in str(refusal) for error in errors):
+                return None
+            raise
+
+    def error(self, sql: str, token: str | None = None) -> str:
+        """The error of a statement that must fail."""
+        try:
+            result = self._call("POST", "/v1/sql?format=json", sql, token)
+        except Refusal as refusal:
+            return str(refusal)
+        raise AssertionError(f"`{sql}` should have failed, but returned {result[:1000]!r}")
+
+    def _call(self, method: str, path: str, body: str, token: str | None) -> bytes:
+        try:
+            status, content = self._send(method, path, body, token)
+        except http.client.IncompleteRead as broken:
+            raise Refusal(f"the result broke off: {broken.partial[-1000:]!r}") from None
+        if status != 200:
+            raise Refusal(content.decode())
+        return content
+
+    def _send(self, method: str, path: str, body: str, token: str | None) -> tuple[int, bytes]:
+        with closing(http.client.HTTPConnection(HOST, self._http_port, timeout=PATIENCE_SECONDS)) as connection:
+            connection.request(method, path, body.encode(), {"Authorization": f"Bearer {token or self._token}"})
+            response = connection.getresponse()
+            return response.status, response.read()

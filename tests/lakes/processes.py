@@ -1,0 +1,81 @@
+"""Child processes of the tests: their ports, their environment, and waiting for them.
+
+No child outlives the tests: the kernel kills it when they end, also if they end by SIGKILL.
+"""
+
+import os
+import random
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import TypeVar
+
+T = TypeVar("T")
+
+HOST = "127.0.0.1"
+# Far longer than anything takes on a busy machine. Only a failing test waits this long.
+PATIENCE_SECONDS = 90
+POLL_SECONDS = 0.05
+# Below the range from which Linux numbers outgoing connections, so none of them takes the port of a restarting server.
+PORTS = range(20_000, 32_000)
+_unused_ports = random.sample(PORTS, len(PORTS))
+
+
+def find_free_port() -> int:
+    """A port that is free for TCP and UDP, and that no earlier call has returned."""
+    while True:
+        port = _unused_ports.pop()
+        with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
+            try:
+                tcp.bind((HOST, port))
+                udp.bind((HOST, port))
+            except OSError:
+                continue
+        return port
+
+
+def wait_for(what: str, condition: Callable[[], T | None]) -> T:
+    """The first true value of `condition`. An `OSError` means that a server is not ready yet."""
+    end = time.monotonic() + PATIENCE_SECONDS
+    last: OSError | None = None
+    while time.monotonic() < end:
+        try:
+            if found := condition():
+                return found
+        except OSError as error:
+            last = error
+        time.sleep(POLL_SECONDS)
+    raise TimeoutError(f"{what}: not within {PATIENCE_SECONDS} s ({last})")
+
+
+class Process:
+    """A server with its output in `log`. It inherits no variables, so it finds no keys, proxies or settings."""
+
+    def __init__(self, command: Sequence[str], log: Path, variables: Mapping[str, str]) -> None:
+        self.log = log
+        environment = {"PATH": os.environ["PATH"], "HOME": str(log.parent), "AWS_EC2_METADATA_DISABLED": "true"}
+        with log.open("a") as output:
+            self._child = subprocess.Popen(
+                ["setpriv", "--pdeathsig", "KILL", *command],
+                cwd=log.parent,
+                env=environment | dict(variables),
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=subprocess.STDOUT,
+            )
+
+    def wait_for(self, what: str, condition: Callable[[], T | None]) -> T:
+        """Like `wait_for`, but fails at once if the process has ended."""
+
+        def check() -> T | None:
+            if self._child.poll() is not None:
+                raise RuntimeError(f"{what}: the process has ended:\n{self.log.read_text()[-4000:]}")
+            return condition()
+
+        return wait_for(what, check)
+
+    def kill(self) -> None:
+        self._child.kill()
+        self._child.wait()

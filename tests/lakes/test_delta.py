@@ -1,0 +1,83 @@
+"""Delta tables on disk and in the store, compared with what `deltalake` reads."""
+
+import pyarrow.compute
+import pytest
+
+from comparison import assert_same_table
+from delta_tables import CONDITIONS, HISTORY, TABLES, Delta, append, write_unknown_feature
+from interruption import PARTS, TOTALS, compute_totals, generate_events, interrupt
+
+
+@pytest.fixture(scope="module")
+def tables(mesh, place):
+    tables = {name: Delta(place, f"delta/{name}") for name in [*TABLES, "history", "future"]}
+    for name, write in TABLES.items():
+        write(tables[name])
+    append(tables["history"], partition_by="region")
+    write_unknown_feature(tables["future"], "hologramRows")
+    with mesh.declare(place.source("delta", "delta", "delta")):
+        yield tables
+
+
+@pytest.mark.parametrize("place", ["disk", "bucket"], indirect=True)
+class TestTables:
+    @pytest.mark.parametrize("name", TABLES)
+    def test_table(self, mesh, tables, name):
+        assert_same_table(mesh, f"delta.{name}", tables[name].read())
+
+    @pytest.mark.parametrize(("name", "condition"), CONDITIONS)
+    def test_condition(self, mesh, tables, name, condition):
+        expected = tables[name].read(condition)
+        assert expected.num_rows > 0
+        assert_same_table(mesh, f"delta.{name}", expected, condition)
+
+    def test_each_commit_counts_at_once(self, mesh, tables):
+        table = tables["history"]
+        assert_same_table(mesh, "delta.history", table.read())
+        for step in HISTORY:
+            print("after", step.__name__)
+            step(table)
+            assert_same_table(mesh, "delta.history", table.read())
+
+    def test_an_unknown_reader_feature_is_refused_by_name(self, mesh, tables):
+        assert "hologramRows" in mesh.error("SELECT * FROM delta.future")
+
+    def test_a_table_is_recognised_by_any_path(self, mesh, place, tables):
+        sources = [
+            place.source("delta_own", "delta", "delta/deleted"),
+            place.source("files_own", "files", "delta/deleted"),
+            place.source("files_above", "files", "delta"),
+        ]
+        with mesh.declare(*sources):
+            for source in sources:
+                assert_same_table(mesh, f"{source.name}.deleted", tables["deleted"].read())
+
+    def test_a_pattern_brings_no_deleted_row_back(self, mesh, place, tables):
+        with mesh.declare(place.source("pattern", "files", "delta/deleted/**/*.parquet", table="t")):
+            rows = mesh.rows_or_error("SELECT count(*) FROM pattern.t", ["Delta", "`delta`"])
+        assert rows in ([(tables["deleted"].read().num_rows,)], None)
+
+
+class TestRequests:
+    EVENTS = generate_events(1)
+
+    @pytest.fixture(scope="class", autouse=True)
+    @classmethod
+    def declared(cls, mesh, bucket):
+        for name in ("pruned", "committed"):
+            Delta(bucket, f"delta_events/{name}").write(cls.EVENTS, partition_by="part")
+        with mesh.declare(bucket.source("delta_events", "delta", "delta_events")):
+            yield
+
+    def test_a_partition_requests_no_object_of_another(self, mesh, proxy):
+        with proxy.record("/delta_events/pruned/part=") as paths:
+            rows = mesh.rows(TOTALS.format("delta_events.pruned WHERE part = 1"))
+        assert rows == compute_totals(self.EVENTS.filter(pyarrow.compute.field("part") == 1))
+        assert paths and all("/part=1/" in path for path in paths)
+
+    def test_a_commit_during_a_statement(self, mesh, bucket, proxy):
+        table, later = Delta(bucket, "delta_events/committed"), generate_events(2)
+        held = f"/delta_events/committed/part={PARTS - 1}/"
+        rows = interrupt(mesh, proxy, "delta_events.committed", held, lambda _: table.write(later, "overwrite"))
+        assert rows in (compute_totals(self.EVENTS), compute_totals(later))
+        assert mesh.rows(TOTALS.format("delta_events.committed")) == compute_totals(later)
