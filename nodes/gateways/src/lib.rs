@@ -5,7 +5,7 @@
 pub mod bearer;
 mod client_types;
 mod clock;
-mod csv;
+pub mod csv;
 mod deprecated;
 pub mod flight;
 pub mod front;

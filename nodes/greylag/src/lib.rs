@@ -27,6 +27,8 @@ use std::{
 use clap::Parser;
 use greylag_protocol::MeshError;
 
+use crate::cli::terminal::print_message;
+
 /// Exit code of a command whose output pipe was closed: the same as a shell reports after SIGPIPE.
 const READER_GONE: u8 = 128 + 13;
 /// The panic message of the standard library's `println!` in that case.
@@ -50,7 +52,7 @@ pub fn run() -> ExitCode {
         Ok(Ok(code)) => code,
         Ok(Err(error)) if is_reader_gone(&error) => ExitCode::from(READER_GONE),
         Ok(Err(error)) => {
-            eprintln!("greylag: {}", cli::describe(&error));
+            print_message!("greylag: {}", cli::describe(&error));
             ExitCode::FAILURE
         }
         Err(payload) if is_printed_to_nobody(&*payload) => ExitCode::from(READER_GONE),

@@ -93,3 +93,11 @@ fn nothing_is_left_open() {
     }
     assert_none("the code must not contain todo!, unimplemented!, FIXME or XXX", breaches);
 }
+
+#[test]
+fn commands_escape_what_they_print() {
+    let is_command = |f: &SourceFile| f.path.starts_with("nodes/greylag/src/cli/") && !f.path.ends_with("/terminal.rs");
+    let prints_raw = |f: &SourceFile| ["println!(", "comfy_table"].iter().any(|word| f.code().contains(word));
+    let breaches = ours().into_iter().filter(|f| is_command(f) && prints_raw(f)).map(|f| f.path).collect();
+    assert_none("commands must print with `print_line!`, `print_message!` and `TextTable`", breaches);
+}

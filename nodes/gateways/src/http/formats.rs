@@ -23,7 +23,7 @@ use serde_json::json;
 use super::fault;
 use crate::{
     client_types::{client_batch, marked_schema, result_schema},
-    csv,
+    csv::{self, Cell, Csv},
 };
 
 /// A row group is finished when its rows take this much memory, bytes.
@@ -34,22 +34,29 @@ pub(super) enum Format {
     Json,
     JsonLines,
     Csv,
+    /// CSV in which no text is a formula.
+    Spreadsheet,
     Arrow,
     Parquet,
 }
 
 impl Format {
-    /// All formats, by their media types and short names.
-    pub(super) const ALL: [(Self, &str, &str); 5] = [
+    /// All formats, by their media types and short names. Of two with one type, `Accept` selects the first.
+    pub(super) const ALL: [(Self, &str, &str); 6] = [
         (Self::Json, "application/json", "json"),
         (Self::JsonLines, "application/x-ndjson", "ndjson"),
         (Self::Csv, "text/csv", "csv"),
+        (Self::Spreadsheet, "text/csv", "spreadsheet"),
         (Self::Arrow, "application/vnd.apache.arrow.stream", "arrow"),
         (Self::Parquet, "application/vnd.apache.parquet", "parquet"),
     ];
 
     pub(super) fn media_type(self) -> &'static str {
         Self::ALL.iter().find(|(format, ..)| *format == self).map_or("", |(_, media_type, _)| media_type)
+    }
+
+    fn get_csv(self) -> Csv<'static> {
+        if self == Self::Spreadsheet { csv::SPREADSHEET } else { csv::USUAL }
     }
 
     /// The first format that the client accepts; JSON if it accepts everything or says nothing.
@@ -75,7 +82,7 @@ impl Format {
 }
 
 fn unknown(format: &str) -> MeshError {
-    let known = Format::ALL.map(|(_, media_type, _)| media_type).join(", ");
+    let known = Format::ALL.map(|(_, media_type, name)| format!("{name} ({media_type})")).join(", ");
     MeshError::new(ErrorCode::Unsupported, format!("format `{format}`: expected one of {known}"))
 }
 
@@ -118,11 +125,11 @@ impl Encoder {
         let output = Output::default();
         let schema = match format {
             Format::Json | Format::JsonLines => distinct_names(&marked_schema(schema)),
-            Format::Csv | Format::Arrow => result_schema(schema),
+            Format::Csv | Format::Spreadsheet | Format::Arrow => result_schema(schema),
             Format::Parquet => distinct_names(&result_schema(schema)),
         };
         let writer = match format {
-            Format::Json | Format::JsonLines | Format::Csv => Writer::Text,
+            Format::Json | Format::JsonLines | Format::Csv | Format::Spreadsheet => Writer::Text,
             Format::Arrow => Writer::Arrow(Box::new(StreamWriter::try_new(output.clone(), &schema).map_err(failed)?)),
             Format::Parquet => {
                 let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
@@ -143,8 +150,9 @@ impl Encoder {
                 let columns = serde_json::Value::Array(columns.collect());
                 out.put_slice(format!("{{\"columns\":{columns},\n\"rows\":[").as_bytes());
             }
-            Format::Csv => {
-                csv::USUAL.line(encoder.schema.fields().iter().map(|field| Some(field.name().as_str())), &mut out)
+            Format::Csv | Format::Spreadsheet => {
+                let names = encoder.schema.fields().iter().map(|field| Cell::Text(field.name()));
+                format.get_csv().write_line(names, &mut out);
             }
             _ => {}
         }
@@ -171,7 +179,7 @@ impl Encoder {
                 let mut out = self.output.0.lock();
                 for row in 0..batch.num_rows() {
                     match self.format {
-                        Format::Csv => line(&batch, row, &mut out)?,
+                        Format::Csv | Format::Spreadsheet => line(self.format.get_csv(), &batch, row, &mut out)?,
                         format => {
                             let separator = match (format, self.rows) {
                                 (Format::JsonLines, _) => "",
@@ -224,7 +232,7 @@ fn is_null(column: &ArrayRef, row: usize) -> bool {
     column.is_null(row) || *column.data_type() == DataType::Null
 }
 
-fn line(batch: &RecordBatch, row: usize, out: &mut BytesMut) -> Result<()> {
+fn line(csv: Csv<'_>, batch: &RecordBatch, row: usize, out: &mut BytesMut) -> Result<()> {
     let schema = batch.schema();
     let texts = batch.columns().iter().zip(schema.fields()).map(|(column, field)| {
         if is_null(column, row) {
@@ -240,7 +248,8 @@ fn line(batch: &RecordBatch, row: usize, out: &mut BytesMut) -> Result<()> {
         }))
     });
     let texts = texts.collect::<Result<Vec<Option<String>>>>()?;
-    csv::USUAL.line(texts.iter().map(Option::as_deref), out);
+    let cells = texts.iter().zip(schema.fields()).map(|(text, field)| Cell::new(text.as_deref(), field.data_type()));
+    csv.write_line(cells, out);
     Ok(())
 }
 
@@ -300,6 +309,23 @@ mod tests {
         let lines = String::from_utf8(written(Format::JsonLines).to_vec()).unwrap();
         assert_eq!(lines.lines().count(), 2);
         assert_eq!(written(Format::Csv), "n,t,d\n1,\"a,\"\"b\"\"\",0.5\n,\"\",NaN\n");
+    }
+
+    #[test]
+    fn formulas_are_guarded_only_on_request() {
+        let columns: [(&str, ArrayRef); 2] =
+            [("=n", Arc::new(Int64Array::from(vec![-1]))), ("t", Arc::new(StringArray::from(vec!["-1"])))];
+        let batch = RecordBatch::try_from_iter(columns).unwrap();
+        for (accept, named, expected) in [
+            (Some("text/csv"), None, "=n,t\n-1,-1\n"),
+            (None, Some("csv"), "=n,t\n-1,-1\n"),
+            (None, Some("spreadsheet"), "\"'=n\",t\n-1,\"'-1\"\n"),
+        ] {
+            let format = Format::accepted(accept, named).unwrap();
+            let mut encoder = Encoder::new(format, &batch.schema()).unwrap();
+            encoder.batch(&batch).unwrap();
+            assert_eq!((encoder.take(), format.media_type()), (expected.into(), "text/csv"));
+        }
     }
 
     #[test]

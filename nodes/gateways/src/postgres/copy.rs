@@ -5,7 +5,7 @@ use bytes::{BufMut, BytesMut};
 use greylag_protocol::{ErrorCode, MeshError, Result, sql::Token};
 
 use super::encode::{self, Column, Format};
-use crate::csv::Csv;
+use crate::csv::{Cell, Csv};
 
 /// Begins binary data: a signature, no flags, no extension.
 const BINARY_HEAD: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
@@ -15,7 +15,7 @@ const BINARY_END: [u8; 2] = (-1_i16).to_be_bytes();
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum CopyFormat {
     Text { delimiter: char, null: String, header: bool },
-    Csv { delimiter: char, null: String, header: bool, quote: char },
+    Csv { delimiter: char, null: String, header: bool, quote: char, guards_formulas: bool },
     Binary,
 }
 
@@ -65,12 +65,14 @@ impl CopyFormat {
                 let (delimiter, null) = (delimiter.unwrap_or('\t'), null.unwrap_or_else(|| "\\N".to_owned()));
                 Self::Text { delimiter, null, header }
             }
-            "csv" => {
+            name @ ("csv" | "spreadsheet") => {
                 let (delimiter, null) = (delimiter.unwrap_or(','), null.unwrap_or_default());
-                Self::Csv { delimiter, null, header, quote }
+                Self::Csv { delimiter, null, header, quote, guards_formulas: name == "spreadsheet" }
             }
             "binary" => Self::Binary,
-            other => return Err(invalid(format!("the format `{other}` is not known: use text, csv or binary"))),
+            other => {
+                return Err(invalid(format!("the format `{other}` is not known: use text, csv, spreadsheet or binary")));
+            }
         })
     }
 
@@ -80,7 +82,7 @@ impl CopyFormat {
 
     /// What comes before the rows.
     pub(super) fn head(&self, columns: &[Column], out: &mut BytesMut) {
-        let names = || columns.iter().map(|column| Some(column.name.as_str()));
+        let names = || columns.iter().map(|column| Cell::Text(&column.name));
         match self {
             Self::Text { header: true, .. } | Self::Csv { header: true, .. } => self.line(names(), out),
             Self::Text { .. } | Self::Csv { .. } => {}
@@ -106,14 +108,15 @@ impl CopyFormat {
             }
         });
         let texts = texts.collect::<Result<Vec<_>>>()?;
-        self.line(texts.iter().map(Option::as_deref), out);
+        self.line(texts.iter().zip(values).map(|(text, array)| Cell::new(text.as_deref(), array.data_type())), out);
         Ok(())
     }
 
-    fn line<'a>(&self, values: impl Iterator<Item = Option<&'a str>>, out: &mut BytesMut) {
+    fn line<'a>(&self, values: impl Iterator<Item = Cell<'a>>, out: &mut BytesMut) {
         match self {
-            Self::Csv { delimiter, null, quote, .. } => {
-                Csv { delimiter: *delimiter, quote: *quote, null }.line(values, out);
+            Self::Csv { delimiter, null, quote, guards_formulas, .. } => {
+                let csv = Csv { delimiter: *delimiter, quote: *quote, null, guards_formulas: *guards_formulas };
+                csv.write_line(values, out);
             }
             Self::Text { delimiter, null, .. } => {
                 let mut separator = [0; 4];
@@ -122,8 +125,8 @@ impl CopyFormat {
                         out.put_slice(delimiter.encode_utf8(&mut separator).as_bytes());
                     }
                     match value {
-                        None => out.put_slice(null.as_bytes()),
-                        Some(value) => escaped(value, *delimiter, out),
+                        Cell::Null => out.put_slice(null.as_bytes()),
+                        Cell::Text(value) | Cell::Number(value) => escaped(value, *delimiter, out),
                     }
                 }
                 out.put_u8(b'\n');
@@ -163,6 +166,9 @@ fn invalid(message: String) -> MeshError {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::sync::Arc;
+
+    use arrow::array::{Int64Array, RecordBatch, StringArray};
     use greylag_protocol::sql::Tokens;
 
     use super::*;
@@ -173,7 +179,13 @@ mod tests {
 
     #[test]
     fn options_are_read_in_both_notations() {
-        let csv = |delimiter, header| CopyFormat::Csv { delimiter, null: String::new(), header, quote: '"' };
+        let csv = |delimiter, header| CopyFormat::Csv {
+            delimiter,
+            null: String::new(),
+            header,
+            quote: '"',
+            guards_formulas: false,
+        };
         assert_eq!(format("").unwrap(), CopyFormat::Text { delimiter: '\t', null: "\\N".into(), header: false });
         assert_eq!(format("WITH (FORMAT csv, HEADER true)").unwrap(), csv(',', true));
         assert_eq!(format("with csv header delimiter as ';'").unwrap(), csv(';', true));
@@ -185,10 +197,27 @@ mod tests {
     }
 
     #[test]
+    fn formulas_are_guarded_only_on_request() {
+        let values: [(&str, ArrayRef); 2] =
+            [("=n", Arc::new(Int64Array::from(vec![-1]))), ("t", Arc::new(StringArray::from(vec!["-1"])))];
+        let batch = RecordBatch::try_from_iter(values).unwrap();
+        let columns: Vec<Column> = batch.schema_ref().fields().iter().map(Column::of).collect();
+        for (options, expected) in [
+            ("(FORMAT csv, HEADER)", "=n,t\n-1,-1\n"),
+            ("(FORMAT spreadsheet, HEADER, DELIMITER ';')", "\"'=n\";t\n-1;\"'-1\"\n"),
+        ] {
+            let (format, mut out) = (format(options).unwrap(), BytesMut::new());
+            format.head(&columns, &mut out);
+            format.row(&columns, batch.columns(), 0, &mut out).unwrap();
+            assert_eq!(out, expected);
+        }
+    }
+
+    #[test]
     fn lines_are_escaped_as_postgresql_does() {
         let line = |options: &str, values: &[Option<&str>]| {
             let mut out = BytesMut::new();
-            format(options).unwrap().line(values.iter().copied(), &mut out);
+            format(options).unwrap().line(values.iter().map(|value| value.map_or(Cell::Null, Cell::Text)), &mut out);
             String::from_utf8(out.to_vec()).unwrap()
         };
         assert_eq!(line("", &[Some("a\tb\\"), None, Some("")]), "a\\tb\\\\\t\\N\t\n");

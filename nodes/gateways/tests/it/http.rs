@@ -58,6 +58,7 @@ async fn every_format_has_the_same_rows() {
     assert_eq!(json, json!({ "columns": [{ "name": "n", "type": "bigint" }], "rows": rows, "row_count": 4 }));
     assert_eq!(text("ndjson").await.1, "{\"n\":0}\n{\"n\":1}\n{\"n\":2}\n{\"n\":3}\n");
     assert_eq!(text("csv").await.1, "n\n0\n1\n2\n3\n");
+    assert_eq!(text("spreadsheet").await.1, "n\n0\n1\n2\n3\n");
     let bytes = |format: &'static str| async {
         let response: Response = soon(site.sql("numbers 2 2", format).send()).await.unwrap();
         soon(response.bytes()).await.unwrap()

@@ -18,7 +18,10 @@ use greylag_protocol::{
     statement::{AdminCall, AdminReply},
 };
 
-use super::connect::{Connection, Target};
+use super::{
+    connect::{Connection, Target},
+    terminal::{print_line, print_message},
+};
 
 #[derive(Debug, Args)]
 pub struct ApplyArgs {
@@ -72,7 +75,7 @@ pub async fn run(args: ApplyArgs) -> anyhow::Result<ExitCode> {
             apply(&connection, resource).await
         };
         // The error itself starts with its code and ends with the hint, so the resource is named separately.
-        applied.inspect_err(|_| eprintln!("{name}: not applied"))?;
+        applied.inspect_err(|_| print_message!("{name}: not applied"))?;
     }
     if args.prune {
         prune(&connection, &seen, args.dry_run).await?;
@@ -88,11 +91,11 @@ async fn prune(connection: &Connection, stays: &BTreeSet<ResourceId>, dry_run: b
             continue;
         }
         if dry_run {
-            println!("{id}: would be deleted");
+            print_line!("{id}: would be deleted");
             continue;
         }
         connection.admin(&AdminCall::DeleteResource { id: id.clone() }).await?;
-        println!("{id}: deleted");
+        print_line!("{id}: deleted");
     }
     Ok(())
 }
@@ -129,9 +132,9 @@ fn read(file: &Path) -> anyhow::Result<Vec<Resource>> {
 async fn apply(connection: &Connection, resource: Resource) -> anyhow::Result<()> {
     let name = resource.id().to_string();
     match connection.admin(&AdminCall::put(resource)).await? {
-        AdminReply::Applied { changed: false, .. } => println!("{name}: unchanged"),
-        AdminReply::Applied { version: 0, .. } => println!("{name}: applied"),
-        AdminReply::Applied { version, .. } => println!("{name}: applied, version {version}"),
+        AdminReply::Applied { changed: false, .. } => print_line!("{name}: unchanged"),
+        AdminReply::Applied { version: 0, .. } => print_line!("{name}: applied"),
+        AdminReply::Applied { version, .. } => print_line!("{name}: applied, version {version}"),
         other => bail!("unexpected reply: {other:?}"),
     }
     Ok(())
@@ -155,12 +158,12 @@ async fn try_one(connection: &Connection, resource: Resource, beside: &[Resource
         }
     }
     match is {
-        Some(is) if lines(&is)? == lines(&resource)? => println!("{name}: unchanged{reach}"),
+        Some(is) if lines(&is)? == lines(&resource)? => print_line!("{name}: unchanged{reach}"),
         is => {
             let word = if is.is_some() { "would be changed" } else { "would be created" };
-            println!("{name}: {word}{reach}");
+            print_line!("{name}: {word}{reach}");
             let before = is.as_ref().map(lines).transpose()?.unwrap_or_default();
-            difference(&before, &lines(&resource)?).iter().for_each(|line| println!("  {line}"));
+            difference(&before, &lines(&resource)?).iter().for_each(|line| print_line!("  {line}"));
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use greylag_protocol::statement::AdminCall;
 
-use super::connect::Target;
+use super::{connect::Target, terminal::print_line};
 
 #[derive(Debug, Args)]
 pub struct CaArgs {
@@ -30,6 +30,6 @@ enum CaCommand {
 pub async fn run(args: CaArgs) -> anyhow::Result<ExitCode> {
     let CaCommand::Rotate { overlap_secs, target } = args.command;
     target.connect().await?.admin(&AdminCall::RotateAuthority { overlap_secs }).await?;
-    println!("a new CA signs certificates from now on; the former one stays trusted for at least {overlap_secs} s");
+    print_line!("a new CA signs certificates from now on; the former one stays trusted for at least {overlap_secs} s");
     Ok(ExitCode::SUCCESS)
 }

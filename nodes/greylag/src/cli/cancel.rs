@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use greylag_protocol::QueryId;
 
-use super::connect::Target;
+use super::{connect::Target, terminal::print_line};
 
 #[derive(Debug, Args)]
 pub struct CancelArgs {
@@ -21,6 +21,6 @@ pub async fn run(args: CancelArgs) -> anyhow::Result<ExitCode> {
     if !args.target.connect().await?.cancel(query).await? {
         bail!("no statement `{query}` is running: `SELECT query, sql FROM system.queries` lists them");
     }
-    println!("cancelled");
+    print_line!("cancelled");
     Ok(ExitCode::SUCCESS)
 }

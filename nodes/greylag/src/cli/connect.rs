@@ -12,7 +12,7 @@ use greylag_protocol::{
     statement::{AdminCall, AdminReply, BatchStream, SessionOptions},
 };
 
-use super::local_node::LocalNode;
+use super::{local_node::LocalNode, terminal::print_message};
 
 const DEFAULT_SERVER: &str = "127.0.0.1:50051";
 
@@ -47,7 +47,7 @@ impl Target {
             Some(server) => Some(server.clone()),
             // Somebody with credentials of their own may not be allowed to read the node's configuration.
             None => self.local.find_server().unwrap_or_else(|error| {
-                eprintln!("using {DEFAULT_SERVER}: {error}");
+                print_message!("using {DEFAULT_SERVER}: {error}");
                 None
             }),
         };

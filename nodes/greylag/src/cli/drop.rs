@@ -9,7 +9,7 @@ use greylag_protocol::{
     statement::{AdminCall, AdminReply},
 };
 
-use super::connect::Target;
+use super::{connect::Target, terminal::print_line};
 
 #[derive(Debug, Args)]
 pub struct DropArgs {
@@ -38,7 +38,7 @@ pub async fn run(args: DropArgs) -> anyhow::Result<ExitCode> {
         AdminReply::Applied { changed: false, .. } => {
             bail!("there is no {kind} `{}`", args.name)
         }
-        _ => println!("dropped"),
+        _ => print_line!("dropped"),
     }
     Ok(ExitCode::SUCCESS)
 }

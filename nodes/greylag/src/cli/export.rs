@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 use greylag_config::resource_yaml;
 
-use super::{apply::declared, connect::Target};
+use super::{apply::declared, connect::Target, terminal::escape_for_stdout};
 
 #[derive(Debug, Args)]
 pub struct ExportArgs {
@@ -16,6 +16,6 @@ pub struct ExportArgs {
 pub async fn run(args: ExportArgs) -> anyhow::Result<ExitCode> {
     let connection = args.target.connect().await?;
     let documents = declared(&connection).await?.iter().map(resource_yaml).collect::<Result<Vec<_>, _>>()?;
-    print!("{}", documents.join("---\n"));
+    print!("{}", escape_for_stdout(&documents.join("---\n")));
     Ok(ExitCode::SUCCESS)
 }

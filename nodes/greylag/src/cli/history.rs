@@ -12,6 +12,7 @@ use greylag_protocol::{
 use super::{
     apply::{difference, lines},
     connect::{Connection, Target},
+    terminal::print_line,
 };
 
 #[derive(Debug, Args)]
@@ -57,13 +58,13 @@ pub async fn history(args: HistoryArgs) -> anyhow::Result<ExitCode> {
     for (number, change) in changes {
         let after = change.resource.as_ref().map(lines).transpose()?.unwrap_or_default();
         match change.by.as_str() {
-            "" => println!("{number}  before the first recorded change"),
-            by => println!("{number}  {} by {by}", utc_text(change.at_unix_ms)),
+            "" => print_line!("{number}  before the first recorded change"),
+            by => print_line!("{number}  {} by {by}", utc_text(change.at_unix_ms)),
         }
         if change.resource.is_none() {
-            println!("  deleted");
+            print_line!("  deleted");
         } else {
-            difference(&before, &after).iter().for_each(|line| println!("  {line}"));
+            difference(&before, &after).iter().for_each(|line| print_line!("  {line}"));
         }
         before = after;
     }
@@ -82,6 +83,6 @@ pub async fn rollback(args: RollbackArgs) -> anyhow::Result<ExitCode> {
         Some(resource) => connection.admin(&AdminCall::put(resource.clone())).await?,
         None => connection.admin(&AdminCall::DeleteResource { id: id.clone() }).await?,
     };
-    println!("{id}: as after change {number}");
+    print_line!("{id}: as after change {number}");
     Ok(ExitCode::SUCCESS)
 }

@@ -9,6 +9,7 @@ use greylag_client::JobHandle;
 use super::{
     connect::Target,
     render::{self, Format, counted_rows},
+    terminal::print_line,
 };
 
 #[derive(Debug, Args)]
@@ -66,7 +67,7 @@ pub async fn run(args: JobArgs) -> anyhow::Result<ExitCode> {
     let connection = args.what.target().connect().await?;
     let client = connection.client();
     match args.what {
-        What::Submit { command, .. } => println!("{}", client.submit(&command).await?),
+        What::Submit { command, .. } => print_line!("{}", client.submit(&command).await?),
         What::Poll { handle, wait, .. } => {
             // Each poll waits on the server, so this loop needs no pause.
             let rows = loop {
@@ -76,8 +77,8 @@ pub async fn run(args: JobArgs) -> anyhow::Result<ExitCode> {
                 }
             };
             match rows {
-                Some(rows) => println!("done: {}", counted_rows(rows)),
-                None => println!("running"),
+                Some(rows) => print_line!("done: {}", counted_rows(rows)),
+                None => print_line!("running"),
             }
         }
         What::Fetch { handle, format, .. } => {
@@ -88,10 +89,10 @@ pub async fn run(args: JobArgs) -> anyhow::Result<ExitCode> {
         }
         What::Cancel { handle, .. } => {
             if !client.cancel_job(&handle).await? {
-                println!("no coordinator has this job");
+                print_line!("no coordinator has this job");
                 return Ok(ExitCode::FAILURE);
             }
-            println!("cancelled");
+            print_line!("cancelled");
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-use comfy_table::{Table, presets::UTF8_FULL_CONDENSED};
 use greylag_protocol::{
     admin::KeyInfo,
     state::{Network, Scope},
@@ -14,6 +13,7 @@ use greylag_protocol::{
 use super::{
     connect::{Connection, Target},
     principal::{Named, Traits},
+    terminal::{TextTable, print_line, print_message},
     token::{unix_ms, used},
 };
 
@@ -67,8 +67,8 @@ pub async fn run(args: KeyArgs) -> anyhow::Result<ExitCode> {
             let call = AdminCall::CreateKey { principal, scopes, networks, ttl_secs: ttl };
             match target.connect().await?.admin(&call).await? {
                 AdminReply::Key { id, key } => {
-                    println!("{key}");
-                    eprintln!("key {id}: it will not be shown again");
+                    print_line!("{key}");
+                    print_message!("key {id}: it will not be shown again");
                 }
                 other => bail!("unexpected reply: {other:?}"),
             }
@@ -76,7 +76,7 @@ pub async fn run(args: KeyArgs) -> anyhow::Result<ExitCode> {
         KeyCommand::List { all, target } => list(&target.connect().await?, all).await?,
         KeyCommand::Revoke { id, target } => {
             target.connect().await?.admin(&AdminCall::RevokeKey { id }).await?;
-            println!("revoked");
+            print_line!("revoked");
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -85,9 +85,7 @@ pub async fn run(args: KeyArgs) -> anyhow::Result<ExitCode> {
 async fn list(connection: &Connection, all: bool) -> anyhow::Result<()> {
     let now = unix_ms();
     let is_good = |key: &KeyInfo| key.revoked_unix_ms.is_none() && key.expires_unix_ms.is_none_or(|at| at > now);
-    let mut table = Table::new();
-    table.load_style(UTF8_FULL_CONDENSED);
-    table.set_header(["id", "principal", "roles", "scopes", "from", "state", "last used"]);
+    let mut table = TextTable::new(["id", "principal", "roles", "scopes", "from", "state", "last used"]);
     let mut after: Option<String> = None;
     loop {
         let AdminReply::Keys { keys, more } = connection.admin(&AdminCall::ListKeys { after: after.clone() }).await?
@@ -104,7 +102,7 @@ async fn list(connection: &Connection, all: bool) -> anyhow::Result<()> {
         }
         after = last;
     }
-    println!("{table}");
+    print_line!("{table}");
     Ok(())
 }
 

@@ -13,7 +13,10 @@ use greylag_protocol::{
     statement::{AdminCall, AdminReply},
 };
 
-use super::connect::{Connection, Target};
+use super::{
+    connect::{Connection, Target},
+    terminal::{print_line, print_message},
+};
 
 #[derive(Debug, Subcommand)]
 pub enum Change {
@@ -57,10 +60,12 @@ impl Change {
         if let Self::Drain(_) = self
             && !emptied(&connection, id, Duration::from_secs(which.wait_secs)).await?
         {
-            eprintln!("{id} is still draining: it holds roles that no other node can take or that queries are using");
+            print_message!(
+                "{id} is still draining: it holds roles that no other node can take or that queries are using"
+            );
             return Ok(ExitCode::FAILURE);
         }
-        println!("{done} {id}");
+        print_line!("{done} {id}");
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -77,7 +82,7 @@ async fn emptied(connection: &Connection, node: NodeId, within: Duration) -> any
             return Ok(true);
         }
         if held != said {
-            eprintln!("  {node} still holds {}", held.join(", "));
+            print_message!("  {node} still holds {}", held.join(", "));
             said = held;
         }
         if started.elapsed() >= within {

@@ -23,6 +23,7 @@ mod render;
 mod snapshot;
 mod sql;
 mod status;
+pub(crate) mod terminal;
 mod token;
 mod upgrade;
 

@@ -17,6 +17,7 @@ use super::{
     local_node::{format_server, read_environment},
     members::Change,
     recover::{self, RecoverArgs},
+    terminal::{print_line, print_message},
 };
 use crate::{admin_token::ADMIN_TOKEN_FILE, assembly::Greylag, descriptors, gateways::USUAL};
 
@@ -140,14 +141,14 @@ pub async fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
     }
     let loaded = args.load()?;
     for warning in &loaded.warnings {
-        eprintln!("greylag: ignoring a variable: {warning}");
+        print_message!("greylag: ignoring a variable: {warning}");
     }
     for warning in &loaded.deprecations {
-        eprintln!("greylag: warning: {warning}");
+        print_message!("greylag: warning: {warning}");
     }
     if args.explain {
         for (key, origin) in &loaded.origins {
-            println!("{key}  {origin:?}");
+            print_line!("{key}  {origin:?}");
         }
         return Ok(ExitCode::SUCCESS);
     }
@@ -164,20 +165,20 @@ pub async fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
         _ = interrupt.recv() => return Ok(ExitCode::from(130)),
         _ = terminate.recv() => return Ok(ExitCode::SUCCESS),
     };
-    println!("node {} of mesh {} is up", started.mesh.node(), started.mesh.id());
+    print_line!("node {} of mesh {} is up", started.mesh.node(), started.mesh.id());
     if started.mesh.describe().await.leader.is_none() {
-        println!("it has not reached a leader yet and keeps trying; `greylag status` at a voter tells why");
+        print_line!("it has not reached a leader yet and keeps trying; `greylag status` at a voter tells why");
     }
     if let Some(token) = &started.bootstrap {
-        println!("this node has created a new mesh. The administrator's token, shown only once:\n{token}");
-        println!("the token is also stored in `{}`; the node renews it there", token_file.display());
+        print_line!("this node has created a new mesh. The administrator's token, shown only once:\n{token}");
+        print_line!("the token is also stored in `{}`; the node renews it there", token_file.display());
     }
     if !connect.is_empty() && !started.serves_clients() {
-        println!("this node's join token does not allow it to run statements: clients must connect to other nodes");
+        print_line!("this node's join token does not allow it to run statements: clients must connect to other nodes");
     } else {
         for (section, server, command) in &connect {
             if started.serves(section) {
-                println!("{server}; to connect: {command}");
+                print_line!("{server}; to connect: {command}");
             }
         }
     }

@@ -10,7 +10,7 @@ use greylag_protocol::{
     statement::{AdminCall, AdminReply},
 };
 
-use super::connect::Target;
+use super::{connect::Target, terminal::print_line};
 
 #[derive(Debug, Args)]
 pub struct RegisterArgs {
@@ -80,9 +80,9 @@ pub async fn run(args: RegisterArgs) -> anyhow::Result<ExitCode> {
     };
     let reads = matches!(call, AdminCall::ReadRegister { .. });
     match target.connect().await?.admin(&call).await? {
-        AdminReply::Register { version, value: Some(value) } => println!("{value}\t{version}"),
+        AdminReply::Register { version, value: Some(value) } => print_line!("{value}\t{version}"),
         AdminReply::Register { .. } if reads => return Ok(ExitCode::FAILURE),
-        AdminReply::Register { .. } => println!("removed"),
+        AdminReply::Register { .. } => print_line!("removed"),
         other => bail!("unexpected reply: {other:?}"),
     }
     Ok(ExitCode::SUCCESS)

@@ -16,7 +16,10 @@ use greylag_protocol::{
     statement::{AdminCall, AdminReply},
 };
 
-use super::connect::{Connection, Target};
+use super::{
+    connect::{Connection, Target},
+    terminal::print_line,
+};
 
 /// Attempts to read all pieces of one snapshot while the state changes.
 const TRIES_MAX: u32 = 10;
@@ -54,8 +57,8 @@ pub async fn run(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
         SnapshotCommand::Restore { file, data_dir } => {
             let bytes = std::fs::read(&file).with_context(|| format!("`{}`", file.display()))?;
             let restored = greylag_cluster::restore(&data_dir, &Archive::unpack(&bytes)?).await?;
-            println!("mesh `{}` with {} sources is restored as {}", restored.mesh, restored.sources, restored.node);
-            println!("start the node: `greylag node --config FILE --data-dir {}`", data_dir.display());
+            print_line!("mesh `{}` with {} sources is restored as {}", restored.mesh, restored.sources, restored.node);
+            print_line!("start the node: `greylag node --config FILE --data-dir {}`", data_dir.display());
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -77,10 +80,10 @@ async fn save(file: &Path, connection: &Connection) -> anyhow::Result<()> {
     out.sync_all()?;
     match Archive::unpack(&bytes) {
         Ok(Archive { state, .. }) => {
-            println!("saved epoch {}: {} sources, {} members", state.epoch, state.sources.len(), state.members.len())
+            print_line!("saved epoch {}: {} sources, {} members", state.epoch, state.sources.len(), state.members.len())
         }
         Err(error) if error.code == ErrorCode::ProtocolVersion => {
-            println!("saved {} bytes; restoring them takes the node's release or a later one", bytes.len())
+            print_line!("saved {} bytes; restoring them takes the node's release or a later one", bytes.len())
         }
         Err(error) => return Err(error.into()),
     }

@@ -15,6 +15,7 @@ use super::{
     connect::{Connection, Target},
     describe,
     render::{self, Format, counted_rows},
+    terminal::{print_line, print_message},
 };
 
 #[derive(Debug, Args)]
@@ -56,7 +57,7 @@ async fn statement(connection: &Connection, sql: &str, format: Format, timing: b
     let rows = render::write(format, schema, batches, &mut out).await?;
     out.flush()?;
     if timing {
-        eprintln!("{} in {:.1} ms", counted_rows(rows as u64), started.elapsed().as_secs_f64() * 1e3);
+        print_message!("{} in {:.1} ms", counted_rows(rows as u64), started.elapsed().as_secs_f64() * 1e3);
     }
     Ok(())
 }
@@ -64,7 +65,7 @@ async fn statement(connection: &Connection, sql: &str, format: Format, timing: b
 const HELP: &str = "\
 Statements end with `;`. Ctrl-C stops a running one.
   \\d           tables          \\n   nodes          \\s   sources
-  \\f FORMAT    table, csv, json          \\timing   on or off
+  \\f FORMAT    table, csv, spreadsheet, json       \\timing   on or off
   \\q           quit";
 
 /// Reads and runs statements until the end of input. Errors are printed and the prompt continues.
@@ -75,7 +76,7 @@ pub async fn prompt(connection: &Connection, format: Format) -> anyhow::Result<(
         let _ = editor.load_history(file);
     }
     let (mut format, mut timing, mut pending) = (format, true, String::new());
-    println!("{HELP}");
+    print_line!("{HELP}");
     loop {
         let mark = if pending.is_empty() { "greylag> " } else { "     ...> " };
         let (returned, line) = tokio::task::spawn_blocking(move || {
@@ -118,11 +119,11 @@ async fn run_at_prompt(connection: &Connection, sql: &str, format: Format, timin
     tokio::select! {
         done = statement(connection, sql, format, timing) => {
             if let Err(error) = done {
-                eprintln!("{}", describe(&error));
+                print_message!("{}", describe(&error));
             }
         }
         // Dropping the stream cancels the query in the mesh and in the sources.
-        _ = tokio::signal::ctrl_c() => eprintln!("stopped"),
+        _ = tokio::signal::ctrl_c() => print_message!("stopped"),
     }
 }
 
@@ -140,12 +141,13 @@ fn meta(line: &str, format: &mut Format, timing: &mut bool) -> Meta {
         ["\\s"] => return Meta::Run("SELECT * FROM system.sources ORDER BY name"),
         ["\\timing"] => {
             *timing = !*timing;
-            println!("timing {}", if *timing { "on" } else { "off" });
+            print_line!("timing {}", if *timing { "on" } else { "off" });
         }
         ["\\f", "table"] => *format = Format::Table,
         ["\\f", "csv"] => *format = Format::Csv,
+        ["\\f", "spreadsheet"] => *format = Format::Spreadsheet,
         ["\\f", "json"] => *format = Format::Json,
-        _ => println!("{HELP}"),
+        _ => print_line!("{HELP}"),
     }
     Meta::Done
 }

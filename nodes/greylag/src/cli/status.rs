@@ -15,6 +15,7 @@ use super::{
     connect::Target,
     overview::{explain_missing_leader, lacks_majority, list_missing_links, tabulate_members},
     render::{self, Format},
+    terminal::{print_line, print_message},
     upgrade::explain_next_step,
 };
 use crate::demo::texts;
@@ -79,14 +80,14 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     };
     if args.format == Format::Table {
         if problems.is_empty() && no_leader.is_none() {
-            println!("no problems");
+            print_line!("no problems");
         }
         problems.iter().for_each(|problem| print_problem(args.format, problem));
         if mesh.as_ref().is_some_and(|mesh| mesh.leader.is_some())
             && let Ok(AdminReply::Levels(levels)) = connection.admin(&AdminCall::DescribeLevels).await
             && levels.level < levels.newest
         {
-            println!("{}", explain_next_step(&levels));
+            print_line!("{}", explain_next_step(&levels));
         }
     }
     let brief = args.format == Format::Table && !args.wide;
@@ -94,7 +95,7 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
     for (title, sql) in if brief { BRIEF } else { WIDE } {
         let (schema, batches) = connection.stream(sql).await?;
         if args.format == Format::Table {
-            println!("{title}");
+            print_line!("{title}");
         }
         render::write(args.format, schema, batches, &mut out).await?;
     }
@@ -111,7 +112,7 @@ async fn print_overview(format: Format, mesh: &MeshOverview, error: &anyhow::Err
         if is_drained { format!("it is draining until `greylag node undrain {node}`") } else { error.to_string() };
     print_problem(format, &format!("{node} runs no statements, so sources are not shown:\n  {why}"));
     if format == Format::Table {
-        println!("nodes");
+        print_line!("nodes");
     }
     let members = tabulate_members(mesh)?;
     render::write(format, members.schema(), stream::iter([Ok(members)]).boxed(), &mut std::io::stdout()).await?;
@@ -121,7 +122,7 @@ async fn print_overview(format: Format, mesh: &MeshOverview, error: &anyhow::Err
 /// Keeps the standard output of machine-readable formats free of text.
 fn print_problem(format: Format, problem: &str) {
     match format {
-        Format::Table => println!("! {problem}"),
-        _ => eprintln!("! {problem}"),
+        Format::Table => print_line!("! {problem}"),
+        _ => print_message!("! {problem}"),
     }
 }

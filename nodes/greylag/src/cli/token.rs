@@ -8,7 +8,6 @@ use std::{
 
 use anyhow::bail;
 use clap::{ArgGroup, Args, Subcommand};
-use comfy_table::{Table, presets::UTF8_FULL_CONDENSED};
 use greylag_gateways::bearer;
 use greylag_protocol::{
     state::{Allowed, AllowedRoles},
@@ -18,6 +17,7 @@ use greylag_protocol::{
 use super::{
     connect::{Connection, Target},
     principal::{Named, Traits},
+    terminal::{TextTable, print_line, print_message},
 };
 
 #[derive(Debug, Args)]
@@ -102,13 +102,13 @@ pub async fn run(args: TokenArgs) -> anyhow::Result<ExitCode> {
     };
     match target.connect().await?.admin(&call).await? {
         AdminReply::Token { token } => {
-            println!("{token}");
+            print_line!("{token}");
             if let Some(id) = bearer::stated_id(&token) {
-                eprintln!("to revoke it: `greylag token bearer --revoke {id}`");
+                print_message!("to revoke it: `greylag token bearer --revoke {id}`");
             }
         }
         AdminReply::Tokens(tokens) => list(&tokens),
-        _ => println!("done"),
+        _ => print_line!("done"),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -120,9 +120,7 @@ pub(super) fn unix_ms() -> u64 {
 
 fn list(tokens: &[JoinTokenInfo]) {
     let now = unix_ms();
-    let mut table = Table::new();
-    table.load_style(UTF8_FULL_CONDENSED);
-    table.set_header(["id", "uses left", "expires in", "roles"]);
+    let mut table = TextTable::new(["id", "uses left", "expires in", "roles"]);
     for token in tokens {
         let expires = match token.expires_unix_ms {
             u64::MAX => "never".to_owned(),
@@ -131,14 +129,12 @@ fn list(tokens: &[JoinTokenInfo]) {
         };
         table.add_row([token.id.clone(), token.uses_left.to_string(), expires, names(&token.allowed)]);
     }
-    println!("{table}");
+    print_line!("{table}");
 }
 
 async fn list_bearers(connection: &Connection, all: bool) -> anyhow::Result<()> {
     let now = unix_ms();
-    let mut table = Table::new();
-    table.load_style(UTF8_FULL_CONDENSED);
-    table.set_header(["id", "principal", "roles", "made by", "state", "last used"]);
+    let mut table = TextTable::new(["id", "principal", "roles", "made by", "state", "last used"]);
     let mut after: Option<String> = None;
     loop {
         let call = AdminCall::ListBearers { after: after.clone() };
@@ -170,7 +166,7 @@ async fn list_bearers(connection: &Connection, all: bool) -> anyhow::Result<()> 
         }
         after = last;
     }
-    println!("{table}");
+    print_line!("{table}");
     Ok(())
 }
 

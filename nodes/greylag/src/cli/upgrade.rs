@@ -15,6 +15,7 @@ use greylag_protocol::{
 use super::{
     connect::Target,
     render::{self, Format},
+    terminal::print_line,
 };
 
 #[derive(Debug, Args)]
@@ -47,14 +48,14 @@ pub async fn run(args: UpgradeArgs) -> anyhow::Result<ExitCode> {
         UpgradeCommand::Status { format, target } => {
             let levels = request_levels(&target, &AdminCall::DescribeLevels).await?;
             if format == Format::Table {
-                println!("{}", explain_next_step(&levels));
+                print_line!("{}", explain_next_step(&levels));
             }
             let rows = tabulate_releases(&levels)?;
             render::write(format, rows.schema(), stream::iter([Ok(rows)]).boxed(), &mut std::io::stdout()).await?;
         }
         UpgradeCommand::Finalize { to, target } => {
             let levels = request_levels(&target, &AdminCall::RaiseLevel { to: to.map(Level) }).await?;
-            println!("{}", explain_next_step(&levels));
+            print_line!("{}", explain_next_step(&levels));
         }
     }
     Ok(ExitCode::SUCCESS)

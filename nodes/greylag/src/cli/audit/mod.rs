@@ -21,6 +21,7 @@ use greylag_governance::audit::{
 use greylag_protocol::{NodeId, QueryId, state::AuditHead};
 
 use self::folders::{Row, find, refuse_folder, rows};
+use super::terminal::{escape_for_stdout, print_line, print_message};
 
 #[derive(Debug, Args)]
 pub struct AuditArgs {
@@ -84,7 +85,7 @@ pub fn run(args: AuditArgs) -> anyhow::Result<ExitCode> {
         What::Verify { dirs, heads, copied_unix_ms, json } => prove(&dirs, &Knowledge { heads, copied_unix_ms }, json),
         What::Export { format, out, dirs } => {
             let exported = export::run(format, &out, &dirs)?;
-            println!("{} records from {} folders", exported.records, exported.folders);
+            print_line!("{} records from {} folders", exported.records, exported.folders);
             ensure!(
                 exported.unreadable == 0,
                 "{} lines cannot be read and were left out: see `greylag audit verify`",
@@ -101,14 +102,14 @@ fn prove(dirs: &[PathBuf], known: &Knowledge, json: bool) -> anyhow::Result<Exit
     let copies: Vec<Copy<'_>> =
         folders.iter().map(|folder| Copy { label: folder.path().display().to_string(), files: folder }).collect();
     let report = verify(&copies, known).context("an audit folder cannot be read")?;
-    let mut out = BufWriter::new(std::io::stdout().lock());
+    let mut out = Vec::new();
     if json {
         serde_json::to_writer(&mut out, &report)?;
         writeln!(out)?;
     } else {
         write_report(&report, &mut out)?;
     }
-    out.flush()?;
+    print!("{}", escape_for_stdout(&String::from_utf8_lossy(&out)));
     if let Some(error) = report.chains.iter().find_map(|c| Some(refuse_folder(&c.folder, c.refused.as_ref()?))) {
         return Err(error);
     }
@@ -196,8 +197,8 @@ fn show(dirs: &[PathBuf], query: QueryId) -> anyhow::Result<ExitCode> {
     }
     out.flush()?;
     match (found, ended) {
-        (false, _) => eprintln!("there is no record of {query}"),
-        (true, false) => eprintln!("the statement has no end: it is still running, or its node died while it ran"),
+        (false, _) => print_message!("there is no record of {query}"),
+        (true, false) => print_message!("the statement has no end: it is still running, or its node died while it ran"),
         (true, true) => {}
     }
     Ok(if found { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -205,7 +206,7 @@ fn show(dirs: &[PathBuf], query: QueryId) -> anyhow::Result<ExitCode> {
 
 fn write_row(row: &Row, out: &mut impl Write) -> anyhow::Result<()> {
     let row = serde_json::json!({ "node": row.node, "sequence": row.sequence, "record": row.record.json });
-    writeln!(out, "{}", serde_json::to_string_pretty(&row)?)?;
+    writeln!(out, "{}", escape_for_stdout(&serde_json::to_string_pretty(&row)?))?;
     Ok(())
 }
 

@@ -15,6 +15,7 @@ use greylag_protocol::{
 use super::{
     connect::Target,
     render::{self, Format},
+    terminal::print_line,
 };
 
 #[derive(Debug, Args)]
@@ -64,14 +65,14 @@ pub async fn run(args: PolicyArgs) -> anyhow::Result<ExitCode> {
         PolicyCommand::Show { id, target } => {
             let of = ResourceId::Policy(id.clone());
             match target.connect().await?.admin(&AdminCall::ShowResource { of }).await? {
-                AdminReply::Resource(Some(Resource::Policy { text, .. })) => println!("{text}"),
+                AdminReply::Resource(Some(Resource::Policy { text, .. })) => print_line!("{text}"),
                 AdminReply::Resource(None) => bail!("there is no policy `{id}`"),
                 other => bail!("unexpected reply: {other:?}"),
             }
         }
         PolicyCommand::Drop { id, target } => {
             target.connect().await?.admin(&AdminCall::DeleteResource { id: ResourceId::Policy(id) }).await?;
-            println!("dropped");
+            print_line!("dropped");
         }
         PolicyCommand::Test(args) => return test::run(&args),
         PolicyCommand::Why(args) => why::run(*args).await?,

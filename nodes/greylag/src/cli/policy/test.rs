@@ -3,9 +3,11 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
-use comfy_table::{Table, presets::UTF8_FULL_CONDENSED};
 
-use crate::cases;
+use crate::{
+    cases,
+    cli::terminal::{TextTable, print_line},
+};
 
 #[derive(Debug, Args)]
 pub struct TestArgs {
@@ -22,9 +24,7 @@ pub fn run(args: &TestArgs) -> anyhow::Result<ExitCode> {
         outcomes.retain(|outcome| outcome.name.contains(part.as_str()));
         anyhow::ensure!(!outcomes.is_empty(), "no case has a name that contains `{part}`");
     }
-    let mut table = Table::new();
-    table.load_style(UTF8_FULL_CONDENSED);
-    table.set_header(["case", "result", "decided by"]);
+    let mut table = TextTable::new(["case", "result", "decided by"]);
     let mut failed = 0;
     for outcome in &outcomes {
         let passed = outcome.differences.is_empty();
@@ -32,11 +32,11 @@ pub fn run(args: &TestArgs) -> anyhow::Result<ExitCode> {
         let result = if passed { "passed" } else { "FAILED" };
         table.add_row([outcome.name.as_str(), result, &outcome.policies.join("\n")]);
     }
-    println!("{table}");
+    print_line!("{table}");
     for outcome in outcomes.iter().filter(|outcome| !outcome.differences.is_empty()) {
-        println!("\n{}", outcome.name);
-        outcome.differences.iter().for_each(|line| println!("  {line}"));
+        print_line!("\n{}", outcome.name);
+        outcome.differences.iter().for_each(|line| print_line!("  {line}"));
     }
-    println!("{} passed, {failed} failed", outcomes.len() - failed);
+    print_line!("{} passed, {failed} failed", outcomes.len() - failed);
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

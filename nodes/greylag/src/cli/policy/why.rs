@@ -15,6 +15,7 @@ use greylag_protocol::{
 
 use crate::{
     cases::instant,
+    cli::terminal::{escape_for_stdout, print_line},
     cli::{
         connect::Target,
         principal::{Named, Traits, pair, priority},
@@ -60,8 +61,8 @@ pub async fn run(args: WhyArgs) -> anyhow::Result<()> {
     let who = Named::show(&principal);
     let request = WhyRequest { principal, sql: args.sql, origin: args.origin, at_unix_ms, claims };
     match args.target.connect().await?.admin(&AdminCall::Why(Box::new(request))).await? {
-        AdminReply::Why(explanation) if args.json => println!("{}", serde_json::to_string_pretty(&explanation)?),
-        AdminReply::Why(explanation) => print!("{}", shown(&who, &explanation)),
+        AdminReply::Why(explanation) if args.json => print_line!("{}", serde_json::to_string_pretty(&explanation)?),
+        AdminReply::Why(explanation) => print!("{}", escape_for_stdout(&shown(&who, &explanation))),
         other => bail!("unexpected reply: {other:?}"),
     }
     Ok(())
