@@ -13,11 +13,13 @@ pub mod identity;
 mod load;
 mod nearest;
 mod node;
+mod places;
 mod resource;
+pub mod yaml;
 
 pub use audit::{Audit, AuditMode};
 pub use gateways::{FlightServer, HttpServer, PostgresServer};
 pub use load::{Loaded, Origin, load, parse_value};
 pub use nearest::{nearest, with_suggestion};
 pub use node::{Limits, NodeConfig, Timing};
-pub use resource::{parse_resources, parse_utc_offset, resource_json, resource_yaml};
+pub use resource::{parse_declarations, parse_resources, parse_utc_offset, resource_json, resource_yaml};

@@ -13,6 +13,7 @@ use crate::{
     identity::{CertificatesConfig, Gateway},
     nearest::nearest,
     node::NodeConfig,
+    places::Places,
 };
 
 /// Prefix of environment variables: `GREYLAG_LIMITS__RUNNING_STATEMENTS_MAX` sets `limits.running_statements_max`.
@@ -58,7 +59,7 @@ pub struct Loaded {
 }
 
 /// Merges all layers. `flags` are dotted keys with TOML values, as given on the command line. Errors: GL6001 naming the
-/// key and its origin.
+/// key and its origin, in a file with the line.
 pub fn load(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -66,12 +67,14 @@ pub fn load(
 ) -> Result<Loaded> {
     let mut merged = Table::new();
     let mut origins = BTreeMap::new();
-    let mut renamer = Renamer::default();
+    let (mut renamer, mut places) = (Renamer::default(), Places::default());
     if let Some(path) = file {
-        let table = read(path)?;
+        let table = read(path, &mut places)?;
         for (key, value) in flatten("", &table) {
-            let key = renamer.rename_key(&whole_key(key), &value, &path.display().to_string())?;
-            check_key(&key, &path.display().to_string())?;
+            let place = places.locate_in_file(&key);
+            let key = renamer.rename_key(&whole_key(key), &value, &place)?;
+            check_key(&key, &place)?;
+            places.record_origin(&key, place);
             origins.insert(key.clone(), Origin::File(path.display().to_string()));
             set(&mut merged, &key, value)?;
         }
@@ -91,6 +94,7 @@ pub fn load(
             continue;
         }
         set(&mut merged, &key, value)?;
+        places.record_origin(&key, name.clone());
         origins.insert(key, Origin::Environment(name));
     }
     renamer.begin_layer();
@@ -98,6 +102,7 @@ pub fn load(
         let key = renamer.rename_key(&whole_key(key.clone()), value, "the command line")?;
         check_key(&key, "the command line")?;
         set(&mut merged, &key, value.clone())?;
+        places.record_origin(&key, "the command line".to_owned());
         origins.insert(key, Origin::Flag);
     }
     let (mut warnings, merged) = (Vec::new(), Value::Table(merged));
@@ -108,9 +113,8 @@ pub fn load(
         }
         warnings.push(error.message);
     }
-    let config = NodeConfig::deserialize(merged)
-        .map_err(|e| invalid(format!("the configuration cannot be read: {}", e.to_string().trim())))?;
-    config.validate()?;
+    let config = NodeConfig::deserialize(merged).map_err(|error| invalid(places.explain_mismatch(&error)))?;
+    config.validate().map_err(|error| MeshError { message: places.explain_conflict(&error.message), ..error })?;
     Ok(Loaded { config, origins, warnings, deprecations: renamer.warnings })
 }
 
@@ -118,9 +122,10 @@ fn whole_key(key: String) -> String {
     SHORT.iter().find(|(short, _)| *short == key).map_or(key, |(_, whole)| (*whole).to_owned())
 }
 
-fn read(path: &Path) -> Result<Table> {
+fn read(path: &Path, places: &mut Places) -> Result<Table> {
     let text =
         std::fs::read_to_string(path).map_err(|e| invalid(format!("`{}` cannot be read: {e}", path.display())))?;
+    places.index_file(path.display().to_string(), &text);
     text.parse::<Table>()
         .map_err(|e| invalid(format!("`{}` is not valid TOML: {}", path.display(), e.to_string().trim())))
 }
@@ -256,6 +261,34 @@ mod tests {
         let error = load(None, env(&[("GREYLAG_LIMITS__QUEUE_STATEMENT_MAX", "1")]), &[]).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidConfig);
         assert!(error.message.contains("did you mean `limits.queue_statements_max`?"), "{error}");
+    }
+
+    #[test]
+    fn errors_name_file_line_and_key() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let issuer =
+            "[[identity.issuers]]\nissuer = 'i'\naudience = ['a']\nalgorithms = ['ES256']\njwks = 'file:///k'\n";
+        for (text, key, line) in [
+            ("expect = '1'".to_owned(), "`expect`", 2),
+            ("flight = 5".to_owned(), "`flight.listen`", 2),
+            ("[limits]\n\nqueue_statements_max = -1".to_owned(), "`limits.queue_statements_max`", 4),
+            ("[limits]\nqueue = 1".to_owned(), "`limits.queue`", 3),
+            ("[audit]\nmode = 'strikt'".to_owned(), "`audit.mode`", 3),
+            ("[labels]\nrack = 7".to_owned(), "`labels.rack`", 2),
+            ("[timing]\nresult_idle_ms = 1".to_owned(), "`timing.result_idle_ms`", 3),
+            (format!("{issuer}{}", issuer.replace("['a']", "'a'")), "`identity.issuers.audience`", 9),
+            (format!("{issuer}{}", issuer.replace("['a']", "[]")), "`identity.issuers` entry 2", 7),
+        ] {
+            std::fs::write(file.path(), format!("name = 'a'\n{text}\n")).unwrap();
+            let error = load(Some(file.path()), [], &[]).unwrap_err();
+            let place = format!("(from {}, line {line})", file.path().display());
+            assert!(error.message.contains(key) && error.message.contains(&place), "{text}: {error}");
+        }
+        std::fs::write(file.path(), "expect = 1\n").unwrap();
+        for value in ["one", "0"] {
+            let error = load(Some(file.path()), env(&[("GREYLAG_EXPECT", value)]), &[]).unwrap_err();
+            assert!(error.message.contains("(from GREYLAG_EXPECT)"), "{error}");
+        }
     }
 
     #[test]

@@ -261,7 +261,7 @@ impl NodeConfig {
             ));
         }
         if self.labels.contains_key("node") {
-            return wrong("the label `node` is set to the node's name and cannot be changed".into());
+            return wrong("`labels.node` is set to the node's name and cannot be changed".into());
         }
         if self.level_max.is_some_and(|level| level < Level::OLDEST) {
             return wrong(format!("`level_max` must be at least {}", Level::OLDEST));

@@ -23,7 +23,7 @@ use greylag_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::with_suggestion;
+use crate::yaml::{self, Fault, Node};
 
 /// Maximum number of documents in one file.
 const DOCUMENTS_MAX: usize = 10_000;
@@ -32,9 +32,21 @@ const CREDIT: f64 = 1e6;
 /// Maximum credits of a quota. Values up to it are exact.
 const CREDITS_MAX: f64 = 1e9;
 
-#[derive(Serialize, Deserialize)]
-#[serde(tag = "kind", deny_unknown_fields)]
-enum Document {
+/// Defines the variants twice, because serde loses the path to a wrong field when it reads a tagged enum itself.
+macro_rules! define_documents {
+    ($($variants:tt)*) => {
+        #[derive(Serialize)]
+        #[serde(tag = "kind")]
+        enum WrittenDocument { $($variants)* }
+
+        /// Read by [`Node::read_tagged`].
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        enum Document { $($variants)* }
+    };
+}
+
+define_documents! {
     Source {
         name: SourceName,
         /// Connector kind.
@@ -101,7 +113,7 @@ fn is_one(replicas: &u32) -> bool {
 
 /// An option's value. Accepts `port: 5432` and `header: true` without quotes.
 #[derive(Serialize, Deserialize)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "expected a text, a whole number or a boolean; write other values in quotes")]
 enum Scalar {
     Bool(bool),
     Integer(i64),
@@ -118,24 +130,30 @@ impl From<Scalar> for String {
     }
 }
 
-/// Parses all documents in `text`; `read` returns the text of a file that a document names. GL6002 naming position and
+/// Parses all documents in `text`; `read` returns the text of a file that a document names. GL6002 naming line and
 /// field for anything invalid.
 pub fn parse_resources(text: &str, read: &dyn Fn(&str) -> Result<String>) -> Result<Vec<Resource>> {
-    // As in YAML 1.2, `on` is a string, not a boolean.
-    let options = serde_saphyr::options! { strict_booleans: true };
-    let documents: Vec<Document> = serde_saphyr::from_multiple_with_options(text, options)
-        .map_err(|e| invalid(with_suggestion(&e.to_string())))?;
+    Ok(parse_declarations(text, read)?.into_iter().map(|(resource, _)| resource).collect())
+}
+
+/// As [`parse_resources`], each with its document, in which later errors can be located.
+pub fn parse_declarations(text: &str, read: &dyn Fn(&str) -> Result<String>) -> Result<Vec<(Resource, Node)>> {
+    let documents = yaml::parse_documents(text).map_err(invalid)?;
     if documents.len() > DOCUMENTS_MAX {
         return Err(invalid(format!("{} documents are over the limit of {DOCUMENTS_MAX}", documents.len())));
     }
-    documents.into_iter().map(|document| resource(document, read)).collect()
+    let declare = |node: Node| match node.read_tagged("kind").and_then(|document| resource(document, read)) {
+        Ok(resource) => Ok((resource, node)),
+        Err(fault) => Err(invalid(node.describe_fault(&fault))),
+    };
+    documents.into_iter().map(declare).collect()
 }
 
-fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result<Resource> {
+fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result<Resource, Fault> {
     Ok(match document {
         Document::Source { name, connector, options, labels, replicas } => {
             if replicas == 0 {
-                return Err(invalid(format!("source `{name}`: `replicas` must be at least 1")));
+                return Err(Fault::new("replicas", "must be at least 1"));
             }
             let options = options.into_iter().map(|(k, v)| (k, v.into())).collect();
             Resource::Source(SourceSpec { name, kind: connector, options, labels, replicas })
@@ -143,23 +161,23 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
         Document::Policy { name, text, file } => {
             let text = match (text, file) {
                 (Some(text), None) => text,
-                (None, Some(file)) => read(&file)?,
-                _ => return Err(invalid(format!("policy `{name}`: set either `text` or `file`"))),
+                (None, Some(file)) => read(&file).map_err(|error| Fault::new("file", error.message))?,
+                _ => return Err(Fault::new("text", "set either `text` or `file`")),
             };
-            Resource::Policy { id: named("policy", name)?, text: text.trim().to_owned() }
+            Resource::Policy { id: named("name", name)?, text: text.trim().to_owned() }
         }
         Document::Tag { name, on } => {
             if on.is_empty() {
-                return Err(invalid(format!("tag `{name}`: `on` is empty; use `greylag drop tag` to delete a tag")));
+                return Err(Fault::new("on", "is empty; use `greylag drop tag` to delete a tag"));
             }
-            Resource::Tag { tag: named("tag", name)?, places: on }
+            Resource::Tag { tag: named("name", name)?, places: on }
         }
-        Document::Attribute { name, of_type } => Resource::Attribute { name: named("attribute", name)?, kind: of_type },
+        Document::Attribute { name, of_type } => Resource::Attribute { name: named("name", name)?, kind: of_type },
         Document::Governance { environment, utc_offset, prices, budgets, weights } => {
             let usual = GovernanceSettings::default();
             let utc_offset_minutes = match utc_offset {
                 Some(text) => parse_utc_offset(&text)
-                    .ok_or_else(|| invalid(format!("`utc_offset`: `{text}` is not an offset such as `+02:00`")))?,
+                    .ok_or_else(|| Fault::new("utc_offset", format!("`{text}` is not an offset such as `+02:00`")))?,
                 None => usual.utc_offset_minutes,
             };
             let environment = environment.unwrap_or(usual.environment);
@@ -167,22 +185,20 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
             Resource::Governance(Box::new(settings))
         }
         Document::Quota { organisation, agent, period, credits } => {
-            let key = QuotaKey { organisation: named("quota", organisation)?, agent, period };
+            let key = QuotaKey { organisation: named("organisation", organisation)?, agent, period };
             let limit = micro_credits(credits).ok_or_else(|| {
-                invalid(format!(
-                    "quota {key}: `credits` must be from 0 to {CREDITS_MAX}, with at most six decimal places"
-                ))
+                Fault::new("credits", format!("must be from 0 to {CREDITS_MAX}, with at most six decimal places"))
             })?;
             Resource::Quota { key, limit }
         }
         Document::View { name, description, sql, measures } => {
             let sql = sql.trim().trim_end_matches(';').to_owned();
-            Resource::View(Box::new(View { name: named("view", name)?, sql, description, measures, query: None }))
+            Resource::View(Box::new(View { name: named("name", name)?, sql, description, measures, query: None }))
         }
     })
 }
 
-impl From<&Resource> for Document {
+impl From<&Resource> for WrittenDocument {
     fn from(resource: &Resource) -> Self {
         match resource.clone() {
             Resource::Source(SourceSpec { name, kind, options, labels, replicas }) => {
@@ -211,14 +227,14 @@ impl From<&Resource> for Document {
 
 /// The resource as a document that [`parse_resources`] reads.
 pub fn resource_json(resource: &Resource) -> Result<serde_json::Value> {
-    serde_json::to_value(Document::from(resource)).map_err(|e| unwritable(resource, &e))
+    serde_json::to_value(WrittenDocument::from(resource)).map_err(|e| unwritable(resource, &e))
 }
 
 /// The resource as a YAML document that [`parse_resources`] reads.
 pub fn resource_yaml(resource: &Resource) -> Result<String> {
     let options = serde_saphyr::ser_options! { prefer_block_scalars: true };
     let mut text = String::new();
-    serde_saphyr::to_fmt_writer_with_options(&mut text, &Document::from(resource), options)
+    serde_saphyr::to_fmt_writer_with_options(&mut text, &WrittenDocument::from(resource), options)
         .map_err(|e| unwritable(resource, &e))?;
     Ok(text)
 }
@@ -227,9 +243,9 @@ fn unwritable(resource: &Resource, error: &dyn std::fmt::Display) -> MeshError {
     MeshError::internal(format!("{} cannot be written as a document: {error}", resource.id()))
 }
 
-fn named(what: &str, name: String) -> Result<String> {
+fn named(field: &str, name: String) -> Result<String, Fault> {
     if name.trim().is_empty() {
-        return Err(invalid(format!("a {what} needs a name")));
+        return Err(Fault::new(field, "the name is empty"));
     }
     Ok(name)
 }

@@ -64,6 +64,56 @@ fn says_what_is_wrong() {
     }
 }
 
+const LAKE: &str = "kind: Source\nname: lake\nconnector: files\noptions:\n  path: /srv/lake\n";
+
+#[test]
+fn keys_are_names_whatever_they_look_like() {
+    let text = format!("{LAKE}  null: NA\n  header: false\nlabels: &l {{ true: a, 007: b, <<: {{ c: d }} }}\n");
+    let resources = parse(&text).unwrap();
+    let Resource::Source(source) = &resources[0] else { panic!() };
+    assert_eq!((source.options["null"].as_str(), source.options["header"].as_str()), ("NA", "false"));
+    assert_eq!(source.labels.keys().collect::<Vec<_>>(), ["007", "c", "true"]);
+    assert_eq!(parse(&resource_yaml(&resources[0]).unwrap()).unwrap(), resources);
+    assert_eq!(parse(&format!("\u{feff}---\n# none\n---\n{}", text.replace('\n', "\r\n"))).unwrap(), resources);
+}
+
+#[test]
+fn errors_name_line_and_field() {
+    for (rest, message) in [
+        ("replicas: \"1\"", "line 6, field `replicas`: expected a whole number without quotes, found a text"),
+        ("replicas: 0", "line 6, field `replicas`: must be at least 1"),
+        ("replica: 1", "line 6, field `replica`: unknown field"),
+        ("  delimiter:", "line 6, field `options.delimiter`: expected a text"),
+        ("  null: NULL", "line 6, field `options.null`: expected a text"),
+        (
+            "labels:\n  rack: 7",
+            "line 7, field `labels.rack`: expected a text, found a number; write the text in quotes",
+        ),
+        ("labels: hunter2", "line 6, field `labels`: expected a map, found a text"),
+        ("---\nname: t\nkind: Tags", "line 8, field `kind`: unknown variant"),
+        ("---\nname: t", "line 7: missing field `kind`"),
+        ("---\nkind: View\nname: v", "line 7: missing field `sql`"),
+        ("---\n- kind: View", "line 7: expected a map"),
+        ("---\nkind: Tag\nname: t\non:\n- tables: a\n- columns: b", "line 11, field `on[1]`: missing field `tables`"),
+        ("---\nkind: Governance\nprices:\n  cpu_ms: -1", "line 9, field `prices.cpu_ms`: "),
+        ("---\nkind: Policy\nname: p\nfile: gone.cedar", "line 9, field `file`: `gone.cedar`"),
+        ("name: again", "line 6"),
+        ("labels: [", "line "),
+    ] {
+        let error = parse(&format!("{LAKE}{rest}\n")).unwrap_err();
+        assert!(error.message.contains(message) && !error.message.contains("hunter2"), "{rest}: {error}");
+    }
+}
+
+#[test]
+fn a_later_error_is_located_by_what_it_names() {
+    let declared = parse_declarations(LAKE, &|_| Ok(String::new())).unwrap();
+    let locate = |message| declared[0].1.locate_message(message);
+    assert_eq!(locate("source `lake`: option `path` is wrong"), "line 5, field `options.path`");
+    assert_eq!(locate("connector `files` is not known"), "line 3, field `connector`");
+    assert_eq!(locate("no leader"), "line 1");
+}
+
 #[test]
 fn offsets_are_hours_and_minutes() {
     for (text, minutes) in [("+02:00", Some(120)), ("-03:30", Some(-210)), ("Z", Some(0)), ("+14:00", Some(840))] {

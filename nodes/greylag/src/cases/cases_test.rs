@@ -78,6 +78,23 @@ fn what_is_no_case_is_an_error() {
 }
 
 #[test]
+fn errors_name_file_line_and_field() {
+    let good = "cases:\n  - { name: b, as: ada, expect: deny }\n  - name: c\n    as: ada\n    expect: permit\n";
+    for (rest, place) in [
+        (good.replace("expect: permit", "expekt: permit"), "line 11, field `cases[1].expekt`: unknown field"),
+        (good.replace("permit", "maybe"), "line 11, field `cases[1].expect`: unknown variant"),
+        (good.replace("    expect: permit\n", ""), "line 9, field `cases[1]`: missing field `expect`"),
+        (good.replace("as: ada\n", "as:\n"), "line 10, field `cases[1].as`: "),
+        (good.replace("as: ada\n", "as: eve\n"), "line 10, field `cases[1].as`: there is no principal"),
+        (format!("{good}    tables: s.m.t\n"), "line 12, field `cases[1].tables`: "),
+        (format!("{good}resources: [gone.yaml]\n"), "line 12, field `resources[0]`: "),
+    ] {
+        let error = crate::cli::describe(&tried(&policies(), &rest).unwrap_err());
+        assert!(error.contains("cases.yaml`: ") && error.contains(place), "{rest}: {error}");
+    }
+}
+
+#[test]
 fn a_change_is_tested_beside_what_the_mesh_has() {
     let policy = |id: &str, text: &str| Resource::Policy { id: id.into(), text: text.into() };
     let declared = vec![

@@ -66,7 +66,7 @@ pub struct Table {
 
 /// A CSV file with a header, where an empty value is NULL; or a list of rows, where a missing column is NULL.
 #[derive(Debug, Deserialize)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "expected the name of a file or a list of rows")]
 pub enum Rows {
     File(String),
     Here(Vec<BTreeMap<String, Value>>),

@@ -27,7 +27,8 @@ pub fn run(file: &Path) -> anyhow::Result<Vec<Outcome>> {
         let path = file.parent().unwrap_or(Path::new(".")).join(name);
         std::fs::read_to_string(&path).map_err(|e| invalid(format!("`{}` cannot be read: {e}", path.display())))
     };
-    judged(&text, &read, Vec::new()).with_context(|| format!("`{}`", file.display()))
+    let judged = judged(&text, &read, Vec::new()).with_context(|| format!("`{}`", file.display()));
+    Ok(judged.map_err(|error| flatten_error(&error))?)
 }
 
 /// Judges cases by the resources that a mesh has declared, and returns the outcomes as JSON. They cannot name files.
@@ -36,7 +37,7 @@ pub fn run_declared(text: &str, declared: Vec<Resource>) -> greylag_protocol::Re
         let message = format!("the file `{name}` cannot be read from here: write its content as `documents`");
         Err(invalid(message))
     };
-    let outcomes = judged(text, &read, declared).map_err(|error| invalid(format!("{error:#}")))?;
+    let outcomes = judged(text, &read, declared).map_err(|error| invalid(flatten_error(&error).message))?;
     let failed = outcomes.iter().filter(|outcome| !outcome.differences.is_empty()).count();
     let cases = outcomes.iter().map(|Outcome { name, policies, differences }| {
         json!({ "name": name, "passed": differences.is_empty(), "policies": policies, "differences": differences })
@@ -46,8 +47,21 @@ pub fn run_declared(text: &str, declared: Vec<Resource>) -> greylag_protocol::Re
 
 fn judged(text: &str, read: setup::Read<'_>, declared: Vec<Resource>) -> anyhow::Result<Vec<Outcome>> {
     let setup = setup::load(text, read, declared)?;
-    let judged = setup.cases.iter();
-    judged.map(|case| judge::judge(&setup, case).with_context(|| format!("case `{}`", case.name))).collect()
+    let judge_case = |(at, case): (usize, &document::Case)| {
+        let judged =
+            judge::judge(&setup, case).map_err(|e| setup::locate_error(&setup.outline, "cases", &at.to_string(), e));
+        judged.with_context(|| format!("case `{}`", case.name))
+    };
+    setup.cases.iter().enumerate().map(judge_case).collect()
+}
+
+/// Moves an error's context into its message, because an error with a code is printed without context.
+fn flatten_error(error: &anyhow::Error) -> MeshError {
+    let texts = error
+        .chain()
+        .map(|cause| cause.downcast_ref::<MeshError>().map_or_else(|| cause.to_string(), |ours| ours.message.clone()));
+    let code = error.downcast_ref::<MeshError>().map_or(ErrorCode::InvalidResource, |ours| ours.code);
+    MeshError::new(code, texts.collect::<Vec<_>>().join(": "))
 }
 
 fn invalid(message: String) -> MeshError {

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail};
-use greylag_config::{parse_resources, with_suggestion};
+use greylag_config::{
+    parse_resources,
+    yaml::{Node, parse_document},
+};
 use greylag_governance::policy::{
     Catalog, NamePattern, Policy, PolicyEngine, TableFacts, TablePattern, Tagging, parse_policies,
 };
@@ -33,6 +36,8 @@ pub struct Setup {
     pub settings: GovernanceSettings,
     pub principals: BTreeMap<String, Principal>,
     pub cases: Vec<Case>,
+    /// The file's fields with their lines.
+    pub outline: Node,
 }
 
 /// Returns the text of a file that the cases name.
@@ -41,20 +46,20 @@ pub type Read<'a> = &'a dyn Fn(&str) -> greylag_protocol::Result<String>;
 /// Reads everything. A policy that does not fit a table is an error, as it is when a policy is stored. `declared` are
 /// the mesh's own resources, if the cases are for a mesh.
 pub fn load(text: &str, read: Read<'_>, declared: Vec<Resource>) -> anyhow::Result<Setup> {
-    let options = serde_saphyr::options! { strict_booleans: true };
-    let mut document: Document =
-        serde_saphyr::from_str_with_options(text, options).map_err(|e| wrong(with_suggestion(&e.to_string())))?;
+    let (mut document, outline): (Document, Node) = parse_document(text).map_err(wrong)?;
     let mut policies = Vec::new();
-    for name in &document.policies {
-        policies.extend(parse_policies(&read(name)?).map_err(|e| in_file(name, e))?);
+    for (at, name) in document.policies.iter().enumerate() {
+        let text = read(name).map_err(|e| locate_error(&outline, "policies", &at.to_string(), e.into()))?;
+        policies.extend(parse_policies(&text).map_err(|e| in_file(name, e))?);
     }
     let mut resources: BTreeMap<String, Resource> = BTreeMap::new();
     let mut declare = |declared: Vec<Resource>| {
         resources.extend(declared.into_iter().map(|resource| (resource.id().to_string(), resource)));
     };
     declare(declared);
-    for name in &document.resources {
-        declare(parse_resources(&read(name)?, read).map_err(|e| in_file(name, e))?);
+    for (at, name) in document.resources.iter().enumerate() {
+        let text = read(name).map_err(|e| locate_error(&outline, "resources", &at.to_string(), e.into()))?;
+        declare(parse_resources(&text, read).map_err(|e| in_file(name, e))?);
     }
     if let Some(documents) = &document.documents {
         declare(parse_resources(documents, read).map_err(|e| in_file("documents", e))?);
@@ -70,15 +75,29 @@ pub fn load(text: &str, read: Read<'_>, declared: Vec<Resource>) -> anyhow::Resu
     let mut catalog = Catalog::default();
     let mut tables = BTreeMap::new();
     for (name, table) in &document.tables {
-        let name = table_name(name)?;
-        let (facts, rows) = read_table(read, &name, table, &tags).with_context(|| format!("table `{name}`"))?;
+        let locate = |error| locate_error(&outline, "tables", name, error);
+        let name = table_name(name).map_err(locate)?;
+        let (facts, rows) = read_table(read, &name, table, &tags).map_err(locate)?;
         catalog.insert(facts.clone());
         tables.insert(name, (facts, rows));
     }
     let engine = PolicyEngine::new(Epoch(0), policies, &catalog, document.attributes);
     engine.policies().iter().try_for_each(|policy| engine.check(policy).map(drop))?;
     let principals = document.principals.into_iter().map(|(id, person)| (id.clone(), principal(id, person))).collect();
-    Ok(Setup { engine, tables, settings: document.settings.unwrap_or_default(), principals, cases: document.cases })
+    Ok(Setup {
+        engine,
+        tables,
+        settings: document.settings.unwrap_or_default(),
+        principals,
+        cases: document.cases,
+        outline,
+    })
+}
+
+/// Adds line and field to an error about an entry of a top-level field.
+pub fn locate_error(outline: &Node, field: &str, entry: &str, error: anyhow::Error) -> anyhow::Error {
+    let place = outline.locate_message_in(field, entry, &format!("{error:#}"));
+    error.context(place)
 }
 
 /// `source.schema.table`.

@@ -2,7 +2,7 @@
 //! again changes nothing. Resources are applied after those that they depend on, whatever the order in the files.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::Read,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use clap::Args;
-use greylag_config::{parse_resources, resource_yaml};
+use greylag_config::{parse_declarations, resource_yaml, yaml::Node};
 use greylag_governance::policy::parse_policies;
 use greylag_protocol::{
     ErrorCode, MeshError,
@@ -41,6 +41,21 @@ pub struct ApplyArgs {
     target: Target,
 }
 
+/// Where a resource is declared.
+struct Place<'a> {
+    file: &'a Path,
+    /// `None` in a file of Cedar.
+    document: Option<Node>,
+}
+
+impl Place<'_> {
+    /// The file, with the line and the field that a message is about.
+    fn locate_message(&self, message: &str) -> String {
+        let within = self.document.as_ref().map(|document| format!(", {}", document.locate_message(message)));
+        format!("`{}`{}", self.file.display(), within.unwrap_or_default())
+    }
+}
+
 pub async fn run(args: ApplyArgs) -> anyhow::Result<ExitCode> {
     let mut resources = Vec::new();
     for file in &args.file {
@@ -56,18 +71,19 @@ pub async fn run(args: ApplyArgs) -> anyhow::Result<ExitCode> {
         }
         resources.extend(declared);
     }
-    resources.sort_by_key(Resource::turn);
-    let mut seen = BTreeSet::new();
-    for resource in &resources {
-        if !seen.insert(resource.id()) {
-            bail!("{} is declared twice", resource.id());
+    resources.sort_by_key(|(resource, _)| resource.turn());
+    let mut places = BTreeMap::new();
+    for (resource, place) in &resources {
+        if let Some(first) = places.insert(resource.id(), place) {
+            bail!("{} is declared twice: {} and {}", resource.id(), first.locate_message(""), place.locate_message(""));
         }
     }
+    let seen: BTreeSet<ResourceId> = places.into_keys().collect();
     let connection = args.target.connect().await?;
     // Resources in the same files that policies may depend on.
     let is_used = |resource: &&Resource| matches!(resource, Resource::Attribute { .. } | Resource::Tag { .. });
-    let beside: Vec<Resource> = resources.iter().filter(is_used).cloned().collect();
-    for resource in resources {
+    let beside: Vec<Resource> = resources.iter().map(|(resource, _)| resource).filter(is_used).cloned().collect();
+    for (resource, place) in resources {
         let name = resource.id().to_string();
         let applied = if args.dry_run {
             try_one(&connection, resource, &beside).await
@@ -75,7 +91,9 @@ pub async fn run(args: ApplyArgs) -> anyhow::Result<ExitCode> {
             apply(&connection, resource).await
         };
         // The error itself starts with its code and ends with the hint, so the resource is named separately.
-        applied.inspect_err(|_| print_message!("{name}: not applied"))?;
+        applied.inspect_err(|error| {
+            print_message!("{name}: not applied ({})", place.locate_message(&error.to_string()))
+        })?;
     }
     if args.prune {
         prune(&connection, &seen, args.dry_run).await?;
@@ -108,16 +126,19 @@ pub async fn declared(connection: &Connection) -> anyhow::Result<Vec<Resource>> 
     }
 }
 
-fn read(file: &Path) -> anyhow::Result<Vec<Resource>> {
+fn read(file: &Path) -> anyhow::Result<Vec<(Resource, Place<'_>)>> {
     let mut text = String::new();
     if file.as_os_str() == "-" {
         std::io::stdin().read_to_string(&mut text)?;
     } else {
         text = std::fs::read_to_string(file).with_context(|| format!("`{}`", file.display()))?;
     }
+    let name_file =
+        |error: MeshError| MeshError { message: format!("`{}`: {}", file.display(), error.message), ..error };
     if file.extension().is_some_and(|extension| extension == "cedar") {
-        let policies = parse_policies(&text)?.into_iter();
-        return Ok(policies.map(|policy| Resource::Policy { id: policy.id, text: policy.text }).collect());
+        let policies = parse_policies(&text).map_err(name_file)?.into_iter();
+        let policies = policies.map(|policy| Resource::Policy { id: policy.id, text: policy.text });
+        return Ok(policies.map(|policy| (policy, Place { file, document: None })).collect());
     }
     let folder = file.parent().unwrap_or(Path::new("."));
     let beside = |name: &str| {
@@ -126,7 +147,8 @@ fn read(file: &Path) -> anyhow::Result<Vec<Resource>> {
             MeshError::new(ErrorCode::InvalidResource, format!("`{}` cannot be read: {e}", path.display()))
         })
     };
-    Ok(parse_resources(&text, &beside)?)
+    let declared = parse_declarations(&text, &beside).map_err(name_file)?.into_iter();
+    Ok(declared.map(|(resource, document)| (resource, Place { file, document: Some(document) })).collect())
 }
 
 async fn apply(connection: &Connection, resource: Resource) -> anyhow::Result<()> {
