@@ -11,6 +11,7 @@ mod governed;
 mod kills;
 mod large_tables;
 mod lifetime;
+mod local;
 mod membership;
 mod operations;
 mod ports;

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 mod clock;
 mod disk;
+mod isolated;
 mod lanes;
 mod mdns;
 mod nice;
@@ -20,6 +21,7 @@ mod work;
 
 use clock::SystemClock;
 use disk::DataDir;
+use isolated::{NoNetwork, VolatileDisk};
 pub use lanes::{LANES_MAX, QUERY_STACK_BYTES};
 use mdns::MulticastDns;
 pub(crate) use replacement::is_unused;
@@ -215,6 +217,21 @@ impl Environment {
         let (disk, (done, result)) = (self.disk.clone(), tokio::sync::oneshot::channel());
         self.blocking.run(Box::new(move || drop(done.send(work(disk.as_ref()))))).await;
         result.await.unwrap_or_else(|_| Err(MeshError::internal("an operation on the data directory was cancelled")))
+    }
+
+    /// The real clock and threads, without a network or a data directory. Buffered rows go to files without names in
+    /// `scratch_dir`.
+    pub fn isolate(scratch_dir: PathBuf) -> io::Result<Self> {
+        Ok(Self {
+            clock: Arc::new(SystemClock),
+            sockets: Arc::new(NoNetwork),
+            local_discovery: Arc::new(Alone),
+            scratch: Arc::new(ScratchDir(scratch_dir)),
+            disk: Arc::new(VolatileDisk::default()),
+            blocking: Arc::new(BlockingThreads),
+            queries: Arc::new(QueryThreads::start()?),
+            seed: uuid::Uuid::new_v4().as_u64_pair().0,
+        })
     }
 
     /// The real clock, network and disk, with the node's files in `data_dir` (created, mode 0700, locked against a

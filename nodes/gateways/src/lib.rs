@@ -7,6 +7,7 @@ mod client_types;
 mod clock;
 pub mod csv;
 mod deprecated;
+pub mod embedded;
 pub mod flight;
 pub mod front;
 pub mod http;

@@ -122,7 +122,7 @@ async fn use_disk<T: Send + 'static>(
     })
 }
 
-fn admin() -> Principal {
+pub(crate) fn admin() -> Principal {
     Principal {
         id: "admin".into(),
         kind: PrincipalKind::Person,

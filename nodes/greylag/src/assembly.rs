@@ -1,13 +1,17 @@
 //! Assembles a node: mesh, engine, connectors, role actors, gateways. They start in this order and stop in reverse; if
 //! a part fails to start, the earlier ones are stopped.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::join_all;
 use greylag_actors::{
-    audit::{AuditParts, FolderPlace},
+    audit::{AuditParts, AuditPlace, FolderPlace},
     node::{Node, NodeParts, PeersKind},
-    ports::coordinator::BearerIssuer,
+    ports::{coordinator::BearerIssuer, edge::Secrets},
 };
 use greylag_cluster::{Environment, Mesh, MeshStart};
 use greylag_config::NodeConfig;
@@ -35,6 +39,16 @@ const SOURCE_DRAIN: Duration = Duration::from_secs(5);
 /// A shorter wait for them is not logged.
 const SOURCE_DRAIN_QUIET: Duration = Duration::from_secs(1);
 
+/// What a node uses of its machine.
+pub(crate) struct Host {
+    pub environment: Environment,
+    pub spill_dir: Option<PathBuf>,
+    pub audit: Arc<dyn AuditPlace>,
+    pub secrets: Arc<dyn Secrets>,
+    /// Whether the folders that the configuration names are the node's own.
+    pub is_durable: bool,
+}
+
 /// A running node with all its parts.
 pub struct Greylag {
     pub mesh: Mesh,
@@ -50,27 +64,37 @@ pub struct Greylag {
 impl Greylag {
     /// Returns once the node is a member, its actors run and its gateways are open.
     pub async fn start(config: NodeConfig) -> Result<Self> {
+        let host = Host {
+            environment: Environment::real(config.data_dir.clone()).map_err(|e| opening(&config.data_dir, &e))?,
+            spill_dir: Some(config.data_dir.join("spill")),
+            audit: Arc::new(FolderPlace(config.audit_dir())),
+            secrets: Arc::new(NodeSecrets),
+            is_durable: true,
+        };
+        Self::start_on(config, host).await
+    }
+
+    pub(crate) async fn start_on(config: NodeConfig, host: Host) -> Result<Self> {
+        let Host { environment, spill_dir, audit, secrets, is_durable } = host;
         let page = match config.metrics {
             Some(address) => Some(MetricsEndpoint::take(address).await?),
             None => None,
         };
         let records = config.metrics.is_some() || config.http.listen.is_some();
-        let environment = Environment::real(config.data_dir.clone()).map_err(|e| opening(&config.data_dir, &e))?;
         let limits = config.limits.clone();
         let timing = config.timing.clone();
         let gateways = Gateways::of(&config);
         let identity = GatewayIdentity::open(&config.gateway, &config.identity)?;
-        let spill = config.data_dir.join("spill");
-        let audit = AuditParts { config: config.audit.clone(), place: Arc::new(FolderPlace(config.audit_dir())) };
+        let audit = AuditParts { config: config.audit.clone(), place: audit };
         let mesh = Mesh::start(MeshStart { config: config.clone(), environment }).await?;
-        if let Err(error) = set_former_chain_aside(&mesh, &config.data_dir, &config.audit_dir()) {
+        if is_durable && let Err(error) = set_former_chain_aside(&mesh, &config.data_dir, &config.audit_dir()) {
             tracing::warn!(%error, "the audit folder cannot be checked for the chain of a former id");
         }
         let engine = Engine::new(EngineConfig {
             target_partitions: std::thread::available_parallelism().map_or(1, usize::from),
             query_memory_bytes_max: limits.query_memory_bytes_max,
             node_memory_bytes_max: limits.node_memory_bytes_max,
-            spill_dir: Some(spill),
+            spill_dir,
             ..EngineConfig::default()
         })?;
         let cache_bytes_max = usize::try_from(limits.column_cache_bytes_max).unwrap_or(usize::MAX);
@@ -85,7 +109,7 @@ impl Greylag {
             mesh: mesh.clone(),
             engine: Arc::new(engine),
             connectors: connectors.clone(),
-            secrets: Arc::new(NodeSecrets),
+            secrets,
             limits,
             timing,
             peers: PeersKind::Cluster,

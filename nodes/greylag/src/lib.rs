@@ -10,6 +10,7 @@ pub mod cases;
 pub mod cli;
 pub mod demo;
 mod descriptors;
+mod embedded;
 mod former_audit;
 mod gateways;
 mod identity;

@@ -71,7 +71,9 @@ impl CopyFormat {
             }
             "binary" => Self::Binary,
             other => {
-                return Err(invalid(format!("the format `{other}` is not known: use text, csv, spreadsheet or binary")));
+                return Err(invalid(format!(
+                    "the format `{other}` is not known: use text, csv, spreadsheet or binary"
+                )));
             }
         })
     }

@@ -1,5 +1,5 @@
-//! The command line. Each command has its own file; all but `node`, `audit`, `demo` and `bench` are thin clients of a
-//! server.
+//! The command line. Each command has its own file; all but `node`, `sql --local`, `audit`, `demo` and `bench` are
+//! thin clients of a server.
 
 mod apply;
 mod audit;
@@ -22,6 +22,7 @@ mod register;
 mod render;
 mod snapshot;
 mod sql;
+mod sql_local;
 mod status;
 pub(crate) mod terminal;
 mod token;

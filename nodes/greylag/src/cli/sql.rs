@@ -8,18 +8,34 @@ use std::{
     time::Instant,
 };
 
+use arrow::datatypes::SchemaRef;
+use async_trait::async_trait;
 use clap::Args;
+use greylag_gateways::embedded::EmbeddedGateway;
+use greylag_protocol::statement::BatchStream;
 use rustyline::{DefaultEditor, error::ReadlineError};
 
 use super::{
     connect::{Connection, Target},
     describe,
     render::{self, Format, counted_rows},
+    sql_local::{self, LocalArgs},
     terminal::{print_line, print_message},
 };
 
 #[derive(Debug, Args)]
 pub struct SqlArgs {
+    #[command(flatten)]
+    script: Script,
+    #[command(flatten)]
+    local: LocalArgs,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Which statements to run, and how to print their results.
+#[derive(Debug, Args)]
+pub struct Script {
     /// SQL statement; without it, statements are read from the prompt or from standard input
     #[arg(short, long)]
     command: Option<String>,
@@ -28,32 +44,71 @@ pub struct SqlArgs {
     /// Show how long each statement took
     #[arg(long)]
     timing: bool,
-    #[command(flatten)]
-    target: Target,
+}
+
+/// Where statements run: at a server, or in this process.
+#[async_trait]
+pub trait Backend: Sync {
+    /// Whether the prompt saves its history.
+    const SAVES_HISTORY: bool;
+
+    async fn stream_rows(&self, sql: &str) -> greylag_protocol::Result<(SchemaRef, BatchStream)>;
+}
+
+#[async_trait]
+impl Backend for Connection {
+    const SAVES_HISTORY: bool = true;
+
+    async fn stream_rows(&self, sql: &str) -> greylag_protocol::Result<(SchemaRef, BatchStream)> {
+        self.stream(sql).await
+    }
+}
+
+#[async_trait]
+impl Backend for EmbeddedGateway {
+    const SAVES_HISTORY: bool = false;
+
+    async fn stream_rows(&self, sql: &str) -> greylag_protocol::Result<(SchemaRef, BatchStream)> {
+        self.run_statement(sql).await
+    }
 }
 
 pub async fn run(args: SqlArgs) -> anyhow::Result<ExitCode> {
-    let connection = args.target.connect().await?;
-    if let Some(sql) = &args.command {
-        statement(&connection, sql, args.format, args.timing).await?;
+    if args.local.places.is_empty() {
+        args.script.run(&args.target.connect().await?).await?;
         return Ok(ExitCode::SUCCESS);
     }
-    if std::io::stdin().is_terminal() {
-        prompt(&connection, args.format).await?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let mut text = String::new();
-    std::io::stdin().read_to_string(&mut text)?;
-    for sql in complete_statements(&mut text, true) {
-        statement(&connection, &sql, args.format, args.timing).await?;
-    }
-    Ok(ExitCode::SUCCESS)
+    // clap's own check would also refuse the variable, which may be set for other commands.
+    let is_server_from_variable = args.target.server == std::env::var("GREYLAG_SERVER").ok();
+    anyhow::ensure!(is_server_from_variable, "--local and --server exclude each other");
+    sql_local::run(&args.local, args.script).await
 }
 
-async fn statement(connection: &Connection, sql: &str, format: Format, timing: bool) -> anyhow::Result<()> {
+impl Script {
+    pub fn opens_prompt(&self) -> bool {
+        self.command.is_none() && std::io::stdin().is_terminal()
+    }
+
+    pub async fn run(&self, connection: &impl Backend) -> anyhow::Result<()> {
+        if self.opens_prompt() {
+            return prompt(connection, self.format).await;
+        }
+        if let Some(sql) = &self.command {
+            return statement(connection, sql, self.format, self.timing).await;
+        }
+        let mut text = String::new();
+        std::io::stdin().read_to_string(&mut text)?;
+        for sql in complete_statements(&mut text, true) {
+            statement(connection, &sql, self.format, self.timing).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn statement(connection: &impl Backend, sql: &str, format: Format, timing: bool) -> anyhow::Result<()> {
     let started = Instant::now();
     let mut out = std::io::stdout();
-    let (schema, batches) = connection.stream(sql).await?;
+    let (schema, batches) = connection.stream_rows(sql).await?;
     let rows = render::write(format, schema, batches, &mut out).await?;
     out.flush()?;
     if timing {
@@ -69,7 +124,7 @@ Statements end with `;`. Ctrl-C stops a running one.
   \\q           quit";
 
 /// Reads and runs statements until the end of input. Errors are printed and the prompt continues.
-pub async fn prompt(connection: &Connection, format: Format) -> anyhow::Result<()> {
+pub async fn prompt<B: Backend>(connection: &B, format: Format) -> anyhow::Result<()> {
     let mut editor = DefaultEditor::new()?;
     let history = history_file();
     if let Some(file) = &history {
@@ -109,13 +164,13 @@ pub async fn prompt(connection: &Connection, format: Format) -> anyhow::Result<(
             run_at_prompt(connection, &sql, format, timing).await;
         }
     }
-    if let Some(file) = &history {
+    if let Some(file) = history.as_ref().filter(|_| B::SAVES_HISTORY) {
         let _ = editor.save_history(file);
     }
     Ok(())
 }
 
-async fn run_at_prompt(connection: &Connection, sql: &str, format: Format, timing: bool) {
+async fn run_at_prompt(connection: &impl Backend, sql: &str, format: Format, timing: bool) {
     tokio::select! {
         done = statement(connection, sql, format, timing) => {
             if let Err(error) = done {

@@ -1,0 +1,55 @@
+//! The gateway for a caller in the node's own process: one session without a socket. Settings and the types of results
+//! are those of Flight SQL. It authenticates nobody: whoever has the node's service can do everything anyway.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{Schema, SchemaRef};
+use futures::{StreamExt, stream};
+use greylag_protocol::{
+    Result,
+    claims::Choice,
+    principal::Principal,
+    statement::{AdminCall, AdminReply, BatchStream, Session, SessionOptions, StatementService},
+};
+use parking_lot::Mutex;
+
+use crate::{
+    client_types::{client_batch, result_schema},
+    front,
+    identity::Need,
+    session::Setting,
+};
+
+pub struct EmbeddedGateway {
+    service: Arc<dyn StatementService>,
+    session: Mutex<Session>,
+}
+
+impl EmbeddedGateway {
+    pub fn new(service: Arc<dyn StatementService>, principal: Principal) -> Result<Self> {
+        let options = |_: &Principal| Ok(SessionOptions::default());
+        let session = front::session("local", principal, Need::QUERY, Choice::default(), options, None)?;
+        Ok(Self { service, session: Mutex::new(session) })
+    }
+
+    /// Runs a statement, or changes an option of the session. Dropping the stream cancels the statement.
+    pub async fn run_statement(&self, sql: &str) -> Result<(SchemaRef, BatchStream)> {
+        let session = self.session.lock().clone();
+        let mut question = None;
+        if let Some(setting) = Setting::parse(sql)? {
+            question = setting.question(&session.options)?;
+            if question.is_none() {
+                self.session.lock().options = setting.apply(&session.options)?;
+                return Ok((Arc::new(Schema::empty()), stream::empty().boxed()));
+            }
+        }
+        let running = self.service.execute(&session, question.as_deref().unwrap_or(sql), None).await?;
+        let schema = result_schema(&running.schema);
+        Ok((schema.clone(), running.batches.map(move |batch| client_batch(&schema, &batch?)).boxed()))
+    }
+
+    pub async fn call_admin(&self, call: AdminCall) -> Result<AdminReply> {
+        let session = self.session.lock().clone();
+        self.service.admin(&session, call).await
+    }
+}
