@@ -274,7 +274,7 @@ mod tests {
             ("[limits]\n\nqueue_statements_max = -1".to_owned(), "`limits.queue_statements_max`", 4),
             ("[limits]\nqueue = 1".to_owned(), "`limits.queue`", 3),
             ("[audit]\nmode = 'strikt'".to_owned(), "`audit.mode`", 3),
-            ("[labels]\nrack = 7".to_owned(), "`labels.rack`", 2),
+            ("[labels]\nrack = 7".to_owned(), "`labels.rack`", 3),
             ("[timing]\nresult_idle_ms = 1".to_owned(), "`timing.result_idle_ms`", 3),
             (format!("{issuer}{}", issuer.replace("['a']", "'a'")), "`identity.issuers.audience`", 9),
             (format!("{issuer}{}", issuer.replace("['a']", "[]")), "`identity.issuers` entry 2", 7),

@@ -26,7 +26,7 @@ fn suggestion(message: &str) -> Option<&str> {
     let word = complaint.split('`').nth(1)?;
     let (_, known) = complaint.split_once("expected ")?;
     let known = known.split(" at line").next()?.lines().next()?;
-    let known = known.strip_prefix("one of ").unwrap_or(known).split(',');
+    let known = known.strip_prefix("one of ").unwrap_or(known).split(',').flat_map(|names| names.split(" or "));
     nearest(word, known.map(|name| name.trim().trim_matches('`')))
 }
 
@@ -52,6 +52,7 @@ mod tests {
             "unknown field `tabels`, expected one of `tables`, `columns`",
             "unknown field `tabels`, expected one of columns, tables at line 3, column 2",
             "unknown variant `tabels`, expected tables",
+            "unknown field `tabels`, expected `tables` or `columns`",
         ] {
             assert!(with_suggestion(unknown).ends_with("did you mean `tables`?"), "{unknown}");
         }

@@ -66,7 +66,9 @@ impl Places {
     fn find_origin(&self, key: &str) -> Option<String> {
         let is_within = |inner: &str, outer: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('.'));
         let related = || self.origins.iter().find(|(set, _)| is_within(key, set) || is_within(set, key));
-        self.origins.get(key).or_else(|| related().map(|(_, origin)| origin)).cloned()
+        let (set, origin) = self.origins.get_key_value(key).or_else(related)?;
+        let has_own_line = *origin == self.locate_in_file(set) && self.lines.contains_key(key);
+        Some(if has_own_line { self.locate_in_file(key) } else { origin.clone() })
     }
 
     /// Adds the origin of the first key in backticks that has been set.
