@@ -21,5 +21,5 @@ pub use audit::{Audit, AuditMode};
 pub use gateways::{FlightServer, HttpServer, PostgresServer};
 pub use load::{Loaded, Origin, load, parse_value};
 pub use nearest::{nearest, with_suggestion};
-pub use node::{Limits, NodeConfig, Timing};
+pub use node::{Limits, NodeConfig, Sources, Timing};
 pub use resource::{parse_declarations, parse_resources, parse_utc_offset, resource_json, resource_yaml};

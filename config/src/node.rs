@@ -63,6 +63,7 @@ pub struct NodeConfig {
     pub commit: Option<String>,
     pub gateway: Gateway,
     pub identity: Identity,
+    pub sources: Sources,
     pub limits: Limits,
     pub timing: Timing,
     pub audit: Audit,
@@ -76,6 +77,16 @@ pub struct Discovery {
     pub mdns: bool,
 }
 
+/// What a declared source may make this node do.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Sources {
+    /// Allows object stores and Iceberg catalogs without TLS.
+    pub allow_http: bool,
+    /// Allows `credentials: instance`: the keys that a cloud gives to this machine.
+    pub allow_instance_credentials: bool,
+}
+
 /// Limits of every queue, cache, frame and retry loop.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -84,6 +95,8 @@ pub struct Limits {
     pub running_statements_max: u32,
     /// Queued statements.
     pub queue_statements_max: u32,
+    /// Transactions of this node that hold a snapshot of the same database.
+    pub transaction_snapshots_max: u32,
     /// Memory of one query before it spills or fails, bytes.
     pub query_memory_bytes_max: u64,
     /// Memory of all queries on the node, bytes.
@@ -141,6 +154,8 @@ pub struct Timing {
     pub call_timeout_ms: u64,
     /// Age at which a source's schema is read again.
     pub schema_ttl_ms: u64,
+    /// Age at which a transaction at `REPEATABLE READ` loses its snapshots.
+    pub transaction_age_ms: u64,
     /// Lifetime of the certificates that this node issues. Members renew theirs when a third of it is left.
     pub certificate_life_ms: u64,
     /// A durable write that takes longer is slow. After several slow writes, the node reports its disk as slow.
@@ -171,6 +186,7 @@ impl Default for NodeConfig {
             commit: None,
             gateway: Gateway::default(),
             identity: Identity::default(),
+            sources: Sources::default(),
             limits: Limits::default(),
             timing: Timing::default(),
             audit: Audit::default(),
@@ -183,6 +199,7 @@ impl Default for Limits {
         Self {
             running_statements_max: 16,
             queue_statements_max: 256,
+            transaction_snapshots_max: 4,
             query_memory_bytes_max: 1 << 30,
             node_memory_bytes_max: 4 << 30,
             column_cache_bytes_max: 256 << 20,
@@ -218,6 +235,7 @@ impl Default for Timing {
             result_idle_ms: 60_000,
             call_timeout_ms: 5_000,
             schema_ttl_ms: 60_000,
+            transaction_age_ms: 600_000,
             certificate_life_ms: 72 * 3600 * 1000,
             slow_disk_ms: 500,
         }

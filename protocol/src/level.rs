@@ -14,7 +14,9 @@ impl Level {
     pub const OLDEST: Self = Self(1);
     /// The leader adds the standard roles that a mesh lacks.
     pub const ADDED_ROLES: Self = Self(2);
-    pub const NEWEST: Self = Self::ADDED_ROLES;
+    /// Edges pin versions of tables, and list their files.
+    pub const VERSIONS: Self = Self(3);
+    pub const NEWEST: Self = Self::VERSIONS;
 }
 
 /// The level of a mesh whose log states none.

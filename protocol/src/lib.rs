@@ -32,6 +32,8 @@ pub mod state;
 pub mod statement;
 pub mod step;
 pub mod text;
+pub mod transaction;
+pub mod versions;
 pub mod wire;
 
 pub use backoff::Backoff;

@@ -22,6 +22,7 @@ use crate::{
         AllowedRoles, AttributeKind, BearerToken, GovernanceSettings, History, Network, QuotaKey, RegisterOp,
         RegisterRequest, Resource, ResourceId, Scope, SourceSpec, TagPlace,
     },
+    transaction::WeakTransaction,
 };
 
 /// Batches of one result, in order, ending after the last row or at the first error. Dropping it cancels the query.
@@ -58,6 +59,9 @@ pub struct SessionOptions {
     pub resume: ResumePoint,
     /// The query that has described this statement. Its decision and plan are used if they still hold.
     pub described: Option<QueryId>,
+    /// Set at `REPEATABLE READ`. It never leaves the process.
+    #[serde(skip)]
+    pub transaction: WeakTransaction,
 }
 
 impl SessionOptions {
@@ -78,6 +82,7 @@ impl Default for SessionOptions {
             search_path: Vec::new(),
             resume: ResumePoint::default(),
             described: None,
+            transaction: WeakTransaction::default(),
         }
     }
 }

@@ -12,6 +12,7 @@ use greylag_protocol::{
     messages::edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest},
     schema::SourceSchema,
     state::Role,
+    versions::{FileRow, Pin, PinRequest},
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -109,6 +110,39 @@ pub(super) async fn ping_edge(ctx: &NodeCtx, source: &SourceName, edge: NodeId, 
     match call_edge(ctx, source, edge, EdgeRequest::Ping { source: source.clone() }, within).await? {
         EdgeReply::Pong { .. } => Ok(()),
         _ => Err(reject_reply("Ping", source, edge)),
+    }
+}
+
+/// Has one edge choose a version of each table.
+pub(super) async fn pin_tables(
+    ctx: &NodeCtx,
+    source: &SourceName,
+    edge: NodeId,
+    tables: Vec<PinRequest>,
+    within: Duration,
+) -> Result<Vec<Pin>> {
+    if edge == ctx.node {
+        return local_edge(ctx, source)?.pin(tables, within).await;
+    }
+    let epoch = ctx.mesh.state().epoch;
+    match call_edge(ctx, source, edge, EdgeRequest::Pin { source: source.clone(), epoch, tables }, within).await? {
+        EdgeReply::Pins(pins) => Ok(pins),
+        _ => Err(reject_reply("Pin", source, edge)),
+    }
+}
+
+pub(super) async fn list_files(
+    ctx: &NodeCtx,
+    source: &SourceName,
+    edge: NodeId,
+    within: Duration,
+) -> Result<Vec<FileRow>> {
+    if edge == ctx.node {
+        return local_edge(ctx, source)?.list_files(within).await;
+    }
+    match call_edge(ctx, source, edge, EdgeRequest::ListFiles { source: source.clone() }, within).await? {
+        EdgeReply::Files(files) => Ok(files),
+        _ => Err(reject_reply("ListFiles", source, edge)),
     }
 }
 

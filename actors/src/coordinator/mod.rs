@@ -58,7 +58,7 @@ use self::{
     health::SourceHealth,
     history::QueryHistory,
     jobs::{Jobs, notes::JobNotes},
-    query::{DescribedQueries, Ending, Query},
+    query::{DescribedQueries, Ending, Query, SnapshotPermits},
 };
 use crate::{
     ChildSpec, NodeCtx,
@@ -103,6 +103,7 @@ pub struct Coordinator {
     notes: JobNotes,
     catalog: CatalogHandle,
     described: DescribedQueries,
+    snapshot_permits: SnapshotPermits,
     running: Mutex<BTreeMap<QueryId, Running>>,
 }
 
@@ -137,6 +138,7 @@ impl Coordinator {
             notes: JobNotes::default(),
             catalog,
             described: DescribedQueries::default(),
+            snapshot_permits: Default::default(),
             running: Mutex::default(),
             ctx,
         }

@@ -140,6 +140,17 @@ async fn answer(
             let pong = EdgeReply::Pong { source_ms: took.as_millis() as u64 };
             send(writer, FrameKind::Reply, &pong, deadline).await?;
         }
+        EdgeRequest::Pin { source, epoch, tables } => {
+            await_epoch(ctx, epoch).await?;
+            verify_coordinator(ctx, peer).await?;
+            let pins = edge(ctx, &source)?.pin(tables, time).await?;
+            send(writer, FrameKind::Reply, &EdgeReply::Pins(pins), deadline).await?;
+        }
+        EdgeRequest::ListFiles { source } => {
+            verify_coordinator(ctx, peer).await?;
+            let files = edge(ctx, &source)?.list_files(time).await?;
+            send(writer, FrameKind::Reply, &EdgeReply::Files(files), deadline).await?;
+        }
         EdgeRequest::Snapshot { source } => {
             let held = edge(ctx, &source)?.snapshot(time).await?;
             let shared = held.as_ref().map(|held| held.shared.clone());

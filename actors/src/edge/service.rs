@@ -10,6 +10,7 @@ use greylag_protocol::{
     resume::ResumePoint,
     schema::SourceSchema,
     state::{Role, Source},
+    versions::{FileRow, Pin, PinRequest},
 };
 use tokio::{
     sync::Mutex,
@@ -197,6 +198,16 @@ impl LocalEdge for SourceService {
         let call = async { self.connector().await?.snapshot().await };
         let snapshot = self.bounded(Instant::now() + timeout, call).await?;
         Ok(snapshot.map(|HeldSnapshot { shared, held }| HeldSnapshot { shared, held: Box::new((held, busy)) }))
+    }
+
+    async fn pin(&self, tables: Vec<PinRequest>, timeout: Duration) -> Result<Vec<Pin>> {
+        let call = async { self.connector().await?.pin(tables).await };
+        self.bounded(Instant::now() + timeout, call).await
+    }
+
+    async fn list_files(&self, timeout: Duration) -> Result<Vec<FileRow>> {
+        let call = async { self.connector().await?.list_files().await };
+        self.bounded(Instant::now() + timeout, call).await
     }
 
     async fn ping(&self, timeout: Duration) -> Result<Duration> {

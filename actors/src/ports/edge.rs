@@ -12,6 +12,7 @@ use greylag_protocol::{
     schema::SourceSchema,
     state::SourceSpec,
     statement::BatchStream,
+    versions::{FileRow, Pin, PinRequest},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -56,6 +57,15 @@ pub trait Connector: Send + Sync + 'static {
     /// snapshots.
     async fn snapshot(&self) -> Result<Option<HeldSnapshot>> {
         Ok(None)
+    }
+    /// Chooses a version of each table, for sub-queries to name as their snapshot. Empty if the source has none.
+    async fn pin(&self, tables: Vec<PinRequest>) -> Result<Vec<Pin>> {
+        let _ = tables;
+        Ok(Vec::new())
+    }
+    /// The source's rows of `system.files`.
+    async fn list_files(&self) -> Result<Vec<FileRow>> {
+        Ok(Vec::new())
     }
     /// Runs a sub-query that depends on more than its text.
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {
@@ -135,7 +145,18 @@ pub trait Secrets: Send + Sync {
 }
 
 /// Options that hold credentials and must therefore be references, for every kind of source.
-pub const SECRET_OPTIONS: [&str; 3] = ["password", "url", "token"];
+pub const SECRET_OPTIONS: [&str; 10] = [
+    "password",
+    "url",
+    "token",
+    "credential",
+    "access_key_id",
+    "secret_access_key",
+    "session_token",
+    "service_account_key",
+    "account_key",
+    "sas_token",
+];
 
 /// Options with resolved references, for the connector to parse.
 pub type Options = BTreeMap<String, String>;
@@ -165,6 +186,9 @@ pub trait LocalEdge: Send + Sync + 'static {
     async fn schema(&self, timeout: Duration) -> Result<SourceSchema>;
     /// See [`Connector::snapshot`].
     async fn snapshot(&self, timeout: Duration) -> Result<Option<HeldSnapshot>>;
+    /// See [`Connector::pin`].
+    async fn pin(&self, tables: Vec<PinRequest>, timeout: Duration) -> Result<Vec<Pin>>;
+    async fn list_files(&self, timeout: Duration) -> Result<Vec<FileRow>>;
     /// Returns the round-trip time of the source.
     async fn ping(&self, timeout: Duration) -> Result<Duration>;
 }

@@ -50,6 +50,10 @@ pub trait ParsedStatement: Any + std::fmt::Debug + Send + Sync {
     /// sorted, each once. `system` tables have the source `greylag` and the schema `system`. Errors: GL1002, GL1009,
     /// GL3001.
     fn tables(&self, catalog: &Catalog) -> Result<Vec<TableName>>;
+    /// The past versions of tables that it names, by their own names (`AsOf::name_table`): sorted, each once.
+    fn past_tables(&self, _catalog: &Catalog) -> Vec<TableName> {
+        Vec::new()
+    }
     /// Every table of the catalog that one of its names could stand for if the others did not exist.
     fn candidates(&self, catalog: &Catalog) -> Vec<TableName>;
 }

@@ -89,7 +89,7 @@ pub(crate) async fn explain(
         Line::of_plan("physical_plan", displayable(physical.as_ref()).indent(verbose).to_string()),
     ];
     let subqueries = Executable(Arc::clone(plan)).subqueries();
-    lines.extend(subquery_lines(&subqueries, edges, delivery));
+    lines.extend(subquery_lines(&plan.file_sources, &subqueries, edges, delivery));
     lines.extend(same_rows::reported(plan.same_rows()).into_iter().map(|text| Line::of_plan("same rows", text)));
     lines.extend(advice(&physical));
     lines.extend(plan.largest_source().map(|source| {
@@ -159,7 +159,7 @@ impl AnalyzePlan {
         delivery: Delivery,
         verbose: bool,
     ) -> Result<Self> {
-        let lines = subquery_lines(&Executable(Arc::clone(&plan)).subqueries(), edges, delivery);
+        let lines = subquery_lines(&plan.file_sources, &Executable(Arc::clone(&plan)).subqueries(), edges, delivery);
         Ok(Self { plan, subqueries: table(&lines)?, verbose })
     }
 }
@@ -207,7 +207,12 @@ async fn count(mut batches: SendableRecordBatchStream) -> Result<usize> {
     Ok(rows)
 }
 
-fn subquery_lines(subqueries: &[SubqueryPlan], edges: &dyn EdgeDirectory, delivery: Delivery) -> Vec<Line> {
+fn subquery_lines(
+    file_sources: &[SourceName],
+    subqueries: &[SubqueryPlan],
+    edges: &dyn EdgeDirectory,
+    delivery: Delivery,
+) -> Vec<Line> {
     let lines = subqueries.iter().map(|subquery| {
         let nodes: Vec<String> = edges.edges(&subquery.source).iter().map(ToString::to_string).collect();
         let held = subquery.blocks_consumer || delivery == Delivery::Spooled;
@@ -223,7 +228,7 @@ fn subquery_lines(subqueries: &[SubqueryPlan], edges: &dyn EdgeDirectory, delive
             }),
         }
     });
-    let snapshots = snapshots::reported(subqueries)
+    let snapshots = snapshots::reported(subqueries, file_sources)
         .into_iter()
         .map(|(source, text)| Line { source: Some(source.to_string()), ..Line::of_plan("snapshot", text) });
     lines.chain(snapshots).collect()

@@ -22,7 +22,7 @@ use greylag_actors::{
     ports::planner::{ColumnsRead, Cores, ExecutablePlan, PlanRequest, SubqueryOpener, SubqueryPlan},
     stop::Stop,
 };
-use greylag_protocol::{Result, SourceName, statement::BatchStream, step::StepTimes};
+use greylag_protocol::{Result, SourceName, schema::Dialect, statement::BatchStream, step::StepTimes};
 use parking_lot::Mutex;
 
 use crate::{
@@ -67,6 +67,8 @@ pub(crate) struct QueryPlan {
     subqueries: Arc<Vec<SubqueryPlan>>,
     /// By ordinal, where leaves find rows that others read too.
     same: BTreeMap<u32, Place>,
+    /// The sources whose tables are files.
+    pub(crate) file_sources: Vec<SourceName>,
     schema: SchemaRef,
     parameters: SchemaRef,
     times: Mutex<StepTimes>,
@@ -122,6 +124,12 @@ impl QueryPlan {
             plan: cut.plan,
             subqueries: Arc::new(subqueries),
             same: same_rows::places(&cut.scans)?,
+            file_sources: cut
+                .scans
+                .iter()
+                .filter(|scan| scan.dialect == Dialect::DataFusion)
+                .map(|scan| scan.source.clone())
+                .collect(),
             parameters,
             times: Mutex::new(times),
             reads,

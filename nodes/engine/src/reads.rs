@@ -9,7 +9,7 @@ use datafusion::{
 use greylag_actors::{coordinator::system_tables::system_table, ports::planner::ColumnsRead};
 use greylag_protocol::messages::control::TableName;
 
-use crate::catalog::{SourceTable, system};
+use crate::catalog::{SourceTable, name_table, system};
 
 /// Each table once, sorted by name. Scans without a table of a source or of the mesh are skipped.
 pub(crate) fn of(plan: &LogicalPlan) -> Result<Vec<ColumnsRead>> {
@@ -36,11 +36,7 @@ pub(crate) fn of(plan: &LogicalPlan) -> Result<Vec<ColumnsRead>> {
 
 fn table_of(scan: &TableScan) -> Option<TableName> {
     if let Some(table) = SourceTable::of(scan.source.as_ref()) {
-        return Some(TableName {
-            source: table.source().source.to_string(),
-            schema: table.table().schema.clone(),
-            table: table.table().name.clone(),
-        });
+        return Some(name_table(table.source(), table.table()));
     }
     system(&scan.table_name).map(|name| system_table(&name))
 }

@@ -52,7 +52,7 @@ fn repeated(plan: &Arc<dyn ExecutionPlan>) -> BTreeSet<u32> {
 }
 
 /// What `EXPLAIN` reports about sources that are read more than once.
-pub(crate) fn reported(subqueries: &[SubqueryPlan]) -> Vec<(SourceName, String)> {
+pub(crate) fn reported(subqueries: &[SubqueryPlan], file_sources: &[SourceName]) -> Vec<(SourceName, String)> {
     let mut sources: BTreeMap<&SourceName, Vec<&SubqueryPlan>> = BTreeMap::new();
     for subquery in subqueries {
         sources.entry(&subquery.source).or_default().push(subquery);
@@ -67,6 +67,8 @@ pub(crate) fn reported(subqueries: &[SubqueryPlan]) -> Vec<(SourceName, String)>
             {
                 format!("its {count} sub-queries read parts of the same files")
             }
+            // Their versions are pinned in a step of the coordinator, which reports on them.
+            (_, false) if file_sources.contains(source) => return None,
             (count, false) => {
                 format!("its {count} sub-queries may see data of different moments: the source has no shared snapshots")
             }

@@ -28,7 +28,7 @@ use greylag_protocol::{
 
 use crate::{
     binder::list_tables,
-    catalog::{candidates, resolve},
+    catalog::{candidates, resolve, split_version},
     corrections::{correct_syntax, name_columns, understood},
     error::{mesh_error, unsupported},
     generic::Shape,
@@ -205,13 +205,21 @@ impl ParsedStatement for Parsed {
     }
 
     fn tables(&self, catalog: &Catalog) -> Result<Vec<TableName>> {
-        let found = self.tables.iter().map(|name| resolve(catalog, name).map(|found| found.name()));
+        let found = self.tables.iter().map(|name| resolve(catalog, &split_version(name).0).map(|found| found.name()));
         let tables: BTreeSet<TableName> = found.collect::<Result<_>>()?;
         Ok(tables.into_iter().collect())
     }
 
+    fn past_tables(&self, catalog: &Catalog) -> Vec<TableName> {
+        let past = self.tables.iter().map(split_version).filter_map(|(name, as_of)| {
+            let (as_of, table) = (as_of?, resolve(catalog, &name).ok()?.name());
+            Some(TableName { table: as_of.name_table(&table.table), ..table })
+        });
+        past.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
     fn candidates(&self, catalog: &Catalog) -> Vec<TableName> {
-        let found = self.tables.iter().flat_map(|name| candidates(catalog, name));
+        let found = self.tables.iter().flat_map(|name| candidates(catalog, &split_version(name).0));
         let tables: BTreeSet<TableName> = found.map(|found| found.name()).collect();
         tables.into_iter().collect()
     }

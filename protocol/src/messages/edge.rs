@@ -1,10 +1,10 @@
-//! The four calls to an edge, each on its own data stream.
+//! The calls to an edge, each on its own data stream.
 //!
 //! Request: one `Request` frame with an [`EdgeCall`]. Response to `Query`: a `Reply` with [`EdgeReply::Began`] if the
 //! sub-query has a `keyset`, a `Schema` frame, any number of `Batch` frames, one `Trailer`; an `Error` frame can
-//! replace any of them and ends the response. Response to `GetSchema` and `Ping`: one `Reply` frame, or an `Error`. A
-//! stream that ends otherwise has failed. Response to `Snapshot`: one `Reply` frame; the snapshot is then held until
-//! the caller stops the stream, the connection is lost or the deadline passes.
+//! replace any of them and ends the response. Response to the others: one `Reply` frame, or an `Error`. A stream that
+//! ends otherwise has failed. After the reply to `Snapshot`, the snapshot is held until the caller stops the stream, the
+//! connection is lost or the deadline passes.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,7 @@ use crate::{
     owner::Owner,
     resume::ResumePoint,
     schema::{SourceSchema, WireSchema},
+    versions::{FileRow, Pin, PinRequest},
 };
 
 /// The oldest version that an edge accepts. New fields and variants leave it alone: see [`crate::level`].
@@ -41,6 +42,15 @@ pub enum EdgeRequest {
     },
     /// Take a snapshot that several sub-queries can read.
     Snapshot {
+        source: SourceName,
+    },
+    /// Choose a version of each table. Needs `Level::VERSIONS`, like `ListFiles`.
+    Pin {
+        source: SourceName,
+        epoch: Epoch,
+        tables: Vec<PinRequest>,
+    },
+    ListFiles {
         source: SourceName,
     },
 }
@@ -156,6 +166,9 @@ pub enum EdgeReply {
     },
     /// `None`: the source does not support snapshots shared by several sub-queries.
     Snapshot(Option<SharedSnapshot>),
+    /// In the order of the request; empty if the source has no versions.
+    Pins(Vec<Pin>),
+    Files(Vec<FileRow>),
 }
 
 /// Last frame of the response to `Query`. It shows that the stream is complete; TLS protects its content.

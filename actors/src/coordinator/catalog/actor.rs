@@ -22,6 +22,14 @@ use crate::{
 /// Longest time for reading one schema: enough for many thousand tables over a slow link.
 const READ_MAX: Duration = Duration::from_secs(20);
 
+/// The same for folders and lakes, whose edge looks into each file once.
+const FILES_READ_MAX: Duration = Duration::from_secs(1_800);
+
+/// Whether the tables of a source are folders and lakes.
+pub(super) fn has_files(state: &ControlState, source: &SourceName) -> bool {
+    state.sources.get(source).is_some_and(|source| ["files", "delta", "iceberg"].contains(&source.spec.kind.as_str()))
+}
+
 pub struct CatalogActor;
 
 #[derive(RactorMessage)]
@@ -122,7 +130,8 @@ impl State {
         let Fetch { source, edge, ticket } = fetch;
         let name = source.clone();
         let reading = TaskGuard::query(&self.ctx.environment, async move {
-            let call = get_schema(&ctx, &source, edge, READ_MAX);
+            let within = if has_files(&ctx.mesh.state(), &source) { FILES_READ_MAX } else { READ_MAX };
+            let call = get_schema(&ctx, &source, edge, within);
             let result = caught("reading a schema", call).await.map(Arc::new);
             if let Err(error) = &result {
                 tracing::debug!(%source, %edge, code = %error.code, "a schema could not be read");

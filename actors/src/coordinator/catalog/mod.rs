@@ -22,7 +22,7 @@ use tokio::{
 
 pub use self::known::{may_name_view, nothing, parse};
 use self::{
-    actor::{CatalogActor, CatalogMessage},
+    actor::{CatalogActor, CatalogMessage, has_files},
     core::CatalogView,
 };
 use crate::{
@@ -34,6 +34,8 @@ use crate::{
 pub const SETTLE_MAX: Duration = Duration::from_millis(1_000);
 /// Longest time a statement waits for a source that it needs.
 pub const NEEDED_MAX: Duration = Duration::from_millis(2_000);
+/// Longest time a statement waits for the first description of a folder or lake.
+const FIRST_READ_MAX: Duration = Duration::from_secs(120);
 /// Longest wait for the latest declarations from the leader.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
@@ -76,6 +78,31 @@ impl CatalogHandle {
             // If this takes longer, the statement is planned with the old tables and fails again.
             let _ = timeout(NEEDED_MAX, views.wait_for(is_read)).await;
         }
+    }
+
+    /// Has a source's schema read again, unless that is under way.
+    pub fn renew_later(&self, source: &SourceName) {
+        if !self.view().reading.contains(source) {
+            // The catalog may have stopped meanwhile.
+            let _ = self.actor.cast(CatalogMessage::Renew(source.clone()));
+        }
+    }
+
+    /// Lists the tables of folders and lakes again, since each new file may be one. Returns whether there are any.
+    async fn look_for_files(&self, only: Option<&SourceName>) -> bool {
+        let state = self.ctx.mesh.state();
+        let is_wanted = |name: &SourceName| only.is_none_or(|only| only == name) && has_files(&state, name);
+        let look = async |source: &SourceName| {
+            let is_first = self.view().pending.contains(source);
+            let mut views = self.views.clone();
+            // A read that is under way is not interrupted: with many files and many typos, none would end.
+            let idle = views.wait_for(|view| !view.reading.contains(source));
+            let is_idle = timeout(if is_first { FIRST_READ_MAX } else { NEEDED_MAX }, idle).await.is_ok();
+            if is_idle && !is_first {
+                self.renew(source.clone()).await;
+            }
+        };
+        !futures::future::join_all(state.sources.keys().filter(|name| is_wanted(name)).map(look)).await.is_empty()
     }
 
     /// Ends the back-off of a source whose schema could not be read.
@@ -127,6 +154,16 @@ impl CatalogHandle {
         };
         // The source may just have been declared on another node. Without a leader this is impossible.
         let _ = timeout(CATCH_UP_MAX, self.ctx.mesh.catch_up()).await;
+        let error = match self.look_for_files(error.source.as_ref()).await {
+            false => error,
+            true => {
+                view = views.borrow_and_update().clone();
+                match known::references(&self.ctx, session, statement, &view.catalog).await {
+                    Err(error) if may_be_helped(&error) => error,
+                    outcome => return outcome,
+                }
+            }
+        };
         if view.is_complete() && view.epoch == Some(self.ctx.mesh.state().epoch) {
             return Err(error);
         }

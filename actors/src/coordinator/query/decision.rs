@@ -1,13 +1,15 @@
 //! Decision: whether the statement is permitted, and which row filters and masks apply. The request holds the tables'
 //! columns as the plan will see them, so that nothing is planned that was not decided about.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use arrow::datatypes::{Schema, SchemaRef};
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result, SourceName,
     messages::control::{RequestedTable, TableName},
-    schema::WireSchema,
+    schema::{Dialect, SourceSchema, TableSchema, WireSchema},
     statement::Session,
+    versions::AsOf,
 };
 use tokio::time::timeout;
 
@@ -61,9 +63,23 @@ pub fn requested(table: &TableName, catalog: &Catalog) -> Result<RequestedTable>
         None => SourceName::new(table.source.clone()).ok().and_then(|source| {
             let source = catalog.sources.get(&source)?;
             let found = source.tables.iter().find(|t| t.schema == table.schema && t.name == table.table)?;
-            Some(found.every_column())
+            Some(add_past_columns(found, source))
         }),
     };
     let gone = || MeshError::new(ErrorCode::UnknownTable, format!("table `{table}` is not known"));
     Ok(RequestedTable { table: table.clone(), columns: WireSchema(columns.ok_or_else(gone)?) })
+}
+
+/// The columns of a table, and those that only its past versions in the catalog have.
+fn add_past_columns(table: &TableSchema, source: &SourceSchema) -> SchemaRef {
+    let mut columns = table.every_column();
+    let is_past = |other: &&TableSchema| {
+        other.schema == table.schema && matches!(AsOf::split_name(&other.name), (name, Some(_)) if name == table.name)
+    };
+    let versions = source.tables.iter().take_while(|_| source.dialect == Dialect::DataFusion).filter(is_past);
+    for past in versions.map(TableSchema::every_column) {
+        let more = past.fields().iter().filter(|field| columns.field_with_name(field.name()).is_err());
+        columns = Arc::new(Schema::new(columns.fields().iter().chain(more).cloned().collect::<Vec<_>>()));
+    }
+    columns
 }

@@ -30,7 +30,7 @@ pub fn steps(query: &Query, references: &References) -> Vec<(Step, String)> {
         (Step::Tables, listed(references.tables.iter())),
         (Step::Quota, format!("charged to: {}; {budget}", listed(keys.iter()))),
         (Step::Dialect, not_implemented()),
-        (Step::Snapshot, not_implemented()),
+        (Step::Snapshot, listed(query.pins.lock().describe(references).iter())),
         (Step::Execution, "sub-queries as above, the rest at a coordinator".to_owned()),
         (Step::Repair, not_implemented()),
         (Step::Metering, "charged before rows leave, by the prices of the settings".to_owned()),

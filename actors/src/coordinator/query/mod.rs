@@ -4,6 +4,7 @@
 
 mod actor;
 pub mod admission;
+mod asking;
 mod audit;
 mod cost;
 pub mod decision;
@@ -12,6 +13,7 @@ mod execute;
 mod explain;
 pub mod metering;
 pub mod moved;
+mod pins;
 pub mod pipeline;
 pub mod planning;
 mod quota;
@@ -23,6 +25,7 @@ mod shape;
 mod snapshots;
 mod state;
 mod tables;
+mod transaction;
 
 pub use actor::start;
 pub use audit::{Findings, facts};
@@ -30,3 +33,4 @@ pub use described::DescribedQueries;
 pub use run::{Run, RunFacts};
 pub use snapshots::Snapshot;
 pub use state::{Ending, Query, StatementRequest, lost};
+pub use transaction::SnapshotPermits;

@@ -11,14 +11,14 @@ use greylag_config::AuditMode;
 use greylag_protocol::{Result, step::Step};
 
 use super::{
-    admission, audit, cost, decision, execute, moved,
+    admission, audit, cost, decision, execute, moved, pins,
     planning::{self, Authorized, Planned, Prepared},
     quota,
     restart::{Again, Restarts},
     state::Query,
     tables,
 };
-use crate::{audit::UnderWay, task::computed};
+use crate::{audit::UnderWay, ports::planner::References, task::computed};
 
 /// Longest text that begins on shared threads, bytes. A shorter one leaves them if it takes many steps to parse.
 const SHORT_BYTES_MAX: usize = 4 << 10;
@@ -30,7 +30,7 @@ pub async fn run(query: Arc<Query>) -> Result<()> {
     if let Some(agreed) = query.moved.clone() {
         return computed(&ctx.computing, Cores::All, "a statement", permit, moved::run_here(query, agreed)).await;
     }
-    let mut statement = Statement::of(&query);
+    let mut statement = Statement::of(&query, true);
     let mut cores = statement.cores(&query);
     loop {
         let work = statement.run(query.clone(), cores);
@@ -45,7 +45,7 @@ pub async fn run(query: Arc<Query>) -> Result<()> {
 pub async fn describe(query: Arc<Query>) -> Result<Prepared> {
     let permit = query.step(Step::Admission, admission::enter(&query)).await?;
     let ctx = query.ctx().clone();
-    let mut statement = Statement::of(&query);
+    let mut statement = Statement::of(&query, false);
     let mut cores = statement.cores(&query);
     loop {
         let described = query.clone();
@@ -57,6 +57,17 @@ pub async fn describe(query: Arc<Query>) -> Result<Prepared> {
     }
 }
 
+/// Gets the decision about a statement, and then, if it `pins`, the versions of its tables. If these have other columns,
+/// it is decided on again.
+pub async fn authorize(query: &Query, tables: References, restarts: &Restarts, pins: bool) -> Result<Authorized> {
+    let grant = query.step(Step::Decision, decision::authorize(query, &tables, restarts)).await?;
+    let pinned = if pins { query.step(Step::Snapshot, pins::pin(query, &tables, restarts)).await? } else { None };
+    let Some(tables) = pinned else { return Ok((tables, grant)) };
+    let grant = query.step(Step::Decision, decision::authorize(query, &tables, restarts)).await?;
+    pins::check_past_columns(&tables, &grant)?;
+    Ok((tables, grant))
+}
+
 /// A statement that has been admitted. It may compute for long, and then has threads of its own: one to plan on, and
 /// more if its plan uses more. A look-up whose like has been planned before shares its threads from beginning to end.
 struct Statement {
@@ -66,12 +77,16 @@ struct Statement {
     authorized: Option<Authorized>,
     restarts: Restarts,
     noted: Option<Arc<UnderWay>>,
+    /// Whether it is to be run, and not only described.
+    runs: bool,
+    /// Whether `prepared` fits the versions that it is to read.
+    is_pinned: bool,
 }
 
 impl Statement {
-    fn of(query: &Query) -> Self {
+    fn of(query: &Query, runs: bool) -> Self {
         let (prepared, restarts) = (query.take_described(), Restarts::after(query.resumes_after()));
-        Self { prepared, authorized: None, restarts, noted: None }
+        Self { prepared, authorized: None, restarts, noted: None, runs, is_pinned: false }
     }
 
     /// What it begins on. In strict mode its note waits for the disk, and its thread with it.
@@ -90,7 +105,14 @@ impl Statement {
             self.noted = Some(audit::under_way(query)?);
         }
         if let Some(prepared) = self.prepared.take() {
-            return Ok(Some(prepared));
+            // A description has not pinned anything for the run.
+            let references = &prepared.references;
+            if self.is_pinned
+                || query.step(Step::Snapshot, pins::pin(query, references, &self.restarts)).await?.is_none()
+            {
+                self.is_pinned = true;
+                return Ok(Some(prepared));
+            }
         }
         loop {
             let authorized = match self.authorized.take() {
@@ -98,9 +120,8 @@ impl Statement {
                 None => {
                     let tables = tables::resolve_on(query, self.restarts.take_changed(), cores);
                     let Some(tables) = query.step(Step::Tables, tables).await? else { return Ok(None) };
-                    let grant = decision::authorize(query, &tables, &self.restarts);
-                    let grant = query.step(Step::Decision, grant).await?;
-                    (tables, grant)
+                    self.is_pinned = self.runs || pins::needs_versions(query, &tables);
+                    authorize(query, tables, &self.restarts, self.is_pinned).await?
                 }
             };
             match query.step(Step::Planning, planning::plan(query, authorized, &self.restarts, cores)).await {
@@ -129,15 +150,15 @@ impl Statement {
             query.step(Step::Audit, audit::begin(&query)).await?;
             query.announce(&prepared)?;
             loop {
-                match query.step(Step::Execution, execute::run(&query, &prepared, Some(&account), &self.restarts)).await
-                {
-                    Ok(()) => return Ok(None),
-                    Err(failure) => match execute::again(&query, &mut self.restarts, failure).await? {
-                        Some(Again::Run) => {}
-                        Some(Again::Plan) => break,
-                        // The result was complete without the lost rows.
-                        None => return Ok(None),
-                    },
+                let run = execute::run(&query, &prepared, Some(&account), &self.restarts);
+                let Err(failure) = query.step(Step::Execution, run).await else { return Ok(None) };
+                let has_lost_version = query.pins.lock().note_failure(&failure)?;
+                match execute::again(&query, &mut self.restarts, failure).await? {
+                    Some(_) if has_lost_version => break self.restarts.forget_snapshot_loss(),
+                    Some(Again::Run) => {}
+                    Some(Again::Plan) => break,
+                    // The result was complete without the lost rows.
+                    None => return Ok(None),
                 }
             }
         }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use greylag_cluster::environment::Cores;
-use greylag_protocol::{ErrorCode, MeshError, Result, state::Role, statement::Session};
+use greylag_protocol::{ErrorCode, MeshError, Result, state::Role, statement::Session, versions::AMBIGUOUS_TEXT};
 
 use super::{explain, restart::Restarts, state::Query};
 use crate::{
@@ -86,7 +86,7 @@ pub async fn plan(
                     let message = "the statement does not fit its tables as they were";
                     Err(MeshError::new(ErrorCode::TablesChanged, message).of_source(source))
                 }
-                None => Err(error),
+                None => Err(add_advice(error, &references, &grant)),
             }
         }
         Err(error) => Err(error),
@@ -96,4 +96,24 @@ pub async fn plan(
 /// Whether a statement may fit tables that have changed a moment ago.
 fn is_about_columns(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::UnknownColumn | ErrorCode::InvalidStatement | ErrorCode::Execution)
+}
+
+/// Says why a column that the statement may have taken for a number or a date is text.
+fn add_advice(mut error: MeshError, references: &References, grant: &Grant) -> MeshError {
+    let text = references.statement.text().to_lowercase();
+    // Hidden columns are not mentioned.
+    for name in grant.tables().iter().filter(|table| grant.obligation(table).is_none()) {
+        let sources = references.catalog.sources.values().filter(|source| source.source.as_str() == name.source);
+        let tables =
+            sources.flat_map(|source| &source.tables).filter(|t| t.schema == name.schema && t.name == name.table);
+        for (field, native) in tables.flat_map(|table| table.columns.0.fields().iter().zip(&table.native)) {
+            if let Some(advice) = native.comment.as_ref().filter(|_| native.type_name == AMBIGUOUS_TEXT)
+                && text.contains(&field.name().to_lowercase())
+                && !error.message.contains(advice)
+            {
+                error.message = format!("{}; {advice}", error.message);
+            }
+        }
+    }
+    error
 }

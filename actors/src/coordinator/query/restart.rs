@@ -104,6 +104,11 @@ impl Restarts {
         self.snapshots_lost
     }
 
+    /// The last run has lost a version of a table, which says nothing about the snapshots of databases.
+    pub fn forget_snapshot_loss(&mut self) {
+        self.snapshots_lost = self.snapshots_lost.saturating_sub(1);
+    }
+
     /// What the next plan does without, because the runs so far have failed with it.
     pub fn fallback(&self) -> Fallback {
         self.fallback

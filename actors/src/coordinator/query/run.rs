@@ -20,7 +20,7 @@ use super::{
     metering::Meter,
     planning::Prepared,
     restart::{Restarts, RunFailure},
-    snapshots::{SNAPSHOTS_LOST_MAX, Snapshots},
+    snapshots::{SNAPSHOTS_LOST_MAX, Snapshot, Snapshots},
     state::Query,
 };
 use crate::{
@@ -69,6 +69,8 @@ pub struct Run {
     pub facts: Arc<RunFacts>,
     delivery: Delivery,
     merge_order: MergeOrder,
+    /// Snapshots of the statement or its transaction, and those of this run.
+    pinned: BTreeMap<SourceName, Snapshot>,
     snapshots: Mutex<Snapshots>,
     /// How often each sub-query of the plan was opened.
     openings: Mutex<BTreeMap<u32, u32>>,
@@ -101,9 +103,12 @@ impl Run {
             digests: query.digests.clone(),
             compares_tables: restarts.compares_tables(),
         });
+        let pinned = query.pins.lock().snapshots.clone();
+        let mut unpinned = prepared.plan.subqueries();
+        unpinned.retain(|subquery| !pinned.contains_key(&subquery.source));
         let snapshots = match restarts.snapshots_lost() {
             SNAPSHOTS_LOST_MAX.. => Snapshots::none(),
-            _ => Snapshots::take(&facts, &prepared.plan.subqueries()),
+            _ => Snapshots::take(&facts, &unpinned),
         };
         if restarts.resume().is_empty() {
             query.merge_order.lock().clear();
@@ -112,6 +117,7 @@ impl Run {
             facts,
             merge_order: query.merge_order.clone(),
             delivery: query.session.options.delivery,
+            pinned,
             snapshots: Mutex::new(snapshots),
             openings: Mutex::default(),
             cause: OnceLock::new(),
@@ -166,7 +172,9 @@ impl SubqueryOpener for Opener {
     async fn open(&self, plan: &SubqueryPlan) -> Result<BatchStream> {
         let Self(run) = self;
         let reader = run.snapshots.lock().reader();
-        let snapshot = reader.of(&plan.source).await?;
+        let pinned = run.pinned.get(&plan.source).cloned();
+        let is_shared = plan.in_snapshot.is_some() || pinned.as_ref().is_some_and(|pinned| !pinned.names_versions);
+        let snapshot = reader.of(&plan.source).await?.or(pinned);
         if plan.part.is_some_and(|part| part.row_groups.is_none()) && snapshot.is_none() {
             let message = "the source has no snapshot in which a table can be read in parts";
             let cause = MeshError::new(ErrorCode::SnapshotLost, message).of_source(plan.source.clone());
@@ -178,7 +186,7 @@ impl SubqueryOpener for Opener {
         // One that waited for its reader would keep the others from the snapshot, and the reader may wait for those.
         let one_by_one = snapshot.as_ref().is_some_and(|snapshot| snapshot.shared.one_by_one);
         let buffering = match run.delivery {
-            _ if one_by_one && plan.in_snapshot.is_some() => Buffering::Spool,
+            _ if one_by_one && is_shared => Buffering::Spool,
             Delivery::Spooled => Buffering::Spool,
             Delivery::Streamed if plan.blocks_consumer => Buffering::Build,
             Delivery::Streamed => Buffering::Window { bytes: run.facts.ctx.limits.hold_back_bytes_max },

@@ -17,25 +17,16 @@ use std::{
 
 use greylag_cluster::transport::{FrameReader, FrameWriter};
 use greylag_protocol::{
-    ErrorClass, ErrorCode, MeshError, NodeId, Result, SourceName,
+    ErrorCode, MeshError, NodeId, Result, SourceName, TraceId,
     frame::{FrameKind, StreamTag},
     messages::edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, SharedSnapshot},
 };
 use parking_lot::Mutex;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep},
-};
+use tokio::{sync::watch, time::Instant};
 
-use super::run::RunFacts;
+use super::{asking::Asker, run::RunFacts};
 use crate::{
-    coordinator::{
-        edges::{candidates, find_restart_grace, local_edge},
-        subquery::{
-            core::{Candidate, NO_EDGE_MS, NO_EDGE_PAUSES_MAX, OUTAGE_MS_MAX, RETRY},
-            node_lost,
-        },
-    },
+    coordinator::{edges::local_edge, subquery::core::Candidate},
     ports::edge::HeldSnapshot,
     ports::planner::{Openings, SubqueryPlan},
     task::TaskGuard,
@@ -45,12 +36,6 @@ use crate::{
 /// replicas behind one address, has none to share.
 pub const SNAPSHOTS_LOST_MAX: u32 = 3;
 
-/// Longest search for an edge that can be reached.
-const NO_EDGE_MAX: Duration = Duration::from_millis(NO_EDGE_MS * NO_EDGE_PAUSES_MAX as u64);
-/// Longest outage of a source that is sat out.
-const OUTAGE_MAX: Duration = Duration::from_millis(OUTAGE_MS_MAX);
-/// Longest wait for a source whose connections are all in use. Those who use them need nothing of this run.
-const QUEUE_MAX: Duration = Duration::from_secs(60);
 /// Kinds of sources whose snapshots occupy one of a limited number of connections.
 const SERVER_KINDS: [&str; 2] = ["postgres", "mysql"];
 
@@ -59,6 +44,8 @@ const SERVER_KINDS: [&str; 2] = ["postgres", "mysql"];
 pub struct Snapshot {
     pub shared: SharedSnapshot,
     pub edge: NodeId,
+    /// Whether it only names versions of tables ([`super::pins`]). The edge holds nothing then, but has them at hand.
+    pub names_versions: bool,
 }
 
 impl Snapshot {
@@ -150,9 +137,10 @@ async fn take_all(
     shared: &BTreeSet<SourceName>,
     guards: &Guards,
 ) -> Result<Taken> {
-    let mut all = Vec::new();
+    let RunFacts { ctx, circuits, query, excluded, .. } = facts;
+    let (asker, mut all) = (Asker { ctx, circuits, query: *query, excluded, spread: 0 }, Vec::new());
     for source in sources {
-        match take(facts, &source).await.map_err(|error| error.of_source(source.clone()))? {
+        match take(asker, &source, facts.deadline).await? {
             Some(held) => all.push((source, held)),
             None => tracing::info!(query = %facts.query, %source, "the source has no snapshot to share"),
         }
@@ -170,100 +158,31 @@ async fn take_all(
 
 type Held = (Snapshot, Box<dyn Any + Send>);
 
-/// Asks one edge after the other, for as long as a sub-query would.
-async fn take(facts: &RunFacts, source: &SourceName) -> Result<Option<Held>> {
-    let began = Instant::now();
-    let mut tries = 0;
-    loop {
-        let (error, patience) = match choose(facts, source, tries) {
-            Ok(edge) => match ask_one(facts, source, edge).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => {
-                    let patience = patience(&error);
-                    (error, patience)
-                }
-            },
-            Err(none) => none,
-        };
-        let is_restarting = error.is_retryable() && !find_restart_grace(&facts.ctx, source).is_zero();
-        if began.elapsed() >= patience && !is_restarting {
-            return Err(error);
+/// A snapshot that some edge holds until `until`, or until its guard is dropped. `None` if the source has none.
+pub async fn take(asker: Asker<'_>, source: &SourceName, until: Instant) -> Result<Option<Held>> {
+    let ask = |edge: NodeId| async move {
+        let left = until.saturating_duration_since(Instant::now());
+        if edge != asker.ctx.node {
+            return ask(asker, source, edge, left).await;
         }
-        tries += 1;
-        sleep(RETRY.delay(tries).mul_f64(0.75)).await;
-    }
-}
-
-/// How long others are asked after such an error.
-fn patience(error: &MeshError) -> Duration {
-    match (error.code, error.class()) {
-        (ErrorCode::NoEdge | ErrorCode::PeerUnreachable, _) => NO_EDGE_MAX,
-        (_, ErrorClass::Permanent) => Duration::ZERO,
-        (_, ErrorClass::Transient) => OUTAGE_MAX,
-        (_, ErrorClass::Overload) => QUEUE_MAX,
-    }
-}
-
-/// The edge for this try: the nearest first, those at which rows were lost last. If there is none, the reason, and how
-/// long to look for one.
-fn choose(facts: &RunFacts, source: &SourceName, tries: u32) -> Result<NodeId, (MeshError, Duration)> {
-    let mut edges = candidates(&facts.ctx, &facts.circuits, source);
-    edges.retain(|edge| edge.linked);
-    let failing_ms = edges.iter().map(|edge| edge.condition.failing_ms).max();
-    edges.retain(|edge| edge.condition.rest_ms == 0);
-    edges.sort_by_key(|edge| (facts.excluded.contains(&edge.node), edge.node != facts.ctx.node, edge.node));
-    let edge = edges.get(tries as usize % edges.len().max(1)).map(|edge| edge.node);
-    match (edge.filter(|edge| facts.circuits.may_ask(source, *edge, Instant::now())), failing_ms) {
-        (Some(edge), _) => Ok(edge),
-        (None, None) => {
-            let error = MeshError::new(ErrorCode::NoEdge, format!("no live edge serves `{source}`"));
-            Err((error, NO_EDGE_MAX))
-        }
-        (None, Some(failing_ms)) => {
-            let message = format!("`{source}` has not answered for {failing_ms} ms");
-            let left = OUTAGE_MS_MAX.saturating_sub(failing_ms);
-            Err((MeshError::new(ErrorCode::CircuitOpen, message), Duration::from_millis(left)))
-        }
-    }
-}
-
-async fn ask_one(facts: &RunFacts, source: &SourceName, edge: NodeId) -> Result<Option<Held>> {
-    let left = facts.deadline.saturating_duration_since(Instant::now());
-    let requested = if edge == facts.ctx.node {
-        let held = async { local_edge(&facts.ctx, source)?.snapshot(left).await }.await;
-        held.map(|held| held.map(|HeldSnapshot { shared, held }| (shared, held)))
-    } else {
-        tokio::select! {
-            biased;
-            lost = node_lost(&facts.ctx, edge) => Err(lost),
-            held = ask(facts, source, edge, left) => held,
-        }
+        Ok(local_edge(asker.ctx, source)?.snapshot(left).await?.map(|HeldSnapshot { shared, held }| (shared, held)))
     };
-    match requested {
-        Ok(held) => {
-            facts.circuits.answered(source, edge);
-            Ok(held.map(|(shared, held)| (Snapshot { shared, edge }, held)))
-        }
-        Err(error) => {
-            let error = error.of_source(source.clone()).at_node(edge);
-            facts.circuits.failed(source, edge, &error, Instant::now());
-            Err(error)
-        }
-    }
+    let (edge, held) = asker.ask_edges(source, ask).await?;
+    Ok(held.map(|(shared, held)| (Snapshot { shared, edge, names_versions: false }, held)))
 }
 
 /// The edge holds it for as long as the stream lives.
 async fn ask(
-    facts: &RunFacts,
+    asker: Asker<'_>,
     source: &SourceName,
     edge: NodeId,
     left: Duration,
 ) -> Result<Option<(SharedSnapshot, Box<dyn Any + Send>)>> {
-    let (send, recv) = facts.ctx.mesh.open(edge, StreamTag::Data).await?;
+    let (send, recv) = asker.ctx.mesh.open(edge, StreamTag::Data).await?;
     let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv));
     let call = EdgeCall {
         version: EDGE_CALL_VERSION,
-        trace: facts.trace,
+        trace: TraceId(asker.query.0.as_u128()),
         deadline_ms: left.as_millis() as u64,
         request: EdgeRequest::Snapshot { source: source.clone() },
     };
@@ -271,9 +190,7 @@ async fn ask(
     writer.finish()?;
     match reader.recv(FrameKind::Reply).await? {
         EdgeReply::Snapshot(shared) => Ok(shared.map(|shared| (shared, Box::new(reader) as Box<dyn Any + Send>))),
-        EdgeReply::Schema(_) | EdgeReply::Pong { .. } | EdgeReply::Began { .. } => {
-            Err(MeshError::new(ErrorCode::MalformedFrame, "an edge answered `Snapshot` with something else"))
-        }
+        _ => Err(MeshError::new(ErrorCode::MalformedFrame, "an edge answered `Snapshot` with something else")),
     }
 }
 
@@ -288,8 +205,11 @@ mod tests {
 
     #[test]
     fn what_only_its_holder_can_read_is_read_there() {
-        let snapshot =
-            |one_by_one| Snapshot { shared: SharedSnapshot { name: "s".into(), one_by_one }, edge: NodeId(2) };
+        let snapshot = |one_by_one| Snapshot {
+            shared: SharedSnapshot { name: "s".into(), one_by_one },
+            edge: NodeId(2),
+            names_versions: false,
+        };
         let edges = vec![edge(1, true), edge(2, true)];
         assert_eq!(snapshot(true).readable(edges.clone()), [edge(2, true)]);
         assert_eq!(snapshot(false).readable(edges.clone()), edges);

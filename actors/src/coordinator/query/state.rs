@@ -30,7 +30,8 @@ use tokio::{
 use tracing::Instrument;
 
 use super::{
-    audit::Findings, described::Described, metering::Meter, moved::Agreed, planning::Prepared, quota::ChargeAccount,
+    audit::Findings, described::Described, metering::Meter, moved::Agreed, pins::Pins, planning::Prepared,
+    quota::ChargeAccount,
 };
 use crate::{
     NodeCtx,
@@ -103,6 +104,7 @@ pub struct Query {
     /// Where it is charged, once something has been reserved for it.
     pub account: OnceLock<ChargeAccount>,
     pub findings: Mutex<Findings>,
+    pub pins: Mutex<Pins>,
     /// Supervises its sub-queries while it runs.
     pub actor: OnceLock<ActorCell>,
     described: Mutex<Option<Prepared>>,
@@ -179,6 +181,7 @@ impl Query {
                 lost: LostEdges::default(),
                 account: OnceLock::new(),
                 findings: Mutex::new(findings),
+                pins: Mutex::default(),
                 actor: OnceLock::new(),
                 described: Mutex::new(prepared),
                 ending: SetOnce::new(),

@@ -77,6 +77,8 @@ pub struct SubqueryConfig {
     pub source: SourceName,
     /// The coordinator's node: its own edge needs no network.
     pub own: NodeId,
+    /// The edge that has listed the files that it reads, so that no other has to.
+    pub preferred: Option<NodeId>,
     /// Attempts in one run of the query.
     pub attempts_max: u32,
     /// Run of the query, from 1. Each has attempt numbers of its own.
@@ -293,7 +295,7 @@ impl SubqueryCore {
     }
 
     /// Linked before not linked, those that may be asked before those left alone (the shortest first), untried before
-    /// tried (longest ago first), own before others; equals are spread.
+    /// tried (longest ago first), preferred and own before others; equals are spread.
     fn choose(&self, edges: &[Candidate]) -> Option<Candidate> {
         let mut best: Vec<Candidate> = edges.to_vec();
         best.sort_by_key(|c| c.node);
@@ -303,7 +305,8 @@ impl SubqueryCore {
         let shift = self.config.spread % best.len() as u64;
         best.rotate_left(shift as usize);
         let tried = |c: &Candidate| self.tried.get(&c.node).map_or(0, |a| a + 1);
-        best.into_iter().min_by_key(|c| (!c.linked, c.condition.rest_ms, tried(c), c.node != self.config.own))
+        let distance = |c: &Candidate| (Some(c.node) != self.config.preferred, c.node != self.config.own);
+        best.into_iter().min_by_key(|c| (!c.linked, c.condition.rest_ms, tried(c), distance(c)))
     }
 
     fn failed(&mut self, error: MeshError, edge: Option<NodeId>) -> Vec<Effect> {

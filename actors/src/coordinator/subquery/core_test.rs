@@ -13,7 +13,15 @@ fn source() -> SourceName {
 }
 
 fn config() -> SubqueryConfig {
-    SubqueryConfig { source: source(), own: NodeId(OWN), attempts_max: 4, run: 1, spread: 0, excluded: Vec::new() }
+    SubqueryConfig {
+        source: source(),
+        own: NodeId(OWN),
+        preferred: None,
+        attempts_max: 4,
+        run: 1,
+        spread: 0,
+        excluded: Vec::new(),
+    }
 }
 
 fn edges(nodes: &[u64]) -> Vec<Candidate> {

@@ -175,6 +175,7 @@ impl Subquery {
         let core = SubqueryCore::new(SubqueryConfig {
             source: plan.source.clone(),
             own: facts.ctx.node,
+            preferred: snapshot.as_ref().filter(|of| of.names_versions && plan.part.is_none()).map(|of| of.edge),
             attempts_max: facts.ctx.limits.subquery_attempts_max.max(1),
             run: facts.run,
             spread,

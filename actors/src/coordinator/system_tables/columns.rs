@@ -321,7 +321,7 @@ const DECISIONS: &[Column] = &[
 ];
 
 /// All system tables.
-pub const TABLES: [(&str, &[Column]); 21] = [
+pub const TABLES: [(&str, &[Column]); 22] = [
     ("nodes", NODES),
     ("roles", ROLES),
     ("sources", SOURCES),
@@ -343,6 +343,7 @@ pub const TABLES: [(&str, &[Column]); 21] = [
     ("audit", AUDIT),
     ("decisions", DECISIONS),
     ("tokens", TOKENS),
+    ("files", super::files::FILES),
 ];
 
 pub fn schema(columns: &[Column]) -> SchemaRef {

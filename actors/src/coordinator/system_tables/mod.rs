@@ -3,6 +3,7 @@
 
 mod audited;
 mod columns;
+mod files;
 mod gather;
 mod governed;
 mod known;
@@ -101,6 +102,7 @@ impl SystemTables for Tables {
             "decisions" => audited::decisions(gather::audit(coordinator).await),
             "events" => observed::events(gather::events(coordinator).await),
             "usage" => observed::usage(gather::usage(coordinator).await, reader),
+            "files" => files::gather_files(coordinator, reader).await,
             "quotas" => resources::quotas(coordinator),
             name if name.contains('.') => postgres::rows(name, &self.known().await?.tables, &self.session),
             _ => Err(MeshError::new(ErrorCode::UnknownTable, format!("unknown table `system.{table}`"))),

@@ -9,7 +9,7 @@ mod system;
 mod table;
 
 pub(crate) use context::StatementContext;
-pub(crate) use resolve::{MESH_CATALOG, Resolved, candidates, resolve, system};
+pub(crate) use resolve::{MESH_CATALOG, Resolved, candidates, name_table, resolve, split_version, system};
 pub(crate) use spelling::respell_columns;
 pub(crate) use system::SYSTEM_TABLES;
 pub(crate) use table::SourceTable;

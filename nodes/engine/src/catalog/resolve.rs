@@ -13,7 +13,11 @@ use greylag_actors::{
     ports::planner::Catalog,
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName, messages::control::TableName, name, schema::SourceSchema,
+    ErrorCode, MeshError, Result, SourceName,
+    messages::control::TableName,
+    name,
+    schema::{Dialect, SourceSchema, TableSchema},
+    versions::AsOf,
 };
 
 use crate::nearest::nearest;
@@ -40,19 +44,51 @@ impl Resolved {
     /// The full name, as the sources spell it.
     pub(crate) fn name(&self) -> TableName {
         match self {
-            Self::Source { source, index } => TableName {
-                source: source.source.to_string(),
-                schema: source.tables[*index].schema.clone(),
-                table: source.tables[*index].name.clone(),
-            },
+            Self::Source { source, index } => name_table(source, &source.tables[*index]),
             Self::System(table) => system_table(table),
         }
     }
 }
 
+/// The name by which policies and the audit know a table. A past version has that of its table.
+pub(crate) fn name_table(source: &SourceSchema, table: &TableSchema) -> TableName {
+    let name = if source.dialect == Dialect::DataFusion { AsOf::split_name(&table.name).0 } else { &table.name };
+    TableName { source: source.source.to_string(), schema: table.schema.clone(), table: name.to_owned() }
+}
+
+/// The name without the version that it asks for, and that version.
+pub(crate) fn split_version(name: &TableReference) -> (TableReference, Option<AsOf>) {
+    let (current, as_of) = AsOf::split_name(name.table());
+    let mut name = name.clone();
+    let (TableReference::Bare { table } | TableReference::Partial { table, .. } | TableReference::Full { table, .. }) =
+        &mut name;
+    *table = current.into();
+    (name, as_of)
+}
+
+/// Finds the table in the version that its name asks for. GL1005 if the statement has not pinned that.
+pub(crate) fn resolve(catalog: &Catalog, name: &TableReference) -> Result<Resolved> {
+    let (name, as_of) = split_version(name);
+    let current = resolve_current(catalog, &name)?;
+    let Some(as_of) = as_of else { return Ok(current) };
+    let full = current.name();
+    if let Resolved::Source { source, .. } = current
+        && source.dialect == Dialect::DataFusion
+        && let past = as_of.name_table(&full.table)
+        && let Some(index) = source.tables.iter().position(|table| table.schema == full.schema && table.name == past)
+    {
+        return Ok(Resolved::Source { source, index });
+    }
+    let message = format!(
+        "AS OF is not supported for `{full}` here: it needs a Delta or Iceberg table outside of a view, and protocol \
+         level 3"
+    );
+    Err(MeshError::new(ErrorCode::Unsupported, message))
+}
+
 /// Finds the table. Returns GL1002 with similar names, GL1009 with the candidates, or GL3001 if the table may be in an
 /// unavailable source.
-pub(crate) fn resolve(catalog: &Catalog, name: &TableReference) -> Result<Resolved> {
+fn resolve_current(catalog: &Catalog, name: &TableReference) -> Result<Resolved> {
     if let Some(table) = system(name) {
         return Ok(Resolved::System(table));
     }

@@ -22,6 +22,7 @@
 mod accumulators;
 mod aggregates;
 mod any;
+mod as_of;
 mod calls;
 mod casts;
 mod clauses;

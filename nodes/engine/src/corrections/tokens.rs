@@ -11,6 +11,7 @@ use crate::error::unsupported;
 
 /// Rewrites the tokens for the parser. Returns GL1005 for a window frame with EXCLUDE.
 pub(crate) fn understood(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
+    let tokens = super::as_of::name_past_versions(tokens)?;
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     // Indexes in `out` of the last two tokens other than whitespace.
     let (mut last, mut before) = (None, None);

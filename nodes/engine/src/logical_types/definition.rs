@@ -48,6 +48,8 @@ pub enum Rules {
     MySqlJson,
     /// By length, with 24 hours for a day and 30 days for a month.
     Interval,
+    /// Dates or numbers in a file that can be read in two ways, so that they have no order. With what to do about it.
+    Ambiguous(String),
     /// Only the source knows. The type is canonical if equal values have equal texts.
     Opaque {
         is_canonical: bool,
@@ -120,10 +122,13 @@ impl LogicalType {
         use Relation::{Equality, Order};
         match (&self.rules, relation) {
             (Rules::Uuid, _)
-            | (Rules::MariaDbUuid | Rules::Enum(_) | Rules::Opaque { is_canonical: true }, Equality)
+            | (
+                Rules::MariaDbUuid | Rules::Enum(_) | Rules::Ambiguous(_) | Rules::Opaque { is_canonical: true },
+                Equality,
+            )
             | (Rules::MySqlEnum(_) | Rules::MySqlSet(_), Equality | Order) => Some(Method::Text),
             (Rules::MySqlJson, Equality) => Some(Method::SortKey),
-            (Rules::MariaDbUuid | Rules::MySqlJson | Rules::Opaque { .. }, _) => None,
+            (Rules::MariaDbUuid | Rules::MySqlJson | Rules::Ambiguous(_) | Rules::Opaque { .. }, _) => None,
             _ => Some(Method::SortKey),
         }
     }
@@ -132,6 +137,7 @@ impl LogicalType {
     pub(crate) fn is_compatible(&self, other: &Self) -> bool {
         match (&self.rules, &other.rules) {
             (Rules::Uuid | Rules::MariaDbUuid, Rules::Uuid | Rules::MariaDbUuid)
+            | (Rules::Ambiguous(_), Rules::Ambiguous(_))
             | (Rules::Jsonb | Rules::MySqlJson, Rules::Jsonb | Rules::MySqlJson) => true,
             (own @ (Rules::Network { .. } | Rules::CaseInsensitive { .. }), other) => {
                 discriminant(own) == discriminant(other)
@@ -148,15 +154,20 @@ impl LogicalType {
 
     /// GL1005.
     pub(super) fn refuse_operation(&self, operation: impl Display) -> DataFusionError {
-        let message = format!(
-            "{operation} is not supported for the type `{}`: `CAST(.. AS text)` treats its values as text",
-            self.name
-        );
+        let subject = match &self.rules {
+            Rules::Ambiguous(advice) => format!("this text, because {advice}"),
+            _ => format!("the type `{}`", self.name),
+        };
+        let message =
+            format!("{operation} is not supported for {subject}: `CAST(.. AS text)` treats its values as text");
         external(MeshError::new(ErrorCode::Unsupported, message))
     }
 
     /// GL1008, without the value, which may come from a row.
     pub(super) fn reject_text(&self) -> DataFusionError {
+        if matches!(self.rules, Rules::Ambiguous(_)) {
+            return self.refuse_operation("a comparison with a date");
+        }
         external(MeshError::new(ErrorCode::Execution, format!("a text is not a value of the type `{}`", self.name)))
     }
 }

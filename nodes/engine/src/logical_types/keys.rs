@@ -22,6 +22,12 @@ impl LogicalType {
             Rules::Network { prints_mask } => Some(Network::parse(text)?.print(*prints_mask).into()),
             Rules::Range(of) => Some(Range::parse(text, *of)?.to_string().into()),
             Rules::Enum(_) | Rules::Jsonb | Rules::MySqlJson => self.make_key(text).map(|_| text.into()),
+            // It would silently equal none of the values.
+            Rules::Ambiguous(_)
+                if chrono::NaiveDate::parse_and_remainder(text, "%Y-%m-%d").is_ok() && text.find('-') == Some(4) =>
+            {
+                None
+            }
             _ => Some(text.into()),
         }
     }
@@ -48,7 +54,7 @@ impl LogicalType {
             Rules::Network { .. } => Some(Network::parse(text)?.make_key()),
             Rules::Range(of) => Some(Range::parse(text, *of)?.make_key()),
             Rules::Jsonb | Rules::MySqlJson => json::make_key(text),
-            Rules::Uuid | Rules::MariaDbUuid | Rules::Interval | Rules::Opaque { .. } => None,
+            Rules::Uuid | Rules::MariaDbUuid | Rules::Interval | Rules::Ambiguous(_) | Rules::Opaque { .. } => None,
         }
     }
 }

@@ -133,6 +133,12 @@ impl SubquerySession {
         self
     }
 
+    /// Tables find it among the extensions of the configuration.
+    pub fn with_extension<T: Send + Sync + 'static>(mut self, extension: Arc<T>) -> Self {
+        self.config.set_extension(extension);
+        self
+    }
+
     /// Creates the operators for an optimised plan.
     pub async fn operators(&self, plan: &LogicalPlan) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         self.planner.create_physical_plan(plan, self).await

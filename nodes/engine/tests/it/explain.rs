@@ -80,9 +80,10 @@ async fn it_says_which_sources_are_read_in_one_snapshot() {
         assert_eq!(of(recursive).await, [shared.then_some(Openings::Repeated)], "{dialect:?}");
 
         let explained = rows(&world.answer(&format!("explain {TWICE}")).await.unwrap());
-        let line = explained.iter().find(|row| row[0] == "`snapshot`").unwrap();
-        assert_eq!(line[2], "`one`");
-        assert_eq!(line[1].contains("read one snapshot"), shared, "{}", line[1]);
+        let line = explained.iter().find(|row| row[0] == "`snapshot`");
+        // The coordinator reports the versions of files.
+        let expected = (dialect != DataFusion).then_some((shared, "`one`"));
+        assert_eq!(line.map(|line| (line[1].contains("read one snapshot"), line[2].as_str())), expected, "{line:?}");
         let single = rows(&world.answer("explain select count(*) from orders").await.unwrap());
         assert!(single.iter().all(|row| row[0] != "`snapshot`"));
     }

@@ -35,6 +35,15 @@ pub(crate) fn unseal_ticket(sealer: &dyn Sealer, bytes: &[u8]) -> Option<Ticket>
     let owner = Owner { organisation, kind, id, acts_for };
     let (delivery, timeout, batch_rows, resumable, search_path, (batches, rows, digest), described) = options;
     let resume = ResumePoint { batches, rows, digest };
-    let options = SessionOptions { delivery, timeout, batch_rows, resumable, search_path, resume, described };
+    let options = SessionOptions {
+        delivery,
+        timeout,
+        batch_rows,
+        resumable,
+        search_path,
+        resume,
+        described,
+        ..Default::default()
+    };
     Some(Ticket { purpose, nonce, owner, issued_unix_ms, expires_unix_ms, sql, options, schema, parameters })
 }

@@ -13,6 +13,7 @@ use greylag_protocol::{
     principal::Principal,
     sql::statements,
     statement::{RunningStatement, Session, SessionOptions},
+    transaction::{self, WeakTransaction},
 };
 use pgwire::messages::{
     PgWireFrontendMessage,
@@ -34,7 +35,7 @@ use super::{
     rows::{Rows, Stop, Target},
     settings::Settings,
     startup::{self, Greeted},
-    transaction::Transaction,
+    transaction::{Isolation, Transaction},
     wire::Wire,
 };
 use crate::{
@@ -52,6 +53,8 @@ pub(super) struct Backend {
     pub(super) wire: Wire,
     settings: Settings,
     pub(super) transaction: Transaction,
+    /// Set while the transaction is at `REPEATABLE READ`.
+    repeatable: Option<Arc<transaction::Transaction>>,
     pub(super) prepared: BTreeMap<String, Arc<Prepared>>,
     /// Portals of the extended protocol, and cursors.
     pub(super) portals: BTreeMap<String, Portal>,
@@ -116,6 +119,7 @@ impl Backend {
                 wire,
                 settings,
                 transaction: Transaction::default(),
+                repeatable: None,
                 prepared: BTreeMap::new(),
                 portals: BTreeMap::new(),
                 key,
@@ -240,7 +244,8 @@ impl Backend {
             ErrorCode::Unauthenticated | ErrorCode::TokenExpired | ErrorCode::AddressRefused => Fault::Fatal(error),
             _ => Fault::Error(error),
         })?;
-        let options = |_: &Principal| Ok(SessionOptions { described, ..self.settings.options.clone() });
+        let transaction = WeakTransaction(self.repeatable.as_ref().map(Arc::downgrade).unwrap_or_default());
+        let options = |_: &Principal| Ok(SessionOptions { described, transaction, ..self.settings.options.clone() });
         let choice = self.settings.choice()?;
         Ok(front::session(GATEWAY, principal, need, choice, options, Some(&self.client))?)
     }
@@ -255,7 +260,19 @@ impl Backend {
     ) -> Result<Rows, Fault> {
         let session = self.session(Need::QUERY, described).await?;
         let running = self.front.service.clone();
-        stop.or(&mut self.wire, running.execute(&session, sql, parameters)).await.map(Rows::of)
+        let rows = stop.or(&mut self.wire, running.execute(&session, sql, parameters)).await.map(Rows::of)?;
+        for notice in self.repeatable.iter().flat_map(|transaction| transaction.take_notices()) {
+            self.wire.put(&fault::make_notice(&notice))?;
+        }
+        Ok(rows)
+    }
+
+    fn set_isolation(&mut self, level: Isolation) -> Result<()> {
+        if self.repeatable.as_ref().is_some_and(|transaction| transaction.pinned.get().is_some()) {
+            return Err(MeshError::new(ErrorCode::Unsupported, "the isolation level is set before the first query"));
+        }
+        self.repeatable = (level == Isolation::RepeatableRead).then(Arc::default);
+        Ok(())
     }
 
     /// Sends names and types of columns.
@@ -270,7 +287,14 @@ impl Backend {
 
     /// A setting as a result of one row.
     pub(super) fn shown(&self, name: &str) -> Result<Rows> {
-        let value = StringArray::from(vec![self.settings.get(name)?]);
+        let value = match (name, self.transaction, &self.repeatable) {
+            ("transaction_isolation", _, Some(_)) => Isolation::RepeatableRead.as_str().to_owned(),
+            ("transaction_isolation", Transaction::None, _) => {
+                self.settings.get_default_isolation().as_str().to_owned()
+            }
+            _ => self.settings.get(name)?,
+        };
+        let value = StringArray::from(vec![value]);
         let schema = Arc::new(Schema::new(vec![Field::new(name, DataType::Utf8, true)]));
         let batch = RecordBatch::try_new(schema.clone(), vec![Arc::new(value)])
             .map_err(|e| MeshError::internal(format!("a setting could not be put into a row: {e}")))?;
@@ -336,7 +360,16 @@ impl Backend {
                 self.prepared.remove(name).ok_or_else(unknown)?;
             }
             Command::Deallocate(None) => self.prepared.clear(),
-            Command::Commit | Command::Rollback => self.portals.retain(|_, portal| portal.hold),
+            Command::Begin(level) if self.transaction == Transaction::None => {
+                self.set_isolation(level.unwrap_or(self.settings.get_default_isolation()))?;
+            }
+            Command::Begin(Some(level)) | Command::SetIsolation(level) if self.transaction != Transaction::None => {
+                self.set_isolation(*level)?;
+            }
+            Command::Commit | Command::Rollback => {
+                self.portals.retain(|_, portal| portal.hold);
+                self.repeatable = None;
+            }
             _ => {}
         }
         let tag = self.transaction.apply(command);

@@ -6,7 +6,10 @@ use greylag_protocol::{
     sql::{Placed, Token, Tokens},
 };
 
-use super::copy::CopyFormat;
+use super::{
+    copy::CopyFormat,
+    transaction::{DEFAULT_ISOLATION, Isolation},
+};
 
 /// What `SHOW` lists instead of a setting.
 const LISTS: [&str; 8] = ["columns", "databases", "policies", "queries", "schemas", "sources", "tables", "views"];
@@ -15,7 +18,10 @@ const LISTS: [&str; 8] = ["columns", "databases", "policies", "queries", "schema
 pub(super) enum Command {
     /// For the coordinator.
     Query(String),
-    Begin,
+    /// With the isolation level, if it names one.
+    Begin(Option<Isolation>),
+    /// `SET TRANSACTION`.
+    SetIsolation(Isolation),
     /// `COMMIT`, `END`.
     Commit,
     /// `ROLLBACK`, `ABORT`.
@@ -71,7 +77,8 @@ impl Command {
     /// The tag with which its success is reported, if it returns no rows.
     pub(super) fn tag(&self) -> &'static str {
         match self {
-            Self::Begin => "BEGIN",
+            Self::Begin(_) => "BEGIN",
+            Self::SetIsolation(_) => "SET",
             Self::Commit => "COMMIT",
             Self::Rollback | Self::RollbackTo => "ROLLBACK",
             Self::Savepoint => "SAVEPOINT",
@@ -110,10 +117,7 @@ impl Words<'_> {
     fn after(mut self, first: &str) -> Result<Command> {
         self.at = 1;
         Ok(match first {
-            "begin" | "start" => {
-                self.check_modes()?;
-                Command::Begin
-            }
+            "begin" | "start" => Command::Begin(self.find_isolation()?),
             "commit" | "end" => Command::Commit,
             "abort" => Command::Rollback,
             "rollback" => match self.find("to") {
@@ -183,12 +187,13 @@ impl Words<'_> {
         self.tokens.get(self.at).map_or("", |(_, begin, _)| &self.sql[*begin..])
     }
 
-    /// Each statement reads the newest data: nothing is promised across the statements of a transaction.
-    fn check_modes(&self) -> Result<()> {
-        if self.find("serializable") || self.find("repeatable") {
-            return Err(unsupported("an isolation level above READ COMMITTED"));
+    /// The isolation level among the modes of a transaction.
+    fn find_isolation(&self) -> Result<Option<Isolation>> {
+        if self.find("serializable") {
+            return Err(unsupported("an isolation level above REPEATABLE READ"));
         }
-        Ok(())
+        let level = if self.find("repeatable") { Isolation::RepeatableRead } else { Isolation::ReadCommitted };
+        Ok(self.find("isolation").then_some(level))
     }
 
     /// `transaction isolation level` and `time zone` are settings of two or three words.
@@ -206,9 +211,15 @@ impl Words<'_> {
 
     fn set(mut self) -> Result<Command> {
         let _ = self.take("session") || self.take("local");
-        if self.take("characteristics") || self.peek().is_some_and(|token| token.is("transaction")) {
-            self.check_modes()?;
-            return Ok(Command::Nothing("SET"));
+        let is_default = self.take("characteristics");
+        if is_default || self.peek().is_some_and(|token| token.is("transaction")) {
+            return Ok(match self.find_isolation()? {
+                Some(level) if is_default => {
+                    Command::Set { name: DEFAULT_ISOLATION.to_owned(), value: Some(level.as_str().to_owned()) }
+                }
+                Some(level) => Command::SetIsolation(level),
+                None => Command::Nothing("SET"),
+            });
         }
         let first = self.name()?;
         let name = match self.setting(first) {
@@ -347,9 +358,11 @@ mod tests {
     fn what_clients_send_is_understood() {
         let declare = |hold, binary| Command::Declare { cursor: "c".into(), query: "SELECT 1".into(), hold, binary };
         let cases = [
-            ("begin", Command::Begin),
-            ("BEGIN READ ONLY", Command::Begin),
-            ("START TRANSACTION ISOLATION LEVEL READ COMMITTED", Command::Begin),
+            ("begin", Command::Begin(None)),
+            ("BEGIN READ ONLY", Command::Begin(None)),
+            ("START TRANSACTION ISOLATION LEVEL READ COMMITTED", Command::Begin(Some(Isolation::ReadCommitted))),
+            ("BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY", Command::Begin(Some(Isolation::RepeatableRead))),
+            ("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", Command::SetIsolation(Isolation::RepeatableRead)),
             ("END", Command::Commit),
             ("ROLLBACK TO SAVEPOINT x", Command::RollbackTo),
             ("RELEASE \"_pg3_1\"", Command::Release),

@@ -4,7 +4,7 @@
 use std::io;
 
 use greylag_protocol::MeshError;
-use pgwire::messages::response::ErrorResponse;
+use pgwire::messages::response::{ErrorResponse, NoticeResponse};
 
 /// Why a message was not answered as requested.
 #[derive(Debug)]
@@ -38,6 +38,11 @@ pub(super) fn response(error: &MeshError, severity: &str) -> ErrorResponse {
         (b'M', text(&error.to_string())),
         (b'H', text(error.code.hint())),
     ])
+}
+
+pub(super) fn make_notice(message: &str) -> NoticeResponse {
+    let fields = [(b'S', "NOTICE"), (b'V', "NOTICE"), (b'C', "00000"), (b'M', message)];
+    NoticeResponse::new(fields.map(|(field, value)| (field, text(value))).into())
 }
 
 /// A text for the protocol, which ends texts with a zero.

@@ -10,6 +10,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, Result, claims::Choice, postgres::SETTINGS, principal::Principal, statement::SessionOptions,
 };
 
+use super::transaction::{DEFAULT_ISOLATION, Isolation};
 use crate::session;
 
 /// Prefix of the mesh's own settings.
@@ -92,7 +93,7 @@ impl Settings {
                 let message = format!("`{name}` = `{value}`: only `{}`", self.get(name)?);
                 return Err(MeshError::new(ErrorCode::Unsupported, format!("{message} is supported")));
             }
-            if name != "application_name" && name != "extra_float_digits" && name != "client_min_messages" {
+            if !["application_name", "extra_float_digits", "client_min_messages", DEFAULT_ISOLATION].contains(&name) {
                 return Ok(());
             }
         }
@@ -124,6 +125,12 @@ impl Settings {
         known.map(|(_, value)| (*value).to_owned()).ok_or_else(|| unknown(name))
     }
 
+    pub(super) fn get_default_isolation(&self) -> Isolation {
+        let is_repeatable =
+            self.changed.get(DEFAULT_ISOLATION).is_some_and(|level| level.to_lowercase().contains("repeatable"));
+        if is_repeatable { Isolation::RepeatableRead } else { Isolation::ReadCommitted }
+    }
+
     /// Name and value of the settings that the client is told of.
     pub(super) fn reported(&self) -> impl Iterator<Item = (String, String)> {
         REPORTED.iter().map(|name| ((*name).to_owned(), self.get(&name.to_lowercase()).unwrap_or_default()))
@@ -147,7 +154,8 @@ fn is_offered(name: &str, value: &str) -> bool {
         "intervalstyle" => value == "postgres",
         "bytea_output" => value == "hex",
         "standard_conforming_strings" | "integer_datetimes" => one_of(&["on", "true", "yes", "1"]),
-        "default_transaction_isolation" | "transaction_isolation" => one_of(&["read committed", "read uncommitted"]),
+        DEFAULT_ISOLATION => one_of(&["read committed", "read uncommitted", "repeatable read"]),
+        "transaction_isolation" => one_of(&["read committed", "read uncommitted"]),
         "server_version" | "server_version_num" | "server_encoding" | "is_superuser" => false,
         _ => true,
     }

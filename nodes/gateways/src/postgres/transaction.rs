@@ -1,10 +1,28 @@
 //! The transaction that a client believes to be in. Everything is read-only, so there is nothing to commit: it decides
-//! when cursors end, and that nothing runs after an error until the client has noticed it.
+//! when cursors and snapshots end, and that nothing runs after an error until the client has noticed it.
 
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use pgwire::messages::response::TransactionStatus;
 
 use super::command::Command;
+
+/// The setting with the level of transactions that name none.
+pub(super) const DEFAULT_ISOLATION: &str = "default_transaction_isolation";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Isolation {
+    ReadCommitted,
+    RepeatableRead,
+}
+
+impl Isolation {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::ReadCommitted => "read committed",
+            Self::RepeatableRead => "repeatable read",
+        }
+    }
+}
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Transaction {
@@ -44,7 +62,7 @@ impl Transaction {
     pub(super) fn apply(&mut self, command: &Command) -> &'static str {
         let before = *self;
         match command {
-            Command::Begin if before == Self::None => *self = Self::Open,
+            Command::Begin(_) if before == Self::None => *self = Self::Open,
             Command::RollbackTo if before == Self::Failed => *self = Self::Open,
             Command::Commit | Command::Rollback => *self = Self::None,
             _ => {}
@@ -63,7 +81,7 @@ mod tests {
         let query = Command::Query("SELECT 1".into());
         let mut transaction = Transaction::default();
         assert_eq!(transaction.failed(), Transaction::None);
-        transaction.apply(&Command::Begin);
+        transaction.apply(&Command::Begin(None));
         transaction = transaction.failed();
         assert_eq!(transaction.check(&query).unwrap_err().code, ErrorCode::TransactionFailed);
         transaction.check(&Command::Commit).unwrap();

@@ -24,6 +24,7 @@ use greylag_protocol::{
     state::{ResourceId, *},
     statement::{AdminCall, AdminReply, Delivery, JobState, JoinTokenInfo, Progress, SessionOptions},
     step::{Step, StepTimes},
+    versions::{FileRow, FileStatus, Pin, PinRequest},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use uuid::Uuid;
@@ -52,10 +53,10 @@ pub trait TypeVisitor {
 }
 
 macro_rules! structs {
-    ($($name:ident { $($field:ident),* $(,)? })*) => {
+    ($($name:ident { $($field:ident),* $(,)? } $(+ $unsent:ident)?)*) => {
         $(impl Each for $name {
             fn each(dice: &mut Dice) -> Vec<Self> {
-                vec![Self { $($field: Roll::roll(dice)),* }]
+                vec![Self { $($field: Roll::roll(dice),)* $($unsent: Default::default())? }]
             }
         })*
 
@@ -261,8 +262,9 @@ enums! {
         JobNoted { begun, cancelled },
     }
     JobState { Running, Done, Failed(0) }
-    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source }, Snapshot { source } }
-    EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0) }
+    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source } }
+    EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0) }
+    FileStatus { Failed, Skipped, Read }
     JoinBody { Hello(0), Enrol { candidate, csr } }
     JoinReplyBody { Fresh { me, others }, Formed { mesh, members }, Enrolled(0), AskOthers(0), Refused(0) }
     ForwardRequest { Propose(0), ReadIndex, Addresses }
@@ -371,6 +373,9 @@ structs! {
     TablePart { index, count, row_groups }
     RowGroups { count, digest }
     SharedSnapshot { name, one_by_one }
+    PinRequest { schema, table, definition, version }
+    Pin { version, shown, is_lasting, described }
+    FileRow { table, path, status, format, bytes, guessed, reason }
     Keyset { schema, table, after }
     AfterKey { sql, snapshot }
     ResumePoint { batches, rows, digest }
@@ -430,7 +435,7 @@ structs! {
     Source { spec, version }
     Grant { id, public_key, uses_left, expires_unix_ms, allowed }
     JoinTokenInfo { id, uses_left, expires_unix_ms, allowed }
-    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, resume, described }
+    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, resume, described } + transaction
     MeshOverview { node, leader, members }
     MemberOverview { id, name, address, status, voter, roles, link_error }
     KeyInfo {

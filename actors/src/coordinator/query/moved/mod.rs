@@ -24,7 +24,7 @@ pub use self::{
     send::run_elsewhere,
     serve::{accept, run_here},
 };
-use super::planning::Prepared;
+use super::{planning::Prepared, state::Query};
 
 #[derive(Debug, Serialize, Deserialize)]
 struct MovedStatement {
@@ -53,12 +53,16 @@ pub struct Agreed {
     tables: Vec<TableName>,
     obligations: Vec<TableObligation>,
     columns: WireSchema,
+    /// The versions that the client's coordinator has pinned.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    versions: Vec<(TableName, String)>,
 }
 
 impl Agreed {
-    fn of(Prepared { grant, plan, .. }: &Prepared) -> Self {
+    fn of(query: &Query, Prepared { grant, plan, .. }: &Prepared) -> Self {
+        let versions = query.pins.lock().list_versions();
         let (tables, obligations) = (grant.tables().to_vec(), grant.obligations().to_vec());
-        Self { query: grant.query(), tables, obligations, columns: WireSchema(plan.schema()) }
+        Self { query: grant.query(), tables, obligations, columns: WireSchema(plan.schema()), versions }
     }
 }
 

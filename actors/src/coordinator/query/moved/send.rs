@@ -45,7 +45,8 @@ pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restar
     if prepared.grant.tables().iter().any(|table| system_tables::schema_of(table).is_some()) {
         return None;
     }
-    let node = beside(query, source)?;
+    // The snapshots of a transaction stay here.
+    let node = beside(query, source).filter(|_| query.pins.lock().transaction.is_none())?;
     let (owner, kept_back) = (Owner::from(&query.session.principal), is_kept_back(prepared.grant.obligations()));
     let entry = query.coordinator.history.attempt(row_of(query, prepared, source, node), owner, kept_back);
     let (buffer, rows) = ReplayBuffer::new(Buffering::Spool, &query.room, None, |_| ());
@@ -136,7 +137,7 @@ fn request(query: &Query, prepared: &Prepared) -> Result<MovedStatement> {
     };
     let timeout = Some(query.deadline.saturating_duration_since(Instant::now()));
     Ok(MovedStatement {
-        agreed: Agreed::of(prepared),
+        agreed: Agreed::of(query, prepared),
         principal: query.session.principal.clone(),
         gateway: query.session.gateway.to_string(),
         claims: query.session.claims.clone(),

@@ -29,7 +29,7 @@ use crate::{
     coordinator::{
         query::{
             audit::sources_read,
-            cost, decision, execute,
+            cost, execute, pipeline,
             planning::{self, Planned},
             restart::{Restarts, RunFailure},
             start,
@@ -107,9 +107,10 @@ async fn answer(ctx: &Arc<NodeCtx>, peer: NodeId, mut reader: FrameReader, write
 pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
     let restarts = Restarts::after(ResumePoint::default());
     let tables = tables::resolve(&query, None).await?;
-    let grant = decision::authorize(&query, &tables, &restarts).await?;
-    let prepared = match planning::plan(&query, (tables, grant), &restarts, Cores::All).await? {
-        Planned::Ready(prepared) if Agreed::of(&prepared) == agreed => prepared,
+    query.pins.lock().adopt_versions(agreed.versions.clone());
+    let authorized = pipeline::authorize(&query, tables, &restarts, !agreed.versions.is_empty()).await?;
+    let prepared = match planning::plan(&query, authorized, &restarts, Cores::All).await? {
+        Planned::Ready(prepared) if Agreed::of(&query, &prepared) == agreed => prepared,
         _ => return Err(MeshError::new(ErrorCode::StaleDecision, "this coordinator knows other policies or tables")),
     };
     cost::check(&query, &prepared).await?;
