@@ -7,6 +7,7 @@ use greylag_actors::{
     limits::bounds::Bounds,
     ports::edge::{Connector, ConnectorFactory, Secrets},
 };
+use greylag_config::Sources;
 use greylag_engine::NodeMemory;
 use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
 
@@ -21,13 +22,14 @@ use crate::{
 };
 
 /// All kinds, in the order shown to users.
-const KINDS: [&str; 4] = ["sqlite", "files", "postgres", "mysql"];
+const KINDS: [&str; 6] = ["sqlite", "files", "postgres", "mysql", "delta", "iceberg"];
 const RETURN_CHECK_EVERY: Duration = Duration::from_millis(10);
 
 /// The connectors that this binary was built with.
 #[derive(Debug, Clone)]
 pub struct Connectors {
     memory: NodeMemory,
+    permissions: Sources,
     /// The connections of every database that was opened. They may outlive their connector.
     connections: Arc<Bounds>,
 }
@@ -35,7 +37,11 @@ pub struct Connectors {
 impl Connectors {
     /// Batches that connectors read are charged to `memory`.
     pub fn new(memory: NodeMemory) -> Self {
-        Self { memory, connections: Arc::default() }
+        Self { memory, permissions: Sources::default(), connections: Arc::default() }
+    }
+
+    pub fn with_permissions(self, permissions: Sources) -> Self {
+        Self { permissions, ..self }
     }
 
     /// Waits until no connection is in use. That of an abandoned statement is, until its server has stopped it.
@@ -56,7 +62,7 @@ impl ConnectorFactory for Connectors {
         check_references(spec)?;
         match spec.kind.as_str() {
             "sqlite" => sqlite::validate(spec),
-            "files" => crate::files::validate(spec),
+            "files" | "delta" | "iceberg" => crate::files::validate(spec),
             "postgres" => postgres::validate(spec),
             "mysql" => mysql::validate(spec),
             _ => Err(unknown_kind(spec)),
@@ -69,7 +75,9 @@ impl ConnectorFactory for Connectors {
         let connector = match spec.kind.as_str() {
             "sqlite" => SqliteConnector::open(spec, options).await?,
             // This connector charges its own reads.
-            "files" => return FilesConnector::open(spec, options, self.memory.clone()).await,
+            "files" | "delta" | "iceberg" => {
+                return FilesConnector::open(spec, options, self.memory.clone(), self.permissions).await;
+            }
             "postgres" => PostgresConnector::open(spec, options).await?,
             "mysql" => MySqlConnector::open(spec, options).await?,
             _ => return Err(unknown_kind(spec)),

@@ -7,6 +7,7 @@
 //! INVARIANT: a stored value that does not fit its column's type is an error that names the column, never a NULL, a
 //! zero or another value.
 
+#![allow(unexpected_cfgs, reason = "the macro of `typetag` names a system that this compiler does not know")]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 mod declared;

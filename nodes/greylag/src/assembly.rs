@@ -98,7 +98,8 @@ impl Greylag {
             ..EngineConfig::default()
         })?;
         let cache_bytes_max = usize::try_from(limits.column_cache_bytes_max).unwrap_or(usize::MAX);
-        let connectors = Arc::new(Connectors::new(engine.memory().clone().with_cache(cache_bytes_max)));
+        let connectors = Connectors::new(engine.memory().clone().with_cache(cache_bytes_max));
+        let connectors = Arc::new(connectors.with_permissions(config.sources));
         let issuer = MeshIssuer { mesh: mesh.id() };
         let (closing, own) = (CancellationToken::new(), OwnToken::default());
         let token = admin_token::write(&mesh, &own, &closing).await?;

@@ -7,15 +7,20 @@ use tracing_subscriber::{
     filter::{FilterExt, LevelFilter, filter_fn},
     fmt,
     layer::SubscriberExt,
-    util::SubscriberInitExt,
 };
 
 /// Environment variable with the filter.
 const VARIABLE: &str = "GREYLAG_LOG";
 
 /// Crates that log too much, each with its most verbose level.
-const CEILINGS: [(&str, LevelFilter); 3] =
-    [("ractor", LevelFilter::WARN), ("ractor_cluster", LevelFilter::WARN), ("openraft", LevelFilter::ERROR)];
+const CEILINGS: [(&str, LevelFilter); 6] = [
+    ("ractor", LevelFilter::WARN),
+    ("ractor_cluster", LevelFilter::WARN),
+    ("openraft", LevelFilter::ERROR),
+    ("delta_kernel", LevelFilter::OFF),
+    ("delta_kernel_default_engine", LevelFilter::OFF),
+    ("object_store", LevelFilter::OFF),
+];
 
 pub fn start(default: &str) {
     let desired = std::env::var(VARIABLE).unwrap_or_else(|_| default.to_owned());
@@ -25,9 +30,10 @@ pub fn start(default: &str) {
     });
     // A separate filter, because a directive in the main one would be overridden by any longer target.
     let ceiling = filter_fn(|metadata| is_under_ceiling(metadata.target(), *metadata.level()));
-    let lines = fmt::layer().with_writer(std::io::stderr).with_target(true).with_filter(filter.and(ceiling));
-    // Later calls, as in tests, keep the first subscriber.
-    let _ = tracing_subscriber::registry().with(lines).try_init();
+    let lines =
+        fmt::layer().with_writer(std::io::stderr).with_ansi(false).with_target(true).with_filter(filter.and(ceiling));
+    // Later calls, as in tests, keep the first subscriber. `try_init` would also collect what libraries send to `log`.
+    let _ = tracing::subscriber::set_global_default(tracing_subscriber::registry().with(lines));
 }
 
 fn is_under_ceiling(target: &str, level: tracing::Level) -> bool {

@@ -43,7 +43,8 @@ const WITH_DATAFUSION: [&str; 5] =
     ["greylag-engine", "greylag-connectors", "greylag", "greylag-simulations", "greylag-tests"];
 
 /// Third-party crates that only these of our crates may use.
-const ONLY_IN: [(&str, &[&str]); 8] = [
+const ONLY_IN: [(&str, &[&str]); 9] = [
+    ("iceberg-arrow-ipc", &["greylag-connectors"]),
     ("rmp-serde", &["greylag-protocol"]),
     ("bincode", &["greylag-cluster"]),
     ("postcard", &["greylag-protocol", "greylag-cluster"]),
@@ -129,8 +130,12 @@ fn the_lock_has_one_arrow_and_no_openssl() {
     let table: toml::Table = lock.parse().unwrap();
     let names: Vec<&str> = table["package"].as_array().unwrap().iter().map(|p| p["name"].as_str().unwrap()).collect();
     let count = |name: &str| names.iter().filter(|n| **n == name).count();
-    for single in ["arrow", "arrow-array", "parquet", "datafusion", "sqlparser", "object_store", "rustls"] {
+    for single in ["arrow", "datafusion", "sqlparser", "object_store", "rustls"] {
         assert_eq!(count(single), 1, "`{single}` must be in the lock exactly once");
+    }
+    // The one exception: `iceberg` has an older Arrow, whose batches cross as IPC in one module.
+    for double in ["arrow-array", "parquet"] {
+        assert_eq!(count(double), 2, "`{double}` must be in the lock once for us and once for `iceberg`");
     }
     for banned in ["openssl", "openssl-sys", "native-tls"] {
         assert_eq!(count(banned), 0, "`{banned}` must not be in the lock");

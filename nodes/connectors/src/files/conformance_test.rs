@@ -65,6 +65,7 @@ impl Folder {
                 &spec,
                 spec.options.clone(),
                 NodeMemory::new(1 << 30, 1 << 30).with_cache(64 << 20),
+                Default::default(),
             )
             .await?,
         ))
@@ -112,7 +113,7 @@ const ROW_GROUP_ROWS: usize = 20_000;
 const MISFITS: [(&str, &str, &str); 6] = [
     ("whole", "bigint", "4242.5"),
     ("flag", "boolean", "x4242"),
-    ("day", "date", "4242-4-2"),
+    ("day", "date", "4242-4-31"),
     ("moment", "timestamp", "4242-04-02 25:00:00"),
     ("amount", "decimal(15,2)", "42.4242"),
     ("real", "double", "NaN4242"),
@@ -130,13 +131,13 @@ impl Subject for Folder {
         match self.format {
             Format::Parquet => self.file(&name, parquet_bytes(&batches, fixture.schema())),
             Format::Csv => self.file(&name, csv_bytes(&batches, &fixture.schema())),
-            Format::Ndjson => self.file(&name, ndjson_text(&batches)),
+            _ => self.file(&name, ndjson_text(&batches)),
         };
         for (column, _, value) in MISFITS {
             match self.format {
                 Format::Parquet => {}
                 Format::Csv => drop(self.file(&format!("bad_{column}.csv"), format!("{column}\n{value}\n"))),
-                Format::Ndjson => {
+                _ => {
                     let _ = self.file(&format!("bad_{column}.ndjson"), format!("{{\"{column}\":\"{value}\"}}\n"));
                 }
             }
@@ -155,7 +156,7 @@ impl Subject for Folder {
             types.extend(MISFITS.iter().map(|(column, data_type, _)| format!("bad_{column}.{column}={data_type}")));
         }
         if self.format == Format::Csv {
-            types.push("everything.bytes=binary, empty.bytes=binary".into());
+            types.push("everything.bytes=binary, empty.bytes=binary, many.words=text".into());
         }
         let connector = self.connect(&[("types", &types.join(", ")), ("null", "\\N")]).await.unwrap();
         *self.opened.lock().unwrap() = Some(connector.clone());

@@ -89,7 +89,7 @@ async fn a_later_row_is_never_changed_to_fit() {
         assert!(error.message.contains("t.csv` line 3") && error.message.contains("`types`"), "{error}");
         // Among the first rows, the value widens the type instead.
         let connector = folder.connect(&[]).await.unwrap();
-        assert!(rows(&connector, "t").await[1].starts_with(later), "{first}, {later}");
+        assert!(rows(&connector, "t").await[1].replace('T', " ").starts_with(later), "{first}, {later}");
     }
 }
 

@@ -1,25 +1,59 @@
-//! Maps DataFusion errors to mesh errors. Messages that may contain a row's value are dropped.
+//! Maps the errors of DataFusion and other libraries to mesh errors. Messages that may contain a row's value are dropped.
+
+use std::{error::Error, io};
 
 use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
-use greylag_protocol::{ErrorCode, MeshError};
+use greylag_protocol::{ErrorCode, MeshError, Result};
 
 /// Maximum length of a message that is passed on, in characters.
 const MESSAGE_CHARS_MAX: usize = 600;
 
+/// Begins the message for a page that cannot be decoded. The libraries do not say of which file.
+pub(crate) const DAMAGED_PAGE: &str = "a page of a Parquet file is damaged";
+
+pub(crate) fn refused(message: impl Into<String>) -> MeshError {
+    MeshError::new(ErrorCode::SourceRefused, message)
+}
+
+pub(crate) fn external(error: MeshError) -> DataFusionError {
+    DataFusionError::External(Box::new(error))
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let died = |_| MeshError::internal("a thread reading files failed unexpectedly");
+    tokio::task::spawn_blocking(work).await.map_err(died)?
+}
+
+/// An error and its causes, the innermost last.
+pub(crate) fn list_causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |error| match error.downcast_ref::<io::Error>() {
+        Some(error) => error.get_ref().map(|inner| inner as _),
+        None => (*error).source(),
+    })
+}
+
+/// Our own error, if a library has wrapped one.
+pub(crate) fn find_cause(error: &(dyn Error + 'static)) -> Option<MeshError> {
+    list_causes(error).find_map(|error| error.downcast_ref::<MeshError>()).cloned()
+}
+
+/// For readers that unpack: the store's own errors are wrapped, so all others mean damage.
+pub(crate) fn translate_io_error(name: &str, error: &io::Error) -> MeshError {
+    find_cause(error).unwrap_or_else(|| refused(format!("`{name}` is damaged or cut short: {error}")))
+}
+
 pub(super) fn fault(error: DataFusionError) -> MeshError {
+    if let Some(ours) = find_cause(&error) {
+        return ours;
+    }
     let root = error.find_root();
     match root {
-        DataFusionError::External(inner) => match inner.downcast_ref::<MeshError>() {
-            Some(ours) => ours.clone(),
-            None => other(root),
-        },
+        DataFusionError::External(_) => other(root),
+        DataFusionError::ParquetError(_) => refused(DAMAGED_PAGE),
         DataFusionError::ArrowError(arrow, _) => in_arrow(arrow),
         DataFusionError::IoError(error) => {
             MeshError::new(ErrorCode::SourceUnreachable, format!("a file cannot be read: {}", error.kind()))
-        }
-        DataFusionError::ObjectStore(error) => {
-            MeshError::new(ErrorCode::SourceUnreachable, shortened(&format!("a file cannot be read: {error}")))
         }
         DataFusionError::ResourcesExhausted(message) => MeshError::new(ErrorCode::Memory, shortened(message)),
         DataFusionError::Execution(_) | DataFusionError::ExecutionJoin(_) => other(root),
@@ -31,10 +65,6 @@ pub(super) fn fault(error: DataFusionError) -> MeshError {
 
 fn in_arrow(error: &ArrowError) -> MeshError {
     match error {
-        ArrowError::ExternalError(inner) => match inner.downcast_ref::<MeshError>() {
-            Some(ours) => ours.clone(),
-            None => MeshError::new(ErrorCode::Execution, "a value could not be computed"),
-        },
         ArrowError::IoError(_, error) => {
             MeshError::new(ErrorCode::SourceUnreachable, format!("a file cannot be read: {}", error.kind()))
         }
@@ -43,7 +73,7 @@ fn in_arrow(error: &ArrowError) -> MeshError {
             let message = format!("the text in one batch takes {bytes} bytes; a column holds at most 2 GiB");
             MeshError::new(ErrorCode::Memory, message)
         }
-        ArrowError::ParquetError(_) => MeshError::new(ErrorCode::SourceRefused, "a file cannot be read as Parquet"),
+        ArrowError::ParquetError(_) => refused(DAMAGED_PAGE),
         error => {
             tracing::debug!(%error, "a sub-query over files failed");
             MeshError::new(ErrorCode::Execution, "a value could not be computed")
@@ -59,7 +89,7 @@ fn other(error: &DataFusionError) -> MeshError {
     }
 }
 
-fn shortened(message: &str) -> String {
+pub(crate) fn shortened(message: &str) -> String {
     // If there is a backtrace, it follows the first line.
     message.lines().next().unwrap_or_default().chars().take(MESSAGE_CHARS_MAX).collect()
 }

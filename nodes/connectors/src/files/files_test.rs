@@ -12,8 +12,12 @@ use arrow::{
     util::display::array_value_to_string,
 };
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::edge::{Connector, ConnectorQuery};
-use greylag_protocol::{ErrorCode, MeshError, Result, schema::TableSchema};
+use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    schema::TableSchema,
+    versions::{FileStatus, PinRequest, name_snapshot},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -94,8 +98,13 @@ fn options_are_checked_without_the_files() {
         (vec![], "`path` is missing"),
         (vec![("path", "lake")], "must be absolute"),
         (vec![("path", "/x"), ("fromat", "csv")], "did you mean `format`?"),
-        (vec![("path", "/x"), ("format", "tsv")], "must be one of `auto`, `parquet`, `csv`, `ndjson`"),
+        (vec![("path", "/x"), ("format", "orc")], "must be one of `auto`, `parquet`, `csv`, `ndjson`"),
         (vec![("path", "/x"), ("delimiter", "||")], "`delimiter` must be one"),
+        (vec![("path", "/x"), ("encoding", "ebcdic")], "`encoding` must be a name"),
+        (vec![("path", "/x"), ("region", "a")], "does not apply"),
+        (vec![("path", "s3://b/x"), ("region", "a/@b")], "only letters"),
+        (vec![("path", "s3://b/x"), ("endpoint", "https://u:p@127.0.0.1")], "without credentials"),
+        (vec![("path", "az://c/x")], "`account` is missing"),
         (vec![("path", "/x"), ("sample_rows", "0")], "between 1 and"),
         (vec![("path", "/x"), ("types", "a.b=decimal(5)x")], "a comma is missing"),
     ] {
@@ -118,11 +127,7 @@ async fn a_folder_makes_tables_of_files_and_of_folders() {
     assert_eq!(names(&connector).await, ["many", "one", "three", "two"]);
     assert_eq!(integers(&connector, "SELECT c FROM main.many ORDER BY c").await.unwrap(), [4, 5, 6]);
     assert_eq!(table_of(&connector, "many").await.rows, Some(3));
-    // New files appear only when the schema is read again.
     folder.parquet("many/d.parquet", &numbers(&[7])).file("four.csv", "c\n4\n");
-    assert_eq!(integers(&connector, "SELECT count(*) AS c FROM main.many").await.unwrap(), [3]);
-    assert_eq!(integers(&connector, "SELECT c FROM main.four").await.unwrap_err().code, ErrorCode::SourceRefused);
-    assert_eq!(names(&connector).await, ["four", "many", "one", "three", "two"]);
     assert_eq!(integers(&connector, "SELECT count(*) AS c FROM main.many").await.unwrap(), [4]);
     assert_eq!(integers(&connector, "SELECT c FROM main.four").await.unwrap(), [4]);
 }
@@ -155,7 +160,12 @@ async fn a_file_and_a_pattern_make_tables_too() {
 #[tokio::test]
 async fn what_cannot_be_a_table_is_said() {
     let refusal = async |folder: &Folder, options: &[(&str, &str)]| {
-        let error = folder.connect(options).await.unwrap().schema().await.unwrap_err();
+        let connector = folder.file("neighbour.csv", "c\n1\n").connect(options).await.unwrap();
+        assert_eq!(names(&connector).await, ["a", "neighbour"]);
+        assert_eq!(rows(&connector, "neighbour").await, ["1"]);
+        let error = integers(&connector, "SELECT count(*) AS c FROM main.a").await.unwrap_err();
+        let files = connector.list_files().await.unwrap();
+        assert_eq!((files[0].status, files[0].reason.as_ref()), (FileStatus::Failed, Some(&error.message)));
         assert!(matches!(error.code, ErrorCode::SourceRefused | ErrorCode::InvalidResource), "{error}");
         assert_eq!(error.source.as_ref().unwrap().as_str(), "lake");
         error.message
@@ -171,14 +181,14 @@ async fn what_cannot_be_a_table_is_said() {
     folder.file("a/a.csv", "c\n").file("a/b.ndjson", "{}");
     assert!(refusal(&folder, &[]).await.contains("two formats, `csv` and `ndjson`"));
     let folder = new();
-    folder.file("a/year=2024/a.csv", "c\n");
-    assert!(refusal(&folder, &[]).await.contains("looks like a Hive partition"));
+    folder.file("a/year=2024/year=2025/a.csv", "c\n");
+    assert!(refusal(&folder, &[]).await.contains("partition key `year` twice"));
     let folder = new();
     folder.file("a.csv", "");
     assert!(refusal(&folder, &[]).await.contains("a.csv` is empty"));
     let folder = new();
-    folder.file("a.csv", "c,c\n1,2\n");
-    assert!(refusal(&folder, &[]).await.contains("has the column `c` twice"));
+    folder.file("a/1.csv", "c\n1\n").file("a/2.csv.bz2", "BZh");
+    assert!(refusal(&folder, &[]).await.contains("2.csv.bz2` has a format or compression"));
     let folder = new();
     folder.file("a/1.csv", "c\n1\n").file("a/2.csv", "d\n1\n");
     assert!(refusal(&folder, &[]).await.contains("the columns of"));
@@ -208,7 +218,7 @@ async fn links_lead_nowhere_outside() {
     for (link, target) in [("in.csv", "secret.csv"), ("in", "dir")] {
         let folder = Folder::new(Format::Csv);
         symlink(outside.path(target), folder.path(link)).unwrap();
-        let error = folder.connect(&[]).await.unwrap().schema().await.unwrap_err();
+        let error = integers(&folder.connect(&[]).await.unwrap(), "SELECT c FROM main.\"in\"").await.unwrap_err();
         assert_eq!(error.code, ErrorCode::SourceRefused);
         assert!(error.message.contains("link"), "{error}");
     }
@@ -297,6 +307,8 @@ async fn json_keeps_every_digit_and_every_kind() {
         ("d", DataType::Decimal128(38, 2)),
         ("t", DataType::Utf8),
         ("m", DataType::Utf8),
+        ("o", DataType::Utf8),
+        ("l", DataType::Utf8),
         ("late", DataType::Boolean),
         ("big", DataType::Decimal128(38, 0)),
         ("never", DataType::Date32),
@@ -305,20 +317,19 @@ async fn json_keeps_every_digit_and_every_kind() {
     assert_eq!(
         rows(&connector, "t").await,
         [
-            "1|0.10|x|1|-|-|-",
-            "9223372036854775807|12345678901234567890123.45|é\n|two|true|-|-",
-            "-|-|-|-|-|18446744073709551615|-"
+            "1|0.10|x|1|{\"a\":1}|[1,[2]]|-|-|-",
+            "9223372036854775807|12345678901234567890123.45|é\n|two|-|-|true|-|-",
+            "-|-|-|-|-|-|-|18446744073709551615|-"
         ]
     );
-    let nested = [("l".to_owned(), "object or list".to_owned()), ("o".to_owned(), "object or list".to_owned())];
-    assert_eq!(table_of(&connector, "t").await.unsupported, nested);
+    assert_eq!(table_of(&connector, "t").await.native[4].type_name, "json");
     assert_eq!(integers(&connector, "SELECT count(*) AS c FROM main.t").await.unwrap(), [3]);
     // A fraction in a later row is not truncated.
     folder.file("cut.ndjson", "{\"c\":1}\n{\"c\":1.5}\n");
     let connector = folder.connect(&[("sample_rows", "1"), ("types", "t.never=date")]).await.unwrap();
     let error = integers(&connector, "SELECT c FROM main.cut").await.unwrap_err();
     assert_eq!(error.code, ErrorCode::ValueOutOfRange, "{error}");
-    assert!(error.message.contains("row 2"), "{error}");
+    assert!(error.message.contains("line 2"), "{error}");
     folder.file("torn.ndjson", "{\"c\":1}\n{\"c\":hunter2\n");
     let connector = folder.connect(&[("sample_rows", "1")]).await.unwrap();
     let error = integers(&connector, "SELECT c FROM main.torn").await.unwrap_err();
@@ -376,8 +387,11 @@ async fn a_file_that_changes_is_noticed_before_and_while_it_is_read() {
     folder.parquet("t.parquet", &numbers(&[1, 2, 3]));
     assert_eq!(integers(&connector, "SELECT count(*) AS c FROM main.t").await.unwrap(), [3]);
     assert_eq!(integers(&connector, "SELECT c FROM main.t").await.unwrap(), [1, 2, 3]);
-    // Changed during the query: the returned rows match no single state of the file, so the stream ends with an error.
-    folder.parquet("t.parquet", &numbers(&(0..100_000).collect::<Vec<_>>()));
+    // Changed during the query: rows of two states are never mixed. A file that is open stays what it was, so the one
+    // that changes is the last of many.
+    fs::remove_file(&file).unwrap();
+    let (rows, file) = (numbers(&(0..100_000).collect::<Vec<_>>()), folder.path("t/39.parquet"));
+    (0..40).for_each(|part| _ = folder.parquet(&format!("t/{part:02}.parquet"), &rows));
     let schema = numbers(&[]).schema().as_ref().clone();
     let mut stream = connector.query(query("SELECT c FROM main.t", schema.clone())).await.unwrap();
     assert!(stream.next().await.unwrap().is_ok());
@@ -385,13 +399,14 @@ async fn a_file_that_changes_is_noticed_before_and_while_it_is_read() {
     fs::rename(folder.path("_new"), &file).unwrap();
     let error = stream.try_collect::<Vec<_>>().await.unwrap_err();
     assert_eq!(error.code, ErrorCode::SourceUnreachable, "{error}");
-    // Removed: the result is an error, not an empty table.
+    // Removed: the result is an error, not fewer rows.
     let mut stream = connector.query(query("SELECT c FROM main.t", schema)).await.unwrap();
     assert!(stream.next().await.unwrap().is_ok());
     fs::remove_file(&file).unwrap();
     assert_eq!(stream.try_collect::<Vec<_>>().await.unwrap_err().code, ErrorCode::SourceUnreachable);
+    fs::remove_dir_all(folder.path("t")).unwrap();
     let error = integers(&connector, "SELECT c FROM main.t").await.unwrap_err();
-    assert_eq!(error.code, ErrorCode::SourceUnreachable, "{error}");
+    assert_eq!(error.code, ErrorCode::SourceRefused, "{error}");
     assert!(connector.ping().await.is_ok(), "the folder is still there");
 }
 
@@ -404,7 +419,7 @@ async fn rows_come_in_the_same_order_every_time() {
             match format {
                 Format::Parquet => drop(folder.parquet(&format!("t/{part}.parquet"), &batch)),
                 Format::Csv => drop(folder.file(&format!("t/{part}.csv"), csv_bytes(&[batch], &numbers(&[]).schema()))),
-                Format::Ndjson => drop(folder.file(&format!("t/{part}.ndjson"), ndjson_text(&[batch]))),
+                _ => drop(folder.file(&format!("t/{part}.ndjson"), ndjson_text(&[batch]))),
             }
         }
         let connector = folder.connect(&[]).await.unwrap();
@@ -433,4 +448,62 @@ async fn estimates_are_exact_for_parquet_and_near_for_text() {
     let table = table_of(&connector, "t").await;
     assert_eq!(table.bytes, Some(lines.len() as u64));
     assert!((15_000..=25_000).contains(&table.rows.unwrap()), "{:?}", table.rows);
+}
+
+async fn pin(connector: &FilesConnector, table: &str) -> Basis {
+    let request = PinRequest { schema: "main".into(), table: table.into(), definition: String::new(), version: None };
+    let version = connector.pin(vec![request]).await.unwrap().remove(0).version;
+    Basis { snapshot: Some(name_snapshot(&[["main".into(), table.into(), version]])), ..Basis::default() }
+}
+
+async fn read_greatest(connector: &FilesConnector, basis: &Basis) -> Result<i64> {
+    let query = query("SELECT max(c + 0) AS c FROM main.t", numbers(&[]).schema().as_ref().clone());
+    let batches: Vec<RecordBatch> = connector.query_on(query, basis.clone()).await?.rows.try_collect().await?;
+    Ok(batches[0].column(0).as_primitive::<Int64Type>().value(0))
+}
+
+#[tokio::test]
+async fn a_pinned_folder_is_read_as_it_was_or_not_at_all() {
+    let (folder, copy) = (Folder::new(Format::Csv), Folder::new(Format::Csv));
+    copy.file("t/1.csv", "c\n1\n");
+    folder.file("t/1.csv", "c\n1\n");
+    let connector = folder.connect(&[]).await.unwrap();
+    let basis = pin(&connector, "t").await;
+    assert_eq!(read_greatest(&copy.connect(&[]).await.unwrap(), &basis).await.unwrap(), 1, "a copy takes over");
+    folder.file("t/2.csv", "c\n5\n");
+    assert_eq!(read_greatest(&connector, &basis).await.unwrap(), 1);
+    assert_eq!(read_greatest(&connector, &pin(&connector, "t").await).await.unwrap(), 5);
+    // The same name and size, at the edge that has pinned it and at another.
+    fs::remove_file(folder.path("t/2.csv")).unwrap();
+    folder.file("t/1.csv", "c\n2\n");
+    for edge in [connector, folder.connect(&[]).await.unwrap()] {
+        assert_eq!(read_greatest(&edge, &basis).await.unwrap_err().code, ErrorCode::SnapshotLost);
+    }
+}
+
+#[tokio::test]
+async fn limits_refuse_with_the_option_that_raises_them() {
+    let folder = Folder::new(Format::Csv);
+    let zeros = zstd::encode_all(std::io::Read::take(std::io::repeat(b'0'), 300 << 20), 1).unwrap();
+    folder.file("t/1.csv", "c\n1\n").file("t/2.csv", "c\n2\n").file("bomb.csv.zst", zeros);
+    let error = folder.connect(&[("files_max", "2")]).await.unwrap().schema().await.unwrap_err();
+    assert!(error.message.contains("`files_max`"), "{error}");
+    let connector = folder.connect(&[("files_max", "3")]).await.unwrap();
+    assert_eq!(rows(&connector, "t").await, ["1", "2"]);
+    let error = integers(&connector, "SELECT count(*) AS c FROM main.bomb").await.unwrap_err();
+    assert!(error.message.contains("bomb.csv.zst"), "{error}");
+}
+
+#[tokio::test]
+async fn a_source_does_only_what_its_node_allows() {
+    for (option, key) in
+        [(("credentials", "keys"), "sources.allow_http"), (("credentials", "instance"), "sources.allow_instance")]
+    {
+        let keys = [("access_key_id", "id"), ("secret_access_key", "secret")];
+        let spec = spec(&[&[("path", "s3://b/x"), ("endpoint", "http://127.0.0.1:9"), option], &keys[..]].concat());
+        let memory = greylag_engine::NodeMemory::new(1 << 30, 1 << 30);
+        let error =
+            FilesConnector::connect(&spec, spec.options.clone(), memory, Default::default()).await.err().unwrap();
+        assert!(error.message.contains(key), "{error}");
+    }
 }

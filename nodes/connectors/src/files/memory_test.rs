@@ -68,7 +68,9 @@ async fn open(path: &Path) -> FilesConnector {
         labels: Default::default(),
         replicas: 1,
     };
-    FilesConnector::connect(&spec, spec.options.clone(), NodeMemory::new(LIMIT_BYTES, LIMIT_BYTES)).await.unwrap()
+    FilesConnector::connect(&spec, spec.options.clone(), NodeMemory::new(LIMIT_BYTES, LIMIT_BYTES), Default::default())
+        .await
+        .unwrap()
 }
 
 /// Reads all rows more slowly than the files can be read. Returns the number of rows and the peak memory.
@@ -94,8 +96,8 @@ async fn read(connector: &FilesConnector, sql: &str) -> (Result<usize>, usize) {
     let held = peak() - before;
     // The tasks of a plan end shortly after it is dropped.
     let began = Instant::now();
-    while connector.source.memory.used() > 0 {
-        assert!(began.elapsed() < PATIENCE, "{} bytes are still charged", connector.source.memory.used());
+    while connector.source.context.memory.used() > 0 {
+        assert!(began.elapsed() < PATIENCE, "{} bytes are still charged", connector.source.context.memory.used());
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     (rows, held)

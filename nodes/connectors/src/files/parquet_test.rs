@@ -12,7 +12,6 @@ use arrow::{
     datatypes::{DataType, Field, Schema, TimeUnit, TimestampMicrosecondType},
 };
 use greylag_actors::ports::edge::Connector;
-use greylag_protocol::ErrorCode;
 use parquet::{
     arrow::ArrowWriter,
     data_type::{Int96, Int96Type},
@@ -122,9 +121,8 @@ async fn columns_are_found_by_their_whole_names() {
     let twice = Schema::new(vec![Field::new("a", DataType::Int64, false), Field::new("a", DataType::Int64, false)]);
     let folder = Folder::new(Format::Parquet);
     folder.parquet("t.parquet", &RecordBatch::try_new(Arc::new(twice), vec![column(1), column(2)]).unwrap());
-    let error = folder.connect(&[]).await.unwrap().schema().await.unwrap_err();
-    assert_eq!(error.code, ErrorCode::SourceRefused, "{error}");
-    assert!(error.message.contains("has the column `a` twice"), "{error}");
+    let error = folder.connect(&[]).await.unwrap().list_files().await.unwrap().remove(0).reason.unwrap();
+    assert!(error.contains("has the column `a` twice"), "{error}");
 }
 
 #[tokio::test]

@@ -1,14 +1,11 @@
-//! Plans one sub-query over a snapshot and streams its rows.
+//! Plans one sub-query over the versions of its tables, and streams its rows.
 //!
 //! Partitions are read in parallel and returned in turn, a batch from each, so the order of rows depends only on the
 //! files and the plan, and not on which thread was faster.
 
-use std::{
-    collections::BTreeSet,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
 };
 
 use arrow::{
@@ -19,23 +16,26 @@ use arrow::{
 use datafusion::{
     catalog::Session,
     common::tree_node::{TreeNode, TreeNodeRecursion},
-    execution::{SendableRecordBatchStream, context::SQLOptions},
+    execution::SendableRecordBatchStream,
     logical_expr::LogicalPlan,
     physical_plan::{ExecutionPlan, ExecutionPlanProperties},
 };
 use futures::{Stream, StreamExt};
-use greylag_actors::{ports::edge::ConnectorQuery, stop::Stop};
+use greylag_actors::{
+    ports::edge::{Basis, ConnectorQuery},
+    stop::Stop,
+};
 use greylag_engine::{QueryMemory, session::files::SubquerySession, stop::stoppable};
-use greylag_protocol::{ErrorCode, MeshError, Result, messages::edge::TablePart, statement::BatchStream};
+use greylag_protocol::{ErrorCode, MeshError, Result, statement::BatchStream};
 use tokio::{sync::mpsc, task::JoinSet, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    Source,
-    fault::fault,
+    fault::{DAMAGED_PAGE, fault, refused},
     keyed::KeyedScanExec,
-    layout::refused,
-    snapshot::{Planned, Snapshot},
+    parquet_files::LastRead,
+    session::{TableSession, plan_subquery},
+    source::Source,
 };
 
 /// Batches buffered between the task of a partition and the reader.
@@ -47,28 +47,30 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 const BATCHES_ALIVE: usize = 8;
 
 /// Starts a sub-query.
-pub(super) async fn run(source: Arc<Source>, query: ConnectorQuery, part: Option<TablePart>) -> Result<BatchStream> {
+pub(super) async fn run(source: Arc<Source>, query: ConnectorQuery, basis: Basis) -> Result<BatchStream> {
     let unwanted = query.cancel.child_token();
     let stop = Stop::new(unwanted.clone(), Some(Instant::now() + query.timeout));
     tokio::select! {
         biased;
         over = stop.requested() => Err(over),
-        started = start(source, query, part, stop.clone(), unwanted) => started,
+        started = start(source, query, basis, stop.clone(), unwanted) => started,
     }
 }
 
 async fn start(
     source: Arc<Source>,
     query: ConnectorQuery,
-    part: Option<TablePart>,
+    basis: Basis,
     stop: Stop,
     unwanted: CancellationToken,
 ) -> Result<BatchStream> {
-    let (snapshot, planned) = planned(&source, &query.sql, part).await?;
-    let memory = source.memory.query();
-    let batch_rows = batch_rows(&planned.plan, &snapshot, &memory).map_err(fault)?.min(query.batch_rows.max(1));
-    let session =
-        SubquerySession::new(snapshot.session.clone(), memory.clone(), batch_rows, planned.keeps_order).for_part(part);
+    let (tables, planned) = plan_subquery(&source, &query.sql, &basis).await?;
+    let last_read = Arc::new(LastRead::default());
+    let memory = source.context.memory.query();
+    let batch_rows = batch_rows(&planned.plan, &tables, &memory).map_err(fault)?.min(query.batch_rows.max(1));
+    let session = SubquerySession::new(tables.state.clone(), memory.clone(), batch_rows, planned.keeps_order)
+        .for_part(basis.part)
+        .with_extension(last_read.clone());
     let plan = session.operators(&planned.plan).await.map_err(fault)?;
     let casts = casts(&plan, &query.schema)?;
     let is_uneven = planned.keeps_order && plan.exists(|node| Ok(node.is::<KeyedScanExec>())).map_err(fault)?;
@@ -92,8 +94,8 @@ async fn start(
     }
     let reader = Reader {
         source,
-        snapshot,
-        planned,
+        last_read,
+        is_pinned: basis.snapshot.is_some(),
         schema: query.schema,
         casts,
         batch_rows: query.batch_rows.max(1),
@@ -114,87 +116,22 @@ async fn start(
     })))
 }
 
-/// The plan, over a snapshot that is current for the tables that it reads. GL3015 if the part is one of other files.
-async fn planned(source: &Arc<Source>, sql: &str, part: Option<TablePart>) -> Result<(Arc<Snapshot>, Arc<Planned>)> {
-    let mut snapshot = source.snapshot().await?;
-    // Files may keep changing, so the snapshot is refreshed only once per sub-query.
-    for last in [false, true] {
-        let planned = match snapshot.planned(sql) {
-            Some(planned) => planned,
-            None => {
-                let plan = snapshot.session.create_logical_plan(sql).await.map_err(fault)?;
-                only_reads(&plan)?;
-                let tables = tables(&plan, &snapshot)?;
-                let plan = snapshot.session.optimize(&plan).map_err(fault)?;
-                let keeps_order = keeps_order(&plan).map_err(fault)?;
-                snapshot.keep(sql, Planned { plan, tables, keeps_order })
-            }
-        };
-        let digests = planned.tables.iter().map(|table| snapshot.row_groups(table).map(|groups| groups.digest));
-        let has_part = part.is_none_or(|part| part.row_groups.is_some() && digests.eq([part.row_groups]));
-        if has_part && source.is_current(&snapshot, &planned.tables).await? {
-            return Ok((snapshot, planned));
-        }
-        if last && !has_part {
-            let message = "the files of a table are not those that were divided into parts";
-            return Err(MeshError::new(ErrorCode::TablesChanged, message));
-        }
-        if !last {
-            snapshot = source.fresh_snapshot().await?;
-        }
-    }
-    Err(changed())
-}
-
 /// Rows per batch inside the plan: fewer if the tables have wide rows, or if there is little memory.
-fn batch_rows(plan: &LogicalPlan, snapshot: &Snapshot, memory: &QueryMemory) -> datafusion::error::Result<usize> {
+fn batch_rows(plan: &LogicalPlan, tables: &TableSession, memory: &QueryMemory) -> datafusion::error::Result<usize> {
     let mut row_bytes = 0_u64;
     plan.apply_with_subqueries(|node| {
         if let LogicalPlan::TableScan(scan) = node {
             let columns = scan.projected_schema.fields().iter().map(|field| field.name().as_str());
-            row_bytes = row_bytes.saturating_add(snapshot.row_bytes(scan.table_name.table(), columns));
+            row_bytes = row_bytes.saturating_add(
+                tables.find_table(&scan.table_name).map_or(0, |table| table.estimate_row_bytes(columns)),
+            );
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    let partitions = snapshot.session.config().target_partitions().max(1);
+    let partitions = tables.state.config().target_partitions().max(1);
     let part = memory.operators_limit().map_or(BATCH_BYTES_MAX, |bytes| bytes / (BATCHES_ALIVE * partitions));
     let rows = part.min(BATCH_BYTES_MAX) as u64 / row_bytes.max(1);
     Ok(usize::try_from(rows).unwrap_or(usize::MAX).max(1))
-}
-
-/// Whether a plan returns the rows of one table as they come.
-fn keeps_order(plan: &LogicalPlan) -> datafusion::error::Result<bool> {
-    let mut keeps = true;
-    plan.apply_with_subqueries(|node| {
-        keeps &= !matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Join(_));
-        Ok(if keeps { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
-    })?;
-    Ok(keeps)
-}
-
-fn only_reads(plan: &LogicalPlan) -> Result<()> {
-    let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
-    let reported = matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::DescribeTable(_));
-    if reported || read_only.verify_plan(plan).is_err() {
-        return Err(MeshError::new(ErrorCode::ReadOnly, "a sub-query must be one `SELECT`"));
-    }
-    Ok(())
-}
-
-/// The tables that a plan reads, including those in its subqueries.
-fn tables(plan: &LogicalPlan, snapshot: &Snapshot) -> Result<BTreeSet<String>> {
-    let mut tables = BTreeSet::new();
-    plan.apply_with_subqueries(|node| {
-        if let LogicalPlan::TableScan(scan) = node {
-            tables.insert(scan.table_name.table().to_owned());
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })
-    .map_err(fault)?;
-    match tables.iter().find(|name| !snapshot.has(name)) {
-        Some(unknown) => Err(refused(format!("table `{unknown}` is not known"))),
-        None => Ok(tables),
-    }
 }
 
 /// Reads one partition. `is_uneven` if the sizes of its batches may differ from run to run.
@@ -295,8 +232,8 @@ fn is_exact(from: &DataType, to: &DataType) -> bool {
 /// Merges the partitions into the result.
 struct Reader {
     source: Arc<Source>,
-    snapshot: Arc<Snapshot>,
-    planned: Arc<Planned>,
+    last_read: Arc<LastRead>,
+    is_pinned: bool,
     schema: SchemaRef,
     casts: Vec<bool>,
     batch_rows: usize,
@@ -341,7 +278,7 @@ impl Reader {
                 Some(batch) => {
                     let batch = match batch {
                         Ok(batch) => batch,
-                        Err(error) => return Err(self.cause(error).await),
+                        Err(error) => return Err(self.explain(error)),
                     };
                     self.turn += 1;
                     if batch.num_rows() > 0 {
@@ -354,16 +291,16 @@ impl Reader {
         Ok(None)
     }
 
-    /// The actual cause of an error: files that change while they are read look damaged.
-    async fn cause(&self, error: MeshError) -> MeshError {
-        if matches!(error.code, ErrorCode::Cancelled | ErrorCode::Deadline) {
+    fn explain(&self, error: MeshError) -> MeshError {
+        if error.message == DAMAGED_PAGE {
+            return refused(format!("{DAMAGED_PAGE}: `{}`", self.last_read.list_names().join("` or `")));
+        }
+        if error.code != ErrorCode::SnapshotLost {
             return error;
         }
-        match self.source.is_current(&self.snapshot, &self.planned.tables).await {
-            Ok(true) => error,
-            Ok(false) => changed(),
-            Err(gone) => gone,
-        }
+        self.source.forget_lake_versions();
+        // Without a version to keep to, another attempt reads the files as they are then.
+        if self.is_pinned { error } else { MeshError { code: ErrorCode::SourceUnreachable, ..error } }
     }
 
     fn delivered(&self, batch: RecordBatch) -> Result<RecordBatch> {
@@ -382,17 +319,14 @@ impl Reader {
             .map_err(|error| MeshError::internal(format!("cannot build a batch of a sub-query over files: {error}")))
     }
 
-    /// Called after the last row. The result is valid only if every task ended well and the files have not changed.
+    /// Called after the last row. The result is valid only if every task ended well.
     async fn end(&mut self) -> Result<Option<RecordBatch>> {
         while let Some(ended) = self.tasks.join_next().await {
             if !ended.map_err(|_| MeshError::internal("a task reading files failed unexpectedly"))? {
                 return Err(self.stop.requested().await);
             }
         }
-        match self.source.is_current(&self.snapshot, &self.planned.tables).await? {
-            true => Ok(None),
-            false => Err(changed()),
-        }
+        Ok(None)
     }
 }
 
@@ -403,10 +337,6 @@ fn exactly(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
             format!("column `{}` holds a value that does not fit its type `{}`", field.name(), field.data_type());
         MeshError::new(ErrorCode::ValueOutOfRange, message)
     })
-}
-
-fn changed() -> MeshError {
-    MeshError::new(ErrorCode::SourceUnreachable, "files changed while they were being read")
 }
 
 /// Counts a running task of a source until dropped.

@@ -50,6 +50,8 @@ fn configure_node(variables: impl Iterator<Item = (String, String)>) -> greylag_
     let limits = variables.filter(|(name, _)| name.starts_with("GREYLAG_LIMITS__"));
     let mut config = NodeConfig { name: "local".into(), ..greylag_config::load(None, limits, &[])?.config };
     config.listen.set_port(0);
+    // Whoever names the sources also runs the node.
+    config.sources = greylag_config::Sources { allow_http: true, allow_instance_credentials: true };
     config.audit.mode = AuditMode::Off;
     config.timing.statement_timeout_ms = STATEMENT_MS_MAX;
     config.timing.result_idle_ms = STATEMENT_MS_MAX;

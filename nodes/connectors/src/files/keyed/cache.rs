@@ -1,7 +1,7 @@
 //! The packed columns of one table in the node's cache.
 //!
-//! INVARIANT: they belong to the files as one snapshot has seen them. A table whose files have changed is a new table
-//! with an empty cache, and a sub-query fails if its files change while it runs.
+//! INVARIANT: they belong to the files of one version of the table. A table whose files have changed is a new table
+//! with an empty cache, and nothing of a changed file is read.
 
 use std::sync::{
     Arc,
@@ -26,7 +26,7 @@ pub(super) type RowGroup = (FileNumber, usize);
 pub(super) type Blocks = Arc<Vec<Block>>;
 
 #[derive(Debug)]
-pub(in crate::files) struct TableCache {
+pub(crate) struct TableCache {
     table: u64,
     memory: NodeMemory,
 }

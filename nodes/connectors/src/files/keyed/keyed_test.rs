@@ -103,7 +103,7 @@ async fn the_cache_returns_the_rows_of_the_file_in_the_same_order() {
         assert!(first.num_rows() > 0 && sorted(&first) == with_keys(&table, column, &keys), "{column}");
         for _ in 0..2 {
             assert!(read(&connector, &condition, None).await.unwrap() == first, "{column}");
-            assert!(connector.source.memory.cache_used() > 20 * ROWS as usize, "{column} is not cached");
+            assert!(connector.source.context.memory.cache_used() > 20 * ROWS as usize, "{column} is not cached");
         }
     }
 }

@@ -12,7 +12,7 @@ use datafusion::{
     datasource::{
         listing::PartitionedFile,
         physical_plan::{
-            FileScanConfigBuilder, ParquetFileReaderFactory,
+            ParquetFileReaderFactory,
             parquet::{ParquetAccessPlan, RowGroupAccess, RowGroupAccessPlanFilter},
         },
         source::DataSource,
@@ -21,7 +21,6 @@ use datafusion::{
     execution::{
         TaskContext,
         memory_pool::{MemoryConsumer, MemoryReservation},
-        object_store::ObjectStoreUrl,
     },
     logical_expr::Expr,
     physical_expr::{PhysicalExpr, conjunction, create_physical_expr},
@@ -32,14 +31,14 @@ use futures::{
     stream::{self, BoxStream},
 };
 use greylag_engine::{SearchedKeys, thresholds::CACHED_PAGES_PART_MIN};
-use parquet::{arrow::arrow_reader::statistics::StatisticsConverter, file::metadata::ParquetMetaData};
+use parquet::{arrow::arrow_reader::statistics::StatisticsConverter, basic::Type, file::metadata::ParquetMetaData};
 
 use super::{
     cache::{Blocks, FileNumber, TableCache},
     packed::{Block, can_pack},
     pruning::prune,
 };
-use crate::files::{parquet_reader::ChargedReaders, provider::ParquetTable};
+use crate::files::parquet_files::{ChargedReaders, ParquetTable};
 
 /// Rows of each block but the last of a row group. Smaller row groups are not cached.
 const BLOCK_ROWS: usize = 8192;
@@ -85,7 +84,7 @@ impl KeyedScan {
         // Conditions with sub-queries cannot be converted here, and are left to the filter above.
         let physical = |condition| create_physical_expr(condition, &all, state.execution_props(), &Default::default());
         let condition = conjunction(conditions.iter().filter_map(|condition| physical(condition).ok()));
-        let rows: usize = table.files.iter().filter_map(|(_, known)| known.num_rows.get_value()).sum();
+        let rows = table.statistics.num_rows.get_value().copied().unwrap_or(usize::MAX);
         let is_packed = schema.fields().iter().all(|field| can_pack(field.data_type()));
         let cache =
             (is_packed && table.cache.has_room(rows.saturating_mul(columns.len()))).then(|| table.cache.clone());
@@ -115,6 +114,10 @@ impl KeyedScan {
             else {
                 continue;
             };
+            // The values of a narrower type would be compared with bounds of another type.
+            if leaves.column(leaf).physical_type() == Type::INT32 && field.data_type().primitive_width() == Some(8) {
+                continue;
+            }
             let column = StatisticsConverter::from_column_index(leaf, field, leaves)?;
             prune(&mut access, &footer, &column, keys, reader.as_mut()).await?;
         }
@@ -242,11 +245,8 @@ impl OpenFile {
         batch_rows: usize,
     ) -> Result<Batches> {
         let readers = ChargedReaders { footer: Some(self.footer.clone()), ..self.scan.readers.clone() };
-        let mut source = readers.source(&self.scan.table, true);
-        if let Some(condition) = condition {
-            source = source.with_predicate(condition);
-        }
-        let config = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), Arc::new(source))
+        let config = readers
+            .configure_scan(&self.scan.table, true, condition)
             .with_file(self.file.clone().with_extension(access))
             .with_projection_indices(Some(columns))?
             .with_batch_size(Some(batch_rows))

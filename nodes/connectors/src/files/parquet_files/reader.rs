@@ -1,67 +1,94 @@
 //! Reads Parquet files for DataFusion, and charges their memory to the sub-query: the columns of a row group are read
-//! whole, and held until its last row is decoded. Footers are returned without [`statistics`] that hide rows.
+//! whole, and held until its last row is decoded.
 //!
 //! INVARIANT: nothing is read before its memory has been charged (GL5004).
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use datafusion::{
+    common::internal_datafusion_err,
     datasource::{
         file_format::parquet::ParquetFormat,
         listing::PartitionedFile,
-        physical_plan::{
-            ParquetFileReaderFactory, ParquetSource,
-            parquet::{CachedParquetFileReaderFactory, CachedParquetMetaData},
-        },
+        physical_plan::{FileScanConfigBuilder, ParquetFileReaderFactory, ParquetSource},
         table_schema::TableSchema,
     },
     error::Result,
     execution::{
-        cache::cache_manager::{CachedFileMetadataEntry, FileMetadataCache},
         memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation},
+        object_store::ObjectStoreUrl,
     },
+    physical_expr::PhysicalExpr,
     physical_plan::metrics::ExecutionPlanMetricsSet,
 };
 use futures::{FutureExt, future::BoxFuture};
-use object_store::ObjectMeta;
+use parking_lot::Mutex;
 use parquet::{
     arrow::{arrow_reader::ArrowReaderOptions, async_reader::AsyncFileReader},
     errors::ParquetError,
     file::metadata::ParquetMetaData,
 };
 
-use super::statistics;
+use super::adapter::ConformingFactory;
+use crate::files::{
+    Context,
+    fault::external,
+    keyed::FileNumber,
+    store::{FileFacts, OpenFile},
+};
 
 /// Unit of `INT96` timestamps, as in [`describe`](super::describe). Nanoseconds, DataFusion's default, overflow before
 /// 1677 and after 2262.
 const INT96_UNIT: &str = "us";
 
+/// The file that each thread of a sub-query has last read from, for the message about a damaged page.
+#[derive(Debug, Default)]
+pub(crate) struct LastRead(Mutex<BTreeMap<usize, Arc<FileFacts>>>);
+
+impl LastRead {
+    pub(crate) fn list_names(&self) -> Vec<String> {
+        let names: std::collections::BTreeSet<_> = self.0.lock().values().map(|file| file.name.clone()).collect();
+        names.into_iter().collect()
+    }
+}
+
 /// Creates a reader for each file of a scan.
 #[derive(Debug, Clone)]
-pub(super) struct ChargedReaders {
-    pub(super) files: Arc<CachedParquetFileReaderFactory>,
-    /// The footer cache of `files`. It belongs to the snapshot: a longer-lived cache would confuse a file with another
-    /// of the same size and time.
-    pub(super) footers: Arc<FileMetadataCache>,
-    pub(super) memory: Arc<dyn MemoryPool>,
+pub(crate) struct ChargedReaders {
+    pub context: Arc<Context>,
+    /// By [`FileNumber`].
+    pub files: Arc<[Arc<FileFacts>]>,
+    pub memory: Arc<dyn MemoryPool>,
     /// Bytes that decoding takes in addition to those read.
-    pub(super) decoding: usize,
-    /// Set if only one file is read, and its footer has been read already. It may be too large for `footers`.
-    pub(super) footer: Option<Arc<ParquetMetaData>>,
+    pub decoding: usize,
+    /// Set if only one file is read, and its footer has been read already. It may be too large to be cached.
+    pub footer: Option<Arc<ParquetMetaData>>,
+    pub last_read: Arc<LastRead>,
 }
 
 impl ChargedReaders {
     /// DataFusion's scan with these readers. With `filters_first`, other columns are read only for rows that match.
-    pub(super) fn source(self, schema: &SchemaRef, filters_first: bool) -> ParquetSource {
+    pub(crate) fn configure_scan(
+        self,
+        schema: &SchemaRef,
+        filters_first: bool,
+        condition: Option<Arc<dyn PhysicalExpr>>,
+    ) -> FileScanConfigBuilder {
         let mut options = ParquetFormat::default().with_force_view_types(false).options().clone();
         options.global.coerce_int96 = Some(INT96_UNIT.to_owned());
         options.global.pushdown_filters = filters_first;
         options.global.reorder_filters = true;
-        ParquetSource::new(TableSchema::from(schema.clone()))
+        let mut source = ParquetSource::new(TableSchema::from(schema.clone()))
             .with_table_parquet_options(options)
-            .with_parquet_file_reader_factory(Arc::new(self))
+            .with_parquet_file_reader_factory(Arc::new(self));
+        if let Some(condition) = condition {
+            source = source.with_predicate(condition);
+        }
+        // DataFusion wants a store, although these readers use none of its own.
+        FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), Arc::new(source))
+            .with_expr_adapter(Some(Arc::new(ConformingFactory)))
     }
 }
 
@@ -70,50 +97,49 @@ impl ParquetFileReaderFactory for ChargedReaders {
         &self,
         partition: usize,
         file: PartitionedFile,
-        metadata_size_hint: Option<usize>,
-        metrics: &ExecutionPlanMetricsSet,
+        _: Option<usize>,
+        _: &ExecutionPlanMetricsSet,
     ) -> Result<Box<dyn AsyncFileReader + Send>> {
         let decoding = MemoryConsumer::new("decoding of Parquet").register(&self.memory);
         decoding.try_grow(self.decoding)?;
-        let facts = file.object_meta.clone();
-        let file = self.files.create_reader(partition, file, metadata_size_hint, metrics)?;
-        let (footers, memory) = (self.footers.clone(), self.memory.clone());
-        Ok(Box::new(ChargedReader { file, facts, footer: self.footer.clone(), footers, memory, _decoding: decoding }))
+        let facts = file.extensions.get::<FileNumber>().and_then(|number| self.files.get(number.0));
+        let facts = facts.ok_or_else(|| internal_datafusion_err!("a file has no number"))?;
+        let file = self.context.store.open(facts).map_err(external)?;
+        Ok(Box::new(ChargedReader { file, partition, shared: self.clone(), _decoding: decoding }))
     }
 }
 
 struct ChargedReader {
-    file: Box<dyn AsyncFileReader + Send>,
-    facts: ObjectMeta,
-    footer: Option<Arc<ParquetMetaData>>,
-    footers: Arc<FileMetadataCache>,
-    memory: Arc<dyn MemoryPool>,
+    file: OpenFile,
+    partition: usize,
+    shared: ChargedReaders,
     _decoding: MemoryReservation,
+}
+
+fn wrap(error: impl std::error::Error + Send + Sync + 'static) -> ParquetError {
+    ParquetError::External(Box::new(error))
 }
 
 impl ChargedReader {
     fn charge(&self, ranges: &[Range<u64>]) -> parquet::errors::Result<Arc<MemoryReservation>> {
         let bytes = ranges.iter().map(|range| range.end.saturating_sub(range.start)).fold(0, u64::saturating_add);
-        let reservation = MemoryConsumer::new("row group of a Parquet file").register(&self.memory);
+        let reservation = MemoryConsumer::new("row group of a Parquet file").register(&self.shared.memory);
         let charged = reservation.try_grow(usize::try_from(bytes).unwrap_or(usize::MAX));
-        charged.map_err(|error| ParquetError::External(Box::new(error)))?;
+        charged.map_err(wrap)?;
         Ok(Arc::new(reservation))
     }
 }
 
 impl AsyncFileReader for ChargedReader {
     fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, parquet::errors::Result<Bytes>> {
-        async move {
-            let charged = self.charge(std::slice::from_ref(&range))?;
-            Ok(held(self.file.get_bytes(range).await?, &charged))
-        }
-        .boxed()
+        async move { Ok(self.get_byte_ranges(Vec::from([range])).await?.pop().unwrap_or_default()) }.boxed()
     }
 
     fn get_byte_ranges(&mut self, ranges: Vec<Range<u64>>) -> BoxFuture<'_, parquet::errors::Result<Vec<Bytes>>> {
         async move {
             let charged = self.charge(&ranges)?;
-            let read = self.file.get_byte_ranges(ranges).await?;
+            let read = self.file.read_ranges(ranges).await.map_err(wrap)?;
+            self.shared.last_read.0.lock().insert(self.partition, self.file.facts.clone());
             Ok(read.into_iter().map(|bytes| held(bytes, &charged)).collect())
         }
         .boxed()
@@ -121,19 +147,13 @@ impl AsyncFileReader for ChargedReader {
 
     fn get_metadata<'a>(
         &'a mut self,
-        options: Option<&'a ArrowReaderOptions>,
+        _: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, parquet::errors::Result<Arc<ParquetMetaData>>> {
         async move {
-            if let Some(footer) = &self.footer {
-                return Ok(footer.clone());
+            match &self.shared.footer {
+                Some(footer) => Ok(footer.clone()),
+                None => self.shared.context.footers.fetch(&self.file).await.map_err(wrap),
             }
-            let footer = self.file.get_metadata(options).await?;
-            let trusted = statistics::without_misleading(footer.clone())?;
-            if !Arc::ptr_eq(&footer, &trusted) {
-                let kept = Arc::new(CachedParquetMetaData::new(trusted.clone()));
-                self.footers.put(&self.facts.location, CachedFileMetadataEntry::new(self.facts.clone(), kept));
-            }
-            Ok(trusted)
         }
         .boxed()
     }

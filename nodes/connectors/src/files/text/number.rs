@@ -1,6 +1,6 @@
 //! Numbers in text files, and the type for a column of them: the narrowest that preserves every digit.
 //!
-//! A text that would change when converted to a number and back (`007`, `+49`, ` 1`, `12e4`) is not a number here: it
+//! A text that would change when converted to a number and back (`007`, `+49`, `12e4`) is not a number here: it
 //! may be a telephone number, a postcode or a part number.
 //!
 //! | numbers | type |
@@ -95,6 +95,14 @@ impl Numbers {
             Number::Word => self.needs_double = true,
         }
         true
+    }
+
+    /// Whether the text is a short number that needs no wider type.
+    pub(super) fn has_room_for(&self, text: &[u8]) -> bool {
+        let Some(Number::Plain(_, fraction)) = Number::read(text) else { return false };
+        self.has_digits
+            && text.len() <= usize::from(DOUBLE_DIGITS)
+            && fraction.is_none_or(|digits| self.has_point && digits.len() <= self.fraction)
     }
 
     fn add_plain(&mut self, text: &[u8], number: Number<'_>) -> bool {

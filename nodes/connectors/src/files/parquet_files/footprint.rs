@@ -10,13 +10,13 @@ const DECODING_BYTES_MAX: u64 = 2 << 20;
 
 /// Memory for a set of columns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Bytes {
+pub(crate) struct Bytes {
     /// Size in the file, in the largest row group.
-    pub(super) stored: u64,
+    pub(crate) stored: u64,
     /// Extra memory during decoding, besides the bytes read and the decoded rows.
-    pub(super) decoding: u64,
+    pub(crate) decoding: u64,
     /// Size of one decoded row, in the row group with the widest rows.
-    pub(super) row: u64,
+    pub(crate) row: u64,
 }
 
 impl Add for Bytes {
@@ -33,10 +33,10 @@ impl Add for Bytes {
 
 /// Memory for the files of one table, by column.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Footprint(BTreeMap<String, Bytes>);
+pub(crate) struct Footprint(BTreeMap<String, Bytes>);
 
 impl Footprint {
-    pub(super) fn add(&mut self, file: &ParquetMetaData) {
+    pub(crate) fn add(&mut self, file: &ParquetMetaData) {
         for group in file.row_groups() {
             let rows = u64::try_from(group.num_rows()).unwrap_or(0).max(1);
             let mut columns: BTreeMap<&str, Bytes> = BTreeMap::new();
@@ -54,17 +54,19 @@ impl Footprint {
                 let column = columns.entry(name).or_default();
                 *column = *column + bytes;
             }
-            for (name, bytes) in columns {
-                let known = self.0.entry(name.to_owned()).or_default();
-                known.stored = known.stored.max(bytes.stored);
-                known.decoding = known.decoding.max(bytes.decoding);
-                known.row = known.row.max(bytes.row);
-            }
+            columns.into_iter().for_each(|(name, bytes)| self.widen(name, bytes));
         }
     }
 
+    pub(crate) fn widen(&mut self, column: &str, bytes: Bytes) {
+        let known = self.0.entry(column.to_owned()).or_default();
+        known.stored = known.stored.max(bytes.stored);
+        known.decoding = known.decoding.max(bytes.decoding);
+        known.row = known.row.max(bytes.row);
+    }
+
     /// Total for these columns.
-    pub(super) fn of<'a>(&self, columns: impl Iterator<Item = &'a str>) -> Bytes {
+    pub(crate) fn of<'a>(&self, columns: impl Iterator<Item = &'a str>) -> Bytes {
         columns.filter_map(|name| self.0.get(name)).fold(Bytes::default(), |sum, bytes| sum + *bytes)
     }
 }

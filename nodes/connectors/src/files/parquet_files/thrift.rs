@@ -1,0 +1,105 @@
+//! Takes fields out of a footer, which is in Thrift's compact protocol.
+//!
+//! Some writers, such as Dremio 3, have fields of their own in a column's metadata, with numbers that the format has
+//! since given to others. Arrow's reader does not check the type of a field, and loses its place.
+
+/// The numbers of the fields that lead to a column's metadata: row groups, columns, metadata.
+const COLUMN_PATH: [i64; 3] = [4, 1, 3];
+/// Later fields of a column are hints, such as Bloom filters.
+const COLUMN_FIELD_MAX: i64 = 13;
+const DEPTH_MAX: usize = 32;
+
+/// `None` if the footer is malformed.
+pub(super) fn drop_column_hints(footer: &[u8]) -> Option<Vec<u8>> {
+    let mut copier = Copier { rest: footer, output: Vec::with_capacity(footer.len()) };
+    copier.copy_struct(Some(&COLUMN_PATH), 0)?;
+    Some(copier.output)
+}
+
+struct Copier<'a> {
+    rest: &'a [u8],
+    output: Vec<u8>,
+}
+
+impl<'a> Copier<'a> {
+    fn copy_bytes(&mut self, count: u64) -> Option<&'a [u8]> {
+        let (bytes, rest) = self.rest.split_at_checked(count.try_into().ok()?)?;
+        self.rest = rest;
+        self.output.extend(bytes);
+        Some(bytes)
+    }
+
+    fn copy_varint(&mut self) -> Option<u64> {
+        let length = self.rest.iter().take(10).position(|byte| *byte < 0x80)? + 1;
+        Some(self.copy_bytes(length as u64)?.iter().rfold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
+    }
+
+    /// `path` is what remains of [`COLUMN_PATH`], if the struct lies on it.
+    fn copy_struct(&mut self, path: Option<&[i64]>, depth: usize) -> Option<()> {
+        let mut field = 0_i64;
+        loop {
+            let (start, header) = (self.output.len(), self.copy_bytes(1)?[0]);
+            field = match header >> 4 {
+                _ if header == 0 => return Some(()),
+                0 => (self.copy_varint()? >> 1) as i64,
+                step => field.saturating_add(step.into()),
+            };
+            // The header of a boolean is its value.
+            if !matches!(header & 0x0f, 1 | 2) {
+                self.copy_value(header & 0x0f, path.and_then(|path| path.strip_prefix(&[field])), depth + 1)?;
+            }
+            if path == Some(&[]) && field > COLUMN_FIELD_MAX {
+                self.output.truncate(start);
+            }
+        }
+    }
+
+    fn copy_value(&mut self, kind: u8, path: Option<&[i64]>, depth: usize) -> Option<()> {
+        match kind {
+            _ if depth > DEPTH_MAX => None,
+            1..=3 => self.copy_bytes(1).map(drop),
+            4..=6 => self.copy_varint().map(drop),
+            7 => self.copy_bytes(8).map(drop),
+            8 => self.copy_varint().and_then(|length| self.copy_bytes(length)).map(drop),
+            9 | 10 => {
+                let header = self.copy_bytes(1)?[0];
+                let count = if header >> 4 == 15 { self.copy_varint()? } else { (header >> 4).into() };
+                (0..count).try_for_each(|_| self.copy_value(header & 0x0f, path, depth + 1))
+            }
+            12 => self.copy_struct(path, depth),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{Rng, SeedableRng, rngs::StdRng};
+
+    use super::*;
+
+    /// A footer with one column, whose metadata has the field 13 and then these bytes.
+    fn make_footer(later: &[u8]) -> Vec<u8> {
+        [&[0x49, 0x1c, 0x19, 0x1c, 0x3c, 0xd5, 0x02], later, &[0, 0, 0, 0x28, 0x01, b'x', 0]].concat()
+    }
+
+    #[test]
+    fn only_the_later_fields_of_a_column_are_dropped() {
+        let list_of_structs = [0x29, 0x1c, 0x16, 0x2c, 0];
+        assert_eq!(drop_column_hints(&make_footer(&list_of_structs)), Some(make_footer(&[])));
+        let elsewhere = [0xf5, 0x02, 0];
+        assert_eq!(drop_column_hints(&elsewhere).as_deref(), Some(&elsewhere[..]));
+    }
+
+    #[test]
+    fn damaged_footers_end_the_copy() {
+        let mut random = StdRng::seed_from_u64(26);
+        for _ in 0..20_000 {
+            let mut footer = make_footer(&random.random::<[u8; 6]>());
+            let at = random.random_range(0..footer.len());
+            footer[at] = random.random();
+            assert!(drop_column_hints(&footer).is_none_or(|copy| copy.len() <= footer.len()));
+        }
+        assert_eq!(drop_column_hints(&[0x1c; 10_000]), None);
+    }
+}

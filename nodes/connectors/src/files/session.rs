@@ -1,0 +1,186 @@
+//! Plans sub-queries, in a DataFusion session that has exactly the versions of the tables that they read. Sessions and
+//! their plans are kept while these versions are asked for.
+
+use std::{collections::BTreeMap, num::NonZeroUsize, sync::Arc};
+
+use datafusion::{
+    catalog::MemorySchemaProvider,
+    common::{TableReference, tree_node::TreeNodeRecursion},
+    execution::{SessionState, context::SQLOptions},
+    logical_expr::LogicalPlan,
+};
+use greylag_actors::ports::edge::Basis;
+use greylag_engine::session::files::{FilesConfig, for_files};
+use greylag_protocol::{ErrorCode, MeshError, Result, versions::parse_snapshot};
+use lru::LruCache;
+use parking_lot::Mutex;
+
+use super::{
+    fault::{fault, refused},
+    layout::{SCHEMA, TableKey},
+    source::Source,
+    table::Table,
+};
+
+/// Memory limit of a session itself. Each sub-query has its own limit.
+const MEMORY_BYTES_MAX: usize = 64 << 20;
+/// Maximum partitions of a plan. Other threads are left to other sub-queries.
+const PARTITIONS_MAX: usize = 8;
+/// Rows of a batch if a sub-query does not set it.
+const BATCH_ROWS: usize = 8192;
+const SESSIONS_MAX: NonZeroUsize = NonZeroUsize::new(32).unwrap();
+/// Plans that a session keeps for the next sub-queries with the same text.
+const PLANS_MAX: NonZeroUsize = NonZeroUsize::new(128).unwrap();
+/// Longest text whose plan is kept. Longer ones contain values that hardly come again.
+const PLANNED_BYTES_MAX: usize = 16 << 10;
+
+type Tables = BTreeMap<TableKey, Arc<Table>>;
+
+/// By the names of their tables: a newer version replaces the session of the older one.
+pub(super) struct Sessions(Mutex<LruCache<Vec<TableKey>, Arc<TableSession>>>);
+
+impl Default for Sessions {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(SESSIONS_MAX)))
+    }
+}
+
+impl Sessions {
+    fn find_or_create(&self, tables: Tables) -> Result<Arc<TableSession>> {
+        let names: Vec<TableKey> = tables.keys().cloned().collect();
+        let is_current =
+            |known: &Arc<TableSession>| known.tables.values().zip(tables.values()).all(|(a, b)| a.id == b.id);
+        if let Some(known) = self.0.lock().get(&names).cloned().filter(is_current) {
+            return Ok(known);
+        }
+        let session = Arc::new(TableSession::new(tables)?);
+        let replaced = self.0.lock().push(names, session.clone());
+        drop(replaced);
+        Ok(session)
+    }
+}
+
+pub(super) struct TableSession {
+    tables: Tables,
+    pub state: Arc<SessionState>,
+    plans: Mutex<LruCache<String, Arc<Planned>>>,
+}
+
+/// The optimised plan of a sub-query.
+pub(super) struct Planned {
+    pub plan: LogicalPlan,
+    /// Whether each run has to return its rows in the same order.
+    pub keeps_order: bool,
+}
+
+fn name_table(reference: &TableReference) -> TableKey {
+    (reference.schema().unwrap_or(SCHEMA).to_owned(), reference.table().to_owned())
+}
+
+impl TableSession {
+    fn new(tables: Tables) -> Result<Self> {
+        let session = for_files(&FilesConfig {
+            target_partitions: std::thread::available_parallelism().map_or(1, usize::from).min(PARTITIONS_MAX),
+            batch_rows: BATCH_ROWS,
+            memory_bytes_max: MEMORY_BYTES_MAX,
+        })?;
+        let name = session.state_ref().read().config_options().catalog.default_catalog.clone();
+        let catalog = session.catalog(&name).ok_or_else(|| MeshError::internal("a session without a catalog"))?;
+        for ((schema, name), table) in &tables {
+            let provider = catalog.schema(schema).unwrap_or_else(|| Arc::new(MemorySchemaProvider::new()));
+            provider.register_table(name.clone(), table.provider.clone()).map_err(fault)?;
+            catalog.register_schema(schema, provider).map_err(fault)?;
+        }
+        Ok(Self { tables, state: Arc::new(session.state()), plans: Mutex::new(LruCache::new(PLANS_MAX)) })
+    }
+
+    pub(super) fn find_table(&self, reference: &TableReference) -> Option<&Arc<Table>> {
+        self.tables.get(&name_table(reference))
+    }
+
+    async fn plan(&self, sql: &str) -> Result<Arc<Planned>> {
+        if let Some(planned) = self.plans.lock().get(sql) {
+            return Ok(planned.clone());
+        }
+        let plan = self.state.create_logical_plan(sql).await.map_err(fault)?;
+        self.check_reads(&plan)?;
+        let plan = self.state.optimize(&plan).map_err(fault)?;
+        let planned = Arc::new(Planned { keeps_order: keeps_order(&plan).map_err(fault)?, plan });
+        if sql.len() <= PLANNED_BYTES_MAX {
+            let replaced = self.plans.lock().push(sql.to_owned(), planned.clone());
+            drop(replaced);
+        }
+        Ok(planned)
+    }
+
+    /// Refuses all but a query over the session's tables.
+    fn check_reads(&self, plan: &LogicalPlan) -> Result<()> {
+        let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
+        let reported =
+            matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::DescribeTable(_));
+        if reported || read_only.verify_plan(plan).is_err() {
+            return Err(MeshError::new(ErrorCode::ReadOnly, "a sub-query must be one `SELECT`"));
+        }
+        let mut unknown = None;
+        plan.apply_with_subqueries(|node| {
+            if let LogicalPlan::TableScan(scan) = node
+                && self.find_table(&scan.table_name).is_none()
+            {
+                unknown = Some(refused(format!("table `{}` is not known", scan.table_name.table())));
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })
+        .map_err(fault)?;
+        unknown.map_or(Ok(()), Err)
+    }
+}
+
+/// The plan over the versions that the sub-query's snapshot names, or else over the latest.
+pub(super) async fn plan_subquery(
+    source: &Source,
+    sql: &str,
+    basis: &Basis,
+) -> Result<(Arc<TableSession>, Arc<Planned>)> {
+    let mut tables = Tables::new();
+    match &basis.snapshot {
+        Some(snapshot) => {
+            for [schema, name, version] in parse_snapshot(snapshot)? {
+                let key = (schema, name);
+                tables.insert(key.clone(), source.find_version(&key, Some(version)).await?.table);
+            }
+        }
+        None => tables = find_latest(source, sql, basis).await?,
+    }
+    let session = source.sessions.find_or_create(tables)?;
+    Ok((session.clone(), session.plan(sql).await?))
+}
+
+/// For coordinators that have pinned nothing. GL3015 if the tables are not those that the plan was made for.
+async fn find_latest(source: &Source, sql: &str, basis: &Basis) -> Result<Tables> {
+    let (parser, mut tables) = (&source.sessions.find_or_create(Tables::new())?.state, Tables::new());
+    let statement = parser.sql_to_statement(sql, &parser.config_options().sql_parser.dialect).map_err(fault)?;
+    for key in parser.resolve_table_references(&statement).map_err(fault)?.iter().map(name_table) {
+        match source.find_version(&key, None).await {
+            Ok(version) => drop(tables.insert(key, version.table)),
+            // Planning says so.
+            Err(error) if error.code == ErrorCode::UnknownTable => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let digests = tables.values().map(|table| table.row_groups.map(|groups| groups.digest));
+    let has_part = basis.part.is_none_or(|part| part.row_groups.is_some() && digests.eq([part.row_groups]));
+    if has_part && basis.definitions.iter().all(|known| tables.values().any(|table| table.definition == *known)) {
+        return Ok(tables);
+    }
+    Err(MeshError::new(ErrorCode::TablesChanged, "the files of a table are not those that the plan was made for"))
+}
+
+/// Whether a plan returns the rows of one table as they come.
+fn keeps_order(plan: &LogicalPlan) -> datafusion::error::Result<bool> {
+    let mut keeps = true;
+    plan.apply_with_subqueries(|node| {
+        keeps &= !matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Join(_));
+        Ok(if keeps { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
+    })?;
+    Ok(keeps)
+}
