@@ -69,6 +69,11 @@ DIALECTS = [
     Case("title_row", {".csv": b"Sales 2024,,\r\n" + CSV}, NAMED),
     Case("title_and_empty_row", {".csv": b"Sales 2024\r\n\r\n" + CSV}, NAMED),
     Case("trailing_empty_rows", {".csv": CSV + b"\r\n\r\n"}),
+    Case("line_of_blanks", {".csv": CSV + b"  \r\n"}),
+    Case("rows_of_delimiters", {".csv": CSV.replace(b"\r\n3", b"\r\n,,\r\n3") + b",,\r\n"}),
+    Case("null_row", {".csv": CSV + b",,\r\n"}, rows=[*SALES_ROWS, (None,) * 3], options={"empty_rows": "keep"}),
+    Case("null_row_of_two", {".csv": b"id,note\n1,a\n,\n"}, rows=[(1, "a"), (None, None)]),
+    Case("banner_row", {".csv": b"Order,,Money,\nid,region,amount,tax\n1,north,10,2\n"}, NAMED, SALES_ROWS[:1]),
     Case("trailing_empty_columns", {".csv": b"id,amount,,\n1,10,,\n"}, "SELECT id, amount FROM {t}", [(1, 10)]),
     Case(
         "quote_at_start",

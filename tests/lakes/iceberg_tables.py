@@ -1,7 +1,7 @@
 """Iceberg tables with histories, written by `pyiceberg` and polars.
 
-`pyiceberg` deletes by rewriting files, so position deletes are committed with its manifest writer. The expected rows
-are always those that it reads.
+`pyiceberg` deletes by rewriting files, so files of deletes are committed with its manifest writer. The expected rows
+are those that it reads, unless it cannot.
 """
 
 import uuid
@@ -13,6 +13,8 @@ import polars
 import pyarrow
 from pyiceberg import transforms
 from pyiceberg.catalog import Catalog
+from pyiceberg.catalog.memory import InMemoryCatalog
+from pyiceberg.io.pyarrow import schema_to_pyarrow
 from pyiceberg.manifest import DataFile, DataFileContent, FileFormat, ManifestContent, ManifestWriter, ManifestWriterV2
 from pyiceberg.partitioning import PartitionSpec
 from pyiceberg.table import Table
@@ -21,6 +23,7 @@ from pyiceberg.table.update.snapshot import _FastAppendFiles
 from pyiceberg.typedef import Record
 from pyiceberg.types import LongType, StringType
 
+from places import Place
 from samples import NESTED, ODD, TYPES, add_notes, generate_sales
 from writers import to_parquet
 
@@ -39,6 +42,13 @@ VISITS = pyarrow.table(
         "town": ["Malmö", "Malta", "Graz", None, "Ma", "Gravesend"],
     }
 )
+
+
+def create_catalog(place: Place, folder: str) -> Catalog:
+    """A catalog that only the writer knows. The mesh gets the folder of its namespace."""
+    catalog = InMemoryCatalog(folder, warehouse=place.locate(folder), **place.iceberg_properties)
+    catalog.create_namespace(NAMESPACE)
+    return catalog
 
 
 class Iceberg:
@@ -157,23 +167,33 @@ class AppendDeletes(_FastAppendFiles):
         return DeleteManifestWriter(spec, self.schema(), self.new_manifest_output(), self.snapshot_id, "deflate")
 
 
+def commit_deletes(table: Table, kind: DataFileContent, rows: pyarrow.Table, **facts: Any) -> None:
+    content, path = to_parquet(rows), f"{table.location()}/data/deletes-{uuid.uuid4()}.parquet"
+    with table.io.new_output(path).create() as file:
+        file.write(content)
+    facts |= {"record_count": rows.num_rows, "file_size_in_bytes": len(content), "partition": Record()}
+    deletes = DataFile.from_args(content=kind, file_path=path, file_format=FileFormat.PARQUET, **facts)
+    deletes.spec_id = table.spec().spec_id
+    with table.transaction() as transaction, AppendDeletes(Operation.DELETE, transaction, table.io) as snapshot:
+        snapshot.append_data_file(deletes)
+
+
 def write_position_deletes(iceberg: Iceberg) -> None:
     """Deletes rows of several batches of one file. A second file has no deletes."""
     table, positions = iceberg.create(generate_sales(0, 10_000)), [0, 3, 3999, 4000, 8192, 9998]
     (task,) = table.scan().plan_files()
-    content = to_parquet(pyarrow.table([[task.file.file_path] * len(positions), positions], DELETES_SCHEMA))
-    path = f"{table.location()}/data/deletes.parquet"
-    with table.io.new_output(path).create() as file:
-        file.write(content)
-    facts: dict[str, Any] = {"record_count": len(positions), "file_size_in_bytes": len(content), "partition": Record()}
-    deletes = DataFile.from_args(
-        content=DataFileContent.POSITION_DELETES, file_path=path, file_format=FileFormat.PARQUET, **facts
-    )
-    deletes.spec_id = table.spec().spec_id
-    with table.transaction() as transaction, AppendDeletes(Operation.DELETE, transaction, table.io) as snapshot:
-        snapshot.append_data_file(deletes)
+    rows = pyarrow.table([[task.file.file_path] * len(positions), positions], DELETES_SCHEMA)
+    commit_deletes(table, DataFileContent.POSITION_DELETES, rows)
     table.append(generate_sales(10_000, 10_003))
     assert iceberg.read().num_rows == 10_003 - len(positions)
+
+
+def delete_equal(table: Table, **values: list[Any]) -> None:
+    """Commits equality deletes, as Flink does. `pyiceberg` cannot read the table afterwards."""
+    columns = table.schema().select(*values)
+    rows = pyarrow.table(values).select(columns.column_names).cast(schema_to_pyarrow(columns))
+    ids = [field.field_id for field in columns.fields]
+    commit_deletes(table, DataFileContent.EQUALITY_DELETES, rows, equality_ids=ids)
 
 
 def write_deleted(iceberg: Iceberg, version: int = 2) -> None:

@@ -52,13 +52,14 @@ class Mesh:
     def __init__(self, binary: Path, folder: Path) -> None:
         self._binary, self._folder = str(binary), folder
         self._seeds = [f"{HOST}:{find_free_port()}" for _ in range(3)]
-        self._http_port, self._flight_port = find_free_port(), find_free_port()
+        self._http_port, self._flight_port, self._postgres_port = (find_free_port() for _ in range(3))
         self._token = ""
         self.nodes: dict[str, Process] = {}
 
     def start(self) -> None:
         founding = f'expect = 3\njoin_token = "gl1.-.lakes.{secrets.token_hex(16)}"\n'
         gateways = f'flight = "{HOST}:{self._flight_port}"\nhttp = "{HOST}:{self._http_port}"\n'
+        gateways += f'postgres = "{HOST}:{self._postgres_port}"\n'
         self._start_node("node-1", "gateway", self._seeds[0], founding + gateways)
         self._start_node("node-2", "disk", self._seeds[1], founding)
         self._start_node("node-3", "spare", self._seeds[2], founding)
@@ -84,6 +85,10 @@ class Mesh:
     def kill(self) -> None:
         for node in self.nodes.values():
             node.kill()
+
+    def locate_postgres(self) -> str:
+        """What psycopg needs to connect as the administrator."""
+        return f"host={HOST} port={self._postgres_port} dbname=greylag user=admin password={self._token}"
 
     def run(self, *arguments: str) -> str:
         """Runs a `greylag` command as the administrator."""

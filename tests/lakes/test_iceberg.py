@@ -2,22 +2,25 @@
 
 import pyarrow.compute
 import pytest
-from pyiceberg.catalog.memory import InMemoryCatalog
 from pyiceberg.catalog.rest import RestCatalog
 
 from comparison import assert_same_table
-from iceberg_tables import CONDITIONS, HISTORY, NAMESPACE, TABLES, UUID, UUIDS, Iceberg, write_deleted
+from iceberg_tables import (
+    CONDITIONS,
+    HISTORY,
+    NAMESPACE,
+    TABLES,
+    UUID,
+    UUIDS,
+    Iceberg,
+    create_catalog,
+    delete_equal,
+    write_deleted,
+)
 from interruption import PARTS, TOTALS, compute_totals, generate_events, interrupt
 from proxy import Proxy
 from samples import generate_sales
 from store import CATALOG_BUCKET
-
-
-def create_catalog(place, folder):
-    """A catalog that only the writer knows. The mesh gets the folder of its namespace."""
-    catalog = InMemoryCatalog(folder, warehouse=place.locate(folder), **place.iceberg_properties)
-    catalog.create_namespace(NAMESPACE)
-    return catalog
 
 
 def compare_history(mesh, name, table):
@@ -31,11 +34,12 @@ def compare_history(mesh, name, table):
 @pytest.fixture(scope="module")
 def tables(mesh, place):
     catalog = create_catalog(place, "iceberg")
-    tables = {name: Iceberg(catalog, name) for name in [*TABLES, "history", "uuids"]}
+    tables = {name: Iceberg(catalog, name) for name in [*TABLES, "history", "uuids", "equal"]}
     for name, write in TABLES.items():
         write(tables[name])
     tables["history"].create(generate_sales(0, 6), region="identity")
     tables["uuids"].create(UUIDS)
+    tables["equal"].create(generate_sales(0, 9))
     with mesh.declare(place.source("iceberg", "iceberg", f"iceberg/{NAMESPACE}")):
         yield tables
 
@@ -54,6 +58,22 @@ class TestTables:
 
     def test_each_commit_counts_at_once(self, mesh, tables):
         compare_history(mesh, "iceberg.history", tables["history"])
+
+    def test_equality_deletes_remove_only_equal_rows_of_earlier_commits(self, mesh, tables):
+        def assert_ids(ids):
+            assert mesh.column("SELECT id FROM iceberg.equal ORDER BY 1") == ids
+            assert mesh.rows("SELECT count(*), sum(amount) FROM iceberg.equal") == [(len(ids), 10 * sum(ids))]
+
+        # The regions are north, south and NULL in turn.
+        table = tables["equal"].open()
+        delete_equal(table, region=["north"])
+        assert_ids([1, 2, 4, 5, 7, 8])
+        delete_equal(table, id=[1, 2, 4], region=["south", None, None])
+        assert_ids([4, 5, 7, 8])
+        table.append(generate_sales(0, 3))
+        assert_ids([0, 1, 2, 4, 5, 7, 8])
+        delete_equal(table, region=[None])
+        assert_ids([0, 1, 4, 7])
 
     def test_a_uuid_keeps_its_meaning(self, mesh, tables):
         assert mesh.rows(f"SELECT id, u::text FROM iceberg.uuids WHERE u = '{UUID}'") == [(1, str(UUID))]
