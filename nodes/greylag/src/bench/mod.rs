@@ -2,6 +2,8 @@
 //! ratios are meaningful on a noisy machine.
 
 mod bare_flight;
+mod duckdb;
+mod first_runs;
 mod gateways;
 mod governance;
 mod look_ups;

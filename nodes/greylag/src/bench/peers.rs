@@ -2,20 +2,22 @@
 //! over the same databases and files. All take turns with each statement, so that a busy machine slows all of them.
 
 use std::{
-    io::{BufRead, BufReader, Write},
     path::{Path, PathBuf},
-    process::{Child, ChildStdin, ChildStdout, Command, ExitCode, Stdio},
+    process::ExitCode,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use arrow::array::RecordBatch;
 use clap::{Args, ValueEnum};
 use greylag_engine::session;
 use greylag_protocol::{SourceName, state::SourceSpec};
-use serde::Deserialize;
 
-use super::look_ups::{self, CLIENTS, Protocol};
+use super::{
+    duckdb::DuckDb,
+    first_runs::{Bucket, FirstRuns, Layout},
+    look_ups::{self, CLIENTS, Protocol},
+};
 use crate::{
     cli::Connection,
     demo::{Databases, DemoMesh, Placed},
@@ -26,10 +28,14 @@ use crate::{
 pub struct PeersArgs {
     /// An empty PostgreSQL database, as `postgres://user:password@host:port/database`
     #[arg(long)]
-    postgres: String,
+    postgres: Option<String>,
     /// An empty MariaDB or MySQL database, as `mysql://user:password@host:port/database`
     #[arg(long)]
-    mysql: String,
+    mysql: Option<String>,
+    /// An S3 bucket to write to, as `http://host:port/bucket`. Its keys are in `AWS_ACCESS_KEY_ID` and
+    /// `AWS_SECRET_ACCESS_KEY`
+    #[arg(long, value_name = "URL")]
+    s3: Option<String>,
     /// A Python that has the packages of DuckDB and its scanners
     #[arg(long, default_value = "python3")]
     python: PathBuf,
@@ -56,6 +62,23 @@ enum Workload {
     Extract,
     /// Single rows by their keys, for many clients
     LookUps,
+    /// First runs over one CSV file, of 200 MB at scale 0.1
+    Csv,
+    /// First runs over 10,000 Parquet files
+    ManyFiles,
+    /// First runs over a partitioned table in S3
+    S3,
+}
+
+impl Workload {
+    fn get_layout(self) -> Option<Layout> {
+        match self {
+            Self::Csv => Some(Layout::Csv),
+            Self::ManyFiles => Some(Layout::ManyFiles),
+            Self::S3 => Some(Layout::Partitioned),
+            _ => None,
+        }
+    }
 }
 
 /// Selective joins across sources, by the names that the yardstick gives them.
@@ -88,65 +111,106 @@ const MYSQL: [&str; 3] = ["part", "partsupp", "supplier"];
 
 pub async fn run(args: PeersArgs) -> anyhow::Result<ExitCode> {
     let dir = tempfile::tempdir()?;
-    let databases = Databases { postgres: Some(args.postgres.clone()), mysql: Some(args.mysql.clone()) };
+    let layouts: Vec<Layout> = args.only.iter().filter_map(|workload| workload.get_layout()).collect();
+    let bucket = args.s3.as_deref().map(Bucket::parse).transpose()?;
+    let (mut rows, mut tally) = (Vec::new(), Tally::default());
+    if layouts.len() < args.only.len() {
+        (rows, tally) = measure_repeated_runs(dir.path(), &args).await?;
+    }
+    if !layouts.is_empty() {
+        let mut runs = FirstRuns::prepare(dir.path(), args.scale, args.rounds, &args.python, bucket)?;
+        for layout in layouts {
+            rows.extend(runs.measure(layout, &mut tally).await?);
+        }
+    }
+    rows.push(("right answers".to_owned(), format!("{} of {}", tally.right, tally.compared), "all"));
+    println!("| workload, scale {} | measured | reach |\n|---|---|---|", args.scale);
+    rows.iter().for_each(|(workload, measured, reach)| println!("| {workload} | {measured} | {reach} |"));
+    Ok(if tally.right == tally.compared { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn measure_repeated_runs(dir: &Path, args: &PeersArgs) -> anyhow::Result<(Vec<Row>, Tally)> {
+    let urls = args.postgres.as_deref().zip(args.mysql.as_deref());
+    let (postgres, mysql) = urls.context("give `--postgres` and `--mysql`, or `--only csv,many-files,s3`")?;
+    let is_wanted = |workload| args.only.contains(&workload);
+    let databases = Databases { postgres: args.postgres.clone(), mysql: args.mysql.clone() };
     eprintln!("writing TPC-H at scale {} to Parquet, PostgreSQL and MySQL", args.scale);
-    let lake = generate(dir.path(), &args).await?;
+    let lake = generate(dir, postgres, mysql, args.scale).await?;
     let reference = ReferenceFiles::open(&lake, session::reference()?).await?;
-    let mut results = Results { rounds: args.rounds, reference, compared: 0, right: 0 };
+    let mut results = Results { rounds: args.rounds, reference, tally: Tally::default() };
     let mut rows = Vec::new();
-    if args.only.contains(&Workload::Files) {
+    if is_wanted(Workload::Files) {
         let files = files(&lake, TABLES.iter().map(|t| t.name))?;
-        let mesh = started(dir.path(), "parquet", 1, &databases, &[files]).await?;
+        let mesh = started(dir, "parquet", 1, &databases, &[files]).await?;
         rows.push(results.files(&mesh, &lake).await?);
     }
-    if args.only.iter().any(|workload| *workload != Workload::Files) {
-        let mut duckdb = match DuckDb::start(&args, &lake) {
-            Ok(duckdb) => Some(Peer::DuckDb(Box::new(duckdb))),
-            Err(error) => {
-                eprintln!("DuckDB is not measured: {error:#}");
-                None
-            }
-        };
-        let one = started(dir.path(), "split", 1, &databases, &split(&lake)?).await?;
-        rows.extend(results.sources(&one, &args, duckdb.as_mut()).await?);
+    if [Workload::Sources, Workload::Joins, Workload::Extract, Workload::LookUps].into_iter().any(is_wanted) {
+        let arguments = [lake.as_os_str(), postgres.as_ref(), mysql.as_ref()];
+        let mut duckdb = DuckDb::start(&args.python, include_str!("duckdb.py"), &arguments)
+            .inspect_err(|error| eprintln!("DuckDB is not measured: {error:#}"))
+            .map(|duckdb| Peer::DuckDb(Box::new(duckdb)))
+            .ok();
+        let one = started(dir, "split", 1, &databases, &split(&lake)?).await?;
+        rows.extend(results.sources(&one, args, duckdb.as_mut()).await?);
         drop(one);
-        if args.only.contains(&Workload::Joins) {
-            let three = started(dir.path(), "split", 3, &databases, &split(&lake)?).await?;
+        if is_wanted(Workload::Joins) {
+            let three = started(dir, "split", 3, &databases, &split(&lake)?).await?;
             let mut ours = Peer::Mesh(Box::new(three.connection(0).await?));
             rows.push(results.joins("three processes", &mut ours, duckdb.as_mut(), "<= 1x, 0.5x, 0.5x").await?);
         }
     }
-    rows.push(("right answers".to_owned(), format!("{} of {}", results.right, results.compared), "all"));
-    println!("| workload, scale {} | measured | reach |\n|---|---|---|", args.scale);
-    rows.iter().for_each(|(workload, measured, reach)| println!("| {workload} | {measured} | {reach} |"));
-    Ok(if results.right == results.compared { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok((rows, results.tally))
+}
+
+/// Counts the results that have been checked.
+#[derive(Default)]
+pub(super) struct Tally {
+    compared: usize,
+    right: usize,
+}
+
+impl Tally {
+    pub(super) fn check_rows(
+        &mut self,
+        sql: &str,
+        expected: &[RecordBatch],
+        rows: &[RecordBatch],
+    ) -> anyhow::Result<()> {
+        let is_right = difference(expected, rows)?.is_none();
+        self.compared += 1;
+        self.right += usize::from(is_right);
+        if !is_right {
+            eprintln!("other rows than in one process: {sql}");
+        }
+        Ok(())
+    }
 }
 
 /// A line of the table: the workload, what was measured, and what is to be reached.
-type Row = (String, String, &'static str);
+pub(super) type Row = (String, String, &'static str);
 
 /// A ratio of times.
-fn times(ratio: Option<f64>) -> String {
+pub(super) fn times(ratio: Option<f64>) -> String {
     ratio.map_or_else(|| "not measured".to_owned(), |ratio| format!("{ratio:.2}x"))
 }
 
 /// Writes all tables as Parquet, and those of the databases again there. Returns the folder of the files.
-async fn generate(dir: &Path, args: &PeersArgs) -> anyhow::Result<PathBuf> {
+async fn generate(dir: &Path, postgres: &str, mysql: &str, scale: f64) -> anyhow::Result<PathBuf> {
     let lake = dir.join("lake");
     std::fs::create_dir_all(&lake)?;
     for table in TABLES {
-        tpch::write_parquet(&lake, table.name, &table.batches(args.scale)?)?;
+        tpch::write_parquet(&lake, table.name, &table.batches(scale)?)?;
     }
-    tpch::load_postgres(&args.postgres, &["lineitem"], args.scale).await?;
-    let (client, connection) = tokio_postgres::connect(&args.postgres, tokio_postgres::NoTls).await?;
+    tpch::load_postgres(postgres, &["lineitem"], scale).await?;
+    let (client, connection) = tokio_postgres::connect(postgres, tokio_postgres::NoTls).await?;
     let driver = tokio::spawn(connection);
     client.batch_execute("DROP TABLE IF EXISTS extracted; ALTER TABLE lineitem RENAME TO extracted").await?;
-    tpch::load_postgres(&args.postgres, &POSTGRES, args.scale).await?;
+    tpch::load_postgres(postgres, &POSTGRES, scale).await?;
     client.batch_execute("CREATE INDEX ON orders (o_custkey)").await?;
     client.batch_execute("VACUUM ANALYZE").await?;
     drop(client);
     driver.await??;
-    tpch::load_mysql(&args.mysql, &MYSQL, args.scale).await?;
+    tpch::load_mysql(mysql, &MYSQL, scale).await?;
     Ok(lake)
 }
 
@@ -212,8 +276,7 @@ struct Results {
     rounds: usize,
     /// The engine in one process over the same rows.
     reference: ReferenceFiles,
-    compared: usize,
-    right: usize,
+    tally: Tally,
 }
 
 impl Results {
@@ -300,12 +363,7 @@ impl Results {
             peer.run(sql).await?;
         }
         let expected = self.reference.answer(if sql == EXTRACT { EXTRACTED } else { sql }).await?;
-        let is_right = difference(&expected, &rows.unwrap_or_default())?.is_none();
-        self.compared += 1;
-        self.right += usize::from(is_right);
-        if !is_right {
-            eprintln!("other rows than in one process: {sql}");
-        }
+        self.tally.check_rows(sql, &expected, &rows.unwrap_or_default())?;
         drop(expected);
         let (mut own, mut others) = (Vec::new(), Vec::new());
         for _ in 0..self.rounds.max(1) {
@@ -318,62 +376,7 @@ impl Results {
     }
 }
 
-fn median(mut times: Vec<Duration>) -> f64 {
+pub(super) fn median(mut times: Vec<Duration>) -> f64 {
     times.sort();
     times.get(times.len() / 2).map_or(f64::NAN, Duration::as_secs_f64)
-}
-
-/// DuckDB in a process of its own.
-struct DuckDb {
-    process: Child,
-    input: ChildStdin,
-    output: BufReader<ChildStdout>,
-}
-
-/// A line of the script's output.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Reply {
-    version: Option<String>,
-    /// Seconds.
-    took: f64,
-    error: Option<String>,
-}
-
-impl DuckDb {
-    fn start(args: &PeersArgs, lake: &Path) -> anyhow::Result<Self> {
-        let mut command = Command::new(&args.python);
-        command.arg("-c").arg(include_str!("duckdb.py")).arg(lake).arg(&args.postgres).arg(&args.mysql);
-        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let (input, output) = (process.stdin.take(), process.stdout.take());
-        let (Some(input), Some(output)) = (input, output) else { bail!("it has no input or output") };
-        let mut duckdb = Self { process, input, output: BufReader::new(output) };
-        let version = duckdb.reply()?.version.context("it did not report its version")?;
-        eprintln!("DuckDB {version}");
-        Ok(duckdb)
-    }
-
-    fn run(&mut self, sql: &str) -> anyhow::Result<Duration> {
-        writeln!(self.input, "{}", serde_json::json!({ "sql": sql }))?;
-        let reply = self.reply()?;
-        match reply.error {
-            Some(error) => bail!("DuckDB: {error}"),
-            None => Ok(Duration::from_secs_f64(reply.took)),
-        }
-    }
-
-    fn reply(&mut self) -> anyhow::Result<Reply> {
-        let mut line = String::new();
-        if self.output.read_line(&mut line)? == 0 {
-            bail!("DuckDB has ended; are its packages installed for this Python?");
-        }
-        Ok(serde_json::from_str(&line)?)
-    }
-}
-
-impl Drop for DuckDb {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }

@@ -11,6 +11,7 @@ use arrow::{
     array::{Array, AsArray, RecordBatch},
     datatypes::Int64Type,
 };
+use greylag_config::NodeConfig;
 use greylag_protocol::{
     state::Resource,
     statement::{AdminCall, AdminReply, SessionOptions},
@@ -50,13 +51,25 @@ impl DemoMesh {
         databases: &Databases,
         binary: &Path,
     ) -> anyhow::Result<(Self, Duration)> {
+        Self::start_configured(dir, count, databases, binary, |_| {}).await
+    }
+
+    /// The same, after a change to each node's configuration.
+    pub async fn start_configured(
+        dir: &Path,
+        count: usize,
+        databases: &Databases,
+        binary: &Path,
+        configure: impl Fn(&mut NodeConfig),
+    ) -> anyhow::Result<(Self, Duration)> {
         // The edges resolve secret references, so they inherit this environment.
         let references = [("DEMO_POSTGRES_URL", &databases.postgres), ("DEMO_MYSQL_URL", &databases.mysql)];
         let environment: Vec<(String, String)> =
             references.into_iter().filter_map(|(k, v)| Some((k.to_owned(), v.clone()?))).collect();
         let token = format!("gl1.-.formation.{}", random_hex()?);
         let mut processes = Vec::with_capacity(count);
-        for config in configurations(dir, count, &token)? {
+        for mut config in configurations(dir, count, &token)? {
+            configure(&mut config);
             processes.push(NodeProcess::prepare(config, binary)?.with_environment(environment.clone()));
         }
         let started = Instant::now();

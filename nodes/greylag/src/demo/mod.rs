@@ -15,7 +15,7 @@ mod split;
 mod tour;
 
 pub use edge::configure_edge;
-pub use mesh::{DemoMesh, first_integer, texts};
+pub use mesh::{DemoMesh, PATIENCE, first_integer, texts};
 pub use processes::{NodeProcess, configurations, free_port};
 pub use split::{Databases, Placed, generate, split};
 

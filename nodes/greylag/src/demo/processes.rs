@@ -89,6 +89,11 @@ impl NodeProcess {
         resident_bytes(self.pid()?)
     }
 
+    /// The most that has been resident since the start.
+    pub fn read_peak_bytes(&self) -> Option<u64> {
+        read_memory(self.pid()?, "VmHWM:")
+    }
+
     /// Sends SIGKILL, so that the node cannot flush anything or say goodbye.
     pub fn kill(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
@@ -107,8 +112,12 @@ impl Drop for NodeProcess {
 
 /// Resident memory of a process in bytes, while it runs.
 pub fn resident_bytes(pid: u32) -> Option<u64> {
+    read_memory(pid, "VmRSS:")
+}
+
+fn read_memory(pid: u32, field: &str) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find(|l| l.starts_with("VmRSS:"))?;
+    let line = status.lines().find(|l| l.starts_with(field))?;
     line.split_whitespace().nth(1)?.parse::<u64>().ok().map(|kib| kib * 1024)
 }
 
