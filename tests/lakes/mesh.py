@@ -25,6 +25,8 @@ Row = tuple[Any, ...]
 EDGE_SETTINGS = "outbound_only = true\n[sources]\nallow_http = true\n"
 # A busy machine must not look like a lost node.
 TIMING = "[timing]\nidle_timeout_ms = 4000\nelection_ms_min = 1500\nelection_ms_max = 2500\ncall_timeout_ms = 30000\n"
+# The limit of transactions at `node-3`.
+SHORT_AGE_SECONDS = 1
 # The codes left out are those of an edge that has not taken over yet.
 SETTLED_SOURCES = "SELECT name FROM system.sources WHERE status = 'ready' OR error !~ '^GL(3001|4|5)'"
 
@@ -52,14 +54,14 @@ class Mesh:
     def __init__(self, binary: Path, folder: Path) -> None:
         self._binary, self._folder = str(binary), folder
         self._seeds = [f"{HOST}:{find_free_port()}" for _ in range(3)]
-        self._http_port, self._flight_port, self._postgres_port = (find_free_port() for _ in range(3))
+        self._http_port, self._flight_port = find_free_port(), find_free_port()
+        self._postgres_ports = {"node-1": find_free_port(), "node-3": find_free_port()}
         self._token = ""
         self.nodes: dict[str, Process] = {}
 
     def start(self) -> None:
         founding = f'expect = 3\njoin_token = "gl1.-.lakes.{secrets.token_hex(16)}"\n'
         gateways = f'flight = "{HOST}:{self._flight_port}"\nhttp = "{HOST}:{self._http_port}"\n'
-        gateways += f'postgres = "{HOST}:{self._postgres_port}"\n'
         self._start_node("node-1", "gateway", self._seeds[0], founding + gateways)
         self._start_node("node-2", "disk", self._seeds[1], founding)
         self._start_node("node-3", "spare", self._seeds[2], founding)
@@ -78,7 +80,10 @@ class Mesh:
     def _start_node(self, name: str, site: str, listen: str, settings: str) -> None:
         file = self._folder / f"{name}.toml"
         own = f'name = "{name}"\ndata_dir = "{name}"\nlisten = "{listen}"\nseeds = {json.dumps(self._seeds)}\n'
-        file.write_text(f'{own}{settings}{TIMING}[labels]\nsite = "{site}"\n')
+        if port := self._postgres_ports.get(name):
+            own += f'postgres = "{HOST}:{port}"\n'
+        timing = TIMING + (f"transaction_age_ms = {SHORT_AGE_SECONDS * 1000}\n" if name == "node-3" else "")
+        file.write_text(f'{own}{settings}{timing}[labels]\nsite = "{site}"\n')
         keys = {KEY_VARIABLE: name, SECRET_VARIABLE: SECRET}
         self.nodes[name] = Process([self._binary, "node", "--config", str(file)], file.with_suffix(".log"), keys)
 
@@ -86,9 +91,9 @@ class Mesh:
         for node in self.nodes.values():
             node.kill()
 
-    def locate_postgres(self) -> str:
+    def locate_postgres(self, node: str = "node-1") -> str:
         """What psycopg needs to connect as the administrator."""
-        return f"host={HOST} port={self._postgres_port} dbname=greylag user=admin password={self._token}"
+        return f"host={HOST} port={self._postgres_ports[node]} dbname=greylag user=admin password={self._token}"
 
     def run(self, *arguments: str) -> str:
         """Runs a `greylag` command as the administrator."""

@@ -10,7 +10,7 @@ import pytest
 from comparison import assert_same_table
 from delta_tables import Delta, write_renamed
 from iceberg_tables import NAMESPACE, Iceberg, create_catalog
-from mesh import Source
+from mesh import SHORT_AGE_SECONDS, Source
 from samples import add_notes, generate_sales
 
 FIRST, SECOND = generate_sales(0, 6), generate_sales(6, 12)
@@ -142,6 +142,16 @@ class TestTransactions:
             assert len(session.execute("SELECT * FROM kept.delta").description) == (3 if seen == 6 else 4)
             session.execute("COMMIT")
             assert [count_rows(session, table) for table in tables] == [12, 12]
+
+    def test_an_old_transaction_fails_and_the_next_one_works(self, mesh, history):
+        with psycopg.connect(mesh.locate_postgres("node-3")) as session:
+            session.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+            assert count_rows(session, "past.delta") == 12
+            time.sleep(SHORT_AGE_SECONDS)
+            with pytest.raises(psycopg.Error, match="transaction_age_ms"):
+                count_rows(session, "past.delta")
+            session.rollback()
+            assert count_rows(session, "past.delta") == 12
 
     def test_plain_files_get_one_notice(self, disk, history, session):
         notices = []
