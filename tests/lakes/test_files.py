@@ -102,3 +102,13 @@ def test_more_than_ten_thousand_files(mesh, disk):
     disk.put("many/t", {f"{number}.csv": f"n\n{number}\n".encode() for number in range(10_001)})
     with mesh.declare(disk.source("many", "files", "many")):
         assert mesh.rows("SELECT count(*), sum(n) FROM many.t") == [(10_001, sum(range(10_001)))]
+
+
+def test_more_parquet_files_than_one_scan_takes(mesh, disk):
+    contents = [to_parquet({"n": [number, None]}) for number in range(10)]
+    disk.put("most/t", {f"k={number % 3}/{number}.parquet": contents[number % 10] for number in range(17_000)})
+    kept = [number for number in range(17_000) if number % 10 > 2]
+    with mesh.declare(disk.source("most", "files", "most")):
+        assert mesh.column("SELECT count(*) FROM most.t") == [34_000]
+        totals = (len(kept), sum(number % 10 * (number % 3) for number in kept))
+        assert mesh.rows("SELECT count(*), sum(n * k) FROM most.t WHERE n > 2") == [totals]

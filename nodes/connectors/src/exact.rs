@@ -70,13 +70,19 @@ pub(crate) fn decimal(text: &[u8], precision: u8, scale: i8) -> Option<i128> {
     if surplus.iter().any(|b| *b != b'0') {
         return None;
     }
-    let padding = std::iter::repeat_n(&b'0', scale - kept.len());
     let mut value: i128 = 0;
-    for byte in whole.iter().chain(kept).chain(padding) {
-        if !byte.is_ascii_digit() {
-            return None;
-        }
-        value = value.checked_mul(10)?.checked_add(i128::from(byte - b'0'))?;
+    // Arithmetic in 64 bits is much faster.
+    for digits in whole.chunks(18).chain(kept.chunks(18)) {
+        let add = |part: u64, byte: &u8| byte.is_ascii_digit().then(|| part * 10 + u64::from(byte - b'0'));
+        let part = i128::from(digits.iter().try_fold(0, add)?);
+        value = if value == 0 {
+            part
+        } else {
+            value.checked_mul(10_u64.pow(digits.len() as u32).into())?.checked_add(part)?
+        };
+    }
+    for _ in kept.len()..scale {
+        value = value.checked_mul(10)?;
     }
     within(if negative { -value } else { value }, precision)
 }

@@ -8,7 +8,7 @@ use arrow::{
 };
 use datafusion::{
     catalog::Session,
-    common::{DFSchema, internal_datafusion_err},
+    common::internal_datafusion_err,
     datasource::{
         listing::PartitionedFile,
         physical_plan::{
@@ -23,7 +23,7 @@ use datafusion::{
         memory_pool::{MemoryConsumer, MemoryReservation},
     },
     logical_expr::Expr,
-    physical_expr::{PhysicalExpr, conjunction, create_physical_expr},
+    physical_expr::PhysicalExpr,
     physical_plan::metrics::ExecutionPlanMetricsSet,
 };
 use futures::{
@@ -80,10 +80,7 @@ impl KeyedScan {
         if keys.is_empty() {
             return Ok(None);
         }
-        let all = DFSchema::try_from(table.schema.clone())?;
-        // Conditions with sub-queries cannot be converted here, and are left to the filter above.
-        let physical = |condition| create_physical_expr(condition, &all, state.execution_props(), &Default::default());
-        let condition = conjunction(conditions.iter().filter_map(|condition| physical(condition).ok()));
+        let condition = table.join_conditions(state, conditions)?;
         let rows = table.statistics.num_rows.get_value().copied().unwrap_or(usize::MAX);
         let is_packed = schema.fields().iter().all(|field| can_pack(field.data_type()));
         let cache =

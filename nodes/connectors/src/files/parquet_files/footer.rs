@@ -22,14 +22,25 @@ const TAIL_BYTES: u64 = 64 << 10;
 const FOOTER_BYTES_MAX: u64 = 256 << 20;
 /// Memory for the footers of one source.
 const CACHE_BYTES_MAX: usize = 64 << 20;
+/// A full cache takes one of so many footers (bimodal insertion). Otherwise, each scan of a table that does not fit
+/// would evict every footer just before it is needed.
+const ADMISSION_PERIOD: usize = 16;
 
-/// By the stamps of their files; and their bytes.
 #[derive(Debug)]
-pub(crate) struct Footers(Mutex<(LruCache<u128, Arc<ParquetMetaData>>, usize)>);
+pub(crate) struct Footers(Mutex<Cache>);
+
+#[derive(Debug)]
+struct Cache {
+    /// By the stamps of their files, with their bytes.
+    footers: LruCache<u128, (Arc<ParquetMetaData>, usize)>,
+    bytes: usize,
+    /// Footers that have not fitted.
+    surplus: usize,
+}
 
 impl Default for Footers {
     fn default() -> Self {
-        Self(Mutex::new((LruCache::unbounded(), 0)))
+        Self(Mutex::new(Cache { footers: LruCache::unbounded(), bytes: 0, surplus: 0 }))
     }
 }
 
@@ -40,7 +51,7 @@ pub(super) fn report_damage(name: &str, error: &ParquetError) -> MeshError {
 impl Footers {
     /// The mended footer, with its page index.
     pub(super) async fn fetch(&self, file: &OpenFile) -> Result<Arc<ParquetMetaData>> {
-        let known = self.0.lock().0.get(&file.facts.stamp).cloned();
+        let known = self.0.lock().footers.get(&file.facts.stamp).map(|(footer, _)| footer.clone());
         match known {
             Some(footer) => Ok(footer),
             None => Ok(self.load(file, true).await?.0),
@@ -84,13 +95,20 @@ impl Footers {
     }
 
     fn keep(&self, stamp: u128, footer: &Arc<ParquetMetaData>) {
-        let (footers, bytes) = &mut *self.0.lock();
-        *bytes += footer.memory_size();
-        *bytes -= footers.put(stamp, footer.clone()).map_or(0, |replaced| replaced.memory_size());
+        let size = footer.memory_size();
+        let Cache { footers, bytes, surplus } = &mut *self.0.lock();
+        if *bytes + size > CACHE_BYTES_MAX {
+            *surplus += 1;
+            if size > CACHE_BYTES_MAX || !surplus.is_multiple_of(ADMISSION_PERIOD) {
+                return;
+            }
+        }
+        *bytes += size;
+        *bytes -= footers.put(stamp, (footer.clone(), size)).map_or(0, |(_, replaced)| replaced);
         while *bytes > CACHE_BYTES_MAX
-            && let Some((_, oldest)) = footers.pop_lru()
+            && let Some((_, (_, oldest))) = footers.pop_lru()
         {
-            *bytes -= oldest.memory_size();
+            *bytes -= oldest;
         }
     }
 }

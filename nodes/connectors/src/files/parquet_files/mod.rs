@@ -2,6 +2,7 @@
 //! each scan, and treat a missing file as an empty folder.)
 
 mod adapter;
+mod chained;
 mod describe;
 mod dictionary;
 mod footer;
@@ -16,17 +17,21 @@ use arrow::datatypes::{DataType, Schema, SchemaRef};
 use async_trait::async_trait;
 use datafusion::{
     catalog::{Session, TableProvider},
-    common::{Statistics, stats::Precision},
+    common::{DFSchema, Statistics, stats::Precision},
     datasource::{listing::PartitionedFile, physical_plan::FileGroup, source::DataSourceExec},
     error::Result,
     execution::memory_pool::MemoryLimit,
     logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType},
+    physical_expr::{PhysicalExpr, conjunction, create_physical_expr},
     physical_plan::{ExecutionPlan, empty::EmptyExec},
 };
 use greylag_engine::session::files::is_join_key;
 use greylag_protocol::messages::edge::TablePart;
 
-use self::footprint::Bytes;
+use self::{
+    chained::{ChainedScan, SCAN_FILES_MAX},
+    footprint::Bytes,
+};
 pub(crate) use self::{
     describe::{Summary, build_table, summarise},
     footer::Footers,
@@ -86,6 +91,13 @@ impl ParquetTable {
         let (schema, cache) =
             (if is_wide { schema.clone() } else { as_read(schema) }, Arc::new(TableCache::new(context.memory.clone())));
         Self { context: context.clone(), schema, files: files.into(), rows, partitions, statistics, footprint, cache }
+    }
+
+    /// Conditions with sub-queries cannot be converted here, and are left to the filter above.
+    pub(crate) fn join_conditions(&self, state: &dyn Session, conditions: &[Expr]) -> Result<Arc<dyn PhysicalExpr>> {
+        let all = DFSchema::try_from(self.schema.clone())?;
+        let physical = |condition| create_physical_expr(condition, &all, state.execution_props(), &Default::default());
+        Ok(conjunction(conditions.iter().filter_map(|condition| physical(condition).ok())))
     }
 
     /// The values of a partition are given as exact statistics, and DataFusion puts them in the place of their columns.
@@ -161,11 +173,18 @@ impl TableProvider for ParquetTable {
             memory: state.runtime_env().memory_pool.clone(),
             decoding: usize::try_from(held.decoding).unwrap_or(usize::MAX),
         };
-        if let Some(scan) = KeyedScan::of(state, self, desired, filters, &readers)? {
+        if let Some(scan) = KeyedScan::of(state, self, desired.clone(), filters, &readers)? {
             return Ok(Arc::new(KeyedScanExec::new(state, scan, &files, partitions, statistics)));
         }
+        let filters_first = filters.iter().any(leaves_few_rows);
+        // A count of all rows is answered from the statistics.
+        let is_count = desired.is_empty() && matches!(statistics.num_rows, Precision::Exact(_));
+        if files.len() > SCAN_FILES_MAX && !is_count {
+            let (table, condition) = (self.schema.clone(), self.join_conditions(state, filters)?);
+            return ChainedScan { readers, table, columns: desired, condition, filters_first }.plan(&files, partitions);
+        }
         let config = readers
-            .configure_scan(&self.schema, filters.iter().any(leaves_few_rows), None)
+            .configure_scan(&self.schema, filters_first, None)
             .with_file_groups(FileGroup::new(files).split_files(partitions))
             .with_statistics(statistics)
             .with_projection_indices(projection.cloned())?

@@ -94,35 +94,41 @@ impl TextColumn {
     }
 
     pub(super) fn append(&mut self, value: &Value<'_>) -> Result<(), Misfit> {
-        if value.kind == Kind::Error && *value.bytes == *NO_RESULT.as_bytes() {
-            return Err(Misfit);
+        match value.kind {
+            Kind::Error if *value.bytes == *NO_RESULT.as_bytes() => Err(Misfit),
+            Kind::JsonText if !self.is_json => self.append_text(value.kind, &value.decode().ok_or(Misfit)?),
+            kind => self.append_text(kind, &value.bytes),
         }
+    }
+
+    fn append_text(&mut self, kind: Kind, whole: &[u8]) -> Result<(), Misfit> {
         let (is_inferred, spelling) = (self.is_inferred, self.spelling);
-        let whole = if self.is_json { value.bytes.as_ref().into() } else { value.decode().ok_or(Misfit)? };
-        let whole = (value.kind != Kind::Null).then_some(whole.as_ref());
+        let whole = (kind != Kind::Null).then_some(whole);
         let text = whole.map(<[u8]>::trim_ascii).filter(|text| !text.is_empty());
-        let marks = if value.kind == Kind::Scalar { Marks::Point } else { spelling.marks };
-        let number = |text| respell_number(text, marks).filter(|text| !is_inferred || comes_back(text));
+        let marks = if kind == Kind::Scalar { Marks::Point } else { spelling.marks };
+        let number = NumberReader { marks, is_inferred };
         let moment = |text| respell_moment(text, spelling).map(|(text, _)| text);
         match &mut self.values {
             Values::Boolean(b) => {
                 b.append_option(read(text, if is_inferred { parse_boolean } else { declared_boolean })?)
             }
-            Values::Int16(b) => b.append_option(read(text, |text| parsed(&number(text)?))?),
-            Values::Int32(b) => b.append_option(read(text, |text| parsed(&number(text)?))?),
-            Values::Int64(b) => b.append_option(read(text, |text| parsed(&number(text)?))?),
-            Values::Float32(b) => b.append_option(read(text, |text| single(&number(text)?))?),
-            Values::Float64(b) if is_inferred => b.append_option(read(text, |text| exact_double(&number(text)?))?),
-            Values::Float64(b) => b.append_option(read(text, |text| double(&number(text)?))?),
+            Values::Int16(b) => b.append_option(number.read(text, parsed)?),
+            Values::Int32(b) => b.append_option(number.read(text, parsed)?),
+            Values::Int64(b) => b.append_option(number.read(text, parsed)?),
+            Values::Float32(b) => b.append_option(number.read(text, single)?),
+            Values::Float64(b) if is_inferred => b.append_option(number.read(text, exact_double)?),
+            Values::Float64(b) => b.append_option(number.read(text, double)?),
             Values::Text(b) => b.append_option(read(whole, |text| std::str::from_utf8(text).ok())?),
             Values::Binary(b) => b.append_option(whole),
-            Values::Date(b) => b.append_option(read(text, |text| exact::date(&moment(text)?))?),
+            Values::Date(b) => {
+                b.append_option(read(text, |text| exact::date(text).or_else(|| exact::date(&moment(text)?)))?)
+            }
             Values::Time(b) => b.append_option(read(text, parse_time)?),
             Values::Timestamp { builder, has_zone } => {
                 builder.append_option(read(text, |text| timestamp(&moment(text)?, *has_zone, is_inferred))?);
             }
             Values::Decimal { builder, precision, scale } => {
-                builder.append_option(read(text, |text| decimal(&number(text)?, *precision, *scale))?);
+                builder.append_option(number.read(text, |text| decimal(text, *precision, *scale))?);
             }
         }
         Ok(())
@@ -144,6 +150,21 @@ impl TextColumn {
             Values::Timestamp { builder, .. } => Arc::new(builder.finish()),
             Values::Decimal { builder, .. } => Arc::new(builder.finish()),
         }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct NumberReader {
+    marks: Marks,
+    is_inferred: bool,
+}
+
+impl NumberReader {
+    fn read<T>(self, text: Option<&[u8]>, parse: impl Fn(&[u8]) -> Option<T>) -> Result<Option<T>, Misfit> {
+        let parse = |text: &[u8]| (!self.is_inferred || comes_back(text)).then(|| parse(text))?;
+        // Most numbers need no other spelling.
+        let parse_plain = |text| (self.marks != Marks::Comma).then(|| parse(text))?;
+        read(text, |text| parse_plain(text).or_else(|| parse(&respell_number(text, self.marks)?)))
     }
 }
 

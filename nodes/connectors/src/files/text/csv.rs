@@ -53,6 +53,26 @@ fn find_closing_quote(bytes: &[u8], opening: usize) -> Option<(usize, bool)> {
     }
 }
 
+/// The first delimiter or line end from a position on. Fields are too short for `memchr`, so this compares eight bytes
+/// at a time within a register (SWAR).
+#[inline(always)]
+fn find_field_end(bytes: &[u8], from: usize, delimiter: u8) -> usize {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let (words, rest) = bytes[from..].as_chunks::<8>();
+    for (at, word) in words.iter().enumerate() {
+        // The high bit of the first equal byte is set, and none before it.
+        let mark = |byte: u8| {
+            let differences = u64::from_le_bytes(*word) ^ (ONES * u64::from(byte));
+            differences.wrapping_sub(ONES) & !differences & (ONES << 7)
+        };
+        let marks = mark(delimiter) | mark(b'\n') | mark(b'\r');
+        if marks != 0 {
+            return from + 8 * at + marks.trailing_zeros() as usize / 8;
+        }
+    }
+    from + 8 * words.len() + rest.iter().position(|byte| [delimiter, b'\n', b'\r'].contains(byte)).unwrap_or(rest.len())
+}
+
 /// The records of a text that begins with one.
 pub(super) struct Records<'a> {
     bytes: &'a [u8],
@@ -75,20 +95,16 @@ impl<'a> Records<'a> {
         if begin == bytes.len() {
             return Ok(false);
         }
-        let find_end = |from: usize| {
-            let length = bytes[from..].iter().position(|byte| *byte == delimiter || *byte == b'\n' || *byte == b'\r');
-            length.map_or(bytes.len(), |length| from + length)
-        };
         let mut at = begin;
         let end = loop {
             let end = if has_quotes && bytes.get(at) == Some(&b'"') {
                 let (closing, has_pairs) =
                     find_closing_quote(bytes, at).ok_or("begins a row with a quote that is not closed")?;
-                let end = find_end(closing + 1);
+                let end = find_field_end(bytes, closing + 1, delimiter);
                 fields.push(self.read_quoted(&bytes[at..end], closing - at, has_pairs)?);
                 end
             } else {
-                let end = find_end(at);
+                let end = find_field_end(bytes, at, delimiter);
                 fields.push(Value::new(
                     if bytes[at..end] == self.options.null[..] { Kind::Null } else { Kind::Bare },
                     &bytes[at..end],
@@ -240,6 +256,17 @@ mod tests {
                 let expected = ends.iter().copied().rfind(|end| *end <= length && text[end - 1] == b'\n');
                 assert_eq!(COMMAS.find_last_end(&text[..length]), expected, "{:?}", &text[..length]);
             }
+        }
+    }
+
+    #[test]
+    fn a_field_ends_at_its_first_mark() {
+        let (mut random, letters) = (StdRng::seed_from_u64(26), b",\n\r-+\x0b\x0c\0\x8a\xac\xffaaaaaaaaaaaaaaaaaaaaa");
+        for _ in 0..20_000 {
+            let text: Vec<u8> =
+                (0..random.random_range(0..30)).map(|_| letters[random.random_range(0..letters.len())]).collect();
+            let expected = text.iter().position(|byte| b",\n\r".contains(byte)).unwrap_or(text.len());
+            assert_eq!(find_field_end(&text, 0, b','), expected, "{text:?}");
         }
     }
 

@@ -157,9 +157,12 @@ pub(super) fn comes_back(text: &[u8]) -> bool {
 
 /// Unscaled value of a decimal, which may have an exponent. `None` if a digit would be lost.
 pub(super) fn decimal(text: &[u8], precision: u8, scale: i8) -> Option<i128> {
-    let (mantissa, Some(exponent)) = split_at(text, is_exponent_mark) else {
-        return exact::decimal(text, precision, scale);
-    };
+    exact::decimal(text, precision, scale).or_else(|| shift_decimal(text, precision, scale))
+}
+
+/// The same for a text with an exponent.
+fn shift_decimal(text: &[u8], precision: u8, scale: i8) -> Option<i128> {
+    let (mantissa, Some(exponent)) = split_at(text, is_exponent_mark) else { return None };
     let (sign, digits) = match mantissa {
         [sign @ (b'-' | b'+'), digits @ ..] => (std::slice::from_ref(sign), digits),
         _ => (&b""[..], mantissa),

@@ -155,7 +155,9 @@ impl FirstRuns {
             tally.check_rows(&sql, &expected, &run.rows)?;
             let their_time = self.duckdb.as_mut().map(|duckdb| duckdb.run(&their_sql));
             let their_time = their_time.and_then(|time| time.inspect_err(|error| eprintln!("{error:#}")).ok());
-            eprintln!("{:.0?}, then {:.0?}; DuckDB {:.0?}", run.first, run.second, their_time.unwrap_or_default());
+            let [first, second, their] =
+                [run.first, run.second, their_time.unwrap_or_default()].map(|time| time.as_millis());
+            eprintln!("{first} ms, then {second} ms; DuckDB {their} ms");
             runs.push(run);
             theirs.extend(their_time);
         }
