@@ -18,6 +18,7 @@ from pyroaring import BitMap
 
 from places import Place
 from samples import NESTED, ODD, TYPES, add_notes, generate_sales
+from writers import to_parquet
 
 DELETION_VECTOR_MAGIC = 1681511377
 COLUMN_MAPPING = "delta.columnMapping.mode"
@@ -157,7 +158,7 @@ def write_renamed(table: Delta) -> None:
     table.commit({"metaData": metadata | {"schemaString": json.dumps(schema)}})
 
 
-def write_deletion_vector(table: Delta) -> None:
+def write_deletion_vector(table: Delta, prefix: str = "") -> None:
     """Deletes rows of several row groups and batches of one file. A second file has no vector."""
     properties = deltalake.WriterProperties(max_row_group_size=4000)
     configuration = {"delta.enableDeletionVectors": "true"}
@@ -167,20 +168,39 @@ def write_deletion_vector(table: Delta) -> None:
     content = b"\x01" + struct.pack(">i", len(vector)) + vector + struct.pack(">I", zlib.crc32(vector))
     # In Z85, twenty zeros are the UUID of sixteen zero bytes.
     table.place.put(table.folder, {f"deletion_vector_{uuid.UUID(int=0)}.bin": content})
-    where = {"storageType": "u", "pathOrInlineDv": "0" * 20, "offset": 1}
+    where = {"storageType": "u", "pathOrInlineDv": prefix + "0" * 20, "offset": 1}
     added = table.find_first_action("add")
     table.commit(
         {"remove": {"path": added["path"], "dataChange": True, "deletionTimestamp": added["modificationTime"]}},
         {"add": added | {"deletionVector": where | {"sizeInBytes": len(vector), "cardinality": len(positions)}}},
     )
-    table.write(generate_sales(10_000, 10_003))
-    assert table.read().num_rows == 10_003 - len(positions)
+    if not prefix:
+        table.write(generate_sales(10_000, 10_003))
+        assert table.read().num_rows == 10_003 - len(positions)
 
 
 def write_unknown_feature(table: Delta, feature: str) -> None:
     table.write(generate_sales(0, 6))
     features = {"readerFeatures": [feature], "writerFeatures": [feature]}
     table.commit({"protocol": {"minReaderVersion": 3, "minWriterVersion": 7} | features})
+
+
+def write_sidecar(table: Delta, prefix: str = "", suffix: str = "") -> None:
+    """A checkpoint of version 2, whose only data file is listed in a sidecar. The log has its name between these texts."""
+    table.write(generate_sales(0, 6))
+    added = {key: table.find_first_action("add")[key] for key in ("path", "size", "modificationTime", "dataChange")}
+    texts = pyarrow.map_(pyarrow.string(), pyarrow.string())
+    kind = pyarrow.struct([*pyarrow.array([added]).type, ("partitionValues", texts)])
+    sidecar = to_parquet({"add": pyarrow.array([added | {"partitionValues": []}], kind)})
+    features = {"readerFeatures": ["v2Checkpoint"], "writerFeatures": ["v2Checkpoint"]}
+    protocol = {"protocol": {"minReaderVersion": 3, "minWriterVersion": 7} | features}
+    named = {"path": f"{prefix}files.parquet{suffix}", "sizeInBytes": len(sidecar), "modificationTime": 0}
+    metadata = {"metaData": table.find_first_action("metaData")}
+    actions = [{"checkpointMetadata": {"version": 1}}, protocol, metadata, {"sidecar": named}]
+    table.commit(protocol)
+    checkpoint = "".join(json.dumps(action) + "\n" for action in actions).encode()
+    files = {"_sidecars/files.parquet": sidecar, f"{1:020}.checkpoint.{uuid.uuid4()}.json": checkpoint}
+    table.place.put(f"{table.folder}/_delta_log", files)
 
 
 TABLES: dict[str, Callable[[Delta], None]] = {
@@ -195,6 +215,7 @@ TABLES: dict[str, Callable[[Delta], None]] = {
     "mapped_by_id": lambda table: write_mapped(table, "id"),
     "renamed": write_renamed,
     "deletion_vector": write_deletion_vector,
+    "sidecar": write_sidecar,
 }
 
 # Conditions that could skip a file or a row by mistake. `deltalake` evaluates the same text.

@@ -4,8 +4,18 @@ import pyarrow.compute
 import pytest
 
 from comparison import assert_same_table
-from delta_tables import CONDITIONS, HISTORY, TABLES, Delta, append, write_unknown_feature
+from delta_tables import (
+    CONDITIONS,
+    HISTORY,
+    TABLES,
+    Delta,
+    append,
+    write_deletion_vector,
+    write_sidecar,
+    write_unknown_feature,
+)
 from interruption import PARTS, TOTALS, compute_totals, generate_events, interrupt
+from proxy import Proxy
 
 
 @pytest.fixture(scope="module")
@@ -81,3 +91,13 @@ class TestRequests:
         rows = interrupt(mesh, proxy, "delta_events.committed", held, lambda _: table.write(later, "overwrite"))
         assert rows in (compute_totals(self.EVENTS), compute_totals(later))
         assert mesh.rows(TOTALS.format("delta_events.committed")) == compute_totals(later)
+
+
+def test_a_log_cannot_send_the_edge_to_another_server(mesh, disk, store):
+    with Proxy(store.port) as other:
+        write_sidecar(Delta(disk, "leading/t"), f"{other.endpoint}/", "?X-Amz-Signature=1")
+        write_deletion_vector(Delta(disk, "leading/u"), f"{other.endpoint}/?X-Amz-Signature=")
+        with mesh.declare(disk.source("leading", "delta", "leading")):
+            for table in ("t", "u"):
+                assert "absolute URL" in mesh.error(f"SELECT sum(id) FROM leading.{table}")
+    assert not other.requests

@@ -1,7 +1,7 @@
 //! Delta tables, by `delta_kernel`. It lists the files of a version. Plain ones are scanned like any Parquet files; with
 //! deletion vectors or mapped columns the kernel reads them too.
 //!
-//! The kernel blocks. It sees a store whose root is the table's folder, so that a log cannot lead it elsewhere.
+//! The kernel blocks.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -26,25 +26,25 @@ use delta_kernel::{
     schema::DataType as KernelType,
     table_features::ColumnMappingMode,
 };
-use delta_kernel_default_engine::{DefaultEngine, executor::tokio::TokioMultiThreadExecutor};
 use futures::StreamExt;
 use greylag_protocol::{MeshError, Result, schema::RowGroups, versions::AsOf};
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use super::{Lake, Recent, find_moment, report_replaced, simplify_column, translate};
+use super::{
+    Lake, Recent,
+    delta_engine::{ConfinedEngine, ROOT},
+    find_moment, report_replaced, simplify_column, translate,
+};
 use crate::files::{
     Context,
     fault::{blocking, refused},
     parquet_files::{Footprint, ParquetTable},
     partitions::Partitions,
     pieces::{Divisible, Piece, PieceTable, Scan, assemble_batch, stream_blocking},
-    store::{FileFacts, Place, get_io_runtime, join_path, refuse_count, translate_store_error},
+    store::{FileFacts, Place, join_path, refuse_count, translate_store_error},
     table::{Table, Version, Wanted},
 };
-
-/// With this scheme, the kernel sorts listings, which disks and some stores return in any order.
-const ROOT: &str = "file:///";
 
 pub(super) struct Delta {
     context: Arc<Context>,
@@ -62,10 +62,7 @@ impl Delta {
     }
 
     async fn load(&self, wanted: Wanted) -> Result<Version> {
-        let executor = Arc::new(TokioMultiThreadExecutor::new(get_io_runtime()?.handle().clone()));
-        let engine = Arc::new(
-            DefaultEngine::builder(self.context.store.confine_to(&self.folder)?).with_task_executor(executor).build(),
-        );
+        let engine = Arc::new(ConfinedEngine::new(&self.context.store, &self.folder)?);
         let (context, place, recent) = (self.context.clone(), self.place.clone(), self.recent.clone());
         let log = Log { engine, folder: self.folder.clone() };
         blocking(move || {
@@ -180,10 +177,6 @@ impl Log {
         let schema =
             Arc::new(Schema::new(stated.fields().iter().map(|field| simplify_column(field)).collect::<Vec<_>>()));
         let files = self.list_files(&scan, context.settings.files_max)?;
-        // The kernel would fetch such a path from any host, and shows it in no other way.
-        if files.iter().any(|file| file.dv_info.has_vector() && format!("{:?}", file.dv_info).contains("Absolute")) {
-            return Err(refuse("a deletion vector with an absolute path"));
-        }
         let located = files
             .iter()
             .map(|file| Ok((self.locate(context, place, file)?, file.stats.as_ref().map(|of| of.num_records))));

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod delta;
+mod delta_engine;
 mod iceberg;
 mod iceberg_filter;
 mod iceberg_storage;
