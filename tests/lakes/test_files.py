@@ -1,6 +1,9 @@
 """Files on an edge's own disk: all cases, folders that change, and `system.files`."""
 
 import os
+import signal
+import subprocess
+import termios
 
 import pytest
 
@@ -112,3 +115,18 @@ def test_more_parquet_files_than_one_scan_takes(mesh, disk):
         assert mesh.column("SELECT count(*) FROM most.t") == [34_000]
         totals = (len(kept), sum(number % 10 * (number % 3) for number in kept))
         assert mesh.rows("SELECT count(*), sum(n * k) FROM most.t WHERE n > 2") == [totals]
+
+
+def test_a_long_look_shows_progress_and_can_be_stopped(pytestconfig, tmp_path):
+    (tmp_path / "t.csv").write_text("n\n" + "".join(f"{number}\n" for number in range(10_000)))
+    sql = "SELECT count(*) FROM t a, t b, t c WHERE (a.n + b.n + c.n) % 7 = 1"
+    screen, terminal = os.openpty()
+    termios.tcsetwinsize(terminal, (24, 80))
+    command = [pytestconfig.getoption("binary"), "sql", "--local", tmp_path, "-c", sql]
+    with subprocess.Popen(command, stderr=terminal, env={"TERM": "xterm"}) as process, open(screen, "rb", 0) as shown:
+        os.close(terminal)
+        text = b""
+        while b"running for" not in text:
+            text += shown.read(1000)
+        process.send_signal(signal.SIGINT)
+        assert process.wait() == -signal.SIGINT

@@ -17,6 +17,7 @@ mod node;
 mod overview;
 mod policy;
 mod principal;
+mod progress;
 mod recover;
 mod register;
 mod render;

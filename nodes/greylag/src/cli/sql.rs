@@ -18,6 +18,7 @@ use rustyline::{DefaultEditor, error::ReadlineError};
 use super::{
     connect::{Connection, Target},
     describe,
+    progress::Progress,
     render::{self, Format, counted_rows},
     sql_local::{self, LocalArgs},
     terminal::{print_line, print_message},
@@ -106,10 +107,10 @@ impl Script {
 }
 
 async fn statement(connection: &impl Backend, sql: &str, format: Format, timing: bool) -> anyhow::Result<()> {
-    let started = Instant::now();
+    let (started, progress) = (Instant::now(), Progress::start("running for"));
     let mut out = std::io::stdout();
-    let (schema, batches) = connection.stream_rows(sql).await?;
-    let rows = render::write(format, schema, batches, &mut out).await?;
+    let (schema, batches) = progress.show_during(connection.stream_rows(sql)).await?;
+    let rows = render::write(format, schema, progress.show_between(batches), &mut out).await?;
     out.flush()?;
     if timing {
         print_message!("{} in {:.1} ms", counted_rows(rows as u64), started.elapsed().as_secs_f64() * 1e3);

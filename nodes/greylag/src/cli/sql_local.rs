@@ -12,7 +12,7 @@ use tokio::{
     signal::unix::{self, SignalKind},
 };
 
-use super::{local_node::read_environment, sql::Script, terminal::print_message};
+use super::{local_node::read_environment, progress::Progress, sql::Script, terminal::print_message};
 use crate::embedded::{EmbeddedNode, LocalSources, plan_sources};
 
 #[derive(Debug, Args)]
@@ -64,8 +64,9 @@ async fn run_until_signal(
     script: Script,
     signals: &mut Signals,
 ) -> anyhow::Result<Option<Signal>> {
+    let opening = Progress::start("opening the sources for").show_during(node.open_sources(&sources.specs));
     let empty = tokio::select! {
-        opened = node.open_sources(&sources.specs) => opened.map_err(|error| advise_on_options(error, sources))?,
+        opened = opening => opened.map_err(|error| advise_on_options(error, sources))?,
         signal = signals.await_end(false) => return Ok(Some(signal)),
     };
     empty.iter().for_each(|name| print_message!("greylag: warning: source `{name}` has no tables"));

@@ -77,6 +77,9 @@ pub fn plan_sources(
     sources.apply_options(options)?;
     for (spec, store) in sources.specs.iter_mut().zip(stores) {
         fill_store_options(&mut spec.options, store, folder, variables);
+        if spec.kind == "files" && spec.options.contains_key("catalog") {
+            "iceberg".clone_into(&mut spec.kind);
+        }
     }
     Ok(sources)
 }

@@ -65,6 +65,12 @@ fn passwords_are_in_no_source_and_no_message() {
 }
 
 #[test]
+fn a_catalog_makes_a_source_of_iceberg() {
+    let planned = plan(&["s3://ice"], &["catalog=https://h"], &[]).unwrap();
+    assert_eq!(planned, ["ice iceberg catalog=https://h path=s3://ice"]);
+}
+
+#[test]
 fn an_option_is_for_all_sources_or_for_one() {
     let plan = |options: &[&str]| plan(&["orders.csv", "lake"], options, &[]);
     let expected = ["orders files null= path=./orders.csv", "lake files null=a=b path=./lake"];
