@@ -30,7 +30,23 @@ const POLICIES: &str = r#"
 
 fn install_former(config: NodeConfig) -> Machine {
     let former = env::var_os("GREYLAG_TEST_FORMER_BINARY").map_or_else(binary, Into::into);
-    Machine(NodeProcess::prepare(NodeConfig { level_max: Some(FORMER), ..config }, &former).unwrap())
+    let machine = Machine(NodeProcess::prepare(NodeConfig { level_max: Some(FORMER), ..config }, &former).unwrap());
+    let mut keys = toml::Table::try_from(&machine.0.config).unwrap();
+    remove_defaults(&mut keys, &toml::Table::try_from(NodeConfig::default()).unwrap());
+    fs::write(machine.locate("toml"), keys.to_string()).unwrap();
+    machine
+}
+
+/// The former release refuses keys that have been added since.
+fn remove_defaults(keys: &mut toml::Table, defaults: &toml::Table) {
+    keys.retain(|key, value| match (value, defaults.get(key)) {
+        (value, Some(default)) if value == default => false,
+        (toml::Value::Table(inner), Some(toml::Value::Table(defaults))) => {
+            remove_defaults(inner, defaults);
+            true
+        }
+        _ => true,
+    });
 }
 
 fn install_newest(config: NodeConfig) -> Machine {
