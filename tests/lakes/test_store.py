@@ -1,8 +1,12 @@
 """Files in an S3 store: the cases of local files, what is requested, keys, and faults during a statement."""
 
 import dataclasses
+import re
+import subprocess
+import sys
 
 import pyarrow.compute
+import pyarrow.fs
 import pytest
 
 from cases import SALES, SALES_ROWS, put_cases
@@ -11,7 +15,7 @@ from interruption import PART_ROWS, PARTS, TOTALS, compute_totals, generate_even
 from layouts import LAYOUTS
 from mesh import Refusal
 from processes import wait_for
-from store import BUCKET, SECRET
+from store import BUCKET, SECRET, WRITER
 from writers import to_csv, to_parquet
 
 # Other options work on the bytes of a file, wherever it lies.
@@ -131,6 +135,17 @@ class TestKeys:
         source = dataclasses.replace(bucket.source("unsafe", "files", "keys"), site="spare")
         assert "allow_http" in self.explain_failure(mesh, source)
         assert "node-3" not in {request.key_id for request in proxy.requests}
+
+
+def test_the_benchmark_of_first_runs_gets_right_answers_and_leaves_nothing(pytestconfig, store):
+    command = [pytestconfig.getoption("binary"), "bench", "peers", "--only", "csv,many-files,s3", "--scale", "0.0001"]
+    command += ["--rounds", "1", "--s3", f"{store.endpoint}/{BUCKET}", "--python", sys.executable]
+    keys = {"AWS_ACCESS_KEY_ID": WRITER, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_EC2_METADATA_DISABLED": "true"}
+    done = subprocess.run(command, env=keys, capture_output=True, text=True, check=False)
+    assert "| right answers | 4 of 4 |" in done.stdout, done.stderr
+    assert re.search(r"MB of CSV, against DuckDB \| [\d.]+x", done.stdout)
+    left = store.files.get_file_info(pyarrow.fs.FileSelector(BUCKET, recursive=True))
+    assert not [file for file in left if file.is_file and "greylag-bench" in file.path]
 
 
 @pytest.mark.usefixtures("objects")
