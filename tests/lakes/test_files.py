@@ -53,7 +53,7 @@ class TestChanges:
     @pytest.fixture(scope="class", autouse=True)
     @staticmethod
     def declared(mesh, disk):
-        names = ("added", "beside", "rewritten", "replaced", "widened", "mended", "removed")
+        names = ("added", "beside", "rewritten", "replaced", "widened", "partial", "removed")
         disk.put("changing", {f"{name}/1.csv": b"n\n1\n" for name in names})
         disk.put("changing", {"parted/k=1/1.parquet": to_parquet({"n": [1]}), "cached.parquet": to_parquet({"n": [1]})})
         with mesh.declare(disk.source("changing", "files", "changing")):
@@ -83,12 +83,12 @@ class TestChanges:
         assert mesh.column("SELECT sum(n) FROM changing.rewritten") == [5]
 
     def test_a_half_written_part_fails_its_table_until_it_is_gone(self, mesh, disk):
-        assert mesh.column("SELECT sum(n) FROM changing.mended") == [1]
-        disk.put("changing", {"mended/2.csv.gz": b"\x1f\x8b\x08"})
-        assert "2.csv.gz" in mesh.error("SELECT sum(n) FROM changing.mended")
+        assert mesh.column("SELECT sum(n) FROM changing.partial") == [1]
+        disk.put("changing", {"partial/2.csv.gz": b"\x1f\x8b\x08"})
+        assert "2.csv.gz" in mesh.error("SELECT sum(n) FROM changing.partial")
         assert mesh.column("SELECT count(*) > 0 FROM changing.added") == [True]
-        (disk.root / "changing/mended/2.csv.gz").unlink()
-        assert mesh.column("SELECT sum(n) FROM changing.mended") == [1]
+        (disk.root / "changing/partial/2.csv.gz").unlink()
+        assert mesh.column("SELECT sum(n) FROM changing.partial") == [1]
 
     def test_a_new_table_is_known_at_once(self, mesh, disk):
         disk.put("changing", {"fresh.csv": b"n\n4\n"})

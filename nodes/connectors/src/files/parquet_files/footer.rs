@@ -1,4 +1,4 @@
-//! Reads the footers of Parquet files, mends what Arrow's reader would misread, and keeps the latest ones.
+//! Reads the footers of Parquet files, repairs what Arrow's reader would misread, and keeps the latest ones.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub(super) fn report_damage(name: &str, error: &ParquetError) -> MeshError {
 }
 
 impl Footers {
-    /// The mended footer, with its page index.
+    /// The repaired footer, with its page index.
     pub(super) async fn fetch(&self, file: &OpenFile) -> Result<Arc<ParquetMetaData>> {
         let known = self.0.lock().footers.get(&file.facts.stamp).map(|(footer, _)| footer.clone());
         match known {
@@ -58,7 +58,7 @@ impl Footers {
         }
     }
 
-    /// The mended footer, and the columns as the file states them. Unless it `needs_index`, that is read only if it costs
+    /// The repaired footer, and the columns as the file states them. Unless it `needs_index`, that is read only if it costs
     /// no further read.
     pub(super) async fn load(
         &self,
@@ -85,7 +85,7 @@ impl Footers {
             }
         };
         let columns = stated.file_metadata().schema_descr_ptr();
-        let footer = mend(stated)
+        let footer = repair_footer(stated)
             .and_then(|footer| without_misleading(Arc::new(footer)))
             .map_err(|error| report_damage(name, &error))?;
         if is_complete {
@@ -119,8 +119,8 @@ fn parse_without_hints(tail: &[u8]) -> Option<ParquetMetaData> {
     ParquetMetaDataReader::decode_metadata(&drop_column_hints(footer)?).ok()
 }
 
-/// Counts the rows by the row groups, ignores a dictionary at offset 0, and changes the types of [`mend_type`].
-fn mend(footer: ParquetMetaData) -> ParquetResult<ParquetMetaData> {
+/// Counts the rows by the row groups, ignores a dictionary at offset 0, and changes the types of [`repair_type`].
+fn repair_footer(footer: ParquetMetaData) -> ParquetResult<ParquetMetaData> {
     let (file, groups) = (footer.file_metadata().clone(), footer.row_groups());
     let rows = groups
         .iter()
@@ -136,7 +136,7 @@ fn mend(footer: ParquetMetaData) -> ParquetResult<ParquetMetaData> {
     let mut pairs = file.key_value_metadata().cloned();
     // Arrow's own description would not fit the changed types.
     pairs.iter_mut().for_each(|pairs| pairs.retain(|pair| !has_misread || pair.key != ARROW_SCHEMA_META_KEY));
-    let columns = Arc::new(SchemaDescriptor::new(mend_type(&file.schema_descr().root_schema_ptr())?));
+    let columns = Arc::new(SchemaDescriptor::new(repair_type(&file.schema_descr().root_schema_ptr())?));
     let file = FileMetaData::new(
         file.version(),
         rows,
@@ -159,13 +159,13 @@ fn mend(footer: ParquetMetaData) -> ParquetResult<ParquetMetaData> {
 }
 
 /// Arrow would drop the months of an interval, so it gets the bytes. And it would take the labels of an enum for bytes.
-fn mend_type(node: &TypePtr) -> ParquetResult<TypePtr> {
+fn repair_type(node: &TypePtr) -> ParquetResult<TypePtr> {
     let info = node.get_basic_info();
     let leaf = |physical| Type::primitive_type_builder(info.name(), physical).with_repetition(info.repetition());
     Ok(Arc::new(match (node.as_ref(), info.converted_type()) {
         (Type::GroupType { basic_info, fields }, _) => Type::GroupType {
             basic_info: basic_info.clone(),
-            fields: fields.iter().map(mend_type).collect::<ParquetResult<_>>()?,
+            fields: fields.iter().map(repair_type).collect::<ParquetResult<_>>()?,
         },
         (_, ConvertedType::INTERVAL) => leaf(PhysicalType::FIXED_LEN_BYTE_ARRAY).with_length(12).build()?,
         (_, ConvertedType::ENUM) => leaf(PhysicalType::BYTE_ARRAY).with_converted_type(ConvertedType::UTF8).build()?,
