@@ -15,22 +15,43 @@ pub struct WireSchema(pub SchemaRef);
 const FIELD_BYTES_MAX: usize = 256;
 /// Key of the metadata that names the ancestors of a partition.
 const PARTITION_OF: &str = "greylag.partition_of";
+/// Key of the metadata that lists other spellings of the columns' names.
+const SPELLINGS: &str = "greylag.spellings";
 
 impl WireSchema {
     /// Marks the columns as those of a partition. `ancestors` are schemas and tables, the root last. They are kept with
     /// the columns because a request for a decision carries those.
     pub fn with_ancestors(self, ancestors: &[[String; 2]]) -> Self {
-        let mut schema = Arc::unwrap_or_clone(self.0);
-        if !ancestors.is_empty() {
-            schema.metadata.insert(PARTITION_OF.into(), name::dotted(ancestors.iter().flatten().map(String::as_str)));
-        }
-        schema.into()
+        self.with_pairs(PARTITION_OF, ancestors)
     }
 
     /// See [`Self::with_ancestors`]; empty unless the table is a partition.
     pub fn ancestors(&self) -> Vec<[String; 2]> {
-        let parts = self.0.metadata().get(PARTITION_OF).and_then(|text| name::read(text)).unwrap_or_default();
-        parts.as_chunks::<2>().0.iter().map(|[schema, table]| [schema.text.clone(), table.text.clone()]).collect()
+        self.read_pairs(PARTITION_OF)
+    }
+
+    /// Adds pairs of a column and another name that it has in one of the table's files: in another case, or with blanks
+    /// around it. Policies on that name must hold, or a new file could rename a column and so remove its mask.
+    pub fn with_spellings(self, spellings: &[[String; 2]]) -> Self {
+        self.with_pairs(SPELLINGS, spellings)
+    }
+
+    /// See [`Self::with_spellings`].
+    pub fn list_spellings(&self) -> Vec<[String; 2]> {
+        self.read_pairs(SPELLINGS)
+    }
+
+    fn with_pairs(self, key: &str, pairs: &[[String; 2]]) -> Self {
+        let mut schema = Arc::unwrap_or_clone(self.0);
+        if !pairs.is_empty() {
+            schema.metadata.insert(key.into(), name::dotted(pairs.iter().flatten().map(String::as_str)));
+        }
+        schema.into()
+    }
+
+    fn read_pairs(&self, key: &str) -> Vec<[String; 2]> {
+        let parts = self.0.metadata().get(key).and_then(|text| name::read(text)).unwrap_or_default();
+        parts.as_chunks::<2>().0.iter().map(|[first, second]| [first.text.clone(), second.text.clone()]).collect()
     }
 
     /// An upper bound of the encoded size in bytes, which is much cheaper than encoding.

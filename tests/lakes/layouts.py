@@ -128,6 +128,12 @@ SCHEMAS = [
         f"SELECT id FROM {{t}} WHERE n IN (2, {2**40}) ORDER BY 1",
         [(2,), (4,)],
     ),
+    Case(
+        "milliseconds_microseconds_filter",
+        differ("t", pyarrow.array([MOMENT, None], pyarrow.timestamp("ms")), [MOMENT, None]),
+        f"SELECT id FROM {{t}} WHERE t < '{MOMENT}'",
+        [(1,)],
+    ),
     Case("int_double", differ("n", [1, 2], [3.5, 4.0]), rows=numbered(1, 2, 3.5, 4)),
     Case(
         "signed_unsigned",

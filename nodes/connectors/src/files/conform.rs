@@ -3,7 +3,7 @@
 //!
 //! INVARIANT: a conversion keeps the value or fails. Only a decimal beside doubles is rounded, as in a `UNION`.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
     array::{
@@ -39,6 +39,15 @@ fn is_alike(one: &str, other: &str) -> bool {
 pub(crate) fn find_column(name: &str, table: &[String], file: &[String]) -> Option<usize> {
     let alike = || file.iter().position(|own| is_alike(own, name) && !table.contains(own));
     file.iter().position(|own| own == name).or_else(alike)
+}
+
+/// Pairs of a table's column and its name in a file, where the two differ.
+pub(crate) fn list_spellings<'a>(table: &[String], files: impl Iterator<Item = &'a [String]>) -> Vec<[String; 2]> {
+    let distinct: BTreeSet<&[String]> = files.filter(|file| *file != table).collect();
+    let pairs = distinct
+        .into_iter()
+        .flat_map(|file| table.iter().filter_map(move |name| Some((name, &file[find_column(name, table, file)?]))));
+    pairs.filter(|(name, own)| name != own).map(|(name, own)| [name.clone(), own.clone()]).collect()
 }
 
 pub(crate) fn list_names(fields: &Fields) -> Vec<String> {
@@ -138,10 +147,12 @@ fn unite_numbers(a: &DataType, b: &DataType) -> Option<DataType> {
     }
 }
 
-/// Whether Arrow's cast does all that [`convert`] would.
+/// Whether Arrow's cast does all that [`convert`] would. One between units of time is not: DataFusion would move it to
+/// the other side of a comparison, and cut off the fraction there.
 pub(crate) fn is_plain_cast(from: &DataType, to: &DataType) -> bool {
     let may_round = matches!(from, DataType::Int64 | DataType::UInt64) && to.is_floating();
-    !may_round && !to.is_nested() && !matches!(from, DataType::FixedSizeBinary(_) | DataType::Null)
+    let changes_unit = matches!((from, to), (DataType::Timestamp(a, _), DataType::Timestamp(b, _)) if a != b);
+    !may_round && !changes_unit && !to.is_nested() && !matches!(from, DataType::FixedSizeBinary(_) | DataType::Null)
 }
 
 /// The values in the type of their table. 16 bytes become the text of a UUID, 12 bytes Parquet's interval.

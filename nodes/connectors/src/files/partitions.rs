@@ -3,7 +3,10 @@
 //!
 //! INVARIANT: a file is left out only if a condition is known to be false or NULL for all its rows.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray},
@@ -40,6 +43,8 @@ pub(crate) struct Partitions {
     pub constants: Vec<Vec<Option<ScalarValue>>>,
     /// For each file, its partition.
     pub of_file: Vec<usize>,
+    /// Pairs of a column and a key of it in another case.
+    pub spellings: Vec<[String; 2]>,
 }
 
 impl Partitions {
@@ -52,6 +57,7 @@ impl Partitions {
         stores: impl Fn(&T, &str) -> bool,
     ) -> Result<Self> {
         let (mut keys, mut distinct, mut of_file) = (Vec::<String>::new(), BTreeMap::new(), Vec::new());
+        let mut written = BTreeSet::new();
         for (file, summary) in files {
             let mut pairs = BTreeMap::new();
             for (key, value) in parse_path(&file.path) {
@@ -59,7 +65,8 @@ impl Partitions {
                 if pairs.insert(at, Some(value).filter(|_| !stores(summary, &key))).is_some() {
                     return Err(refused(format!("`{}` has the partition key `{key}` twice", file.facts.name)));
                 }
-                keys.extend((at == keys.len()).then_some(key));
+                keys.extend((at == keys.len()).then(|| key.clone()));
+                written.insert((at, key));
             }
             let next = distinct.len();
             of_file.push(*distinct.entry(pairs).or_insert(next));
@@ -87,7 +94,9 @@ impl Partitions {
                 None => fields.push(Field::new(key, values.data_type().clone(), true)),
             }
         }
-        Ok(Self { columns, constants, of_file })
+        let spellings = written.into_iter().map(|(at, key)| [fields[columns[at]].name().clone(), key]);
+        let spellings = spellings.filter(|[_, key]| fields.iter().all(|field| field.name() != key)).collect();
+        Ok(Self { columns, constants, of_file, spellings })
     }
 
     /// The value of a table's column in all rows of a file, if it is known.

@@ -54,7 +54,7 @@ impl Table {
         Self {
             id: TABLES.fetch_add(1, Ordering::Relaxed),
             provider,
-            definition: format!("{:016x}", xxh3_64(format!("{definition:?}").as_bytes())),
+            definition: hash_definition(&definition),
             columns: Arc::new(Schema::new(fields)),
             native,
             rows: None,
@@ -64,6 +64,17 @@ impl Table {
         }
     }
 
+    /// See [`WireSchema::with_spellings`]. They are part of the definition, since they change what policies cover.
+    pub(crate) fn with_spellings(mut self, mut spellings: Vec<[String; 2]>) -> Self {
+        if !spellings.is_empty() {
+            spellings.sort();
+            spellings.dedup();
+            self.definition = hash_definition(&(&self.definition, &spellings));
+            self.columns = WireSchema(self.columns).with_spellings(&spellings).0;
+        }
+        self
+    }
+
     /// Estimated bytes of a row with these columns.
     pub(crate) fn estimate_row_bytes<'a>(&self, columns: impl Iterator<Item = &'a str>) -> u64 {
         match &self.footprint {
@@ -71,6 +82,10 @@ impl Table {
             None => self.rows.and_then(|rows| self.bytes.checked_div(rows)).unwrap_or(0),
         }
     }
+}
+
+fn hash_definition(definition: &impl std::fmt::Debug) -> String {
+    format!("{:016x}", xxh3_64(format!("{definition:?}").as_bytes()))
 }
 
 /// A table that has never been readable has no columns. A statement learns the reason when it pins it.

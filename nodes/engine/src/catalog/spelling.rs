@@ -1,5 +1,6 @@
 //! Finds columns with upper-case letters by unquoted names, as `resolve` finds tables: `SELECT Title FROM Album`
 //! becomes `SELECT "Title" FROM Album`. A column with exactly the lower-case name wins, as in PostgreSQL.
+//! A column of files is also found by the other spellings that it has in them.
 //!
 //! INVARIANT: columns that a policy hides are not among the candidates, so they change no result and no error.
 
@@ -24,22 +25,25 @@ use crate::{
 
 /// Writes names as their columns spell them. Returns GL1004 for a name that fits several spellings.
 pub(crate) fn respell_columns(statement: &mut Statement, catalog: &Catalog, grant: &Grant) -> Result<()> {
-    bind_names(statement, &mut Spelling { catalog, grant, has_respelled: false })
+    bind_names(statement, &mut Spelling { catalog, grant, in_files: BTreeSet::new(), has_respelled: false })
 }
 
 struct Spelling<'a> {
     catalog: &'a Catalog,
     grant: &'a Grant,
+    /// Pairs of a column and another spelling, of the tables seen so far.
+    in_files: BTreeSet<[String; 2]>,
     has_respelled: bool,
 }
 
 impl Spelling<'_> {
-    fn list_columns(&self, name: &ObjectName) -> Option<Vec<Column<()>>> {
+    fn list_columns(&mut self, name: &ObjectName) -> Option<Vec<Column<()>>> {
         let resolved = resolve(self.catalog, &object_name_to_table_reference(name.clone(), true).ok()?).ok()?;
         let full = Some(resolved.name()).filter(|full| self.grant.covers(full))?;
         let (schema, unsupported) = match &resolved {
             Resolved::Source { source, index } => {
                 let table = &source.tables[*index];
+                self.in_files.extend(table.columns.list_spellings());
                 (table.columns.0.clone(), table.unsupported.as_slice())
             }
             Resolved::System(_) => (system_tables::schema_of(&full)?, [].as_slice()),
@@ -58,8 +62,12 @@ impl Spelling<'_> {
     ) -> Result<bool> {
         let exact = folded(name);
         let mut nearest: BTreeSet<&str> = BTreeSet::new();
+        let spelled =
+            self.in_files.iter().filter(|[_, spelling]| *spelling == exact).map(|[column, _]| column.as_str());
+        let meant: BTreeSet<&str> = spelled.chain([exact.as_str()]).collect();
         for candidates in scopes {
-            let fits = |other: &&str| *other == exact || name.quote_style.is_none() && is_same_word(other, &exact);
+            let fits =
+                |other: &&str| meant.contains(other) || name.quote_style.is_none() && is_same_word(other, &exact);
             let found: BTreeSet<&str> = candidates.filter(fits).collect();
             if found.contains(exact.as_str()) {
                 // `Id` beside an inner `Id` hardly means the outer `id`, although PostgreSQL reads it so.

@@ -19,7 +19,7 @@ use greylag_protocol::{
 use sha2::{Digest, Sha256};
 
 use super::{
-    deprecated::columns::list_names,
+    aliases::list_meant_names,
     pattern::{NamePattern, TablePattern},
 };
 
@@ -36,6 +36,8 @@ pub enum ValueKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ColumnFacts {
     pub name: String,
+    /// Other names that it has in the table's files, see [`WireSchema::with_spellings`].
+    pub spellings: Vec<String>,
     /// `None`: the column cannot be used in a policy's conditions (floats, bytes, lists, 64-bit unsigned, wide
     /// decimals).
     pub kind: Option<ValueKind>,
@@ -113,7 +115,8 @@ impl Catalog {
 
     /// Adds a table of a source, which may be a partition.
     pub fn add_table(&mut self, name: TableName, columns: &WireSchema, tags: &[Tagging]) {
-        let describe = |name: TableName| TableFacts::new(name, columns.0.fields().iter().map(AsRef::as_ref), tags);
+        let (fields, spellings) = (columns.0.fields(), columns.list_spellings());
+        let describe = |name| TableFacts::with_spellings(name, fields.iter().map(AsRef::as_ref), &spellings, tags);
         let ancestors = columns.ancestors().into_iter();
         let ancestors: Vec<TableFacts> = ancestors
             .map(|[schema, table]| describe(TableName { source: name.source.clone(), schema, table }))
@@ -144,30 +147,48 @@ impl Catalog {
 
 impl TableFacts {
     pub fn new<'a>(name: TableName, fields: impl Iterator<Item = &'a Field>, tags: &[Tagging]) -> Self {
+        Self::with_spellings(name, fields, &[], tags)
+    }
+
+    fn with_spellings<'a>(
+        name: TableName,
+        fields: impl Iterator<Item = &'a Field>,
+        spellings: &[[String; 2]],
+        tags: &[Tagging],
+    ) -> Self {
         let tags: Vec<&Tagging> = tags.iter().filter(|t| t.tables.matches(&name)).collect();
         let on_table = tags.iter().filter(|t| t.columns.is_none()).map(|t| t.tag.clone()).collect();
-        let covers = |pattern: &NamePattern, field: &Field| {
-            list_names(&name, field.name(), pattern.as_str()).any(|column| pattern.matches(column))
-        };
-        let columns = fields
-            .map(|field| ColumnFacts {
+        let describe = |field: &Field| {
+            let own = spellings.iter().filter(|[column, _]| column == field.name());
+            let column = ColumnFacts {
                 name: field.name().clone(),
+                spellings: own.map(|[_, spelling]| spelling.clone()).collect(),
                 kind: kind_of(field.data_type()),
                 nullable: field.is_nullable(),
                 is_int64: *field.data_type() == DataType::Int64,
                 type_name: find_narrow_type(field).as_ref().unwrap_or(field.data_type()).to_string(),
-                tags: tags
-                    .iter()
-                    .filter(|t| t.columns.as_ref().is_some_and(|c| covers(c, field)))
-                    .map(|t| t.tag.clone())
-                    .collect(),
-            })
-            .collect();
+                tags: BTreeSet::new(),
+            };
+            let covers = |pattern: &NamePattern| {
+                list_meant_names(&name, &column, pattern.as_str()).any(|name| pattern.matches(name))
+            };
+            let tags = tags.iter().filter(|t| t.columns.as_ref().is_some_and(covers)).map(|t| t.tag.clone()).collect();
+            ColumnFacts { tags, ..column }
+        };
+        let columns = fields.map(describe).collect();
         Self { name, columns, tags: on_table }
     }
 
+    /// By its name or another spelling.
     pub fn column(&self, name: &str) -> Option<&ColumnFacts> {
-        self.columns.iter().find(|c| c.name == name)
+        self.columns.iter().find(|c| c.list_names().any(|known| known == name))
+    }
+}
+
+impl ColumnFacts {
+    /// Its name, then its other spellings.
+    pub fn list_names(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.name).chain(&self.spellings).map(String::as_str)
     }
 }
 

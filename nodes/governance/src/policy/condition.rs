@@ -8,6 +8,8 @@ use std::{collections::BTreeSet, rc::Rc};
 
 use greylag_protocol::filter::{Comparison, FILTER_NODES_MAX, FilterNode, FilterValue, LikePart, RowFilter, Term};
 
+use super::catalog::TableFacts;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
     Constant(bool),
@@ -132,32 +134,37 @@ impl Shared {
         }
     }
 
-    /// The filter; `None` if it would exceed the limits.
-    pub fn to_filter(&self) -> Option<RowFilter> {
+    /// The filter on this table; `None` if it would exceed the limits.
+    pub fn to_filter(&self, table: &TableFacts) -> Option<RowFilter> {
         if self.size > FILTER_NODES_MAX {
             return None;
         }
         let mut nodes = Vec::with_capacity(self.size);
-        self.write(&mut nodes);
+        self.write(table, &mut nodes);
         RowFilter::try_from(nodes).ok()
     }
 
     /// Appends the nodes and returns the index of the last one. The depth of policies bounds the recursion.
-    fn write(&self, nodes: &mut Vec<FilterNode>) -> u32 {
+    fn write(&self, table: &TableFacts, nodes: &mut Vec<FilterNode>) -> u32 {
+        let name = |spelling: &String| table.column(spelling).map_or(spelling, |column| &column.name).clone();
+        let term = |term: &Term| match term {
+            Term::Column(column) => Term::Column(name(column)),
+            Term::Value(_) => term.clone(),
+        };
         let node = match &*self.condition {
             Condition::Constant(value) => FilterNode::Constant(*value),
-            Condition::IsNull(column) => FilterNode::IsNull(column.clone()),
-            Condition::IsNotNull(column) => FilterNode::IsNotNull(column.clone()),
+            Condition::IsNull(column) => FilterNode::IsNull(name(column)),
+            Condition::IsNotNull(column) => FilterNode::IsNotNull(name(column)),
             Condition::Compare(op, left, right) => {
-                FilterNode::Compare { op: *op, left: left.clone(), right: right.clone() }
+                FilterNode::Compare { op: *op, left: term(left), right: term(right) }
             }
             Condition::In(column, values) => {
-                FilterNode::In { column: column.clone(), values: values.iter().cloned().collect() }
+                FilterNode::In { column: name(column), values: values.iter().cloned().collect() }
             }
-            Condition::Like(column, pattern) => FilterNode::Like { column: column.clone(), pattern: pattern.clone() },
-            Condition::Not(of) => FilterNode::Not(of.write(nodes)),
-            Condition::And(all) => FilterNode::And(all.iter().map(|of| of.write(nodes)).collect()),
-            Condition::Or(all) => FilterNode::Or(all.iter().map(|of| of.write(nodes)).collect()),
+            Condition::Like(column, pattern) => FilterNode::Like { column: name(column), pattern: pattern.clone() },
+            Condition::Not(of) => FilterNode::Not(of.write(table, nodes)),
+            Condition::And(all) => FilterNode::And(all.iter().map(|of| of.write(table, nodes)).collect()),
+            Condition::Or(all) => FilterNode::Or(all.iter().map(|of| of.write(table, nodes)).collect()),
         };
         nodes.push(node);
         (nodes.len() - 1) as u32

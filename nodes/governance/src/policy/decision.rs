@@ -12,8 +12,9 @@ use greylag_protocol::{
 };
 
 use super::{
+    aliases::list_meant_names,
+    catalog::TableFacts,
     condition::{Shared, and, not, or},
-    deprecated::columns::list_names,
     engine::{PolicyDecision, PolicyEngine, Question, ReferencedTable, TableEvaluations},
     evaluation::{Evaluation, Outcome},
     mask,
@@ -132,7 +133,7 @@ fn of_table(
     }
     let filter = match passes.as_constant() {
         Some(true) => None,
-        _ => match passes.to_filter() {
+        _ => match passes.to_filter(&found.rules.facts) {
             Some(filter) => Some(filter),
             None => {
                 return Err(Box::new(deny(format!("the row filter of `{table}` exceeds its limits"), policies)));
@@ -203,7 +204,7 @@ fn masks(counted: &Counted<'_>, referenced: Option<&ReferencedTable>, found: &Ta
     {
         let of_column = found.columns.get(&column.name).map(|f| counted.of(f)).into_iter().flatten();
         let of_rows = counted.of(&found.rows).filter(|(policy, _)| {
-            list_names(&found.rules.facts.name, &column.name, &policy.text).any(|name| policy.names_column(name))
+            list_meant_names(&found.rules.facts.name, column, &policy.text).any(|name| policy.names_column(name))
         });
         let mut requested: Vec<(Mask, Shared, &str)> = of_column
             .chain(of_rows)
@@ -211,7 +212,7 @@ fn masks(counted: &Counted<'_>, referenced: Option<&ReferencedTable>, found: &Ta
             .filter_map(|(p, o)| Some((mask::fitting(p.mask.as_ref()?, column), o.when(), p.id.as_str())))
             .collect();
         requested.sort_by_key(|(mask, _, id)| (Reverse(mask.strength()), *id));
-        let rules = mask_rules(requested);
+        let rules = mask_rules(&found.rules.facts, requested);
         if !rules.is_empty() {
             masks.push(ColumnMask { column: column.name.clone(), rules });
         }
@@ -221,7 +222,7 @@ fn masks(counted: &Counted<'_>, referenced: Option<&ReferencedTable>, found: &Ta
 }
 
 /// One rule for each mask, strongest first, and none after one that always applies.
-fn mask_rules(requested: Vec<(Mask, Shared, &str)>) -> Vec<MaskRule> {
+fn mask_rules(table: &TableFacts, requested: Vec<(Mask, Shared, &str)>) -> Vec<MaskRule> {
     let mut rules: Vec<(Mask, Shared, Vec<String>)> = Vec::new();
     for (mask, when, id) in requested {
         match rules.last_mut() {
@@ -237,7 +238,7 @@ fn mask_rules(requested: Vec<(Mask, Shared, &str)>) -> Vec<MaskRule> {
         .into_iter()
         .map(|(mask, when, policies)| {
             // If the condition is too large to write out, every row is masked: the stricter choice.
-            let when = when.as_constant().is_none().then(|| when.to_filter()).flatten();
+            let when = when.as_constant().is_none().then(|| when.to_filter(table)).flatten();
             MaskRule { mask, when, policies }
         })
         .collect()

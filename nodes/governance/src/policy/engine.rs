@@ -18,9 +18,9 @@ use greylag_protocol::{
 use parking_lot::Mutex;
 
 use super::{
+    aliases::list_aliases,
     catalog::{Catalog, TableFacts},
     decision,
-    deprecated::columns::find_other_name,
     evaluation::{Evaluation, Requester, Resource, find},
     request_context::{self, RequestContext},
     stored::Policy,
@@ -123,7 +123,8 @@ impl TableRules {
 
     /// Tables with the same columns have the same schema.
     fn columns(&self) -> String {
-        let columns = self.facts.columns.iter().map(|c| format!("{}\0{:?}\0{}\0", c.name, c.kind, c.nullable));
+        let columns =
+            self.facts.columns.iter().map(|c| format!("{}\0{:?}\0{}\0", c.name, (&c.spellings, c.kind), c.nullable));
         if self.is_mesh { "mesh".to_owned() } else { columns.collect() }
     }
 }
@@ -222,7 +223,7 @@ impl PolicyEngine {
         let of_it = |target: &Target| (*target == Target::ManageMesh) == rules.is_mesh && policy.may_be(*target);
         for target in Target::ALL.into_iter().filter(of_it) {
             let columns: Vec<Option<&str>> = match target.resource_type() {
-                "Column" => facts.columns.iter().map(|c| Some(c.name.as_str())).collect(),
+                "Column" => facts.columns.iter().flat_map(|c| c.list_names().map(Some)).collect(),
                 _ => vec![None],
             };
             for column in columns {
@@ -317,9 +318,10 @@ impl PolicyEngine {
             rules.facts.columns.iter().filter(|c| columns.is_none_or(|requested| requested.contains(&c.name)));
         for (column, target) in requested.filter_map(|c| Some((c, of_columns?))) {
             let mut found = find(target, Some(&column.name))?;
-            if let Some(other) = find_other_name(&rules.facts.name, &column.name) {
-                for new in find(target, Some(other.name))? {
-                    let is_meant = self.policies.get(new.policy).is_some_and(|policy| other.is_meant_by(&policy.text));
+            for alias in list_aliases(&rules.facts.name, column) {
+                for new in find(target, Some(alias.name))? {
+                    let is_meant =
+                        self.policies.get(new.policy).is_some_and(|policy| alias.is_meant_by_policy(&policy.text));
                     if is_meant
                         && !found.iter().any(|old| old.policy == new.policy && new.outcome.repeats(&old.outcome))
                     {

@@ -28,6 +28,7 @@
 //!   table or for `Mesh::"mesh"`.
 //! - **Partitions** are evaluated under their own name and under that of each ancestor. Every forbid counts, but only
 //!   the permits of the root, so a partition never shows more than its root.
+//! - **Spellings.** A column of files is evaluated under each name that it has in one of them, and every forbid counts.
 //! - **No table**: a statement that references none is permitted.
 //! - **Modes.** A policy in mode `warn` or `log` changes nothing; what it would have changed becomes a notice.
 //!
@@ -41,6 +42,7 @@
 //! policy no longer fits it, every request that the policy's scope admits for that table is denied until the policy or
 //! the table is fixed; other tables and other principals are not affected.
 
+mod aliases;
 mod cache;
 mod catalog;
 mod condition;

@@ -204,7 +204,9 @@ pub fn schema(table: Option<&TableFacts>, declared: &DeclaredAttributes) -> Resu
     let mut row = Map::new();
     for column in table.iter().flat_map(|table| &table.columns) {
         if let Some(kind) = column.kind {
-            row.insert(column.name.clone(), attribute(column_type(kind), !column.nullable));
+            row.extend(
+                column.list_names().map(|name| (name.to_owned(), attribute(column_type(kind), !column.nullable))),
+            );
         }
     }
     let text = || attribute(json!({ "type": "String" }), true);

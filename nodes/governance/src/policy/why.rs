@@ -7,7 +7,7 @@ use greylag_protocol::{
 };
 
 use super::{
-    condition::Shared,
+    catalog::TableFacts,
     engine::{PolicyEngine, Question, TableEvaluations},
     evaluation::{Evaluation, Outcome, deed},
 };
@@ -27,11 +27,14 @@ impl PolicyEngine {
             Action::Manage if question.referenced.is_empty() => "the mesh",
             Action::Manage => "the table",
         };
+        let table = &found.rules.facts;
         let mut words: Vec<PolicyWord> =
-            found.rows.iter().filter_map(|f| self.word(f, about_rows.to_owned())).collect();
-        words.extend(found.explain.iter().flatten().filter_map(|f| self.word(f, "explaining the table".to_owned())));
+            found.rows.iter().filter_map(|f| self.word(table, f, about_rows.to_owned())).collect();
+        words.extend(
+            found.explain.iter().flatten().filter_map(|f| self.word(table, f, "explaining the table".to_owned())),
+        );
         for (column, evaluations) in &found.columns {
-            for word in evaluations.iter().filter_map(|f| self.word(f, format!("column {column}"))) {
+            for word in evaluations.iter().filter_map(|f| self.word(table, f, format!("column {column}"))) {
                 let same = |w: &&mut PolicyWord| {
                     w.policy == word.policy && w.outcome == word.outcome && w.about.starts_with("column")
                 };
@@ -48,19 +51,19 @@ impl PolicyEngine {
         words
     }
 
-    fn word(&self, evaluation: &Evaluation, about: String) -> Option<PolicyWord> {
+    fn word(&self, table: &TableFacts, evaluation: &Evaluation, about: String) -> Option<PolicyWord> {
         let policy = self.policies().get(evaluation.policy)?;
         Some(PolicyWord {
             policy: policy.id.clone(),
             mode: policy.mode.as_str().to_owned(),
             deed: deed(policy).to_owned(),
             about,
-            outcome: said(&evaluation.outcome),
+            outcome: said(table, &evaluation.outcome),
         })
     }
 }
 
-fn said(outcome: &Outcome) -> WordOutcome {
+fn said(table: &TableFacts, outcome: &Outcome) -> WordOutcome {
     match outcome {
         Outcome::OfOthers => WordOutcome::OfOthers,
         Outcome::Holds => WordOutcome::Holds,
@@ -69,7 +72,7 @@ fn said(outcome: &Outcome) -> WordOutcome {
         Outcome::Depends { when, residual } => {
             // The placeholder for any row becomes `resource`, as policies write it.
             let residual = residual.replace("Row::\"row\"", "resource");
-            WordOutcome::Depends { filter: Shared::to_filter(when), residual }
+            WordOutcome::Depends { filter: when.to_filter(table), residual }
         }
         Outcome::Unusable(why) => WordOutcome::Unusable(why.clone()),
     }

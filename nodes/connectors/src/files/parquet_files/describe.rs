@@ -25,7 +25,7 @@ use super::{
 };
 use crate::files::{
     Context,
-    conform::{find_column, list_names, simplify_field, unite_names, unite_types},
+    conform::{find_column, list_names, list_spellings, simplify_field, unite_names, unite_types},
     fault::refused,
     layout::Member,
     partitions::{Partitions, parse_path},
@@ -192,9 +192,11 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> 
     }
     let (statistics, distinct) = merge_estimates(files, &schema, rows);
     let facts = files.iter().map(|(file, of)| (file.facts.clone(), Some(of.rows)));
+    let mut spellings = list_spellings(&names, files.iter().map(|(_, of)| &of.columns.names[..]));
+    spellings.extend_from_slice(&partitions.spellings);
     let provider =
         ParquetTable::new(context, &schema, facts.collect(), partitions, statistics.clone(), footprint.clone());
-    let mut table = Table::new(Arc::new(provider), &schema, &meanings);
+    let mut table = Table::new(Arc::new(provider), &schema, &meanings).with_spellings(spellings);
     for ((native, column), distinct) in table.native.iter_mut().zip(&statistics.column_statistics).zip(distinct) {
         native.range = column.min_value.get_value().and_then(number).zip(column.max_value.get_value().and_then(number));
         (native.distinct, native.nulls) = (distinct, column.null_count.get_value().map(|nulls| *nulls as u64));

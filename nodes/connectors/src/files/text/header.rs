@@ -1,6 +1,6 @@
 //! Finds the row that names the columns below the title of a spreadsheet, and makes names of its cells.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Value;
 
@@ -54,4 +54,11 @@ pub(super) fn name_columns(header: &[Value<'_>], width: usize) -> Option<Vec<Str
         (from..).map(|number| format!("{stem}_{number}")).find(|name| taken.insert(name.clone())).unwrap_or_default()
     });
     Some(names.collect())
+}
+
+/// The cells that have blanks around their text, by the names of their columns.
+pub(super) fn find_padded(header: &[Value<'_>], names: &[String]) -> BTreeMap<String, String> {
+    let texts = names.iter().zip(header).map(|(name, cell)| (name, String::from_utf8_lossy(&cell.bytes)));
+    let padded = texts.filter(|(_, text)| !text.trim().is_empty() && text.trim() != text);
+    padded.map(|(name, text)| (name.clone(), text.into_owned())).collect()
 }

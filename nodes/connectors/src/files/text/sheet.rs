@@ -5,6 +5,7 @@
 //! widens the types: a late `1.125` among `1.5` does not fail.
 
 use std::{
+    collections::BTreeMap,
     io::{Cursor, Read},
     sync::{Arc, atomic::Ordering},
 };
@@ -18,7 +19,7 @@ use super::{
     csv,
     decode::{Input, advise_encoding, guess_encoding, transcode, unpack},
     dialect::guess_dialect,
-    header::{find_header, name_columns},
+    header::{find_header, find_padded, name_columns},
     json::{self, Keys},
     sample::Sampled,
     xlsx::Workbook,
@@ -54,6 +55,8 @@ pub(crate) struct Sheet {
     pub name: String,
     /// The columns that have a name or a value.
     pub columns: Vec<String>,
+    /// For those whose name has been trimmed, the text in the header of a CSV file.
+    pub(super) padded: BTreeMap<String, String>,
     /// Their positions in a row.
     pub(super) places: Vec<usize>,
     pub(super) samples: Vec<Sampled>,
@@ -87,6 +90,7 @@ impl Sampler {
         Sheet {
             name: String::new(),
             columns,
+            padded: BTreeMap::new(),
             samples,
             places,
             width: names.len(),
@@ -102,6 +106,7 @@ struct Header {
     /// Position and line of the first row.
     start: (usize, u64),
     names: Vec<String>,
+    padded: BTreeMap<String, String>,
     /// Positions of the columns whose cell is empty.
     unnamed: Vec<usize>,
 }
@@ -151,9 +156,9 @@ impl TextFile<'_> {
             unpacked.packing.iter().map(|packing| format!("packed with {packing}")).collect();
         guesses.extend(options.encoding.is_none().then(|| format!("encoding {}", encoding.name())));
         let syntax = Syntax::Json { is_array: head[mark..].trim_ascii_start().starts_with(b"[") };
-        let Header { syntax, start, names, unnamed } = match format {
+        let Header { syntax, start, names, padded, unnamed } = match format {
             Format::Csv => self.read_header(&head[mark..], head.len() == CHUNK_BYTES, encoding, &mut guesses)?,
-            _ => Header { syntax, start: (0, 1), names: Vec::new(), unnamed: Vec::new() },
+            _ => Header { syntax, start: (0, 1), names: Vec::new(), padded: BTreeMap::new(), unnamed: Vec::new() },
         };
         let start = (mark + start.0, start.1);
         let chunks = Chunks::new(Box::new(Cursor::new(head[start.0..].to_vec()).chain(input)), name, syntax, start.1);
@@ -169,6 +174,7 @@ impl TextFile<'_> {
         let names = if format == Format::Csv { names } else { reader.keys.names };
         Ok(Sheet {
             guesses,
+            padded,
             ..sampler.finish(&names, |at| !unnamed.contains(&at), Origin::Text { encoding, syntax, start })
         })
     }
@@ -198,11 +204,13 @@ impl TextFile<'_> {
             guesses.push("rows of only delimiters are skipped".to_owned());
         }
         let header = if options.header { &beginning.first[..] } else { &[] };
-        let names = name_columns(header, beginning.first.len());
+        let names = name_columns(header, beginning.first.len())
+            .ok_or_else(|| advise_encoding(&format!("the header of `{name}`"), encoding))?;
         Ok(Header {
             syntax: Syntax::Csv(dialect),
             start: beginning.start,
-            names: names.ok_or_else(|| advise_encoding(&format!("the header of `{name}`"), encoding))?,
+            padded: find_padded(header, &names),
+            names,
             unnamed: (0..header.len()).filter(|at| header[*at].is_blank()).collect(),
         })
     }

@@ -1,6 +1,6 @@
 //! Unites the sheets of several files to a table: columns by name, in types that fit the samples of all.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
     array::ArrayRef,
@@ -21,7 +21,7 @@ use crate::{
     declared::DeclaredTypes,
     files::{
         Context,
-        conform::{find_column, unite_names},
+        conform::{find_column, list_spellings, unite_names},
         fault::refused,
         layout::Member,
         partitions::{Partitions, parse_path},
@@ -85,15 +85,28 @@ pub(crate) fn build_table(
     let meanings: Vec<Meaning> = readings.iter().map(|reading| reading.meaning.clone()).collect();
     let rows = Some(files.iter().map(|(_, sheet)| sheet.rows).sum());
     let (bytes, schema) = (files.iter().map(|(file, _)| file.facts.bytes).sum(), Arc::new(Schema::new(fields)));
+    let spellings = [collect_spellings(&names, &files), partitions.spellings.clone()].concat();
     let content = Arc::new(TextTable { context: context.clone(), files, names, readings, partitions });
     Ok((
         Table {
             rows,
             bytes,
             ..Table::new(Arc::new(PieceTable { schema: schema.clone(), content }), &schema, &meanings)
+                .with_spellings(spellings)
         },
         guesses,
     ))
+}
+
+/// The names that the table's columns have in its files, also with their blanks.
+fn collect_spellings(names: &[String], files: &[(Member, Arc<Sheet>)]) -> Vec<[String; 2]> {
+    let headers: BTreeSet<_> = files.iter().map(|(_, sheet)| (&sheet.columns[..], &sheet.padded)).collect();
+    let mut spellings = list_spellings(names, headers.iter().map(|(columns, _)| *columns));
+    for (columns, padded) in headers.into_iter().filter(|(_, padded)| !padded.is_empty()) {
+        let find_padded = |name: &String| padded.get(&columns[find_column(name, names, columns)?]);
+        spellings.extend(names.iter().filter_map(|name| Some([name.clone(), find_padded(name)?.clone()])));
+    }
+    spellings
 }
 
 impl Sheet {

@@ -1,6 +1,5 @@
 //! What policies and tags of earlier releases mean today. A forbid that silently stops matching would open its tables.
 
-pub(super) mod columns;
 pub(super) mod unquoted;
 
 use greylag_protocol::deprecated::{Surface, list_aliases};
