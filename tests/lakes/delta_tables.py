@@ -146,6 +146,12 @@ def write_mapped(table: Delta, mode: str) -> None:
     delete(table)
 
 
+def write_added_field(table: Delta) -> None:
+    for number, point in enumerate([{"x": 1, "y": 2}, {"y": 3, "z": 4, "x": 5}]):
+        rows = pyarrow.table({"id": [number], "one": [point], "many": [[point]]})
+        table.write(rows, schema_mode="merge")
+
+
 def write_renamed(table: Delta) -> None:
     """`amount` becomes `total`. `note` is dropped, and a new column of that name must not show its values."""
     table.write(add_notes(generate_sales(0, 6)), configuration={COLUMN_MAPPING: "name"})
@@ -185,6 +191,21 @@ def write_unknown_feature(table: Delta, feature: str) -> None:
     table.commit({"protocol": {"minReaderVersion": 3, "minWriterVersion": 7} | features})
 
 
+def write_widened(table: Delta, rows: pyarrow.Table, **types: str) -> None:
+    """Changes the types of columns, and leaves the files as they are. `deltalake` cannot read the table afterwards."""
+    table.write(rows)
+    metadata = table.find_first_action("metaData")
+    schema = json.loads(metadata["schemaString"])
+    for field in schema["fields"]:
+        if wider := types.get(field["name"]):
+            field["metadata"] = {"delta.typeChanges": [{"fromType": field["type"], "toType": wider}]}
+            field["type"] = wider
+    names = ["typeWidening", "timestampNtz"]
+    protocol = {"minReaderVersion": 3, "minWriterVersion": 7, "readerFeatures": names, "writerFeatures": names}
+    metadata["configuration"]["delta.enableTypeWidening"] = "true"
+    table.commit({"protocol": protocol}, {"metaData": metadata | {"schemaString": json.dumps(schema)}})
+
+
 def write_sidecar(table: Delta, prefix: str = "", suffix: str = "") -> None:
     """A checkpoint of version 2, whose only data file is listed in a sidecar. The log has its name between these texts."""
     table.write(generate_sales(0, 6))
@@ -209,6 +230,7 @@ TABLES: dict[str, Callable[[Delta], None]] = {
     "empty": write_empty,
     "types": lambda table: table.write(TYPES),
     "nested": lambda table: table.write(NESTED),
+    "added_field": write_added_field,
     "odd_partitions": lambda table: table.write(ODD, partition_by="region"),
     "typed_partitions": lambda table: table.write(TYPES, partition_by=["flag", "small", "day", "local", "instant"]),
     "mapped_by_name": lambda table: write_mapped(table, "name"),

@@ -7,6 +7,8 @@ are those that it reads, unless it cannot.
 import uuid
 from collections.abc import Callable
 from datetime import UTC, datetime, time, timedelta
+from decimal import Decimal
+from functools import partial
 from typing import Any
 
 import polars
@@ -19,9 +21,10 @@ from pyiceberg.manifest import DataFile, DataFileContent, FileFormat, ManifestCo
 from pyiceberg.partitioning import PartitionSpec
 from pyiceberg.table import Table
 from pyiceberg.table.snapshots import Operation
+from pyiceberg.table.update.schema import UpdateSchema
 from pyiceberg.table.update.snapshot import _FastAppendFiles
 from pyiceberg.typedef import Record
-from pyiceberg.types import LongType, StringType
+from pyiceberg.types import DecimalType, DoubleType, IntegerType, LongType, StringType
 
 from places import Place
 from samples import NESTED, ODD, TYPES, add_notes, generate_sales
@@ -167,11 +170,11 @@ class AppendDeletes(_FastAppendFiles):
         return DeleteManifestWriter(spec, self.schema(), self.new_manifest_output(), self.snapshot_id, "deflate")
 
 
-def commit_deletes(table: Table, kind: DataFileContent, rows: pyarrow.Table, **facts: Any) -> None:
+def commit_deletes(table: Table, kind: DataFileContent, rows: pyarrow.Table, *partition: Any, **facts: Any) -> None:
     content, path = to_parquet(rows), f"{table.location()}/data/deletes-{uuid.uuid4()}.parquet"
     with table.io.new_output(path).create() as file:
         file.write(content)
-    facts |= {"record_count": rows.num_rows, "file_size_in_bytes": len(content), "partition": Record()}
+    facts |= {"record_count": rows.num_rows, "file_size_in_bytes": len(content), "partition": Record(*partition)}
     deletes = DataFile.from_args(content=kind, file_path=path, file_format=FileFormat.PARQUET, **facts)
     deletes.spec_id = table.spec().spec_id
     with table.transaction() as transaction, AppendDeletes(Operation.DELETE, transaction, table.io) as snapshot:
@@ -188,12 +191,25 @@ def write_position_deletes(iceberg: Iceberg) -> None:
     assert iceberg.read().num_rows == 10_003 - len(positions)
 
 
-def delete_equal(table: Table, **values: list[Any]) -> None:
+def commit_file(table: Table, name: str, content: bytes, rows: int, *partition: Any) -> None:
+    """Adds a Parquet file of another writer, without field ids and statistics."""
+    path = f"{table.location()}/data/{name}"
+    with table.io.new_output(path).create() as file:
+        file.write(content)
+    facts: dict[str, Any] = {"record_count": rows, "file_size_in_bytes": len(content), "partition": Record(*partition)}
+    data = DataFile.from_args(content=DataFileContent.DATA, file_path=path, file_format=FileFormat.PARQUET, **facts)
+    data.spec_id = table.spec().spec_id
+    with table.transaction() as transaction, transaction.update_snapshot().fast_append() as snapshot:
+        transaction.set_properties({"schema.name-mapping.default": table.schema().name_mapping.model_dump_json()})
+        snapshot.append_data_file(data)
+
+
+def delete_equal(table: Table, *partition: Any, **values: list[Any]) -> None:
     """Commits equality deletes, as Flink does. `pyiceberg` cannot read the table afterwards."""
     columns = table.schema().select(*values)
     rows = pyarrow.table(values).select(columns.column_names).cast(schema_to_pyarrow(columns))
     ids = [field.field_id for field in columns.fields]
-    commit_deletes(table, DataFileContent.EQUALITY_DELETES, rows, equality_ids=ids)
+    commit_deletes(table, DataFileContent.EQUALITY_DELETES, rows, *partition, equality_ids=ids)
 
 
 def write_deleted(iceberg: Iceberg, version: int = 2) -> None:
@@ -211,6 +227,44 @@ def write_swapped(iceberg: Iceberg) -> None:
         table.update_schema().rename_column(old, new).commit()
 
 
+def write_widened(iceberg: Iceberg, **partitions: str) -> None:
+    """The first file has 32 bits for `amount`, and no `note`."""
+    table = iceberg.create(generate_sales(0, 6), 2, **partitions)
+    add_column(table)
+    widen_column(table)
+
+
+def write_widened_fractions(iceberg: Iceberg) -> None:
+    def build_row(number: int, price: str, digits: int, ratio: str) -> pyarrow.Table:
+        prices = pyarrow.array([Decimal(price)], pyarrow.decimal128(digits, 2))
+        return pyarrow.table({"id": [number], "price": prices, "ratio": pyarrow.array([0.1], ratio)})
+
+    table = iceberg.create(build_row(1, "-1.25", 5, "float32"))
+    table.update_schema().update_column("price", DecimalType(20, 2)).update_column("ratio", DoubleType()).commit()
+    table.append(build_row(2, "123456789012.50", 20, "float64"))
+
+
+def write_nested_changes(iceberg: Iceberg, change: Callable[[UpdateSchema, str], UpdateSchema]) -> None:
+    """Changes a struct, and those in a list and in a map."""
+    point = {"x": 1, "y": 2, "z": 3}
+    kind = pyarrow.struct([(name, "int32") for name in point])
+    columns = {
+        "one": pyarrow.array([point, None], kind),
+        "many": pyarrow.array([[], [point, None]], pyarrow.list_(kind)),
+        "named": pyarrow.array([[("a", point)], None], pyarrow.map_(pyarrow.string(), kind)),
+    }
+    table = iceberg.create(pyarrow.table({"id": [1, 2]} | columns))
+    for path in ("one", "many.element", "named.value"):
+        change(table.update_schema(), path).commit()
+
+
+def write_imported_times(iceberg: Iceberg, unit: str, **options: Any) -> None:
+    """The file has another unit than the table's microseconds."""
+    table = iceberg.create(VISITS.slice(0, 0))
+    rows = VISITS.set_column(1, "seen", VISITS["seen"].cast(pyarrow.timestamp(unit)))
+    commit_file(table, "imported.parquet", to_parquet(rows, store_schema=False, **options), rows.num_rows)
+
+
 def write_imported(iceberg: Iceberg) -> None:
     """A file without field ids, whose columns are found by the table's name mapping."""
     table = iceberg.create(generate_sales(0, 0))
@@ -219,6 +273,12 @@ def write_imported(iceberg: Iceberg) -> None:
         file.write(to_parquet(generate_sales(0, 6).select(["amount", "id", "region"])))
     table.add_files([path])
     rename_column(table)
+
+
+def write_migrated(iceberg: Iceberg) -> None:
+    """As after a migration from Hive: only the manifest has the values of the partition's column."""
+    table = iceberg.create(generate_sales(0, 0), region="identity")
+    commit_file(table, "region=west/0.parquet", to_parquet(generate_sales(0, 6).drop("region")), 6, "west")
 
 
 def write_branch(iceberg: Iceberg) -> None:
@@ -240,6 +300,18 @@ def write_own_types(iceberg: Iceberg) -> None:
 UUID = uuid.UUID("00000000-0000-4000-8000-000000000001")
 UUIDS = pyarrow.table({"id": [1, 2], "u": pyarrow.array([UUID.bytes, None], pyarrow.uuid())})
 
+NESTED_CHANGES: dict[str, Callable[[UpdateSchema, str], UpdateSchema]] = {
+    "added": lambda schema, path: schema.add_column((*path.split("."), "w"), LongType()),
+    "renamed": lambda schema, path: schema.rename_column(f"{path}.x", "v"),
+    "dropped": lambda schema, path: schema.delete_column(f"{path}.x"),
+    "moved": lambda schema, path: schema.move_first(f"{path}.z"),
+    "widened": lambda schema, path: schema.update_column(f"{path}.y", LongType()),
+    "swapped": lambda schema, path: schema.rename_column(f"{path}.x", "y").rename_column(f"{path}.y", "x"),
+    "readded": lambda schema, path: schema.delete_column(f"{path}.z").add_column(
+        (*path.split("."), "z"), IntegerType()
+    ),
+}
+
 TABLES: dict[str, Callable[[Iceberg], object]] = {
     "deleted": write_deleted,
     "version_1": lambda table: write_deleted(table, 1),
@@ -255,8 +327,27 @@ TABLES: dict[str, Callable[[Iceberg], object]] = {
     "by_hour_and_prefix": lambda table: table.create(VISITS, seen="hour", town="truncate[3]"),
     "swapped": write_swapped,
     "imported": write_imported,
+    "imported_int96": lambda table: write_imported_times(table, "us", use_deprecated_int96_timestamps=True),
+    "widened": write_widened,
+    "widened_key": lambda table: write_widened(table, amount="identity"),
+    "widened_prefix": lambda table: write_widened(table, amount="truncate[20]"),
+    "widened_fractions": write_widened_fractions,
+    "migrated": write_migrated,
     "branch": write_branch,
     "position_deletes": write_position_deletes,
+    **{f"nested_{name}": partial(write_nested_changes, change=change) for name, change in NESTED_CHANGES.items()},
+}
+
+# Each of these has a test of its own.
+OTHER_TABLES: dict[str, Callable[[Iceberg], object]] = {
+    "history": lambda table: table.create(generate_sales(0, 6), region="identity"),
+    "uuids": lambda table: table.create(UUIDS),
+    "equal": lambda table: table.create(generate_sales(0, 9)),
+    "parted_equal": lambda table: table.create(generate_sales(0, 9), region="identity"),
+    "migrated_equal": write_migrated,
+    "widened_equal": write_widened,
+    "nanoseconds": lambda table: write_imported_times(table, "ns"),
+    "without_ids": lambda table: commit_file(table.create(NESTED.slice(0, 0)), "a.parquet", to_parquet(NESTED), 3),
 }
 
 # Conditions that could skip a file or a row by mistake. `pyiceberg` evaluates the same text.
@@ -271,5 +362,10 @@ CONDITIONS = [
     ("by_hour_and_prefix", "town LIKE 'Gra%'"),
     ("swapped", "note = 'north'"),
     ("imported", "total >= 30"),
+    ("imported_int96", "seen > '1970-01-01T00:30:00'"),
+    ("widened", "amount < 5000000000"),
+    ("widened", "amount > -5000000000 AND note IS NULL"),
+    ("widened", "amount IN (10, 1099511627776)"),
+    ("migrated", "region = 'west' AND id > 2"),
     ("position_deletes", "(id >= 3998 AND id <= 4002) OR id > 9996"),
 ]

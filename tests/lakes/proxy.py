@@ -1,12 +1,12 @@
 """An HTTP proxy between edges and the store, which records requests and can stop one half-way.
 
-It changes nothing that is signed. Writers go to the store directly, so it sees only what edges ask for.
+By default, it changes nothing. Writers go to the store directly, so it sees only what edges ask for.
 """
 
 import http.client
 import re
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -58,9 +58,10 @@ class Proxy(ThreadingHTTPServer):
     request_queue_size = 256
     block_on_close = False
 
-    def __init__(self, target_port: int) -> None:
+    def __init__(self, target_port: int, rewrite: Callable[[bytes], bytes] = bytes, is_anonymous: bool = False) -> None:
+        """`rewrite` changes the body of each response. If it `is_anonymous`, the store gets no credentials."""
         super().__init__((HOST, 0), Forwarder)
-        self.target_port = target_port
+        self.target_port, self.rewrite, self.is_anonymous = target_port, rewrite, is_anonymous
         self.endpoint = f"http://{HOST}:{self.server_port}"
         self.requests: list[Request] = []
         self.current_hold: Hold | None = None
@@ -120,10 +121,12 @@ class Forwarder(BaseHTTPRequestHandler):
     def send_head(self) -> bytes:
         """Asks the store, passes on the head of its response, and returns the body."""
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if self.server.is_anonymous:
+            del self.headers["Authorization"]
         with closing(http.client.HTTPConnection(HOST, self.server.target_port, timeout=PATIENCE_SECONDS)) as store:
             store.request(self.command, self.path, body or None, dict(self.headers))
             response = store.getresponse()
-            content = response.read()
+            content = self.server.rewrite(response.read())
         self.send_response_only(response.status)
         for name, value in response.getheaders():
             if name.lower() not in OWN_HEADERS:

@@ -1,9 +1,12 @@
 """Delta tables on disk and in the store, compared with what `deltalake` reads."""
 
+from datetime import date, datetime
+from decimal import Decimal
+
 import pyarrow.compute
 import pytest
 
-from comparison import assert_same_table
+from comparison import assert_same_table, choose_comparison
 from delta_tables import (
     CONDITIONS,
     HISTORY,
@@ -13,6 +16,7 @@ from delta_tables import (
     write_deletion_vector,
     write_sidecar,
     write_unknown_feature,
+    write_widened,
 )
 from interruption import PARTS, TOTALS, compute_totals, generate_events, interrupt
 from proxy import Proxy
@@ -32,8 +36,8 @@ def tables(mesh, place):
 @pytest.mark.parametrize("place", ["disk", "bucket"], indirect=True)
 class TestTables:
     @pytest.mark.parametrize("name", TABLES)
-    def test_table(self, mesh, tables, name):
-        assert_same_table(mesh, f"delta.{name}", tables[name].read())
+    def test_table(self, mesh, place, tables, name):
+        choose_comparison(place)(mesh, f"delta.{name}", tables[name].read())
 
     @pytest.mark.parametrize(("name", "condition"), CONDITIONS)
     def test_condition(self, mesh, tables, name, condition):
@@ -41,13 +45,13 @@ class TestTables:
         assert expected.num_rows > 0
         assert_same_table(mesh, f"delta.{name}", expected, condition)
 
-    def test_each_commit_counts_at_once(self, mesh, tables):
+    def test_each_commit_counts_at_once(self, mesh, place, tables):
         table = tables["history"]
         assert_same_table(mesh, "delta.history", table.read())
         for step in HISTORY:
             print("after", step.__name__)
             step(table)
-            assert_same_table(mesh, "delta.history", table.read())
+            choose_comparison(place)(mesh, "delta.history", table.read())
 
     def test_an_unknown_reader_feature_is_refused_by_name(self, mesh, tables):
         assert "hologramRows" in mesh.error("SELECT * FROM delta.future")
@@ -91,6 +95,14 @@ class TestRequests:
         rows = interrupt(mesh, proxy, "delta_events.committed", held, lambda _: table.write(later, "overwrite"))
         assert rows in (compute_totals(self.EVENTS), compute_totals(later))
         assert mesh.rows(TOTALS.format("delta_events.committed")) == compute_totals(later)
+
+
+def test_files_are_read_in_the_types_that_their_columns_were_widened_to(mesh, disk):
+    rows = pyarrow.table({"id": pyarrow.array([3], "int32"), "n": [2**60], "day": [date(2024, 2, 29)]})
+    write_widened(Delta(disk, "widened/t"), rows, id="double", n="decimal(22,2)", day="timestamp_ntz")
+    with mesh.declare(disk.source("widened", "delta", "widened")):
+        found = mesh.rows("SELECT id / 2, n + 0.25, day FROM widened.t WHERE id < 3.5 AND day < '2024-02-29 00:00:01'")
+    assert found == [(1.5, 2**60 + Decimal("0.25"), datetime(2024, 2, 29))]
 
 
 def test_a_log_cannot_send_the_edge_to_another_server(mesh, disk, store):

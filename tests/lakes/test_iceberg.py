@@ -1,14 +1,19 @@
 """Iceberg tables on disk, in the store and in a REST catalog, compared with what `pyiceberg` reads."""
 
+import gzip
+import json
+from pathlib import Path
+
 import pyarrow.compute
 import pytest
 from pyiceberg.catalog.rest import RestCatalog
 
-from comparison import assert_same_table
+from comparison import assert_same_table, choose_comparison
 from iceberg_tables import (
     CONDITIONS,
     HISTORY,
     NAMESPACE,
+    OTHER_TABLES,
     TABLES,
     UUID,
     UUIDS,
@@ -18,28 +23,27 @@ from iceberg_tables import (
     write_deleted,
 )
 from interruption import PARTS, TOTALS, compute_totals, generate_events, interrupt
+from places import Disk
 from proxy import Proxy
-from samples import generate_sales
+from samples import NESTED, generate_sales
 from store import CATALOG_BUCKET
+from writers import to_parquet
 
 
-def compare_history(mesh, name, table):
+def compare_history(mesh, name, table, compare=assert_same_table):
     assert_same_table(mesh, name, table.read())
     for step in HISTORY:
         print("after", step.__name__)
         step(table.open())
-        assert_same_table(mesh, name, table.read())
+        compare(mesh, name, table.read())
 
 
 @pytest.fixture(scope="module")
 def tables(mesh, place):
     catalog = create_catalog(place, "iceberg")
-    tables = {name: Iceberg(catalog, name) for name in [*TABLES, "history", "uuids", "equal"]}
-    for name, write in TABLES.items():
+    tables = {name: Iceberg(catalog, name) for name in TABLES | OTHER_TABLES}
+    for name, write in (TABLES | OTHER_TABLES).items():
         write(tables[name])
-    tables["history"].create(generate_sales(0, 6), region="identity")
-    tables["uuids"].create(UUIDS)
-    tables["equal"].create(generate_sales(0, 9))
     with mesh.declare(place.source("iceberg", "iceberg", f"iceberg/{NAMESPACE}")):
         yield tables
 
@@ -47,8 +51,8 @@ def tables(mesh, place):
 @pytest.mark.parametrize("place", ["disk", "bucket"], indirect=True)
 class TestTables:
     @pytest.mark.parametrize("name", TABLES)
-    def test_table(self, mesh, tables, name):
-        assert_same_table(mesh, f"iceberg.{name}", tables[name].read())
+    def test_table(self, mesh, place, tables, name):
+        choose_comparison(place)(mesh, f"iceberg.{name}", tables[name].read())
 
     @pytest.mark.parametrize(("name", "condition"), CONDITIONS)
     def test_condition(self, mesh, tables, name, condition):
@@ -56,8 +60,8 @@ class TestTables:
         assert expected.num_rows > 0
         assert_same_table(mesh, f"iceberg.{name}", expected, condition)
 
-    def test_each_commit_counts_at_once(self, mesh, tables):
-        compare_history(mesh, "iceberg.history", tables["history"])
+    def test_each_commit_counts_at_once(self, mesh, place, tables):
+        compare_history(mesh, "iceberg.history", tables["history"], choose_comparison(place))
 
     def test_equality_deletes_remove_only_equal_rows_of_earlier_commits(self, mesh, tables):
         def assert_ids(ids):
@@ -74,6 +78,31 @@ class TestTables:
         assert_ids([0, 1, 2, 4, 5, 7, 8])
         delete_equal(table, region=[None])
         assert_ids([0, 1, 4, 7])
+
+    def test_equality_deletes_by_a_column_that_files_may_lack_are_refused(self, mesh, tables):
+        delete_equal(tables["migrated_equal"].open(), "west", id=[3], region=["west"])
+        assert "equality deletes, and a former type or no values for their column `region`" in mesh.error(
+            "SELECT id FROM iceberg.migrated_equal"
+        )
+
+    def test_equality_deletes_by_a_widened_column_are_refused(self, mesh, tables):
+        delete_equal(tables["widened_equal"].open(), amount=[2**40])
+        assert "column `amount`" in mesh.error("SELECT id FROM iceberg.widened_equal")
+
+    def test_equality_deletes_by_a_partition_that_files_store(self, mesh, tables):
+        delete_equal(tables["parted_equal"].open(), "north", id=[3], region=["north"])
+        assert mesh.column("SELECT id FROM iceberg.parted_equal WHERE region = 'north' ORDER BY 1") == [0, 6]
+
+    def test_nanoseconds_of_an_imported_file_are_not_taken_for_microseconds(self, mesh, tables):
+        assert "nanoseconds instead of microseconds in column `seen`" in mesh.error("SELECT * FROM iceberg.nanoseconds")
+        assert mesh.column("SELECT sum(id) FROM iceberg.nanoseconds") == [15]
+
+    @pytest.mark.parametrize("column", NESTED.column_names[1:])
+    def test_a_nested_column_of_an_imported_file_is_not_taken_for_null(self, mesh, tables, column):
+        assert f"no field ids for the nested column `{column}`" in mesh.error(
+            f"SELECT {column} FROM iceberg.without_ids"
+        )
+        assert mesh.column("SELECT count(*) FROM iceberg.without_ids") == [3]
 
     def test_a_uuid_keeps_its_meaning(self, mesh, tables):
         assert mesh.rows(f"SELECT id, u::text FROM iceberg.uuids WHERE u = '{UUID}'") == [(1, str(UUID))]
@@ -92,6 +121,72 @@ class TestTables:
         with mesh.declare(place.source("pattern", "files", f"iceberg/{NAMESPACE}/deleted/**/*.parquet", table="t")):
             rows = mesh.rows_or_error("SELECT count(*) FROM pattern.t", ["Iceberg", "`iceberg`"])
         assert rows in ([(tables["deleted"].read().num_rows,)], None)
+
+
+def add_column(kind, **more):
+    column = {"id": 9, "name": "odd", "required": False, "type": kind} | more
+    return lambda metadata: metadata["schemas"][-1]["fields"].append(column)
+
+
+def add_partition(**field):
+    return lambda metadata: metadata["partition-specs"][-1]["fields"].append({"field-id": 1000, "name": "p"} | field)
+
+
+# Changes of a table's metadata that `pyiceberg` cannot write, by what their error must say.
+FEATURES = {
+    "version 4 of the format": lambda metadata: metadata.update({"format-version": 4}),
+    "`variant` in column `odd`": add_column("variant"),
+    "`geometry(OGC:CRS84)` in column `odd`": add_column("geometry(OGC:CRS84)"),
+    "`geography` in column `odd`": add_column(
+        {"type": "list", "element-id": 10, "element": "geography", "element-required": False}
+    ),
+    "transform `zorder`": add_partition(**{"source-id": 1, "transform": "zorder"}),
+    "`bucket[4]` of several columns": add_partition(**{"source-ids": [1, 3], "transform": "bucket[4]"}),
+    "encryption": lambda metadata: metadata["properties"].update({"encryption.key-id": "k"}),
+}
+
+
+class TestMetadata:
+    @pytest.fixture
+    def table(self, mesh, disk, tmp_path):
+        table = Iceberg(create_catalog(disk, tmp_path.name), "t").create(generate_sales(0, 6))
+        with mesh.declare(disk.source("changed", "iceberg", f"{tmp_path.name}/{NAMESPACE}")):
+            yield table
+
+    @staticmethod
+    def commit_version_3(table, change):
+        """As the next file, packed with gzip."""
+        metadata = json.loads(Path(table.metadata_location).read_text()) | {"format-version": 3, "next-row-id": 0}
+        metadata["schemas"].append(metadata["schemas"][0] | {"schema-id": 1})
+        metadata = json.loads(json.dumps(metadata | {"current-schema-id": 1}))
+        change(metadata)
+        Path(table.location(), "metadata/v9.gz.metadata.json").write_bytes(gzip.compress(json.dumps(metadata).encode()))
+
+    def test_a_new_column_has_its_default(self, mesh, table):
+        self.commit_version_3(table, add_column("int", **{"initial-default": 7}))
+        assert mesh.rows("SELECT count(*), sum(odd) FROM changed.t WHERE odd = 7") == [(6, 42)]
+
+    @pytest.mark.parametrize("feature", FEATURES)
+    def test_a_feature_is_refused_by_name(self, mesh, table, feature):
+        self.commit_version_3(table, FEATURES[feature])
+        assert feature in mesh.error("SELECT * FROM changed.t")
+
+    @pytest.mark.parametrize("rows", [1, 100])
+    def test_a_replaced_data_file_is_named(self, mesh, table, rows):
+        (task,) = table.scan().plan_files()
+        Path(task.file.file_path).write_bytes(to_parquet(generate_sales(0, rows), store_schema=False))
+        error = mesh.error("SELECT sum(id) FROM changed.t")
+        assert task.file.file_path in error and f"its manifest says {task.file.file_size_in_bytes}" in error
+
+
+def test_a_moved_table_with_relative_paths(mesh, disk, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    table = Iceberg(create_catalog(Disk(Path()), "here"), "t").create(generate_sales(0, 6))
+    metadata = Path(table.metadata_location)
+    metadata.write_text(json.dumps(json.loads(metadata.read_text()) | {"location": f"./{table.location()}"}))
+    Path("here").rename(disk.root / "moved")
+    with mesh.declare(disk.source("moved", "iceberg", f"moved/{NAMESPACE}")):
+        assert_same_table(mesh, "moved.t", generate_sales(0, 6))
 
 
 class TestCatalog:
@@ -141,6 +236,19 @@ class TestCatalog:
                 assert mesh.column("SELECT count(*) FROM confined.other.deleted") == [2]
                 assert "deleted" in mesh.error(f"SELECT * FROM confined.{NAMESPACE}.deleted")
             assert not [request for request in own.requests if f"/{NAMESPACE}/" in request.path]
+
+    @pytest.mark.parametrize(("version", "cause"), [(4, "version 4 of the format"), (None, "cannot be read")])
+    def test_an_answer_that_cannot_be_read_is_not_quoted(self, mesh, store, bucket, catalog, version, cause):
+        def rewrite(content):
+            if "metadata" not in (answer := json.loads(content)):
+                return content
+            metadata = answer["metadata"] | {"format-version": version}
+            return json.dumps({"config": {"s3.secret-access-key": "vended-key"}, "metadata": metadata}).encode()
+
+        with Proxy(store.catalog_port, rewrite) as own, mesh.declare(self.source(bucket, "later", own.endpoint)):
+            error = mesh.error("SELECT * FROM later.other.deleted")
+        assert cause in error
+        assert "vended-key" not in error + mesh.nodes["edge"].log.read_text()
 
     def test_the_token_goes_to_the_catalog_only(self, mesh, store, bucket, proxy, catalog, tmp_path):
         (tmp_path / "token").write_text("token-of-the-catalog\n")

@@ -10,17 +10,20 @@ use greylag_protocol::{ErrorCode, MeshError, Result};
 use iceberg::{Catalog as _, CatalogBuilder, ErrorKind, NamespaceIdent, Runtime, TableIdent, spec::TableMetadata};
 use iceberg_catalog_rest::{RestCatalog, RestCatalogBuilder};
 use iceberg_reqwest::{Client, redirect::Policy};
+use serde::Deserialize;
+use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{
     Lake,
     iceberg::{Iceberg, MetadataSource},
+    iceberg_metadata::explain_rejection,
     iceberg_storage::SourceStorage,
     translate,
 };
 use crate::files::{
     Context,
-    fault::refused,
+    fault::{list_causes, refused},
     layout::TableKey,
     store::{Place, await_io, check_transport, get_io_runtime},
 };
@@ -90,7 +93,7 @@ impl Catalog {
             Err(error) if error.to_string().contains("status: 5") => {
                 Err(MeshError::new(ErrorCode::SourceUnreachable, format!("`{}` answers with an error", self.0.address)))
             }
-            Err(error) => Err(translate(&self.0.address, &error)),
+            Err(error) => Err(explain_error(&self.0.address, &error)),
         }
     }
 
@@ -128,6 +131,17 @@ impl Catalog {
         }
         Ok(tables)
     }
+}
+
+/// An answer that cannot be parsed is quoted in the crate's message. It may contain keys, so it is only looked at.
+fn explain_error(address: &str, error: &iceberg::Error) -> MeshError {
+    let Some(cause) = list_causes(error).find_map(|cause| cause.downcast_ref()) else {
+        return translate(address, error);
+    };
+    let text = error.to_string();
+    let quoted = text.split_once("json: ").unwrap_or_default().1;
+    let answer = Value::deserialize(&mut serde_json::Deserializer::from_str(quoted)).unwrap_or_default();
+    explain_rejection(answer["metadata-location"].as_str().unwrap_or(address), &answer["metadata"], cause)
 }
 
 struct Listed {

@@ -34,7 +34,7 @@ use url::Url;
 use super::{
     Lake, Recent,
     delta_engine::{ConfinedEngine, ROOT},
-    find_moment, report_replaced, simplify_column, translate,
+    find_moment, refuse_feature, report_replaced, simplify_column, translate,
 };
 use crate::files::{
     Context,
@@ -165,12 +165,11 @@ impl Log {
     }
 
     fn build_table(&self, context: &Arc<Context>, place: &Place, snapshot: SnapshotRef) -> Result<Table> {
-        let refuse = |feature: &str| refused(format!("`{}` has {feature}, which is not supported", self.folder));
         let scan = snapshot.clone().scan_builder().build().map_err(|error| self.translate(error))?;
         if let Some(column) =
             snapshot.schema().fields().find(|field| matches!(field.data_type(), KernelType::Variant(_)))
         {
-            return Err(refuse(&format!("the type `variant` in column `{}`", column.name())));
+            return Err(refuse_feature(&self.folder, &format!("the type `variant` in column `{}`", column.name())));
         }
         let stated =
             Schema::try_from_kernel(snapshot.schema().as_ref()).map_err(|error| translate(&self.folder, &error))?;

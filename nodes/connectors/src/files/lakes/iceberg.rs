@@ -3,7 +3,7 @@
 //!
 //! A version is a snapshot and a schema: columns can change without a new snapshot.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::{
     array::RecordBatch,
@@ -16,7 +16,7 @@ use greylag_protocol::{MeshError, Result, schema::RowGroups, statement::BatchStr
 use iceberg::{
     Runtime, TableIdent,
     arrow::schema_to_arrow_schema,
-    io::FileIOBuilder,
+    io::{FileIOBuilder, Storage},
     scan::FileScanTask,
     spec::{DataFileFormat, PrimitiveType, TableMetadata, Type},
     table::Table as IcebergTable,
@@ -24,12 +24,16 @@ use iceberg::{
 use iceberg_arrow_ipc::writer::StreamWriter;
 
 use super::{
-    Lake, Recent, find_moment, iceberg_filter::translate_conditions, iceberg_storage::SourceStorage, report_replaced,
-    simplify_column, translate,
+    Lake, Recent, find_moment,
+    iceberg_filter::{select_filterable, translate_conditions},
+    iceberg_metadata::parse_metadata,
+    iceberg_storage::SourceStorage,
+    iceberg_task::check_task,
+    refuse_feature, report_replaced, simplify_column, translate,
 };
 use crate::files::{
     Context,
-    fault::refused,
+    fault::{blocking, refused},
     pieces::{Divisible, Piece, PieceTable, Scan, assemble_batch},
     store::{Place, get_io_runtime, is_iceberg_metadata, join_path, refuse_count},
     table::{Meaning, Table, Version, Wanted},
@@ -70,8 +74,9 @@ impl MetadataSource for MetadataFolder {
         let metadata = match latest.take().filter(|(known, _)| known == stamp) {
             Some((_, metadata)) => metadata,
             None => {
-                let (files, path) = (FileIOBuilder::new(Arc::new(storage.clone())).build(), join_path(&folder, newest));
-                Arc::new(TableMetadata::read_from(&files, &path).await.map_err(|error| translate(&path, &error))?)
+                let path = join_path(&folder, newest);
+                let content = storage.read(&path).await.map_err(|error| translate(&path, &error))?;
+                Arc::new(blocking(move || parse_metadata(&path, &content)).await?)
             }
         };
         *latest = Some((*stamp, metadata.clone()));
@@ -144,6 +149,11 @@ impl Iceberg {
     ) -> Result<Table> {
         let failed = |error: iceberg::Error| translate(&self.name, &error);
         let stated = metadata.schema_by_id(schema_id).ok_or_else(|| report_replaced(&self.name))?;
+        // The crate would return its raw bytes, without the values that a writer has shredded.
+        let variants = stated.field_id_to_fields().values().filter(|field| field.field_type.is_variant());
+        if let Some(column) = variants.filter_map(|field| stated.name_by_field_id(field.id)).min() {
+            return Err(refuse_feature(&self.name, &format!("the type `variant` in column `{column}`")));
+        }
         let mut crossing = StreamWriter::try_new(Vec::new(), &schema_to_arrow_schema(stated).map_err(failed)?)
             .map_err(report_crossing)?;
         crossing.finish().map_err(report_crossing)?;
@@ -159,7 +169,7 @@ impl Iceberg {
         let table = IcebergTable::builder()
             .metadata(give_schema(metadata, snapshot, schema_id).map_err(|error| translate(&self.name, &error))?)
             .identifier(TableIdent::from_strs(["source", "table"]).map_err(failed)?)
-            .file_io(FileIOBuilder::new(Arc::new(storage)).build())
+            .file_io(FileIOBuilder::new(Arc::new(storage.clone())).build())
             .runtime(Runtime::new(get_io_runtime()?))
             .readonly(true)
             .build()
@@ -169,8 +179,16 @@ impl Iceberg {
             .map(|snapshot| &snapshot.summary().additional_properties);
         let count = |key: &str| summary.map_or(Some(0), |summary| summary.get(key)?.parse::<u64>().ok());
         let schema = Arc::new(Schema::new(fields));
-        let content =
-            Arc::new(Snapshot { name: self.name.clone(), table, id: snapshot, own, files_max: self.files_max });
+        let filterable = select_filterable(metadata, stated, &own);
+        let content = Arc::new(Snapshot {
+            name: self.name.clone(),
+            table,
+            id: snapshot,
+            own,
+            filterable,
+            storage,
+            files_max: self.files_max,
+        });
         Ok(Table {
             rows: count("total-records"),
             bytes: count("total-files-size").unwrap_or(0),
@@ -228,6 +246,8 @@ struct Snapshot {
     id: Option<i64>,
     /// The columns with the crate's types.
     own: SchemaRef,
+    filterable: Schema,
+    storage: SourceStorage,
     files_max: usize,
 }
 
@@ -241,7 +261,7 @@ impl Divisible for Snapshot {
             scan.schema.fields().iter().min_by_key(|field| field.data_type().primitive_width().unwrap_or(usize::MAX));
         let columns = scan.output.fields().iter().chain(counted.filter(|_| scan.columns.is_empty()));
         let mut builder = self.table.scan().snapshot_id(id).select(columns.map(|field| field.name()));
-        if let Some(condition) = translate_conditions(scan.conditions, &self.own) {
+        if let Some(condition) = translate_conditions(scan.conditions, &self.filterable) {
             builder = builder.with_filter(condition);
         }
         let planned = builder.build().map_err(failed)?;
@@ -251,37 +271,54 @@ impl Divisible for Snapshot {
             return Err(refuse_count(self.files_max));
         }
         if let Some(task) = tasks.iter().find(|task| task.data_file_format() != DataFileFormat::Parquet) {
-            return Err(refused(format!(
-                "`{}` has the format `{}`, which is not supported",
-                task.data_file_path(),
-                task.data_file_format()
-            )));
+            return Err(refuse_feature(task.data_file_path(), &format!("the format `{}`", task.data_file_format())));
         }
         tasks.sort_by(|a, b| (a.data_file_path(), a.start()).cmp(&(b.data_file_path(), b.start())));
+        let filtered = scan.conditions.iter().flat_map(|condition| condition.column_refs());
+        let filtered = filtered.map(|column| column.name.clone()).collect();
+        let reading = Arc::new(Reading { snapshot: self.clone(), output: scan.output.clone(), filtered });
         let make_piece = |task: FileScanTask| -> Piece {
-            let (snapshot, output) = (self.clone(), scan.output.clone());
-            Arc::new(move |batch_rows| snapshot.read_file(task.clone(), output.clone(), batch_rows))
+            let reading = reading.clone();
+            Arc::new(move |batch_rows| {
+                stream::once(reading.clone().read_file(task.clone(), batch_rows)).try_flatten().boxed()
+            })
         };
         Ok(tasks.into_iter().map(make_piece).collect())
     }
 }
 
-impl Snapshot {
-    fn read_file(&self, task: FileScanTask, output: SchemaRef, batch_rows: usize) -> BatchStream {
-        let name = task.data_file_path().to_owned();
-        let reader =
-            self.table.reader_builder().with_data_file_concurrency_limit(1).with_batch_size(batch_rows).build();
-        let batches =
-            stream::iter([reader.read(stream::iter([Ok(task)]).boxed()).map(|read| read.stream())]).try_flatten();
-        let converted = batches.map(move |batch| {
+/// What all files of one scan share.
+struct Reading {
+    snapshot: Arc<Snapshot>,
+    output: SchemaRef,
+    /// The columns that conditions name.
+    filtered: BTreeSet<String>,
+}
+
+impl Reading {
+    async fn read_file(self: Arc<Self>, task: FileScanTask, batch_rows: usize) -> Result<BatchStream> {
+        let Snapshot { table, own, storage, .. } = &*self.snapshot;
+        let (name, stated) = (task.data_file_path().to_owned(), task.file_size_in_bytes());
+        let task = check_task(task, storage, own, &self.filtered).await?;
+        let reader = table.reader_builder().with_data_file_concurrency_limit(1).with_batch_size(batch_rows).build();
+        let read = reader.read(stream::iter([Ok(task)]).boxed()).map_err(|error| translate(&name, &error))?;
+        let (storage, path) = (storage.clone(), name.clone());
+        let converted = read.stream().map(move |batch| {
             let batch = batch.map_err(|error| translate(&name, &error))?;
             let mut crossing = StreamWriter::try_new(Vec::new(), &batch.schema()).map_err(report_crossing)?;
             crossing.write(&batch).and_then(|()| crossing.finish()).map_err(report_crossing)?;
             let read =
                 StreamReader::try_new(&crossing.get_ref()[..], None).and_then(|mut batches| batches.next().transpose());
             let batch: RecordBatch = read.map_err(report_crossing)?.ok_or_else(|| report_crossing("no batch"))?;
-            assemble_batch(&output, batch.columns(), batch.num_rows(), &name)
+            assemble_batch(&self.output, batch.columns(), batch.num_rows(), &name)
         });
-        converted.boxed()
+        Ok(converted.or_else(move |error| check_size(storage.clone(), path.clone(), stated, error)).boxed())
     }
+}
+
+/// Replaces an error if its cause is that the footer has been looked for at the wrong place.
+async fn check_size(storage: SourceStorage, path: String, stated: u64, error: MeshError) -> Result<RecordBatch> {
+    let found = storage.metadata(&path).await;
+    let bytes = found.ok().map(|found| found.size).filter(|bytes| *bytes != stated).ok_or(error)?;
+    Err(refused(format!("`{path}` has {bytes} bytes, but its manifest says {stated}: it was replaced or is damaged")))
 }

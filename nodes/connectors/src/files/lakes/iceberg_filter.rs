@@ -10,10 +10,22 @@ use datafusion::{
 use greylag_engine::SearchedKeys;
 use iceberg::{
     expr::{Predicate, Reference},
-    spec::Datum,
+    spec::{Datum, Schema as IcebergSchema, TableMetadata},
 };
 
-/// `schema` has the columns that conditions may name, with Iceberg's own types.
+/// Those of the `columns` of `schema` that conditions may name. The crate would skip every file whose bounds have a
+/// former type, so widened columns are left out; if former schemas have expired, all that may have been widened.
+pub(super) fn select_filterable(metadata: &TableMetadata, schema: &IcebergSchema, columns: &Schema) -> Schema {
+    let has_history = (0..=schema.schema_id()).all(|id| metadata.schema_by_id(id).is_some());
+    let kept = schema.as_struct().fields().iter().zip(columns.fields()).filter(|(field, column)| {
+        let mut former = metadata.schemas_iter().filter_map(|other| other.field_by_id(field.id));
+        let may_be_wider = matches!(column.data_type(), DataType::Int64 | DataType::Timestamp(_, None));
+        former.all(|former| former.field_type == field.field_type) && (has_history || !may_be_wider)
+    });
+    Schema::new(kept.map(|(_, column)| column.clone()).collect::<Vec<_>>())
+}
+
+/// `schema` is that of [`select_filterable`].
 pub(super) fn translate_conditions(conditions: &[Expr], schema: &Schema) -> Option<Predicate> {
     conditions.iter().filter_map(|condition| translate(condition, schema)).reduce(Predicate::and)
 }

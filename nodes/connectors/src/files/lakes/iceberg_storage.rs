@@ -10,6 +10,7 @@ use iceberg::{
     Error, ErrorKind, Result,
     io::{FileMetadata, FileRead, FileWrite, InputFile, OutputFile, Storage, StorageConfig, StorageFactory},
 };
+use parquet::file::metadata::ParquetMetaData;
 use serde::{Deserialize, Serialize};
 
 use crate::files::{
@@ -18,7 +19,7 @@ use crate::files::{
 };
 
 /// Maximum bytes of a file that is read whole: metadata and manifests.
-const WHOLE_BYTES_MAX: u64 = 1 << 30;
+pub(super) const WHOLE_BYTES_MAX: u64 = 1 << 30;
 
 /// The crate demands that it can be serialised, but never does so here.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -39,13 +40,23 @@ fn refuse<T>() -> Result<T> {
 }
 
 impl SourceStorage {
-    async fn open(&self, path: &str) -> Result<OpenFile> {
-        let Some((context, place)) = &self.source else { return refuse() };
+    fn get_source(&self) -> greylag_protocol::Result<&(Arc<Context>, Arc<Place>)> {
+        self.source.as_ref().ok_or_else(|| MeshError::internal("Iceberg's storage has no source"))
+    }
+
+    async fn open(&self, path: &str) -> greylag_protocol::Result<OpenFile> {
+        let (context, place) = self.get_source()?;
         let moved = self.moved.as_ref().and_then(|(stated, folder)| {
+            // Spark keeps the `./` of a relative location, but not that of its files.
+            let [path, stated] = [path, stated].map(|path| path.trim_start_matches("./"));
             Some(format!("{folder}/{}", path.strip_prefix(stated.trim_end_matches('/'))?.strip_prefix('/')?))
         });
-        let facts = context.store.look_up(place, moved.as_deref().unwrap_or(path)).await.map_err(wrap)?;
-        context.store.open(&facts).map_err(wrap)
+        let facts = context.store.look_up(place, moved.as_deref().unwrap_or(path)).await?;
+        context.store.open(&facts)
+    }
+
+    pub(super) async fn fetch_footer(&self, path: &str) -> greylag_protocol::Result<Arc<ParquetMetaData>> {
+        self.get_source()?.0.footers.fetch(&self.open(path).await?).await
     }
 }
 
@@ -60,15 +71,15 @@ impl FileRead for OpenFile {
 #[typetag::serde]
 impl Storage for SourceStorage {
     async fn exists(&self, path: &str) -> Result<bool> {
-        self.open(path).await.map(|_| true)
+        self.open(path).await.map(|_| true).map_err(wrap)
     }
 
     async fn metadata(&self, path: &str) -> Result<FileMetadata> {
-        Ok(FileMetadata { size: self.open(path).await?.facts.bytes })
+        Ok(FileMetadata { size: self.open(path).await.map_err(wrap)?.facts.bytes })
     }
 
     async fn read(&self, path: &str) -> Result<Bytes> {
-        let file = self.open(path).await?;
+        let file = self.open(path).await.map_err(wrap)?;
         if file.facts.bytes > WHOLE_BYTES_MAX {
             return Err(Error::new(ErrorKind::DataInvalid, format!("`{path}` has more than {WHOLE_BYTES_MAX} bytes")));
         }
@@ -76,7 +87,7 @@ impl Storage for SourceStorage {
     }
 
     async fn reader(&self, path: &str) -> Result<Box<dyn FileRead>> {
-        Ok(Box::new(self.open(path).await?))
+        Ok(Box::new(self.open(path).await.map_err(wrap)?))
     }
 
     async fn write(&self, _: &str, _: Bytes) -> Result<()> {

@@ -8,7 +8,10 @@ mod delta;
 mod delta_engine;
 mod iceberg;
 mod iceberg_filter;
+mod iceberg_metadata;
+mod iceberg_nested;
 mod iceberg_storage;
+mod iceberg_task;
 
 use std::{collections::VecDeque, error::Error, sync::Arc};
 
@@ -94,6 +97,10 @@ fn report_replaced(table: &str) -> MeshError {
     refused(format!("the version of `{table}` that was pinned no longer exists: it has expired, or been replaced"))
 }
 
+fn refuse_feature(table: &str, feature: &str) -> MeshError {
+    refused(shortened(&format!("`{table}` has {feature}, which is not supported")))
+}
+
 /// A library's error about a table, unless it only wraps one of the store or of the network.
 fn translate(table: &str, error: &(dyn Error + 'static)) -> MeshError {
     let of_store =
@@ -107,7 +114,7 @@ fn translate(table: &str, error: &(dyn Error + 'static)) -> MeshError {
     find_cause(error)
         .or_else(of_store)
         .or_else(of_network)
-        .unwrap_or_else(|| refused(shortened(&format!("`{table}` cannot be read: {error}"))))
+        .unwrap_or_else(|| refused(shortened(&format!("`{table}` cannot be read: {error}").replace("\n- ", " "))))
 }
 
 /// The field with the types that tables of files have.

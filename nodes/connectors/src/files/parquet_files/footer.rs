@@ -50,7 +50,7 @@ pub(super) fn report_damage(name: &str, error: &ParquetError) -> MeshError {
 
 impl Footers {
     /// The repaired footer, with its page index.
-    pub(super) async fn fetch(&self, file: &OpenFile) -> Result<Arc<ParquetMetaData>> {
+    pub(crate) async fn fetch(&self, file: &OpenFile) -> Result<Arc<ParquetMetaData>> {
         let known = self.0.lock().footers.get(&file.facts.stamp).map(|(footer, _)| footer.clone());
         match known {
             Some(footer) => Ok(footer),
