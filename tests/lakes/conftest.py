@@ -22,6 +22,7 @@ pytest.register_assert_rewrite("cases", "comparison")
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--binary", type=Path, help="the `greylag` program")
     parser.addoption("--weed", type=Path, help="the program of SeaweedFS; without it, tests of the store are skipped")
+    parser.addoption("--azurite", help="the program of Azure's emulator; without it, its test is skipped")
 
 
 @pytest.hookimpl(trylast=True)

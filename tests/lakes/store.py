@@ -17,6 +17,8 @@ from processes import HOST, PATIENCE_SECONDS, Process, find_free_port
 REGION = "us-east-1"
 BUCKET = "lake"
 CATALOG_BUCKET = "ice"
+# Anybody may read it.
+OPEN_BUCKET = "open"
 SECRET = secrets.token_hex(20)
 # Each client has a key of its own, so that a request shows who sent it. All keys have the same secret.
 WRITER = "writer"
@@ -47,7 +49,8 @@ class Store:
     def start(self) -> None:
         keys = [{"accessKey": key, "secretKey": SECRET} for key in KEY_IDS]
         identity = {"name": "admin", "credentials": keys, "actions": ["Admin", "Read", "Write", "List"]}
-        (self._folder / "keys.json").write_text(json.dumps({"identities": [identity]}))
+        anybody = {"name": "anonymous", "actions": [f"Read:{OPEN_BUCKET}", f"List:{OPEN_BUCKET}"]}
+        (self._folder / "keys.json").write_text(json.dumps({"identities": [identity, anybody]}))
         command = [self._weed, "server", "-dir=.", f"-ip={HOST}", f"-ip.bind={HOST}", "-master.telemetry=false"]
         command += ["-master.volumeSizeLimitMB=64", "-volume.max=64", "-volume.minFreeSpace=0", "-master.peers=none"]
         command += ["-s3", "-s3.config=keys.json", "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]
@@ -62,7 +65,8 @@ class Store:
         self._process.wait_for("the store", ask)
 
     def create_buckets(self) -> None:
-        self.files.create_dir(BUCKET)
+        for bucket in (BUCKET, OPEN_BUCKET):
+            self.files.create_dir(bucket)
         master = f"-master={HOST}:{self._ports['master.port']}.{self._ports['master.port.grpc']}"
         subprocess.run(
             [self._weed, "shell", master],
