@@ -1,7 +1,11 @@
 //! The limits of a statement: time, idle reader, memory, and concurrent statements.
 
-use std::sync::atomic::Ordering;
+use std::{
+    sync::atomic::Ordering,
+    task::{Context, Wake, Waker},
+};
 
+use futures::FutureExt;
 use greylag_protocol::{ErrorCode, QueryId};
 
 use super::{source::Act, *};
@@ -43,6 +47,32 @@ async fn cancelling_reaches_the_source() {
         assert!(!world.statements().cancel(&admin(), query).await.unwrap(), "it has ended");
         world.stop().await;
     }
+}
+
+/// A reader that acts on the waking thread, so before the statement can take another step.
+struct FastestReader<F>(F);
+
+impl<F: Fn() + Send + Sync + 'static> Wake for FastestReader<F> {
+    fn wake(self: Arc<Self>) {
+        (self.0)();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_statement_is_gone_before_its_reader_gets_the_error() {
+    let (world, mut running) = hanging(Act::HangAtOnce).await;
+    let (statements, query) = (world.statements(), running.query);
+    let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
+    let reader = Waker::from(Arc::new(FastestReader(move || {
+        // Only a statement that is found on this node is cancelled without waiting.
+        tell.send(matches!(statements.cancel(&admin(), query).now_or_never(), Some(Ok(true)))).unwrap();
+    })));
+    assert!(running.batches.poll_next_unpin(&mut Context::from_waker(&reader)).is_pending());
+    assert!(world.statements().cancel(&anybody(), query).await.unwrap());
+    assert!(!told.recv().await.unwrap(), "it was still found");
+    assert_eq!(read(running).await.unwrap_err().code, ErrorCode::Cancelled);
+    drop(reader);
+    world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

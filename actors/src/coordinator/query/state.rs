@@ -128,7 +128,7 @@ struct Held {
     admission: Option<Admission>,
     permit: Option<Arc<Permit>>,
     _under_way: Option<Arc<UnderWay>>,
-    _registered: Registered,
+    registered: Registered,
     _busy: Busy,
 }
 
@@ -191,7 +191,7 @@ impl Query {
                     admission: request.admission,
                     permit: None,
                     _under_way: None,
-                    _registered: registered,
+                    registered,
                     _busy: request.busy,
                 })),
             }
@@ -310,6 +310,8 @@ impl Query {
         }
         self.history.stage(stage);
         self.record(held.admission, error.as_ref().map(|error| error.code));
+        // Whoever has got its error must no longer find it.
+        drop(held.registered);
         match (self.caller.lock().take(), error.clone()) {
             // A caller that has gone needs no answer.
             (Some(caller), Some(error)) => drop(caller.announce.send(Err(error))),
