@@ -30,14 +30,19 @@ use datafusion::{
     },
     logical_expr::{
         BinaryExpr, Cast, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDF,
-        ScalarUDFImpl, Signature, TryCast, Volatility, expr_rewriter::NamePreserver, utils::merge_schema,
+        ScalarUDFImpl, Signature, TryCast, Volatility, utils::merge_schema,
     },
     optimizer::AnalyzerRule,
     physical_expr_common::datum::apply,
 };
 use greylag_protocol::{ErrorCode, MeshError, infinity::Infinity, schema::Dialect};
 
-use crate::{error::external, functions, pushdown::Cut, trees::rewriter};
+use crate::{
+    error::external,
+    functions,
+    pushdown::Cut,
+    trees::{rewrite_keeping_names, rewriter},
+};
 
 /// Functions that compute with dates, and not only compare or print them.
 static COMPUTING: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
@@ -94,13 +99,10 @@ pub(crate) fn protect_cut(cut: Cut) -> Result<Cut> {
 
 fn protect_plan(plan: LogicalPlan) -> Result<LogicalPlan> {
     let protected = plan.transform_up_with_subqueries(|node| {
-        let (schema, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
-        node.map_expressions(rewriter(&mut |expr| {
-            let name = names.save(&expr);
-            let protected =
-                expr.transform_up(rewriter(&mut |expr| protect_expression(expr, &schema).map(Transformed::yes)))?;
-            Ok(protected.update_data(|expr| name.restore(expr)))
-        }))
+        let schema = merge_schema(&node.inputs());
+        rewrite_keeping_names(node, &mut |expr| {
+            expr.transform_up(rewriter(&mut |expr| protect_expression(expr, &schema).map(Transformed::yes)))
+        })
     });
     Ok(protected?.data)
 }

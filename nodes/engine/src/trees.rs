@@ -5,8 +5,11 @@
 use std::ops::ControlFlow;
 
 use datafusion::{
-    common::{Result, tree_node::Transformed},
-    logical_expr::Expr as LogicalExpr,
+    common::{
+        Result,
+        tree_node::{Transformed, TreeNode},
+    },
+    logical_expr::{Expr as LogicalExpr, LogicalPlan, expr_rewriter::NamePreserver},
     sql::sqlparser::ast::{
         Expr, ObjectName, Query, Select, SetExpr, Statement, TableFactor, Value, ValueWithSpan, Values, Visit,
         VisitMut, Visitor, VisitorMut,
@@ -20,6 +23,23 @@ pub(crate) fn rewriter(
     closure: &mut dyn FnMut(LogicalExpr) -> Result<Transformed<LogicalExpr>>,
 ) -> impl FnMut(LogicalExpr) -> Result<Transformed<LogicalExpr>> {
     move |expr| check().and_then(|()| closure(expr))
+}
+
+/// Rewrites the expressions of one plan node. Its columns keep their names.
+pub(crate) fn rewrite_keeping_names(
+    node: LogicalPlan,
+    rewrite: &mut dyn FnMut(LogicalExpr) -> Result<Transformed<LogicalExpr>>,
+) -> Result<Transformed<LogicalPlan>> {
+    let names = NamePreserver::new(&node);
+    let mut rewrite_column = |expr: LogicalExpr| {
+        let name = names.save(&expr);
+        Ok(rewrite(expr)?.update_data(|expr| name.restore(expr)))
+    };
+    node.map_expressions(rewriter(&mut |expr| match expr {
+        // Each of its keys is a column.
+        LogicalExpr::GroupingSet(_) => expr.map_children(rewriter(&mut rewrite_column)),
+        expr => rewrite_column(expr),
+    }))
 }
 
 pub(crate) fn into_flow<E>(result: Result<(), E>) -> ControlFlow<E> {

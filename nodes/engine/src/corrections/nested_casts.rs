@@ -12,11 +12,14 @@ use datafusion::{
         Result,
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
-    logical_expr::{Expr, LogicalPlan, ScalarUDF, expr_rewriter::NamePreserver},
+    logical_expr::{Expr, LogicalPlan, ScalarUDF},
 };
 
 use super::unary::Unary;
-use crate::{limits::with_room, trees::rewriter};
+use crate::{
+    limits::with_room,
+    trees::{rewrite_keeping_names, rewriter},
+};
 
 /// The rule that makes operators for constants.
 pub(super) const SIMPLIFIES: &str = "simplify_expressions";
@@ -70,17 +73,14 @@ fn separate_over(node: LogicalPlan, columns: &Columns) -> Result<Transformed<Log
     if !is_needed {
         return Ok(Transformed::no(node));
     }
-    let names = NamePreserver::new(&node);
-    node.map_expressions(rewriter(&mut |expr| {
-        let name = names.save(&expr);
-        let separated = expr.transform_up(rewriter(&mut |expr| {
+    rewrite_keeping_names(node, &mut |expr| {
+        expr.transform_up(rewriter(&mut |expr| {
             if !matches!(expr, Expr::Cast(_)) || count_visits(&expr, columns, &mut false)?.0 <= VISITS_MAX {
                 return Ok(Transformed::no(expr));
             }
             expr.map_children(rewriter(&mut |operand| Ok(Transformed::yes(BARRIER.call(vec![operand])))))
-        }))?;
-        Ok(separated.update_data(|expr| name.restore(expr)))
-    }))
+        }))
+    })
 }
 
 /// Most visits of one node to find the expression's nullability, and its field.

@@ -19,7 +19,6 @@ use datafusion::{
         BinaryExpr, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union, Values,
         cast,
         expr::{InSubquery, SetComparison},
-        expr_rewriter::NamePreserver,
         utils::merge_schema,
     },
     optimizer::AnalyzerRule,
@@ -30,7 +29,11 @@ use super::{
     dates, exact, rounding, texts, unsigned,
     wide::{ANY_SCALE, is_wide, plan_wide_operation, widen_decimals},
 };
-use crate::{stop::check, subqueries::outer_types, trees::rewriter};
+use crate::{
+    stop::check,
+    subqueries::outer_types,
+    trees::{rewrite_keeping_names, rewriter},
+};
 
 /// Functions that return one of their arguments.
 const CHOOSING: [&str; 8] = ["coalesce", "greatest", "ifnull", "least", "make_array", "nullif", "nvl", "nvl2"];
@@ -57,13 +60,8 @@ fn corrected(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     plan.transform_data(|plan| {
         let schema = merge_schema(&plan.inputs());
         let plan = plan.map_subqueries(|subquery| outer_types(subquery, &schema)?.transform_data(corrected))?;
-        let names = NamePreserver::new(&plan.data);
         let plan = plan.transform_data(|plan| {
-            plan.map_expressions(rewriter(&mut |expr| {
-                let name = names.save(&expr);
-                let corrected = expr.transform_up(rewriter(&mut |expr| expression(expr, &schema)))?;
-                Ok(corrected.update_data(|expr| name.restore(expr)))
-            }))
+            rewrite_keeping_names(plan, &mut |expr| expr.transform_up(rewriter(&mut |expr| expression(expr, &schema))))
         })?;
         let plan = plan.transform_data(|plan| match plan {
             LogicalPlan::Join(join) => keys(join),

@@ -24,14 +24,17 @@ use datafusion::{
     },
     logical_expr::{
         BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDF,
-        ScalarUDFImpl, Signature, Volatility, expr::ScalarFunction, expr_rewriter::NamePreserver, utils::merge_schema,
+        ScalarUDFImpl, Signature, Volatility, expr::ScalarFunction, utils::merge_schema,
     },
     optimizer::AnalyzerRule,
     physical_expr_common::datum::apply,
 };
 
 use super::{exact, guards, texts};
-use crate::{stop::check, trees::rewriter};
+use crate::{
+    stop::check,
+    trees::{rewrite_keeping_names, rewriter},
+};
 
 /// The rule that inserts the function where it is needed.
 #[derive(Debug)]
@@ -41,12 +44,9 @@ impl AnalyzerRule for CheckedArithmetic {
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let checked = plan.transform_up_with_subqueries(|node| {
             let schema = merge_schema(&node.inputs());
-            let names = NamePreserver::new(&node);
-            let node = node.map_expressions(rewriter(&mut |expr| {
-                let name = names.save(&expr);
-                let guarded = checked(expr, &schema)?.transform_data(|expr| guards::cases(expr, &schema))?;
-                Ok(guarded.update_data(|expr| name.restore(expr)))
-            }))?;
+            let node = rewrite_keeping_names(node, &mut |expr| {
+                checked(expr, &schema)?.transform_data(|expr| guards::cases(expr, &schema))
+            })?;
             node.transform_data(|node| guards::conditions(node, &schema))
         });
         Ok(checked?.data)

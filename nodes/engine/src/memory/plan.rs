@@ -16,7 +16,6 @@ use datafusion::{
     logical_expr::{
         Aggregate, Expr, LogicalPlan, Projection, Window,
         expr::{AggregateFunction, HigherOrderFunction, ScalarFunction, WindowFunction},
-        expr_rewriter::NamePreserver,
     },
     optimizer::AnalyzerRule,
 };
@@ -29,7 +28,10 @@ use super::{
     size::{is_long, scalar_bytes},
     window,
 };
-use crate::{corrections, governed, join_keys, trees::rewriter};
+use crate::{
+    corrections, governed, join_keys,
+    trees::{rewrite_keeping_names, rewriter},
+};
 
 /// Constants below this size may be expanded to one value per row without being charged.
 const CONSTANT_BYTES_MIN: u64 = 64;
@@ -49,11 +51,7 @@ impl AnalyzerRule for ChargeConstants {
         let account = Account::planning();
         let charged = plan.transform_up_with_subqueries(|node| {
             // The name of an aggregate or window column is its whole text, including FILTER and ORDER BY.
-            let names = NamePreserver::new(&node);
-            node.map_expressions(rewriter(&mut |expr| {
-                let name = names.save(&expr);
-                Ok(charged(expr, &account)?.update_data(|expr| name.restore(expr)))
-            }))
+            rewrite_keeping_names(node, &mut |expr| charged(expr, &account))
         })?;
         Ok(charged.data)
     }
@@ -87,17 +85,12 @@ pub(crate) fn charge(plan: LogicalPlan, account: &Account) -> Result<LogicalPlan
     let charged = plan.transform_up_with_subqueries(|node| match node {
         LogicalPlan::Values(_) => node.map_expressions(rewriter(&mut |expr| charged(expr, &constants))),
         node => {
-            // Preserves the names, as above.
-            let names = matches!(node, LogicalPlan::Aggregate(_) | LogicalPlan::Window(_));
-            let names = names.then(|| NamePreserver::new(&node));
-            let node = node.map_expressions(rewriter(&mut |expr| {
-                let name = names.as_ref().map(|names| names.save(&expr));
-                let charged = charged(expr, account)?;
-                Ok(match name {
-                    Some(name) => charged.update_data(|expr| name.restore(expr)),
-                    None => charged,
-                })
-            }))?;
+            let mut charge = |expr| charged(expr, account);
+            let node = match node {
+                // As above.
+                LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) => rewrite_keeping_names(node, &mut charge)?,
+                node => node.map_expressions(rewriter(&mut charge))?,
+            };
             written_out(node.data, account).map(Transformed::yes)
         }
     })?;

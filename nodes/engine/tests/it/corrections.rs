@@ -338,6 +338,21 @@ async fn rolled_up_groups_are_sorted() {
 }
 
 #[tokio::test]
+async fn corrected_expressions_can_be_rolled_up() {
+    let days = "(values (timestamp '2024-01-01 10:00'), (timestamp '2024-01-02 10:00')) as days (t)";
+    let before = |end| format!("select t < '{end}', count(*) from {days} group by rollup (t < '{end}') order by 1");
+    all(&[
+        (&before("2024-01-02"), &["false|1", "true|1", "|2"]),
+        (&before("infinity"), &["true|2", "|2"]),
+        (
+            "select price::int, count(*) from prices where id < 4 group by cube (price::int) order by 1",
+            &["0|1", "3|1", "8|1", "|3"],
+        ),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn rows_intervals_and_merged_columns_compare_as_in_postgresql() {
     all(&[
         ("select id from l where (id, x) = (2, 2)", &["2"]),
