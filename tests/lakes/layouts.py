@@ -134,6 +134,12 @@ SCHEMAS = [
         f"SELECT id FROM {{t}} WHERE t < '{MOMENT}'",
         [(1,)],
     ),
+    Case(
+        "milliseconds_filter",
+        {".parquet": to_parquet({"id": [1], "t": pyarrow.array([MOMENT], pyarrow.timestamp("ms"))})},
+        f"SELECT id FROM {{t}} WHERE t < '{MOMENT}' AND t <> TIMESTAMP '{MOMENT}'",
+        [(1,)],
+    ),
     Case("int_double", differ("n", [1, 2], [3.5, 4.0]), rows=numbered(1, 2, 3.5, 4)),
     Case(
         "signed_unsigned",

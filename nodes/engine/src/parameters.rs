@@ -13,6 +13,7 @@ use datafusion::{
 use greylag_protocol::{ErrorCode, MeshError, Result, infinity::Infinity};
 
 use crate::{
+    corrections::choose_text_type,
     error::mesh_error,
     infinity::{find_infinity, make_value},
 };
@@ -109,6 +110,7 @@ fn taken_as(value: ScalarValue, desired: &DataType) -> Option<ScalarValue> {
         return Some(infinite);
     }
     let is_text = value.data_type().is_string();
+    let desired = &if is_text { choose_text_type(&value, desired) } else { desired.clone() };
     let taken = value.cast_to(desired).ok().filter(|taken| !taken.is_null());
     let same = |taken: &ScalarValue| taken.cast_to(&value.data_type()).is_ok_and(|back| back == value);
     match taken {

@@ -46,7 +46,7 @@ pub(super) fn in_zone(args: &[Expr], schema: &DFSchema) -> Option<Expr> {
 
 /// Converts the sides of a comparison with dates and times to types that compare correctly.
 pub(super) fn comparable(sides: &mut [&mut Expr], schema: &DFSchema) -> bool {
-    texts_beside(sides, schema) | (alike(sides, schema) || same_unit(sides, schema))
+    texts_beside(sides, schema) | (alike(sides, schema) || same_unit(sides, schema) || widen_times(sides, schema))
 }
 
 /// Casts text literals to the time type on the other side. DataFusion would use nanoseconds, which end in 2262.
@@ -61,9 +61,37 @@ fn texts_beside(sides: &mut [&mut Expr], schema: &DFSchema) -> bool {
     });
     let Some(time) = time else { return false };
     for side in sides.iter_mut().filter(|side| is_text(side)) {
-        **side = cast(std::mem::take(*side), time.clone());
+        let to = side.as_literal().map_or_else(|| time.clone(), |text| choose_text_type(text, &time));
+        **side = cast(std::mem::take(*side), to);
     }
     true
+}
+
+/// The type that a text is read as beside a value of this type: one with microseconds if the text needs them.
+pub(crate) fn choose_text_type(text: &ScalarValue, beside: &DataType) -> DataType {
+    let finer = match beside {
+        DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond, zone) => {
+            DataType::Timestamp(TimeUnit::Microsecond, zone.clone())
+        }
+        DataType::Time32(_) => DataType::Time64(TimeUnit::Microsecond),
+        _ => return beside.clone(),
+    };
+    let cut = text.cast_to(beside).and_then(|cut| cut.cast_to(&finer));
+    if cut.ok() == text.cast_to(&finer).ok() { beside.clone() } else { finer }
+}
+
+/// Compares times of day in the finest of their units. DataFusion would refuse.
+fn widen_times(sides: &mut [&mut Expr], schema: &DFSchema) -> bool {
+    let times = sides.iter().map(|side| match side.get_type(schema).ok()? {
+        time @ (DataType::Time32(unit) | DataType::Time64(unit)) => Some((unit, time)),
+        _ => None,
+    });
+    let Some(times) = times.collect::<Option<Vec<_>>>() else { return false };
+    let Some((finest, common)) = times.iter().max() else { return false };
+    for (side, _) in sides.iter_mut().zip(&times).filter(|(_, (unit, _))| unit != finest) {
+        **side = cast(std::mem::take(*side), common.clone());
+    }
+    times.iter().any(|(unit, _)| unit != finest)
 }
 
 /// Compares as dates if all timestamps among the sides are whole days.

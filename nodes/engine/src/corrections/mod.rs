@@ -12,7 +12,7 @@
 //! 4. the analyzer runs additional rules before and after DataFusion's ([`analyzer`]): `numbers`, which uses `exact`,
 //!    `dates`, `rounding`, `texts`, `unsigned`, `wide`; then `overflow` and `guards`;
 //! 5. optimizer rules are skipped for plans whose result they would change: `joins`, `projections`, `aggregates`,
-//!    `filters`, `sorts`, `properties`; `nested_casts` runs between them;
+//!    `filters`, `sorts`, `properties`; `nested_casts` runs between them, and `timestamp_casts` around the simplifier;
 //! 6. functions replace DataFusion's: `totals`, with its `accumulators`.
 //!
 //! `unary` holds the common parts of the one-argument functions that some corrections add to plans.
@@ -52,6 +52,7 @@ mod syntax;
 mod table_functions;
 mod texts;
 mod ties;
+mod timestamp_casts;
 mod tokens;
 mod totals;
 mod unary;
@@ -77,6 +78,7 @@ use datafusion::{
 
 pub(crate) use calls::{check_calls, function_name};
 pub(crate) use common_tables::check_common_tables;
+pub(crate) use dates::choose_text_type;
 pub(crate) use names::{as_written, column_name, distinct, name_columns};
 pub(crate) use overflow::checked_operator;
 pub(crate) use precedence::{infix, next_precedence, precedence_of};
@@ -149,9 +151,8 @@ pub(crate) fn optimize(
         aggregates::MOVES_CONDITIONS => aggregates::move_condition(rule, plan, config),
         aggregates::GROUPS_DISTINCT => aggregates::group_distinct(rule, plan, config),
         projections::RULE => projections::rewrite(rule, plan, config)?.transform_data(nested_casts::separate_all_casts),
-        nested_casts::SIMPLIFIES => {
-            nested_casts::separate_casts(plan)?.transform_data(|plan| rule.rewrite(plan, config))
-        }
+        nested_casts::SIMPLIFIES => nested_casts::separate_casts(plan)?
+            .transform_data(|plan| timestamp_casts::simplify_node(plan, |plan| rule.rewrite(plan, config))),
         _ => rule.rewrite(plan, config),
     }
 }
@@ -198,5 +199,6 @@ pub(crate) fn is_ours(function: &ScalarUDF) -> bool {
         || logical_types::is_ours(function)
         || unary::is_unary(function)
         || grouping_sets::is_opaque(function)
+        || timestamp_casts::is_hidden(function)
         || crate::subqueries::is_ours(function)
 }

@@ -33,5 +33,6 @@ mod random_policies;
 mod resumable;
 mod spelling;
 mod statements;
+mod time_units;
 mod tpch;
 mod world;
