@@ -24,6 +24,7 @@ from iceberg_tables import (
 )
 from interruption import PARTS, TOTALS, compute_totals, generate_events, interrupt
 from places import Disk
+from processes import wait_for
 from proxy import Proxy
 from samples import NESTED, generate_sales
 from store import CATALOG_BUCKET
@@ -257,3 +258,19 @@ class TestCatalog:
             assert mesh.column("SELECT sum(id) FROM bearer.other.deleted") == [3]
         assert {request.authorization for request in own.requests} == {"Bearer token-of-the-catalog"}
         assert not [request for request in proxy.requests if "token-of" in request.authorization]
+
+    def test_a_rotated_token_takes_effect(self, mesh, store, bucket, catalog, tmp_path):
+        def rotate(text):
+            (tmp_path / "next").write_text(text)
+            (tmp_path / "next").replace(tmp_path / "token")
+
+        rotate("first")
+        token = f"file:{tmp_path}/token"
+        with Proxy(store.catalog_port) as own, mesh.declare(self.source(bucket, "rotated", own.endpoint, token=token)):
+            assert mesh.column("SELECT sum(id) FROM rotated.other.deleted") == [3]
+            rotate("second")
+            wait_for("the new token", lambda: own.requests[-1].authorization == "Bearer second")
+            before = len(own.requests)
+            assert mesh.column("SELECT sum(id) FROM rotated.other.deleted") == [3]
+            loads = [request for request in own.requests[before:] if request.path.endswith("/tables/deleted")]
+            assert loads[-1].authorization == "Bearer second"

@@ -72,14 +72,13 @@ impl Source {
 
     /// Also takes up keys that have been rotated in their files.
     pub(super) async fn ping(&self) -> Result<()> {
+        let options = reread_files(&self.spec, self.options.clone())?;
         if self.context.store.is_remote() {
-            let options = reread_files(&self.spec, self.options.clone())?;
             self.context.store.update_keys(&Settings::parse(&self.spec, &options)?.store)?;
         }
-        match &self.catalog {
-            Some(catalog) => catalog.ping().await,
-            None => self.context.store.ping().await,
-        }
+        let Some(catalog) = &self.catalog else { return self.context.store.ping().await };
+        catalog.update_keys(&options).await;
+        catalog.ping().await
     }
 
     /// Lists everything again. Also returns what is skipped.

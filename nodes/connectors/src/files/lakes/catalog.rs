@@ -40,9 +40,20 @@ pub(crate) struct Catalog(Arc<Connection>);
 struct Connection {
     context: Arc<Context>,
     address: String,
-    properties: HashMap<String, String>,
     storage: SourceStorage,
-    client: tokio::sync::Mutex<Option<(Instant, Arc<RestCatalog>)>>,
+    login: tokio::sync::Mutex<Login>,
+}
+
+struct Login {
+    properties: HashMap<String, String>,
+    /// With the time when it was made from them.
+    client: Option<(Instant, Arc<RestCatalog>)>,
+}
+
+fn list_properties(address: &str, options: &Options) -> HashMap<String, String> {
+    let passed = ["warehouse", "prefix", "token", "credential", "scope"].into_iter();
+    let passed = passed.filter_map(|key| Some((key.to_owned(), options.get(key)?.clone())));
+    passed.chain([("uri".to_owned(), address.to_owned())]).collect()
 }
 
 impl Catalog {
@@ -50,23 +61,23 @@ impl Catalog {
     pub(crate) fn connect(context: &Arc<Context>, options: &Options, permissions: Sources) -> Result<Option<Self>> {
         let Some(address) = context.settings.catalog.clone() else { return Ok(None) };
         check_transport("catalog", &address, permissions)?;
-        let passed = ["warehouse", "prefix", "token", "credential", "scope"].into_iter();
-        let passed = passed.filter_map(|key| Some((key.to_owned(), options.get(key)?.clone())));
-        let properties = passed.chain([("uri".to_owned(), address.clone())]).collect();
+        let login = Login { properties: list_properties(&address, options), client: None }.into();
         let place = Arc::new(Place::of_folder(context.store.get_path()));
         let storage = SourceStorage { source: Some((context.clone(), place)), moved: None };
-        Ok(Some(Self(Arc::new(Connection {
-            context: context.clone(),
-            address,
-            properties,
-            storage,
-            client: Default::default(),
-        }))))
+        Ok(Some(Self(Arc::new(Connection { context: context.clone(), address, storage, login }))))
+    }
+
+    /// Later requests use the `token` or `credential` of these options.
+    pub(crate) async fn update_keys(&self, options: &Options) {
+        let (properties, mut login) = (list_properties(&self.0.address, options), self.0.login.lock().await);
+        if login.properties != properties {
+            *login = Login { properties, client: None };
+        }
     }
 
     async fn get_client(&self) -> Result<Arc<RestCatalog>> {
-        let Connection { address, properties, storage, client, .. } = &*self.0;
-        let mut known = client.lock().await;
+        let Connection { address, storage, login, .. } = &*self.0;
+        let Login { properties, client: known } = &mut *login.lock().await;
         if let Some((_, client)) = known.as_ref().filter(|(made, _)| made.elapsed() < CLIENT_AGE_MAX) {
             return Ok(client.clone());
         }
