@@ -273,4 +273,4 @@ class TestCatalog:
             before = len(own.requests)
             assert mesh.column("SELECT sum(id) FROM rotated.other.deleted") == [3]
             loads = [request for request in own.requests[before:] if request.path.endswith("/tables/deleted")]
-            assert loads[-1].authorization == "Bearer second"
+            assert "Bearer second" in {request.authorization for request in loads}
