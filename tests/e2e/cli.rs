@@ -1,4 +1,4 @@
-//! The command line on a mesh of one node, and every tested example of the README.
+//! The command line on a mesh of one node, and every tested example of the README and of getting started.
 
 use std::{
     io::Write,
@@ -26,7 +26,7 @@ impl DevNode {
         let child = Command::new(binary())
             .args(["node", "--dev", "--data-dir", &data_dir])
             .args(["--set", &format!("flight=127.0.0.1:{gateway}"), "--set", &format!("listen=127.0.0.1:{mesh}")])
-            // The README example uses the usual ports.
+            // The documented example uses the usual ports.
             .args(["--set", "postgres=127.0.0.1:0", "--set", "http=127.0.0.1:0"])
             .stdout(Stdio::null())
             .stderr(std::fs::File::create(dir.join("node.log")).unwrap())
@@ -204,14 +204,18 @@ fn a_configuration_mistake_is_named() {
     assert!(said.contains("GL6001") && said.contains("did you mean `limits.queue_statements_max`?"), "{said}");
 }
 
-/// The README's `sh` blocks after `<!-- tested -->`, run as one script in an empty folder with `greylag` in the path.
+/// The `sh` blocks after `<!-- tested -->` in the README and in `docs/getting-started.md`, run as one script in an
+/// empty folder with `greylag` in the path.
 #[test]
 fn the_readme_examples_work() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let readme = std::fs::read_to_string(root.join("README.md")).unwrap();
-    let blocks: Vec<&str> =
-        readme.split("<!-- tested -->\n```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
-    assert!(!blocks.is_empty(), "the README has no tested example");
+    let mut blocks: Vec<String> = Vec::new();
+    for name in ["README.md", "docs/getting-started.md"] {
+        let page = std::fs::read_to_string(root.join(name)).unwrap();
+        let marker = "<!-- tested -->\n```sh\n";
+        assert!(page.contains(marker), "{name} has no tested example");
+        blocks.extend(page.split(marker).skip(1).map(|rest| rest.split("```").next().unwrap().to_owned()));
+    }
     let dir = tempfile::tempdir().unwrap();
     let path = format!("{}:{}", binary().parent().unwrap().display(), std::env::var("PATH").unwrap());
     let script = format!("set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null' EXIT\n{}", blocks.join("\n"));
