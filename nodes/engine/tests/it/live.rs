@@ -1,6 +1,6 @@
 //! Runs the same statements with a real PostgreSQL (`GREYLAG_TEST_POSTGRES_URL`) and a real MariaDB
 //! (`GREYLAG_TEST_MYSQL_URL`, see `tests/databases`) as sources: texts with collations that ignore case, accents or
-//! trailing blanks. Without the variables the tests pass and print that they were skipped.
+//! trailing blanks. Without the variables the tests fail; nextest skips them unless the profile is `databases`.
 
 use std::sync::Arc;
 
