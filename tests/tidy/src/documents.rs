@@ -1,11 +1,11 @@
-//! Required documents: `docs/errors.md` lists every error code, the README keeps its main commands, and the files that
-//! ARCHITECTURE.md and CONTRIBUTING.md name exist.
+//! Required documents: `docs/errors.md` lists every error code, the README keeps its main commands and lists every
+//! page, and the files and tests that ARCHITECTURE.md, CONTRIBUTING.md and `docs/failures.md` name exist.
 
 use std::fs;
 
 use greylag_protocol::{ErrorCode, deprecated::ALIASES};
 
-use crate::tree::{assert_none, root};
+use crate::tree::{SourceFile, assert_none, files, root};
 
 /// The line of `docs/errors.md` for an error code.
 fn line_of(code: ErrorCode) -> String {
@@ -50,6 +50,34 @@ fn the_readme_keeps_its_commands() {
     }
     let ci = fs::read_to_string(root().join(".ci/run")).unwrap();
     assert!(ci.contains("tests/run"), ".ci/run must call ./tests/run");
+}
+
+#[test]
+fn the_readme_lists_every_page() {
+    let readme = fs::read_to_string(root().join("README.md")).unwrap();
+    let pages = files("md").into_iter().map(|file| file.path).filter(|path| path.starts_with("docs/"));
+    let missing = pages.filter(|path| !readme.contains(&format!("]({path}) |"))).collect();
+    assert_none("the table of the README must list every page of docs/", missing);
+}
+
+/// Whether the file defines this function or module. The name may leave out its first modules: `store_test::a_test`.
+fn defines_item(file: &SourceFile, name: &str) -> bool {
+    let Some((parent, item)) = name.rsplit_once("::") else { return false };
+    let parent = parent.trim_end_matches("::tests").replace("::", "/");
+    let module = file.path.trim_end_matches(".rs").trim_end_matches("/mod");
+    let definitions = [format!("fn {item}("), format!("mod {item};"), format!("mod {item} {{")];
+    module.ends_with(&format!("/{parent}")) && definitions.iter().any(|text| file.text.contains(text.as_str()))
+}
+
+#[test]
+fn the_tests_of_failures_exist() {
+    let page = fs::read_to_string(root().join("docs/failures.md")).unwrap();
+    // Other quoted texts are commands and settings.
+    let names: Vec<&str> = page.split('`').skip(1).step_by(2).filter(|text| text.contains("::")).collect();
+    assert!(!names.is_empty(), "no tests found in docs/failures.md: the search is broken");
+    let sources = files("rs");
+    let missing = names.into_iter().filter(|name| !sources.iter().any(|file| defines_item(file, name)));
+    assert_none("the tests named in docs/failures.md must exist", missing.map(str::to_owned).collect());
 }
 
 /// Most files on the way of a statement through ARCHITECTURE.md: more than a newcomer reads in one go.
