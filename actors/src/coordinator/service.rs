@@ -9,6 +9,7 @@ use greylag_protocol::{
     ErrorCode, JobId, MeshError, QueryId, Result,
     messages::control::{ControlReply, ControlRequest, JobNote},
     resume::ResumePoint,
+    sql::{Command, Handler},
     state::Role,
     statement::{
         AdminCall, AdminReply, AuditCopy, Changes, Progress, RunningStatement, Session, SessionOptions, StatementInfo,
@@ -18,9 +19,7 @@ use greylag_protocol::{
 use tokio::time::timeout;
 
 use super::{
-    Coordinator, HANDLE_WAIT_MAX, admin,
-    commands::{self, Command},
-    handle_within,
+    Coordinator, HANDLE_WAIT_MAX, admin, commands, handle_within,
     jobs::{
         Job,
         access::{self, AccessSlot},
@@ -145,10 +144,10 @@ impl Statements {
 #[async_trait]
 impl StatementService for Statements {
     async fn describe(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<StatementInfo> {
-        let sql = match commands::parse(sql)? {
-            Some(Command::Query(query)) => query,
-            Some(_) => return Ok(commands::described()),
-            None => sql,
+        let sql = match Command::parse(sql, Handler::Coordinator)? {
+            Some(Command::Admin(_)) => return Ok(commands::described()),
+            Some(Command::List(listing)) => commands::get_listing_query(listing),
+            _ => sql,
         };
         let (coordinator, request) = self.request(session, sql, parameters).await?;
         let (query, _) = Query::open(&coordinator, request, None);
@@ -163,10 +162,12 @@ impl StatementService for Statements {
     }
 
     async fn execute(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<RunningStatement> {
-        match commands::parse(sql)? {
-            Some(command) => commands::run(self, session, command).await,
-            None => self.run(session, sql, parameters, None).await,
-        }
+        let (sql, parameters) = match Command::parse(sql, Handler::Coordinator)? {
+            Some(Command::Admin(command)) => return commands::run(self, session, command).await,
+            Some(Command::List(listing)) => (commands::get_listing_query(listing), None),
+            _ => (sql, parameters),
+        };
+        self.run(session, sql, parameters, None).await
     }
 
     async fn cancel(&self, session: &Session, query: QueryId) -> Result<bool> {

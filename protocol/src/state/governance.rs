@@ -101,6 +101,9 @@ impl fmt::Display for ResourceId {
 }
 
 impl ResourceId {
+    /// The kinds whose resources have a name and can be dropped: all but `governance`.
+    pub const NAMED_KINDS: [&str; 6] = ["source", "policy", "tag", "attribute", "quota", "view"];
+
     /// `kind` is `source`, `policy`, `tag`, `attribute`, `governance`, `quota` or `view`. A quota is named
     /// `ORGANISATION/PERIOD` or `ORGANISATION/AGENT/PERIOD`. GL6002 for anything else.
     pub fn named(kind: &str, name: &str) -> Result<Self> {

@@ -11,7 +11,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     postgres::DATABASE,
     principal::Principal,
-    sql::statements,
+    sql::{Command, Isolation, statements},
     statement::{RunningStatement, Session, SessionOptions},
     transaction::{self, WeakTransaction},
 };
@@ -27,15 +27,15 @@ use tokio_util::sync::CancellationToken;
 use super::{
     GATEWAY,
     cancel::{CancelKey, CancelKeys},
-    command::Command,
-    copy::CopyFormat,
+    command::parse_command,
+    copy::CopyWriter,
     encode::{Column, Format},
     extended::{Portal, Prepared},
     fault::{self, Fault},
     rows::{Rows, Stop, Target},
     settings::Settings,
     startup::{self, Greeted},
-    transaction::{Isolation, Transaction},
+    transaction::Transaction,
     wire::Wire,
 };
 use crate::{
@@ -189,7 +189,7 @@ impl Backend {
             self.wire.put(&EmptyQueryResponse::new())?;
         }
         for sql in statements {
-            let ran = match Command::of(sql) {
+            let ran = match parse_command(sql) {
                 Ok(command) => self.statement(&command).await,
                 Err(error) => Err(error.into()),
             };
@@ -332,7 +332,7 @@ impl Backend {
     /// Statements that return no rows, except `COPY`.
     pub(super) async fn control(&mut self, command: &Command, stop: &Stop) -> Result<(), Fault> {
         match command {
-            Command::Copy { query, format } => return self.copy(query, format, stop).await,
+            Command::Copy { query, format } => return self.copy(query, CopyWriter(format), stop).await,
             Command::Declare { cursor, query, hold, binary } => {
                 let rows = self.start(query, None, None, stop).await?;
                 let format = if *binary { Format::Binary } else { Format::Text };
@@ -376,7 +376,7 @@ impl Backend {
         self.wire.put(&CommandComplete::new(tag.to_owned()))
     }
 
-    async fn copy(&mut self, query: &str, format: &CopyFormat, stop: &Stop) -> Result<(), Fault> {
+    async fn copy(&mut self, query: &str, format: CopyWriter<'_>, stop: &Stop) -> Result<(), Fault> {
         let mut rows = self.start(query, None, None, stop).await?;
         let columns = i16::try_from(rows.columns.len()).unwrap_or(i16::MAX);
         let code = i16::from(format.is_binary());

@@ -6,7 +6,7 @@ use arrow::{array::RecordBatch, datatypes::DataType};
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     postgres::{ColumnType, TEXT, element_of},
-    sql::statements,
+    sql::{Command, statements},
 };
 use parking_lot::Mutex;
 use pgwire::messages::{
@@ -19,7 +19,7 @@ use pgwire::messages::{
 use super::{
     backend::Backend,
     casts::casts,
-    command::Command,
+    command::{get_tag, parse_command},
     decode,
     encode::{Column, Format},
     fault::Fault,
@@ -137,7 +137,7 @@ impl Backend {
         }
         let command = match statements(&parse.query)[..] {
             [] => None,
-            [sql] => Some(Command::of(sql)?),
+            [sql] => Some(parse_command(sql)?),
             _ => return Err(MeshError::new(ErrorCode::Syntax, "a prepared statement must be a single one").into()),
         };
         if let Some(command) = &command {
@@ -274,7 +274,7 @@ impl Backend {
         }
         *self.cursor(&name)? = portal;
         match ended {
-            true => self.wire.put(&CommandComplete::new(format!("{} {sent}", command.tag()))),
+            true => self.wire.put(&CommandComplete::new(format!("{} {sent}", get_tag(command)))),
             false => self.wire.put(&PortalSuspended::new()),
         }
     }

@@ -13,7 +13,7 @@ use greylag_protocol::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    copy::CopyFormat,
+    copy::CopyWriter,
     encode::{self, Column, Format},
     fault::Fault,
     wire::Wire,
@@ -67,7 +67,7 @@ fn cancelled() -> MeshError {
 pub(super) enum Target<'a> {
     /// Messages with one row each. One format for all columns, or one for each; text if there is none.
     Client(&'a [Format]),
-    Copy(&'a CopyFormat),
+    Copy(CopyWriter<'a>),
     /// `MOVE`: rows are skipped.
     Nowhere,
 }

@@ -7,10 +7,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use greylag_client::session_options::{OptionFault, OptionValue};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, claims::Choice, postgres::SETTINGS, principal::Principal, statement::SessionOptions,
+    ErrorCode, MeshError, Result,
+    claims::Choice,
+    postgres::SETTINGS,
+    principal::Principal,
+    sql::{DEFAULT_ISOLATION, Isolation},
+    statement::SessionOptions,
 };
 
-use super::transaction::{DEFAULT_ISOLATION, Isolation};
 use crate::session;
 
 /// Prefix of the mesh's own settings.

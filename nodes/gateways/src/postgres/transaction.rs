@@ -1,28 +1,10 @@
 //! The transaction that a client believes to be in. Everything is read-only, so there is nothing to commit: it decides
 //! when cursors and snapshots end, and that nothing runs after an error until the client has noticed it.
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{ErrorCode, MeshError, Result, sql::Command};
 use pgwire::messages::response::TransactionStatus;
 
-use super::command::Command;
-
-/// The setting with the level of transactions that name none.
-pub(super) const DEFAULT_ISOLATION: &str = "default_transaction_isolation";
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Isolation {
-    ReadCommitted,
-    RepeatableRead,
-}
-
-impl Isolation {
-    pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Self::ReadCommitted => "read committed",
-            Self::RepeatableRead => "repeatable read",
-        }
-    }
-}
+use super::command::get_tag;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Transaction {
@@ -67,7 +49,7 @@ impl Transaction {
             Command::Commit | Command::Rollback => *self = Self::None,
             _ => {}
         }
-        if before == Self::Failed && *command == Command::Commit { "ROLLBACK" } else { command.tag() }
+        if before == Self::Failed && *command == Command::Commit { "ROLLBACK" } else { get_tag(command) }
     }
 }
 

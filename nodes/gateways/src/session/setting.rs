@@ -2,12 +2,13 @@
 //! gateway handles these statements itself; all others go to the coordinator.
 
 use greylag_client::session_options::{OptionFault, OptionValue};
-use greylag_protocol::{ErrorCode, MeshError, Result, statement::SessionOptions};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    sql::{Command, Handler},
+    statement::SessionOptions,
+};
 
 use super::{listed, set, shown};
-
-/// Prefix of all option names.
-const PREFIX: &str = "greylag.";
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Setting {
@@ -24,34 +25,13 @@ pub(crate) enum Setting {
 impl Setting {
     /// Parses a setting. `None` for any other statement; GL1001 if it starts like a setting but is invalid.
     pub(crate) fn parse(sql: &str) -> Result<Option<Self>> {
-        let text = sql.trim().trim_end_matches(';').trim();
-        let Some((verb, rest)) = text.split_once(char::is_whitespace) else { return Ok(None) };
-        let rest = rest.trim_start();
-        let rest = match verb.to_ascii_lowercase().as_str() {
-            "set" => strip_word(rest, "session"),
-            "reset" | "show" => rest,
-            _ => return Ok(None),
-        };
-        let end = rest.find(|c: char| !(c.is_alphanumeric() || c == '.' || c == '_')).unwrap_or(rest.len());
-        let (name, after) = (rest[..end].to_ascii_lowercase(), rest[end..].trim());
-        if !name.starts_with(PREFIX) {
-            return Ok(None);
-        }
-        let wrong =
-            || MeshError::new(ErrorCode::Syntax, format!("invalid setting `{text}`: expected `SET {name} = value`"));
-        match verb.to_ascii_lowercase().as_str() {
-            "set" => {
-                let value = after
-                    .strip_prefix('=')
-                    .or_else(|| (strip_word(after, "to") != after).then(|| strip_word(after, "to")));
-                let value = value.map(str::trim).filter(|value| !value.is_empty()).ok_or_else(wrong)?;
-                let value = literal(value).ok_or_else(wrong)?;
-                Ok(Some(Self::Set { name, value }))
+        Ok(match Command::parse(sql, Handler::Session)? {
+            Some(Command::Set { name, value }) => {
+                Some(Self::Set { name, value: value.map_or(OptionValue::Unset, OptionValue::Text) })
             }
-            _ if !after.is_empty() => Err(wrong()),
-            "reset" => Ok(Some(Self::Set { name, value: OptionValue::Unset })),
-            _ => Ok(Some(Self::Show { name })),
-        }
+            Some(Command::Show(name)) => Some(Self::Show { name }),
+            _ => None,
+        })
     }
 
     /// The options after this change. GL6002 for an unknown name or an invalid value.
@@ -79,26 +59,6 @@ fn unknown(name: &str) -> MeshError {
     MeshError::new(ErrorCode::InvalidResource, format!("unknown option `{name}`: expected one of {}", known.join(", ")))
 }
 
-/// Strips `word` from the start of `text`; returns `text` unchanged if it starts otherwise.
-fn strip_word<'a>(text: &'a str, word: &str) -> &'a str {
-    match text.split_once(char::is_whitespace) {
-        Some((first, rest)) if first.eq_ignore_ascii_case(word) => rest.trim_start(),
-        _ => text,
-    }
-}
-
-fn literal(text: &str) -> Option<OptionValue> {
-    if let Some(quoted) = text.strip_prefix('\'') {
-        let inside = quoted.strip_suffix('\'')?;
-        return (!inside.contains('\'')).then(|| OptionValue::Text(inside.to_owned()));
-    }
-    if text.eq_ignore_ascii_case("default") {
-        return Some(OptionValue::Unset);
-    }
-    let plain = text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
-    plain.then(|| OptionValue::Text(text.to_ascii_lowercase()))
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -113,6 +73,7 @@ mod tests {
             "SET greylag.delivery = 'spooled'",
             "set GREYLAG.delivery='spooled';",
             " Set Session greylag.delivery TO spooled ; ",
+            "/* a comment */ SET greylag.delivery = spooled -- another",
         ] {
             assert_eq!(Setting::parse(sql).unwrap().as_ref(), Some(&spooled), "{sql}");
         }
@@ -135,7 +96,7 @@ mod tests {
         for sql in [
             "SET greylag.delivery",
             "SET greylag.delivery =",
-            "SET greylag.delivery = 'a' 'b'",
+            "SET greylag.delivery = spooled; SELECT 1",
             "SET greylag.delivery = (SELECT 1)",
             "SHOW greylag.delivery now",
         ] {

@@ -32,6 +32,7 @@ impl Token {
 pub type Placed = (Token, usize, usize);
 
 /// The tokens of a text, without comments and blanks. What is not closed ends with the text.
+#[derive(Clone)]
 pub struct Tokens<'a> {
     text: &'a str,
     at: usize,

@@ -1,0 +1,179 @@
+//! Parses the coordinator's commands: `CREATE` and `DROP` of resources, `KILL QUERY`, and listings.
+
+use std::collections::BTreeMap;
+
+use super::{tokens::Token, words::Words};
+use crate::{
+    error::{ErrorCode, MeshError, Result},
+    ids::{QueryId, SourceName},
+    state::{Resource, ResourceId, SourceSpec, View},
+};
+
+/// A statement that stands for an administrator call.
+#[derive(Debug, Clone, PartialEq)]
+pub enum AdminCommand {
+    Kill(QueryId),
+    /// `replace`: also if it exists already.
+    Create {
+        resource: Resource,
+        replace: bool,
+    },
+    Drop {
+        id: ResourceId,
+        if_exists: bool,
+    },
+}
+
+/// What `SHOW` lists from the `system` tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Listing {
+    Sources,
+    Views,
+    Schemas,
+    Policies,
+    Queries,
+}
+
+impl Listing {
+    pub(super) fn find(name: &str) -> Option<Self> {
+        Some(match name {
+            "sources" => Self::Sources,
+            "views" => Self::Views,
+            "schemas" => Self::Schemas,
+            "policies" => Self::Policies,
+            "queries" => Self::Queries,
+            _ => return None,
+        })
+    }
+}
+
+/// `SHOW SOURCES`. `None` for any other `SHOW`.
+pub(super) fn parse_listing(mut words: Words<'_>) -> Option<Listing> {
+    let Some((Token::Word(name), ..)) = words.next() else { return None };
+    Listing::find(&name).filter(|_| check_end(words).is_ok())
+}
+
+/// `KILL QUERY 'id'`.
+pub(super) fn parse_kill(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
+    if !words.take_keyword("query") {
+        return Ok(None);
+    }
+    let id = match words.next() {
+        Some((Token::Text(id) | Token::Word(id), ..)) => id,
+        _ => String::new(),
+    };
+    let invalid =
+        |_| MeshError::new(ErrorCode::Syntax, format!("`{id}` is not the id of a query: use KILL QUERY 'id'"));
+    let id = id.parse().map_err(invalid)?;
+    check_end(words)?;
+    Ok(Some(AdminCommand::Kill(QueryId(id))))
+}
+
+/// `DROP kind [IF EXISTS] name`. `None` if `kind` is not a kind of resource.
+pub(super) fn parse_drop(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
+    let Some(kind) = ResourceId::NAMED_KINDS.into_iter().find(|kind| words.take_keyword(kind)) else {
+        return Ok(None);
+    };
+    let if_exists = words.take_keyword("if") && words.take_keyword("exists");
+    let id = ResourceId::named(kind, &read_resource_name(&mut words, kind)?)?;
+    check_end(words)?;
+    Ok(Some(AdminCommand::Drop { id, if_exists }))
+}
+
+/// `CREATE [OR REPLACE] VIEW | SOURCE ...`. `None` for any other `CREATE`.
+pub(super) fn parse_create(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
+    let replace = words.take_keyword("or") && words.take_keyword("replace");
+    let resource = if words.take_keyword("view") {
+        Resource::View(Box::new(read_view(words)?))
+    } else if words.take_keyword("source") {
+        Resource::Source(read_source(words)?)
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(AdminCommand::Create { resource, replace }))
+}
+
+/// `views.name` is the view `name`.
+fn read_resource_name(words: &mut Words<'_>, kind: &str) -> Result<String> {
+    let name = words.read_name(format_args!("the name of a {kind}"))?;
+    Ok(name.strip_prefix("views.").unwrap_or(&name).to_owned())
+}
+
+/// `name [COMMENT 'text'] [MEASURES (revenue AS sum(price), ...)] AS query`
+fn read_view(mut words: Words<'_>) -> Result<View> {
+    let name = read_resource_name(&mut words, "view")?;
+    let description = words.take_keyword("comment").then(|| words.read_text("the comment")).transpose()?;
+    let measures = if words.take_keyword("measures") { read_measures(&mut words)? } else { BTreeMap::new() };
+    let Some(begin) = words.take_keyword_end("as") else {
+        let form = "CREATE VIEW name [COMMENT 'text'] [MEASURES (name AS aggregate)] AS SELECT ...";
+        return Err(words.report_expected(form));
+    };
+    let sql = words.sql[begin..].trim().trim_end_matches(';').trim_end().to_owned();
+    Ok(View { name, sql, description, measures, query: None })
+}
+
+/// `(name AS aggregate, ...)`
+fn read_measures(words: &mut Words<'_>) -> Result<BTreeMap<String, String>> {
+    let mut measures = BTreeMap::new();
+    if words.take_symbol('(') {
+        loop {
+            let name = words.read_name("the name of a measure")?;
+            let Some(begin) = words.take_keyword_end("as") else { break };
+            let Some((separator, end)) = skip_list_item(words) else { break };
+            measures.insert(name, words.sql[begin..end].trim().to_owned());
+            if separator == ')' {
+                return Ok(measures);
+            }
+        }
+    }
+    Err(words.report_expected("MEASURES (name AS aggregate, ...)"))
+}
+
+/// Moves behind the `,` or `)` that ends an item of a list, and returns it with its place in the text.
+fn skip_list_item(words: &mut Words<'_>) -> Option<(char, usize)> {
+    let mut depth = 0_usize;
+    for (token, begin, _) in words {
+        match token {
+            Token::Symbol(separator @ (',' | ')')) if depth == 0 => return Some((separator, begin)),
+            Token::Symbol('(') => depth += 1,
+            Token::Symbol(')') => depth -= 1,
+            _ => {}
+        }
+    }
+    None
+}
+
+/// `name USING connector [WITH (option = 'value', ...)]`
+fn read_source(mut words: Words<'_>) -> Result<SourceSpec> {
+    // An option's value may be a secret, so errors here do not quote what they find.
+    let expected = |what: &str| MeshError::new(ErrorCode::Syntax, format!("expected {what}"));
+    let name = SourceName::new(words.read_name("the name of a source")?)?;
+    if !words.take_keyword("using") {
+        return Err(expected("CREATE SOURCE name USING connector WITH (option = 'value')"));
+    }
+    let Some((Token::Word(kind) | Token::Name(kind), ..)) = words.next() else {
+        return Err(expected("the name of a connector"));
+    };
+    let mut options = BTreeMap::new();
+    if words.take_keyword("with") && words.take_symbol('(') {
+        while !words.take_symbol(')') {
+            let Some((Token::Word(option) | Token::Name(option), ..)) = words.next() else {
+                return Err(expected("the name of an option"));
+            };
+            let (true, Some((Token::Text(value), ..))) = (words.take_symbol('='), words.next()) else {
+                return Err(expected(&format!("`{option} = 'value'`, with the value in single quotes")));
+            };
+            options.insert(option, value);
+            words.take_symbol(',');
+        }
+    }
+    check_end(words)?;
+    Ok(SourceSpec { name, kind, options, labels: BTreeMap::new(), replicas: 1 })
+}
+
+fn check_end(mut words: Words<'_>) -> Result<()> {
+    match words.peek() {
+        None | Some(Token::Symbol(';')) => Ok(()),
+        Some(_) => Err(words.report_expected("the end")),
+    }
+}

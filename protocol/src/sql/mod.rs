@@ -1,0 +1,18 @@
+//! SQL as far as it is understood without the query engine: the statements and tokens of a text, and the one parser of
+//! [`Command`]s. Queries are not parsed here.
+
+mod admin;
+mod command;
+#[cfg(test)]
+mod command_test;
+mod copy;
+mod cursor;
+mod setting;
+mod tokens;
+mod words;
+
+pub use admin::{AdminCommand, Listing};
+pub use command::{Command, Handler};
+pub use copy::CopyFormat;
+pub use setting::{DEFAULT_ISOLATION, Isolation};
+pub use tokens::{Placed, Token, Tokens, statements};
