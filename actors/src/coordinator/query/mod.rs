@@ -1,4 +1,4 @@
-//! The life of a statement. Begin with [`pipeline`]: one function, from admission to the last row, with a file for each
+//! The life of a statement. Begin with [`pipeline`]: one page, from admission to the last row, with a file for each
 //! of its steps. [`Query`] is what the steps share; its actor supervises the sub-queries and ends the statement for
 //! whoever may end it. Whether a lost run is repeated is decided in [`restart`].
 
@@ -25,6 +25,7 @@ mod shape;
 mod snapshots;
 mod state;
 mod tables;
+mod threads;
 mod transaction;
 
 pub use actor::start;
