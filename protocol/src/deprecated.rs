@@ -1,5 +1,5 @@
-//! Names of earlier releases that still work: the one table of them, and the admin calls and Rust items that this crate
-//! had. A crate that needs code for an alias has it in its own module `deprecated`.
+//! Names of earlier releases that still work: the one table of them, and the Rust items that this crate had.
+//! A crate that needs code for an alias has it in its own module `deprecated`.
 //!
 //! INVARIANT: an alias permits nothing that its current name does not. Entries are never removed or reordered.
 
@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     ErrorCode,
     state::{self, AttributeKind, GovernanceSettings, Resource, SourceSpec, TagPlace},
-    statement::AdminCall,
     step::Step,
 };
 
@@ -78,31 +77,6 @@ pub fn decode_positional<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::take_from_bytes(bytes).ok().and_then(|(value, rest)| rest.is_empty().then_some(value))
 }
 
-impl AdminCall {
-    /// The current call with the same effect. It cannot express the expected version of a tag that is deleted.
-    pub fn replace_deprecated(self) -> Self {
-        let put = |resource, expect_version| Self::PutResource { resource, expect_version };
-        let delete = |id| Self::DeleteResource { id };
-        match self {
-            Self::ApplySource { spec, expect_version } => put(Resource::Source(spec), expect_version),
-            Self::DropSource { name } => delete(ResourceId::Source(name)),
-            Self::PutPolicy { id, text, expect_version } => put(Resource::Policy { id, text }, expect_version),
-            Self::CheckPolicy { id, text, beside } => {
-                Self::CheckResource { resource: Resource::Policy { id, text }, beside: beside.into_resources() }
-            }
-            Self::DropPolicy { id } => delete(ResourceId::Policy(id)),
-            Self::PutTag { tag, places, .. } if places.is_empty() => delete(ResourceId::Tag(tag)),
-            Self::PutTag { tag, places, expect_version } => put(Resource::Tag { tag, places }, expect_version),
-            Self::DeclareAttribute { name, kind: Some(kind) } => put(Resource::Attribute { name, kind }, None),
-            Self::DeclareAttribute { name, kind: None } => delete(ResourceId::Attribute(name)),
-            Self::PutSettings { settings, expect_version } => put(Resource::Governance(settings), expect_version),
-            Self::SetQuota { key, limit: Some(limit) } => put(Resource::Quota { key, limit }, None),
-            Self::SetQuota { key, limit: None } => delete(ResourceId::Quota(key)),
-            current => current,
-        }
-    }
-}
-
 /// What `AdminCall::CheckPolicy` assumes to exist.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckBeside {
@@ -111,7 +85,7 @@ pub struct CheckBeside {
 }
 
 impl CheckBeside {
-    fn into_resources(self) -> Vec<Resource> {
+    pub(crate) fn into_resources(self) -> Vec<Resource> {
         let attributes = self.attributes.into_iter().map(|(name, kind)| Resource::Attribute { name, kind });
         let tags = self.tags.into_iter().filter(|(_, places)| !places.is_empty());
         attributes.chain(tags.map(|(tag, places)| Resource::Tag { tag, places })).collect()

@@ -4,7 +4,7 @@
 //! INVARIANT: a code's number, SQLSTATE and class never change once released; `docs/errors.md` lists all codes (checked
 //! by `tests/tidy`).
 
-use std::fmt;
+use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -237,6 +237,28 @@ impl fmt::Display for MeshError {
 }
 
 impl std::error::Error for MeshError {}
+
+// An error can name a source, so the constructors that return one are here and not beside the type.
+impl SourceName {
+    /// GL6002 if the name is invalid or reserved.
+    pub fn new(name: impl Into<String>) -> Result<Self> {
+        Self::check_name(name.into()).map_err(|message| MeshError::new(ErrorCode::InvalidResource, message))
+    }
+}
+
+impl TryFrom<String> for SourceName {
+    type Error = MeshError;
+    fn try_from(name: String) -> Result<Self, MeshError> {
+        Self::new(name)
+    }
+}
+
+impl FromStr for SourceName {
+    type Err = MeshError;
+    fn from_str(name: &str) -> Result<Self, MeshError> {
+        Self::new(name)
+    }
+}
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -5,8 +5,6 @@ use std::{fmt, str::FromStr};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::error::{ErrorCode, MeshError};
-
 /// Id of a member, assigned by the replicated log and never reused. Starts at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
@@ -64,20 +62,17 @@ pub const SOURCE_NAME_BYTES_MAX: usize = 63;
 pub const RESERVED_NAMES: [&str; 3] = ["greylag", "system", "information_schema"];
 
 impl SourceName {
-    pub fn new(name: impl Into<String>) -> Result<Self, MeshError> {
-        let name = name.into();
+    /// The error says which rule the name breaks.
+    pub(crate) fn check_name(name: String) -> Result<Self, String> {
         let starts_well = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_');
         let all_well = name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_');
         if !starts_well || !all_well || name.len() > SOURCE_NAME_BYTES_MAX {
-            return Err(MeshError::new(
-                ErrorCode::InvalidResource,
-                format!(
-                    "source name `{name}` must be 1-{SOURCE_NAME_BYTES_MAX} lower-case letters, digits or `_`, not starting with a digit"
-                ),
+            return Err(format!(
+                "source name `{name}` must be 1-{SOURCE_NAME_BYTES_MAX} lower-case letters, digits or `_`, not starting with a digit"
             ));
         }
         if RESERVED_NAMES.contains(&name.as_str()) {
-            return Err(MeshError::new(ErrorCode::InvalidResource, format!("source name `{name}` is reserved")));
+            return Err(format!("source name `{name}` is reserved"));
         }
         Ok(Self(name))
     }
@@ -87,23 +82,9 @@ impl SourceName {
     }
 }
 
-impl TryFrom<String> for SourceName {
-    type Error = MeshError;
-    fn try_from(name: String) -> Result<Self, MeshError> {
-        Self::new(name)
-    }
-}
-
 impl From<SourceName> for String {
     fn from(name: SourceName) -> String {
         name.0
-    }
-}
-
-impl FromStr for SourceName {
-    type Err = MeshError;
-    fn from_str(name: &str) -> Result<Self, MeshError> {
-        Self::new(name)
     }
 }
 

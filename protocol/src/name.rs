@@ -8,10 +8,33 @@
 //! INVARIANT: two different lists of parts never have the same text, and a text is read as the parts it was written
 //! from.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, fmt};
+
+use serde::{Deserialize, Serialize};
 
 /// Characters that end a part or a list item, or match any characters in a pattern.
 const MARKS: [char; 4] = ['.', '"', '*', ','];
+
+/// `source.schema.table`, with each part quoted if necessary.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct TableName {
+    pub source: String,
+    pub schema: String,
+    pub table: String,
+}
+
+impl fmt::Display for TableName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&dotted([&*self.source, &self.schema, &self.table]))
+    }
+}
+
+impl TableName {
+    /// Full name of one of its columns.
+    pub fn column(&self, column: &str) -> String {
+        dotted([&*self.source, &self.schema, &self.table, column])
+    }
+}
 
 /// One part of a parsed name.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{filter::RowFilter, messages::control::TableName};
+use crate::{filter::RowFilter, name::TableName};
 
 /// The obligations for one table of a statement.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use futures::Stream;
 use serde::{Deserialize, Serialize};
 
+pub use crate::job::{JobState, Progress};
 use crate::{
     Result,
     admin::{Explanation, KeyInfo, LevelOverview, MeshOverview, WhyRequest},
     claims::Claims,
-    error::MeshError,
     ids::{JobId, NodeId, QueryId, SourceName},
     level::Level,
     principal::Principal,
@@ -150,23 +150,6 @@ pub struct AuditCopy {
     pub length: u64,
     /// Fails if the oldest records are removed meanwhile.
     pub pieces: Pin<Box<dyn Stream<Item = Result<Bytes>> + Send>>,
-}
-
-/// The progress of a background statement.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Progress {
-    /// The node where it runs or ran.
-    pub node: NodeId,
-    /// Rows that are ready to be fetched.
-    pub rows: u64,
-    pub state: JobState,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum JobState {
-    Running,
-    Done,
-    Failed(MeshError),
 }
 
 /// Administrative calls that are not SQL: resources, tokens, membership.
@@ -342,6 +325,30 @@ impl AdminCall {
     /// Puts a resource whatever its version.
     pub fn put(resource: Resource) -> Self {
         Self::PutResource { resource, expect_version: None }
+    }
+
+    /// The current call with the same effect. It cannot express the expected version of a tag that is deleted.
+    #[allow(deprecated, reason = "it replaces these calls")]
+    pub fn replace_deprecated(self) -> Self {
+        let put = |resource, expect_version| Self::PutResource { resource, expect_version };
+        let delete = |id| Self::DeleteResource { id };
+        match self {
+            Self::ApplySource { spec, expect_version } => put(Resource::Source(spec), expect_version),
+            Self::DropSource { name } => delete(ResourceId::Source(name)),
+            Self::PutPolicy { id, text, expect_version } => put(Resource::Policy { id, text }, expect_version),
+            Self::CheckPolicy { id, text, beside } => {
+                Self::CheckResource { resource: Resource::Policy { id, text }, beside: beside.into_resources() }
+            }
+            Self::DropPolicy { id } => delete(ResourceId::Policy(id)),
+            Self::PutTag { tag, places, .. } if places.is_empty() => delete(ResourceId::Tag(tag)),
+            Self::PutTag { tag, places, expect_version } => put(Resource::Tag { tag, places }, expect_version),
+            Self::DeclareAttribute { name, kind: Some(kind) } => put(Resource::Attribute { name, kind }, None),
+            Self::DeclareAttribute { name, kind: None } => delete(ResourceId::Attribute(name)),
+            Self::PutSettings { settings, expect_version } => put(Resource::Governance(settings), expect_version),
+            Self::SetQuota { key, limit: Some(limit) } => put(Resource::Quota { key, limit }, None),
+            Self::SetQuota { key, limit: None } => delete(ResourceId::Quota(key)),
+            current => current,
+        }
     }
 }
 

@@ -25,11 +25,9 @@ use arrow_ipc::{
     CompressionType, MessageHeader,
     writer::{IpcWriteOptions, StreamWriter},
 };
+use serde::{Deserialize, Serialize};
 
-use crate::{
-    error::{ErrorCode, MeshError, Result},
-    messages::edge::Compression,
-};
+use crate::error::{ErrorCode, MeshError, Result};
 
 /// Maximum size of a `Batch` frame, bytes, compressed or not, and of the inflated content of a compressed batch.
 pub const BATCH_BYTES_MAX: usize = 64 << 20;
@@ -39,6 +37,14 @@ pub const SCHEMA_BYTES_MAX: usize = 1 << 20;
 pub const BATCH_ROWS_MAX: usize = 1 << 24;
 /// Maximum nesting depth of a column's type. A plain column has depth 1.
 pub const TYPE_DEPTH_MAX: usize = 16;
+
+/// Compression of batch bodies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Compression {
+    None,
+    Lz4,
+    Zstd,
+}
 
 /// Encodes the frame payloads of one stream: `schema()` first, then `batch()` for each batch.
 pub struct Encoder {

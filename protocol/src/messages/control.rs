@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 pub use super::observed::{
     ActorRow, AuditRow, BoundRow, CircuitRow, DecisionRow, EventRow, QueryRow, SubqueryRow, UsageRow,
 };
+pub use crate::name::TableName;
 use crate::{
     claims::Claims,
     error::MeshError,
     ids::{Epoch, JobId, NodeId, QueryId},
-    name,
+    job::Progress,
     obligation::{Notice, TableObligation},
     principal::Principal,
     schema::WireSchema,
     state::Role,
-    statement::Progress,
 };
 
 /// Maximum size of an encoded control message, bytes.
@@ -259,27 +259,6 @@ impl Action {
             Action::Explain => "explain",
             Action::Manage => "manage",
         }
-    }
-}
-
-/// `source.schema.table`, quoted as described in [`crate::name`].
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct TableName {
-    pub source: String,
-    pub schema: String,
-    pub table: String,
-}
-
-impl std::fmt::Display for TableName {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&name::dotted([&*self.source, &self.schema, &self.table]))
-    }
-}
-
-impl TableName {
-    /// Full name of one of its columns.
-    pub fn column(&self, column: &str) -> String {
-        name::dotted([&*self.source, &self.schema, &self.table, column])
     }
 }
 

@@ -8,6 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::ipc::Compression;
 use crate::{
     ids::{AttemptId, Epoch, NodeId, SourceName, TraceId},
     owner::Owner,
@@ -139,14 +140,6 @@ pub struct AfterKey {
     pub sql: String,
     /// The source's name for the content that `resume` was read from.
     pub snapshot: String,
-}
-
-/// Compression of batch bodies.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Compression {
-    None,
-    Lz4,
-    Zstd,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Versioned;
-use crate::{messages::control::TableName, schema::WireSchema};
+use crate::{name::TableName, schema::WireSchema};
 
 /// The schema of all views: `views.active_patients`.
 pub const VIEWS_SCHEMA: &str = "views";
