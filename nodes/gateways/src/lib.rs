@@ -6,7 +6,6 @@ pub mod bearer;
 mod client_types;
 mod clock;
 pub mod csv;
-mod deprecated;
 pub mod embedded;
 pub mod flight;
 pub mod front;

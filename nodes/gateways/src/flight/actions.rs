@@ -25,11 +25,12 @@ use tonic::{
 };
 
 use super::{
+    deprecated::first_client,
     gateway::Gateway,
     headers,
     ticket::{Purpose, Ticket},
 };
-use crate::{clock::now_unix_ms, deprecated::first_client, session};
+use crate::{clock::now_unix_ms, session};
 
 pub(super) const CANCEL_FLIGHT_INFO: &str = "CancelFlightInfo";
 

@@ -10,11 +10,11 @@ use greylag_protocol::{
 };
 use tonic::metadata::MetadataMap;
 
-use super::ticket::{Purpose, Sealer, Ticket};
-use crate::{
+use super::{
     deprecated::first_client,
-    session::{cookie, header_text, with_headers},
+    ticket::{Purpose, Sealer, Ticket},
 };
+use crate::session::{cookie, header_text, with_headers};
 
 /// Name of the session cookie.
 pub const COOKIE: &str = "greylag_session";

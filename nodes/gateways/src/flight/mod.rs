@@ -10,6 +10,7 @@
 
 mod actions;
 mod authenticate;
+mod deprecated;
 mod direct;
 mod gateway;
 mod headers;
@@ -34,7 +35,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 
-pub use crate::deprecated::paths::flight::*;
+pub use deprecated::paths::*;
 pub use gateway::Gateways;
 pub use headers::COOKIE;
 pub use jobs::POLL_WAIT_MAX;

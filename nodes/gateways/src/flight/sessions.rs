@@ -18,10 +18,12 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-use super::{GatewayParts, authenticate::authorization, gateway::Gateway, headers, needs, ticket::Sealer};
+use super::{
+    GatewayParts, authenticate::authorization, deprecated::first_client, gateway::Gateway, headers, needs,
+    ticket::Sealer,
+};
 use crate::{
     clock::now_unix_ms,
-    deprecated::first_client,
     front::{session, shutting_down},
     identity::{Need, secret},
     listener::Client,

@@ -15,7 +15,7 @@ use ring::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::deprecated::tickets::unseal_ticket;
+use super::deprecated::tickets::unseal_ticket;
 
 /// Maximum length of an encoded ticket, bytes. It contains the statement and its parameters.
 pub const TICKET_BYTES_MAX: usize = 6 << 20;

@@ -5,8 +5,6 @@
 
 mod server;
 
-#[allow(deprecated, reason = "its former path")]
-pub use crate::deprecated::paths::ClientTls;
 pub use server::{ServerTls, TlsFiles};
 
 use std::{path::Path, sync::Arc};
@@ -17,6 +15,9 @@ use rustls::{
     ClientConfig, RootCertStore,
     crypto::{CryptoProvider, ring},
 };
+
+#[deprecated(note = "use `greylag_client::ClientTls`")]
+pub type ClientTls = greylag_client::ClientTls;
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())

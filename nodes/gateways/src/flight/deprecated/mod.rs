@@ -1,4 +1,4 @@
-//! What programs of earlier releases need from the gateways: replies in the form that their clients parse, the tickets
+//! What programs of earlier releases need from this gateway: replies in the form that their clients parse, the tickets
 //! that they still hold, and the Rust paths that they import.
 //!
 //! INVARIANT: only the form of a request or reply changes here, never who may do what.
