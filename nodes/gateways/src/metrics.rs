@@ -7,20 +7,29 @@
 //! Prometheus by opening connections.
 
 use std::{
+    convert::Infallible,
+    future::ready,
     pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
 
+use axum::body::Body;
+use bytes::Bytes;
 use futures::StreamExt;
-use parking_lot::Mutex;
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpListener,
+use hyper::{
+    Method, Request, Response, StatusCode,
+    body::Incoming,
+    header::{ALLOW, CONTENT_TYPE, HeaderValue},
+    server::conn::http1,
+    service::service_fn,
 };
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::listener::{Connections, ListenerLimits, accept};
+use crate::listener::{Connection, Connections, ListenerLimits, accept};
 
 /// Maximum number of connections.
 const READERS_MAX: usize = 32;
@@ -32,22 +41,25 @@ const HEAD_BYTES_MAX: usize = 8 << 10;
 /// The rendered text is reused for this long, so that frequent requests cost little.
 const TEXT_AGE_MAX: Duration = Duration::from_millis(200);
 
+/// Prometheus' text format.
+pub(crate) const MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
 /// Renders the metrics.
 pub type Render = Arc<dyn Fn() -> String + Send + Sync>;
 
 /// The rendered text and the time when it was rendered.
 struct Text {
     render: Render,
-    made: Mutex<Option<(Instant, Arc<str>)>>,
+    made: Mutex<Option<(Instant, Bytes)>>,
 }
 
 impl Text {
-    fn get(&self) -> Arc<str> {
+    fn get(&self) -> Bytes {
         let mut made = self.made.lock();
         match &*made {
             Some((at, text)) if at.elapsed() < TEXT_AGE_MAX => text.clone(),
             _ => {
-                let text: Arc<str> = (self.render)().into();
+                let text = Bytes::from((self.render)());
                 *made = Some((Instant::now(), text.clone()));
                 text
             }
@@ -75,44 +87,29 @@ pub async fn serve(listener: TcpListener, render: Render, closing: CancellationT
     }
 }
 
-async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &Text) -> std::io::Result<()> {
-    let mut head = Vec::new();
-    let ended = |head: &[u8]| head.windows(4).any(|four| four == b"\r\n\r\n");
-    while !ended(&head) && head.len() < HEAD_BYTES_MAX {
-        let mut more = [0; 1024];
-        match stream.read(&mut more).await? {
-            0 => return Ok(()),
-            read => head.extend_from_slice(&more[..read]),
-        }
-    }
-    let reply = if ended(&head) { reply(&head, text) } else { refusal("431 Request Header Fields Too Large") };
-    stream.write_all(reply.as_bytes()).await?;
-    stream.shutdown().await
+async fn answer(connection: Connection, text: &Text) -> hyper::Result<()> {
+    let service = service_fn(|request| ready(Ok::<_, Infallible>(build_response(&request, text))));
+    http1::Builder::new()
+        .keep_alive(false)
+        // Tools such as `nc` close their side after the request.
+        .half_close(true)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(connection), service)
+        .await
 }
 
-fn reply(head: &[u8], text: &Text) -> String {
-    let line = head.split(|byte| *byte == b'\r').next().and_then(|line| std::str::from_utf8(line).ok());
-    let words: Vec<&str> = line.map(|line| line.split(' ').collect()).unwrap_or_default();
-    let [method, target, version] = words[..] else { return refusal("400 Bad Request") };
-    if !version.starts_with("HTTP/1.") {
-        return refusal("400 Bad Request");
-    }
-    match (method, target.split('?').next()) {
-        ("GET", Some("/metrics")) => with_body("200 OK", "text/plain; version=0.0.4; charset=utf-8", &text.get()),
-        (_, Some("/metrics")) => refusal("405 Method Not Allowed"),
-        _ => refusal("404 Not Found"),
-    }
-}
-
-fn refusal(status: &str) -> String {
-    with_body(status, "text/plain; charset=utf-8", &format!("{status}\n"))
-}
-
-fn with_body(status: &str, kind: &str, body: &str) -> String {
-    let length = body.len();
-    format!(
-        "HTTP/1.1 {status}\r\ncontent-type: {kind}\r\ncontent-length: {length}\r\nallow: GET\r\nconnection: close\r\n\r\n{body}"
-    )
+fn build_response(request: &Request<Incoming>, text: &Text) -> Response<Body> {
+    let refuse = |status: StatusCode| (status, "text/plain; charset=utf-8", Body::from(format!("{status}\n")));
+    let (status, media_type, body) = match (request.method(), request.uri().path()) {
+        (&Method::GET, "/metrics") => (StatusCode::OK, MEDIA_TYPE, Body::from(text.get())),
+        (_, "/metrics") => refuse(StatusCode::METHOD_NOT_ALLOWED),
+        _ => refuse(StatusCode::NOT_FOUND),
+    };
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
+    response
 }
 
 #[cfg(test)]
@@ -123,7 +120,10 @@ mod tests {
         sync::atomic::{AtomicUsize, Ordering},
     };
 
-    use tokio::net::TcpStream;
+    use tokio::{
+        io::{AsyncReadExt, AsyncWriteExt},
+        net::TcpStream,
+    };
 
     use super::*;
 
@@ -149,7 +149,7 @@ mod tests {
         let (address, _closing) = open().await;
         let cases: [(&[u8], &str); 7] = [
             (b"GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n", "HTTP/1.1 200 OK\r\n"),
-            (b"GET /metrics?a=b HTTP/1.0\r\n\r\n", "HTTP/1.1 200 OK\r\n"),
+            (b"GET /metrics?a=b HTTP/1.0\r\n\r\n", "HTTP/1.0 200 OK\r\n"),
             (b"POST /metrics HTTP/1.1\r\n\r\n", "HTTP/1.1 405 "),
             (b"GET / HTTP/1.1\r\n\r\n", "HTTP/1.1 404 "),
             (b"GET /metrics/../x HTTP/1.1\r\n\r\n", "HTTP/1.1 404 "),
@@ -163,6 +163,17 @@ mod tests {
         }
         let long = [b"GET /metrics HTTP/1.1\r\nx: ".as_slice(), &[b'x'; HEAD_BYTES_MAX]].concat();
         assert!(ask(address, &long).await.starts_with("HTTP/1.1 431 "));
+    }
+
+    #[tokio::test]
+    async fn a_reader_that_has_closed_its_side_gets_the_page() {
+        let (address, _closing) = open().await;
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").await.unwrap();
+        stream.shutdown().await.unwrap();
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply).await.unwrap();
+        assert!(reply.contains(MEDIA_TYPE) && reply.ends_with("greylag_x 1\n"), "{reply}");
     }
 
     #[test]

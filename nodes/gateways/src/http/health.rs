@@ -39,7 +39,7 @@ pub(super) async fn metrics(call: Call) -> Result<Response> {
         return Err(MeshError::new(ErrorCode::Unsupported, message));
     };
     let mut response = Response::new(Body::from(render()));
-    let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+    let kind = HeaderValue::from_static(crate::metrics::MEDIA_TYPE);
     response.headers_mut().insert(CONTENT_TYPE, kind);
     Ok(response)
 }
