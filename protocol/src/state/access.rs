@@ -3,13 +3,9 @@
 //!
 //! INVARIANT: nothing here contains a secret, only its SHA-256.
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    net::{IpAddr, Ipv6Addr},
-    str::FromStr,
-};
+use std::{collections::BTreeSet, fmt, net::IpAddr, str::FromStr};
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -134,13 +130,7 @@ pub enum CredentialStatus {
 /// A range of addresses, `10.0.0.0/8` or `2001:db8::/32`. A single address is a range of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Network {
-    /// First address of the range, as IPv6; IPv4 as `::ffff:a.b.c.d`.
-    first: u128,
-    /// Length of the prefix in bits, out of 128.
-    prefix: u8,
-    v4: bool,
-}
+pub struct Network(IpNet);
 
 /// Prefix length added to IPv4 networks written as IPv6.
 const MAPPED_BITS: u8 = 96;
@@ -148,37 +138,23 @@ const MAPPED_BITS: u8 = 96;
 /// Prefix length shared by one IPv6 subscriber: a /64 is the smallest assignment (RFC 6177).
 const SUBSCRIBER_BITS: u8 = 64;
 
+// On a dual-stack socket, a client's IPv4 address appears as a mapped IPv6 address. `to_canonical` undoes that.
 impl Network {
     /// The addresses that count as one client: an IPv4 address, or the /64 of an IPv6 address.
     pub fn of_client(address: IpAddr) -> Self {
-        let (bits, v4) = as_bits(address);
-        let prefix = if v4 { 128 } else { SUBSCRIBER_BITS };
-        Self { first: masked(bits, prefix), prefix, v4 }
+        Self(match address.to_canonical() {
+            v4 @ IpAddr::V4(_) => v4.into(),
+            v6 @ IpAddr::V6(_) => IpNet::new_assert(v6, SUBSCRIBER_BITS).trunc(),
+        })
     }
 
     pub fn contains(&self, address: IpAddr) -> bool {
-        let (bits, v4) = as_bits(address);
-        v4 == self.v4 && masked(bits, self.prefix) == self.first
+        self.0.contains(&address.to_canonical())
     }
 
     /// Whether this range contains all of the other.
     pub fn covers(&self, other: &Network) -> bool {
-        self.v4 == other.v4 && self.prefix <= other.prefix && masked(other.first, self.prefix) == self.first
-    }
-}
-
-/// On a dual-stack socket, a client's IPv4 address appears as a mapped IPv6 address. Both are treated as the same.
-fn as_bits(address: IpAddr) -> (u128, bool) {
-    match address.to_canonical() {
-        IpAddr::V4(v4) => (v4.to_ipv6_mapped().to_bits(), true),
-        IpAddr::V6(v6) => (v6.to_bits(), false),
-    }
-}
-
-fn masked(bits: u128, prefix: u8) -> u128 {
-    match prefix {
-        0 => 0,
-        n => bits & (u128::MAX << (128 - u32::from(n))),
+        self.0.contains(&other.0)
     }
 }
 
@@ -187,36 +163,32 @@ impl FromStr for Network {
     fn from_str(text: &str) -> Result<Self, MeshError> {
         let wrong = |why: &str| MeshError::new(ErrorCode::InvalidResource, format!("network `{text}` {why}"));
         let (address, length) = text.split_once('/').map_or((text, None), |(a, l)| (a, Some(l)));
+        // ipnet's own parser accepts `010.0.0.0`, which other programs read as octal, and refuses a single address.
         let address: IpAddr = address.parse().map_err(|_| wrong("has no valid address"))?;
-        let whole: u8 = if address.is_ipv4() { 32 } else { 128 };
-        let length = match length {
-            None => whole,
+        let written = match length {
+            None => Some(address.into()),
             // Rejects `+8` and `08`, which `parse` would accept.
             Some(l) if l.bytes().all(|b| b.is_ascii_digit()) && (l == "0" || !l.starts_with('0')) => {
-                l.parse().ok().filter(|n| *n <= whole).ok_or_else(|| wrong("has no valid prefix length"))?
+                l.parse().ok().and_then(|length| IpNet::new(address, length).ok())
             }
-            Some(_) => return Err(wrong("has no valid prefix length")),
+            Some(_) => None,
         };
-        let (bits, v4) = as_bits(address);
-        let prefix = match (address.is_ipv4(), v4) {
-            (true, _) => length + MAPPED_BITS,
-            (false, true) if length < MAPPED_BITS => return Err(wrong("mixes IPv4 and IPv6")),
-            (false, _) => length,
-        };
-        if masked(bits, prefix) != bits {
+        let mut network = written.ok_or_else(|| wrong("has no valid prefix length"))?;
+        if address.to_canonical() != address {
+            let length = network.prefix_len().checked_sub(MAPPED_BITS);
+            let unmapped = length.and_then(|length| IpNet::new(address.to_canonical(), length).ok());
+            network = unmapped.ok_or_else(|| wrong("mixes IPv4 and IPv6"))?;
+        }
+        if network.trunc() != network {
             return Err(wrong("has bits set after its prefix"));
         }
-        Ok(Self { first: bits, prefix, v4 })
+        Ok(Self(network))
     }
 }
 
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let address = Ipv6Addr::from_bits(self.first);
-        match address.to_ipv4_mapped().filter(|_| self.v4) {
-            Some(v4) => write!(f, "{v4}/{}", self.prefix - MAPPED_BITS),
-            None => write!(f, "{address}/{}", self.prefix),
-        }
+        self.0.fmt(f)
     }
 }
 
@@ -273,6 +245,23 @@ mod tests {
     }
 
     #[test]
+    fn a_network_has_one_stored_text() {
+        for (written, stored) in [
+            ("192.168.1.7", "192.168.1.7/32"),
+            ("::ffff:192.168.1.7", "192.168.1.7/32"),
+            ("::ffff:10.0.0.0/104", "10.0.0.0/8"),
+            ("::ffff:0:0/96", "0.0.0.0/0"),
+            ("2001:DB8:0::/32", "2001:db8::/32"),
+            ("::1", "::1/128"),
+        ] {
+            assert_eq!(serde_json::to_value(written.parse::<Network>().unwrap()).unwrap(), stored, "{written}");
+        }
+        for (client, network) in [("::ffff:10.1.2.3", "10.1.2.3/32"), ("2001:db8:0:1:2::3", "2001:db8:0:1::/64")] {
+            assert_eq!(Network::of_client(client.parse().unwrap()), network.parse().unwrap(), "{client}");
+        }
+    }
+
+    #[test]
     fn a_network_covers_what_lies_in_it() {
         for (outer, inner, covers) in [
             ("10.0.0.0/8", "10.1.0.0/16", true),
@@ -299,6 +288,8 @@ mod tests {
             "10.0.0.0/+8",
             "10.0.0.0/08",
             "ten/8",
+            "010.0.0.0/8",
+            "::ffff:10.0.0.1/104",
             "::ffff:0:0/95",
         ] {
             assert!(text.parse::<Network>().is_err(), "{text}");
