@@ -237,7 +237,7 @@ fn principal(claims: Claims, token: &str) -> Result<Principal> {
 fn fingerprint(token: &str) -> String {
     let signed = token.rsplit_once('.').map_or(token, |(signed, _)| signed);
     let digest = ring::digest::digest(&ring::digest::SHA256, signed.as_bytes());
-    digest.as_ref().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest.as_ref()[..16])
 }
 
 fn refused(why: &str) -> MeshError {

@@ -76,7 +76,7 @@ pub fn write(out: &mut impl Write, array: &ArrayRef, row: usize) -> Result<()> {
         DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => {
             let bytes = converted(array, row, &DataType::Binary)?;
             put(out, "\\x")?;
-            bytes.as_binary::<i32>().value(0).iter().try_for_each(|byte| put(out, format_args!("{byte:02x}")))
+            put(out, hex::encode(bytes.as_binary::<i32>().value(0)))
         }
         DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..) => list(out, &elements(array, row)?),
         other if other.is_numeric() => {

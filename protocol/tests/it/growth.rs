@@ -112,9 +112,8 @@ impl TypeVisitor for Recording<'_> {
     fn visit<T: Each + Serialize + DeserializeOwned>(&mut self, name: &str, shapes: &[&str]) {
         let mut recorded = BTreeSet::new();
         for line in self.unread.extract_if(.., |line| line.split(' ').next() == Some(name)) {
-            let (shape, hex) = line.split_once(" = ").unwrap();
-            let bytes: Vec<u8> =
-                (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
+            let (shape, digits) = line.split_once(" = ").unwrap();
+            let bytes = hex::decode(digits).unwrap();
             let value: T = decode(&bytes).unwrap_or_else(|error| panic!("`{shape}` must stay readable: {error}"));
             // Signatures and sizes are computed from decoded values, by releases that must agree.
             assert!(encode(&value) == bytes, "`{shape}` has changed; a new field must be left out while it is unset");
@@ -124,8 +123,7 @@ impl TypeVisitor for Recording<'_> {
             if !recorded.contains(shape.as_str()) {
                 let samples = (0..40).map(|seed| encode(&T::each(&mut Dice::new(seed))[at]));
                 let sample = samples.min_by_key(|bytes| bytes.len().abs_diff(SAMPLE_BYTES)).unwrap();
-                let hex: String = sample.iter().map(|byte| format!("{byte:02x}")).collect();
-                self.added += &format!("{shape} = {hex}\n");
+                self.added += &format!("{shape} = {}\n", hex::encode(sample));
             }
         }
     }

@@ -107,7 +107,8 @@ fn from_text(text: &str, oid: u32) -> Result<ArrayRef> {
         DataType::Utf8 => return Ok(texts),
         DataType::Binary => {
             let digits = text.strip_prefix("\\x").unwrap_or(text);
-            return hexadecimal(digits).map(|bytes| Arc::new(BinaryArray::from(vec![bytes.as_slice()])) as _);
+            let bytes = hex::decode(digits).map_err(|_| wrong("it is not written as `\\x` and digits"))?;
+            return Ok(Arc::new(BinaryArray::from(vec![bytes.as_slice()])));
         }
         DataType::Decimal128(..) => {
             let fraction = text.split_once('.').map_or(0, |(_, fraction)| fraction.trim_end().len());
@@ -119,13 +120,6 @@ fn from_text(text: &str, oid: u32) -> Result<ArrayRef> {
         other => other,
     };
     Ok(cast(&texts, &to).ok().filter(|value| value.null_count() == 0).unwrap_or(texts))
-}
-
-fn hexadecimal(digits: &str) -> Result<Vec<u8>> {
-    let pairs = digits.as_bytes().chunks(2);
-    let bytes = pairs.map(|pair| std::str::from_utf8(pair).ok().and_then(|pair| u8::from_str_radix(pair, 16).ok()));
-    let bytes: Option<Vec<u8>> = bytes.collect();
-    bytes.filter(|_| digits.len().is_multiple_of(2)).ok_or_else(|| wrong("it is not written as `\\x` and digits"))
 }
 
 fn from_binary(mut bytes: Bytes, kind: &PgType) -> Result<ArrayRef> {
