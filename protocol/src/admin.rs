@@ -19,7 +19,7 @@ use crate::{
     state::{ApiKey, MemberStatus, Network, Scope},
 };
 
-#[allow(deprecated, reason = "their former paths")]
+#[expect(deprecated, reason = "their former paths")]
 pub use crate::deprecated::{CheckBeside, ResourceContent, ResourceId};
 
 /// Maximum number of keys in one reply.

@@ -3,7 +3,7 @@
 //!
 //! INVARIANT: an alias permits nothing that its current name does not. Entries are never removed or reordered.
 
-#![allow(deprecated, reason = "this module defines what is deprecated")]
+#![expect(deprecated, reason = "this module defines what is deprecated")]
 
 use std::collections::BTreeMap;
 
@@ -122,13 +122,13 @@ impl ResourceContent {
 #[deprecated(note = "use `state::ResourceId`")]
 pub type ResourceId = state::ResourceId;
 
-#[allow(non_upper_case_globals, reason = "it was a variant")]
+#[expect(non_upper_case_globals, reason = "it was a variant")]
 impl ErrorCode {
     #[deprecated(note = "use `ErrorCode::GatewayFull`")]
     pub const DoorFull: Self = Self::GatewayFull;
 }
 
-#[allow(non_upper_case_globals, reason = "it was a variant")]
+#[expect(non_upper_case_globals, reason = "it was a variant")]
 impl Step {
     #[deprecated(note = "use `Step::Repair`")]
     pub const Healing: Self = Self::Repair;

@@ -261,7 +261,7 @@ impl FromStr for SourceName {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
+#[expect(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use std::collections::BTreeSet;

@@ -348,7 +348,7 @@ impl fmt::Display for RowFilter {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
+#[expect(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -114,7 +114,7 @@ pub fn listed(list: &str) -> Vec<&str> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
     use proptest::prelude::*;
 
     use super::*;

@@ -255,7 +255,7 @@ pub const SETTINGS: [(&str, &str); 34] = [
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
     use std::sync::Arc;
 
     use super::*;

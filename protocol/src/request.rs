@@ -80,7 +80,7 @@ impl Request for JoinRequest {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
+#[expect(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::ids::NodeId;

@@ -296,7 +296,7 @@ fn lists<O: Offset>(hasher: &mut Xxh3, offsets: &[O], items: &dyn Array) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
     use arrow::array::Int64Array;
 
     use super::*;

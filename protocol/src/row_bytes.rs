@@ -120,7 +120,7 @@ fn inside(values: &[u64], from: usize, to: usize) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
     use arrow::{
         array::{
             BooleanArray, DictionaryArray, Int64Array, ListArray, StringArray, StringViewArray, StructArray,

@@ -201,7 +201,7 @@ pub struct NativeColumn {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
     use arrow::datatypes::{IntervalUnit, TimeUnit};
 
     use super::*;

@@ -328,7 +328,7 @@ impl AdminCall {
     }
 
     /// The current call with the same effect. It cannot express the expected version of a tag that is deleted.
-    #[allow(deprecated, reason = "it replaces these calls")]
+    #[expect(deprecated, reason = "it replaces these calls")]
     pub fn replace_deprecated(self) -> Self {
         let put = |resource, expect_version| Self::PutResource { resource, expect_version };
         let delete = |id| Self::DeleteResource { id };

@@ -93,7 +93,7 @@ fn plain(column: &ArrayRef, data_type: &DataType) -> Result<ArrayRef> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
 
     use arrow::{
         array::{

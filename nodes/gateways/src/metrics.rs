@@ -114,7 +114,7 @@ fn build_response(request: &Request<Incoming>, text: &Text) -> Response<Body> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
     use std::{
         net::SocketAddr,
         sync::atomic::{AtomicUsize, Ordering},

@@ -1,6 +1,6 @@
 //! Every command, proposed by members with every kind of token.
 
-#![allow(clippy::unwrap_used)]
+#![expect(clippy::unwrap_used)]
 
 use std::collections::{BTreeMap, BTreeSet};
 

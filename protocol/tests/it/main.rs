@@ -1,7 +1,7 @@
 //! Black-box tests of the protocol: round trips of all messages, and bytes from hostile peers. All are in one binary,
 //! which is linked once.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+#![expect(clippy::unwrap_used, clippy::panic)]
 
 mod frames;
 mod generate;

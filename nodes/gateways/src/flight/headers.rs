@@ -73,7 +73,7 @@ pub(super) fn cookie_end() -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
 
     use std::time::Duration;
 

@@ -172,7 +172,7 @@ fn refused(why: &str) -> MeshError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
 
     use greylag_protocol::principal::PrincipalKind;
 

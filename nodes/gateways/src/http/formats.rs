@@ -278,7 +278,7 @@ fn object(batch: &RecordBatch, row: usize, out: &mut BytesMut) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
     use arrow::{
         array::{Float64Array, Int64Array, StringArray},
         datatypes::{Field, Schema},

@@ -159,7 +159,7 @@ impl Turn {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
 
     use greylag_protocol::principal::{Principal, PrincipalKind};
 

@@ -93,7 +93,7 @@ impl Drop for Charge {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
 
     use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -100,7 +100,7 @@ pub(crate) fn listed(options: &SessionOptions) -> BTreeMap<String, OptionValue> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![expect(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -1,7 +1,7 @@
 //! Black-box tests of the gateways: real clients and real servers on loopback. All are in one binary, which is linked
 //! once.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod authentication;
 mod connections;

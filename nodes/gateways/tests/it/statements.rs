@@ -256,10 +256,8 @@ async fn the_older_cancel_action_works_too() {
     let info = ada.flight_info("hang").await.unwrap();
     let mut answer = ada.fetch(&info).await.unwrap();
     assert!(answer.batches.next().await.unwrap().is_ok());
-    #[allow(deprecated)]
     let body = ActionCancelQueryRequest { info: info.encode_to_vec().into() }.as_any().encode_to_vec();
     let any: Any = action(&gateway, "ada", "CancelQuery", body).await.unwrap();
-    #[allow(deprecated)]
     let result: ActionCancelQueryResult = any.unpack().unwrap().unwrap();
     assert_eq!(result.result, CancelStatus::Cancelled as i32);
     assert_eq!(soon(answer.batches.next()).await.unwrap().unwrap_err().code, ErrorCode::Cancelled);

@@ -1,6 +1,6 @@
 //! Random values of all messages. `each` returns one value per variant, so that tests cannot miss one.
 
-#![allow(deprecated, reason = "deprecated calls are messages too")]
+#![expect(deprecated, reason = "deprecated calls are messages too")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},

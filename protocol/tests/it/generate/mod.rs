@@ -1,7 +1,7 @@
 //! Arrow batches for tests: one with all supported types, and generators for random ones. They depend only on the seed,
 //! so rerunning a test reproduces a failure.
 
-#![allow(dead_code, clippy::unwrap_used, clippy::expect_used)]
+#![expect(clippy::unwrap_used)]
 
 pub mod messages;
 

@@ -34,7 +34,7 @@ pub(crate) fn trim_resume_point(text: &str) -> Result<&str> {
 }
 
 /// `None` if the reply has kept its form.
-#[allow(deprecated, reason = "it writes the deprecated form")]
+#[expect(deprecated, reason = "it writes the deprecated form")]
 pub(crate) fn reshape_reply(reply: &AdminReply) -> Option<serde_json::Value> {
     let AdminReply::Resource(Some(resource)) = reply else { return None };
     let content = greylag_protocol::deprecated::ResourceContent::from_resource(resource.clone())?;
@@ -42,7 +42,7 @@ pub(crate) fn reshape_reply(reply: &AdminReply) -> Option<serde_json::Value> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
+#[expect(clippy::unwrap_used)]
 mod tests {
     use greylag_protocol::resume::ResumePoint;
 
