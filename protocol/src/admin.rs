@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::{
     ErrorCode, MeshError, Result,
@@ -65,7 +66,7 @@ impl MeshOverview {
 }
 
 /// How far an upgrade has come.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LevelOverview {
     /// The mesh's protocol level.
     pub level: Level,
@@ -76,7 +77,7 @@ pub struct LevelOverview {
     pub members: Vec<MemberRelease>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberRelease {
     pub id: NodeId,
     pub name: String,
@@ -137,7 +138,7 @@ pub struct WhyRequest {
 }
 
 /// The decision about the statement, and the reasons.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Explanation {
     pub action: Action,
     pub verdict: Verdict,
@@ -152,7 +153,7 @@ pub struct Explanation {
 }
 
 /// The explanation for one table.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TableExplanation {
     pub table: TableName,
     /// The rows that would be visible; `None`: all, if the statement is permitted.
@@ -164,7 +165,7 @@ pub struct TableExplanation {
 }
 
 /// The result of one policy for one resource.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyWord {
     pub policy: String,
     /// `enforce`, `warn`, `log`.
@@ -177,7 +178,7 @@ pub struct PolicyWord {
 }
 
 /// Whether a policy applies.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum WordOutcome {
     /// It applies to other principals only.
     OfOthers,

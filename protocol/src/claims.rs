@@ -6,6 +6,7 @@
 //! the claimed value as a choice of its holder, or if the claim requests less.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::{
     Result,
@@ -15,7 +16,7 @@ use crate::{
 };
 
 /// The claims made with one statement. Their length is limited and checked by the gateway.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(remote = "Self", deny_unknown_fields, default)]
 pub struct Claims {
     pub agent_id: Option<String>,

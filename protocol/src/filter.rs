@@ -17,6 +17,10 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use utoipa::{
+    PartialSchema, ToSchema,
+    openapi::{ArrayBuilder, Ref, RefOr, Schema},
+};
 
 use crate::error::{ErrorCode, MeshError, Result};
 
@@ -30,7 +34,7 @@ pub const FILTER_DEPTH_MAX: usize = 64;
 pub const DECIMAL_SCALE: u32 = 4;
 
 /// A constant in a filter, and the value of a row's column.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub enum FilterValue {
     Bool(bool),
     Integer(i64),
@@ -42,14 +46,14 @@ pub enum FilterValue {
 }
 
 /// An operand of a comparison.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub enum Term {
     /// A column of the table, named exactly as in its schema.
     Column(String),
     Value(FilterValue),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub enum Comparison {
     Equal,
     NotEqual,
@@ -58,7 +62,7 @@ pub enum Comparison {
 }
 
 /// Part of a `LIKE` pattern.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub enum LikePart {
     /// Exactly this text; no character is special.
     Text(String),
@@ -67,7 +71,7 @@ pub enum LikePart {
 }
 
 /// A node of the list. Operands are indexes of earlier nodes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum FilterNode {
     Constant(bool),
     IsNull(String),
@@ -98,6 +102,20 @@ pub enum FilterNode {
 #[serde(try_from = "Vec<FilterNode>", into = "Vec<FilterNode>")]
 pub struct RowFilter {
     nodes: Vec<FilterNode>,
+}
+
+impl PartialSchema for RowFilter {
+    fn schema() -> RefOr<Schema> {
+        let meaning = "A condition on rows. Operands are indexes of earlier nodes; the last node is the whole.";
+        ArrayBuilder::new().items(Ref::from_schema_name(FilterNode::name())).description(Some(meaning)).into()
+    }
+}
+
+impl ToSchema for RowFilter {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        schemas.push((FilterNode::name().into(), FilterNode::schema()));
+        FilterNode::schemas(schemas);
+    }
 }
 
 impl From<RowFilter> for Vec<FilterNode> {

@@ -3,10 +3,11 @@
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 use uuid::Uuid;
 
 /// Id of a member, assigned by the replicated log and never reused. Starts at 1.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub struct NodeId(pub u64);
 
 /// Identity of a data directory, created before the node has an id. A wiped disk gets a new one.
@@ -26,7 +27,7 @@ pub struct QueryId(pub Uuid);
 pub struct JobId(pub Uuid);
 
 /// Version of the replicated control state: the number of commands that changed it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub struct Epoch(pub u64);
 
 /// Follows a statement through all nodes involved.
@@ -51,8 +52,9 @@ pub struct AttemptId {
 
 /// Name of a source: the first part of `source.schema.table`. Lower-case letters, digits and `_`, at most 63, not
 /// starting with a digit, and not a reserved name.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(try_from = "String", into = "String")]
+#[schema(pattern = "^[a-z_][a-z0-9_]{0,62}$")]
 pub struct SourceName(String);
 
 /// Maximum length of a source name, bytes. This is PostgreSQL's identifier limit, so names work with every gateway.

@@ -4,9 +4,10 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// Stands for all commands, roles and messages that were added up to some release.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub struct Level(pub u32);
 
 impl Level {
@@ -36,7 +37,7 @@ impl fmt::Display for Level {
 pub const RELEASE_NAME_BYTES_MAX: usize = 64;
 
 /// What a node runs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Release {
     /// Version and commit, for display: `0.2.0+1a2b3c4`.
     pub name: String,

@@ -11,12 +11,13 @@
 use std::{borrow::Cow, fmt};
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// Characters that end a part or a list item, or match any characters in a pattern.
 const MARKS: [char; 4] = ['.', '"', '*', ','];
 
 /// `source.schema.table`, with each part quoted if necessary.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub struct TableName {
     pub source: String,
     pub schema: String,

@@ -7,6 +7,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::{filter::RowFilter, name::TableName};
 
@@ -24,7 +25,7 @@ pub struct TableObligation {
     pub policies: Vec<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HiddenColumn {
     pub column: String,
     /// Ids of the policies that hide the column, sorted.
@@ -32,14 +33,14 @@ pub struct HiddenColumn {
 }
 
 /// How the values of a column are masked.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ColumnMask {
     pub column: String,
     /// Strongest first. For each row, the first matching rule applies; without a match, the value stays visible.
     pub rules: Vec<MaskRule>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MaskRule {
     pub mask: Mask,
     /// Rows to which it applies. `None`: all rows; this is always the last rule.
@@ -52,7 +53,7 @@ pub struct MaskRule {
 ///
 /// The variants are ordered by how much they reveal, strongest last; within one kind, see [`Mask::strength`].
 /// `governance::policy::mask::apply` defines the result of each.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum Mask {
     /// Dates and timestamps: truncated to the unit, in UTC.
     Truncate(DateUnit),
@@ -70,7 +71,7 @@ pub enum Mask {
     Null,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub enum DateUnit {
     Hour,
     Day,
@@ -124,7 +125,7 @@ impl fmt::Display for DateUnit {
 }
 
 /// What a policy that is not enforced would have changed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Notice {
     pub mode: NoticeMode,
     /// Ids of the policies, sorted.
@@ -133,7 +134,7 @@ pub struct Notice {
     pub change: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub enum NoticeMode {
     /// Reported to the client and in the audit log.
     Warn,

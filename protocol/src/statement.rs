@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::Stream;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 pub use crate::job::{JobState, Progress};
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
     principal::Principal,
     resume::{Digests, ResumePoint},
     state::{
-        AllowedRoles, AttributeKind, BearerToken, GovernanceSettings, History, Network, QuotaKey, RegisterOp,
+        Allowed, AllowedRoles, AttributeKind, BearerToken, GovernanceSettings, History, Network, QuotaKey, RegisterOp,
         RegisterRequest, Resource, ResourceId, Scope, SourceSpec, TagPlace,
     },
     transaction::WeakTransaction,
@@ -353,12 +354,14 @@ impl AdminCall {
 }
 
 /// A join token without its secret.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinTokenInfo {
     pub id: String,
     pub uses_left: u32,
     /// `u64::MAX`: never.
+    #[schema(format = "uint64")]
     pub expires_unix_ms: u64,
+    #[schema(value_type = Option<Vec<Allowed>>)]
     pub allowed: AllowedRoles,
 }
 

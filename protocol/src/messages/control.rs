@@ -2,6 +2,7 @@
 //! and safe to repeat.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 pub use super::observed::{
     ActorRow, AuditRow, BoundRow, CircuitRow, DecisionRow, EventRow, QueryRow, SubqueryRow, UsageRow,
@@ -243,7 +244,7 @@ impl Visibility {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum Action {
     Select,
     Describe,
@@ -300,7 +301,7 @@ impl Decision {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub enum Verdict {
     Permit,
     Deny { reason: String },

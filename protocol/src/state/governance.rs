@@ -8,6 +8,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::{ApiKey, AuditHead, BearerToken, ControlState, CredentialStatus, QuotaKey, QuotaLedger, SourceSpec, View};
 use crate::{
@@ -104,8 +105,10 @@ impl ResourceId {
     /// The kinds whose resources have a name and can be dropped: all but `governance`.
     pub const NAMED_KINDS: [&str; 6] = ["source", "policy", "tag", "attribute", "quota", "view"];
 
-    /// `kind` is `source`, `policy`, `tag`, `attribute`, `governance`, `quota` or `view`. A quota is named
-    /// `ORGANISATION/PERIOD` or `ORGANISATION/AGENT/PERIOD`. GL6002 for anything else.
+    pub const KINDS: [&str; 7] = ["source", "policy", "tag", "attribute", "governance", "quota", "view"];
+
+    /// `kind` is one of [`Self::KINDS`]. A quota is named `ORGANISATION/PERIOD` or `ORGANISATION/AGENT/PERIOD`. GL6002
+    /// for anything else.
     pub fn named(kind: &str, name: &str) -> Result<Self> {
         let invalid = |message: String| MeshError::new(ErrorCode::InvalidResource, message);
         Ok(match kind {
@@ -215,7 +218,7 @@ pub struct StoredPolicy {
 }
 
 /// Tables, or columns of tables, by patterns with `*`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(remote = "Self", deny_unknown_fields)]
 pub struct TagPlace {
     /// `source.schema.table`.
@@ -227,7 +230,7 @@ pub struct TagPlace {
 skip_unknown_fields_of_nodes!(TagPlace);
 
 /// The type of a principal's attribute.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum AttributeKind {
     Text,
@@ -238,7 +241,7 @@ pub enum AttributeKind {
 }
 
 /// Settings of the whole mesh.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(remote = "Self", deny_unknown_fields, default)]
 pub struct GovernanceSettings {
     /// `context.environment` in policies.
@@ -267,7 +270,7 @@ impl Default for GovernanceSettings {
 }
 
 /// Prices in nano-credits per unit (for bytes: per KiB). `governance::quota` defines the units.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(remote = "Self", default, deny_unknown_fields)]
 pub struct Prices {
     pub statement: u64,
@@ -295,7 +298,7 @@ impl Default for Prices {
 }
 
 /// Limits on the estimated input of a statement.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(remote = "Self", deny_unknown_fields, default)]
 pub struct Budget {
     /// The principals to which it applies: all fields that are set must match.

@@ -3,12 +3,44 @@
 use axum::{body::Body, response::Response};
 use futures::StreamExt;
 use greylag_protocol::{MeshError, Result};
-use hyper::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, HeaderValue};
+use hyper::{
+    StatusCode,
+    header::{CONTENT_DISPOSITION, CONTENT_LENGTH, HeaderValue},
+};
+use utoipa::ToSchema;
 
-use super::{call::Call, formats::Format, sql::streamed};
+use super::{call::Call, formats::Format, handler::Output, openapi::Description, sql::streamed};
 use crate::identity::Need;
 
-pub(super) async fn copy(call: Call) -> Result<Response> {
+/// A record in the audit chain.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "lines are copied from the files as they are")]
+struct AuditLine {
+    sequence: u64,
+    /// The hash of the line before.
+    previous: String,
+    /// SHA-256, in hexadecimal digits.
+    hash: String,
+    /// Its fields depend on its `kind` and on the release that wrote it: see docs/audit.md.
+    #[schema(value_type = Object)]
+    record: serde_json::Value,
+}
+
+pub(super) struct AuditLines(Response);
+
+impl Output for AuditLines {
+    fn into_response(self) -> Response {
+        self.0
+    }
+
+    fn describe(description: &mut Description) {
+        description.add_result::<AuditLine>(StatusCode::OK, Format::JsonLines.media_type());
+        let meaning = "The file name with which `greylag audit` accepts the copy.";
+        description.add_header(StatusCode::OK, CONTENT_DISPOSITION.as_str(), meaning);
+    }
+}
+
+pub(super) async fn copy(call: Call) -> Result<AuditLines> {
     let session = call.session(Need::MANAGE).await?;
     let copy = call.server.parts.front.service.copy_audit(&session).await?;
     let name = HeaderValue::try_from(format!("attachment; filename=\"{}\"", copy.name))
@@ -19,5 +51,5 @@ pub(super) async fn copy(call: Call) -> Result<Response> {
     response.headers_mut().insert(CONTENT_DISPOSITION, name);
     // A copy that ends early is noticed by its length.
     response.headers_mut().insert(CONTENT_LENGTH, copy.length.into());
-    Ok(response)
+    Ok(AuditLines(response))
 }

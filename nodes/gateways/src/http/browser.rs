@@ -12,8 +12,15 @@ use hyper::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use utoipa::{IntoParams, ToSchema};
 
-use super::{call::Call, fault, health};
+use super::{
+    call::Call,
+    fault,
+    handler::{Json, JsonBody, Output, Query},
+    openapi::Description,
+    principal::WrittenKind,
+};
 use crate::{
     identity::{Begun, Need, Provider, secret},
     session::{cookie, header_text},
@@ -31,12 +38,76 @@ const SIGN_IN_SECS_MAX: u64 = 600;
 const COOKIE_BYTES_MAX: usize = 4_000;
 /// Where the issuer sends the browser.
 const CALLBACK: &str = "/v1/session/callback";
+const HTML: &str = "text/html; charset=utf-8";
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
-struct SignIn {
-    /// A token or API key.
+pub(super) struct SignIn {
+    /// A token or API key, unless it is in the header `Authorization`.
     credential: String,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct SessionState {
+    /// Who is signed in now; null after signing out.
+    #[schema(required)]
+    principal: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct Caller {
+    principal: String,
+    kind: WrittenKind,
+    #[schema(required)]
+    organisation: Option<String>,
+    roles: Vec<String>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct LoginQuery {
+    /// Needed if the node has several issuers with `sign_in`.
+    issuer: Option<String>,
+    /// The path on this server that the browser gets afterwards; `/v1/session` if absent.
+    to: Option<String>,
+}
+
+/// The issuer's answer, as in RFC 6749, section 4.1.2.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct CallbackQuery {
+    /// Must be the one in the cookie that `/v1/session/login` has set.
+    state: Option<String>,
+    /// The authorization code.
+    code: Option<String>,
+    /// Set if the issuer has refused.
+    error: Option<String>,
+    /// Why it has refused.
+    error_description: Option<String>,
+}
+
+pub(super) struct Redirect(Response);
+
+impl Output for Redirect {
+    fn into_response(self) -> Response {
+        self.0
+    }
+
+    fn describe(description: &mut Description) {
+        description.add_header(StatusCode::SEE_OTHER, LOCATION.as_str(), "The issuer's page.");
+    }
+}
+
+pub(super) struct Page(Response);
+
+impl Output for Page {
+    fn into_response(self) -> Response {
+        self.0
+    }
+
+    fn describe(description: &mut Description) {
+        description.add_text_result(HTML);
+    }
 }
 
 /// What a browser brings back from an issuer's page.
@@ -64,46 +135,39 @@ fn set_cookie(response: &mut Response, call: &Call, [name, value]: [&str; 2], se
 }
 
 /// The credential comes in the `authorization` header or in the body.
-pub(super) async fn sign_in(mut call: Call) -> Result<Response> {
+pub(super) async fn sign_in(mut call: Call, body: JsonBody<SignIn>) -> Result<Json<SessionState>> {
     let header = header_text(&call.headers, "authorization")?.map(str::to_owned);
     let credential = match header {
         Some(header) => secret(&header)?,
-        None => {
-            let body = call.json_of_anybody::<SignIn>().await?;
-            body.credential.trim().to_owned()
-        }
+        None => body.read_anonymously(&mut call).await?.credential.trim().to_owned(),
     };
     if credential.is_empty() || credential.contains([';', ',', ' ', '"']) {
         return Err(MeshError::new(ErrorCode::Unauthenticated, "send a token or API key as `credential`"));
     }
     let principal = call.authenticate(Some(&format!("Bearer {credential}"))).await?;
-    let mut response = health::document(&json!({ "principal": principal.id }));
-    set_cookie(&mut response, &call, [CREDENTIAL, &credential], SESSION_SECS_MAX, "Strict")?;
-    Ok(response)
+    let mut reply = Json::new(&SessionState { principal: Some(principal.id) })?;
+    set_cookie(&mut reply.response, &call, [CREDENTIAL, &credential], SESSION_SECS_MAX, "Strict")?;
+    Ok(reply)
 }
 
 /// Also revokes the credential if it was created for the session. The browser forgets it even if that fails.
-pub(super) async fn sign_out(call: Call) -> Result<Response> {
+pub(super) async fn sign_out(call: Call) -> Result<Json<SessionState>> {
     let revoked = match call.session(Need::DESCRIBE).await {
         Ok(session) => call.server.parts.front.service.sign_out(&session).await,
         Err(_) => Ok(()),
     };
-    let mut response = match revoked {
-        Ok(()) => health::document(&json!({ "principal": null })),
-        Err(error) => fault::response(&error),
+    let mut reply = match revoked {
+        Ok(()) => Json::new(&SessionState { principal: None })?,
+        Err(error) => Json::from_error(fault::status(error.code), &error),
     };
-    set_cookie(&mut response, &call, [CREDENTIAL, ""], 0, "Strict")?;
-    Ok(response)
+    set_cookie(&mut reply.response, &call, [CREDENTIAL, ""], 0, "Strict")?;
+    Ok(reply)
 }
 
-pub(super) async fn who(call: Call) -> Result<Response> {
+pub(super) async fn who(call: Call) -> Result<Json<Caller>> {
     let principal = call.session(Need::DESCRIBE).await?.principal;
-    Ok(health::document(&json!({
-        "principal": principal.id,
-        "kind": principal.kind.as_str(),
-        "organisation": principal.organisation(),
-        "roles": principal.roles,
-    })))
+    let organisation = principal.organisation().map(str::to_owned);
+    Json::new(&Caller { principal: principal.id, kind: principal.kind.into(), organisation, roles: principal.roles })
 }
 
 fn failed(message: impl Into<String>) -> MeshError {
@@ -136,9 +200,9 @@ fn check_path(to: &str) -> Result<()> {
 }
 
 /// Sends the browser to an issuer's page. `to` is the page that it gets afterwards.
-pub(super) async fn login(call: Call) -> Result<Response> {
-    let provider = provider(&call, call.query.get("issuer").map(String::as_str))?;
-    let to = call.query.get("to").map_or("/v1/session", String::as_str);
+pub(super) async fn login(call: Call, Query(query): Query<LoginQuery>) -> Result<Redirect> {
+    let provider = provider(&call, query.issuer.as_deref())?;
+    let to = query.to.as_deref().unwrap_or("/v1/session");
     check_path(to)?;
     let (url, begun) = provider.begin(&call.own_url(CALLBACK)?).await?;
     let away = Away { issuer: provider.issuer.clone(), to: to.to_owned(), begun };
@@ -148,22 +212,22 @@ pub(super) async fn login(call: Call) -> Result<Response> {
     let url = HeaderValue::try_from(url.as_str()).map_err(|_| failed("the issuer's address is invalid"))?;
     response.headers_mut().insert(LOCATION, url);
     set_cookie(&mut response, &call, [SIGN_IN, &away], SIGN_IN_SECS_MAX, "Lax")?;
-    Ok(response)
+    Ok(Redirect(response))
 }
 
 /// The browser comes back from the issuer. The person gets a credential of the mesh, which can be revoked.
-pub(super) async fn callback(call: Call) -> Result<Response> {
+pub(super) async fn callback(call: Call, Query(query): Query<CallbackQuery>) -> Result<Page> {
     let away = cookie(&call.headers, &call.server.cookie(SIGN_IN)).and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
     let away: Option<Away> = away.and_then(|text| serde_json::from_slice(&text).ok());
     let away = away.ok_or_else(|| failed("this browser has not begun to sign in, or has taken too long"))?;
-    if call.query.get("state") != Some(&away.begun.state) {
+    if query.state.as_ref() != Some(&away.begun.state) {
         return Err(failed("the issuer's answer belongs to another sign-in"));
     }
-    if let Some(error) = call.query.get("error") {
-        let why = call.query.get("error_description").unwrap_or(error);
+    if let Some(error) = query.error {
+        let why = query.error_description.unwrap_or(error);
         return Err(failed(format!("the issuer has refused: {why}")));
     }
-    let code = call.query.get("code").cloned().ok_or_else(|| failed("the issuer has sent no code"))?;
+    let code = query.code.ok_or_else(|| failed("the issuer has sent no code"))?;
     let provider = provider(&call, Some(&away.issuer))?;
     check_path(&away.to)?;
     let own = call.own_url(CALLBACK)?;
@@ -178,11 +242,11 @@ pub(super) async fn callback(call: Call) -> Result<Response> {
     );
     let mut response = Response::new(Body::from(page));
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(HTML));
     headers.insert("content-security-policy", HeaderValue::from_static("default-src 'none'"));
     headers.insert("cache-control", HeaderValue::from_static("no-store"));
     headers.insert("referrer-policy", HeaderValue::from_static("no-referrer"));
     set_cookie(&mut response, &call, [CREDENTIAL, &credential], provider.session.as_secs(), "Strict")?;
     set_cookie(&mut response, &call, [SIGN_IN, ""], 0, "Lax")?;
-    Ok(response)
+    Ok(Page(response))
 }

@@ -17,7 +17,6 @@ use hyper::{
 };
 use parking_lot::Mutex;
 use reqwest::Url;
-use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
 
 use super::{GATEWAY, Server, browser::CREDENTIAL, routes::Access};
@@ -34,8 +33,8 @@ const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 pub(super) struct Call {
     pub(super) server: Arc<Server>,
     pub(super) headers: HeaderMap,
-    /// Parts of the path, in order.
-    pub(super) path: Vec<String>,
+    /// Parameters by name. Handlers get them as inputs.
+    pub(super) path: BTreeMap<String, String>,
     pub(super) query: BTreeMap<String, String>,
     client: Client,
     /// In a lock only because `Body` is not `Sync`.
@@ -46,7 +45,12 @@ pub(super) struct Call {
 
 impl Call {
     /// GL2011 for a request that another site may have caused.
-    pub(super) fn of(server: Arc<Server>, access: Access, request: Request<Body>, path: Vec<String>) -> Result<Self> {
+    pub(super) fn of(
+        server: Arc<Server>,
+        access: Access,
+        request: Request<Body>,
+        path: BTreeMap<String, String>,
+    ) -> Result<Self> {
         let (head, body) = request.into_parts();
         let client = head.extensions.get::<Client>().cloned();
         let client = client.ok_or_else(|| MeshError::internal("the call has no connection info"))?;
@@ -117,13 +121,8 @@ impl Call {
         front::session(GATEWAY, principal, need, choice_of(&self.headers)?, options, Some(&self.client))
     }
 
-    /// The whole body. GL4012 if it is too long, GL5002 if it takes too long to arrive. Call this after
-    /// [`Self::session`].
-    pub(super) async fn body(&mut self, session: &Session) -> Result<Bytes> {
-        self.body_of(&session.principal).await
-    }
-
-    async fn body_of(&mut self, principal: &Principal) -> Result<Bytes> {
+    /// The whole body. GL4012 if it is too long, GL5002 if it takes too long to arrive.
+    pub(super) async fn read_body(&mut self, principal: &Principal) -> Result<Bytes> {
         let connections = self.client.connections().clone();
         let charge = connections.request_bytes.open(principal);
         let too_long = || {
@@ -157,33 +156,13 @@ impl Call {
         Ok(body.freeze())
     }
 
-    /// The body as JSON. GL6002 naming what does not fit.
-    pub(super) async fn json<T: DeserializeOwned>(&mut self, session: &Session) -> Result<T> {
-        parsed(self.body(session).await?)
-    }
-
-    /// The body of a caller that has not authenticated yet. All such callers share one small allowance.
-    pub(super) async fn json_of_anybody<T: DeserializeOwned>(&mut self) -> Result<T> {
-        parsed(self.body_of(&front::nobody()).await?)
-    }
-
     pub(super) fn is_json(&self) -> bool {
         let kind = self.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         kind.is_some_and(|kind| kind.trim().to_ascii_lowercase().starts_with("application/json"))
-    }
-
-    pub(super) fn flag(&self, name: &str) -> bool {
-        self.query.get(name).is_some_and(|value| value.is_empty() || value == "true" || value == "1")
     }
 }
 
 fn late(after: Duration) -> MeshError {
     let message = format!("the request did not arrive within {} ms (`timing.request_ms`)", after.as_millis());
     MeshError::new(ErrorCode::Deadline, message)
-}
-
-fn parsed<T: DeserializeOwned>(body: Bytes) -> Result<T> {
-    let body = if body.is_empty() { Bytes::from_static(b"{}") } else { body };
-    serde_json::from_slice(&body)
-        .map_err(|e| MeshError::new(ErrorCode::InvalidResource, format!("the request's body is not as expected: {e}")))
 }

@@ -20,7 +20,7 @@ use parquet::{arrow::ArrowWriter, basic::Compression, file::properties::WriterPr
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::fault;
+use super::{fault, rows::Column};
 use crate::{
     client_types::{client_batch, marked_schema, result_schema},
     csv::{self, Cell, Csv},
@@ -145,9 +145,10 @@ impl Encoder {
             Format::Json => {
                 let columns = encoder.schema.fields().iter().map(|field| {
                     let kind = ColumnType::of(field);
-                    json!({ "name": field.name(), "type": format!("{}{}", kind.of.sql_name, if kind.is_array { "[]" } else { "" }) })
+                    let of_type = format!("{}{}", kind.of.sql_name, if kind.is_array { "[]" } else { "" });
+                    Column { name: field.name().clone(), of_type }
                 });
-                let columns = serde_json::Value::Array(columns.collect());
+                let columns = json!(columns.collect::<Vec<_>>());
                 out.put_slice(format!("{{\"columns\":{columns},\n\"rows\":[").as_bytes());
             }
             Format::Csv | Format::Spreadsheet => {

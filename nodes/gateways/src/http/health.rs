@@ -6,40 +6,77 @@ use hyper::{
     StatusCode,
     header::{CONTENT_TYPE, HeaderValue},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
+use utoipa::ToSchema;
 
-use super::call::Call;
+use super::{
+    call::Call,
+    handler::{JSON, Json, Output},
+    openapi::Description,
+};
+use crate::metrics::MEDIA_TYPE;
 
-/// A JSON document as a response.
-pub(super) fn document(value: &Value) -> Response {
-    let mut response = Response::new(Body::from(format!("{value}\n")));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response.headers_mut().insert("cache-control", HeaderValue::from_static("no-store"));
-    response
+#[derive(Serialize, ToSchema)]
+pub(super) struct Liveness {
+    /// Always `live`.
+    status: &'static str,
 }
 
-pub(super) async fn live(_call: Call) -> Result<Response> {
-    Ok(document(&json!({ "status": "live" })))
+pub(super) async fn live(_call: Call) -> Result<Json<Liveness>> {
+    Json::new(&Liveness { status: "live" })
 }
 
-pub(super) async fn ready(call: Call) -> Result<Response> {
-    let obstacles = (call.server.parts.obstacles)();
-    let mut response = document(&json!({ "ready": obstacles.is_empty(), "reasons": obstacles }));
-    if !obstacles.is_empty() {
+#[derive(Serialize, ToSchema)]
+struct Readiness {
+    ready: bool,
+    /// Why the node cannot run statements.
+    reasons: Vec<String>,
+}
+
+/// The same document under two statuses.
+pub(super) struct ReadinessReply(Response);
+
+impl Output for ReadinessReply {
+    fn into_response(self) -> Response {
+        self.0
+    }
+
+    fn describe(description: &mut Description) {
+        description.add_result::<Readiness>(StatusCode::OK, JSON);
+        description.add_result::<Readiness>(StatusCode::SERVICE_UNAVAILABLE, JSON);
+    }
+}
+
+pub(super) async fn ready(call: Call) -> Result<ReadinessReply> {
+    let reasons = (call.server.parts.obstacles)();
+    let ready = reasons.is_empty();
+    let mut response = Json::new(&Readiness { ready, reasons })?.response;
+    if !ready {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     }
-    Ok(response)
+    Ok(ReadinessReply(response))
 }
 
-pub(super) async fn metrics(call: Call) -> Result<Response> {
+pub(super) struct Metrics(String);
+
+impl Output for Metrics {
+    fn into_response(self) -> Response {
+        let mut response = Response::new(Body::from(self.0));
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+        response
+    }
+
+    fn describe(description: &mut Description) {
+        description.add_text_result(MEDIA_TYPE);
+    }
+}
+
+pub(super) async fn metrics(call: Call) -> Result<Metrics> {
     let principal = call.authenticate(call.credential()?.as_deref()).await?;
     greylag_governance::identity::key::require(&principal, Scope::Metrics)?;
     let Some(render) = &call.server.parts.metrics else {
         let message = "this node records no metrics: set `metrics` in its configuration";
         return Err(MeshError::new(ErrorCode::Unsupported, message));
     };
-    let mut response = Response::new(Body::from(render()));
-    let kind = HeaderValue::from_static(crate::metrics::MEDIA_TYPE);
-    response.headers_mut().insert(CONTENT_TYPE, kind);
-    Ok(response)
+    Ok(Metrics(render()))
 }

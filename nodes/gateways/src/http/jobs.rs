@@ -2,26 +2,78 @@
 
 use std::time::Duration;
 
-use axum::response::Response;
 use greylag_protocol::{
     ErrorCode, JobId, MeshError, QueryId, Result,
     statement::{JobState, Progress, Session, SessionOptions},
 };
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
 use super::{
     call::Call,
-    fault, health,
-    sql::{Statement, format_of, respond},
+    fault::ErrorDetail,
+    handler::{Json, Path, Query},
+    rows::{FormatQuery, Rows},
+    sql::{StatementBody, respond},
 };
 use crate::identity::Need;
 
 /// Longest wait of one call for the end of a job.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-fn id(call: &Call, what: &str) -> Result<Uuid> {
-    let text = call.path.first().map(String::as_str).unwrap_or_default();
+#[derive(Deserialize, IntoParams)]
+pub(super) struct JobPath {
+    /// The id that the job got when it was submitted.
+    #[param(value_type = Uuid)]
+    job: String,
+}
+
+#[derive(Deserialize, IntoParams)]
+pub(super) struct QueryPath {
+    /// The id in the header `greylag-query`, or in `system.queries`.
+    #[param(value_type = Uuid)]
+    query: String,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct WaitQuery {
+    /// How long to wait for the job's end. No call waits for more than 30 seconds.
+    #[param(value_type = Option<u64>)]
+    wait_ms: Option<String>,
+}
+
+/// A background statement.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Job {
+    job: Uuid,
+    state: State,
+    /// Rows that are ready to be fetched.
+    rows: u64,
+    /// Where it runs or ran, such as `n3`. Only this node has its rows.
+    node: String,
+    /// Null unless it has failed.
+    #[schema(required)]
+    error: Option<ErrorDetail>,
+}
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = JobState)]
+enum State {
+    Running,
+    Done,
+    Failed,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct Cancellation {
+    /// False if the id is unknown.
+    cancelled: bool,
+}
+
+fn parse_id(text: &str, what: &str) -> Result<Uuid> {
     text.parse().map_err(|_| MeshError::new(ErrorCode::InvalidResource, format!("`{text}` is not the id of a {what}")))
 }
 
@@ -30,36 +82,38 @@ fn unknown(job: JobId) -> MeshError {
     MeshError::new(ErrorCode::InvalidResource, message)
 }
 
-fn described(job: JobId, progress: &Progress) -> Value {
+fn write_job(job: JobId, progress: &Progress) -> Result<Json<Job>> {
     let (state, error) = match &progress.state {
-        JobState::Running => ("running", Value::Null),
-        JobState::Done => ("done", Value::Null),
-        JobState::Failed(error) => ("failed", fault::object(error)),
+        JobState::Running => (State::Running, None),
+        JobState::Done => (State::Done, None),
+        JobState::Failed(error) => (State::Failed, Some(error.into())),
     };
-    json!({ "job": job.0, "state": state, "rows": progress.rows, "node": progress.node.to_string(), "error": error })
+    Json::new(&Job { job: job.0, state, rows: progress.rows, node: progress.node.to_string(), error })
 }
 
-pub(super) async fn submit(mut call: Call) -> Result<Response> {
+pub(super) async fn submit(mut call: Call, body: StatementBody) -> Result<Json<Job>> {
     let session = call.session(Need::QUERY).await?;
-    let body = call.body(&session).await?;
-    let statement = Statement::read(&body, call.is_json())?;
+    let statement = body.read(&mut call, &session).await?;
     let options = SessionOptions { resumable: true, ..session.options.clone() };
     let (session, job) = (Session { options, ..session }, JobId(Uuid::new_v4()));
     let progress = call.server.parts.front.service.submit(&session, job, &statement.sql, statement.row()?).await?;
-    Ok(health::document(&described(job, &progress)))
+    write_job(job, &progress)
 }
 
-pub(super) async fn progress(call: Call) -> Result<Response> {
-    let (session, job) = (call.session(Need::QUERY).await?, JobId(id(&call, "job")?));
-    let wait =
-        call.query.get("wait_ms").and_then(|millis| millis.parse().ok()).map_or(Duration::ZERO, Duration::from_millis);
+pub(super) async fn progress(
+    call: Call,
+    Path(path): Path<JobPath>,
+    Query(query): Query<WaitQuery>,
+) -> Result<Json<Job>> {
+    let (session, job) = (call.session(Need::QUERY).await?, JobId(parse_id(&path.job, "job")?));
+    let wait = query.wait_ms.and_then(|millis| millis.parse().ok()).map_or(Duration::ZERO, Duration::from_millis);
     let progress = call.server.parts.front.service.progress(&session, job, wait.min(WAIT_MAX)).await?;
-    Ok(health::document(&described(job, &progress.ok_or_else(|| unknown(job))?)))
+    write_job(job, &progress.ok_or_else(|| unknown(job))?)
 }
 
-pub(super) async fn rows(call: Call) -> Result<Response> {
-    let (session, job) = (call.session(Need::QUERY).await?, JobId(id(&call, "job")?));
-    let format = format_of(&call)?;
+pub(super) async fn rows(call: Call, Path(path): Path<JobPath>, Query(query): Query<FormatQuery>) -> Result<Rows> {
+    let (session, job) = (call.session(Need::QUERY).await?, JobId(parse_id(&path.job, "job")?));
+    let format = query.choose_format(&call)?;
     let service = &call.server.parts.front.service;
     if let Some(running) = service.results(&session, job).await? {
         return respond(running, format, &call).await;
@@ -69,14 +123,12 @@ pub(super) async fn rows(call: Call) -> Result<Response> {
     Err(MeshError::new(ErrorCode::ShuttingDown, message))
 }
 
-pub(super) async fn cancel(call: Call) -> Result<Response> {
-    let (session, job) = (call.session(Need::CANCEL).await?, JobId(id(&call, "job")?));
-    let cancelled = call.server.parts.front.service.cancel_job(&session, job).await?;
-    Ok(health::document(&json!({ "cancelled": cancelled })))
+pub(super) async fn cancel(call: Call, Path(path): Path<JobPath>) -> Result<Json<Cancellation>> {
+    let (session, job) = (call.session(Need::CANCEL).await?, JobId(parse_id(&path.job, "job")?));
+    Json::new(&Cancellation { cancelled: call.server.parts.front.service.cancel_job(&session, job).await? })
 }
 
-pub(super) async fn cancel_query(call: Call) -> Result<Response> {
-    let (session, query) = (call.session(Need::CANCEL).await?, QueryId(id(&call, "query")?));
-    let cancelled = call.server.parts.front.service.cancel(&session, query).await?;
-    Ok(health::document(&json!({ "cancelled": cancelled })))
+pub(super) async fn cancel_query(call: Call, Path(path): Path<QueryPath>) -> Result<Json<Cancellation>> {
+    let (session, query) = (call.session(Need::CANCEL).await?, QueryId(parse_id(&path.query, "query")?));
+    Json::new(&Cancellation { cancelled: call.server.parts.front.service.cancel(&session, query).await? })
 }

@@ -1,8 +1,9 @@
 //! The HTTP server: SQL for `curl`, scripts and browsers, administration, and what orchestrators ask.
 //!
-//! `routes` lists all calls in one table, from which the router and the OpenAPI document are made. `call` authenticates
-//! a request and reads its body; `sql` streams results in the format that the client accepts (`formats`); `admin`
-//! translates paths and bodies into administrative calls; `browser` signs people in.
+//! `routes` lists all calls in one table, from which the router and the OpenAPI document are made; `handler` has the
+//! types of their inputs and outputs. `call` authenticates a request and reads its body; `sql` streams results in the
+//! format that the client accepts (`formats`); `admin` translates paths and bodies into administrative calls; `browser`
+//! signs people in.
 //!
 //! INVARIANT: a page of another site can neither call this server nor read its answers: no CORS header is ever sent,
 //! requests that a browser marks as cross-site are refused, and so are names that this server does not have.
@@ -13,10 +14,13 @@ mod browser;
 mod call;
 mod fault;
 mod formats;
+mod handler;
 mod health;
 mod jobs;
 mod openapi;
+mod principal;
 mod routes;
+mod rows;
 mod sql;
 mod watch;
 

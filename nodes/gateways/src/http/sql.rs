@@ -1,4 +1,5 @@
 //! `POST /v1/sql`: runs a statement and streams its rows. If the client leaves, the statement is cancelled.
+//! `GET /v1/system/{table}` does the same for a whole system table.
 
 use std::sync::Arc;
 
@@ -9,31 +10,73 @@ use futures::{StreamExt, stream};
 use greylag_client::wire::QUERY_HEADER;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    statement::{BatchStream, RunningStatement},
+    statement::{BatchStream, RunningStatement, Session},
 };
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
+use utoipa::{
+    IntoParams, ToSchema,
+    openapi::{Array, ArrayBuilder, Object, Type, schema::SchemaType},
+};
 
 use super::{
     call::Call,
     formats::{Encoder, Format},
+    handler::{Input, JSON, Path, Query},
+    openapi::Description,
+    rows::{FormatQuery, Rows},
 };
-use crate::{front::shutting_down, identity::Need, listener::Charge, parameters::one_row, session::header_text};
+use crate::{front::shutting_down, identity::Need, listener::Charge, parameters::one_row};
 
 /// A statement with values for `$1`, `$2` and so on.
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(examples(json!({ "sql": "SELECT name FROM system.tables WHERE source = $1", "parameters": ["shop"] })))]
 pub(super) struct Statement {
     pub(super) sql: String,
     #[serde(default)]
+    #[schema(schema_with = describe_values)]
     parameters: Vec<Value>,
+}
+
+fn describe_values() -> Array {
+    let types = SchemaType::from_iter([Type::String, Type::Number, Type::Boolean, Type::Null]);
+    ArrayBuilder::new().items(Object::with_type(types)).build()
+}
+
+/// A statement without placeholders.
+#[derive(ToSchema)]
+#[schema(examples("SELECT * FROM system.nodes"))]
+#[expect(dead_code, reason = "it is read into a `Statement`")]
+struct StatementText(String);
+
+/// A body with a statement that has not been read yet.
+pub(super) struct StatementBody {
+    is_json: bool,
+}
+
+impl StatementBody {
+    pub(super) async fn read(self, call: &mut Call, session: &Session) -> Result<Statement> {
+        Statement::read(&call.read_body(&session.principal).await?, self.is_json)
+    }
+}
+
+impl Input for StatementBody {
+    fn extract(call: &Call) -> Result<Self> {
+        Ok(Self { is_json: call.is_json() })
+    }
+
+    fn describe(description: &mut Description) {
+        description.add_body::<Statement>(JSON);
+        description.add_body::<StatementText>("text/plain");
+    }
 }
 
 impl Statement {
     /// From JSON, or from the text itself.
-    pub(super) fn read(body: &[u8], is_json: bool) -> Result<Self> {
+    fn read(body: &[u8], is_json: bool) -> Result<Self> {
         let invalid = |why: String| MeshError::new(ErrorCode::InvalidStatement, why);
         if is_json {
             return serde_json::from_slice(body)
@@ -71,22 +114,35 @@ fn column(value: &Value) -> Result<ArrayRef> {
     })
 }
 
-pub(super) async fn run(mut call: Call) -> Result<Response> {
+pub(super) async fn run(mut call: Call, Query(query): Query<FormatQuery>, body: StatementBody) -> Result<Rows> {
     let session = call.session(Need::QUERY).await?;
-    let format = format_of(&call)?;
-    let body = call.body(&session).await?;
-    let statement = Statement::read(&body, call.is_json())?;
+    let format = query.choose_format(&call)?;
+    let statement = body.read(&mut call, &session).await?;
     let running = call.server.parts.front.service.execute(&session, &statement.sql, statement.row()?).await?;
     respond(running, format, &call).await
 }
 
-pub(super) fn format_of(call: &Call) -> Result<Format> {
-    let accept = header_text(&call.headers, ACCEPT.as_str())?;
-    Format::accepted(accept, call.query.get("format").map(String::as_str))
+#[derive(Deserialize, IntoParams)]
+pub(super) struct TablePath {
+    /// The name of a table in the schema `system`.
+    #[param(example = "nodes")]
+    table: String,
+}
+
+pub(super) async fn read_system_table(
+    call: Call,
+    Path(path): Path<TablePath>,
+    Query(query): Query<FormatQuery>,
+) -> Result<Rows> {
+    let session = call.session(Need::QUERY).await?;
+    let format = query.choose_format(&call)?;
+    let sql = format!("SELECT * FROM greylag.system.\"{}\"", path.table.replace('"', "\"\""));
+    let running = call.server.parts.front.service.execute(&session, &sql, None).await?;
+    respond(running, format, &call).await
 }
 
 /// Streams a running statement. Errors before the first row are returned, so that the response has their status.
-pub(super) async fn respond(mut running: RunningStatement, format: Format, call: &Call) -> Result<Response> {
+pub(super) async fn respond(mut running: RunningStatement, format: Format, call: &Call) -> Result<Rows> {
     let mut encoder = Encoder::new(format, &running.schema)?;
     let closing = call.server.closing.clone();
     let first = tokio::select! {
@@ -107,7 +163,7 @@ pub(super) async fn respond(mut running: RunningStatement, format: Format, call:
     if let Ok(query) = HeaderValue::try_from(running.query.to_string()) {
         response.headers_mut().insert(QUERY_HEADER, query);
     }
-    Ok(response)
+    Ok(Rows(response))
 }
 
 /// A response that nobody may store or take for another type.

@@ -13,15 +13,20 @@ use greylag_protocol::{
     ErrorCode, MeshError, Result,
     statement::{WatchOptions, WatchedResult},
 };
-use serde::Deserialize;
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
+use utoipa::ToSchema;
 
 use super::{
     call::Call,
-    fault,
+    fault::ErrorDetail,
     formats::{Encoder, Format},
+    handler::{JsonBody, Output},
+    openapi::Description,
+    rows::{Column, Row},
     sql::streamed,
 };
 use crate::{identity::Need, listener::Charge};
@@ -35,10 +40,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// A caller that wants to go on after this time has to authenticate again.
 const DURATION_MAX: Duration = Duration::from_secs(3_600);
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct Watch {
+#[schema(examples(json!({ "statements": ["SELECT * FROM system.nodes"] })))]
+pub(super) struct Watch {
+    /// Queries over system tables.
+    #[schema(min_items = 1, max_items = 16)]
     statements: Vec<String>,
+    /// Time between two runs: a second if absent, and never less than 200 ms or more than an hour.
     #[serde(default)]
     every_ms: Option<u64>,
     /// For each statement, the version of the last result that the caller has.
@@ -46,9 +55,42 @@ struct Watch {
     seen: Vec<Option<String>>,
 }
 
-pub(super) async fn watch(mut call: Call) -> Result<Response> {
+/// A changed result, or the error that ends the watch of one statement. Empty lines keep the connection alive.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+enum WatchLine {
+    #[expect(dead_code, reason = "the encoder of results writes it")]
+    Changed {
+        /// Its index in `statements`.
+        statement: usize,
+        /// Equal for equal rows; for `seen`.
+        version: String,
+        columns: Vec<Column>,
+        rows: Vec<Row>,
+        row_count: u64,
+    },
+    Failed {
+        /// Its index in `statements`.
+        statement: usize,
+        error: ErrorDetail,
+    },
+}
+
+pub(super) struct WatchLines(Response);
+
+impl Output for WatchLines {
+    fn into_response(self) -> Response {
+        self.0
+    }
+
+    fn describe(description: &mut Description) {
+        description.add_result::<WatchLine>(StatusCode::OK, Format::JsonLines.media_type());
+    }
+}
+
+pub(super) async fn watch(mut call: Call, body: JsonBody<Watch>) -> Result<WatchLines> {
     let session = call.session(Need::QUERY).await?;
-    let Watch { statements, every_ms, seen } = call.json(&session).await?;
+    let Watch { statements, every_ms, seen } = body.read(&mut call, &session).await?;
     if statements.is_empty() || statements.len() > STATEMENTS_MAX {
         let message = format!("`statements` must have 1 to {STATEMENTS_MAX} texts");
         return Err(MeshError::new(ErrorCode::InvalidResource, message));
@@ -61,15 +103,15 @@ pub(super) async fn watch(mut call: Call) -> Result<Response> {
         let changes = call.server.parts.front.service.watch(&session, sql, options).await?;
         let lines = changes.map(move |change| change.and_then(|result| line(at, &result)));
         let failed =
-            move |error: MeshError| format!("{}\n", json!({ "statement": at, "error": fault::object(&error) }));
+            move |error: MeshError| format!("{}\n", json!(WatchLine::Failed { statement: at, error: (&error).into() }));
         results.push(lines.map_err(failed).map(|line| line.unwrap_or_else(|error| error)).boxed());
     }
     let until = Instant::now() + DURATION_MAX;
     let watching = Watching { results, until, closing: call.server.closing.clone(), _charge: call.charge.clone() };
-    Ok(streamed(Format::JsonLines, Body::from_stream(stream::unfold(watching, Watching::next))))
+    Ok(WatchLines(streamed(Format::JsonLines, Body::from_stream(stream::unfold(watching, Watching::next)))))
 }
 
-/// `{"statement", "version", "columns", "rows", "row_count"}`
+/// Writes [`WatchLine::Changed`].
 fn line(at: usize, result: &WatchedResult) -> Result<String> {
     let mut encoder = Encoder::new(Format::Json, &result.rows.schema())?;
     encoder.batch(&result.rows)?;

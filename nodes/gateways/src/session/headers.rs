@@ -18,7 +18,16 @@ const OPTIONS: [(&str, &str); 5] = [
 
 /// The caller's claims and the person it wants to act for.
 pub(crate) fn choice_of(headers: &HeaderMap) -> Result<Choice> {
-    super::choice(|name| header_text(headers, &format!("greylag-{}", name.replace('_', "-"))))
+    super::choice(|name| header_text(headers, &name_header(name)))
+}
+
+fn name_header(claim: &str) -> String {
+    format!("greylag-{}", claim.replace('_', "-"))
+}
+
+/// The names of all headers with options or claims.
+pub(crate) fn list_headers() -> impl Iterator<Item = String> {
+    OPTIONS.into_iter().map(|(header, _)| header.to_owned()).chain(super::CLAIMS.map(name_header))
 }
 
 /// The options with those that the headers set.

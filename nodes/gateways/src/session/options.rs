@@ -6,7 +6,7 @@ use greylag_client::session_options::{OptionFault, OptionValue};
 use greylag_protocol::statement::{Delivery, SessionOptions};
 
 /// Maximum of `greylag.batch_rows`.
-const BATCH_ROWS_MAX: u32 = 1 << 20;
+pub(crate) const BATCH_ROWS_MAX: u32 = 1 << 20;
 
 /// Sets one option. An empty value or text resets it to its default.
 pub(crate) fn set(options: &mut SessionOptions, name: &str, value: &OptionValue) -> Result<(), OptionFault> {

@@ -1,0 +1,104 @@
+//! The shape of declared resources, for the OpenAPI document only: the node's [`Documents`](crate::http::Documents)
+//! read and write them.
+//!
+//! INVARIANT: the kinds and fields are those that the node reads, except names of files (`tests/clients/openapi.py`).
+
+#![expect(dead_code, reason = "only their schemas are used")]
+
+use std::collections::BTreeMap;
+
+use greylag_protocol::{
+    SourceName,
+    state::{AttributeKind, Budget, Period, Prices, TagPlace},
+};
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+/// A declared resource. It replaces the whole resource of its name: absent fields get their defaults. A body in YAML
+/// can have several, with `---` between them.
+#[derive(Deserialize, ToSchema)]
+#[serde(tag = "kind")]
+#[schema(examples(json!({ "kind": "View", "name": "members", "sql": "SELECT name FROM system.nodes" })))]
+pub(in crate::http) enum ResourceDocument {
+    #[schema(title = "Source")]
+    Source {
+        name: SourceName,
+        /// Such as `postgres` or `files`.
+        connector: String,
+        /// Those of the connector.
+        #[serde(default)]
+        options: BTreeMap<String, OptionValue>,
+        /// Only nodes with these labels serve the source.
+        #[serde(default)]
+        labels: BTreeMap<String, String>,
+        /// How many nodes serve it; 1 if absent.
+        #[serde(default)]
+        #[schema(minimum = 1)]
+        replicas: u32,
+    },
+    #[schema(title = "Policy")]
+    Policy {
+        name: String,
+        /// One policy in Cedar.
+        text: String,
+    },
+    #[schema(title = "Tag")]
+    Tag {
+        name: String,
+        #[schema(min_items = 1)]
+        on: Vec<TagPlace>,
+    },
+    /// An attribute of principals, which policies can use by name.
+    #[schema(title = "Attribute")]
+    Attribute {
+        name: String,
+        #[serde(rename = "type")]
+        of_type: AttributeKind,
+    },
+    /// Settings of the whole mesh.
+    #[schema(title = "Governance")]
+    Governance {
+        /// `context.environment` in policies.
+        environment: Option<String>,
+        /// The time zone of policies, such as `+02:00`.
+        #[schema(pattern = "^(Z|[+-][0-9]{2}:[0-9]{2})$")]
+        utc_offset: Option<String>,
+        #[serde(default)]
+        prices: Prices,
+        /// The first that matches a principal applies.
+        #[serde(default)]
+        budgets: Vec<Budget>,
+        /// Each organisation's share of a busy node; 1 by default.
+        #[serde(default)]
+        weights: BTreeMap<String, u32>,
+    },
+    #[schema(title = "Quota")]
+    Quota {
+        organisation: String,
+        /// Limits only this agent of the organisation.
+        agent: Option<String>,
+        period: Period,
+        /// Per period, with at most six decimal places.
+        #[schema(minimum = 0)]
+        credits: f64,
+    },
+    #[schema(title = "View")]
+    View {
+        name: String,
+        description: Option<String>,
+        /// One query without placeholders.
+        sql: String,
+        /// Aggregates over the view's columns, by name.
+        #[serde(default)]
+        measures: BTreeMap<String, String>,
+    },
+}
+
+/// Replies have every value as a text.
+#[derive(Deserialize, ToSchema)]
+#[serde(untagged)]
+pub(in crate::http) enum OptionValue {
+    Text(String),
+    Integer(i64),
+    Bool(bool),
+}
