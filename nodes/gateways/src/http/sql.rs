@@ -142,23 +142,19 @@ pub(super) async fn read_system_table(
 }
 
 /// Streams a running statement. Errors before the first row are returned, so that the response has their status.
-pub(super) async fn respond(mut running: RunningStatement, format: Format, call: &Call) -> Result<Rows> {
+pub(super) async fn respond(running: RunningStatement, format: Format, call: &Call) -> Result<Rows> {
     let mut encoder = Encoder::new(format, &running.schema)?;
     let closing = call.server.closing.clone();
+    // `Sending` asks again even if there is no first batch, which not every stream allows.
+    let mut batches = running.batches.fuse().boxed();
     let first = tokio::select! {
         () = closing.cancelled() => return Err(shutting_down()),
-        first = running.batches.next() => first.transpose()?,
+        first = batches.next() => first.transpose()?,
     };
     if let Some(first) = &first {
         encoder.batch(first)?;
     }
-    let sending = Sending {
-        batches: running.batches,
-        encoder: Some(encoder),
-        closing,
-        failed: false,
-        _charge: call.charge.clone(),
-    };
+    let sending = Sending { batches, encoder: Some(encoder), closing, failed: false, _charge: call.charge.clone() };
     let mut response = streamed(format, Body::from_stream(stream::unfold(sending, Sending::next)));
     if let Ok(query) = HeaderValue::try_from(running.query.to_string()) {
         response.headers_mut().insert(QUERY_HEADER, query);

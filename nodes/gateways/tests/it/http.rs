@@ -74,6 +74,12 @@ async fn every_format_has_the_same_rows() {
 }
 
 #[tokio::test]
+async fn a_result_without_batches_is_complete() {
+    let site = Site::open().await;
+    assert_eq!(sent(site.sql("no batches", "csv")).await, (StatusCode::OK, "n\n".into()));
+}
+
+#[tokio::test]
 async fn values_can_be_bound() {
     let site = Site::open().await;
     let request = site.client.post(format!("{}/v1/sql", site.url)).bearer_auth(site.opened.token("ada"));
