@@ -21,6 +21,7 @@ import psycopg
 
 import javascript
 import node
+import openapi
 import programs
 from programs import POSTGRES, Server
 
@@ -205,6 +206,7 @@ def main():
         with node.started(sys.argv[1], provider.settings()) as started:
             everything(started, provider, parts)
     check("demo: the commands that it prints", lambda: demo(sys.argv[1]))
+    openapi.run_checks(sys.argv[1], check)
     print(f"Summary clients: {passed} passed, {len(failures)} failed")
     sys.exit(bool(failures))
 
