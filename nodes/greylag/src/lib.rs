@@ -3,19 +3,9 @@
 //!
 //! It is a library so that `tests` can use the demo's data and processes; nothing else may depend on it.
 
-pub mod admin_token;
-pub mod assembly;
 pub mod bench;
-pub mod cases;
 pub mod cli;
 pub mod demo;
-mod descriptors;
-mod embedded;
-mod former_audit;
-mod gateways;
-mod identity;
-mod metrics;
-mod sealer;
 mod telemetry;
 pub mod tpch;
 
@@ -27,6 +17,7 @@ use std::{
 
 use clap::Parser;
 use greylag_protocol::MeshError;
+pub use greylag_server::{admin_token, assembly, cases};
 
 use crate::cli::terminal::print_message;
 

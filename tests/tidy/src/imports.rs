@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::tree::{assert_none, files, root};
 
 /// For each of our crates, those of ours that it may depend on. Crates with DataFusion may use `greylag-features`.
-const MAY_IMPORT: [(&str, &[&str]); 14] = [
+const MAY_IMPORT: [(&str, &[&str]); 15] = [
     ("greylag-protocol", &[]),
     ("greylag-features", &[]),
     ("greylag-config", &["greylag-protocol"]),
@@ -20,6 +20,20 @@ const MAY_IMPORT: [(&str, &[&str]); 14] = [
     ),
     ("greylag-client", &["greylag-protocol"]),
     ("greylag-gateways", &["greylag-protocol", "greylag-client", "greylag-governance"]),
+    (
+        "greylag-server",
+        &[
+            "greylag-features",
+            "greylag-protocol",
+            "greylag-config",
+            "greylag-cluster",
+            "greylag-actors",
+            "greylag-engine",
+            "greylag-governance",
+            "greylag-connectors",
+            "greylag-gateways",
+        ],
+    ),
     ("greylag", &["*"]),
     (
         "greylag-simulations",

@@ -13,6 +13,7 @@ use arrow_flight::{Ticket, decode::FlightRecordBatchStream, flight_service_clien
 use clap::Args;
 use futures::TryStreamExt;
 use greylag_config::NodeConfig;
+use greylag_server::admin_token::ADMIN_TOKEN_FILE;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -22,7 +23,6 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::bare_flight;
 use crate::{
-    admin_token::ADMIN_TOKEN_FILE,
     cli::Connection,
     demo::{NodeProcess, free_port},
 };

@@ -5,10 +5,11 @@ use std::{io::Write, process::ExitCode};
 
 use clap::{Args, Subcommand};
 use greylag_client::JobHandle;
+use greylag_server::rows::counted_rows;
 
 use super::{
     connect::Target,
-    render::{self, Format, counted_rows},
+    render::{self, Format},
     terminal::print_line,
 };
 

@@ -2,7 +2,6 @@
 
 use std::{
     io,
-    net::{Ipv4Addr, Ipv6Addr},
     path::{Path, PathBuf},
 };
 
@@ -10,8 +9,7 @@ use anyhow::anyhow;
 use clap::Args;
 use greylag_cluster::identity::DirectoryStage;
 use greylag_config::NodeConfig;
-
-use crate::admin_token::ADMIN_TOKEN_FILE;
+use greylag_server::{admin_token::ADMIN_TOKEN_FILE, connect::format_server};
 
 /// `data_dir` of the presets.
 const SYSTEM_DATA_DIR: &str = "/var/lib/greylag";
@@ -77,19 +75,6 @@ fn explain_missing_token(data_dir: &Path, error: &io::Error) -> &'static str {
              Try again, run this command at a voter, or set GREYLAG_TOKEN"
         }
     }
-}
-
-/// The value of `--server` with which this machine reaches a node.
-pub fn format_server(config: &NodeConfig) -> Option<String> {
-    let mut address = config.flight.listen?;
-    if address.ip().is_unspecified() {
-        address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
-    }
-    Some(match (&config.flight.advertise, config.gateway.is_tls()) {
-        (Some(advertised), true) => format!("grpc+tls://{advertised}"),
-        (None, true) => format!("grpc+tls://{address}"),
-        (_, false) => address.to_string(),
-    })
 }
 
 /// The environment's variables. `std::env::vars` panics if any of them is not Unicode.

@@ -30,8 +30,8 @@ mod token;
 mod upgrade;
 
 pub use connect::{Connection, Target};
-pub use node::connect_commands;
-pub use render::{Format, counted_rows};
+pub use greylag_server::{connect::connect_commands, rows::counted_rows};
+pub use render::Format;
 pub use sql::prompt;
 
 use std::{process::ExitCode, sync::LazyLock};

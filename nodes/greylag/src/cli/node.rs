@@ -1,25 +1,20 @@
 //! `greylag node`: runs a node until it is stopped, or changes the membership of the mesh.
 
-use std::{
-    io::Read,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{io::Read, path::PathBuf, process::ExitCode};
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use greylag_config::NodeConfig;
-use greylag_protocol::postgres::DATABASE;
+use greylag_server::{USUAL, admin_token::ADMIN_TOKEN_FILE, assembly::Greylag, connect::connect_commands, descriptors};
 use tokio::signal::unix::{SignalKind, signal};
 use toml::Value;
 
 use super::{
-    local_node::{format_server, read_environment},
+    local_node::read_environment,
     members::Change,
     recover::{self, RecoverArgs},
     terminal::{print_line, print_message},
 };
-use crate::{admin_token::ADMIN_TOKEN_FILE, assembly::Greylag, descriptors, gateways::USUAL};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -77,44 +72,6 @@ impl NodeArgs {
         }
         Ok(greylag_config::load(self.config.as_deref(), read_environment(), &flags)?)
     }
-}
-
-/// For each gateway: its section of the configuration, what it is, and a shell command that connects to it from this
-/// machine and the same folder.
-pub fn connect_commands(config: &NodeConfig, token_file: &Path) -> Vec<(&'static str, String, String)> {
-    let (tls, data_dir) = (config.gateway.is_tls(), &config.data_dir);
-    let mut commands = Vec::new();
-    if let Some((address, server)) = config.flight.listen.zip(format_server(config)) {
-        let command = format!("greylag sql --server {server} --data-dir {}", quoted(&data_dir.to_string_lossy()));
-        commands.push(("flight", format!("Flight SQL server on {address}"), command));
-    }
-    let token = quoted(&token_file.to_string_lossy());
-    if let Some(address) = config.postgres.listen {
-        let mode = if tls { " PGSSLMODE=require" } else { "" };
-        let command = format!(
-            "PGPASSWORD=$(cat {token}){mode} psql -h {} -p {} -U admin {DATABASE}",
-            address.ip(),
-            address.port()
-        );
-        commands.push(("postgres", format!("PostgreSQL server on {address}"), command));
-    }
-    if let Some(address) = config.http.listen {
-        let scheme = if tls { "https" } else { "http" };
-        let command = format!(
-            "curl -H \"Authorization: Bearer $(cat {token})\" {scheme}://{address}/v1/sql -d 'SELECT * FROM system.tables'"
-        );
-        commands.push(("http", format!("HTTP server on {address}"), command));
-    }
-    commands
-}
-
-/// Quotes a word for the shell.
-fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:,@%".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// Returns when standard input closes, if `watched`. The pipe closes however the parent process ends.
@@ -192,39 +149,4 @@ pub async fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
     tracing::info!("stopping");
     started.stop().await;
     ended.map_or(Ok(ExitCode::SUCCESS), |error| Err(error.into()))
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn the_command_to_connect_names_server_and_token() {
-        let address = |port| std::net::SocketAddr::from(([127, 0, 0, 1], port));
-        let mut config = NodeConfig { flight: address(50051).into(), ..NodeConfig::default() };
-        (config.postgres, config.http) = (address(5439).into(), address(8000).into());
-        config.data_dir = "/srv/it's here".into();
-        let commands = |config: &NodeConfig| {
-            connect_commands(config, &config.data_dir.join(ADMIN_TOKEN_FILE)).into_iter().map(|(.., command)| command)
-        };
-        assert_eq!(
-            commands(&config).collect::<Vec<_>>(),
-            [
-                r"greylag sql --server 127.0.0.1:50051 --data-dir '/srv/it'\''s here'",
-                r"PGPASSWORD=$(cat '/srv/it'\''s here/admin.token') psql -h 127.0.0.1 -p 5439 -U admin greylag",
-                r#"curl -H "Authorization: Bearer $(cat '/srv/it'\''s here/admin.token')" http://127.0.0.1:8000/v1/sql -d 'SELECT * FROM system.tables'"#
-            ]
-        );
-        config.data_dir = "greylag-data".into();
-        config.gateway.certificate = Some("gateway.pem".into());
-        config.gateway.key = Some("gateway.key".into());
-        config.flight.advertise = Some("db.example:50051".into());
-        assert_eq!(
-            commands(&config).next().unwrap(),
-            "greylag sql --server grpc+tls://db.example:50051 --data-dir greylag-data"
-        );
-        (config.flight, config.postgres, config.http) = Default::default();
-        assert_eq!(commands(&config).count(), 0);
-    }
 }

@@ -27,6 +27,7 @@ use greylag_protocol::{
     statement::BatchStream,
     text::{self, written},
 };
+use greylag_server::rows::counted_rows;
 
 use super::terminal::{TextTable, escape_controls};
 
@@ -89,11 +90,6 @@ async fn write_result(
         Format::Json => json(batches, out).await,
         Format::Arrow => arrow(&schema, batches, out).await,
     }
-}
-
-/// `1 row`, `2 rows`.
-pub fn counted_rows(rows: u64) -> String {
-    if rows == 1 { "1 row".to_owned() } else { format!("{rows} rows") }
 }
 
 /// Replaces columns that Arrow's writers cannot print, or would fill with zeros, by their texts.
@@ -310,10 +306,5 @@ mod tests {
         let batch = RecordBatch::try_from_iter(columns).unwrap();
         assert_eq!(render(Format::Csv, &batch, false).await, "@n,d,t\n-1,-1.5,=A1\n");
         assert_eq!(render(Format::Spreadsheet, &batch, false).await, "\"'@n\",d,t\n-1,-1.5,\"'=A1\"\n");
-    }
-
-    #[test]
-    fn one_row_is_no_rows() {
-        assert_eq!([0, 1, 2].map(counted_rows), ["0 rows", "1 row", "2 rows"]);
     }
 }

@@ -13,13 +13,14 @@ use async_trait::async_trait;
 use clap::Args;
 use greylag_gateways::embedded::EmbeddedGateway;
 use greylag_protocol::statement::BatchStream;
+use greylag_server::rows::counted_rows;
 use rustyline::{DefaultEditor, error::ReadlineError};
 
 use super::{
     connect::{Connection, Target},
     describe,
     progress::Progress,
-    render::{self, Format, counted_rows},
+    render::{self, Format},
     sql_local::{self, LocalArgs},
     terminal::{print_line, print_message},
 };

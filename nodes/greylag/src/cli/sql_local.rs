@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, process::ExitCode, sync::Arc};
 
 use clap::Args;
 use greylag_protocol::{ErrorCode, MeshError};
+use greylag_server::embedded::{EmbeddedNode, LocalSources, plan_sources};
 use nix::sys::signal::{self as process_signal, SigHandler, Signal};
 use tokio::{
     runtime::Handle,
@@ -13,7 +14,6 @@ use tokio::{
 };
 
 use super::{local_node::read_environment, progress::Progress, sql::Script, terminal::print_message};
-use crate::embedded::{EmbeddedNode, LocalSources, plan_sources};
 
 #[derive(Debug, Args)]
 pub struct LocalArgs {

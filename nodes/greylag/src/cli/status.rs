@@ -10,6 +10,7 @@ use greylag_protocol::{
     state::MemberStatus,
     statement::{AdminCall, AdminReply},
 };
+use greylag_server::rows::texts;
 
 use super::{
     connect::Target,
@@ -18,7 +19,6 @@ use super::{
     terminal::{print_line, print_message},
     upgrade::explain_next_step,
 };
-use crate::demo::texts;
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {

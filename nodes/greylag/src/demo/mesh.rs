@@ -16,16 +16,14 @@ use greylag_protocol::{
     state::Resource,
     statement::{AdminCall, AdminReply, SessionOptions},
 };
+use greylag_server::{admin_token::ADMIN_TOKEN_FILE, connect::connect_commands, rows::texts};
 
 use super::{
     NODES,
     processes::{NodeProcess, configurations},
     split::{Databases, Placed},
 };
-use crate::{
-    admin_token::ADMIN_TOKEN_FILE,
-    cli::{Connection, connect_commands},
-};
+use crate::cli::Connection;
 
 /// Longest wait for anything that the mesh does on its own.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -204,16 +202,6 @@ pub fn first_integer(batches: &[RecordBatch]) -> Option<i64> {
     let column = arrow::compute::cast(&column, &arrow::datatypes::DataType::Int64).ok()?;
     let values = column.as_primitive_opt::<Int64Type>()?;
     values.is_valid(0).then(|| values.value(0))
-}
-
-/// Values of one text column over all batches.
-pub fn texts(batches: &[RecordBatch], column: usize) -> anyhow::Result<Vec<String>> {
-    let mut found = Vec::new();
-    for batch in batches {
-        let plain = arrow::compute::cast(batch.column(column), &arrow::datatypes::DataType::Utf8)?;
-        found.extend(plain.as_string::<i32>().iter().flatten().map(str::to_owned));
-    }
-    Ok(found)
 }
 
 fn random_hex() -> anyhow::Result<String> {

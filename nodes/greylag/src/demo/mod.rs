@@ -15,18 +15,20 @@ mod split;
 mod tour;
 
 pub use edge::configure_edge;
-pub use mesh::{DemoMesh, PATIENCE, first_integer, texts};
+pub use greylag_server::rows::texts;
+pub use mesh::{DemoMesh, PATIENCE, first_integer};
 pub use processes::{NodeProcess, configurations, free_port};
 pub use split::{Databases, Placed, generate, split};
 
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Args, ValueEnum};
+use greylag_server::rows::counted_rows;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
-    cli::{Format, counted_rows},
+    cli::Format,
     tpch::{self, Reference},
 };
 use report::Report;

@@ -3,11 +3,9 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Args;
+use greylag_server::cases;
 
-use crate::{
-    cases,
-    cli::terminal::{TextTable, print_line},
-};
+use crate::cli::terminal::{TextTable, print_line};
 
 #[derive(Debug, Args)]
 pub struct TestArgs {

@@ -12,9 +12,9 @@ use greylag_protocol::{
     obligation::{MaskRule, NoticeMode},
     statement::{AdminCall, AdminReply},
 };
+use greylag_server::cases::instant;
 
 use crate::{
-    cases::instant,
     cli::terminal::{escape_for_stdout, print_line},
     cli::{
         connect::Target,

@@ -20,12 +20,10 @@ use greylag_protocol::{
     statement::{AdminCall, AdminReply},
     wire,
 };
+use greylag_server::assembly::Greylag;
 
 use super::Got;
-use crate::{
-    assembly::Greylag,
-    demo::{DemoMesh, free_port},
-};
+use crate::demo::{DemoMesh, free_port};
 
 /// The source that the node is admitted for, and another one.
 const OWN: &str = "shop";

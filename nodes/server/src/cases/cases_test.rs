@@ -89,7 +89,7 @@ fn errors_name_file_line_and_field() {
         (format!("{good}    tables: s.m.t\n"), "line 12, field `cases[1].tables`: "),
         (format!("{good}resources: [gone.yaml]\n"), "line 12, field `resources[0]`: "),
     ] {
-        let error = crate::cli::describe(&tried(&policies(), &rest).unwrap_err());
+        let error = format!("{:#}", tried(&policies(), &rest).unwrap_err());
         assert!(error.contains("cases.yaml`: ") && error.contains(place), "{rest}: {error}");
     }
 }

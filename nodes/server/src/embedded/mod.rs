@@ -29,8 +29,8 @@ use self::spill_folder::SpillFolder;
 use crate::{
     admin_token,
     assembly::{Greylag, Host},
-    demo::texts,
     descriptors,
+    rows::texts,
 };
 
 /// Time limit of a statement, and of a pager that reads none of its rows. Nobody else waits for this node.

@@ -1,0 +1,17 @@
+//! Assembles a node from its parts: mesh, role actors, engine, connectors and gateways. The decisions are made in the
+//! crates below. The command line and the demo start their nodes through this crate.
+
+pub mod admin_token;
+pub mod assembly;
+pub mod cases;
+pub mod connect;
+pub mod descriptors;
+pub mod embedded;
+mod former_audit;
+mod gateways;
+mod identity;
+mod metrics;
+pub mod rows;
+mod sealer;
+
+pub use gateways::USUAL;
