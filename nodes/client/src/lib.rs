@@ -6,6 +6,7 @@
 
 mod address;
 mod client;
+mod connection;
 mod deprecated;
 mod failover;
 mod job_handle;
@@ -17,6 +18,7 @@ pub mod wire;
 
 pub use address::GatewayAddress;
 pub use client::{Access, Answer, Client, Cookies};
+pub use connection::Connection;
 pub use failover::{FAILOVER_MAX, FailoverClient};
 pub use job_handle::JobHandle;
 pub use tls::{ClientTls, with_causes};

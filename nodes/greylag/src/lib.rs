@@ -1,13 +1,10 @@
-//! Assembles a node from its parts, and contains the command line, the demo and the benchmarks. The decisions are made
-//! in the crates below.
+//! The command line. The node is in [`greylag_server`], and the demo and the benchmarks are in [`greylag_demo`].
 //!
-//! It is a library so that `tests` can use the demo's data and processes; nothing else may depend on it.
+//! It is a library so that `tests` can use all three under one name; nothing else may depend on it.
 
-pub mod bench;
 pub mod cli;
 pub mod demo;
 mod telemetry;
-pub mod tpch;
 
 use std::{
     any::Any,
@@ -16,6 +13,7 @@ use std::{
 };
 
 use clap::Parser;
+pub use greylag_demo::{bench, tpch};
 use greylag_protocol::MeshError;
 pub use greylag_server::{admin_token, assembly, cases};
 

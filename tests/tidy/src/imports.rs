@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::tree::{assert_none, files, root};
 
 /// For each of our crates, those of ours that it may depend on. Crates with DataFusion may use `greylag-features`.
-const MAY_IMPORT: [(&str, &[&str]); 15] = [
+const MAY_IMPORT: [(&str, &[&str]); 16] = [
     ("greylag-protocol", &[]),
     ("greylag-features", &[]),
     ("greylag-config", &["greylag-protocol"]),
@@ -34,6 +34,19 @@ const MAY_IMPORT: [(&str, &[&str]); 15] = [
             "greylag-gateways",
         ],
     ),
+    (
+        "greylag-demo",
+        &[
+            "greylag-features",
+            "greylag-protocol",
+            "greylag-config",
+            "greylag-cluster",
+            "greylag-engine",
+            "greylag-governance",
+            "greylag-client",
+            "greylag-server",
+        ],
+    ),
     ("greylag", &["*"]),
     (
         "greylag-simulations",
@@ -54,7 +67,7 @@ const MAY_IMPORT: [(&str, &[&str]); 15] = [
 
 /// Crates in which DataFusion may appear.
 const WITH_DATAFUSION: [&str; 5] =
-    ["greylag-engine", "greylag-connectors", "greylag", "greylag-simulations", "greylag-tests"];
+    ["greylag-engine", "greylag-connectors", "greylag-demo", "greylag-simulations", "greylag-tests"];
 
 /// Third-party crates that only these of our crates may use.
 const ONLY_IN: [(&str, &[&str]); 9] = [
@@ -110,7 +123,7 @@ fn datafusion_stays_in_its_rooms() {
         .filter(|(_, dependencies)| dependencies.iter().any(|d| d.starts_with("datafusion")))
         .map(|(name, _)| name)
         .collect();
-    assert_none("DataFusion may only appear in engine, connectors, greylag, simulations, tests", breaches);
+    assert_none("DataFusion may only appear in engine, connectors, demo, simulations, tests", breaches);
 }
 
 #[test]

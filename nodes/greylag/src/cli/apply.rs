@@ -10,6 +10,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use clap::Args;
+use greylag_client::Connection;
 use greylag_config::{parse_declarations, resource_yaml, yaml::Node};
 use greylag_governance::policy::parse_policies;
 use greylag_protocol::{
@@ -19,7 +20,7 @@ use greylag_protocol::{
 };
 
 use super::{
-    connect::{Connection, Target},
+    connect::Target,
     terminal::{print_line, print_message},
 };
 

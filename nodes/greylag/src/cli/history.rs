@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, bail};
 use clap::Args;
+use greylag_client::Connection;
 use greylag_protocol::{
     state::{History, ResourceId, utc_text},
     statement::{AdminCall, AdminReply},
@@ -11,7 +12,7 @@ use greylag_protocol::{
 
 use super::{
     apply::{difference, lines},
-    connect::{Connection, Target},
+    connect::Target,
     terminal::print_line,
 };
 

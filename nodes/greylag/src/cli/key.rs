@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
+use greylag_client::Connection;
 use greylag_protocol::{
     admin::KeyInfo,
     state::{Network, Scope},
@@ -11,7 +12,7 @@ use greylag_protocol::{
 };
 
 use super::{
-    connect::{Connection, Target},
+    connect::Target,
     principal::{Named, Traits},
     terminal::{TextTable, print_line, print_message},
     token::{unix_ms, used},

@@ -7,6 +7,7 @@ use std::{
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
+use greylag_client::Connection;
 use greylag_protocol::{
     NodeId,
     admin::parse_node_id,
@@ -14,7 +15,7 @@ use greylag_protocol::{
 };
 
 use super::{
-    connect::{Connection, Target},
+    connect::Target,
     terminal::{print_line, print_message},
 };
 

@@ -6,6 +6,7 @@ mod audit;
 mod ca;
 mod cancel;
 mod connect;
+pub(crate) mod demo;
 mod drop;
 mod export;
 mod history;
@@ -29,7 +30,8 @@ pub(crate) mod terminal;
 mod token;
 mod upgrade;
 
-pub use connect::{Connection, Target};
+pub use connect::Target;
+pub use greylag_client::Connection;
 pub use greylag_server::{connect::connect_commands, rows::counted_rows};
 pub use render::Format;
 pub use sql::prompt;
@@ -38,6 +40,7 @@ use std::{process::ExitCode, sync::LazyLock};
 
 use clap::{Parser, Subcommand};
 use greylag_cluster::environment::QUERY_STACK_BYTES;
+use greylag_demo::{bench, demo::DemoArgs};
 use greylag_protocol::{MeshError, level::Release};
 
 /// Set by the build script, if it knows the commit.
@@ -91,9 +94,9 @@ enum Command {
     /// Create, list and revoke join tokens and bearer tokens
     Token(token::TokenArgs),
     /// Start a three-node mesh on generated data and check its results
-    Demo(crate::demo::DemoArgs),
+    Demo(DemoArgs),
     /// Run benchmarks on this machine
-    Bench(crate::bench::BenchArgs),
+    Bench(bench::BenchArgs),
 }
 
 impl Cli {
@@ -131,8 +134,8 @@ impl Cli {
             Command::Upgrade(args) => runtime.block_on(upgrade::run(args)),
             Command::Ca(args) => runtime.block_on(ca::run(args)),
             Command::Token(args) => runtime.block_on(token::run(args)),
-            Command::Demo(args) => runtime.block_on(crate::demo::run(args)),
-            Command::Bench(args) => runtime.block_on(crate::bench::run(args)),
+            Command::Demo(args) => runtime.block_on(demo::run(args)),
+            Command::Bench(args) => runtime.block_on(bench::run(args)),
         };
         // Blocking threads, such as a prompt that waits for input, must not keep the process alive.
         runtime.shutdown_background();

@@ -10,16 +10,14 @@ use std::{
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use greylag_client::Connection;
 use greylag_cluster::state::Archive;
 use greylag_protocol::{
     ErrorCode,
     statement::{AdminCall, AdminReply},
 };
 
-use super::{
-    connect::{Connection, Target},
-    terminal::print_line,
-};
+use super::{connect::Target, terminal::print_line};
 
 /// Attempts to read all pieces of one snapshot while the state changes.
 const TRIES_MAX: u32 = 10;

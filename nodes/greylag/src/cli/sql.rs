@@ -11,13 +11,14 @@ use std::{
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use clap::Args;
+use greylag_client::Connection;
 use greylag_gateways::embedded::EmbeddedGateway;
 use greylag_protocol::statement::BatchStream;
 use greylag_server::rows::counted_rows;
 use rustyline::{DefaultEditor, error::ReadlineError};
 
 use super::{
-    connect::{Connection, Target},
+    connect::Target,
     describe,
     progress::Progress,
     render::{self, Format},

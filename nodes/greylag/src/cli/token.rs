@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::bail;
 use clap::{ArgGroup, Args, Subcommand};
+use greylag_client::Connection;
 use greylag_gateways::bearer;
 use greylag_protocol::{
     state::{Allowed, AllowedRoles},
@@ -15,7 +16,7 @@ use greylag_protocol::{
 };
 
 use super::{
-    connect::{Connection, Target},
+    connect::Target,
     principal::{Named, Traits},
     terminal::{TextTable, print_line, print_message},
 };

@@ -23,14 +23,12 @@ pub use split::{Databases, Placed, generate, split};
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Args, ValueEnum};
+use greylag_client::Connection;
 use greylag_server::rows::counted_rows;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::{
-    cli::Format,
-    tpch::{self, Reference},
-};
+use crate::tpch::{self, Reference};
 use report::Report;
 
 /// Nodes of the demo.
@@ -97,7 +95,11 @@ impl Outcome {
     }
 }
 
-pub async fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
+/// Runs the demo. Unless it is headless, `prompt` then reads statements until the user leaves.
+pub async fn run_with_prompt(
+    args: DemoArgs,
+    prompt: impl AsyncFnOnce(Connection) -> anyhow::Result<()>,
+) -> anyhow::Result<ExitCode> {
     let scale = args.scale.unwrap_or(if args.tour.is_some() { SCALE_TOUR } else { SCALE });
     anyhow::ensure!(scale > 0.0 && scale <= 100.0, "`--scale {scale}` must be greater than 0 and at most 100");
     let mut report = Report::new();
@@ -126,7 +128,7 @@ pub async fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     // At the prompt, Ctrl-C cancels the statement.
     if let Some((mut mesh, _edge)) = mesh.filter(|_| !args.headless) {
         tokio::select! {
-            stayed = stay(&mut mesh) => stayed?,
+            stayed = stay(&mut mesh, prompt) => stayed?,
             _ = hung_up.recv() => return Ok(ExitCode::from(129)),
             _ = terminated.recv() => return Ok(ExitCode::from(143)),
         }
@@ -191,14 +193,14 @@ async fn play(
 }
 
 /// Keeps the mesh running, with a prompt on the first node's server.
-async fn stay(mesh: &mut DemoMesh) -> anyhow::Result<()> {
+async fn stay(mesh: &mut DemoMesh, prompt: impl AsyncFnOnce(Connection) -> anyhow::Result<()>) -> anyhow::Result<()> {
     mesh.restart_killed().await?;
     println!("\nThree nodes are up. To connect from another terminal, paste one of these:\n");
     for command in mesh.commands() {
         println!("{command}");
     }
     println!();
-    crate::cli::prompt(&mesh.failover(0).await?, Format::Table).await
+    prompt(mesh.failover(0).await?).await
 }
 
 fn rows(batches: &[arrow::array::RecordBatch]) -> usize {

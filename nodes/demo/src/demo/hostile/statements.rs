@@ -3,10 +3,11 @@
 
 use std::time::{Duration, Instant};
 
+use greylag_client::Connection;
 use greylag_protocol::{ErrorCode, statement::SessionOptions};
 
 use super::{Got, Target};
-use crate::{cli::Connection, demo::first_integer};
+use crate::demo::first_integer;
 
 /// Timeout that the attacker sets.
 const TIMEOUT: Duration = Duration::from_secs(10);

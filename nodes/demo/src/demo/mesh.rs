@@ -11,19 +11,19 @@ use arrow::{
     array::{Array, AsArray, RecordBatch},
     datatypes::Int64Type,
 };
+use greylag_client::Connection;
 use greylag_config::NodeConfig;
 use greylag_protocol::{
     state::Resource,
     statement::{AdminCall, AdminReply, SessionOptions},
 };
-use greylag_server::{admin_token::ADMIN_TOKEN_FILE, connect::connect_commands, rows::texts};
+use greylag_server::{admin_token::ADMIN_TOKEN_FILE, connect::connect_commands};
 
 use super::{
     NODES,
     processes::{NodeProcess, configurations},
     split::{Databases, Placed},
 };
-use crate::cli::Connection;
 
 /// Longest wait for anything that the mesh does on its own.
 pub const PATIENCE: Duration = Duration::from_secs(60);

@@ -13,6 +13,7 @@ use std::{
 use anyhow::Context;
 use arrow::{array::AsArray, datatypes::UInt64Type};
 use clap::Args;
+use greylag_client::Connection;
 use greylag_config::AuditMode;
 use greylag_protocol::{
     principal::{Principal, PrincipalKind, attribute},
@@ -22,10 +23,7 @@ use greylag_protocol::{
 use serde::Serialize;
 
 use super::smoke::{Percentiles, generate, percentiles};
-use crate::{
-    cli::Connection,
-    demo::{DemoMesh, NodeProcess, configurations},
-};
+use crate::demo::{DemoMesh, NodeProcess, configurations};
 
 #[derive(Debug, Args)]
 pub struct GovernanceArgs {

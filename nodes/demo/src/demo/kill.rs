@@ -11,17 +11,16 @@ use std::{
 
 use anyhow::Context;
 use arrow::array::RecordBatch;
+use greylag_client::Connection;
 use greylag_protocol::MeshError;
 use tokio::task::JoinSet;
 
 use super::{
-    mesh::{DemoMesh, PATIENCE, first_integer, texts},
+    mesh::{DemoMesh, PATIENCE, first_integer},
     report::Report,
+    texts,
 };
-use crate::{
-    cli::Connection,
-    tpch::{Difference, Reference, difference},
-};
+use crate::tpch::{Difference, Reference, difference};
 
 /// Reads the whole largest table over the network and needs each of its rows.
 const QUERY: &str = "SELECT l_returnflag, l_linestatus, count(*) AS n, sum(l_quantity) AS quantity, \

@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use greylag_client::Connection;
 use greylag_protocol::statement::SessionOptions;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -16,7 +17,6 @@ use tokio::{
 };
 
 use super::{Got, Target};
-use crate::cli::Connection;
 
 /// Connections that send nothing: more than a server accepts clients.
 const SILENT: usize = 1_500;

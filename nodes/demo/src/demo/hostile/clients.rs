@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use greylag_client::Client;
+use greylag_client::Connection;
 use greylag_protocol::{ErrorCode, MeshError, statement::SessionOptions};
 
 use super::{Got, Target};
-use crate::cli::Connection;
 
 /// Results that one client leaves unread: more than there are slots for statements.
 const UNREAD: usize = 40;

@@ -2,6 +2,7 @@
 //! out, and it serves no clients.
 
 use anyhow::Context;
+use greylag_client::Connection;
 use greylag_cluster::placement::NODE_LABEL;
 use greylag_config::NodeConfig;
 use greylag_protocol::{
@@ -10,7 +11,6 @@ use greylag_protocol::{
 };
 
 use super::{DemoMesh, NodeProcess, Placed, free_port};
-use crate::cli::Connection;
 
 /// Lifetime of the edge's join token.
 const TOKEN_TTL_SECS: u64 = 600;

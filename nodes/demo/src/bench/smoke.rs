@@ -8,12 +8,12 @@ use std::{
 };
 
 use clap::Args;
+use greylag_client::Connection;
 use greylag_engine::session;
 use greylag_protocol::{SourceName, state::SourceSpec};
 use serde::Serialize;
 
 use crate::{
-    cli::Connection,
     demo::{Databases, DemoMesh, Placed},
     tpch::{self, ReferenceFiles, TABLES, Table},
 };

@@ -6,10 +6,11 @@ use std::{
 };
 
 use anyhow::Context;
+use greylag_client::Connection;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
 use super::smoke::percentiles;
-use crate::{cli::Connection, demo::DemoMesh};
+use crate::demo::DemoMesh;
 
 pub(super) const CLIENTS: usize = 16;
 /// Time for which they look up keys, after half of it unmeasured.

@@ -10,6 +10,7 @@ use std::{
 use anyhow::Context;
 use arrow::array::RecordBatch;
 use clap::{Args, ValueEnum};
+use greylag_client::Connection;
 use greylag_engine::session;
 use greylag_protocol::{SourceName, state::SourceSpec};
 
@@ -19,7 +20,6 @@ use super::{
     look_ups::{self, CLIENTS, Protocol},
 };
 use crate::{
-    cli::Connection,
     demo::{Databases, DemoMesh, Placed},
     tpch::{self, ReferenceFiles, TABLES, difference},
 };

@@ -7,14 +7,12 @@ use std::{
 
 use anyhow::Context;
 use arrow::array::RecordBatch;
+use greylag_client::Connection;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::task::JoinHandle;
 
-use crate::{
-    cli::Connection,
-    tpch::{Reference, difference},
-};
+use crate::tpch::{Reference, difference};
 
 /// Small statements over the two sources that everybody may read.
 const STATEMENTS: [&str; 3] = [

@@ -11,19 +11,18 @@ use std::{
 use anyhow::Context;
 use arrow::array::RecordBatch;
 use futures::StreamExt;
+use greylag_client::Connection;
 use greylag_protocol::statement::BatchStream;
 use serde::Serialize;
 
 use super::{
-    mesh::{DemoMesh, PATIENCE, first_integer, texts},
+    mesh::{DemoMesh, PATIENCE, first_integer},
     postgres::PrivatePostgres,
     report::Report,
     split::{Databases, generate, split},
+    texts,
 };
-use crate::{
-    cli::Connection,
-    tpch::{Reference, difference},
-};
+use crate::tpch::{Reference, difference};
 
 /// Number of nodes.
 const NODES: usize = 5;

@@ -16,6 +16,7 @@ use arrow::{
     array::RecordBatch,
     util::display::{ArrayFormatter, FormatOptions},
 };
+use greylag_client::Connection;
 use greylag_config::parse_resources;
 use greylag_governance::policy::parse_policies;
 use greylag_protocol::{
@@ -33,7 +34,6 @@ use super::{
     report::Report,
     split::Databases,
 };
-use crate::cli::Connection;
 
 const PATIENTS: &str = include_str!("../../../../config/clinic/data/patients.csv");
 const VISITS: &str = include_str!("../../../../config/clinic/data/visits.csv");

@@ -12,6 +12,7 @@ use arrow::array::RecordBatch;
 use arrow_flight::{Ticket, decode::FlightRecordBatchStream, flight_service_client::FlightServiceClient};
 use clap::Args;
 use futures::TryStreamExt;
+use greylag_client::Connection;
 use greylag_config::NodeConfig;
 use greylag_server::admin_token::ADMIN_TOKEN_FILE;
 use tokio::{
@@ -22,10 +23,7 @@ use tokio_postgres::{Client, Config, NoTls};
 use tonic::transport::{Channel, Endpoint};
 
 use super::bare_flight;
-use crate::{
-    cli::Connection,
-    demo::{NodeProcess, free_port},
-};
+use crate::demo::{NodeProcess, free_port};
 
 #[derive(Debug, Args)]
 pub struct GatewaysArgs {
