@@ -13,7 +13,7 @@ use ractor_cluster::RactorMessage;
 use tokio::time::Instant;
 
 use super::{
-    child::{ManagedChild, StartTask, Started, later, start, stop_cell},
+    child::{ManagedChild, StartTask, later, start, stop_cell},
     core::{ChildId, Core, Effect, Event},
     home::ActorHome,
     spec::{Budget, ChildSpec, Restart, SHUTDOWN_DEFAULT, Strategy},
@@ -28,11 +28,10 @@ pub(super) const CHILDREN_MAX: usize = 10_000;
 
 #[derive(RactorMessage)]
 pub(super) enum Message {
-    /// With `trial`, replies when the child runs or has failed to start; otherwise immediately.
+    /// Replies without waiting for the start.
     Add {
         spec: ChildSpec,
-        trial: bool,
-        reply: Started,
+        reply: RpcReplyPort<Result<()>>,
     },
     /// Replies when the child has ended.
     Remove {
@@ -90,7 +89,7 @@ impl Actor for SupervisorActor {
 
     async fn pre_start(&self, me: ActorRef<Message>, args: Arguments) -> Result<State, ActorProcessingErr> {
         for spec in args.children {
-            me.cast(Message::Add { spec, trial: false, reply: RpcReplyPort::from(tokio::sync::oneshot::channel().0) })?;
+            me.cast(Message::Add { spec, reply: RpcReplyPort::from(tokio::sync::oneshot::channel().0) })?;
         }
         let seed = args.name.bytes().fold(args.home.seed, |seed, byte| next_jitter(seed ^ u64::from(byte)));
         let entry = args.home.tree.register(&args.name, &args.parent);
@@ -117,7 +116,7 @@ impl Actor for SupervisorActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            Message::Add { spec, trial, reply } => state.add(&me, spec, trial, reply),
+            Message::Add { spec, reply } => state.add(&me, spec, reply),
             Message::Remove { name, reply } => {
                 let Some((child, managed)) =
                     state.managed_children.iter_mut().find(|(_, managed)| managed.spec.name == name)
@@ -199,8 +198,7 @@ impl State {
         &mut self,
         me: &ActorRef<Message>,
         spec: ChildSpec,
-        trial: bool,
-        reply: Started,
+        reply: RpcReplyPort<Result<()>>,
     ) -> Result<(), ActorProcessingErr> {
         if self.managed_children.len() >= CHILDREN_MAX {
             let full = format!("supervisor `{}` has {CHILDREN_MAX} children already", self.name);
@@ -215,15 +213,10 @@ impl State {
         self.next += 1;
         let child = self.next;
         let entry = self.home.tree.register(&spec.name, &self.name);
-        let started = if trial {
-            Some(reply)
-        } else {
-            let _ = reply.send(Ok(None));
-            None
-        };
+        let _ = reply.send(Ok(()));
         let restart = spec.restart;
-        self.managed_children.insert(child, ManagedChild::new(spec, entry, started));
-        self.step(me, Event::Added { child, restart, trial })
+        self.managed_children.insert(child, ManagedChild::new(spec, entry));
+        self.step(me, Event::Added { child, restart })
     }
 
     fn start_ended(
@@ -243,17 +236,10 @@ impl State {
         let cell = match outcome {
             Ok(cell) => cell,
             Err(error) => {
-                let reason = error.to_string();
-                if let Some(reply) = managed.started.take() {
-                    let _ = reply.send(Err(error));
-                }
                 self.forget_early();
-                return self.step(me, Event::StartFailed { child, reason });
+                return self.step(me, Event::StartFailed { child, reason: error.to_string() });
             }
         };
-        if let Some(reply) = managed.started.take() {
-            let _ = reply.send(Ok(Some(cell.clone())));
-        }
         let id = cell.get_id();
         managed.cell = Some(cell);
         let early = self.early.remove(&id);
@@ -355,10 +341,6 @@ impl State {
         let Some(managed) = self.managed_children.remove(&child) else { return };
         if let Some(cell) = managed.cell {
             self.cells.remove(&cell.get_id());
-        }
-        if let Some(reply) = managed.started {
-            let gone = format!("`{}` was stopped before it started", managed.spec.name);
-            let _ = reply.send(Err(MeshError::new(ErrorCode::Cancelled, gone)));
         }
         for reply in managed.gone {
             let _ = reply.send(true);

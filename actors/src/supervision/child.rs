@@ -15,9 +15,6 @@ pub(super) const START_MAX: Duration = Duration::from_secs(30);
 /// How long a supervisor waits for a killed child to end before it continues.
 const KILL_MAX: Duration = Duration::from_secs(1);
 
-/// The reply to a request to start a child.
-pub(super) type Started = RpcReplyPort<Result<Option<ActorCell>>>;
-
 /// A child in any state.
 pub(super) struct ManagedChild {
     pub spec: ChildSpec,
@@ -27,13 +24,12 @@ pub(super) struct ManagedChild {
     pub starting: bool,
     pub timer: Option<TaskGuard>,
     pub entry: TreeEntry,
-    pub started: Option<Started>,
     pub gone: Vec<RpcReplyPort<bool>>,
 }
 
 impl ManagedChild {
-    pub(super) fn new(spec: ChildSpec, entry: TreeEntry, started: Option<Started>) -> Self {
-        Self { spec, cell: None, start: None, starting: false, timer: None, entry, started, gone: Vec::new() }
+    pub(super) fn new(spec: ChildSpec, entry: TreeEntry) -> Self {
+        Self { spec, cell: None, start: None, starting: false, timer: None, entry, gone: Vec::new() }
     }
 }
 

@@ -17,11 +17,9 @@ pub(super) type ChildId = u64;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Event {
-    /// `trial`: the child is removed if its first start fails.
     Added {
         child: ChildId,
         restart: Restart,
-        trial: bool,
     },
     Started {
         child: ChildId,
@@ -86,7 +84,6 @@ enum Phase {
 struct Child {
     restart: Restart,
     phase: Phase,
-    trial: bool,
     /// Whether to remove the child once it is down.
     unwanted: bool,
     /// Consecutive failures.
@@ -126,7 +123,7 @@ impl Core {
 
     fn apply(&mut self, now: Duration, jitter: u64, event: Event, effects: &mut Vec<Effect>) {
         match event {
-            Event::Added { child, restart, trial } => self.add(child, restart, trial),
+            Event::Added { child, restart } => self.add(child, restart),
             Event::Started { child } => self.started(now, child, effects),
             Event::StartFailed { child, reason } => self.start_failed(now, jitter, child, reason, effects),
             Event::Ended { child, failure } => match self.phase(child) {
@@ -155,11 +152,10 @@ impl Core {
         self.children.get(&child).map(|c| c.phase)
     }
 
-    fn add(&mut self, child: ChildId, restart: Restart, trial: bool) {
+    fn add(&mut self, child: ChildId, restart: Restart) {
         let fresh = Child {
             restart,
             phase: Phase::Waiting,
-            trial,
             unwanted: false,
             streak: 0,
             running_since: Duration::ZERO,
@@ -173,7 +169,6 @@ impl Core {
         match c.phase {
             Phase::Starting => {
                 c.phase = Phase::Running;
-                c.trial = false;
                 c.running_since = now;
                 effects.push(Effect::Show(child, ActorState::Running));
             }
@@ -186,7 +181,6 @@ impl Core {
     fn start_failed(&mut self, now: Duration, jitter: u64, child: ChildId, reason: String, effects: &mut Vec<Effect>) {
         let Some(c) = self.children.get(&child) else { return };
         match c.phase {
-            Phase::Starting if c.trial => self.forget(child, effects),
             Phase::Starting => self.lapse(now, jitter, child, Some(reason), effects),
             Phase::Condemned | Phase::Stopping => self.down(child, effects),
             _ => {}

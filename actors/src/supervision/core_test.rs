@@ -41,7 +41,7 @@ impl Table {
 
     /// Adds a child that runs.
     fn up(&mut self, child: ChildId, restart: Restart) {
-        assert_eq!(self.step(Event::Added { child, restart, trial: false }), [Effect::Start(child)]);
+        assert_eq!(self.step(Event::Added { child, restart }), [Effect::Start(child)]);
         assert_eq!(self.step(Event::Started { child }), []);
     }
 
@@ -79,7 +79,7 @@ fn which_ends_lead_to_a_restart() {
 #[test]
 fn waits_double_up_to_the_longest_and_jitter_shortens_them() {
     let mut t = Table::new(Strategy::OneForOne, Budget::endless().backoff(MIN, MAX));
-    t.step(Event::Added { child: 1, restart: Restart::Permanent, trial: false });
+    t.step(Event::Added { child: 1, restart: Restart::Permanent });
     let mut waits = Vec::new();
     for turn in 1..=6 {
         let effects = t.step(Event::StartFailed { child: 1, reason: "no".into() });
@@ -135,19 +135,12 @@ fn the_budget_counts_restarts_within_its_window_over_all_children() {
 #[test]
 fn failing_to_start_spends_the_budget_too() {
     let mut t = Table::new(Strategy::OneForOne, budget());
-    t.step(Event::Added { child: 1, restart: Restart::Permanent, trial: false });
+    t.step(Event::Added { child: 1, restart: Restart::Permanent });
     for turn in 1..=3 {
         t.step(Event::StartFailed { child: 1, reason: "no".into() });
         assert_eq!(t.step(Event::Waited { child: 1, turn }), [Effect::Start(1)]);
     }
     assert!(matches!(t.step(Event::StartFailed { child: 1, reason: "no".into() })[..], [Effect::Melt(_)]));
-}
-
-#[test]
-fn a_trial_that_fails_is_forgotten_and_costs_nothing() {
-    let mut t = Table::new(Strategy::OneForOne, Budget::within(0, MAX));
-    t.step(Event::Added { child: 1, restart: Restart::Permanent, trial: true });
-    assert_eq!(t.step(Event::StartFailed { child: 1, reason: "no".into() }), [Effect::Forget(1)]);
 }
 
 #[test]
@@ -157,7 +150,7 @@ fn one_for_one_leaves_the_others_alone() {
         t.up(child, Restart::Permanent);
     }
     assert_eq!(t.fail(1), [Effect::Wait(1, 1, MIN)]);
-    t.step(Event::Added { child: 4, restart: Restart::Permanent, trial: false });
+    t.step(Event::Added { child: 4, restart: Restart::Permanent });
     assert_eq!(t.step(Event::Waited { child: 1, turn: 1 }), [Effect::Start(1)]);
 }
 
@@ -179,8 +172,8 @@ fn rest_for_one_stops_backwards_and_starts_forwards() {
 #[test]
 fn rest_for_one_starts_in_order_and_waits_for_the_one_before() {
     let mut t = Table::new(Strategy::RestForOne, budget());
-    assert_eq!(t.step(Event::Added { child: 1, restart: Restart::Permanent, trial: false }), [Effect::Start(1)]);
-    assert_eq!(t.step(Event::Added { child: 2, restart: Restart::Permanent, trial: false }), []);
+    assert_eq!(t.step(Event::Added { child: 1, restart: Restart::Permanent }), [Effect::Start(1)]);
+    assert_eq!(t.step(Event::Added { child: 2, restart: Restart::Permanent }), []);
     assert_eq!(t.step(Event::StartFailed { child: 1, reason: "no".into() }), [Effect::Wait(1, 1, MIN)]);
     assert_eq!(t.step(Event::Waited { child: 1, turn: 1 }), [Effect::Start(1)]);
     assert_eq!(t.step(Event::Started { child: 1 }), [Effect::Start(2)]);
@@ -201,7 +194,7 @@ fn rest_for_one_does_not_bring_back_what_is_temporary() {
 fn rest_for_one_calls_off_a_start_under_way() {
     let mut t = Table::new(Strategy::RestForOne, budget());
     t.up(1, Restart::Permanent);
-    assert_eq!(t.step(Event::Added { child: 2, restart: Restart::Permanent, trial: false }), [Effect::Start(2)]);
+    assert_eq!(t.step(Event::Added { child: 2, restart: Restart::Permanent }), [Effect::Start(2)]);
     assert_eq!(t.fail(1), [Effect::Wait(1, 1, MIN), Effect::Stop(2, 1)]);
     assert_eq!(t.step(Event::Waited { child: 1, turn: 1 }), []);
     // The child had just started. It is stopped again, because only now can it receive the signal.
@@ -238,7 +231,7 @@ fn what_is_shown_follows_the_child() {
     let mut core = Core::new(Strategy::OneForOne, budget());
     let mut shown = Vec::new();
     let events = [
-        Event::Added { child: 1, restart: Restart::Permanent, trial: false },
+        Event::Added { child: 1, restart: Restart::Permanent },
         Event::Started { child: 1 },
         Event::Ended { child: 1, failure: Some("boom".into()) },
         Event::Waited { child: 1, turn: 1 },

@@ -86,18 +86,10 @@ impl SupervisorRef {
         self.actor.get_cell()
     }
 
-    /// Starts a child and waits for it. If the start fails, its error is returned and the child is removed without a
-    /// retry. GL9001 if a child with this name exists, GL5001 if there are too many.
-    pub async fn start_child(&self, spec: ChildSpec) -> Result<ActorCell> {
-        let started = self.ask(|reply| Message::Add { spec, trial: true, reply }).await??;
-        started.ok_or_else(|| MeshError::internal("a child was started without an actor cell"))
-    }
-
     /// Adds a child and returns immediately. A failed start is retried according to the child's `restart` and the
-    /// budget.
+    /// budget. GL9001 if a child with this name exists, GL5001 if there are too many.
     pub async fn add_child(&self, spec: ChildSpec) -> Result<()> {
-        self.ask(|reply| Message::Add { spec, trial: false, reply }).await??;
-        Ok(())
+        self.ask(|reply| Message::Add { spec, reply }).await?
     }
 
     /// Stops a child, waits until it has ended, and removes it. False if there is no child with this name.

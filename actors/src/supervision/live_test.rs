@@ -118,11 +118,21 @@ impl Stage {
         self.home.tree.snapshot().into_iter().find(|row| row.name == name)
     }
 
+    /// Waits until a child runs.
+    async fn await_child(&self, name: &str) -> ActorRef<Order> {
+        self.until(|| self.row(name).is_some_and(|row| row.state == "running")).await;
+        ActorRef::where_is(self.home.name(name)).unwrap()
+    }
+
     /// Waits until a child runs, then sends it an order.
     async fn tell(&self, name: &str, order: Order) {
-        self.until(|| self.row(name).is_some_and(|row| row.state == "running")).await;
-        let child: ActorRef<Order> = ActorRef::where_is(self.home.name(name)).unwrap();
-        child.cast(order).unwrap();
+        self.await_child(name).await.cast(order).unwrap();
+    }
+
+    /// Waits until a child has failed, and returns why.
+    async fn await_failure(&self, name: &str) -> String {
+        self.until(|| self.row(name).is_some_and(|row| row.last_failure.is_some())).await;
+        self.row(name).unwrap().last_failure.unwrap()
     }
 
     /// Waits for a condition, at most one hour. The clock is paused, so this takes no real time.
@@ -243,12 +253,10 @@ async fn a_melted_supervisor_is_started_again_by_its_own() {
 async fn children_come_and_go_at_run_time() {
     let stage = Stage::new();
     let sup = stage.supervisor(Strategy::OneForOne, calm(), vec![]).await;
-    let cell: ActorCell = sup.start_child(stage.child("a")).await.unwrap();
+    sup.add_child(stage.child("a")).await.unwrap();
+    let cell: ActorCell = stage.await_child("a").await.get_cell();
     assert_eq!(cell.get_status(), ActorStatus::Running);
-    assert_eq!(sup.start_child(stage.child("a")).await.unwrap_err().code, ErrorCode::Internal, "twice");
-    // A failed start returns its original error and leaves nothing behind.
-    let error = sup.start_child(stage.child_that_starts_after("b", 1)).await.unwrap_err();
-    assert_eq!((error.code, error.message.as_str()), (ErrorCode::SourceUnreachable, "not yet"));
+    assert_eq!(sup.add_child(stage.child("a")).await.unwrap_err().code, ErrorCode::Internal, "twice");
     assert_eq!(sup.children().await.unwrap(), ["a"]);
     sup.add_child(stage.child_that_starts_after("c", 2)).await.unwrap();
     stage.until(|| stage.journal.count("+c") == 1).await;
@@ -256,7 +264,8 @@ async fn children_come_and_go_at_run_time() {
     assert_eq!(cell.get_status(), ActorStatus::Stopped);
     assert!(stage.row("a").is_none());
     assert!(!sup.stop_child("a").await.unwrap());
-    sup.start_child(stage.child("a")).await.unwrap();
+    sup.add_child(stage.child("a")).await.unwrap();
+    stage.await_child("a").await;
     sup.stop().await;
     assert_eq!(sup.children().await.unwrap_err().code, ErrorCode::ShuttingDown);
 }
@@ -287,11 +296,12 @@ async fn a_start_that_hangs_can_be_called_off() {
         shutdown: SHUTDOWN_DEFAULT,
     };
     sup.add_child(spec("slow")).await.unwrap();
-    sup.start_child(stage.child("a")).await.unwrap();
+    sup.add_child(stage.child("a")).await.unwrap();
+    stage.await_child("a").await;
     assert!(sup.stop_child("slow").await.unwrap());
     // Without a cancellation, the start fails by itself.
-    let error = sup.start_child(spec("slow")).await.unwrap_err();
-    assert_eq!(error.code, ErrorCode::Deadline);
+    sup.add_child(spec("slow")).await.unwrap();
+    assert!(stage.await_failure("slow").await.contains(&ErrorCode::Deadline.to_string()));
     sup.stop().await;
 }
 
@@ -301,8 +311,8 @@ async fn a_start_that_panics_is_a_failure() {
     let sup = stage.supervisor(Strategy::OneForOne, calm(), vec![]).await;
     let start: Start = Arc::new(|_| panic!("during its start"));
     let spec = ChildSpec { name: "a".into(), restart: Restart::Permanent, start, shutdown: SHUTDOWN_DEFAULT };
-    assert_eq!(sup.start_child(spec).await.unwrap_err().code, ErrorCode::Internal);
-    assert!(sup.children().await.unwrap().is_empty());
+    sup.add_child(spec).await.unwrap();
+    assert!(stage.await_failure("a").await.contains("the start panicked"));
     sup.stop().await;
 }
 
@@ -389,7 +399,7 @@ async fn children_that_come_and_go_leave_nothing() {
     let stage = Stage::new();
     let sup = stage.supervisor(Strategy::OneForOne, calm(), vec![]).await;
     for (round, order) in [Order::Stop, Order::Panic, Order::Fail].into_iter().cycle().take(300).enumerate() {
-        sup.start_child(stage.child("a").restart(Restart::Temporary)).await.unwrap();
+        sup.add_child(stage.child("a").restart(Restart::Temporary)).await.unwrap();
         stage.tell("a", order).await;
         stage.until(|| stage.row("a").is_none()).await;
         assert_eq!(stage.journal.count("-a"), round + 1);

@@ -363,10 +363,6 @@ impl BufferCore {
         self.closed
     }
 
-    pub fn taken_rows(&self) -> u64 {
-        self.taken.rows
-    }
-
     pub fn queued_bytes(&self) -> u64 {
         self.queued_bytes
     }
