@@ -22,7 +22,7 @@ pub(crate) fn add_labels(metric: &str, labels: &mut Vec<metrics::Label>) {
 
 /// The current call with the same effect. `DeleteResource` has no expected version, so that of a tag is compared here
 /// (GL4008), and not when the log is applied.
-#[allow(deprecated, reason = "it replaces these calls")]
+#[expect(deprecated, reason = "it replaces these calls")]
 pub(crate) fn replace_call(state: &ControlState, call: AdminCall) -> Result<AdminCall> {
     if let AdminCall::PutTag { tag, places, expect_version: Some(expected) } = &call
         && places.is_empty()

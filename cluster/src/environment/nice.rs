@@ -7,7 +7,9 @@ pub(super) const LONG: i32 = 15;
 
 /// The system's id of a thread.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ThreadNumber(#[cfg_attr(not(target_os = "linux"), allow(dead_code))] i32);
+pub(super) struct ThreadNumber(
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only Linux has a priority per thread"))] i32,
+);
 
 #[cfg(target_os = "linux")]
 impl ThreadNumber {

@@ -382,7 +382,6 @@ pub(crate) fn no_schema() -> MeshError {
 /// Prefix of the message if a connection broke during a call. Errors sent by a server never have it.
 const CONNECTION_LOST: &str = "the connection was lost";
 
-#[allow(clippy::needless_pass_by_value, reason = "used with `map_err`")]
 fn mesh_error(status: tonic::Status) -> MeshError {
     failure(&status)
 }

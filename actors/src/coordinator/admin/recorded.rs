@@ -31,7 +31,7 @@ pub(super) fn only_reads(call: &AdminCall) -> bool {
         | AdminCall::DescribeMesh
         | AdminCall::DescribeLevels
         | AdminCall::HeldRoles { .. } => true,
-        #[allow(deprecated, reason = "recorded like `CheckResource`")]
+        #[expect(deprecated, reason = "recorded like `CheckResource`")]
         AdminCall::CheckPolicy { .. } => true,
         _ => false,
     }
@@ -76,7 +76,7 @@ pub(super) fn subject(call: &AdminCall) -> (&'static str, String) {
             ("raise level", to.map_or_else(|| "to the newest".into(), |to| format!("to {to}")))
         }
         AdminCall::HeldRoles { node } => ("held roles", node.to_string()),
-        #[allow(deprecated, reason = "recorded like the calls that replace them")]
+        #[expect(deprecated, reason = "recorded like the calls that replace them")]
         AdminCall::ApplySource { .. }
         | AdminCall::DropSource { .. }
         | AdminCall::PutPolicy { .. }
