@@ -139,7 +139,7 @@ fn read_address(address: &str) -> Option<SocketAddr> {
 /// Distinguishes announcements of different meshes. The digest is not secret and proves nothing.
 fn mesh_digest(name: &str) -> String {
     let digest = sha256(format!("greylag mesh {name}").as_bytes());
-    digest[..MESH_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest[..MESH_BYTES])
 }
 
 #[cfg(test)]

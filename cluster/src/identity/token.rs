@@ -29,7 +29,7 @@ pub fn parse(token: &str) -> Result<JoinToken> {
     let ca_pin = match pin {
         "-" => None,
         pin => {
-            let bytes = unhex(pin).and_then(|bytes| bytes.try_into().ok());
+            let bytes = hex::decode(pin).ok().and_then(|bytes| bytes.try_into().ok());
             Some(bytes.ok_or_else(|| invalid("its second part must be `-` or 64 hexadecimal digits"))?)
         }
     };
@@ -37,7 +37,8 @@ pub fn parse(token: &str) -> Result<JoinToken> {
     if !id_fits || !id.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_') {
         return Err(invalid("its third part must be 1-64 letters, digits, `-` or `_`"));
     }
-    let secret = unhex(secret)
+    let secret = hex::decode(secret)
+        .ok()
         .filter(|secret| (SECRET_BYTES_MIN..=SECRET_BYTES_MAX).contains(&secret.len()))
         .ok_or_else(|| invalid("its last part must be 32-128 hexadecimal digits, an even number of them"))?;
     Ok(JoinToken { ca_pin, id: id.to_owned(), secret })
@@ -45,8 +46,8 @@ pub fn parse(token: &str) -> Result<JoinToken> {
 
 /// The token as text. It contains the secret: show it to the user who requested it, never log it.
 pub fn format(token: &JoinToken) -> String {
-    let pin = token.ca_pin.map_or_else(|| "-".to_owned(), |pin| hex(&pin));
-    format!("{VERSION}.{pin}.{}.{}", token.id, hex(&token.secret))
+    let pin = token.ca_pin.map_or_else(|| "-".to_owned(), hex::encode);
+    format!("{VERSION}.{pin}.{}.{}", token.id, hex::encode(&token.secret))
 }
 
 /// Creates a token for a mesh with this CA certificate, and the grant for the log.
@@ -86,21 +87,11 @@ pub fn mint_unpinned() -> Result<JoinToken> {
         .fill(&mut id)
         .and_then(|()| random.fill(&mut secret))
         .map_err(|_| MeshError::internal("the system returned no random bytes"))?;
-    Ok(JoinToken { ca_pin: None, id: hex(&id), secret })
+    Ok(JoinToken { ca_pin: None, id: hex::encode(id), secret })
 }
 
 fn invalid(why: &str) -> MeshError {
     MeshError::new(ErrorCode::InvalidConfig, format!("`join_token` is invalid: {why}"))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits: Option<Vec<u8>> = text.chars().map(|c| c.to_digit(16).map(|digit| digit as u8)).collect();
-    let digits = digits.filter(|digits| digits.len() % 2 == 0)?;
-    Some(digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect())
 }
 
 #[cfg(test)]

@@ -32,10 +32,6 @@ pub(super) async fn save_snapshot(
     let piece = bytes.get(from as usize..).unwrap_or_default();
     let piece = &piece[..piece.len().min(SNAPSHOT_PIECE_BYTES)];
     // The last 32 bytes are the digest of everything before them.
-    let digest = hex(&bytes[bytes.len().saturating_sub(32)..]);
-    Ok(AdminReply::Snapshot { hex: hex(piece), bytes: bytes.len() as u64, digest })
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    let digest = hex::encode(&bytes[bytes.len().saturating_sub(32)..]);
+    Ok(AdminReply::Snapshot { hex: hex::encode(piece), bytes: bytes.len() as u64, digest })
 }

@@ -206,5 +206,5 @@ pub fn first_integer(batches: &[RecordBatch]) -> Option<i64> {
 
 fn random_hex() -> anyhow::Result<String> {
     let bytes: [u8; SECRET_BYTES] = *uuid::Uuid::new_v4().as_bytes();
-    Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
+    Ok(hex::encode(bytes))
 }

@@ -41,7 +41,7 @@ impl RecordHash {
 
 impl fmt::Display for RecordHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -190,19 +190,10 @@ fn is_hex(digit: u8) -> bool {
 }
 
 fn read_hash(digits: &[u8]) -> Option<RecordHash> {
-    let value = |digit: u8| match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        _ => None,
-    };
-    if digits.len() != 64 {
-        return None;
-    }
     let mut hash = [0; 32];
-    for (byte, pair) in hash.iter_mut().zip(digits.chunks_exact(2)) {
-        *byte = (value(pair[0])? << 4) | value(pair[1])?;
-    }
-    Some(RecordHash(hash))
+    hex::decode_to_slice(digits, &mut hash).ok()?;
+    // A changed case is a changed line.
+    (!digits.iter().any(u8::is_ascii_uppercase)).then_some(RecordHash(hash))
 }
 
 #[cfg(test)]

@@ -71,8 +71,8 @@ pub fn mint(new: NewKey, random: &[u8; RANDOM_BYTES], now_unix_ms: u64) -> Resul
         return wrong("would have expired already");
     }
     let (id, secret) = random.split_at(ID_BYTES);
-    let id = hex(id);
-    let text = format!("{PREFIX}{id}_{}", hex(secret));
+    let id = hex::encode(id);
+    let text = format!("{PREFIX}{id}_{}", hex::encode(secret));
     let key = ApiKey {
         id,
         secret_hash: Sha256::digest(secret).into(),
@@ -132,24 +132,15 @@ fn parse(presented: &str) -> Result<(&str, [u8; SECRET_BYTES])> {
     let rest = presented.strip_prefix(PREFIX).ok_or_else(unreadable)?;
     let (id, secret) = rest.split_once('_').ok_or_else(unreadable)?;
     let mut bytes = [0; SECRET_BYTES];
-    let is_hex = |text: &str, length: usize| text.len() == 2 * length && text.bytes().all(|b| HEX.contains(&b));
+    // Only lower case, so that a key has one spelling.
+    let is_hex = |text: &str, length: usize| {
+        text.len() == 2 * length && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
+    };
     if !is_hex(id, ID_BYTES) || !is_hex(secret, SECRET_BYTES) {
         return Err(unreadable());
     }
-    for (byte, pair) in bytes.iter_mut().zip(secret.as_bytes().chunks_exact(2)) {
-        *byte = pair.iter().fold(0, |sum, digit| sum << 4 | nibble(*digit));
-    }
+    hex::decode_to_slice(secret, &mut bytes).map_err(|_| unreadable())?;
     Ok((id, bytes))
-}
-
-const HEX: &[u8; 16] = b"0123456789abcdef";
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().flat_map(|b| [HEX[usize::from(b >> 4)] as char, HEX[usize::from(b & 15)] as char]).collect()
-}
-
-fn nibble(digit: u8) -> u8 {
-    if digit.is_ascii_digit() { digit - b'0' } else { digit - b'a' + 10 }
 }
 
 /// Compares in constant time.

@@ -81,7 +81,7 @@ pub fn apply(mask: &Mask, value: Option<FilterValue>, salt: &[u8]) -> Option<Fil
         }
         (Mask::Hash, Some(FilterValue::Text(text))) => {
             let digest = salted(salt, b"text", text.as_bytes());
-            Some(FilterValue::Text(digest[..16].iter().map(|byte| format!("{byte:02x}")).collect()))
+            Some(FilterValue::Text(hex::encode(&digest[..16])))
         }
         (Mask::Hash, Some(FilterValue::Integer(integer))) => {
             let digest = salted(salt, b"int8", &integer.to_be_bytes());

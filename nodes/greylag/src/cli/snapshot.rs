@@ -105,7 +105,7 @@ async fn fetch(connection: &Connection) -> anyhow::Result<Vec<u8>> {
             if known.get_or_insert_with(|| digest.clone()) != &digest {
                 break;
             }
-            let piece = unhex(&hex).context("a piece of the snapshot cannot be read")?;
+            let piece = hex::decode(&hex).context("a piece of the snapshot cannot be read")?;
             let ends = piece.is_empty();
             all.extend(piece);
             if all.len() as u64 >= bytes {
@@ -118,10 +118,4 @@ async fn fetch(connection: &Connection) -> anyhow::Result<Vec<u8>> {
         }
     }
     bail!("the state changes faster than it can be read: try again")
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes();
-    let pair = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    if digits.len().is_multiple_of(2) { digits.chunks(2).map(pair).collect() } else { None }
 }

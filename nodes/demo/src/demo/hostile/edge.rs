@@ -120,11 +120,7 @@ async fn succeeds<T>(attempt: impl Future<Output = Result<T>>) -> bool {
 /// Whether these bytes contain a token's secret, which is the last part of its text, in hexadecimal digits.
 fn knows(bytes: &[u8], token: &str) -> anyhow::Result<bool> {
     let digits = token.rsplit('.').next().unwrap_or_default();
-    let pair = |at| digits.get(at..at + 2).context("the secret of a token has an odd number of digits");
-    let secret: Vec<u8> = (0..digits.len())
-        .step_by(2)
-        .map(|at| anyhow::Ok(u8::from_str_radix(pair(at)?, 16)?))
-        .collect::<anyhow::Result<_>>()?;
+    let secret = hex::decode(digits).context("the secret of a token is not hexadecimal")?;
     anyhow::ensure!(!secret.is_empty(), "the token has no secret");
     Ok([secret.as_slice(), digits.as_bytes()]
         .iter()
