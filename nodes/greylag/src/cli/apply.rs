@@ -18,6 +18,7 @@ use greylag_protocol::{
     state::{Resource, ResourceId},
     statement::{AdminCall, AdminReply},
 };
+use similar::{Algorithm, ChangeTag, capture_diff_slices};
 
 use super::{
     connect::Target,
@@ -196,13 +197,12 @@ pub fn lines(resource: &Resource) -> anyhow::Result<Vec<String>> {
     Ok(resource_yaml(resource)?.lines().map(str::to_owned).collect())
 }
 
-/// Removed and added lines, from the first to the last line that differs.
+/// Removed and added lines, without those that stay.
 pub fn difference(before: &[String], after: &[String]) -> Vec<String> {
-    let same_first = before.iter().zip(after).take_while(|(a, b)| a == b).count();
-    let (before, after) = (&before[same_first..], &after[same_first..]);
-    let same_last = before.iter().rev().zip(after.iter().rev()).take_while(|(a, b)| a == b).count();
-    let gone = before[..before.len() - same_last].iter().map(|line| format!("- {line}"));
-    gone.chain(after[..after.len() - same_last].iter().map(|line| format!("+ {line}"))).collect()
+    let edits = capture_diff_slices(Algorithm::Myers, before, after);
+    let changes = edits.iter().flat_map(|edit| edit.iter_changes(before, after));
+    let changed = changes.filter(|change| change.tag() != ChangeTag::Equal);
+    changed.map(|change| format!("{} {}", change.tag(), change.value())).collect()
 }
 
 #[cfg(test)]
@@ -216,6 +216,7 @@ mod tests {
             ("a b c", "a b c", vec![]),
             ("", "a b", vec!["+ a", "+ b"]),
             ("a b c", "a x c", vec!["- b", "+ x"]),
+            ("a b c", "x b y", vec!["- a", "+ x", "- c", "+ y"]),
             ("a", "a a", vec!["+ a"]),
             ("a b a", "a", vec!["- b", "- a"]),
         ] {
