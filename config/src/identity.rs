@@ -3,12 +3,15 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use greylag_protocol::{ErrorCode, MeshError, Result, claims::Choices, principal::attribute};
+pub use greylag_protocol::issuer::SigningAlgorithm as Algorithm;
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    claims::Choices,
+    issuer::{LEEWAY_SECS, LEEWAY_SECS_MAX},
+    principal::attribute,
+};
 use serde::{Deserialize, Serialize};
 
-/// Allowed difference between the clocks of an issuer and a node, seconds.
-const LEEWAY_SECS: u64 = 30;
-const LEEWAY_SECS_MAX: u64 = 300;
 const SESSION_HOURS_MAX: u32 = 24 * 30;
 /// Maximum number of issuers per node.
 const ISSUERS_MAX: usize = 64;
@@ -144,21 +147,6 @@ impl Default for ClaimsConfig {
             attributes: Vec::new(),
         }
     }
-}
-
-/// Asymmetric signature algorithms. Others do not exist here, so none can be configured.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Algorithm {
-    RS256,
-    RS384,
-    RS512,
-    PS256,
-    PS384,
-    PS512,
-    ES256,
-    ES384,
-    #[serde(rename = "EdDSA")]
-    EdDsa,
 }
 
 impl Gateway {

@@ -16,6 +16,7 @@ pub mod frame;
 pub mod ids;
 pub mod infinity;
 pub mod ipc;
+pub mod issuer;
 mod job;
 pub mod level;
 pub mod messages;

@@ -113,12 +113,7 @@ impl GatewayIdentity {
 }
 
 fn issuer(config: &IssuerConfig) -> Result<IssuerKeys> {
-    let algorithms = config.algorithms.iter().map(|algorithm| {
-        // Both enums use the same names, so one can be converted to the other through JSON.
-        let name = serde_json::to_value(algorithm).and_then(serde_json::from_value);
-        name.map_err(|_| wrong(format!("issuer `{}`: unknown algorithm", config.issuer)))
-    });
-    let algorithms = algorithms.collect::<Result<Vec<_>>>()?;
+    let algorithms = config.algorithms.iter().copied();
     let mut trusted = TrustedIssuer::new(&config.issuer, config.audience.iter().cloned(), algorithms)?;
     trusted.leeway_secs = config.leeway_secs;
     let names = config.claims.clone();
@@ -206,5 +201,12 @@ mod tests {
         assert_eq!((trusted.claims.roles.as_str(), trusted.claims.subject.as_str()), ("realm.roles", "sub"));
         assert!(trusted.claims.scopes_limit && trusted.claims.attributes.contains("ward"));
         assert_eq!(trusted.claims.role_map.as_ref().unwrap()["dba"], "admin");
+    }
+
+    #[test]
+    fn configuration_and_verification_have_the_same_defaults() {
+        let text = "issuer = 'i'\naudience = ['a']\nalgorithms = ['ES256']\njwks = 'file:///k'\n";
+        let keys = issuer(&toml::from_str(text).unwrap()).unwrap();
+        assert_eq!(keys.issuer().claims, ClaimNames::default());
     }
 }

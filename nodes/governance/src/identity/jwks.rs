@@ -18,7 +18,7 @@ use jsonwebtoken::{
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::jwt::SigningAlgorithm;
+use super::jwt::find_signing_algorithm;
 
 /// Largest key set accepted, bytes.
 pub const SET_BYTES_MAX: usize = 1 << 20;
@@ -86,7 +86,7 @@ fn usable(value: &Value) -> Option<(String, Arc<IssuerKey>)> {
         // An unknown algorithm makes the key unusable, rather than usable for all algorithms.
         Some(named) => {
             let algorithm: Algorithm = named.to_string().parse().ok()?;
-            SigningAlgorithm::of(algorithm)?;
+            find_signing_algorithm(algorithm)?;
             (algorithm.family() == key.family()).then_some(Some(algorithm))?
         }
         None => None,

@@ -9,9 +9,9 @@
 use std::collections::BTreeSet;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use greylag_protocol::{ErrorCode, MeshError, Result, principal::Principal};
+pub use greylag_protocol::issuer::{LEEWAY_SECS_MAX, SigningAlgorithm};
+use greylag_protocol::{ErrorCode, MeshError, Result, issuer::LEEWAY_SECS, principal::Principal};
 use jsonwebtoken::{Algorithm, Validation, errors::ErrorKind};
-use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::{
@@ -22,42 +22,20 @@ use super::{
     signatures::{SignatureHash, VerifiedSignatures},
 };
 
-/// Default for how much the clocks of issuer and node may differ, seconds.
-const LEEWAY_SECS: u64 = 30;
-/// Most leeway: with more, expiry would mean little. Seconds.
-pub const LEEWAY_SECS_MAX: u64 = 300;
-
-/// Algorithms that an issuer may sign with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-pub enum SigningAlgorithm {
-    RS256,
-    RS384,
-    RS512,
-    PS256,
-    PS384,
-    PS512,
-    ES256,
-    ES384,
-    #[serde(rename = "EdDSA")]
-    EdDsa,
-}
-
-impl SigningAlgorithm {
-    /// `None` for HMAC, and for algorithms that the library may add.
-    pub(super) fn of(algorithm: Algorithm) -> Option<Self> {
-        Some(match algorithm {
-            Algorithm::RS256 => Self::RS256,
-            Algorithm::RS384 => Self::RS384,
-            Algorithm::RS512 => Self::RS512,
-            Algorithm::PS256 => Self::PS256,
-            Algorithm::PS384 => Self::PS384,
-            Algorithm::PS512 => Self::PS512,
-            Algorithm::ES256 => Self::ES256,
-            Algorithm::ES384 => Self::ES384,
-            Algorithm::EdDSA => Self::EdDsa,
-            _ => return None,
-        })
-    }
+/// `None` for HMAC, and for algorithms that the library may add.
+pub(super) fn find_signing_algorithm(algorithm: Algorithm) -> Option<SigningAlgorithm> {
+    Some(match algorithm {
+        Algorithm::RS256 => SigningAlgorithm::RS256,
+        Algorithm::RS384 => SigningAlgorithm::RS384,
+        Algorithm::RS512 => SigningAlgorithm::RS512,
+        Algorithm::PS256 => SigningAlgorithm::PS256,
+        Algorithm::PS384 => SigningAlgorithm::PS384,
+        Algorithm::PS512 => SigningAlgorithm::PS512,
+        Algorithm::ES256 => SigningAlgorithm::ES256,
+        Algorithm::ES384 => SigningAlgorithm::ES384,
+        Algorithm::EdDSA => SigningAlgorithm::EdDsa,
+        _ => return None,
+    })
 }
 
 /// An issuer whose tokens the mesh accepts.
@@ -129,7 +107,7 @@ impl<'a> TokenCheck<'a> {
         }
         let named = header.get("alg").and_then(Value::as_str).unwrap_or_default();
         let algorithm = named.parse::<Algorithm>().ok();
-        let pinned = algorithm.filter(|a| SigningAlgorithm::of(*a).is_some_and(|s| issuer.algorithms.contains(&s)));
+        let pinned = algorithm.filter(|a| find_signing_algorithm(*a).is_some_and(|s| issuer.algorithms.contains(&s)));
         let algorithm = pinned.ok_or_else(|| refused("its issuer does not sign with that algorithm"))?;
         let key_id = header.get("kid").and_then(Value::as_str).filter(|key_id| !key_id.is_empty());
         let key_id = key_id.ok_or_else(|| refused("its header has no `kid`"))?.to_owned();

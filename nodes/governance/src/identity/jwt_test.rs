@@ -48,11 +48,11 @@ fn each_algorithm_that_is_pinned_is_taken_and_no_other() {
             _ => Signer::rsa("k", algorithm),
         };
         let token = signer.token(&fixture::claims());
-        let ours = SigningAlgorithm::of(algorithm).unwrap();
+        let ours = find_signing_algorithm(algorithm).unwrap();
         let principal = verify(&trusted(&[ours]), &signer, &token, NOW_SECS).unwrap();
         assert_eq!((principal.id.as_str(), principal.kind), ("ada", PrincipalKind::Person), "{algorithm:?}");
         assert_eq!(principal.roles, ["doctor"]);
-        let others: Vec<_> = all.iter().filter_map(|a| SigningAlgorithm::of(*a)).filter(|a| *a != ours).collect();
+        let others: Vec<_> = all.iter().filter_map(|a| find_signing_algorithm(*a)).filter(|a| *a != ours).collect();
         assert_eq!(
             code(verify(&trusted(&others), &signer, &token, NOW_SECS)),
             ErrorCode::Unauthenticated,
