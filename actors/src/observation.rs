@@ -2,13 +2,14 @@
 //! Also truncates replies to the size of one control message.
 
 use greylag_protocol::{
+    ErrorCode, MeshError,
     messages::control::{ActorRow, CONTROL_BYTES_MAX, ControlReply, ControlRequest, OBSERVED_ROWS_MAX},
     wire,
 };
 use ractor::RpcReplyPort;
 use serde::Serialize;
 
-use crate::{NodeCtx, Wire};
+use crate::{NodeCtx, RoleMessage, Wire};
 
 /// Bytes reserved in a control message for everything except the rows.
 const ENVELOPE_BYTES: usize = 1 << 10;
@@ -45,6 +46,18 @@ pub fn answer(ctx: &NodeCtx, request: &ControlRequest) -> Option<ControlReply> {
         }
         _ => None,
     }
+}
+
+/// As [`answer`], and GL1005 with `refusal` for any other request.
+pub fn answer_or_refuse(ctx: &NodeCtx, request: &ControlRequest, refusal: &str) -> ControlReply {
+    answer(ctx, request).unwrap_or_else(|| ControlReply::Error(MeshError::new(ErrorCode::Unsupported, refusal)))
+}
+
+/// Handles the mailbox of a role that has no requests of its own.
+pub fn serve_call(ctx: &NodeCtx, message: RoleMessage, refusal: &str) {
+    let RoleMessage::Call(call, port) = message;
+    let request = call.authorize(&ctx.mesh);
+    reply(port, request.map_or_else(ControlReply::Error, |request| answer_or_refuse(ctx, &request, refusal)));
 }
 
 /// Sends a reply. It is not an error if the caller no longer waits.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use greylag_protocol::{
-    ErrorCode, JobId, MeshError,
+    JobId,
     messages::control::{ControlReply, ControlRequest},
     principal::Principal,
     state::Role,
@@ -139,9 +139,7 @@ impl State {
                 ControlReply::JobNoted { begun, cancelled }
             }
             ControlRequest::IssueBearer(request) => super::bearer::answer(&self.coordinator.ctx, &request),
-            request => observation::answer(&self.coordinator.ctx, &request).unwrap_or_else(|| {
-                ControlReply::Error(MeshError::new(ErrorCode::Unsupported, "a coordinator decides nothing"))
-            }),
+            request => observation::answer_or_refuse(&self.coordinator.ctx, &request, "a coordinator decides nothing"),
         }
     }
 }

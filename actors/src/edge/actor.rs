@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use greylag_protocol::{ErrorCode, MeshError, SourceName, messages::control::ControlReply, state::Role};
+use greylag_protocol::{SourceName, state::Role};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::service::SourceService;
 use crate::{NodeCtx, RoleMessage, observation, ports::edge::LocalEdge, rpc::RoleGuard, task::TaskGuard};
@@ -13,16 +13,10 @@ pub struct EdgeActor;
 
 pub struct State {
     ctx: Arc<NodeCtx>,
-    /// Cancels the sub-queries of this edge when the actor ends.
-    stop: CancellationToken,
+    /// Cancels the sub-queries of this edge when the actor ends, before the fields below are dropped.
+    _stop: DropGuard,
     _warming: TaskGuard,
     _guards: [RoleGuard; 2],
-}
-
-impl Drop for State {
-    fn drop(&mut self) {
-        self.stop.cancel();
-    }
 }
 
 impl Actor for EdgeActor {
@@ -42,7 +36,7 @@ impl Actor for EdgeActor {
         let warming = TaskGuard::query(&ctx.environment, async move { warm.warm().await });
         let offered = ctx.directory.offer::<dyn LocalEdge>(role.clone(), service);
         let entered = ctx.directory.enter(role, myself);
-        Ok(State { ctx, stop, _warming: warming, _guards: [offered, entered] })
+        Ok(State { ctx, _stop: stop.drop_guard(), _warming: warming, _guards: [offered, entered] })
     }
 
     async fn handle(
@@ -51,17 +45,7 @@ impl Actor for EdgeActor {
         message: RoleMessage,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        let RoleMessage::Call(call, port) = message;
-        let reply = match call.authorize(&state.ctx.mesh) {
-            Ok(request) => observation::answer(&state.ctx, &request).unwrap_or_else(|| {
-                ControlReply::Error(MeshError::new(
-                    ErrorCode::Unsupported,
-                    "an edge accepts queries on data streams only",
-                ))
-            }),
-            Err(error) => ControlReply::Error(error),
-        };
-        observation::reply(port, reply);
+        observation::serve_call(&state.ctx, message, "an edge accepts queries on data streams only");
         Ok(())
     }
 }

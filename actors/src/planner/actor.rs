@@ -4,13 +4,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use greylag_protocol::{
-    ErrorCode, MeshError, QueryId, Result,
-    messages::control::{ControlReply, TableName},
-    state::Role,
-};
+use greylag_protocol::{ErrorCode, MeshError, QueryId, Result, messages::control::TableName, state::Role};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::cache::{Known, PLAN_BYTES_MAX, PlanCache, PlanKey};
 use crate::{
@@ -23,15 +19,9 @@ pub struct PlannerActor;
 
 pub struct State {
     ctx: Arc<NodeCtx>,
-    /// Ends the plans being made when the actor ends.
-    stop: CancellationToken,
+    /// Ends the plans being made when the actor ends, before the fields below are dropped.
+    _stop: DropGuard,
     _guards: [RoleGuard; 2],
-}
-
-impl Drop for State {
-    fn drop(&mut self) {
-        self.stop.cancel();
-    }
 }
 
 impl Actor for PlannerActor {
@@ -49,7 +39,7 @@ impl Actor for PlannerActor {
         });
         let offered = ctx.directory.offer(Role::Planner, service);
         let entered = ctx.directory.enter(Role::Planner, myself);
-        Ok(State { ctx, stop, _guards: [offered, entered] })
+        Ok(State { ctx, _stop: stop.drop_guard(), _guards: [offered, entered] })
     }
 
     async fn handle(
@@ -58,14 +48,7 @@ impl Actor for PlannerActor {
         message: RoleMessage,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        let RoleMessage::Call(call, port) = message;
-        let reply = match call.authorize(&state.ctx.mesh) {
-            Ok(request) => observation::answer(&state.ctx, &request).unwrap_or_else(|| {
-                ControlReply::Error(MeshError::new(ErrorCode::Unsupported, "a planner serves its own node only"))
-            }),
-            Err(error) => ControlReply::Error(error),
-        };
-        observation::reply(port, reply);
+        observation::serve_call(&state.ctx, message, "a planner serves its own node only");
         Ok(())
     }
 }

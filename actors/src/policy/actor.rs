@@ -52,9 +52,10 @@ impl Actor for PolicyActor {
                 state.work_out(request, port);
             }
             Ok(request) => {
-                let refused =
-                    || ControlReply::Error(MeshError::new(ErrorCode::Unsupported, "a policy actor only decides"));
-                observation::reply(port, observation::answer(&state.ctx, &request).unwrap_or_else(refused));
+                observation::reply(
+                    port,
+                    observation::answer_or_refuse(&state.ctx, &request, "a policy actor only decides"),
+                );
             }
             Err(error) => observation::reply(port, ControlReply::Error(error)),
         }

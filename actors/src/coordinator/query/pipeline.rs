@@ -1,4 +1,4 @@
-//! The life of a statement on one page. [`threads`] chooses where the steps run.
+//! The life of a statement on one page. `threads.rs` chooses where the steps run.
 //!
 //! Types hold the order: planning needs a [`Grant`](crate::ports::planner::Grant), which only a policy decision makes,
 //! and execution needs a [`Prepared`], which only planning makes. Dropping a future of this file cancels the statement,
