@@ -1,8 +1,33 @@
 //! The client library: runs statements over Flight SQL and returns Arrow batches. [`Client`] speaks to one gateway;
 //! [`FailoverClient`] continues on another when its gateway is lost.
 //!
-//! It also defines what gateways and clients agree on beyond Flight SQL itself (`wire`, `status`, `session_options`),
-//! which the server uses too.
+//! [`Connection`] is the shortest way to use it:
+//!
+//! ```no_run
+//! use arrow::{array::AsArray, datatypes::Int64Type};
+//! use futures::TryStreamExt;
+//! use greylag_client::Connection;
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let token = std::env::var("GREYLAG_TOKEN")?;
+//!     let mesh = Connection::open("127.0.0.1:50051,127.0.0.1:50052", &token).await?;
+//!
+//!     // A small result, all at once.
+//!     let batches = mesh.query("SELECT count(*) FROM orders").await?;
+//!     println!("{} orders", batches[0].column(0).as_primitive::<Int64Type>().value(0));
+//!
+//!     // A large one, batch by batch. If the first server is lost, the rows continue from the second.
+//!     let (schema, mut batches) = mesh.stream("SELECT * FROM orders").await?;
+//!     while let Some(batch) = batches.try_next().await? {
+//!         println!("{} rows of {} columns", batch.num_rows(), schema.fields().len());
+//!     }
+//!     Ok(())
+//! }
+//! ```
+//!
+//! The crate also defines what gateways and clients agree on beyond Flight SQL itself (`wire`, `status`,
+//! `session_options`), which the server uses too.
 
 mod address;
 mod client;
