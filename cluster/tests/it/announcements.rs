@@ -134,11 +134,9 @@ fn multicast_passes() -> std::io::Result<()> {
 }
 
 #[test]
+#[ignore = "needs multicast on loopback: `tests/run multicast` runs it where that works"]
 fn nodes_find_each_other_by_real_multicast() {
-    if let Err(error) = multicast_passes() {
-        println!("skipped: no multicast on loopback ({error})");
-        return;
-    }
+    multicast_passes().expect("no multicast on loopback");
     let mut sites = seedless(3);
     // Other tests may run on this machine.
     let name = format!("mesh-{}", uuid::Uuid::new_v4());
