@@ -22,19 +22,26 @@ use greylag_protocol::{
 };
 
 use crate::{
-    catalog::{SYSTEM_TABLES, StatementContext, resolve, respell_columns},
-    corrections, describe,
+    analyzer::{self, context::StatementContext, limits::plan::check as check_plan, parameters::Parameters},
+    catalog::{SYSTEM_TABLES, resolve},
     error::mesh_error,
-    explain::{self, AnalyzePlan},
-    generic::Generic,
-    limits::{self, Roomy},
-    memory::NodeMemory,
-    optimized::Optimized,
-    parameters::Parameters,
-    plan::{Executable, QueryPlan, UnboundPlan},
-    session::{EngineConfig, Sessions},
-    statement::{Command, Parsed, parsed},
-    views,
+    execution::{
+        describe,
+        explain::{self, AnalyzePlan},
+        generic::Generic,
+        plan::{Executable, QueryPlan, UnboundPlan},
+        session::{EngineConfig, Sessions},
+    },
+    limits::{self, Roomy, memory::NodeMemory},
+    optimizer::optimized::Optimized,
+    sql::{
+        limits::{expressions::check as check_expressions, lists::check as check_lists},
+        semantics::ctes::check_common_tables,
+        spelling::respell_columns,
+        statement::{Command, Parsed, parsed},
+        views,
+        workarounds::{calls::check_calls, synonyms::replace_synonyms},
+    },
 };
 
 /// The query engine of a node. Cheap to clone; all clones share the node's memory.
@@ -137,20 +144,20 @@ fn logical(state: &SessionState, request: &PlanRequest, query: &SqlStatement) ->
 }
 
 fn plan_syntax(state: &SessionState, request: &PlanRequest, query: &SqlStatement) -> Result<(LogicalPlan, StepTimes)> {
-    limits::check_expressions(query)?;
-    limits::check_lists(query)?;
-    corrections::check_calls(query, |name| state.scalar_functions().contains_key(name))?;
-    corrections::check_common_tables(query, |name| {
+    check_expressions(query)?;
+    check_lists(query)?;
+    check_calls(query, |name| state.scalar_functions().contains_key(name))?;
+    check_common_tables(query, |name| {
         state.scalar_functions().get(name).is_some_and(|found| found.signature().volatility == Volatility::Volatile)
     })?;
     let context = StatementContext::new(state, &request.catalog, &request.grant, &request.system);
     let planner = SqlToRel::new_with_options(&context, context.parser_options());
     let mut respelled = Box::new(query.clone());
     respell_columns(&mut respelled, &request.catalog, &request.grant)?;
-    corrections::replace_synonyms(&mut respelled, state);
+    replace_synonyms(&mut respelled, state);
     let plan = planner.statement_to_plan(Statement::Statement(respelled)).map_err(mesh_error)?;
-    limits::check_plan(&plan)?;
-    let plan = corrections::planned(plan, query).map_err(mesh_error)?;
+    check_plan(&plan)?;
+    let plan = analyzer::planned(plan, query).map_err(mesh_error)?;
     Ok((plan, context.times()))
 }
 

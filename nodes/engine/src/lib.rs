@@ -4,55 +4,42 @@
 //!
 //! It opens no connections: sub-queries go through the opener that the coordinator passes to each run. It makes no
 //! access decisions: without a grant for every table that a statement references, it does not plan it.
+//!
+//! `engine` leads a statement through the stages. A folder imports only those above it in this table:
+//!
+//! | folder | works on |
+//! |---|---|
+//! | `limits` | time, stack and memory of any stage |
+//! | `functions` | batches of values |
+//! | `catalog` | tables and their types |
+//! | `sql` | text and syntax trees |
+//! | `analyzer` | logical plans: their types and their meaning |
+//! | `pushdown` | the parts of logical plans that sources run, and their SQL |
+//! | `optimizer` | logical and physical plans: their speed |
+//! | `execution` | operators and their streams |
 
-mod binder;
-mod blocking;
+mod analyzer;
 mod catalog;
-mod clock;
-mod corrections;
-mod describe;
 mod engine;
 mod error;
-mod exec;
-mod explain;
+mod execution;
 mod functions;
-mod generic;
-mod governed;
-mod infinity;
-mod join_keys;
-mod join_order;
-mod largest_source;
 mod limits;
-mod logical_types;
-mod memory;
-mod merge;
 mod nearest;
 mod numbers;
-mod optimized;
-mod parameters;
-mod plan;
-mod plan_size;
-mod postgres;
+mod optimizer;
 mod pushdown;
-mod reads;
-mod resumable;
-mod rules;
-mod same_rows;
-mod scan;
-pub mod session;
-mod snapshots;
-mod statement;
-pub mod stop;
-mod subqueries;
+mod sql;
 pub mod thresholds;
 mod trees;
-mod truth;
-mod views;
 
+pub use catalog::logical_type::{LogicalType, RangeOf, Rules};
 pub use engine::Engine;
-pub use join_keys::{SearchedKeys, key_condition};
-pub use logical_types::{LogicalType, RangeOf, Rules};
-pub use memory::{CacheKey, Cached, NodeMemory, QueryMemory};
+pub use execution::session::{self, EngineConfig};
+pub use functions::key_set::{SearchedKeys, key_condition};
+pub use limits::{
+    STATEMENT_BYTES_MAX,
+    memory::{CacheKey, Cached, NodeMemory, QueryMemory},
+    stop,
+};
 pub use numbers::number;
-pub use session::EngineConfig;
-pub use statement::STATEMENT_BYTES_MAX;

@@ -11,8 +11,8 @@ pub(crate) const FILE_KEYS_MAX: usize = 1_000;
 /// Most bytes of the join's own column from which such a list is made, for each partition of the join.
 pub(crate) const KEYS_BYTES_MAX: usize = 1 << 20;
 
-/// Largest distance between the least and the greatest key of a set. Each integer between them takes a bit in memory and
-/// in the statement: 1 MiB.
+/// Largest distance between the least and the greatest key of a set. Each integer between them takes a bit in memory
+/// and in the statement: 1 MiB.
 pub(crate) const KEY_RANGE_MAX: u64 = 1 << 23;
 
 /// Join keys are sent only if they are at most this part of the column's distinct values: more of them leave out so few
@@ -31,8 +31,8 @@ pub(crate) const TOP_ROWS_MAX: usize = 10_000;
 /// and the snapshot that it needs.
 pub(crate) const PART_ROWS_MIN: f64 = 75_000.0;
 
-/// The same for Parquet files. An edge reads them on all its cores anyway, so parts pay only where repeating one of them
-/// instead of all saves time.
+/// The same for Parquet files. An edge reads them on all its cores anyway, so parts pay only where repeating one of
+/// them instead of all saves time.
 pub(crate) const FILE_PART_ROWS_MIN: f64 = 250_000.0;
 
 /// Most parts in which a table is read at a time, whatever the number of cores: each is a connection to its source.
@@ -46,8 +46,8 @@ pub(crate) const LARGE_ROWS_MIN: usize = 1_000_000;
 /// queries 8 and 10 took up to a third longer.
 pub(crate) const OTHER_ORDER_ROWS_MAX: f64 = 0.5;
 
-/// Most rows that a statement may be estimated to return if it is run on threads that it shares with others: the rows of
-/// one batch. With a thread of its own, a look-up by key took a tenth more processor time.
+/// Most rows that a statement may be estimated to return if it is run on threads that it shares with others: the rows
+/// of one batch. With a thread of its own, a look-up by key took a tenth more processor time.
 pub(crate) const SHARED_ROWS_MAX: usize = 8_192;
 
 /// Most bytes that a sub-query is estimated to return if its rows are kept for another place of the plan that has the
@@ -55,16 +55,16 @@ pub(crate) const SHARED_ROWS_MAX: usize = 8_192;
 pub(crate) const SAME_BYTES_MAX: usize = 4 << 20;
 
 /// Fewest bytes that a statement is estimated to read from one source if it is run at a node of that source. Over
-/// loopback, reading from another process takes no longer for 0.25 MB, a quarter longer for 1 MB, and half as long again
-/// for 4 MB.
+/// loopback, reading from another process takes no longer for 0.25 MB, a quarter longer for 1 MB, and half as long
+/// again for 4 MB.
 pub(crate) const MOVED_BYTES_MIN: usize = 4 << 20;
 
 /// Most join keys that are compared one by one with the ranges of Parquet's row groups and pages. More leave no gaps of
 /// that size, so only the least and the greatest are compared.
 pub(crate) const PRUNING_KEYS_MAX: usize = 50_000;
 
-/// Most join keys that are looked up in the Bloom filter of a row group. Writers size it to be wrong for 1 to 5 % of all
-/// keys, so with more keys it excludes hardly any row group.
+/// Most join keys that are looked up in the Bloom filter of a row group. Writers size it to be wrong for 1 to 5 % of
+/// all keys, so with more keys it excludes hardly any row group.
 pub const BLOOM_KEYS_MAX: usize = 200;
 
 /// Columns of a row group are cached only for scans that need at least this part of its pages. The others read little

@@ -1,6 +1,6 @@
 //! Walks over trees. Those of sqlparser and DataFusion consist of hundreds of functions, which the compiler copies for
-//! each visitor. Here they call visitors through pointers, so that there is one copy for all, which also counts their steps
-//! and checks whether the statement has to stop.
+//! each visitor. Here they call visitors through pointers, so that there is one copy for all, which also counts their
+//! steps and checks whether the statement has to stop.
 
 use std::ops::ControlFlow;
 
@@ -16,7 +16,7 @@ use datafusion::{
     },
 };
 
-use crate::{limits::spend_steps, stop::check};
+use crate::limits::{spend_steps, stop::check};
 
 /// The closure as an argument of `transform_up`, `map_expressions` and the like.
 pub(crate) fn rewriter(

@@ -68,11 +68,11 @@ fn sessions_are_made_in_one_folder() {
     let makers = ["SessionContext::new", "SessionStateBuilder::new", "SessionState::new"];
     let breaches = files("rs")
         .into_iter()
-        .filter(|f| !f.is_test() && !f.path.starts_with("nodes/engine/src/session/"))
+        .filter(|f| !f.is_test() && !f.path.starts_with("nodes/engine/src/execution/session/"))
         .filter(|f| makers.iter().any(|m| f.code().contains(m)))
         .map(|f| f.path)
         .collect();
-    assert_none("only nodes/engine/src/session/ may create DataFusion sessions", breaches);
+    assert_none("only nodes/engine/src/execution/session/ may create DataFusion sessions", breaches);
 }
 
 #[test]

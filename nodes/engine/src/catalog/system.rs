@@ -19,7 +19,8 @@ use datafusion::{
 };
 use greylag_actors::ports::planner::SystemTables;
 
-use crate::{error::external, exec::conform};
+use super::conform::conform;
+use crate::error::external;
 
 /// The system table that `SHOW TABLES` reads.
 pub(crate) const SYSTEM_TABLES: &str = "tables";

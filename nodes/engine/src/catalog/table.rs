@@ -18,7 +18,7 @@ use greylag_protocol::{
     schema::{SourceSchema, TableSchema},
 };
 
-use crate::logical_types::LogicalType;
+use super::logical_type::LogicalType;
 
 /// The table at one index of a source's schema.
 pub(crate) struct SourceTable {

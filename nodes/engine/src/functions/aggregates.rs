@@ -31,9 +31,9 @@ use super::{
         Kind::{Double, List},
         Scalar, failed, form, scalar, unsupported,
     },
+    growth::Growth::Arguments as Times,
     json, scalar_function,
 };
-use crate::memory::Growth::Arguments as Times;
 
 /// Names, and whether the function supports `WITHIN GROUP`.
 const NAMES: [(&str, bool); 17] = [
@@ -70,12 +70,12 @@ pub(super) fn functions() -> impl Iterator<Item = AggregateUDF> {
 }
 
 /// Whether an aggregate is one of these.
-pub(super) fn is_ours(function: &AggregateUDF) -> bool {
+pub(crate) fn is_ours(function: &AggregateUDF) -> bool {
     function.inner().downcast_ref::<Planned>().is_some()
 }
 
 /// Builds the equivalent from DataFusion's aggregates, under the name in the statement.
-pub(super) fn planned(call: RawAggregateExpr) -> Result<Expr> {
+pub(crate) fn planned(call: RawAggregateExpr) -> Result<Expr> {
     let name = call.func.name().to_owned();
     let title = original(&call).schema_name().to_string();
     let ordered_list = |value: &Expr| {

@@ -22,12 +22,12 @@ use datafusion::{
 };
 use greylag_protocol::{ErrorCode, MeshError, postgres::VECTOR, text::json::marked_as};
 
-use super::{arguments::Arguments, json};
-use crate::{error::external, memory::Growth};
+use super::{arguments::Arguments, growth::Growth, json};
+use crate::error::external;
 
 /// The type of an argument.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Text,
     Integer,
     Double,
@@ -55,10 +55,10 @@ macro_rules! scalar {
         Scalar { names: &[$($name),+], growth: $growth, forms: &[$($form),+], instead: None }
     };
 }
-pub(super) use scalar;
+pub(crate) use scalar;
 
 /// A form with exactly these arguments.
-pub(super) const fn form(takes: &'static [Kind], gives: Gives, call: fn(&Arguments) -> Result<ArrayRef>) -> Form {
+pub(crate) const fn form(takes: &'static [Kind], gives: Gives, call: fn(&Arguments) -> Result<ArrayRef>) -> Form {
     Form { takes, repeats: false, gives, call }
 }
 
@@ -68,7 +68,7 @@ pub(super) const fn repeating(takes: &'static [Kind], gives: Gives, call: fn(&Ar
 }
 
 /// The type of a result.
-pub(super) enum Gives {
+pub(crate) enum Gives {
     Always(DataType),
     /// Text that holds JSON: it is not quoted when it is inserted into other JSON.
     Json,
@@ -82,22 +82,22 @@ pub(super) enum Gives {
 pub(super) type Instead = fn(&[Expr], &SimplifyContext) -> Result<Option<Expr>>;
 
 /// A scalar function of ours.
-pub(super) struct Scalar {
+pub(crate) struct Scalar {
     /// Its name, followed by aliases.
-    pub(super) names: &'static [&'static str],
-    pub(super) growth: Growth,
-    pub(super) forms: &'static [Form],
+    pub(crate) names: &'static [&'static str],
+    pub(crate) growth: Growth,
+    pub(crate) forms: &'static [Form],
     /// Rewrites a call as an equivalent expression without this function, where possible.
-    pub(super) instead: Option<Instead>,
+    pub(crate) instead: Option<Instead>,
 }
 
 impl Scalar {
     /// The primary name, which is used everywhere else.
-    pub(super) fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         self.names.first().copied().unwrap_or_default()
     }
 
-    pub(super) fn function(&'static self) -> ScalarUDF {
+    pub(crate) fn function(&'static self) -> ScalarUDF {
         ScalarUDF::new_from_impl(Function {
             scalar: self,
             aliases: self.names.iter().skip(1).map(ToString::to_string).collect(),
@@ -176,7 +176,7 @@ pub(super) fn failed<T>(message: impl Into<String>) -> Result<T> {
 }
 
 /// A GL1005 error for something that a function does not support.
-pub(super) fn unsupported<T>(message: impl std::fmt::Display) -> Result<T> {
+pub(crate) fn unsupported<T>(message: impl std::fmt::Display) -> Result<T> {
     Err(external(MeshError::new(ErrorCode::Unsupported, format!("{message} is not supported"))))
 }
 

@@ -1,5 +1,5 @@
-//! Functions for reading PostgreSQL's catalog: `format_type` writes a type from `pg_attribute` as in SQL, `int2vector` a
-//! list of columns as clients expect it, and `parse_ident` splits `schema.table`.
+//! Functions for reading PostgreSQL's catalog: `format_type` writes a type from `pg_attribute` as in SQL, `int2vector`
+//! a list of columns as clients expect it, and `parse_ident` splits `schema.table`.
 
 use std::sync::Arc;
 
@@ -7,9 +7,8 @@ use arrow::{
     array::{ListBuilder, StringBuilder},
     datatypes::{DataType, Field},
 };
-use greylag_protocol::postgres::{ColumnType, element_of, precision_and_scale, type_with};
-
 use datafusion::common::Result;
+use greylag_protocol::postgres::{ColumnType, element_of, precision_and_scale, type_with};
 
 use super::{
     call::{
@@ -17,9 +16,10 @@ use super::{
         Kind::{Integer, List, Text},
         Scalar, failed, form, scalar,
     },
-    elements, written as written_value,
+    elements,
+    growth::Growth::{Arguments, Constants},
+    written as written_value,
 };
-use crate::memory::Growth::{Arguments, Constants};
 
 pub(super) static FUNCTIONS: [Scalar; 3] = [
     scalar!(Arguments(16), "parse_ident" =>

@@ -20,9 +20,9 @@ use super::{
         Kind::{Date, Double, Integer, Interval, Text, Timestamp},
         Scalar, failed, form, out_of_range, scalar, unsupported,
     },
+    growth::Growth::Constants,
     units::{Unit, unit},
 };
-use crate::memory::Growth::Constants;
 
 const INTERVAL: Gives = Gives::Always(DataType::Interval(IntervalUnit::MonthDayNano));
 const TIMESTAMP: Gives = Gives::Always(DataType::Timestamp(TimeUnit::Microsecond, None));
@@ -65,7 +65,7 @@ pub(super) static FUNCTIONS: [Scalar; 14] = [
         forms: &[form(&[Timestamp, Timestamp], INTERVAL, age), form(&[Timestamp], INTERVAL, age)],
         instead: Some(since_today),
     },
-    // `corrections::dates` replaces the call with casts if the zone is a constant.
+    // `semantics::dates` replaces the call with casts if the zone is a constant.
     scalar!(Constants, "timezone" =>
         form(&[Text, Timestamp], Gives::Computed(clock), |_| unsupported("a time zone that is not constant"))),
     scalar!(Constants, "interval_times" => form(&[Interval, Double], INTERVAL, |args| scaled(args, |factor| factor))),

@@ -6,26 +6,33 @@
 //! |---|---|
 //! | `numbers`, `texts`, `dates`, `json` | scalar functions, one table each |
 //! | `aggregates` | aggregates built from DataFusion's |
-//! | `mended`, `parts` | DataFusion functions with a replaced implementation |
-//! | `planner` | operators and syntax that map to functions |
+//! | `overrides`, `parts` | DataFusion functions with a replaced implementation |
+//! | `sum_avg` | exact sums and averages |
+//! | `identity`, `key_set`, `unary` | functions that only plans call |
+//! | `growth` | what each function may allocate |
 //!
 //! INVARIANT: an edge that reads files has the same functions ([`WithFunctions`]), since it runs the SQL text that it
 //! receives.
 
-mod aggregates;
+mod accumulators;
+pub(crate) mod aggregates;
 mod arguments;
-mod call;
+pub(crate) mod call;
 mod catalog;
 mod dates;
-mod json;
-mod mended;
-mod numbers;
-mod parts;
+pub(crate) mod growth;
+pub(crate) mod identity;
+pub(crate) mod json;
+pub(crate) mod key_set;
+pub(crate) mod numbers;
+pub(crate) mod overrides;
+mod parse;
+pub(crate) mod parts;
 mod patterns;
-mod planner;
-mod reading;
+pub(crate) mod sum_avg;
 mod template;
 mod texts;
+pub(crate) mod unary;
 mod units;
 
 use std::{
@@ -38,19 +45,15 @@ use datafusion::{
     common::{Result, internal_err},
     execution::SessionStateBuilder,
     functions_aggregate::all_default_aggregate_functions,
-    logical_expr::{AggregateUDF, ScalarUDF, planner::TypePlanner},
+    logical_expr::{AggregateUDF, ScalarUDF},
 };
-
 use greylag_protocol::text::{self, calendar, moment_at, text_at};
 
-use self::{call::Scalar, parts::DatePart};
-use crate::{error::external, memory::Growth};
-
-pub(crate) use self::{
-    dates::list_date_functions,
-    json::{Json, read as read_json},
-    reading::{bytes, readable, without_exponent},
-};
+use self::{call::Scalar, growth::Growth, parts::DatePart};
+use crate::error::external;
+pub(crate) use dates::list_date_functions;
+pub(crate) use json::{Json, read as read_json};
+pub(crate) use parse::{bytes, readable, without_exponent};
 
 /// Aliases under which other databases have these functions. A DataFusion function that is replaced here must lose all
 /// of its names: a remaining one would bring it back when a session is built from another.
@@ -105,7 +108,7 @@ fn elements(array: &ArrayRef, row: usize) -> Result<ArrayRef> {
 }
 
 /// How much memory one of them needs.
-pub(crate) fn growth(name: &str) -> Option<Growth> {
+pub(crate) fn find_growth(name: &str) -> Option<Growth> {
     scalars().find(|scalar| scalar.name() == name).map(|scalar| scalar.growth)
 }
 
@@ -121,11 +124,6 @@ pub(crate) fn is_aggregate(name: &str) -> bool {
     NAMES.contains(name)
 }
 
-/// Maps SQL type names that DataFusion does not support.
-pub(crate) fn types() -> Arc<dyn TypePlanner> {
-    Arc::new(planner::Types)
-}
-
 /// Adds DataFusion's functions and these to a session.
 pub(crate) trait WithFunctions {
     /// Call this instead of `with_default_features`.
@@ -133,12 +131,10 @@ pub(crate) trait WithFunctions {
 }
 
 impl WithFunctions for SessionStateBuilder {
-    fn with_functions(mut self) -> Self {
-        // The first planner that handles an expression wins.
-        self.expr_planners().get_or_insert_default().insert(0, Arc::new(planner::Planner));
+    fn with_functions(self) -> Self {
         let mut builder = self.with_default_features();
         let functions = builder.scalar_functions().get_or_insert_default();
-        let mut ours = mended::functions(functions);
+        let mut ours = overrides::functions(functions);
         ours.push(Arc::new(DatePart::function()));
         ours.extend(scalars().map(|scalar| Arc::new(scalar.function())));
         let aliases = SCALAR_ALIASES.iter().flat_map(|(_, aliases)| *aliases);
@@ -159,6 +155,14 @@ impl WithFunctions for SessionStateBuilder {
         aggregates.extend(aggregates::functions().map(Arc::new));
         builder
     }
+}
+
+/// Prefix of these functions' names; the operators follow. No other function has a blank in its name.
+pub(crate) const CHAIN_PREFIX: &str = "chain ";
+
+/// Whether this is the name of such a function.
+pub(crate) fn is_chain(name: &str) -> bool {
+    name.starts_with(CHAIN_PREFIX)
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use super::{
         Kind::{Any, Decimal, Double, Integer},
         Scalar, failed, form, out_of_range, repeating, scalar,
     },
+    growth::Growth::Fixed,
 };
-use crate::{corrections::is_wide, memory::Growth::Fixed};
 
 /// Most digits of a decimal.
 const DIGITS_MAX: u8 = 38;
@@ -166,4 +166,8 @@ fn nulls(args: &Arguments) -> Result<ArrayRef> {
 
 fn values(args: &Arguments) -> Result<ArrayRef> {
     args.integers(|row| Some(Ok((0..args.len()).filter(|arg| args.place(*arg, row).is_some()).count() as i64)))
+}
+
+pub(crate) fn is_wide(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Decimal256(..))
 }

@@ -25,10 +25,10 @@ use super::{
 };
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(super) struct DatePart(Arc<ScalarUDF>);
+pub(crate) struct DatePart(Arc<ScalarUDF>);
 
 impl DatePart {
-    pub(super) fn function() -> ScalarUDF {
+    pub(crate) fn function() -> ScalarUDF {
         ScalarUDF::new_from_impl(Self(date_part()))
     }
 }

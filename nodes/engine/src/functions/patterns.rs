@@ -19,9 +19,9 @@ use super::{
         Kind::{Integer, Text},
         Scalar, form, unsupported,
     },
-    mended, text_at,
+    growth::Growth::Constants,
+    overrides, text_at,
 };
-use crate::memory::Growth::Constants;
 
 pub(super) static FUNCTIONS: [Scalar; 1] = [Scalar {
     names: &["regexp_extract", "regexp_substr"],
@@ -39,7 +39,7 @@ fn extracted(args: &[Expr]) -> Option<Expr> {
     let plain = |text: Expr| logical_expr::cast(text, DataType::Utf8);
     let (text, pattern) = (args.first()?, args.get(1)?);
     let whole = string::concat().call(vec![lit("("), plain(pattern.clone()), lit(")")]);
-    let groups = mended::regexp_match().call(vec![plain(text.clone()), plain(whole)]);
+    let groups = overrides::regexp_match().call(vec![plain(text.clone()), plain(whole)]);
     let group = args.get(2).cloned().unwrap_or_else(|| lit(0_i64)) + lit(1_i64);
     Some(plain(array_element(groups, group)))
 }

@@ -19,13 +19,13 @@ use super::{
         Kind::{Any, Decimal, Double, Interval, Text, Time, Timestamp},
         Scalar, failed, form, repeating, scalar, unsupported,
     },
+    growth::{
+        Growth::{Arguments as Times, Constants, Worst},
+        Row,
+    },
     patterns,
     template::{self, Clock, Numeral},
     written,
-};
-use crate::memory::{
-    Growth::{Arguments as Times, Constants, Worst},
-    Row,
 };
 
 const TEXT: Gives = Gives::Always(DataType::Utf8);

@@ -1,6 +1,8 @@
 //! Units of time by their usual names: `month`, `Months`, `mon`. Operations on them are calendar arithmetic on single
 //! moments.
 
+use Unit::{Months, Nanos, Week};
+
 use super::calendar::{Civil, DAY_NANOS, HOUR_NANOS, MINUTE_NANOS, Moment, SECOND_NANOS};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,8 +13,6 @@ pub(super) enum Unit {
     /// This many months.
     Months(i64),
 }
-
-use Unit::{Months, Nanos, Week};
 
 /// For each unit, DataFusion's name and all names that PostgreSQL accepts.
 const NAMES: [(Unit, &str, &[&str]); 14] = [

@@ -21,7 +21,7 @@ const LITERAL_BYTES: usize = 256;
 
 /// What is known of a value without deriving its type.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// It may have the type of NULL.
     #[default]
     Untyped,
@@ -30,9 +30,9 @@ pub(super) enum Kind {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Cost {
-    pub(super) nodes: f64,
-    pub(super) kind: Kind,
+pub(crate) struct Cost {
+    pub(crate) nodes: f64,
+    pub(crate) kind: Kind,
     is_never_null: bool,
     /// Work to derive its type, its nullability, its field, and whether it can be true.
     data_type: f64,
@@ -46,55 +46,55 @@ pub(super) struct Cost {
 }
 
 impl Cost {
-    pub(super) fn leaf(kind: Kind) -> Self {
+    pub(crate) fn leaf(kind: Kind) -> Self {
         Self { kind, ..Self::sum(&[]) }
     }
 
-    pub(super) fn literal(kind: Kind, bytes: usize) -> Self {
+    pub(crate) fn literal(kind: Kind, bytes: usize) -> Self {
         Self { nodes: (1 + bytes / LITERAL_BYTES) as f64, is_never_null: kind != Kind::Untyped, ..Self::leaf(kind) }
     }
 
     /// AND and OR.
-    pub(super) fn connective(operands: &[Self]) -> Self {
+    pub(crate) fn connective(operands: &[Self]) -> Self {
         Self { kind: Kind::MaybeBoolean, ..Self::sum(operands) }.add_own_work()
     }
 
-    pub(super) fn operator(operands: &[Self]) -> Self {
+    pub(crate) fn operator(operands: &[Self]) -> Self {
         let sum = Self::sum(operands);
         Self { truth: sum.nullable + sum.truth, ..sum }.add_own_work()
     }
 
-    pub(super) fn call(arguments: &[Self]) -> Self {
+    pub(crate) fn call(arguments: &[Self]) -> Self {
         let sum = Self::sum(arguments);
         Self { data_type: sum.field, nullable: sum.field, truth: sum.field + sum.truth, ..sum }.add_own_work()
     }
 
-    pub(super) fn cast(operands: &[Self], kind: Kind) -> Self {
+    pub(crate) fn cast(operands: &[Self], kind: Kind) -> Self {
         let is_never_null = operands.iter().all(|operand| operand.is_never_null);
         Self { data_type: 1.0, kind, is_never_null, ..Self::operator(operands) }
     }
 
     /// NOT, LIKE, IN and BETWEEN.
-    pub(super) fn predicate(operands: &[Self]) -> Self {
+    pub(crate) fn predicate(operands: &[Self]) -> Self {
         let sum = Self::sum(operands);
         let (field, truth) = (sum.nodes + sum.nullable, sum.nullable + sum.truth);
         Self { data_type: 1.0, field, truth, kind: Kind::MaybeBoolean, ..sum }.add_own_work()
     }
 
     /// IS NULL, IS TRUE and the like.
-    pub(super) fn test(operands: &[Self]) -> Self {
+    pub(crate) fn test(operands: &[Self]) -> Self {
         let sum = Self::sum(operands);
         let truth = sum.nullable + sum.data_type + sum.truth;
         Self { data_type: 1.0, nullable: 1.0, field: sum.nodes, truth, kind: Kind::MaybeBoolean, ..sum }.add_own_work()
     }
 
     /// An alias derives the field of its expression twice.
-    pub(super) fn alias(self) -> Self {
+    pub(crate) fn alias(self) -> Self {
         Self { field: 2.0 * self.field, ..self }.add_own_work()
     }
 
     /// `parts` are the operand if there is one, then conditions and results in turn, then the result of ELSE.
-    pub(super) fn case(parts: &[Self], has_operand: bool) -> Self {
+    pub(crate) fn case(parts: &[Self], has_operand: bool) -> Self {
         let mut case = Self { data_type: 1.0, nullable: 1.0, kind: Kind::Untyped, ..Self::sum(parts) };
         for branch in parts.get(usize::from(has_operand)..).unwrap_or_default().chunks(2) {
             let Some((result, condition)) = branch.split_last() else { continue };
@@ -114,17 +114,17 @@ impl Cost {
     }
 
     /// Whether deriving its field visits its nodes many times.
-    pub(super) fn repeats_work(&self) -> bool {
+    pub(crate) fn repeats_work(&self) -> bool {
         self.field > 16.0 * self.once
     }
 
     /// The cost of so many copies.
-    pub(super) fn repeat(self, times: usize) -> Self {
+    pub(crate) fn repeat(self, times: usize) -> Self {
         self.combine(self, |own, _| own * times as f64)
     }
 
     /// The cost of a column that may be either.
-    pub(super) fn max(self, other: Self) -> Self {
+    pub(crate) fn max(self, other: Self) -> Self {
         Self { is_never_null: self.is_never_null && other.is_never_null, ..self.combine(other, f64::max) }
     }
 
@@ -159,27 +159,27 @@ impl Cost {
 
 /// The costs of many expressions.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Total {
+pub(crate) struct Total {
     /// Nodes before anything is copied.
-    pub(super) written: f64,
+    pub(crate) written: f64,
     nodes: f64,
     work: f64,
 }
 
 impl Total {
-    pub(super) fn add(&mut self, cost: Cost) {
+    pub(crate) fn add(&mut self, cost: Cost) {
         self.nodes += cost.nodes;
         self.work += cost.work + cost.field / 4.0;
     }
 
-    pub(super) fn merge(&mut self, other: Self) {
+    pub(crate) fn merge(&mut self, other: Self) {
         self.written += other.written;
         self.nodes += other.nodes;
         self.work += other.work;
     }
 
     /// Returns GL1005 if they are too high.
-    pub(super) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         let cause = if self.nodes > NODES_MAX.max(4.0 * self.written) {
             format!("they repeat their operands, and would grow to more than {NODES_MAX} terms")
         } else if self.work > WORK_MAX {

@@ -8,7 +8,7 @@ use arrow::datatypes::{DataType, TimeUnit};
 use greylag_protocol::schema::{Dialect, NativeColumn};
 
 use super::storage::Storage;
-use crate::logical_types::{LogicalType, Rules};
+use crate::catalog::logical_type::{LogicalType, Rules};
 
 /// Type families. Sources compare values within one family by value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

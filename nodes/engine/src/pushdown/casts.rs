@@ -19,7 +19,7 @@ use super::{
     ir::Scalar,
     remote_plan::RemotePlan,
 };
-use crate::{corrections::find_conversion, trees::rewriter};
+use crate::{analyzer::semantics::texts::find_conversion, trees::rewriter};
 
 /// Replaces such casts in what is left to compute with columns of their own.
 pub(super) fn push_casts(plan: &mut RemotePlan) -> Result<()> {

@@ -4,12 +4,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use arrow::datatypes::DataType;
 use datafusion::{
     common::Result,
     logical_expr::{Expr, Limit, LogicalPlan, Projection, Sort},
 };
-
-use arrow::datatypes::DataType;
 use greylag_protocol::schema::Dialect;
 
 use super::{

@@ -1,5 +1,5 @@
 //! The parts of a `SELECT` that can be sent to one source: a small tree that the push-down rule builds from checked
-//! parts and `write` turns into SQL. It is independent of dialects and DataFusion plans.
+//! parts and `dialects` turns into SQL. It is independent of dialects and DataFusion plans.
 //!
 //! INVARIANT: the code that builds a node here has checked (in `capability` and `convert`) that the target source
 //! returns exactly DataFusion's result for it, or, in a loose filter, at least every row of it.
@@ -35,7 +35,8 @@ pub(crate) struct TableRef {
     pub(crate) dates: Vec<DateColumn>,
 }
 
-/// A `DATE`, `DATETIME` or `TIMESTAMP` column of MySQL, which is not compared as it is read: see `write::mysql_dates`.
+/// A `DATE`, `DATETIME` or `TIMESTAMP` column of MySQL, which is not compared as it is read: see
+/// `dialects::mysql_dates`.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct DateColumn {
     pub(crate) name: String,

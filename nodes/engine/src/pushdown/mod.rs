@@ -4,27 +4,29 @@
 //!
 //! `whole` finds parts that an edge with DataFusion can run with all their joins. `rule` walks the rest, `remote_plan`
 //! is the part that is being collected for a source, `join` and `aggregate` decide when those can be added to it, and
-//! `parts` divides large ones. `convert` converts expressions, `ir` represents a `SELECT` and `write` turns it into SQL.
-//! `source_query` can add conditions to it later. `selectivity` and `estimate` guess sizes. `storage` knows which
+//! `parts` divides large ones. `convert` converts expressions, `ir` represents a `SELECT` and `dialects` turns it into
+//! SQL. `source_query` can add conditions to it later. `selectivity` and `estimate` guess sizes. `storage` knows which
 //! literals a source would truncate, and `casts` which columns it has to convert.
 
 mod aggregate;
 mod capability;
 mod casts;
 mod convert;
+mod dialects;
 mod estimate;
 mod hint;
+pub(crate) mod infinity;
 mod ir;
 mod join;
 mod parts;
 mod remote_plan;
 mod rule;
+pub(crate) mod scan;
 mod selectivity;
-mod source_query;
+pub(crate) mod source_query;
 mod storage;
 mod sub_plan;
 mod whole;
-mod write;
 
 pub(crate) use convert::keeps_value;
 pub(crate) use estimate::{SEMI_SELECTIVITY, groups};

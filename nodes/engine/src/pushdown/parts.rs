@@ -1,12 +1,13 @@
 //! Reads a large table in several parts at a time. Each part is a sub-query of its own, with its own stream and its own
 //! restarts, and possibly at another edge.
 //!
-//! A part of a PostgreSQL table is a range of its pages: a server process sends rows on one core, and sending them takes
-//! longer than finding them. A part of Parquet files is a range of their row groups. A PostgreSQL table that cannot
-//! be divided is described as one row group.
+//! A part of a PostgreSQL table is a range of its pages: a server process sends rows on one core, and sending them
+//! takes longer than finding them. A part of Parquet files is a range of their row groups. A PostgreSQL table that
+//! cannot be divided is described as one row group.
 //!
-//! INVARIANT: no row is missed or read twice. The parts of a database read one snapshot (`crate::snapshots`), and those
-//! of files name the row groups that they divide. If either is gone, the statement is planned again without parts.
+//! INVARIANT: no row is missed or read twice. The parts of a database read one snapshot (`execution::snapshots`), and
+//! those of files name the row groups that they divide. If either is gone, the statement is planned again without
+//! parts.
 
 use std::sync::Arc;
 

@@ -27,18 +27,14 @@ use super::{
     capability,
     casts::push_casts,
     convert::{self, BaseColumn, PARTS_MAX, Pushable, Scope},
+    dialects::{ROW_MARK, list_dates},
     estimate::{HAVING_SELECTIVITY, width},
     ir::{JoinItem, OrderKey, OutputColumn, Scalar, Select, TableRef},
+    scan::{EdgeScan, EdgeScanNode},
     selectivity::selectivity,
     source_query::{Rest, SourceQuery},
-    write::{ROW_MARK, list_dates},
 };
-use crate::{
-    catalog::SourceTable,
-    error::external,
-    scan::{EdgeScan, EdgeScanNode},
-    trees::rewriter,
-};
+use crate::{catalog::SourceTable, error::external, trees::rewriter};
 
 /// A condition that is pushed down.
 #[derive(Debug, Clone)]

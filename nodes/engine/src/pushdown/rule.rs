@@ -16,17 +16,18 @@ use datafusion::{
         TableScan, utils::split_conjunction_owned,
     },
 };
-
 use greylag_actors::ports::planner::PlanRequest;
 use greylag_protocol::schema::Dialect;
 
-use super::{aggregate, hint, join, parts, remote_plan::RemotePlan, sub_plan::SubPlan, whole};
+use super::{aggregate, hint, join, parts, remote_plan::RemotePlan, scan::EdgeScan, sub_plan::SubPlan, whole};
 use crate::{
+    analyzer::{
+        governed::passable,
+        limits::{growth::repeats_work, plan::PLAN_DEPTH_MAX},
+    },
     catalog::SourceTable,
     error::external,
-    governed::passable,
-    limits::{PLAN_DEPTH_MAX, repeats_work, too_much},
-    scan::EdgeScan,
+    limits::too_much,
 };
 
 /// Most expression nodes of computed output columns that a remote plan may carry.

@@ -8,7 +8,7 @@ use datafusion::{
 };
 
 use super::convert::{BaseColumn, Operand, Scope, operand};
-use crate::{logical_types::unwrap_comparison, numbers::number};
+use crate::{analyzer::logical_types::unwrap_comparison, numbers::number};
 
 /// Assumed parts, without statistics.
 const RANGE: f64 = 0.33;

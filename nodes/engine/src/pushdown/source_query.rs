@@ -13,11 +13,12 @@ use greylag_protocol::{Result, schema::Dialect};
 use super::{
     capability::{self, Kind},
     convert::{self, BaseColumn, Scope},
+    dialects,
     ir::{BinaryOp, OutputColumn, Scalar, Select},
-    write,
 };
 use crate::{
-    join_keys::{FUNCTION, KeySet, Keys},
+    functions::key_set::{FUNCTION, KeySet},
+    numbers::number,
     thresholds::{FILE_KEYS_MAX, KEYS_MAX, KEYS_PART_MAX, KEYS_PART_OF_ROWS_MAX},
 };
 
@@ -43,7 +44,7 @@ struct Narrowed {
 
 impl SourceQuery {
     pub(super) fn sql(&self) -> Result<String> {
-        write::sql(self.dialect, &self.select)
+        dialects::sql(self.dialect, &self.select)
     }
 
     /// Equal for queries that may differ in their columns only.
@@ -56,7 +57,7 @@ impl SourceQuery {
     pub(crate) fn by_column(&self) -> Result<Vec<String>> {
         let alone = |column: &OutputColumn| {
             let column = OutputColumn { scalar: column.scalar.clone(), name: String::new() };
-            write::sql(self.dialect, &Select { columns: vec![column], ..self.select.clone() })
+            dialects::sql(self.dialect, &Select { columns: vec![column], ..self.select.clone() })
         };
         self.select.columns.iter().map(alone).collect()
     }
@@ -200,5 +201,35 @@ impl RestAfter for Rest {
             query.select.filters.push(Scalar::binary(BinaryOp::Gt, column.scalar.clone(), last));
         }
         query.sql()
+    }
+}
+
+/// What is known of the keys in one column. Each part alone is a condition that every matching row meets.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Keys {
+    /// All of them, in ascending order, each once.
+    pub(crate) values: Option<Vec<ScalarValue>>,
+    pub(crate) least: Option<ScalarValue>,
+    pub(crate) greatest: Option<ScalarValue>,
+    /// All of them.
+    pub(crate) set: Option<Arc<KeySet>>,
+    /// How many values the column has in the table that the keys come from.
+    pub(crate) distinct: Option<u64>,
+}
+
+impl Keys {
+    /// The least and the greatest integer.
+    pub(crate) fn range(&self) -> Option<(i64, i64)> {
+        number(self.least.as_ref()?).zip(number(self.greatest.as_ref()?))
+    }
+
+    /// All keys, if they are integers or dates.
+    pub(crate) fn set(&self) -> Option<Arc<KeySet>> {
+        match &self.values {
+            Some(values) => {
+                values.iter().map(number).collect::<Option<Vec<_>>>().map(|keys| Arc::new(KeySet::of(&keys)))
+            }
+            None => self.set.clone(),
+        }
     }
 }

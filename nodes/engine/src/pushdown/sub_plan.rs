@@ -8,7 +8,7 @@ use datafusion::{
 };
 use greylag_protocol::SourceName;
 
-use crate::{catalog::SourceTable, governed::passable};
+use crate::{analyzer::governed::passable, catalog::SourceTable};
 
 /// Statistics of a plan that consists only of nodes which one source may be able to run.
 #[derive(Debug, Default)]

@@ -21,18 +21,18 @@ use super::{
     aggregate,
     capability::{Traits, kind},
     convert::{BaseColumn, PARTS_MAX, Scope, native_scalar},
+    dialects::ROW_MARK,
     estimate::{groups, width},
     ir::{BinaryOp, JoinItem, JoinKind, OrderKey, OutputColumn, Scalar, Select, TableRef},
     remote_plan::{RemotePlan, leaf},
     rule::of_one_source,
+    scan::EdgeScan,
     source_query::SourceQuery,
-    write::ROW_MARK,
 };
 use crate::{
+    analyzer::governed::passable,
     catalog::SourceTable,
     error::external,
-    governed::passable,
-    scan::EdgeScan,
     thresholds::{SAME_BYTES_MAX, TOP_ROWS_MAX},
     trees::rewriter,
 };
@@ -47,8 +47,8 @@ pub(super) fn replace(plan: LogicalPlan) -> Result<(LogicalPlan, Vec<Arc<EdgeSca
     Ok((plan, whole.scans))
 }
 
-/// Groups that the plan contains several times, such as those of a common table. They are read once (`same_rows`) if no
-/// place has the source do more with them.
+/// Groups that the plan contains several times, such as those of a common table. They are read once (`shared_scans`) if
+/// no place has the source do more with them.
 fn repeated(plan: &LogicalPlan) -> Result<Vec<LogicalPlan>> {
     let (mut all, mut repeated) = (HashSet::new(), Vec::new());
     plan.apply_with_subqueries(|node| {

@@ -13,7 +13,6 @@ use arrow::{
 use datafusion::common::Result;
 use greylag_protocol::text::json::{MARK, marked_as};
 
-pub(crate) use self::scan::{Json, read};
 use super::{
     arguments::Arguments,
     call::{
@@ -21,8 +20,9 @@ use super::{
         Kind::{Any, Integer, List, Text},
         Scalar, failed, form, repeating, scalar,
     },
+    growth::Growth::{Arguments as Times, Constants},
 };
-use crate::memory::Growth::{Arguments as Times, Constants};
+pub(crate) use scan::{Json, read};
 
 /// Functions that have an operator.
 const OPERATORS: [(&str, &str); 4] =
@@ -34,7 +34,7 @@ pub(super) fn operator(function: &str) -> Option<&'static str> {
 }
 
 /// The function of an operator.
-pub(super) fn of_operator(operator: &str) -> Option<&'static Scalar> {
+pub(crate) fn of_operator(operator: &str) -> Option<&'static Scalar> {
     let (name, _) = OPERATORS.iter().find(|(_, own)| *own == operator)?;
     FUNCTIONS.iter().find(|scalar| scalar.name() == *name)
 }
@@ -45,7 +45,7 @@ pub(super) fn kind_of(aggregate: &str) -> &'static str {
 }
 
 /// Marks the field as JSON.
-pub(super) fn marked(field: Field) -> Field {
+pub(crate) fn marked(field: Field) -> Field {
     marked_as(field, MARK.1)
 }
 

@@ -14,8 +14,8 @@ use greylag_protocol::schema::Dialect;
 use super::{BaseColumn, DEPTH_MAX, Operand, PARTS_MAX, Pushable, Scope, like, logical, operand};
 use crate::pushdown::{
     capability::{Agreement, Kind, comparable, kind},
+    dialects::{is_plain_text, literal},
     ir::{BinaryOp, IsTest, Scalar},
-    write::{is_plain_text, literal},
 };
 
 pub(super) fn condition(scope: Scope<'_>, expr: &Expr, depth: usize) -> Option<Pushable> {

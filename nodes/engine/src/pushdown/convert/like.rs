@@ -8,8 +8,8 @@ use greylag_protocol::schema::Dialect;
 use super::{BaseColumn, Operand, Pushable, Scope, condition::compare, operand};
 use crate::pushdown::{
     capability::{Agreement, Kind},
+    dialects::{literal, text_of},
     ir::{BinaryOp, IsTest, Scalar},
-    write::{literal, text_of},
 };
 
 pub(super) fn like(scope: Scope<'_>, like: &Like) -> Option<Pushable> {

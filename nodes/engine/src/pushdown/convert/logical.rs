@@ -6,10 +6,11 @@ use greylag_protocol::schema::Dialect;
 
 use super::{BaseColumn, Operand, Pushable, Scope, condition::comparison_op, operand};
 use crate::{
-    logical_types::{Rules, unwrap_comparison},
+    analyzer::logical_types::unwrap_comparison,
+    catalog::logical_type::Rules,
     pushdown::{
+        dialects::{literal, text_of},
         ir::{BinaryOp, Scalar},
-        write::{literal, text_of},
     },
 };
 

@@ -19,8 +19,7 @@ use datafusion::{common::Column, logical_expr::Expr};
 use greylag_protocol::schema::Dialect;
 
 use super::{capability::Traits, ir::Scalar};
-use crate::logical_types::LogicalType;
-
+use crate::catalog::logical_type::LogicalType;
 pub(crate) use condition::columns as compare_columns;
 pub(crate) use native::scalar as native_scalar;
 pub(crate) use operand::{Operand, keeps_value, operand};

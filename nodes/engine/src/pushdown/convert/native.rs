@@ -16,11 +16,11 @@ use greylag_protocol::schema::Dialect;
 
 use super::{DEPTH_MAX, PARTS_MAX, Pushable, Scope, operand::keeps_value};
 use crate::{
-    corrections::checked_operator,
+    analyzer::semantics::overflow::checked_operator,
     pushdown::{
         capability::{self, Kind, kind},
+        dialects::{literal, text_of},
         ir::{BinaryOp, IsTest, Scalar},
-        write::{literal, text_of},
     },
 };
 

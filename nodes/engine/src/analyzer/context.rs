@@ -1,0 +1,207 @@
+//! What DataFusion's SQL planner asks while it plans one statement: tables from the statement's catalog, functions and
+//! options from the session.
+//!
+//! INVARIANT: a table that the grant does not cover cannot be planned (GL2005), whatever the statement's parse said.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, SchemaRef};
+use datafusion::{
+    catalog::TableFunctionArgs,
+    common::{DFSchema, Result, TableReference, plan_err},
+    config::ConfigOptions,
+    datasource::{cte_worktable::CteWorkTable, provider_as_source},
+    execution::SessionState,
+    logical_expr::{
+        AggregateUDF, Expr, HigherOrderUDF, ScalarUDF, TableSource, WindowUDF,
+        planner::{ContextProvider, ExprPlanner, RelationPlanner, TypePlanner},
+        simplify::SimplifyContext,
+    },
+    optimizer::simplify_expressions::ExprSimplifier,
+    sql::planner::ParserOptions,
+};
+use greylag_actors::ports::planner::{Catalog, Grant, SystemTables};
+use greylag_protocol::{ErrorCode, MeshError, step::StepTimes};
+use parking_lot::Mutex;
+
+use super::{
+    governed::GovernedTable,
+    limits::{chain, growth::check_arguments, relations::CheckRelations},
+    memory::charge_expr,
+    operators::Types,
+    semantics::truth::SmallNumbers,
+};
+use crate::{
+    catalog::{Resolved, SourceTable, SystemTable, resolve},
+    error::{external, mesh_error},
+    limits::{self, memory::Account, stop::check},
+    nearest::suggestion,
+};
+
+/// Steps that planning an operator or a call counts as. Counting them also stops the planner with its statement.
+const EXPRESSION_STEPS: usize = 16;
+
+/// The planner's view of one statement's world.
+pub(crate) struct StatementContext<'a> {
+    state: &'a SessionState,
+    catalog: &'a Catalog,
+    grant: &'a Grant,
+    system: &'a Arc<dyn SystemTables>,
+    /// Those of the session, and one of ours.
+    operators: Vec<Arc<dyn ExprPlanner>>,
+    relations: [Arc<dyn RelationPlanner>; 1],
+    /// Time that row filters and masks have taken.
+    times: Mutex<StepTimes>,
+}
+
+impl<'a> StatementContext<'a> {
+    pub(crate) fn new(
+        state: &'a SessionState,
+        catalog: &'a Catalog,
+        grant: &'a Grant,
+        system: &'a Arc<dyn SystemTables>,
+    ) -> Self {
+        let mut operators = state.expr_planners().to_vec();
+        operators.push(Arc::new(SmallNumbers));
+        let relations = [Arc::new(CheckRelations::default()) as _];
+        Self { state, catalog, grant, system, operators, relations, times: Mutex::default() }
+    }
+
+    pub(crate) fn times(&self) -> StepTimes {
+        *self.times.lock()
+    }
+
+    /// DataFusion's own defaults, as the session has them.
+    pub(crate) fn parser_options(&self) -> ParserOptions {
+        let options = &self.state.config_options().sql_parser;
+        ParserOptions {
+            parse_float_as_decimal: options.parse_float_as_decimal,
+            enable_ident_normalization: options.enable_ident_normalization,
+            support_varchar_with_length: options.support_varchar_with_length,
+            enable_options_value_normalization: options.enable_options_value_normalization,
+            collect_spans: options.collect_spans,
+            map_string_types_to_utf8view: options.map_string_types_to_utf8view,
+            default_null_ordering: options.default_null_ordering.as_str().into(),
+        }
+    }
+
+    fn find(&self, name: &TableReference) -> greylag_protocol::Result<Arc<dyn TableSource>> {
+        let resolved = resolve(self.catalog, name)?;
+        let full = resolved.name();
+        if !self.grant.covers(&full) {
+            let message = format!("the decision about this statement does not cover `{full}`");
+            return Err(MeshError::new(ErrorCode::NoDecision, message));
+        }
+        let table: Arc<dyn TableSource> = match &resolved {
+            Resolved::Source { source, index } => Arc::new(SourceTable::new(Arc::clone(source), *index)),
+            Resolved::System(table) => match SystemTable::find(table, self.system) {
+                Some(table) => provider_as_source(Arc::new(table)),
+                None => {
+                    let known: Vec<&str> = self.system.schemas().into_iter().map(|(name, _)| name).collect();
+                    let near = suggestion(table, &known);
+                    let message = format!("table `{full}` is not known{near}");
+                    return Err(MeshError::new(ErrorCode::UnknownTable, message));
+                }
+            },
+        };
+        match self.grant.obligation(&full) {
+            Some(obligation) => {
+                let mut times = self.times.lock();
+                let governed = GovernedTable::new(&full, table, obligation, self.grant.salt(), &mut times);
+                Ok(Arc::new(governed.map_err(mesh_error)?))
+            }
+            None => Ok(table),
+        }
+    }
+}
+
+impl ContextProvider for StatementContext<'_> {
+    fn get_table_source(&self, name: TableReference) -> Result<Arc<dyn TableSource>> {
+        check()?;
+        self.find(&name).map_err(external)
+    }
+
+    fn get_table_function_source(&self, name: &str, args: Vec<Expr>) -> Result<Arc<dyn TableSource>> {
+        let Some(function) = self.state.table_functions().get(name) else {
+            let known = sorted(self.state.table_functions().keys());
+            return plan_err!("table function `{name}` is not known; there is {}", known.join(", "));
+        };
+        check_arguments(&args)?;
+        let context = SimplifyContext::builder()
+            .with_config_options(Arc::clone(self.state.config_options()))
+            .with_query_execution_start_time(self.state.execution_props().query_execution_start_time)
+            .build();
+        let simplifier = ExprSimplifier::new(context);
+        let schema = DFSchema::empty();
+        let account = Account::planning();
+        let args =
+            args.into_iter().map(|arg| simplifier.simplify(charge_expr(simplifier.coerce(arg, &schema)?, &account)?));
+        let args: Vec<Expr> = args.collect::<Result<_>>()?;
+        let arguments = TableFunctionArgs::new(&args, self.state);
+        Ok(provider_as_source(function.create_table_provider_with_args(arguments)?))
+    }
+
+    fn create_cte_work_table(&self, name: &str, schema: SchemaRef) -> Result<Arc<dyn TableSource>> {
+        Ok(provider_as_source(Arc::new(CteWorkTable::new(name, schema))))
+    }
+
+    fn get_expr_planners(&self) -> &[Arc<dyn ExprPlanner>] {
+        limits::spend_steps(EXPRESSION_STEPS);
+        &self.operators
+    }
+
+    fn get_relation_planners(&self) -> &[Arc<dyn RelationPlanner>] {
+        &self.relations
+    }
+
+    fn get_type_planner(&self) -> Option<Arc<dyn TypePlanner>> {
+        Some(Arc::new(Types))
+    }
+
+    fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
+        limits::spend_steps(EXPRESSION_STEPS);
+        self.state.scalar_functions().get(name).cloned().or_else(|| chain::chain(name))
+    }
+
+    fn get_higher_order_meta(&self, name: &str) -> Option<Arc<HigherOrderUDF>> {
+        self.state.higher_order_functions().get(name).cloned()
+    }
+
+    fn get_aggregate_meta(&self, name: &str) -> Option<Arc<AggregateUDF>> {
+        self.state.aggregate_functions().get(name).cloned()
+    }
+
+    fn get_window_meta(&self, name: &str) -> Option<Arc<WindowUDF>> {
+        self.state.window_functions().get(name).cloned()
+    }
+
+    fn get_variable_type(&self, _: &[String]) -> Option<DataType> {
+        None
+    }
+
+    fn options(&self) -> &ConfigOptions {
+        self.state.config_options()
+    }
+
+    fn udf_names(&self) -> Vec<String> {
+        sorted(self.state.scalar_functions().keys())
+    }
+
+    fn higher_order_function_names(&self) -> Vec<String> {
+        sorted(self.state.higher_order_functions().keys())
+    }
+
+    fn udaf_names(&self) -> Vec<String> {
+        sorted(self.state.aggregate_functions().keys())
+    }
+
+    fn udwf_names(&self) -> Vec<String> {
+        sorted(self.state.window_functions().keys())
+    }
+}
+
+fn sorted<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
+    let mut names: Vec<String> = names.cloned().collect();
+    names.sort();
+    names
+}

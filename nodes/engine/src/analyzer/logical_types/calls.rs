@@ -1,0 +1,248 @@
+//! What functions do with values of logical types: pass them on, compare them, or treat them as text.
+
+use std::sync::Arc;
+
+use datafusion::{
+    common::{DFSchema, Result},
+    logical_expr::{Expr, SortExpr, WindowFrameBound, WindowFrameUnits, expr::ScalarFunction},
+};
+
+use super::{
+    functions::Operation,
+    operands::{
+        Meaning, Operand, complete_meaning, find_text, insert_keys, is_list, make_comparable, make_partition_key,
+        needs_keys, resolve_operands, unite_operands,
+    },
+};
+use crate::{
+    catalog::logical_type::{LogicalType, Method, Relation, Rules},
+    functions::scalar_function,
+};
+
+/// Functions that `citext` replaces with ones that ignore the case of their second argument.
+const SEARCHING: [&str; 8] = [
+    "regexp_match",
+    "regexp_matches",
+    "regexp_replace",
+    "regexp_split_to_array",
+    "replace",
+    "split_part",
+    "strpos",
+    "translate",
+];
+
+pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFSchema) -> Result<Meaning> {
+    let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return Ok(Meaning::Plain) };
+    // `jsonb_agg(DISTINCT ..)` must not quote values that are JSON already.
+    if func.name() == "json_of_elements" && matches!(children, [Meaning::Typed(of), _] if of.rules == Rules::Jsonb) {
+        *func = Arc::new(scalar_function("json_of_values")?);
+    }
+    let name = func.name();
+    let operation = format_args!("`{name}`");
+    let mut operands: Vec<Operand<'_>> = args.iter_mut().zip(children).collect();
+    let (one, two) = (operands.len().min(1), operands.len().min(2));
+    let is_untyped = children.iter().all(|meaning| matches!(meaning, Meaning::Untyped));
+    let (of, finish) = match name {
+        // `x = ANY ('{a,b}')` is planned with these.
+        "make_array" | "string_to_array" | "array_min" | "array_max" if is_untyped => return Ok(Meaning::Untyped),
+        "coalesce" | "nvl" | "make_array" | "array_append" | "array_prepend" | "array_concat" => {
+            return unite_operands(&mut operands);
+        }
+        "nvl2" | "if" | "iif" => return unite_operands(&mut operands[one..]),
+        "opaque" | "array_element" | "array_slice" | "array_reverse" | "array_pop_back" | "array_pop_front"
+        | "array_any_value" | "flatten" | "get_field" | "value_at_fraction" => {
+            return Ok(children.first().and_then(Meaning::logical_type).cloned().into());
+        }
+        "array_has" | "array_has_all" | "array_has_any" | "array_position" | "array_positions" => {
+            return make_comparable(&mut operands[..two], Relation::Equality, &operation, schema)
+                .map(|()| Meaning::Plain);
+        }
+        "nullif"
+        | "value_most_frequent"
+        | "array_remove_all"
+        | "array_replace_all"
+        | "array_union"
+        | "array_intersect"
+        | "array_except" => {
+            let Some(of) = resolve_operands(&mut operands, Relation::Equality, &operation, schema)? else {
+                return Ok(Meaning::Plain);
+            };
+            if !needs_keys(&of, Relation::Equality, &operation)? {
+                insert_keys(&of, &mut operands, Relation::Equality, &operation)?;
+            } else if name == "nullif" && !operands.iter().any(|(expr, _)| is_list(expr, schema)) {
+                *expr = Operation::NullIf.call(&of, std::mem::take(args));
+            } else {
+                return Err(of.refuse_operation(operation.to_string().replace("value_most_frequent", "mode")));
+            }
+            (Some(of), None)
+        }
+        "greatest" | "least" => decorate_values(&mut operands, Relation::Order, name, schema)?,
+        "array_min" | "array_max" | "array_sort" => decorate(&mut operands[..one], Relation::Order, name, schema)?,
+        "array_distinct" => decorate(&mut operands, Relation::Equality, name, schema)?,
+        "struct" | "named_struct" => return Ok(describe_row(&operands)),
+        _ => return check_text_function(name, &operands),
+    };
+    Ok(finish_call(expr, (of, finish)))
+}
+
+/// The type of a call's result, and what turns the result into a value of it.
+type Outcome = (Option<Arc<LogicalType>>, Option<Operation>);
+
+/// Prepares the arguments of a function that compares values and returns some of them.
+fn decorate(operands: &mut [Operand<'_>], relation: Relation, name: &str, schema: &DFSchema) -> Result<Outcome> {
+    let operation = format_args!("`{name}`");
+    match resolve_operands(operands, relation, &operation, schema)? {
+        Some(of) if needs_keys(&of, relation, &operation)? => {
+            operands.iter_mut().for_each(|(expr, _)| Operation::Decorate.wrap(&of, expr));
+            Ok((
+                Some(of),
+                Some(if relation == Relation::Order { Operation::Undecorate } else { Operation::Deduplicate }),
+            ))
+        }
+        of => Ok((of, None)),
+    }
+}
+
+/// The same for a function that compares its arguments as wholes. In decorated lists, the spelling of one element would
+/// decide before the value of the next.
+fn decorate_values(operands: &mut [Operand<'_>], relation: Relation, name: &str, schema: &DFSchema) -> Result<Outcome> {
+    match decorate(operands, relation, name, schema)? {
+        (Some(of), Some(_)) if operands.iter().any(|(expr, _)| is_list(expr, schema)) => {
+            Err(of.refuse_operation(format_args!("`{name}` of arrays")))
+        }
+        outcome => Ok(outcome),
+    }
+}
+
+fn finish_call(call: &mut Expr, (of, finish): Outcome) -> Meaning {
+    if let (Some(of), Some(finish)) = (&of, finish) {
+        finish.wrap(of, call);
+    }
+    of.filter(|of| !of.decays_to_text()).into()
+}
+
+/// A row has no sort key, so it is opaque if one of its fields needs one.
+fn describe_row(fields: &[Operand<'_>]) -> Meaning {
+    let find_keyed = |relation| {
+        let mut types = fields.iter().filter_map(|(_, meaning)| meaning.logical_type());
+        types.find(|of| of.find_method(relation) != Some(Method::Text))
+    };
+    let rules = Rules::Opaque { is_canonical: find_keyed(Relation::Equality).is_none() };
+    find_keyed(Relation::Order).map(|of| Arc::new(LogicalType::new(format!("row with {}", of.name), rules))).into()
+}
+
+/// All other functions see text. GL1005 if the source has one of this name that sees more.
+fn check_text_function(name: &str, operands: &[Operand<'_>]) -> Result<Meaning> {
+    let first = operands.first().and_then(|(_, meaning)| meaning.logical_type());
+    let second = operands.get(1).and_then(|(expr, _)| find_text(expr));
+    if let Some(of) = first {
+        let differs = match of.rules {
+            Rules::CaseInsensitive { .. } => {
+                SEARCHING.contains(&name) && second.is_none_or(|text| text.to_lowercase() != text.to_uppercase())
+            }
+            Rules::Range(_) => matches!(name, "lower" | "upper"),
+            Rules::Opaque { .. } => matches!(name, "lower" | "upper" | "character_length" | "json_get" | "regexp_like"),
+            _ => false,
+        };
+        if differs {
+            return Err(of.refuse_operation(format_args!("`{name}`")));
+        }
+    }
+    // In JSON, these are arrays and objects, and not their texts.
+    let has_parts = |name: &str| name.ends_with("[]") || name.starts_with("composite ") || name.ends_with(".hstore");
+    let mut types = operands.iter().filter_map(|(_, meaning)| meaning.logical_type());
+    if let Some(of) = types.find(|of| name.contains("json") && has_parts(&of.name)) {
+        return Err(of.refuse_operation(format_args!("`{name}`")));
+    }
+    let is_jsonb = match name {
+        "json_get" | "json_get_path" | "json_extract_path" => first.is_some_and(|of| of.rules == Rules::Jsonb),
+        "json_of_values" | "json_of_elements" | "json_of_members" => second == Some("jsonb"),
+        _ => matches!(name, "to_jsonb" | "jsonb_build_object" | "jsonb_build_array"),
+    };
+    Ok(is_jsonb.then(|| Arc::new(LogicalType::new("jsonb", Rules::Jsonb))).into())
+}
+
+/// May leave a function around the aggregate, which `grouping` moves above its node.
+pub(super) fn rewrite_aggregate(expr: &mut Expr, children: &[Meaning], schema: &DFSchema) -> Result<Meaning> {
+    let Expr::AggregateFunction(call) = expr else { return Ok(Meaning::Plain) };
+    let (name, params) = (call.func.name(), &mut call.params);
+    let mut operands: Vec<Operand<'_>> = params.args.iter_mut().zip(children).collect();
+    let outcome = if params.distinct && name == "array_agg" {
+        // With DISTINCT, the order can only be that of the argument itself.
+        let relation = if params.order_by.is_empty() { Relation::Equality } else { Relation::Sort };
+        let outcome = decorate_values(&mut operands, relation, name, schema)?;
+        if let (Some(of), Some(_)) = &outcome {
+            params.order_by.iter_mut().for_each(|key| Operation::Decorate.wrap(of, &mut key.expr));
+        }
+        outcome
+    } else {
+        if !params.distinct {
+            let order = &children[children.len() - params.order_by.len()..];
+            rewrite_order(&mut params.order_by, order, schema)?;
+        }
+        rewrite_arguments(name, params.distinct, &mut operands, schema)?
+    };
+    Ok(finish_call(expr, outcome))
+}
+
+/// As [`rewrite_aggregate`].
+pub(super) fn rewrite_window(expr: &mut Expr, children: &[Meaning], schema: &DFSchema) -> Result<Meaning> {
+    let Expr::WindowFunction(call) = expr else { return Ok(Meaning::Plain) };
+    let (name, params) = (call.fun.name(), &mut call.params);
+    let (partition, order) = children[params.args.len()..].split_at(params.partition_by.len());
+    for key in params.partition_by.iter_mut().zip(partition) {
+        make_partition_key(key, &"PARTITION BY", schema)?;
+    }
+    let has_offset = |bound: &WindowFrameBound| !bound.is_unbounded() && *bound != WindowFrameBound::CurrentRow;
+    if params.window_frame.units == WindowFrameUnits::Range
+        && [&params.window_frame.start_bound, &params.window_frame.end_bound].into_iter().any(has_offset)
+        && let Some((key, meaning)) = params.order_by.first().zip(order.first())
+        && let Meaning::Typed(of) = complete_meaning(&key.expr, meaning, schema)
+    {
+        return Err(of.refuse_operation("RANGE with an offset"));
+    }
+    rewrite_order(&mut params.order_by, order, schema)?;
+    let mut operands: Vec<Operand<'_>> = params.args.iter_mut().zip(children).collect();
+    let outcome = rewrite_arguments(name, params.distinct, &mut operands, schema)?;
+    Ok(finish_call(expr, outcome))
+}
+
+pub(super) fn rewrite_order(keys: &mut [SortExpr], meanings: &[Meaning], schema: &DFSchema) -> Result<()> {
+    let mut keys = keys.iter_mut().map(|key| &mut key.expr).zip(meanings);
+    keys.try_for_each(|key| make_comparable(&mut [key], Relation::Sort, &"ORDER BY", schema))
+}
+
+/// The arguments of an aggregate or a window function.
+fn rewrite_arguments(
+    name: &str,
+    distinct: bool,
+    operands: &mut Vec<Operand<'_>>,
+    schema: &DFSchema,
+) -> Result<Outcome> {
+    let operation = format_args!("`{name}` of distinct values");
+    match (name, distinct) {
+        ("min" | "max", _) => return decorate_values(operands, Relation::Order, name, schema),
+        ("count", true) | ("approx_distinct" | "grouping", _) => {
+            let mut each = operands.chunks_mut(1);
+            each.try_for_each(|value| make_comparable(value, Relation::Equality, &operation, schema))?;
+        }
+        // Its argument is a text.
+        ("string_agg", _) => {}
+        (_, true) => {
+            if let Some(of) = resolve_operands(operands, Relation::Equality, &operation, schema)?
+                && needs_keys(&of, Relation::Equality, &operation)?
+            {
+                return Err(of.refuse_operation(operation));
+            }
+        }
+        ("first_value" | "last_value" | "nth_value" | "any_value" | "array_agg" | "lag" | "lead", _) => {
+            // The second argument is a position, and the third a default.
+            if operands.len() > 1 {
+                operands.remove(1);
+            }
+            return Ok((unite_operands(operands)?.logical_type().cloned(), None));
+        }
+        _ => {}
+    }
+    Ok((None, None))
+}

@@ -1,0 +1,113 @@
+//! Casts to and from logical types. The SQL planner sees a cast to text, whose field is named after the type.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::{
+    common::Result,
+    logical_expr::{Cast, Expr, TryCast},
+    sql::{
+        planner::IdentNormalizer,
+        sqlparser::ast::{self, ArrayElemTypeDef},
+    },
+};
+use greylag_protocol::postgres;
+
+use super::{
+    functions::Operation,
+    operands::{Meaning, Scope, read_untyped},
+};
+use crate::{
+    catalog::logical_type::{LogicalType, Rules},
+    error::{external, unsupported},
+};
+
+/// Begins the name of the field of a cast to a logical type.
+const PREFIX: &str = "logical ";
+/// The name of the field of a cast around an exempt condition.
+const EXEMPT: &str = "exempt";
+
+/// The field of a cast to a type that may be a logical one.
+pub(crate) fn plan_type(sql_type: &ast::DataType) -> Option<FieldRef> {
+    let name = match sql_type {
+        ast::DataType::Uuid => "uuid".to_owned(),
+        ast::DataType::JSONB => "jsonb".to_owned(),
+        ast::DataType::Custom(name, modifiers) if modifiers.is_empty() => {
+            IdentNormalizer::default().normalize(name.0.last()?.as_ident()?.clone())
+        }
+        ast::DataType::Array(ArrayElemTypeDef::SquareBracket(element, None)) => {
+            let element = plan_type(element)?;
+            let item = Field::clone(&element).with_name(Field::LIST_FIELD_DEFAULT_NAME);
+            return Some(Arc::new(Field::new_list(element.name(), item, true)));
+        }
+        _ => return None,
+    };
+    let field = Field::new(format!("{PREFIX}{name}"), DataType::Utf8, true);
+    Some(Arc::new(postgres::marked(&field, Some(&name)).unwrap_or(field)))
+}
+
+/// Keeps the rule away from a policy's condition, which compares texts as Cedar does.
+pub(crate) fn exempt_condition(condition: Expr) -> Expr {
+    Expr::Cast(Cast::new_from_field(Box::new(condition), Arc::new(Field::new(EXEMPT, DataType::Boolean, true))))
+}
+
+/// Takes the mark of [`exempt_condition`] off, and returns whether there was one.
+pub(super) fn unwrap_exempt(expr: &mut Expr) -> bool {
+    let Expr::Cast(cast) = expr else { return false };
+    let is_exempt = cast.field.name() == EXEMPT;
+    if is_exempt {
+        *expr = std::mem::take(&mut *cast.expr);
+    }
+    is_exempt
+}
+
+pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -> Result<Meaning> {
+    let read = if matches!(expr, Expr::TryCast(_)) { Operation::TryRead } else { Operation::Read };
+    let (Expr::Cast(Cast { expr: value, field }) | Expr::TryCast(TryCast { expr: value, field })) = expr else {
+        return Ok(Meaning::Plain);
+    };
+    let Some(name) = field.name().strip_prefix(PREFIX) else {
+        match from.logical_type() {
+            // MySQL would return the position of the label.
+            Some(of) if of.decays_to_text() && field.data_type().is_numeric() => {
+                return Err(of.refuse_operation("a cast to a number"));
+            }
+            Some(of) if field.data_type().is_string() => convert_to_text(of, value),
+            _ => {}
+        }
+        return Ok(Meaning::Plain);
+    };
+    let to =
+        find_type(name, scope).ok_or_else(|| external(unsupported(format_args!("a cast to the type `{name}`"))))?;
+    match (from, &to.rules) {
+        (Meaning::Typed(of), _) if of.name == to.name => return Ok(from.clone()),
+        (_, Rules::Jsonb | Rules::CaseInsensitive { .. }) => {}
+        // It stays a literal, which only the source can read.
+        (Meaning::Untyped, Rules::Opaque { .. }) => return Ok(Meaning::Untyped),
+        (Meaning::Typed(_), Rules::Network { prints_mask: true }) | (_, Rules::Opaque { .. }) => {
+            return Err(to.refuse_operation("a cast from another type"));
+        }
+        _ if field.data_type().is_list() => read.wrap(&to, expr),
+        (Meaning::Untyped, _) if read == Operation::Read => read_untyped(&to, value)?,
+        _ => read.wrap(&to, value),
+    }
+    Ok(Meaning::Typed(to))
+}
+
+/// A built-in type, or that of a column in sight: there is no catalog of the sources' types.
+fn find_type(name: &str, scope: &Scope<'_>) -> Option<Arc<LogicalType>> {
+    let of_column = || {
+        let mut types = scope.walk_outward().flat_map(|scope| &scope.meanings).filter_map(Meaning::logical_type);
+        types.find(|of| of.name.rsplit('.').next().is_some_and(|own| own.trim_matches('"') == name)).cloned()
+    };
+    let named = |rules| Arc::new(LogicalType::new(name, rules));
+    let citext = || (name == "citext").then(|| named(Rules::CaseInsensitive { only_ascii: false }));
+    Rules::find_builtin(name).map(named).or_else(of_column).or_else(citext)
+}
+
+/// An `inet` that is cast to text always has its mask. All other values stay as they are printed.
+pub(super) fn convert_to_text(of: &LogicalType, value: &mut Expr) {
+    if of.name == "inet" {
+        Operation::Read.wrap(&Arc::new(LogicalType::new("cidr", Rules::Network { prints_mask: true })), value);
+    }
+}

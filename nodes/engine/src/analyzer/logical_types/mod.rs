@@ -1,0 +1,35 @@
+//! Logical types: values that are held as text or as Arrow's intervals, but compare by rules of their own.
+//!
+//! A connector marks such columns with their [`LogicalType`](crate::LogicalType). The first analyzer rule follows the
+//! types through the plan, and wherever values are compared, sorted or grouped, puts their *sort keys* in their place:
+//!
+//! ```text
+//! SELECT p, max(q) FROM t WHERE u = 'A0EE..' GROUP BY p ORDER BY p
+//! SELECT p, undecorate(max(decorate(q))) FROM t WHERE u = 'a0ee..' GROUP BY p ORDER BY sort_key(p)
+//! ```
+//!
+//! | module | works on |
+//! |---|---|
+//! | `keys`, `json`, `range` | one value: its canonical text and its sort key |
+//! | `functions` | batches of values |
+//! | `operands`, `expressions`, `calls`, `casts` | expressions |
+//! | `plans`, `grouping` | nodes of a plan |
+//!
+//! INVARIANT: an operation has the source's result, or fails with GL1005, which names the type and the operation.
+
+mod calls;
+mod casts;
+mod expressions;
+mod functions;
+mod grouping;
+mod json;
+mod keys;
+#[cfg(test)]
+mod keys_test;
+mod operands;
+mod plans;
+mod range;
+
+pub(crate) use casts::{exempt_condition, plan_type};
+pub(crate) use functions::{fold_constant, is_ours, is_total, may_reject_text, unwrap_comparison};
+pub(crate) use plans::LogicalTypes;

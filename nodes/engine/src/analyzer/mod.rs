@@ -1,0 +1,92 @@
+//! From a syntax tree to a logical plan that has PostgreSQL's meaning, with row filters and masks in it.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `context`, `operators` | answer DataFusion's SQL planner about tables, functions, operators and types |
+//! | `governed` | puts row filters and masks directly above the scans |
+//! | `workarounds` | repair the plan as the SQL planner has made it |
+//! | `parameters` | derives the types of placeholders, and binds values |
+//! | `logical_types`, `semantics`, `infinity` | analyzer rules that decide by the types of expressions |
+//! | `decorrelate` | turns sub-queries in expressions into joins |
+//! | `limits`, `memory` | measure the plan, and make its functions charge memory |
+
+pub(crate) mod context;
+pub(crate) mod decorrelate;
+pub(crate) mod governed;
+pub(crate) mod infinity;
+pub(crate) mod limits;
+pub(crate) mod logical_types;
+pub(crate) mod memory;
+pub(crate) mod operators;
+pub(crate) mod parameters;
+pub(crate) mod semantics;
+pub(crate) mod workarounds;
+
+use std::sync::Arc;
+
+use datafusion::{
+    common::{
+        DFSchema, Result,
+        tree_node::{Transformed, TreeNode},
+    },
+    logical_expr::{Expr, JoinConstraint, LogicalPlan, ScalarUDF},
+    optimizer::AnalyzerRule,
+    sql::sqlparser::ast::Statement,
+};
+
+use self::{
+    decorrelate::Decorrelate,
+    infinity::InfiniteLiterals,
+    logical_types::LogicalTypes,
+    semantics::{numbers, overflow, wide},
+    workarounds::{any, grouping_sets, order_by, set_operations, star, using, windows},
+};
+use crate::{
+    functions::{identity::is_identity, unary},
+    trees::rewriter,
+};
+
+/// Adds our analyzer rules before and after DataFusion's.
+pub(crate) fn list_rules(own: Vec<Arc<dyn AnalyzerRule + Send + Sync>>) -> Vec<Arc<dyn AnalyzerRule + Send + Sync>> {
+    let mut rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>> =
+        vec![Arc::new(LogicalTypes), Arc::new(numbers::ExactNumbers)];
+    rules.extend(own);
+    rules.push(Arc::new(Decorrelate));
+    rules.push(Arc::new(overflow::CheckedArithmetic));
+    rules.push(Arc::new(InfiniteLiterals));
+    rules
+}
+
+/// Applies the first of these rules to one expression, before type coercion.
+pub(crate) fn keep_exact(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    Ok(expr.transform_up(rewriter(&mut |expr| numbers::expression(expr, schema)))?.data)
+}
+
+/// Applies the checked operators, which fail on integer overflow, to one expression after type coercion.
+pub(crate) fn checked(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    Ok(overflow::checked(expr, schema)?.data)
+}
+
+/// Corrects a plan as the SQL planner produced it.
+pub(crate) fn planned(plan: LogicalPlan, statement: &Statement) -> Result<LogicalPlan> {
+    let corrected = any::correct(star::correct(plan)?)?.transform_up_with_subqueries(|node| match node {
+        LogicalPlan::Join(join) if join.join_constraint == JoinConstraint::Using => using::correct(join, statement),
+        LogicalPlan::Join(join) => set_operations::correct(join),
+        LogicalPlan::Sort(sort) => order_by::correct(sort),
+        LogicalPlan::Aggregate(aggregate) => grouping_sets::correct(aggregate),
+        LogicalPlan::Window(window) => windows::correct(window),
+        node => Ok(Transformed::no(node)),
+    });
+    Ok(corrected?.data)
+}
+
+/// Whether a function is one of these: they allocate at most a few times the size of their arguments.
+fn is_ours(function: &ScalarUDF) -> bool {
+    overflow::checked_operator(function).is_some()
+        || wide::is_wide_arithmetic(function)
+        || infinity::is_ours(function)
+        || logical_types::is_ours(function)
+        || unary::is_unary(function)
+        || is_identity(function)
+        || decorrelate::is_ours(function)
+}

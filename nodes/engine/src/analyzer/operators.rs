@@ -1,0 +1,200 @@
+//! Extends DataFusion's SQL planner with operators and syntax that map to our functions.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use datafusion::{
+    common::{Column, DFSchema, ExprSchema, Result, ScalarValue, TableReference, tree_node::TreeNode},
+    functions_nested::extract::array_element,
+    logical_expr::{
+        Expr, ExprSchemable, WindowFunctionDefinition, cast, lit,
+        planner::{ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawWindowExpr, TypePlanner},
+    },
+    sql::sqlparser::ast,
+};
+
+use super::{
+    logical_types::plan_type,
+    semantics::wide::{ANY_SCALE, plan_wide_operation},
+};
+use crate::functions::{
+    aggregates,
+    call::{Gives, Kind, Scalar, form, scalar, unsupported},
+    growth::Growth::Constants,
+    json,
+    numbers::is_wide,
+    overrides,
+    parts::DatePart,
+    scalar_function,
+};
+
+/// Precision and scale of the decimal that a number in a text literal becomes.
+const DECIMAL_DIGITS: u8 = 38;
+const TEXT_SCALE: i8 = 10;
+
+/// Placeholder for a column of such a table; planning it fails.
+static TABLE_OUTSIDE: Scalar = scalar!(Constants, "table_outside" =>
+    form(&[Kind::Any], Gives::Computed(|_| same_name()), |_| same_name()));
+
+fn same_name<T>() -> Result<T> {
+    unsupported("a table outside a sub-query that has the name of a column inside and no alias")
+}
+
+#[derive(Debug)]
+pub(crate) struct Planner;
+
+impl ExprPlanner for Planner {
+    /// Plans `->`, `->>`, `#>` and `#>>`, and arithmetic whose operand types only PostgreSQL accepts.
+    fn plan_binary_op(&self, mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+        // The planner would fail to derive the type before the analyzer could correct it.
+        if !matches!(expr.op, ast::BinaryOperator::And | ast::BinaryOperator::Or)
+            && schema.fields().iter().any(|field| is_wide(field.data_type()))
+            && let Some(call) = plan_wide_operation(&expr.op.to_string(), [&mut expr.left, &mut expr.right], schema)
+        {
+            return Ok(PlannerResult::Planned(call));
+        }
+        let Some(function) = json::of_operator(&expr.op.to_string()) else { return arithmetic(expr, schema) };
+        Ok(match expr.left.get_type(schema)? {
+            DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View | DataType::Null => {
+                PlannerResult::Planned(function.function().call(vec![expr.left, expr.right]))
+            }
+            _ => PlannerResult::Original(expr),
+        })
+    }
+
+    /// `n.s` where both a column here and a table of the outer query are named `n`: DataFusion would take the column.
+    fn plan_compound_identifier(
+        &self,
+        field: &Field,
+        qualifier: Option<&TableReference>,
+        nested_names: &[String],
+    ) -> Result<PlannerResult<Vec<Expr>>> {
+        let column = Expr::Column(Column::new(qualifier.cloned(), field.name()));
+        if field.data_type().is_nested() {
+            return Ok(PlannerResult::Original([vec![column], nested_names.iter().map(lit).collect()].concat()));
+        }
+        // DataFusion would ignore an error here and look for a field in a number.
+        Ok(PlannerResult::Planned(TABLE_OUTSIDE.function().call(vec![column])))
+    }
+
+    fn plan_extract(&self, args: Vec<Expr>) -> Result<PlannerResult<Vec<Expr>>> {
+        Ok(PlannerResult::Planned(DatePart::function().call(args)))
+    }
+
+    /// `substring(text from 'pattern')`: the first group, or the whole match.
+    fn plan_substring(&self, args: Vec<Expr>) -> Result<PlannerResult<Vec<Expr>>> {
+        let [text, pattern @ Expr::Literal(ScalarValue::Utf8(_) | ScalarValue::Utf8View(_), _)] = args.as_slice()
+        else {
+            return Ok(PlannerResult::Original(args));
+        };
+        let title = format!("substring({},{})", text.schema_name(), pattern.schema_name());
+        let found = overrides::regexp_match().call(args);
+        Ok(PlannerResult::Planned(array_element(found, lit(1_i64)).alias(title)))
+    }
+
+    fn plan_aggregate(&self, mut expr: RawAggregateExpr) -> Result<PlannerResult<RawAggregateExpr>> {
+        expr.args.iter_mut().for_each(name_with_casts);
+        Ok(if aggregates::is_ours(&expr.func) {
+            PlannerResult::Planned(aggregates::planned(expr)?)
+        } else {
+            PlannerResult::Original(expr)
+        })
+    }
+
+    fn plan_window(&self, mut expr: RawWindowExpr) -> Result<PlannerResult<RawWindowExpr>> {
+        expr.args.iter_mut().chain(&mut expr.partition_by).for_each(name_with_casts);
+        match &expr.func_def {
+            WindowFunctionDefinition::AggregateUDF(function) if aggregates::is_ours(function) => {
+                unsupported(format_args!("`{}` as a window function", function.name()))
+            }
+            _ => Ok(PlannerResult::Original(expr)),
+        }
+    }
+}
+
+/// DataFusion names a column after its expression without casts, so `max(x::text)` and `max(x)` would be the same
+/// column.
+fn name_with_casts(arg: &mut Expr) {
+    let casts = arg.exists(|expr| Ok(matches!(expr, Expr::Cast(_)))).unwrap_or_default();
+    if casts {
+        let name = arg.to_string();
+        *arg = std::mem::take(arg).alias(name);
+    }
+}
+
+/// `INTERVAL '1 day' * 2` and `'5' + 1`: a text literal takes the type of the other operand.
+fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
+    let is_text = |expr: &Expr| matches!(expr, Expr::Literal(ScalarValue::Utf8(Some(_)), _));
+    use ast::BinaryOperator::{Divide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus};
+    if matches!(expr.op, Eq | NotEq | Lt | LtEq | Gt | GtEq) && is_text(&expr.left) != is_text(&expr.right) {
+        let RawBinaryExpr { left, right, .. } = &mut expr;
+        let (text, other) = if is_text(left) { (left, right) } else { (right, left) };
+        match (other.get_type(schema), truth(text)) {
+            (Ok(DataType::Boolean), Some(truth)) => *text = lit(truth),
+            (Ok(interval @ DataType::Interval(_)), _) => *text = cast(std::mem::take(text), interval),
+            _ => {}
+        }
+    }
+    if !matches!(expr.op, Plus | Minus | Multiply | Divide | Modulo) {
+        return Ok(PlannerResult::Original(expr));
+    }
+    let is_interval = |expr: &Expr| match expr {
+        Expr::Literal(value, _) => matches!(value.data_type(), DataType::Interval(_)),
+        Expr::Column(column) => schema.data_type(column).is_ok_and(|found| matches!(found, DataType::Interval(_))),
+        Expr::Cast(cast) => matches!(cast.field.data_type(), DataType::Interval(_)),
+        _ => false,
+    };
+    let (left_is_interval, right_is_interval) = (is_interval(&expr.left), is_interval(&expr.right));
+    if left_is_interval != right_is_interval && matches!(expr.op, Multiply | Divide) {
+        let (interval, number) = if left_is_interval { (expr.left, expr.right) } else { (expr.right, expr.left) };
+        let name = if expr.op == Multiply { "interval_times" } else { "interval_part" };
+        if right_is_interval && expr.op == Divide || !number.get_type(schema)?.is_numeric() {
+            let (left, right) = if left_is_interval { (interval, number) } else { (number, interval) };
+            return Ok(PlannerResult::Original(RawBinaryExpr { op: expr.op, left, right }));
+        }
+        return Ok(PlannerResult::Planned(scalar_function(name)?.call(vec![interval, number])));
+    }
+    if is_text(&expr.left) != is_text(&expr.right) {
+        let (text, other) = match is_text(&expr.left) {
+            true => (&mut expr.left, &expr.right),
+            false => (&mut expr.right, &expr.left),
+        };
+        let other = other.get_type(schema)?;
+        if other.is_numeric() {
+            // The literal may need more digits than the other operand has.
+            let to = if other.is_decimal() { DataType::Decimal128(DECIMAL_DIGITS, TEXT_SCALE) } else { other };
+            *text = cast(std::mem::take(text), to);
+        }
+    }
+    Ok(PlannerResult::Original(expr))
+}
+
+/// The truth value that a text literal stands for beside a `boolean`.
+fn truth(text: &Expr) -> Option<bool> {
+    let Expr::Literal(ScalarValue::Utf8(Some(text)), _) = text else { return None };
+    match text.trim().to_ascii_lowercase().as_str() {
+        "t" | "true" | "y" | "yes" | "on" | "1" => Some(true),
+        "f" | "false" | "n" | "no" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+/// `json` is a text that is marked as JSON. So are logical types, with marks of their own.
+#[derive(Debug)]
+pub(super) struct Types;
+
+impl TypePlanner for Types {
+    fn plan_type_field(&self, sql_type: &ast::DataType) -> Result<Option<FieldRef>> {
+        Ok(match sql_type {
+            ast::DataType::JSON => Some(Arc::new(json::marked(Field::new("json", DataType::Utf8, true)))),
+            // A time has microsecond precision.
+            ast::DataType::Time(..) => {
+                Some(Arc::new(Field::new("time", DataType::Time64(TimeUnit::Microsecond), true)))
+            }
+            ast::DataType::Numeric(ast::ExactNumberInfo::None) | ast::DataType::Decimal(ast::ExactNumberInfo::None) => {
+                Some(Arc::new(Field::new(ANY_SCALE, DataType::Decimal128(DECIMAL_DIGITS, TEXT_SCALE), true)))
+            }
+            other => plan_type(other),
+        })
+    }
+}

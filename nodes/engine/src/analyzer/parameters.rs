@@ -1,0 +1,129 @@
+//! Placeholders: their numbers and types, and how one row of values is bound to them.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use arrow::{
+    array::RecordBatch,
+    datatypes::{DataType, Field, Schema, SchemaRef},
+};
+use datafusion::{
+    common::{ParamValues, ScalarValue},
+    logical_expr::LogicalPlan,
+};
+use greylag_protocol::{ErrorCode, MeshError, Result, infinity::Infinity};
+
+use super::{
+    infinity::{find_infinity, make_value},
+    semantics::dates::choose_text_type,
+};
+use crate::error::mesh_error;
+
+/// Most placeholders in one statement.
+const PARAMETERS_MAX: usize = 4096;
+
+/// The placeholders of a plan, starting with `$1`. Without a type in the statement, a placeholder is text.
+#[derive(Debug, Clone)]
+pub(crate) struct Parameters {
+    types: Vec<Option<DataType>>,
+}
+
+impl Parameters {
+    /// Returns GL1007 for names that are not numbers, or numbers that are too large.
+    pub(crate) fn of(plan: &LogicalPlan) -> Result<Self> {
+        let mut numbered = BTreeMap::new();
+        let types: BTreeMap<_, _> = plan.get_parameter_types().map_err(mesh_error)?.into_iter().collect();
+        for (name, data_type) in types {
+            let number = name.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
+            match number {
+                Some(number @ 1..=PARAMETERS_MAX) => drop(numbered.insert(number, data_type)),
+                _ => {
+                    return Err(wrong(format!(
+                        "placeholder `{name}` is not `?` or one of `$1` to `${PARAMETERS_MAX}`"
+                    )));
+                }
+            }
+        }
+        let count = numbered.last_key_value().map_or(0, |(last, _)| *last);
+        Ok(Self { types: (1..=count).map(|number| numbered.remove(&number).flatten()).collect() })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.types.is_empty()
+    }
+
+    /// In the order of their numbers; `None` for one whose type the statement does not tell.
+    pub(crate) fn types(&self) -> &[Option<DataType>] {
+        &self.types
+    }
+
+    /// One field for each placeholder.
+    pub(crate) fn schema(&self) -> SchemaRef {
+        let fields = self.types.iter().enumerate().map(|(at, data_type)| {
+            let data_type = match data_type {
+                None | Some(DataType::Null) => DataType::Utf8,
+                Some(known) => known.clone(),
+            };
+            Field::new(format!("${}", at + 1), data_type, true)
+        });
+        Arc::new(Schema::new(fields.collect::<Vec<_>>()))
+    }
+
+    /// Replaces the placeholders in a plan with the values of the batch's single row. Returns GL1007 if they do not
+    /// fit.
+    pub(crate) fn bind(&self, plan: LogicalPlan, values: &RecordBatch) -> Result<LogicalPlan> {
+        if values.num_columns() != self.types.len() || values.num_rows() != 1 {
+            return Err(wrong(format!(
+                "the statement has {} placeholders, but {} rows of {} values were given",
+                self.types.len(),
+                values.num_rows(),
+                values.num_columns()
+            )));
+        }
+        let bound: Result<Vec<ScalarValue>> = values
+            .columns()
+            .iter()
+            .zip(&self.types)
+            .enumerate()
+            .map(|(at, (column, data_type))| {
+                let value = ScalarValue::try_from_array(column, 0).map_err(mesh_error)?;
+                match data_type {
+                    None | Some(DataType::Null) => Ok(value),
+                    Some(desired) => taken_as(value, desired)
+                        .ok_or_else(|| wrong(format!("the value for `${}` cannot be converted to {desired}", at + 1))),
+                }
+            })
+            .collect();
+        plan.with_param_values(ParamValues::from(bound?)).map_err(mesh_error)
+    }
+}
+
+/// Converts a value to the type that the statement expects. A value that this would change stays as it is, so that `k =
+/// ?` with 1.5 matches no integer. Text is parsed, as a literal would be.
+fn taken_as(value: ScalarValue, desired: &DataType) -> Option<ScalarValue> {
+    if value.is_null() {
+        return ScalarValue::try_from(desired).ok();
+    }
+    let infinity = value.try_as_str().flatten().and_then(Infinity::parse).or_else(|| find_infinity(&value));
+    if let Some(infinite) =
+        infinity.filter(|_| desired.is_temporal()).and_then(|infinity| make_value(infinity, desired))
+    {
+        return Some(infinite);
+    }
+    let is_text = value.data_type().is_string();
+    let desired = &if is_text { choose_text_type(&value, desired) } else { desired.clone() };
+    let taken = value.cast_to(desired).ok().filter(|taken| !taken.is_null());
+    let same = |taken: &ScalarValue| taken.cast_to(&value.data_type()).is_ok_and(|back| back == value);
+    match taken {
+        Some(taken) if is_text || same(&taken) => Some(taken),
+        _ if is_text || desired.is_string() => None,
+        _ => Some(value),
+    }
+}
+
+pub(crate) fn missing(count: usize) -> MeshError {
+    wrong(format!("the statement has {count} placeholders, but no values were given"))
+}
+
+fn wrong(message: String) -> MeshError {
+    MeshError::new(ErrorCode::Parameters, message)
+}

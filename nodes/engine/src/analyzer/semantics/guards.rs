@@ -1,0 +1,139 @@
+//! Conditions that protect others from failing: `WHERE i <> 0 AND 10 / i > 1`, or
+//! `CASE WHEN i = 0 THEN false ELSE 10 / i > 1 END`. DataFusion turns a boolean CASE into AND and OR, and evaluates
+//! both sides of an AND for all rows. Here a condition that may fail is evaluated only for the rows that pass the
+//! conditions before it.
+
+use std::sync::Arc;
+
+use arrow::datatypes::DataType;
+use datafusion::{
+    common::{
+        DFSchema, Result,
+        tree_node::{Transformed, TreeNode, TreeNodeRecursion},
+    },
+    logical_expr::{
+        Expr, ExprSchemable, Filter, LogicalPlan, Operator,
+        expr::Case,
+        lit,
+        utils::{conjunction, split_binary, split_conjunction_owned},
+    },
+};
+
+use super::{overflow::checked_operator, wide::is_wide_arithmetic};
+use crate::{
+    analyzer::logical_types::may_reject_text,
+    error::external,
+    limits::{stop::check, too_much},
+    trees::rewriter,
+};
+
+/// Most nodes that are copied to protect the parts of one condition. Nested conditions would double at each level.
+const COPIED_MAX: usize = 200_000;
+
+/// Preserves each CASE whose branches are conditions that may fail, and evaluates its own conditions in order.
+pub(super) fn cases(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    expr.transform_up(rewriter(&mut |expr| match expr {
+        Expr::Case(mut case) if case.expr.is_none() => {
+            let mut waits = false;
+            for (when, _) in &mut case.when_then_expr {
+                if may_fail(when, schema) {
+                    **when = in_turn(std::mem::take(when.as_mut()), schema)?;
+                    waits = true;
+                }
+            }
+            let mut results = case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
+            let is_condition = match case.when_then_expr.first() {
+                Some((_, then)) => then.get_type(schema)? == DataType::Boolean,
+                None => false,
+            };
+            if is_condition && results.any(|result| may_fail(result, schema)) {
+                return Ok(Transformed::yes(Expr::Case(kept(case.when_then_expr, case.else_expr))));
+            }
+            Ok(Transformed::new_transformed(Expr::Case(case), waits))
+        }
+        expr => Ok(Transformed::no(expr)),
+    }))
+}
+
+/// Evaluates a condition that may fail only after those before it.
+pub(super) fn conditions(node: LogicalPlan, schema: &DFSchema) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
+    if !may_fail(&filter.predicate, schema) {
+        return Ok(Transformed::no(node));
+    }
+    let predicate = in_turn(filter.predicate.clone(), schema)?;
+    Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(predicate, Arc::clone(&filter.input))?)))
+}
+
+/// A condition whose parts are evaluated only where the parts before them hold. NULL counts as false there.
+fn in_turn(condition: Expr, schema: &DFSchema) -> Result<Expr> {
+    let conditions = split_conjunction_owned(condition);
+    let conditions: Vec<Expr> = conditions.into_iter().map(|condition| alternatives(condition, schema)).collect();
+    let (mut before, mut all) = (Vec::new(), Vec::with_capacity(conditions.len()));
+    let mut copied = 0;
+    for condition in conditions {
+        check()?;
+        if condition.contains_outer() {
+            // DataFusion uses this condition to join the sub-query, so it must stay separate.
+            all.push(condition);
+            continue;
+        }
+        match may_fail(&condition, schema).then(|| conjunction(before.clone())).flatten() {
+            Some(first) => {
+                first.apply(|_| {
+                    copied += 1;
+                    Ok(TreeNodeRecursion::Continue)
+                })?;
+                if copied > COPIED_MAX {
+                    let what = format_args!("{COPIED_MAX} terms in conditions that protect others from failing");
+                    return Err(external(too_much(what)));
+                }
+                let when = vec![(Box::new(first), Box::new(condition))];
+                all.push(Expr::Case(kept(when, Some(Box::new(lit(false))))));
+            }
+            None => {
+                before.push(condition.clone());
+                all.push(condition);
+            }
+        }
+    }
+    Ok(conjunction(all).unwrap_or_else(|| lit(true)))
+}
+
+/// Evaluates a part of an OR that may fail only after those before it. For filters only, where NULL counts as false.
+fn alternatives(condition: Expr, schema: &DFSchema) -> Expr {
+    let parts = split_binary(&condition, Operator::Or);
+    if !parts.iter().skip(1).any(|part| may_fail(part, schema)) {
+        return condition;
+    }
+    let when = parts.into_iter().map(|part| (Box::new(part.clone()), Box::new(lit(true))));
+    Expr::Case(kept(when.collect(), Some(Box::new(lit(false)))))
+}
+
+/// A CASE with an operand, which the optimiser does not rewrite.
+fn kept(when_then_expr: Vec<(Box<Expr>, Box<Expr>)>, else_expr: Option<Box<Expr>>) -> Case {
+    Case { expr: Some(Box::new(lit(true))), when_then_expr, else_expr }
+}
+
+/// Whether an expression can fail in a way that another condition may prevent, such as a division or a cast of a text
+/// that is not a number.
+fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
+    let is_constant = |expr: &Expr| !expr.any_column_refs();
+    let found = expr.exists(|expr| {
+        Ok(match expr {
+            Expr::BinaryExpr(binary) => {
+                matches!(binary.op, Operator::Divide | Operator::Modulo) && !is_constant(&binary.right)
+            }
+            Expr::ScalarFunction(call) => {
+                checked_operator(&call.func).is_some() || is_wide_arithmetic(&call.func) || may_reject_text(expr)
+            }
+            Expr::Cast(cast) => {
+                let (from, to) = (cast.expr.get_type(schema).unwrap_or(DataType::Null), cast.field.data_type());
+                let narrows = to.is_integer() && (from.is_floating() || from.is_decimal());
+                (from.is_string() && !to.is_string() || narrows) && !is_constant(&cast.expr)
+            }
+            _ => false,
+        })
+    });
+    found.unwrap_or(true)
+}

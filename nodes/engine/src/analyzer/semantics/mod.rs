@@ -1,0 +1,13 @@
+//! Gives expressions the types and values that they have in PostgreSQL. These differences are DataFusion's choice, so
+//! the rules stay. `numbers` runs before DataFusion's type coercion and `overflow` after it; they call the others.
+
+pub(crate) mod dates;
+mod exact;
+mod guards;
+pub(crate) mod numbers;
+pub(crate) mod overflow;
+mod rounding;
+pub(crate) mod texts;
+pub(crate) mod truth;
+mod unsigned;
+pub(crate) mod wide;

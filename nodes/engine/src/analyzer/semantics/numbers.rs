@@ -1,0 +1,373 @@
+//! Keeps exact numbers exact. `8.05` is a decimal, as in the standard, and is compared with a decimal column digit by
+//! digit; where a double meets a decimal, both become doubles. DataFusion would cast the double to a decimal with 15
+//! fractional digits, in comparisons, IN, CASE, UNION and function arguments.
+//!
+//! The rule runs before DataFusion's type coercion, which then finds the types equal. It also makes the other decisions
+//! that depend on types: how many digits a quotient has (`exact`), how a cast rounds (`rounding`), and the result of a
+//! date plus an interval (`dates`).
+
+use std::sync::Arc;
+
+use arrow::datatypes::DataType;
+use datafusion::{
+    common::{
+        Column, DFSchema, Result,
+        config::ConfigOptions,
+        tree_node::{Transformed, TreeNode},
+    },
+    logical_expr::{
+        BinaryExpr, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union, Values,
+        cast,
+        expr::{InSubquery, SetComparison},
+        utils::merge_schema,
+    },
+    optimizer::AnalyzerRule,
+    scalar::ScalarValue,
+};
+
+use super::{
+    dates, exact, rounding, texts, unsigned,
+    wide::{ANY_SCALE, plan_wide_operation, widen_decimals},
+};
+use crate::{
+    analyzer::decorrelate::outer_types,
+    functions::numbers::is_wide,
+    limits::stop::check,
+    trees::{rewrite_keeping_names, rewriter},
+};
+
+/// Functions that return one of their arguments.
+const CHOOSING: [&str; 8] = ["coalesce", "greatest", "ifnull", "least", "make_array", "nullif", "nvl", "nvl2"];
+
+#[derive(Debug)]
+pub(crate) struct ExactNumbers;
+
+impl AnalyzerRule for ExactNumbers {
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        Ok(corrected(plan)?.data)
+    }
+
+    fn name(&self) -> &str {
+        "exact_numbers"
+    }
+}
+
+/// Corrects inputs first, then sub-queries, which use the types of this node's columns, then the node's own
+/// expressions.
+fn corrected(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    check()?;
+    let plan = plan.map_children(corrected)?;
+    let has_new_inputs = plan.transformed;
+    plan.transform_data(|plan| {
+        let schema = merge_schema(&plan.inputs());
+        let plan = plan.map_subqueries(|subquery| outer_types(subquery, &schema)?.transform_data(corrected))?;
+        let plan = plan.transform_data(|plan| {
+            rewrite_keeping_names(plan, &mut |expr| expr.transform_up(rewriter(&mut |expr| expression(expr, &schema))))
+        })?;
+        let plan = plan.transform_data(|plan| match plan {
+            LogicalPlan::Join(join) => keys(join),
+            LogicalPlan::Union(union) => branches(union),
+            LogicalPlan::Values(values) => rows(values),
+            plan => unsigned::columns(plan),
+        })?;
+        if plan.transformed || has_new_inputs { plan.map_data(LogicalPlan::recompute_schema) } else { Ok(plan) }
+    })
+}
+
+/// Corrects one expression whose children are corrected. Type mismatches are left to DataFusion, which reports them.
+pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    match expr {
+        Expr::BinaryExpr(binary) => binary_expression(binary, schema),
+        Expr::Between(mut between) => {
+            let mut sides = [between.expr.as_mut(), between.low.as_mut(), between.high.as_mut()];
+            let changed = alike(&mut sides, schema) | dates::comparable(&mut sides, schema);
+            Ok(Transformed::new_transformed(Expr::Between(between), changed))
+        }
+        Expr::InList(mut list) => {
+            let mut sides: Vec<&mut Expr> = std::iter::once(list.expr.as_mut()).chain(&mut list.list).collect();
+            let changed = alike(&mut sides, schema) | dates::comparable(&mut sides, schema);
+            let zeros = is_float(&list.expr, schema) && list.list.iter().any(is_zero);
+            if zeros {
+                // A list of more than three values is looked up by bit pattern, where -0.0 differs from 0.0.
+                list.list.extend([0.0_f64, -0.0].map(|zero| Expr::Literal(ScalarValue::Float64(Some(zero)), None)));
+            }
+            Ok(Transformed::new_transformed(Expr::InList(list), changed || zeros))
+        }
+        Expr::Case(mut case) => {
+            let mut results: Vec<&mut Expr> = case.when_then_expr.iter_mut().map(|(_, then)| then.as_mut()).collect();
+            results.extend(case.else_expr.as_deref_mut());
+            let mut changed = alike(&mut results, schema);
+            if let Some(operand) = &mut case.expr {
+                let whens = case.when_then_expr.iter_mut().map(|(when, _)| when.as_mut());
+                let mut compared: Vec<&mut Expr> = std::iter::once(operand.as_mut()).chain(whens).collect();
+                changed |= alike(&mut compared, schema);
+            }
+            Ok(Transformed::new_transformed(Expr::Case(case), changed))
+        }
+        Expr::ScalarFunction(mut call) if CHOOSING.contains(&call.func.name()) => {
+            let mut args: Vec<&mut Expr> = call.args.iter_mut().collect();
+            let changed = alike(&mut args, schema);
+            Ok(Transformed::new_transformed(Expr::ScalarFunction(call), changed))
+        }
+        Expr::ScalarFunction(mut call) if call.func.name() == "character_length" => {
+            // DataFusion would treat bytes as text.
+            let of_bytes = call.args.first().and_then(|arg| arg.get_type(schema).ok()).is_some_and(|of| of.is_binary());
+            if of_bytes {
+                call.func = texts::byte_length();
+            }
+            Ok(Transformed::new_transformed(Expr::ScalarFunction(call), of_bytes))
+        }
+        Expr::ScalarFunction(call) if call.func.name() == "timezone" => Ok(match dates::in_zone(&call.args, schema) {
+            Some(casts) => Transformed::yes(casts),
+            None => Transformed::no(Expr::ScalarFunction(call)),
+        }),
+        Expr::ScalarFunction(mut call) if matches!(call.name(), "mod" | "div") => {
+            let [left, right] = &mut call.args[..] else { return Ok(Transformed::no(Expr::ScalarFunction(call))) };
+            let wide = plan_wide_operation(call.func.name(), [left, right], schema);
+            Ok(wide.map_or(Transformed::no(Expr::ScalarFunction(call)), Transformed::yes))
+        }
+        Expr::Cast(_) | Expr::TryCast(_) => Ok(cast_expression(expr, schema)),
+        expr if unsigned::is_count(&expr) => Ok(Transformed::yes(cast(expr, DataType::Int64))),
+        Expr::InSubquery(InSubquery { mut expr, mut subquery, negated }) => {
+            let changed = column(&mut expr, &mut subquery, schema)?;
+            Ok(Transformed::new_transformed(Expr::InSubquery(InSubquery { expr, subquery, negated }), changed))
+        }
+        Expr::SetComparison(SetComparison { mut expr, mut subquery, op, quantifier }) => {
+            let changed = column(&mut expr, &mut subquery, schema)?;
+            let compared = SetComparison { expr, subquery, op, quantifier };
+            Ok(Transformed::new_transformed(Expr::SetComparison(compared), changed))
+        }
+        expr => Ok(Transformed::no(expr)),
+    }
+}
+
+fn cast_expression(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
+    match expr {
+        Expr::Cast(to) if to.field.name() == ANY_SCALE => Transformed::yes(match to.expr.get_type(schema) {
+            Ok(from) if is_wide(&from) => *to.expr,
+            _ => cast(*to.expr, to.field.data_type().clone()),
+        }),
+        Expr::Cast(cast) if *cast.field.data_type() == DataType::Float64 && matches!(*cast.expr, Expr::Literal(..)) => {
+            let is_exact = cast.expr.get_type(schema).is_ok_and(|data_type| is_decimal(&data_type));
+            let value = if is_exact { double(*cast.expr) } else { Expr::Cast(cast) };
+            Transformed::new_transformed(value, is_exact)
+        }
+        Expr::Cast(mut cast) if cast.field.data_type().is_string() => {
+            let changed = texts::written(&mut cast.expr, schema);
+            Transformed::new_transformed(Expr::Cast(cast), changed)
+        }
+        Expr::Cast(mut cast) if cast.field.data_type().is_integer() => {
+            let changed = round(&mut cast.expr, schema);
+            Transformed::new_transformed(Expr::Cast(cast), changed)
+        }
+        Expr::TryCast(mut cast) if cast.field.data_type().is_integer() => {
+            let changed = round(&mut cast.expr, schema);
+            Transformed::new_transformed(Expr::TryCast(cast), changed)
+        }
+        expr => Transformed::no(expr),
+    }
+}
+
+fn binary_expression(mut binary: BinaryExpr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    use Operator::{
+        Divide, Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus,
+    };
+    if let (Ok(left), Ok(right)) = (binary.left.get_type(schema), binary.right.get_type(schema))
+        && left == right
+        && (left.is_integer() || left.is_floating())
+        && binary.op != Operator::StringConcat
+    {
+        // Computing the type of a long chain at each of its operators is expensive, so other operators skip it.
+        return Ok(Transformed::no(Expr::BinaryExpr(binary)));
+    }
+    let mut sides = [binary.left.as_mut(), binary.right.as_mut()];
+    match binary.op {
+        Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom => {
+            let changed = alike(&mut sides, schema)
+                | dates::comparable(&mut sides, schema)
+                | texts::same_bytes(&mut sides, schema)
+                | exact::comparable(&mut sides, schema);
+            Ok(Transformed::new_transformed(Expr::BinaryExpr(binary), changed))
+        }
+        Divide | Modulo if unsigned::divided(&mut sides, schema) => Ok(Transformed::yes(Expr::BinaryExpr(binary))),
+        Plus | Minus | Multiply | Divide | Modulo => {
+            if !matches!(binary.op, Plus | Minus)
+                && let [left, right] = &mut sides
+                && let Some(call) = plan_wide_operation(&binary.op.to_string(), [left, right], schema)
+            {
+                return Ok(Transformed::yes(call));
+            }
+            if alike(&mut sides, schema) | wide(&mut sides, schema) || dates::exact(&mut sides, schema) {
+                return Ok(Transformed::yes(Expr::BinaryExpr(binary)));
+            }
+            Ok(exact::arithmetic(binary, schema))
+        }
+        Operator::StringConcat => {
+            let changed = texts::joined(&mut sides, schema);
+            Ok(Transformed::new_transformed(Expr::BinaryExpr(binary), changed))
+        }
+        _ => Ok(Transformed::no(Expr::BinaryExpr(binary))),
+    }
+}
+
+fn is_decimal(data_type: &DataType) -> bool {
+    data_type.is_decimal()
+}
+
+fn is_float(expr: &Expr, schema: &DFSchema) -> bool {
+    expr.get_type(schema).is_ok_and(|data_type| data_type.is_floating())
+}
+
+/// Whether this is a literal zero, possibly under a cast.
+fn is_zero(expr: &Expr) -> bool {
+    match expr {
+        Expr::Literal(value, _) => value.cast_to(&DataType::Float64).is_ok_and(|value| match value {
+            ScalarValue::Float64(Some(value)) => value == 0.0,
+            _ => false,
+        }),
+        Expr::Cast(cast) => is_zero(&cast.expr),
+        Expr::Negative(value) => is_zero(value),
+        _ => false,
+    }
+}
+
+/// Casts decimals to doubles if there is a double among the expressions, or else to the kind of the widest.
+fn alike(exprs: &mut [&mut Expr], schema: &DFSchema) -> bool {
+    let types: Vec<DataType> = exprs.iter().map(|expr| expr.get_type(schema).unwrap_or(DataType::Null)).collect();
+    if !types.iter().any(DataType::is_floating) {
+        return widen_decimals(exprs, &types);
+    }
+    let mut changed = false;
+    for (expr, data_type) in exprs.iter_mut().zip(&types) {
+        if is_decimal(data_type) {
+            **expr = double(std::mem::take(*expr));
+            changed = true;
+        }
+    }
+    changed
+}
+
+/// Casts a `real` and an integer to double, which has enough digits for both.
+fn wide(sides: &mut [&mut Expr; 2], schema: &DFSchema) -> bool {
+    let types = [&sides[0], &sides[1]].map(|side| side.get_type(schema).unwrap_or(DataType::Null));
+    let mixed = types.contains(&DataType::Float32) && types.iter().any(DataType::is_integer);
+    if mixed {
+        sides.iter_mut().for_each(|side| **side = cast(std::mem::take(*side), DataType::Float64));
+    }
+    mixed
+}
+
+fn double(expr: Expr) -> Expr {
+    if let Expr::Literal(ScalarValue::Decimal128(Some(digits), _, scale), _) = &expr
+        && let Ok(value) = format!("{digits}e{}", -i16::from(*scale)).parse::<f64>()
+    {
+        // Parses the literal to get the nearest double; dividing by a power of ten can be off by one.
+        return Expr::Literal(ScalarValue::Float64(Some(value)), None);
+    }
+    cast(expr, DataType::Float64)
+}
+
+fn round(value: &mut Expr, schema: &DFSchema) -> bool {
+    let Ok(from) = value.get_type(schema) else { return false };
+    match rounding::rounded(value.clone(), &from) {
+        Some(rounded) => {
+            *value = rounded;
+            true
+        }
+        None => false,
+    }
+}
+
+/// Aligns a value with the sub-query column that it is compared with.
+fn column(value: &mut Expr, subquery: &mut Subquery, schema: &DFSchema) -> Result<bool> {
+    let Ok(value_type) = value.get_type(schema) else { return Ok(false) };
+    let column_type = subquery.subquery.schema().field(0).data_type().clone();
+    if is_decimal(&value_type) && column_type.is_floating() {
+        *value = double(std::mem::take(value));
+        return Ok(true);
+    }
+    if value_type.is_floating() && is_decimal(&column_type) {
+        let plan = doubles(Arc::clone(&subquery.subquery), |_| true)?;
+        subquery.subquery = Arc::new(plan);
+        return Ok(true);
+    }
+    Ok(false)
+}
+
+/// Casts the chosen decimal columns of a plan to double.
+fn doubles(plan: Arc<LogicalPlan>, chosen: impl Fn(usize) -> bool) -> Result<LogicalPlan> {
+    let columns = plan.schema().iter().enumerate().map(|(at, (qualifier, field))| {
+        let column = Expr::Column(Column::from((qualifier, field)));
+        if chosen(at) && is_decimal(field.data_type()) {
+            // Columns are unqualified in the plans this is used for.
+            double(column).alias(field.name())
+        } else {
+            column
+        }
+    });
+    let columns: Vec<Expr> = columns.collect();
+    LogicalPlanBuilder::from(Arc::unwrap_or_clone(plan)).project(columns)?.build()
+}
+
+/// Aligns the pairs of columns that a join compares.
+fn keys(mut join: Join) -> Result<Transformed<LogicalPlan>> {
+    let mut changed = false;
+    for (left, right) in &mut join.on {
+        let (Ok(left_type), Ok(right_type)) = (left.get_type(join.left.schema()), right.get_type(join.right.schema()))
+        else {
+            continue;
+        };
+        if is_decimal(&left_type) && right_type.is_floating() {
+            *left = double(std::mem::take(left));
+            changed = true;
+        } else if left_type.is_floating() && is_decimal(&right_type) {
+            *right = double(std::mem::take(right));
+            changed = true;
+        }
+    }
+    Ok(Transformed::new_transformed(LogicalPlan::Join(join), changed))
+}
+
+/// Corrects columns of VALUES in which one row has a double: DataFusion has cast them all to decimal.
+fn rows(values: Values) -> Result<Transformed<LogicalPlan>> {
+    fn written(expr: &Expr) -> &Expr {
+        match expr {
+            Expr::Alias(alias) => written(&alias.expr),
+            Expr::Cast(cast) if is_decimal(cast.field.data_type()) => &cast.expr,
+            expr => expr,
+        }
+    }
+    let empty = DFSchema::empty();
+    let mixed: Vec<bool> = (0..values.schema.fields().len())
+        .map(|at| {
+            is_decimal(values.schema.field(at).data_type())
+                && values.values.iter().any(|row| is_float(written(&row[at]), &empty))
+        })
+        .collect();
+    if !mixed.contains(&true) {
+        return Ok(Transformed::no(LogicalPlan::Values(values)));
+    }
+    let corrected = values.values.into_iter().map(|row| {
+        let row = row.into_iter().enumerate();
+        row.map(|(at, expr)| if mixed[at] { double(written(&expr).clone()) } else { expr }).collect()
+    });
+    LogicalPlanBuilder::values(corrected.collect())?.build().map(Transformed::yes)
+}
+
+/// Aligns the columns that a union combines.
+fn branches(union: Union) -> Result<Transformed<LogicalPlan>> {
+    let types =
+        |at: usize| union.inputs.iter().filter_map(move |input| Some(input.schema().fields().get(at)?.data_type()));
+    let mixed: Vec<bool> = (0..union.schema.fields().len())
+        .map(|at| types(at).any(DataType::is_floating) && types(at).any(is_decimal))
+        .collect();
+    if !mixed.contains(&true) {
+        return Ok(Transformed::no(LogicalPlan::Union(union)));
+    }
+    let inputs = union.inputs.into_iter().map(|input| {
+        let chosen = |at: usize| mixed.get(at) == Some(&true);
+        doubles(input, chosen).map(Arc::new)
+    });
+    let union = Union::try_new_with_loose_types(inputs.collect::<Result<_>>()?)?;
+    Ok(Transformed::yes(LogicalPlan::Union(union)))
+}

@@ -1,0 +1,194 @@
+//! Conversions between texts and other values. PostgreSQL writes the double 1 as `1` and separates date and time with a
+//! blank, where DataFusion writes `1.0` and `2024-01-05T10:00:00`. It also accepts `2024-1-5`, `12:30`, `1 day 04:05`,
+//! `1e3` and `\x00ff`, which DataFusion does not parse as a date, a time, an interval, a decimal and two bytes.
+
+use std::{
+    borrow::Cow,
+    sync::{Arc, LazyLock},
+};
+
+use arrow::{
+    array::{Array, ArrayRef, BinaryArray, ListBuilder, StringArray, StringBuilder},
+    compute::{self, kernels::length::length},
+    datatypes::{DataType, Field, IntervalUnit, TimeUnit},
+};
+use datafusion::{
+    common::{DFSchema, Result, exec_err},
+    logical_expr::{Expr, ExprSchemable, ScalarUDF, cast},
+    scalar::ScalarValue,
+};
+use greylag_protocol::{
+    infinity::Infinity,
+    text::{list::elements, text_at},
+};
+
+use super::wide;
+use crate::{
+    analyzer::infinity::make_value,
+    error::external,
+    functions::{
+        self,
+        numbers::is_wide,
+        readable,
+        unary::{Unary, call},
+    },
+};
+
+/// Converts a value to text the way PostgreSQL does, before it is cast.
+pub(super) fn written(value: &mut Expr, schema: &DFSchema) -> bool {
+    let differs = value.get_type(schema).is_ok_and(|data_type| {
+        data_type.is_floating()
+            || data_type.is_binary()
+            || data_type.is_temporal() && !matches!(data_type, DataType::Date32 | DataType::Date64)
+            || matches!(data_type, DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..))
+    });
+    if differs {
+        *value = call(&WRITTEN, std::mem::take(value));
+    }
+    differs
+}
+
+/// Converts both sides of `||` to text, unless it concatenates lists or bytes.
+pub(super) fn joined(sides: &mut [&mut Expr; 2], schema: &DFSchema) -> bool {
+    let joins = |side: &&mut Expr| side.get_type(schema).is_ok_and(|found| found.is_list() || found.is_binary());
+    !sides.iter().any(joins) && sides.iter_mut().fold(false, |changed, side| written(side, schema) | changed)
+}
+
+static WRITTEN: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
+    Unary::function(
+        "written",
+        |_| DataType::Utf8,
+        |values| {
+            let text = |row| (!values.is_null(row)).then(|| functions::written(values, row)).transpose();
+            Ok(Arc::new((0..values.len()).map(text).collect::<Result<StringArray>>()?))
+        },
+    )
+});
+
+/// The operand and the type of a function that stands for a cast to text or to a double.
+pub(crate) fn find_conversion(expr: &Expr) -> Option<(&Expr, DataType)> {
+    let Expr::ScalarFunction(call) = expr else { return None };
+    let mut known = [(&WRITTEN, DataType::Utf8), (&wide::DOUBLE, DataType::Float64)].into_iter();
+    call.args.first().zip(known.find_map(|(function, to)| (**function == call.func).then_some(to)))
+}
+
+/// Rewrites the operand of a cast so that Arrow converts it correctly. Bytes are parsed immediately.
+pub(super) fn read(text: &Expr, from: &DataType, to: &DataType) -> Option<Expr> {
+    if is_wide(from) && (to.is_string() || to.is_floating()) {
+        return Some(call(if to.is_string() { &WRITTEN } else { &wide::DOUBLE }, text.clone()));
+    }
+    if !from.is_string() || to.is_string() {
+        return None;
+    }
+    if to.is_list() {
+        return Some(call(&ELEMENTS, text.clone()));
+    }
+    if let Expr::Literal(value, metadata) = text {
+        let value = value.try_as_str().flatten()?;
+        if let Some(infinite) = Infinity::parse(value).and_then(|infinity| make_value(infinity, to)) {
+            return Some(Expr::Literal(infinite, None));
+        }
+        return match to {
+            DataType::Binary => {
+                functions::bytes(value).map(|bytes| Expr::Literal(ScalarValue::Binary(Some(bytes)), None))
+            }
+            to => readable(value, to).map(|text| Expr::Literal(ScalarValue::Utf8(Some(text)), metadata.clone())),
+        };
+    }
+    let function = match to {
+        DataType::Date32 | DataType::Date64 => &DATE,
+        DataType::Timestamp(..) => &TIMESTAMP,
+        DataType::Time32(_) | DataType::Time64(_) => &TIME,
+        DataType::Interval(_) => &INTERVAL,
+        DataType::Decimal128(..) | DataType::Decimal256(..) => &DECIMAL,
+        DataType::Binary => &BYTES,
+        _ => return None,
+    };
+    Some(call(function, text.clone()))
+}
+
+/// Converts a literal that is compared with bytes to bytes.
+pub(super) fn same_bytes(sides: &mut [&mut Expr; 2], schema: &DFSchema) -> bool {
+    let is_binary = [&sides[0], &sides[1]].map(|side| side.get_type(schema).is_ok_and(|found| found.is_binary()));
+    let at = match is_binary {
+        [true, false] => 1,
+        [false, true] => 0,
+        _ => return false,
+    };
+    if !matches!(sides[at], Expr::Literal(ScalarValue::Utf8(Some(_)), _)) {
+        return false;
+    }
+    *sides[at] = cast(std::mem::take(sides[at]), DataType::Binary);
+    true
+}
+
+/// A function that rewrites texts into the form that a cast to the type accepts.
+macro_rules! readable {
+    ($name:expr, $to:expr) => {
+        LazyLock::new(|| {
+            Unary::function($name, |_| DataType::Utf8, |texts| Ok(each(texts, |text| readable(text, &$to))))
+        })
+    };
+}
+
+static DATE: LazyLock<Arc<ScalarUDF>> = readable!("date_text", DataType::Date32);
+static TIMESTAMP: LazyLock<Arc<ScalarUDF>> =
+    readable!("timestamp_text", DataType::Timestamp(TimeUnit::Microsecond, None));
+static TIME: LazyLock<Arc<ScalarUDF>> = readable!("time_text", DataType::Time64(TimeUnit::Microsecond));
+static INTERVAL: LazyLock<Arc<ScalarUDF>> = readable!("interval_text", DataType::Interval(IntervalUnit::MonthDayNano));
+static DECIMAL: LazyLock<Arc<ScalarUDF>> = readable!("decimal_text", DataType::Decimal128(38, 0));
+
+fn each(texts: &ArrayRef, read: fn(&str) -> Option<String>) -> ArrayRef {
+    let texts = (0..texts.len()).map(|row| {
+        let text = text_at(texts, row).filter(|_| !texts.is_null(row))?;
+        Some(read(text).map_or(Cow::Borrowed(text), Cow::Owned))
+    });
+    Arc::new(texts.collect::<StringArray>())
+}
+
+/// `length` for bytes.
+pub(super) fn byte_length() -> Arc<ScalarUDF> {
+    static LENGTH: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
+        Unary::function(
+            "byte_length",
+            |_| DataType::Int32,
+            |bytes| Ok(compute::cast(&length(bytes)?, &DataType::Int32)?),
+        )
+    });
+    Arc::clone(&LENGTH)
+}
+
+static BYTES: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
+    Unary::function(
+        "text_bytes",
+        |_| DataType::Binary,
+        |texts| {
+            let bytes = (0..texts.len()).map(|row| {
+                let text = text_at(texts, row).filter(|_| !texts.is_null(row));
+                text.map(|text| {
+                    functions::bytes(text).map_or_else(|| exec_err!("a text is not a valid byte string"), Ok)
+                })
+                .transpose()
+            });
+            Ok(Arc::new(bytes.collect::<Result<BinaryArray>>()?))
+        },
+    )
+});
+
+/// `{a,b}` as a list of texts.
+static ELEMENTS: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
+    Unary::function(
+        "text_elements",
+        |_| DataType::List(Arc::new(Field::new_list_field(DataType::Utf8, true))),
+        |texts| {
+            let mut lists = ListBuilder::new(StringBuilder::new());
+            for row in 0..texts.len() {
+                match text_at(texts, row).filter(|_| !texts.is_null(row)) {
+                    Some(text) => lists.append_value(elements(text).map_err(external)?),
+                    None => lists.append_null(),
+                }
+            }
+            Ok(Arc::new(lists.finish()))
+        },
+    )
+});

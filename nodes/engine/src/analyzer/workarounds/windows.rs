@@ -1,0 +1,57 @@
+//! Windows over computed expressions. DataFusion rejects `max(m) OVER (ORDER BY abs(i * 2))`, because it does not
+//! recognise the order that it has produced itself. Here the expression is computed below the window, which then sorts
+//! by a column.
+
+use std::sync::Arc;
+
+use datafusion::{
+    common::{Column, Result, tree_node::Transformed},
+    logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Window, expr_rewriter::NamePreserver},
+};
+
+use crate::limits::stop::check;
+
+/// Prefix of the computed columns' names.
+const COMPUTED: &str = "__window_order";
+
+pub(crate) fn correct(window: Window) -> Result<Transformed<LogicalPlan>> {
+    check()?;
+    let columns = window.schema.columns();
+    let mut below: Vec<Expr> = window.input.schema().columns().into_iter().map(Expr::Column).collect();
+    let own = below.len();
+    let names = NamePreserver::new_for_projection();
+    let exprs = window.window_expr.iter().map(|expr| {
+        let name = names.save(expr);
+        let mut expr = expr.clone();
+        if let Expr::WindowFunction(function) = &mut expr {
+            let params = &mut function.params;
+            let sorted = params.order_by.iter_mut().map(|key| &mut key.expr);
+            sorted.chain(&mut params.partition_by).for_each(|key| computed(key, &mut below));
+        }
+        name.restore(expr)
+    });
+    let exprs: Vec<Expr> = exprs.collect();
+    if below.len() == own {
+        return Ok(Transformed::no(LogicalPlan::Window(window)));
+    }
+    let input = LogicalPlanBuilder::new_from_arc(window.input).project(below)?.build()?;
+    let windowed = LogicalPlan::Window(Window::try_new(exprs, Arc::new(input))?);
+    LogicalPlanBuilder::from(windowed).project(columns.into_iter().map(Expr::Column))?.build().map(Transformed::yes)
+}
+
+/// Replaces an expression with a column, and adds the expression to `below`.
+fn computed(key: &mut Expr, below: &mut Vec<Expr>) {
+    if matches!(key, Expr::Column(_)) || !key.any_column_refs() {
+        return;
+    }
+    let known = below.iter().find_map(|expr| match expr {
+        Expr::Alias(alias) if *alias.expr == *key => Some(alias.name.clone()),
+        _ => None,
+    });
+    let name = known.unwrap_or_else(|| {
+        let name = format!("{COMPUTED}{}", below.len());
+        below.push(key.clone().alias(&name));
+        name
+    });
+    *key = Expr::Column(Column::from_name(name));
+}

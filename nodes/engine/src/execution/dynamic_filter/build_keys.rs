@@ -1,0 +1,275 @@
+//! Remembers the integer keys of the rows that a join reads first, while they pass. DataFusion keeps them too, but only
+//! in a hash table that can be asked about single values.
+
+use std::{fmt, mem, sync::Arc};
+
+use arrow::{
+    array::{Array, AsArray, Int64Array, RecordBatch},
+    compute::cast,
+    datatypes::{DataType, Int64Type},
+};
+use datafusion::{
+    common::{Result, internal_err, tree_node::TreeNodeRecursion},
+    execution::{SendableRecordBatchStream, TaskContext},
+    physical_expr::PhysicalExpr,
+    physical_plan::{
+        DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+        stream::RecordBatchStreamAdapter,
+    },
+};
+use futures::{StreamExt, future, stream};
+use parking_lot::Mutex;
+
+use crate::{functions::key_set::KeySet, thresholds::KEY_RANGE_MAX};
+
+/// Bits of a word.
+const WORD: i64 = 64;
+/// Most words between the least and the greatest key.
+const WORDS_MAX: u64 = KEY_RANGE_MAX / WORD as u64;
+
+/// Integers, as bits.
+#[derive(Debug, Clone, Default)]
+struct Bits {
+    /// What `words[0]` starts with, divided by [`WORD`].
+    from: i64,
+    words: Vec<u64>,
+}
+
+impl Bits {
+    /// Adds a key. Returns whether there is room for it.
+    fn add(&mut self, key: i64) -> bool {
+        let Some(word) = self.word(key.div_euclid(WORD)) else { return false };
+        *word |= 1 << key.rem_euclid(WORD);
+        true
+    }
+
+    fn add_all(&mut self, other: &Self) -> bool {
+        let bits = (other.from..).zip(&other.words).filter(|(_, bits)| **bits != 0);
+        bits.into_iter().all(|(at, bits)| self.word(at).map(|word| *word |= bits).is_some())
+    }
+
+    fn word(&mut self, at: i64) -> Option<&mut u64> {
+        if self.words.is_empty() {
+            self.from = at;
+        }
+        let len = self.words.len() as u64;
+        if at < self.from {
+            let missing = at.abs_diff(self.from);
+            // As many again, so that descending keys do not move the others each time.
+            let more = missing.max(len.min(WORDS_MAX.saturating_sub(len)));
+            if more.saturating_add(len) > WORDS_MAX {
+                return None;
+            }
+            self.from = self.from.checked_sub_unsigned(more)?;
+            self.words.splice(..0, std::iter::repeat_n(0, more as usize));
+        }
+        let at = at.abs_diff(self.from);
+        if at >= WORDS_MAX {
+            return None;
+        }
+        if at >= self.words.len() as u64 {
+            self.words.resize(at as usize + 1, 0);
+        }
+        self.words.get_mut(at as usize)
+    }
+}
+
+impl From<&Bits> for KeySet {
+    fn from(keys: &Bits) -> Self {
+        let first = keys.words.iter().take_while(|word| **word == 0).count();
+        let bits = keys.words[first..].iter().flat_map(|word| word.to_le_bytes());
+        Self::Bits { least: (keys.from + first as i64).saturating_mul(WORD), bits: bits.collect() }
+    }
+}
+
+/// The keys of one column of a join's build side.
+#[derive(Debug)]
+pub(super) struct BuildKeys(Mutex<Seen>);
+
+#[derive(Debug)]
+struct Seen {
+    /// Partitions whose rows have not all passed.
+    partitions: usize,
+    /// `None` if the keys are too far apart.
+    keys: Option<Bits>,
+}
+
+impl BuildKeys {
+    /// All keys, once all rows have passed.
+    pub(super) fn set(&self) -> Option<KeySet> {
+        let seen = self.0.lock();
+        seen.keys.as_ref().filter(|_| seen.partitions == 0).map(KeySet::from)
+    }
+
+    fn end(&self, keys: Option<Bits>) {
+        let mut seen = self.0.lock();
+        seen.partitions = seen.partitions.saturating_sub(1);
+        let all = seen.keys.take().zip(keys);
+        seen.keys = all.and_then(|(mut all, keys)| all.add_all(&keys).then_some(all));
+    }
+}
+
+/// Whether every value of a type is an integer of 64 bits.
+pub(super) fn is_integer(data_type: &DataType) -> bool {
+    use DataType::{Date32, Int8, Int16, Int32, Int64, UInt8, UInt16, UInt32};
+    matches!(data_type, Int8 | Int16 | Int32 | Int64 | UInt8 | UInt16 | UInt32 | Date32)
+}
+
+/// One of the keys of a join, and where it is remembered.
+#[derive(Debug, Clone)]
+pub(super) struct SeenColumn {
+    key: Arc<dyn PhysicalExpr>,
+    seen: Arc<BuildKeys>,
+}
+
+/// Passes its rows on, and remembers some of their columns.
+#[derive(Debug)]
+pub(super) struct BuildKeysExec {
+    input: Arc<dyn ExecutionPlan>,
+    columns: Vec<SeenColumn>,
+}
+
+impl BuildKeysExec {
+    pub(super) fn new(input: &Arc<dyn ExecutionPlan>) -> Self {
+        Self { input: Arc::clone(input), columns: Vec::new() }
+    }
+
+    /// Remembers an integer column.
+    pub(super) fn remember(&mut self, key: &Arc<dyn PhysicalExpr>) -> Arc<BuildKeys> {
+        let partitions = self.input.output_partitioning().partition_count();
+        let seen = Arc::new(BuildKeys(Mutex::new(Seen { partitions, keys: Some(Bits::default()) })));
+        self.columns.push(SeenColumn { key: Arc::clone(key), seen: Arc::clone(&seen) });
+        seen
+    }
+
+    /// The operator, or its input if there is nothing to remember.
+    pub(super) fn build(self) -> Arc<dyn ExecutionPlan> {
+        if self.columns.is_empty() { self.input } else { Arc::new(self) }
+    }
+}
+
+impl SeenColumn {
+    /// Adds the keys of a batch; drops all if they are too far apart.
+    fn add(&self, batch: &RecordBatch, keys: &mut Option<Bits>) -> Result<()> {
+        let Some(bits) = keys else { return Ok(()) };
+        let column = cast(&self.key.evaluate(batch)?.into_array(batch.num_rows())?, &DataType::Int64)?;
+        let column: &Int64Array = column.as_primitive::<Int64Type>();
+        let fits = match column.null_count() {
+            0 => column.values().iter().all(|key| bits.add(*key)),
+            _ => column.iter().flatten().all(|key| bits.add(key)),
+        };
+        if !fits {
+            *keys = None;
+        }
+        Ok(())
+    }
+}
+
+impl DisplayAs for BuildKeysExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for BuildKeysExec {
+    fn name(&self) -> &str {
+        "BuildKeysExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.input.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        visit: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        for column in &self.columns {
+            if visit(&column.key)? == TreeNodeRecursion::Stop {
+                return Ok(TreeNodeRecursion::Stop);
+            }
+        }
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        match <[_; 1]>::try_from(children) {
+            Ok([input]) => Ok(Arc::new(Self { input, columns: self.columns.clone() })),
+            Err(_) => internal_err!("{} has one input", self.name()),
+        }
+    }
+
+    fn maintains_input_order(&self) -> Vec<bool> {
+        vec![true]
+    }
+
+    fn benefits_from_input_partitioning(&self) -> Vec<bool> {
+        vec![false]
+    }
+
+    /// Without the columns: each step of a recursion joins other rows.
+    fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::clone(&self.input))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let rows = self.input.execute(partition, context)?;
+        let columns = self.columns.clone();
+        let mut keys = vec![Some(Bits::default()); columns.len()];
+        let passed = rows.map(Some).chain(stream::once(future::ready(None))).filter_map(move |batch| {
+            future::ready(match batch {
+                Some(Ok(batch)) => {
+                    let mut added = columns.iter().zip(&mut keys).map(|(column, keys)| column.add(&batch, keys));
+                    Some(added.try_for_each(|added| added).map(|()| batch))
+                }
+                Some(Err(error)) => Some(Err(error)),
+                None => {
+                    for (column, keys) in columns.iter().zip(mem::take(&mut keys)) {
+                        column.seen.end(keys);
+                    }
+                    None
+                }
+            })
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), passed)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn seen(parts: &[&[i64]]) -> Option<KeySet> {
+        let seen = BuildKeys(Mutex::new(Seen { partitions: parts.len(), keys: Some(Bits::default()) }));
+        for part in parts {
+            assert_eq!(seen.set(), None, "not all rows have passed");
+            let mut bits = Bits::default();
+            seen.end(part.iter().all(|key| bits.add(*key)).then_some(bits));
+        }
+        seen.set()
+    }
+
+    #[test]
+    fn keys_of_all_partitions_are_remembered_in_any_order() {
+        let descending: Vec<i64> = (-3000..3000).rev().step_by(7).collect();
+        let keys = seen(&[&descending, &[], &[5000, 1, 1, -9000]]).unwrap();
+        assert_eq!(keys.len(), descending.len() + 3 - usize::from(descending.contains(&1)));
+        assert_eq!(seen(&[&[i64::MIN]]).unwrap().len(), 1);
+        assert_eq!(seen(&[&[i64::MAX], &[i64::MAX - 1]]).unwrap().len(), 2);
+    }
+
+    #[test]
+    fn keys_that_are_far_apart_are_not_remembered() {
+        assert_eq!(seen(&[&[i64::MIN, i64::MAX]]), None);
+        assert_eq!(seen(&[&[0], &[KEY_RANGE_MAX as i64 + 1]]), None);
+        assert_eq!(seen(&[&[1 << 40, 0]]), None);
+        let range = KEY_RANGE_MAX as i64;
+        assert_eq!(seen(&[&[range - 1, 0], &[1]]).unwrap().len(), 3);
+        assert_eq!(seen(&[&(0..range).rev().step_by(999).collect::<Vec<_>>()]).unwrap().len(), 8398);
+    }
+}

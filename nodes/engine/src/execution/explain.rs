@@ -1,0 +1,310 @@
+//! `EXPLAIN`: the plan, the operators, and for each sub-query the source, the nodes that would serve it, the exact SQL
+//! and what happens if an edge is lost in the middle of it. With `ANALYZE` the statement is run, its rows are dropped,
+//! and the operators carry what they measured.
+
+use std::sync::Arc;
+
+use arrow::{
+    array::{ArrayRef, RecordBatch, StringArray},
+    datatypes::{DataType, Field, Schema, SchemaRef},
+};
+use datafusion::{
+    execution::SendableRecordBatchStream,
+    physical_plan::{ExecutionPlan, display::DisplayableExecutionPlan, displayable},
+};
+use futures::{StreamExt, stream};
+use greylag_actors::{
+    disclosure::VisibleMetrics,
+    ports::planner::{
+        ColumnsRead, EdgeDirectory, Estimate, ExecutablePlan, Grant, PlanRequest, SubqueryOpener, SubqueryPlan,
+    },
+};
+use greylag_protocol::{
+    MeshError, Result, SourceName,
+    messages::control::TableName,
+    obligation::NoticeMode,
+    statement::{BatchStream, Delivery},
+    step::Step,
+};
+
+use super::{
+    edge_scan::EdgeScanExec,
+    plan::{Executable, FixedPlan, QueryPlan},
+    shared_scans, snapshots,
+};
+use crate::{error::mesh_error, limits::Roomy, thresholds::LARGE_ROWS_MIN};
+
+/// What happens to a sub-query whose rows are all held back until they have come.
+const RULE_HELD: &str = "R0, R1, R4";
+/// What happens to one whose rows are used as they come, once they are more than the gate's window.
+const RULE_USED: &str = "R0, R3, R4, R5";
+
+/// The same, in the order of a key that the source can go on after.
+const RULE_KEYED: &str = "R0, R2, R3, R4, R5";
+
+/// One line of the answer.
+struct Line {
+    plan_type: String,
+    plan: String,
+    source: Option<String>,
+    node: Option<String>,
+    restart_rule: Option<&'static str>,
+}
+
+impl Line {
+    fn of_plan(plan_type: &str, plan: String) -> Self {
+        Self { plan_type: plan_type.into(), plan, source: None, node: None, restart_rule: None }
+    }
+}
+
+/// The answer's columns.
+pub(crate) fn schema() -> SchemaRef {
+    Arc::new(Schema::new(vec![
+        Field::new("plan_type", DataType::Utf8, false),
+        Field::new("plan", DataType::Utf8, false),
+        Field::new("source", DataType::Utf8, true),
+        Field::new("node", DataType::Utf8, true),
+        Field::new("restart_rule", DataType::Utf8, true),
+    ]))
+}
+
+/// Everything about a plan that has not been run.
+pub(crate) async fn explain(
+    plan: &Arc<QueryPlan>,
+    parameters: SchemaRef,
+    request: &PlanRequest,
+    verbose: bool,
+) -> Result<FixedPlan> {
+    let (edges, delivery) = (request.edges.as_ref(), request.options.delivery);
+    let physical = plan.operators().await.map_err(mesh_error)?.root;
+    let logical = if verbose {
+        plan.logical().display_indent_schema().to_string()
+    } else {
+        plan.logical().display_indent().to_string()
+    };
+    let mut lines = vec![
+        Line::of_plan("logical_plan", logical),
+        Line::of_plan("physical_plan", displayable(physical.as_ref()).indent(verbose).to_string()),
+    ];
+    let subqueries = Executable(Arc::clone(plan)).subqueries();
+    lines.extend(subquery_lines(&plan.file_sources, &subqueries, edges, delivery));
+    lines.extend(shared_scans::reported(plan.same_rows()).into_iter().map(|text| Line::of_plan("same rows", text)));
+    lines.extend(advice(&physical));
+    lines.extend(plan.largest_source().map(|source| {
+        let text = format!("runs at a coordinator that has an edge of `{source}`, its largest source, if one has room");
+        Line { source: Some(source.to_string()), ..Line::of_plan("coordinator", text) }
+    }));
+    lines.extend(step_lines(request, &subqueries));
+    Ok(FixedPlan { answer: table(&lines)?, parameters })
+}
+
+/// Says which large tables are read whole for a join, and what would help.
+fn advice(plan: &Arc<dyn ExecutionPlan>) -> Vec<Line> {
+    let (mut lines, mut open) = (Vec::new(), vec![(plan, false)]);
+    while let Some((node, is_joined)) = open.pop() {
+        if let Some(scan) = node.downcast_ref::<EdgeScanExec>() {
+            let scan = scan.scan();
+            // The first part stands for the whole table.
+            let parts = scan.part.map_or(1, |part| if part.index == 0 { part.count as usize } else { 0 });
+            let rows = scan.rows.map(|rows| rows.saturating_mul(parts));
+            let rows = rows.filter(|rows| *rows >= LARGE_ROWS_MIN && is_joined && !scan.query.selects());
+            if let Some(rows) = rows {
+                let text = format!(
+                    "about {rows} rows of the table of sub-query {} are read for a join, because the statement has no \
+                     condition on its columns. Fewer are read if the other side of the join has few keys, or with a \
+                     condition here",
+                    scan.ordinal
+                );
+                lines.push(Line { source: Some(scan.source.to_string()), ..Line::of_plan("advice", text) });
+            }
+        }
+        let is_joined = is_joined || node.name().contains("Join");
+        open.extend(node.children().into_iter().map(|child| (child, is_joined)));
+    }
+    lines
+}
+
+/// The request over tables of unknown size, for those of which its principal may not see all. A plan tells how large
+/// its tables are: which side of a join is built depends on it.
+pub(crate) fn without_sizes(request: &PlanRequest) -> PlanRequest {
+    let mut catalog = (*request.catalog).clone();
+    for obligation in request.grant.obligations() {
+        let TableName { source, schema, table } = &obligation.table;
+        let source = SourceName::new(source.clone()).ok().and_then(|source| catalog.sources.get_mut(&source));
+        let Some(source) = source.map(Arc::make_mut) else { continue };
+        for found in source.tables.iter_mut().filter(|found| found.schema == *schema && found.name == *table) {
+            (found.rows, found.bytes) = (None, None);
+            for native in &mut found.native {
+                (native.distinct, native.range, native.nulls) = (None, None, None);
+            }
+        }
+    }
+    PlanRequest { catalog: Arc::new(catalog), ..request.clone() }
+}
+
+/// Runs a plan and tells what its operators measured.
+pub(crate) struct AnalyzePlan {
+    plan: Arc<QueryPlan>,
+    /// Texts of the lines about sub-queries, made when the statement was planned.
+    subqueries: RecordBatch,
+    verbose: bool,
+}
+
+impl AnalyzePlan {
+    pub(crate) fn new(
+        plan: Arc<QueryPlan>,
+        edges: &dyn EdgeDirectory,
+        delivery: Delivery,
+        verbose: bool,
+    ) -> Result<Self> {
+        let lines = subquery_lines(&plan.file_sources, &Executable(Arc::clone(&plan)).subqueries(), edges, delivery);
+        Ok(Self { plan, subqueries: table(&lines)?, verbose })
+    }
+}
+
+impl ExecutablePlan for AnalyzePlan {
+    fn schema(&self) -> SchemaRef {
+        schema()
+    }
+
+    fn parameters(&self) -> SchemaRef {
+        Executable(Arc::clone(&self.plan)).parameters()
+    }
+
+    fn subqueries(&self) -> Vec<SubqueryPlan> {
+        Executable(Arc::clone(&self.plan)).subqueries()
+    }
+
+    fn bytes(&self) -> usize {
+        Executable(Arc::clone(&self.plan)).bytes()
+    }
+
+    fn reads(&self) -> Option<&[ColumnsRead]> {
+        Some(self.plan.reads())
+    }
+
+    fn execute(&self, opener: Arc<dyn SubqueryOpener>) -> Result<BatchStream> {
+        let (plan, subqueries, verbose) = (Arc::clone(&self.plan), self.subqueries.clone(), self.verbose);
+        let measured = stream::once(async move {
+            let operators = plan.operators().await.map_err(mesh_error)?;
+            let (physical, batches) = plan.start(&operators, opener).map_err(mesh_error)?;
+            let rows = count(batches).await?;
+            let operators = DisplayableExecutionPlan::with_metrics(physical.as_ref()).indent(verbose).to_string();
+            table(&[Line::of_plan("plan_with_metrics", operators), Line::of_plan("output_rows", rows.to_string())])
+        });
+        let rest = (subqueries.num_rows() > 0).then_some(Ok(subqueries));
+        Ok(Box::pin(Roomy::new(measured.chain(stream::iter(rest)))))
+    }
+}
+
+async fn count(mut batches: SendableRecordBatchStream) -> Result<usize> {
+    let mut rows = 0;
+    while let Some(batch) = batches.next().await {
+        rows += batch.map_err(mesh_error)?.num_rows();
+    }
+    Ok(rows)
+}
+
+fn subquery_lines(
+    file_sources: &[SourceName],
+    subqueries: &[SubqueryPlan],
+    edges: &dyn EdgeDirectory,
+    delivery: Delivery,
+) -> Vec<Line> {
+    let lines = subqueries.iter().map(|subquery| {
+        let nodes: Vec<String> = edges.edges(&subquery.source).iter().map(ToString::to_string).collect();
+        let held = subquery.blocks_consumer || delivery == Delivery::Spooled;
+        Line {
+            plan_type: format!("subquery {}", subquery.ordinal),
+            plan: subquery.text(),
+            source: Some(subquery.source.to_string()),
+            node: (!nodes.is_empty()).then(|| nodes.join(", ")),
+            restart_rule: Some(match (held, &subquery.keyset) {
+                (true, _) => RULE_HELD,
+                (false, Some(_)) => RULE_KEYED,
+                (false, None) => RULE_USED,
+            }),
+        }
+    });
+    let snapshots = snapshots::reported(subqueries, file_sources)
+        .into_iter()
+        .map(|(source, text)| Line { source: Some(source.to_string()), ..Line::of_plan("snapshot", text) });
+    lines.chain(snapshots).collect()
+}
+
+/// A line for each step of the statement's life, in the order of their numbers: what the coordinator says of its own,
+/// and here what the decision asks of the plan. None where no coordinator stands behind it.
+fn step_lines(request: &PlanRequest, subqueries: &[SubqueryPlan]) -> Vec<Line> {
+    if request.steps.is_empty() {
+        return Vec::new();
+    }
+    let mut reported: Vec<(Step, String)> = request.steps.clone();
+    reported.push((Step::Decision, decision(&request.grant)));
+    let obligations = request.grant.obligations();
+    let filters = obligations.iter().filter_map(|o| Some(format!("{}: {}", o.table, o.filter.as_ref()?)));
+    reported.push((Step::RowFilters, listed(filters)));
+    let masks = obligations.iter().flat_map(|o| o.masks.iter().map(move |mask| (&o.table, mask)));
+    let masks = masks.map(|(table, mask)| {
+        let rules = mask.rules.iter().map(|rule| match &rule.when {
+            Some(when) => format!("{} where {when}", rule.mask),
+            None => rule.mask.to_string(),
+        });
+        format!("{}: {}", table.column(&mask.column), rules.collect::<Vec<_>>().join(", else "))
+    });
+    reported.push((Step::Masks, listed(masks)));
+    reported.push((Step::Cost, cost(&request.grant, subqueries)));
+    reported.sort_by_key(|(step, _)| step.number());
+    let line = |(step, text): (Step, String)| {
+        let number = step.number().map(|n| format!("{n} ")).unwrap_or_default();
+        Line::of_plan(&format!("step {number}{}", step.name()), text)
+    };
+    reported.into_iter().map(line).collect()
+}
+
+fn listed(all: impl Iterator<Item = String>) -> String {
+    let all: Vec<String> = all.collect();
+    if all.is_empty() { "none".to_owned() } else { all.join("; ") }
+}
+
+fn decision(grant: &Grant) -> String {
+    let reasons = grant.reasons();
+    let by: Vec<String> = reasons.decided_by.iter().map(ToString::to_string).collect();
+    let policies = if reasons.policies.is_empty() { "none".to_owned() } else { reasons.policies.join(", ") };
+    let mut text = format!("permit at epoch {} by {}; policies: {policies}", grant.epoch(), by.join(", "));
+    for notice in reasons.notices.iter().filter(|notice| notice.mode == NoticeMode::Warn) {
+        text.push_str(&format!("; warning of {}: {}", notice.policies.join(", "), notice.change));
+    }
+    text
+}
+
+/// How much is in a table is for those to know who may see all of it.
+fn cost(grant: &Grant, subqueries: &[SubqueryPlan]) -> String {
+    if grant.visible_metrics() < VisibleMetrics::All {
+        return "not told: policies keep rows or values back".to_owned();
+    }
+    let known: Vec<Estimate> = subqueries.iter().filter_map(|s| s.estimate).collect();
+    let (rows, bytes) = known
+        .iter()
+        .fold((0u64, 0u64), |(rows, bytes), e| (rows.saturating_add(e.rows), bytes.saturating_add(e.bytes)));
+    let unknown = subqueries.len() - known.len();
+    let rest =
+        if unknown > 0 { format!(", and {unknown} sub-queries of which nothing is known") } else { String::new() };
+    format!("about {rows} rows, {bytes} bytes in {} sub-queries{rest}", known.len())
+}
+
+fn table(lines: &[Line]) -> Result<RecordBatch> {
+    let needed = |text: fn(&Line) -> &str| -> ArrayRef {
+        Arc::new(lines.iter().map(|l| Some(text(l))).collect::<StringArray>())
+    };
+    let optional =
+        |text: fn(&Line) -> Option<&str>| -> ArrayRef { Arc::new(lines.iter().map(text).collect::<StringArray>()) };
+    let columns = vec![
+        needed(|line| &line.plan_type),
+        needed(|line| &line.plan),
+        optional(|line| line.source.as_deref()),
+        optional(|line| line.node.as_deref()),
+        optional(|line| line.restart_rule),
+    ];
+    RecordBatch::try_new(schema(), columns)
+        .map_err(|error| MeshError::internal(format!("an explanation cannot be put together: {error}")))
+}

@@ -1,0 +1,27 @@
+//! From a plan whose sub-queries are written to batches of rows.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `session` | makes DataFusion's sessions, with the functions and rules of the other stages |
+//! | `plan`, `generic`, `resumable` | finished plans, and how their operators are made and started |
+//! | `planner`, `edge_scan` | the leaf that reads one sub-query |
+//! | `dynamic_filter`, `shared_scans`, `snapshots`, `blocking`, `largest_source` | how and where sub-queries are read |
+//! | `bounded`, `merge` | limit the memory of operators, and merge their partitions repeatably |
+//! | `explain`, `describe` | statements about plans and tables |
+
+mod blocking;
+mod bounded;
+pub(crate) mod describe;
+mod dynamic_filter;
+pub(crate) mod edge_scan;
+pub(crate) mod explain;
+pub(crate) mod generic;
+mod largest_source;
+mod merge;
+pub(crate) mod plan;
+mod plan_size;
+mod planner;
+mod resumable;
+pub mod session;
+mod shared_scans;
+pub(crate) mod snapshots;

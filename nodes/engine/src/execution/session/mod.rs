@@ -1,0 +1,245 @@
+//! The sessions in which statements are planned and run, and the plain one that answers are compared with. `files` has
+//! those that read files on an edge.
+//!
+//! Nothing is left to the machine: partitions, planning concurrency and batch sizes are what the caller says, so the
+//! same statement is planned alike everywhere, also in simulation.
+
+pub mod files;
+
+use std::{ops::Deref, path::PathBuf, sync::Arc};
+
+use datafusion::{
+    execution::{
+        SessionState, SessionStateBuilder, TaskContext,
+        disk_manager::{DiskManagerBuilder, DiskManagerMode},
+        runtime_env::{RuntimeEnv, RuntimeEnvBuilder},
+    },
+    logical_expr::registry::FunctionRegistry,
+    prelude::{SessionConfig, SessionContext},
+};
+use greylag_actors::ports::planner::PlanRequest;
+use greylag_protocol::{MeshError, Result};
+use parking_lot::Mutex;
+
+use super::{planner::EdgePlanner, session};
+use crate::{
+    analyzer::memory::ChargeConstants,
+    error::mesh_error,
+    functions::{WithFunctions, sum_avg},
+    limits::memory::{NodeMemory, QueryMemory},
+    optimizer::rules::with_stoppable_rules,
+    thresholds::{KEYS_BYTES_MAX, KEYS_MAX},
+};
+
+/// Most bytes that all queries of a node spill to disk at a time.
+pub const SPILL_BYTES_MAX: u64 = 64 << 30;
+
+/// Most rows of a batch where joins sort their inputs. Each of these sorts needs memory for several batches, and a
+/// statement with five joins has twenty sorts.
+const SORTED_BATCH_ROWS_MAX: usize = 1024;
+
+/// Copies of the session state kept for the next statements.
+const IDLE_MAX: usize = 32;
+
+/// What an engine may use.
+#[derive(Debug, Clone)]
+pub struct EngineConfig {
+    /// Partitions of a plan; 1 or more.
+    pub target_partitions: usize,
+    /// Memory of one query before it spills or fails, bytes.
+    pub query_memory_bytes_max: u64,
+    /// Memory of all queries together, bytes.
+    pub node_memory_bytes_max: u64,
+    /// Where to spill; without it nothing is spilled and a query over its memory fails.
+    pub spill_dir: Option<PathBuf>,
+    /// Rows of a batch inside a plan, where a statement does not say otherwise.
+    pub batch_rows: usize,
+}
+
+impl Default for EngineConfig {
+    fn default() -> Self {
+        Self {
+            target_partitions: 2,
+            query_memory_bytes_max: 1 << 30,
+            node_memory_bytes_max: 4 << 30,
+            spill_dir: None,
+            batch_rows: 8192,
+        }
+    }
+}
+
+/// The session state that all statements of an engine start from.
+pub(crate) struct Sessions {
+    state: SessionState,
+    /// Copies of it that no statement uses: a copy holds every function by its name.
+    idle: Mutex<Vec<SessionState>>,
+    runtime: Arc<RuntimeEnv>,
+    memory: NodeMemory,
+    can_spill: bool,
+}
+
+/// The state of one statement.
+pub(crate) struct StatementState {
+    /// `None` only while being dropped.
+    state: Option<SessionState>,
+    sessions: Arc<Sessions>,
+    resumable: bool,
+}
+
+impl StatementState {
+    /// Whether each run has to return the same rows in the same order.
+    pub(crate) fn is_resumable(&self) -> bool {
+        self.resumable
+    }
+}
+
+impl Deref for StatementState {
+    type Target = SessionState;
+
+    fn deref(&self) -> &SessionState {
+        self.state.as_ref().unwrap_or(&self.sessions.state)
+    }
+}
+
+impl Drop for StatementState {
+    fn drop(&mut self) {
+        let mut idle = self.sessions.idle.lock();
+        if idle.len() < IDLE_MAX {
+            idle.extend(self.state.take());
+        }
+    }
+}
+
+impl Sessions {
+    pub(crate) fn new(config: &EngineConfig) -> Result<Self> {
+        let disk = match &config.spill_dir {
+            Some(dir) => DiskManagerMode::Directories(vec![dir.clone()]),
+            None => DiskManagerMode::Disabled,
+        };
+        let runtime = RuntimeEnvBuilder::new()
+            .with_disk_manager_builder(
+                DiskManagerBuilder::default().with_mode(disk).with_max_temp_directory_size(SPILL_BYTES_MAX),
+            )
+            .build_arc()
+            .map_err(mesh_error)?;
+        let query_bytes_max = to_usize(config.query_memory_bytes_max)?;
+        let mut config_of_statements = fixed(config.target_partitions, config.batch_rows);
+        let optimizer = &mut config_of_statements.options_mut().optimizer;
+        optimizer.hash_join_inlist_pushdown_max_distinct_values = KEYS_MAX;
+        optimizer.hash_join_inlist_pushdown_max_size = KEYS_BYTES_MAX;
+        let mut state = with_stoppable_rules(SessionStateBuilder::new())
+            .with_config(config_of_statements.with_create_default_catalog_and_schema(false))
+            .with_runtime_env(Arc::clone(&runtime))
+            .with_query_planner(Arc::new(EdgePlanner))
+            .with_analyzer_rule(Arc::new(ChargeConstants))
+            .with_functions()
+            .build();
+        session::register(&mut state).map_err(mesh_error)?;
+        let memory = NodeMemory::new(to_usize(config.node_memory_bytes_max)?, query_bytes_max);
+        Ok(Self { state, idle: Mutex::default(), runtime, memory, can_spill: config.spill_dir.is_some() })
+    }
+
+    /// A state of a statement's own, with the time that `now()` is. A resumable statement gets one partition: where
+    /// several meet again, rows come in the order in which threads are ready.
+    pub(crate) fn statement(self: &Arc<Self>, request: &PlanRequest) -> StatementState {
+        let PlanRequest { options, fallback, .. } = request;
+        let mut state = self.copy();
+        let batch_rows = usize::try_from(options.batch_rows).unwrap_or(usize::MAX).max(1);
+        let batch_rows = if fallback.joins_spill { batch_rows.min(SORTED_BATCH_ROWS_MAX) } else { batch_rows };
+        let partitions = match self.state.config().target_partitions() {
+            _ if options.resumable => 1,
+            // DataFusion joins sorted rows only in several partitions.
+            partitions if fallback.joins_spill => partitions.max(2),
+            partitions => partitions,
+        };
+        let mut config = self.state.config().clone().with_batch_size(batch_rows).with_target_partitions(partitions);
+        config.options_mut().optimizer.prefer_hash_join = !fallback.joins_spill;
+        *state.config_mut() = config;
+        state.mark_start_execution();
+        StatementState { state: Some(state), sessions: Arc::clone(self), resumable: options.resumable }
+    }
+
+    /// The state for the parts of a resumable statement that may run in parallel.
+    pub(crate) fn parallel(self: &Arc<Self>, statement: &StatementState) -> StatementState {
+        let mut state = self.copy();
+        let partitions = self.state.config().target_partitions();
+        *state.config_mut() = statement.config().clone().with_target_partitions(partitions);
+        *state.execution_props_mut() = statement.execution_props().clone();
+        StatementState { state: Some(state), sessions: Arc::clone(self), resumable: true }
+    }
+
+    fn copy(&self) -> SessionState {
+        let idle = self.idle.lock().pop();
+        idle.unwrap_or_else(|| self.state.clone())
+    }
+
+    /// Whether operators may write to disk.
+    pub(crate) fn can_spill(&self) -> bool {
+        self.can_spill
+    }
+
+    pub(crate) fn memory(&self) -> &NodeMemory {
+        &self.memory
+    }
+
+    /// What one run of a plan gets: its query's memory, and `extension` for its leaves.
+    pub(crate) fn task<T: Send + Sync + 'static>(
+        &self,
+        state: &SessionState,
+        memory: &QueryMemory,
+        extension: Arc<T>,
+    ) -> Arc<TaskContext> {
+        let runtime = RuntimeEnv { memory_pool: Arc::clone(memory.operators()), ..RuntimeEnv::clone(&self.runtime) };
+        let config = state.config().clone().with_extension(extension);
+        // Operators have their functions already, so none is found by name.
+        let (scalar, higher, aggregate, window) = Default::default();
+        let context =
+            TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, Arc::new(runtime));
+        Arc::new(context)
+    }
+}
+
+/// DataFusion as it comes: the yardstick of benchmarks.
+pub fn plain() -> SessionContext {
+    SessionContext::new_with_config(SessionConfig::new().with_target_partitions(2))
+}
+
+/// DataFusion in one process with our corrections, and without sources or push-down: what the mesh's answers are
+/// compared with. Whether the corrections are right is compared with PostgreSQL (`tests/sql`).
+pub fn reference() -> Result<SessionContext> {
+    let mut state = with_stoppable_rules(SessionStateBuilder::new())
+        .with_config(fixed(2, 8192).with_create_default_catalog_and_schema(true))
+        .with_functions()
+        .build();
+    session::register(&mut state).map_err(mesh_error)?;
+    Ok(SessionContext::new_with_state(state))
+}
+
+fn fixed(target_partitions: usize, batch_rows: usize) -> SessionConfig {
+    let partitions = target_partitions.max(1);
+    let mut config = SessionConfig::new()
+        // Sorts have memory for this beside their rows: see `limits::memory`.
+        .with_sort_spill_reservation_bytes(0)
+        .with_target_partitions(partitions)
+        .with_batch_size(batch_rows.max(1))
+        .with_information_schema(false);
+    config.options_mut().execution.planning_concurrency = partitions;
+    // DataFusion compares what it says itself about NULLs before and after a step, and says two things of `IS NOT
+    // TRUE`.
+    config.options_mut().execution.skip_physical_aggregate_schema_check = true;
+    // `8.05` is an exact number.
+    config.options_mut().sql_parser.parse_float_as_decimal = true;
+    config
+}
+
+fn to_usize(bytes: u64) -> Result<usize> {
+    usize::try_from(bytes).map_err(|_| MeshError::internal("a memory limit does not fit this machine"))
+}
+
+/// Registers the functions that replace DataFusion's.
+pub(crate) fn register(state: &mut SessionState) -> datafusion::common::Result<()> {
+    for function in sum_avg::functions() {
+        state.register_udaf(function)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,80 @@
+//! Estimates how many elements `range` and `generate_series` return for a row, for integers, dates and timestamps.
+
+use arrow::datatypes::IntervalMonthDayNanoType;
+use datafusion::{common::ScalarValue, logical_expr::ColumnarValue};
+
+use super::Row;
+
+/// Bytes of an element, including spare capacity while the list grows.
+const ELEMENT_BYTES: u64 = 24;
+
+/// `range(stop)`, `range(start, stop[, step])`, `generate_series(...)`
+pub(super) fn series(row: &Row<'_>) -> u64 {
+    let ends = match row.args {
+        [stop] => Some(0).zip(instant(stop, row.at)),
+        [start, stop, ..] => instant(start, row.at).zip(instant(stop, row.at)),
+        [] => None,
+    };
+    let step = match row.args.get(2) {
+        Some(step) => step_of(step, row.at),
+        None => Some(Step::By(1)),
+    };
+    let (Some((start, stop)), Some(step)) = (ends, step) else { return 0 };
+    let elements = match step {
+        // The function rejects this step.
+        Step::By(0) => 0,
+        Step::By(step) if start != stop && (stop > start) != (step > 0) => 0,
+        Step::By(step) => (stop.abs_diff(start) / step.unsigned_abs()).saturating_add(1),
+        Step::Unsteady => return u64::MAX,
+    };
+    u64::try_from(elements).unwrap_or(u64::MAX).saturating_mul(ELEMENT_BYTES)
+}
+
+const DAY_NS: i128 = 86_400_000_000_000;
+
+/// An integer unchanged, a date or timestamp in nanoseconds. `None` for NULL.
+fn instant(value: &ColumnarValue, row: usize) -> Option<i128> {
+    let (ticks, unit) = match at(value, row)? {
+        ScalarValue::Int64(integer) => (integer, 1),
+        ScalarValue::Date32(days) => (days.map(i64::from), DAY_NS),
+        ScalarValue::Date64(ms) | ScalarValue::TimestampMillisecond(ms, _) => (ms, 1_000_000),
+        ScalarValue::TimestampSecond(seconds, _) => (seconds, 1_000_000_000),
+        ScalarValue::TimestampMicrosecond(us, _) => (us, 1_000),
+        ScalarValue::TimestampNanosecond(ns, _) => (ns, 1),
+        _ => return None,
+    };
+    ticks.map(|ticks| i128::from(ticks) * unit)
+}
+
+/// The distance between two consecutive elements.
+enum Step {
+    /// At least this much, as an integer or in nanoseconds.
+    By(i128),
+    /// Some parts of the interval are positive and others negative: the series may be endless.
+    Unsteady,
+}
+
+/// `None` for NULL.
+fn step_of(value: &ColumnarValue, row: usize) -> Option<Step> {
+    match at(value, row)? {
+        ScalarValue::Int64(step) => step.map(|step| Step::By(step.into())),
+        ScalarValue::IntervalMonthDayNano(interval) => {
+            let (months, days, ns) = IntervalMonthDayNanoType::to_parts(interval?);
+            let (months, days, ns) = (i128::from(months), i128::from(days), i128::from(ns));
+            let parts = [months, days, ns];
+            if parts.iter().any(|part| *part > 0) && parts.iter().any(|part| *part < 0) {
+                return Some(Step::Unsteady);
+            }
+            // A month has at least 28 days, and a day at least 23 hours where clocks change.
+            Some(Step::By((months * 28 + days) * DAY_NS / 24 * 23 + ns))
+        }
+        _ => None,
+    }
+}
+
+fn at(value: &ColumnarValue, row: usize) -> Option<ScalarValue> {
+    match value {
+        ColumnarValue::Scalar(scalar) => Some(scalar.clone()),
+        ColumnarValue::Array(array) => ScalarValue::try_from_array(array, row).ok(),
+    }
+}

@@ -1,0 +1,66 @@
+//! Functions that return their argument, and so hide it from the rules of DataFusion that would look at it.
+
+use std::sync::{Arc, LazyLock};
+
+use arrow::datatypes::{DataType, FieldRef};
+use datafusion::{
+    common::{Result, internal_err},
+    logical_expr::{
+        ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
+    },
+};
+
+/// Tells the optimizer nothing about its argument.
+pub(crate) static OPAQUE: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| make_identity("opaque", Volatility::Volatile));
+/// Hides a cast from the simplifier.
+pub(crate) static EXACT_CAST: LazyLock<Arc<ScalarUDF>> =
+    LazyLock::new(|| make_identity("exact_cast", Volatility::Immutable));
+
+fn make_identity(name: &'static str, volatility: Volatility) -> Arc<ScalarUDF> {
+    Arc::new(ScalarUDF::new_from_impl(Identity { name, signature: Signature::any(1, volatility) }))
+}
+
+pub(crate) fn is_identity(function: &ScalarUDF) -> bool {
+    function.inner().is::<Identity>()
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Identity {
+    name: &'static str,
+    signature: Signature,
+}
+
+impl Identity {
+    fn take_argument<'a, T>(&self, args: &'a [T]) -> Result<&'a T> {
+        match args {
+            [value] => Ok(value),
+            _ => internal_err!("`{}` has one argument", self.name),
+        }
+    }
+}
+
+impl ScalarUDFImpl for Identity {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn schema_name(&self, args: &[Expr]) -> Result<String> {
+        Ok(self.take_argument(args)?.schema_name().to_string())
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, args: &[DataType]) -> Result<DataType> {
+        self.take_argument(args).cloned()
+    }
+
+    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
+        self.take_argument(args.arg_fields).cloned()
+    }
+
+    fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+        self.take_argument(&args.args).cloned()
+    }
+}

@@ -1,0 +1,185 @@
+//! `sum` and `avg` of integers and decimals. DataFusion lets a sum wrap around at 64 bits or at 38 digits, and gives an
+//! average four fractional digits more than its column has. Here a sum of BIGINT is a decimal, as in PostgreSQL, an
+//! average has 16 fractional digits, and overflow is an error.
+//!
+//! All other types use DataFusion's functions of the same names.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{
+    DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Decimal128Type, Decimal256Type, Field, FieldRef,
+};
+use datafusion::{
+    common::{Result, internal_err},
+    functions_aggregate::{average::avg_udaf, sum::sum_udaf},
+    logical_expr::{
+        Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ReversedUDAF, Signature, Volatility,
+        function::{AccumulatorArgs, StateFieldsArgs},
+        utils::{AggregateOrderSensitivity, format_state_name},
+    },
+};
+
+use super::{accumulators::Rule, numbers::is_wide};
+
+/// Digits of a sum of 64-bit integers: those of one integer, plus ten for the number of rows.
+const SUM_OF_BIGINT_DIGITS: u8 = 29;
+/// Digits that a sum has in addition to those of its values.
+const SUM_DIGITS_MORE: u8 = 10;
+
+/// `sum` and `avg`.
+pub(crate) fn functions() -> [Arc<AggregateUDF>; 2] {
+    [(sum_udaf(), false), (avg_udaf(), true)].map(|(plain, average)| {
+        let signature = Signature::user_defined(Volatility::Immutable);
+        Arc::new(AggregateUDF::new_from_impl(Total { plain, average, signature }))
+    })
+}
+
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Total {
+    /// DataFusion's function, for other types.
+    plain: Arc<AggregateUDF>,
+    average: bool,
+    signature: Signature,
+}
+
+/// The scale of the values, for types whose sums are exact.
+fn scale_of(data_type: &DataType) -> Option<i8> {
+    match data_type {
+        DataType::Int32 | DataType::Int64 => Some(0),
+        DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => Some(*scale),
+        _ => None,
+    }
+}
+
+impl Total {
+    fn rule(&self, argument: &DataType, result: &DataType) -> Option<Rule> {
+        let scale = scale_of(argument)?;
+        Some(Rule { average: self.average, scale, result: result.clone() })
+    }
+}
+
+impl AggregateUDFImpl for Total {
+    fn name(&self) -> &str {
+        self.plain.name()
+    }
+
+    fn aliases(&self) -> &[String] {
+        self.plain.aliases()
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn coerce_types(&self, args: &[DataType]) -> Result<Vec<DataType>> {
+        let [argument] = args else {
+            return datafusion::common::plan_err!(
+                "`{}` takes one argument, but {} were given",
+                self.name(),
+                args.len()
+            );
+        };
+        Ok(vec![match argument {
+            DataType::Int8 | DataType::Int16 | DataType::UInt8 | DataType::UInt16 => DataType::Int32,
+            DataType::UInt32 => DataType::Int64,
+            DataType::UInt64 => DataType::Decimal128(20, 0),
+            DataType::Decimal32(precision, scale) | DataType::Decimal64(precision, scale) => {
+                DataType::Decimal128(*precision, *scale)
+            }
+            DataType::Float16 | DataType::Float32 | DataType::Null => DataType::Float64,
+            DataType::Int32
+            | DataType::Int64
+            | DataType::Float64
+            | DataType::Decimal128(..)
+            | DataType::Decimal256(..)
+            | DataType::Duration(_) => argument.clone(),
+            DataType::Interval(_) if !self.average => argument.clone(),
+            DataType::Dictionary(_, value) => return self.coerce_types(&[value.as_ref().clone()]),
+            other => {
+                return datafusion::common::plan_err!(
+                    "`{}` does not support {other}: cast it to a number",
+                    self.name()
+                );
+            }
+        }])
+    }
+
+    fn return_type(&self, args: &[DataType]) -> Result<DataType> {
+        let Some(argument) = args.first() else { return internal_err!("`{}` has one argument", self.name()) };
+        Ok(match argument {
+            DataType::Int32 | DataType::Int64 if self.average => {
+                DataType::Decimal128(DECIMAL128_MAX_PRECISION, QUOTIENT_SCALE)
+            }
+            DataType::Int32 => DataType::Int64,
+            DataType::Int64 => DataType::Decimal128(SUM_OF_BIGINT_DIGITS, 0),
+            DataType::Decimal128(precision, scale) if self.average => {
+                // As many fractional digits as leave room for all integer digits.
+                let before = i16::from(*precision) - i16::from(*scale);
+                let room = i8::try_from(i16::from(DECIMAL128_MAX_PRECISION) - before).unwrap_or(*scale);
+                DataType::Decimal128(DECIMAL128_MAX_PRECISION, QUOTIENT_SCALE.min(room).max(*scale))
+            }
+            DataType::Decimal128(precision, scale) => {
+                DataType::Decimal128((*precision + SUM_DIGITS_MORE).min(DECIMAL128_MAX_PRECISION), *scale)
+            }
+            DataType::Decimal256(_, scale) => DataType::Decimal256(
+                DECIMAL256_MAX_PRECISION,
+                if self.average { QUOTIENT_SCALE.max(*scale) } else { *scale },
+            ),
+            other => self.plain.return_type(std::slice::from_ref(other))?,
+        })
+    }
+
+    fn accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        match self.rule(args.expr_fields[0].data_type(), args.return_field.data_type()) {
+            Some(rule) if is_wide(&rule.result) => Ok(rule.create_accumulator::<Decimal256Type>(args.is_distinct)),
+            Some(rule) => Ok(rule.create_accumulator::<Decimal128Type>(args.is_distinct)),
+            None => self.plain.accumulator(args),
+        }
+    }
+
+    fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
+        match scale_of(args.expr_fields[0].data_type()) {
+            Some(_) if !args.is_distinct => self.accumulator(args),
+            _ => self.plain.create_sliding_accumulator(args),
+        }
+    }
+
+    fn state_fields(&self, args: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
+        let rule = self.rule(args.input_fields[0].data_type(), args.return_field.data_type());
+        let Some(sum) = rule.as_ref().map(Rule::sum_type) else { return self.plain.state_fields(args) };
+        if args.is_distinct {
+            let name = format_state_name(args.name, "distinct");
+            return Ok(vec![Arc::new(Field::new_list(name, Field::new_list_field(sum, true), false))]);
+        }
+        Ok(vec![
+            Arc::new(Field::new(format_state_name(args.name, "sum"), sum, true)),
+            Arc::new(Field::new(format_state_name(args.name, "count"), DataType::UInt64, true)),
+        ])
+    }
+
+    fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
+        match scale_of(args.expr_fields[0].data_type()) {
+            Some(_) => !args.is_distinct,
+            None => self.plain.groups_accumulator_supported(args),
+        }
+    }
+
+    fn create_groups_accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn GroupsAccumulator>> {
+        match self.rule(args.expr_fields[0].data_type(), args.return_field.data_type()) {
+            Some(rule) if is_wide(&rule.result) => Ok(rule.create_groups_accumulator::<Decimal256Type>()),
+            Some(rule) => Ok(rule.create_groups_accumulator::<Decimal128Type>()),
+            None => self.plain.create_groups_accumulator(args),
+        }
+    }
+
+    fn reverse_expr(&self) -> ReversedUDAF {
+        ReversedUDAF::Identical
+    }
+
+    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
+        AggregateOrderSensitivity::Insensitive
+    }
+}
+
+/// Fractional digits of a quotient, unless an operand has more.
+pub(crate) const QUOTIENT_SCALE: i8 = 16;

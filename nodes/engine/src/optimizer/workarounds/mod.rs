@@ -1,0 +1,73 @@
+//! Skips or surrounds those of DataFusion's optimizer rules that would change a result. Each file has a case in
+//! `tests/it/upstream.rs`, which fails once DataFusion is right: then delete both.
+
+mod aggregates;
+mod filters;
+mod joins;
+mod nested_casts;
+mod projections;
+mod properties;
+pub(crate) mod sorts;
+mod timestamp_casts;
+
+use std::sync::Arc;
+
+use datafusion::{
+    common::{Result, tree_node::Transformed},
+    logical_expr::LogicalPlan,
+    optimizer::{OptimizerConfig, OptimizerRule},
+    physical_optimizer::PhysicalOptimizerRule,
+    physical_plan::ExecutionPlan,
+};
+
+/// Applies an optimizer rule unless it would change the plan's result.
+pub(crate) fn optimize(
+    rule: &dyn OptimizerRule,
+    plan: LogicalPlan,
+    config: &dyn OptimizerConfig,
+) -> Result<Transformed<LogicalPlan>> {
+    match rule.name() {
+        joins::ELIMINATE_CROSS_JOIN => joins::eliminate_cross_join(rule, plan, config),
+        joins::EXTRACT_EQUIJOIN => joins::extract_equijoin(rule, plan, config),
+        aggregates::MOVES_CONDITIONS => aggregates::move_condition(rule, plan, config),
+        aggregates::GROUPS_DISTINCT => aggregates::group_distinct(rule, plan, config),
+        projections::RULE => projections::rewrite(rule, plan, config)?.transform_data(nested_casts::separate_all_casts),
+        nested_casts::SIMPLIFIES => nested_casts::separate_casts(plan)?
+            .transform_data(|plan| timestamp_casts::simplify_node(plan, |plan| rule.rewrite(plan, config))),
+        _ => rule.rewrite(plan, config),
+    }
+}
+
+/// DataFusion's rule that makes leaves yield to other tasks.
+const COOPERATES: &str = "EnsureCooperative";
+
+/// Whether one sub-query does all the work but the choice of columns: no other rule can improve such a plan.
+fn is_bare_scan(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    let mut node = plan;
+    loop {
+        match (node.name(), node.children().as_slice()) {
+            ("EdgeScanExec", []) => return true,
+            ("ProjectionExec" | "CooperativeExec", [input]) => node = input,
+            _ => return false,
+        }
+    }
+}
+
+/// Applies a physical optimizer rule unless it would change the result.
+pub(crate) fn optimize_operators(
+    rule: &dyn PhysicalOptimizerRule,
+    plan: Arc<dyn ExecutionPlan>,
+    apply: impl FnOnce(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    match rule.name() {
+        name if name != COOPERATES && is_bare_scan(&plan) => Ok(plan),
+        // This rule pushes limits below windows that need all rows.
+        "LimitPushPastWindows" => Ok(plan),
+        sorts::MOVES_SORTS => apply(properties::true_ones(sorts::limits_apart(plan)?)?),
+        sorts::CHECKS_ORDER => apply(sorts::complete(plan)?),
+        // This rule may fail on constants, and only saves time.
+        "aggregate_statistics" => apply(Arc::clone(&plan)).or(Ok(plan)),
+        name if filters::matches_by_name(name) && !filters::names_are_clear(&plan) => Ok(plan),
+        _ => apply(plan),
+    }
+}

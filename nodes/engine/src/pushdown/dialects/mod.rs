@@ -1,0 +1,124 @@
+//! Writes the tree of `ir` as SQL in a source's dialect. It writes exactly what it receives: `capability` and `convert`
+//! decide what that may be, and use [`literal`] to check which values a dialect can express.
+
+mod datafusion;
+#[cfg(test)]
+mod literal_test;
+mod mysql;
+mod mysql_dates;
+mod postgres;
+mod select;
+mod sqlite;
+mod values;
+
+use ::datafusion::common::ScalarValue;
+use arrow::datatypes::DataType;
+use greylag_protocol::{MeshError, Result, schema::Dialect};
+
+use super::ir::{OrderKey, Select};
+pub(crate) use mysql_dates::list_dates;
+
+/// Name of the placeholder column in a `SELECT` of which only the number of rows matters.
+pub(crate) const ROW_MARK: &str = "one";
+
+/// The `SELECT` as text.
+pub(crate) fn sql(dialect: Dialect, select: &Select) -> Result<String> {
+    let written = match dialect {
+        Dialect::MySql => mysql_dates::write(select),
+        _ => select::write(grammar(dialect), select),
+    };
+    written.ok_or_else(|| MeshError::internal(format!("a pushed-down part cannot be written for {dialect:?}")))
+}
+
+/// A literal that compares by value with columns of its type family. `None` if the dialect has none.
+pub(crate) fn literal(dialect: Dialect, value: &ScalarValue) -> Option<String> {
+    grammar(dialect).literal(value)
+}
+
+/// Whether all dialects write a text in plain quotes: printable ASCII without a backslash.
+pub(crate) fn is_plain_text(value: &ScalarValue) -> bool {
+    values::text(value).is_some_and(mysql::is_plain)
+}
+
+/// The text of a text value, whatever its Arrow type.
+pub(crate) fn text_of(value: &ScalarValue) -> Option<&str> {
+    values::text(value)
+}
+
+fn grammar(dialect: Dialect) -> &'static dyn Grammar {
+    match dialect {
+        Dialect::DataFusion => &datafusion::DataFusion,
+        Dialect::Sqlite => &sqlite::Sqlite,
+        Dialect::Postgres => &postgres::Postgres,
+        Dialect::MySql => &mysql::MySql,
+    }
+}
+
+/// The differences between dialects. `None` means that the dialect lacks the feature: a bug in the code that built the
+/// tree, except for literals.
+trait Grammar: Sync {
+    fn quote(&self, name: &str) -> String {
+        values::quoted(name, '"')
+    }
+
+    fn literal(&self, value: &ScalarValue) -> Option<String>;
+
+    /// See [`Scalar::Page`](super::ir::Scalar::Page).
+    fn page(&self, _number: u64) -> Option<String> {
+        None
+    }
+
+    /// The value of the [`ROW_MARK`] column, as a 64-bit integer.
+    fn one(&self) -> &'static str {
+        "1"
+    }
+
+    fn cast(&self, scalar: &str, to: &DataType) -> Option<String>;
+
+    /// `TRY_CAST`.
+    fn try_cast(&self, _scalar: &str, _to: &DataType) -> Option<String> {
+        None
+    }
+
+    /// Makes a text compare by bytes only; `bytewise_literal` is the literal to compare it with.
+    fn bytewise(&self, _text: &str) -> Option<String> {
+        None
+    }
+
+    fn bytewise_literal(&self, value: &ScalarValue) -> Option<String> {
+        self.literal(value)
+    }
+
+    /// The UTF-8 bytes of a text; `bytes_literal` is the literal to compare them with.
+    fn bytes(&self, _text: &str) -> Option<String> {
+        None
+    }
+
+    fn bytes_literal(&self, _value: &ScalarValue) -> Option<String> {
+        None
+    }
+
+    /// The left side of a LIKE, so that it is case-sensitive and compares every character.
+    fn like_text(&self, text: &str) -> Option<String>;
+
+    fn contains(&self, _text: &str, _needle: &str) -> Option<String> {
+        None
+    }
+
+    /// One key of ORDER BY; `scalar` is its SQL.
+    fn order(&self, scalar: &str, key: &OrderKey) -> String {
+        let direction = if key.descending { "DESC" } else { "ASC" };
+        let nulls = if key.nulls_first { "FIRST" } else { "LAST" };
+        format!("{scalar} {direction} NULLS {nulls}")
+    }
+
+    /// Whether calls of functions may be written.
+    fn writes_functions(&self) -> bool {
+        self.is_datafusion()
+    }
+
+    /// Whether expressions other than comparisons may be written.
+    fn is_datafusion(&self) -> bool {
+        false
+    }
+}

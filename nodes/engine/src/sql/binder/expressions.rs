@@ -1,0 +1,130 @@
+//! Finds the names of columns and the sub-queries in expressions.
+
+use std::{mem, ops::ControlFlow};
+
+use datafusion::sql::sqlparser::ast::{AccessExpr, Expr, Ident, Query, VisitMut, VisitorMut};
+use greylag_protocol::{MeshError, Result};
+
+use super::{Binder, Relation, Resolver, Scope};
+use crate::{
+    functions::is_aggregate,
+    sql::ast::{folded, function_name},
+    trees::{into_flow, into_result, take_query, visit_mut},
+};
+
+/// Where a clause can name columns of the select list.
+pub(super) enum Aliases<'a, T> {
+    None,
+    /// As whole keys.
+    Alone(&'a Relation<T>),
+    OutsideAggregates(&'a Relation<T>),
+}
+
+impl<R: Resolver> Binder<'_, R> {
+    pub(super) fn bind_expressions(&mut self, tree: &mut impl VisitMut, aliases: Aliases<'_, R::Tag>) -> Result<()> {
+        let mut names = Names { binder: self, aliases, without_aliases: 0, query: None, fields: Vec::new() };
+        into_result(visit_mut(tree, &mut names))
+    }
+
+    /// The same for a clause that reads the result of a query.
+    pub(super) fn bind_over(&mut self, result: &Relation<R::Tag>, tree: &mut impl VisitMut) -> Result<()> {
+        self.scopes.push(Scope::new(vec![result.clone()]));
+        self.bind_expressions(tree, Aliases::None)?;
+        self.scopes.pop();
+        Ok(())
+    }
+}
+
+struct Names<'a, 'b, R: Resolver> {
+    binder: &'a mut Binder<'b, R>,
+    aliases: Aliases<'a, R::Tag>,
+    /// Expressions around the current one in which aliases do not count.
+    without_aliases: usize,
+    /// A sub-query that has been bound, kept aside so that the walk does not enter it again.
+    query: Option<Query>,
+    /// Addresses of the parts of `a.b[1].c` that are not names of their own, the next one last.
+    fields: Vec<*const Expr>,
+}
+
+impl<R: Resolver> Names<'_, '_, R> {
+    fn hides_aliases(&self, expr: &Expr) -> bool {
+        match (&self.aliases, expr) {
+            (Aliases::Alone(_), Expr::Nested(_) | Expr::Tuple(_)) => false,
+            (Aliases::Alone(_), Expr::Rollup(_) | Expr::Cube(_) | Expr::GroupingSets(_)) => false,
+            (Aliases::Alone(_), _) => true,
+            (Aliases::OutsideAggregates(_), Expr::Function(call)) => {
+                call.over.is_none() && is_aggregate(&function_name(&call.name))
+            }
+            _ => false,
+        }
+    }
+
+    fn bind_name(&mut self, parts: &mut [Ident]) -> Result<()> {
+        let Binder { resolver, scopes, .. } = &mut *self.binder;
+        if let (Aliases::Alone(result) | Aliases::OutsideAggregates(result), [name]) = (&self.aliases, &*parts)
+            && self.without_aliases == 0
+        {
+            let name = folded(name);
+            if result.columns().any(|column| *column.name == *name) {
+                return resolver.resolve_column(parts, &[Scope::new(vec![Relation::clone(result)])]);
+            }
+        }
+        resolver.resolve_column(parts, scopes)
+    }
+
+    /// The parser reads `t.list[1]` as `t`, a field and an element.
+    fn bind_access(&mut self, root: &mut Expr, chain: &mut [AccessExpr]) -> Result<()> {
+        for access in chain.iter().rev() {
+            if let AccessExpr::Dot(field) = access {
+                self.fields.push(std::ptr::from_ref(field));
+            }
+        }
+        let address = std::ptr::from_ref(root);
+        let Expr::Identifier(first) = root else { return Ok(()) };
+        self.fields.push(address);
+        let rest = chain.iter_mut().map_while(|access| match access {
+            AccessExpr::Dot(Expr::Identifier(part)) => Some(part),
+            _ => None,
+        });
+        let places: Vec<&mut Ident> = std::iter::once(first).chain(rest).collect();
+        let mut parts: Vec<Ident> = places.iter().map(|part| Ident::clone(part)).collect();
+        self.bind_name(&mut parts)?;
+        places.into_iter().zip(&mut parts).for_each(|(place, part)| mem::swap(place, part));
+        Ok(())
+    }
+}
+
+impl<R: Resolver> VisitorMut for Names<'_, '_, R> {
+    type Break = MeshError;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<MeshError> {
+        into_flow(self.binder.bind_query(query, None).map(drop))?;
+        self.query = Some(take_query(query));
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<MeshError> {
+        if let Some(bound) = self.query.take() {
+            *query = bound;
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
+        let is_field = self.fields.pop_if(|field| std::ptr::eq(*field, expr)).is_some();
+        into_flow(match expr {
+            _ if is_field => Ok(()),
+            Expr::Identifier(name) => self.bind_name(std::slice::from_mut(name)),
+            Expr::CompoundIdentifier(parts) => self.bind_name(parts),
+            Expr::CompoundFieldAccess { root, access_chain } => self.bind_access(root, access_chain),
+            _ => Ok(()),
+        })?;
+        self.without_aliases += usize::from(self.hides_aliases(expr));
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
+        self.without_aliases -= usize::from(self.hides_aliases(expr));
+        ControlFlow::Continue(())
+    }
+}

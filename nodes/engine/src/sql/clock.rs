@@ -1,0 +1,52 @@
+//! Whether a statement reads the clock. Planning folds the time into the plan, so such a plan is not run again for
+//! another statement.
+
+use std::ops::ControlFlow;
+
+use datafusion::{
+    execution::SessionState,
+    logical_expr::Volatility,
+    sql::sqlparser::ast::{Expr, Statement},
+};
+
+use super::ast::function_name;
+use crate::trees::visit_expressions;
+
+/// Whether it calls a function whose value is the same within a statement and another in the next, such as `now()`.
+pub(crate) fn is_read(statement: &Statement, state: &SessionState) -> bool {
+    let found = visit_expressions(statement, &mut |expr| match expr {
+        Expr::Function(call) => {
+            let function = state.scalar_functions().get(&function_name(&call.name));
+            match function.is_some_and(|function| function.signature().volatility == Volatility::Stable) {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        }
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use datafusion::sql::sqlparser::{dialect::PostgreSqlDialect, parser::Parser};
+
+    use super::*;
+    use crate::execution::session::reference;
+
+    #[test]
+    fn the_clock_is_read_however_its_function_is_written() {
+        let state = reference().unwrap().state();
+        for (sql, expected) in [
+            ("SELECT now()", true),
+            ("SELECT NOW()", true),
+            (r#"SELECT "now"()"#, true),
+            ("SELECT 1 WHERE current_date > '2020-01-01'", true),
+            ("SELECT abs(1), 'now()'", false),
+        ] {
+            let statements = Parser::parse_sql(&PostgreSqlDialect {}, sql).unwrap();
+            assert_eq!(is_read(&statements[0], &state), expected, "{sql}");
+        }
+    }
+}

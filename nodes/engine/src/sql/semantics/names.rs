@@ -1,0 +1,275 @@
+//! Column names as in PostgreSQL: `count` for `count(*)`, `id` for `id::text`, `?column?` for `1 + 1`. DataFusion names
+//! a column after its whole expression, which no client could refer to.
+//!
+//! DataFusion also identifies columns by name and rejects `SELECT 1, 1` and `SELECT id AS a, id AS a`. So later
+//! duplicates get a suffix here, which is removed when a result leaves the engine.
+
+use std::{
+    collections::{HashMap, HashSet},
+    ops::ControlFlow,
+};
+
+use arrow::datatypes::Field;
+use datafusion::sql::sqlparser::ast::{
+    AccessExpr, DataType, Expr, Ident, ObjectName, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
+    Statement, TrimWhereField, VisitorMut, WildcardAdditionalOptions,
+};
+
+use crate::{sql::ast::folded, trees::visit_mut};
+
+/// Starts the suffix; a number follows.
+const MARK: char = '\u{1}';
+/// PostgreSQL's name for a column without a better one.
+const UNNAMED: &str = "?column?";
+
+/// Names all computed columns of the statement. It must run before anything is rewritten.
+pub(crate) fn name_columns(statement: &mut Statement) {
+    struct Naming;
+    impl VisitorMut for Naming {
+        type Break = ();
+
+        fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+            named(select);
+            distinct(select);
+            ControlFlow::Continue(())
+        }
+    }
+    let _ = visit_mut(statement, &mut Naming);
+}
+
+fn named(select: &mut Select) {
+    let is_plain = |item: &SelectItem| matches!(item, SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. });
+    // `*` may stand for a column of any name.
+    let mut count = usize::from(!select.projection.iter().all(is_plain));
+    for item in &mut select.projection {
+        let SelectItem::UnnamedExpr(expr) = item else { continue };
+        if matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) {
+            continue;
+        }
+        let mut name = column_name(expr);
+        if count > 0 {
+            name = format!("{name}{MARK}s{count}");
+            count += 1;
+        }
+        let expr = std::mem::replace(expr, Expr::Identifier(Ident::new("")));
+        *item = SelectItem::ExprWithAlias { expr, alias: Ident::with_quote('"', name) };
+    }
+}
+
+/// Gives later duplicates a suffix, and columns that a `*` selects too. Columns of different tables may share a name.
+pub(crate) fn distinct(select: &mut Select) {
+    let (mut known, mut numbers) = (HashSet::new(), HashMap::new());
+    let stars = Stars::of(select);
+    let names = select.projection.iter().filter_map(|item| match item {
+        SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
+        _ => None,
+    });
+    let aliases: HashSet<String> = names.collect();
+    for item in &mut select.projection {
+        let (name, is_alias) = match &*item {
+            SelectItem::ExprWithAlias { alias, .. } => (folded(alias), true),
+            SelectItem::UnnamedExpr(Expr::Identifier(name)) => (folded(name), false),
+            SelectItem::UnnamedExpr(Expr::CompoundIdentifier(parts)) => match parts.last() {
+                Some(name) => (folded(name), false),
+                None => continue,
+            },
+            _ => continue,
+        };
+        // A column only collides with an alias or with itself.
+        let key = if is_alias || aliases.contains(&name) { name.clone() } else { item.to_string() };
+        if known.insert(key) && !stars.select(item) {
+            continue;
+        }
+        let number = numbers.entry(name.clone()).or_insert(1);
+        *number += 1;
+        let alias = Ident::with_quote('"', format!("{name}{MARK}{number}"));
+        match item {
+            SelectItem::ExprWithAlias { alias: old, .. } => *old = alias,
+            SelectItem::UnnamedExpr(expr) => {
+                let expr = std::mem::replace(expr, Expr::Identifier(Ident::new("")));
+                *item = SelectItem::ExprWithAlias { expr, alias };
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The tables of which a SELECT has all columns.
+#[derive(Default)]
+struct Stars {
+    every: bool,
+    tables: HashSet<String>,
+    /// There is one table, so columns without a table are of this one.
+    is_single: bool,
+}
+
+impl Stars {
+    fn of(select: &Select) -> Self {
+        let mut stars =
+            Self { is_single: matches!(select.from.as_slice(), [one] if one.joins.is_empty()), ..Self::default() };
+        // A `*` with options may leave columns out.
+        let is_whole = |options: &WildcardAdditionalOptions| {
+            options.opt_exclude.is_none() && options.opt_except.is_none() && options.opt_rename.is_none()
+        };
+        for item in &select.projection {
+            match item {
+                SelectItem::Wildcard(options) if is_whole(options) => stars.every = true,
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(table), options)
+                    if is_whole(options) =>
+                {
+                    stars.tables.extend(last(table));
+                }
+                _ => {}
+            }
+        }
+        stars
+    }
+
+    /// Whether this plain column is selected by a `*` too.
+    fn select(&self, item: &SelectItem) -> bool {
+        let SelectItem::UnnamedExpr(column) = item else { return false };
+        self.every
+            || match column {
+                Expr::CompoundIdentifier(parts) => {
+                    let table = parts.len().checked_sub(2).and_then(|at| parts.get(at));
+                    table.is_some_and(|table| self.tables.contains(&folded(table)))
+                }
+                Expr::Identifier(_) => self.is_single && !self.tables.is_empty(),
+                _ => false,
+            }
+    }
+}
+
+/// The name that PostgreSQL gives to the column of an expression.
+pub(crate) fn column_name(expr: &Expr) -> String {
+    weak_name(expr).or_else(|weak| weak.ok_or(())).unwrap_or_else(|()| UNNAMED.to_owned())
+}
+
+/// `Err` for a name that a type outside of the expression replaces, or for none.
+fn weak_name(expr: &Expr) -> Result<String, Option<String>> {
+    let strong = |name: &str| Ok(name.to_owned());
+    match expr {
+        Expr::Identifier(name) => Ok(folded(name)),
+        Expr::CompoundIdentifier(parts) => parts.last().map(folded).ok_or(None),
+        Expr::CompoundFieldAccess { root, access_chain } => {
+            let field = access_chain.iter().rev().find_map(|access| match access {
+                AccessExpr::Dot(field) => Some(field),
+                AccessExpr::Subscript(_) => None,
+            });
+            weak_name(field.unwrap_or(root))
+        }
+        Expr::Function(function) => last(&function.name).ok_or(None),
+        Expr::Nested(expr) | Expr::Collate { expr, .. } => weak_name(expr),
+        Expr::Cast { expr, data_type, .. } => weak_name(expr).map_err(|_| Some(type_name(data_type))),
+        Expr::TypedString(typed) => Err(Some(type_name(&typed.data_type))),
+        Expr::Interval(_) => Err(Some("interval".to_owned())),
+        Expr::Case { else_result, .. } => {
+            let last = else_result.as_ref().map_or(Err(None), |expr| weak_name(expr));
+            last.map_err(|_| Some("case".to_owned()))
+        }
+        Expr::Subquery(query) => query_name(query).ok_or(None),
+        Expr::Exists { negated: false, .. } => strong("exists"),
+        Expr::Array(_) => strong("array"),
+        Expr::Tuple(_) => strong("row"),
+        Expr::Extract { .. } => strong("extract"),
+        Expr::Substring { shorthand, .. } => strong(if *shorthand { "substr" } else { "substring" }),
+        Expr::Position { .. } => strong("position"),
+        Expr::Overlay { .. } => strong("overlay"),
+        Expr::Ceil { .. } => strong("ceil"),
+        Expr::Floor { .. } => strong("floor"),
+        Expr::AtTimeZone { .. } => strong("timezone"),
+        Expr::Trim { trim_where, .. } => strong(match trim_where {
+            Some(TrimWhereField::Leading) => "ltrim",
+            Some(TrimWhereField::Trailing) => "rtrim",
+            _ => "btrim",
+        }),
+        _ => Err(None),
+    }
+}
+
+fn query_name(query: &Query) -> Option<String> {
+    let SetExpr::Select(select) = query.body.as_ref() else { return None };
+    match select.projection.first()? {
+        SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
+        SelectItem::UnnamedExpr(expr) => Some(column_name(expr)),
+        _ => None,
+    }
+}
+
+fn last(name: &ObjectName) -> Option<String> {
+    name.0.last()?.as_ident().map(folded)
+}
+
+/// The name of a type in PostgreSQL's catalog.
+fn type_name(data_type: &DataType) -> String {
+    let text = data_type.to_string().to_lowercase();
+    let name = text.split('(').next().unwrap_or_default().trim_end_matches("[]").trim();
+    let name = match name {
+        "int" | "integer" => "int4",
+        "bigint" => "int8",
+        "smallint" => "int2",
+        "real" => "float4",
+        "float" | "double" | "double precision" => "float8",
+        "boolean" => "bool",
+        "decimal" | "dec" => "numeric",
+        "character varying" | "char varying" => "varchar",
+        "char" | "character" => "bpchar",
+        _ if text.starts_with("timestamp") && text.ends_with("with time zone") => "timestamptz",
+        _ if text.starts_with("timestamp") => name.split(' ').next().unwrap_or_default(),
+        other => other,
+    };
+    name.to_owned()
+}
+
+/// The field under the name that the statement gave it.
+pub(crate) fn as_written(field: &Field) -> Field {
+    match field.name().split_once(MARK) {
+        Some((name, _)) => field.clone().with_name(name),
+        None => field.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use datafusion::sql::sqlparser::{dialect::PostgreSqlDialect, parser::Parser};
+
+    use super::*;
+
+    #[test]
+    fn columns_are_called_as_in_postgresql() {
+        let names = |sql: &str| {
+            let statement = Parser::parse_sql(&PostgreSqlDialect {}, sql).unwrap().remove(0);
+            let Statement::Query(query) = statement else { unreachable!("it is a query") };
+            let SetExpr::Select(select) = *query.body else { unreachable!("it is a SELECT") };
+            let name = |item: &SelectItem| match item {
+                SelectItem::UnnamedExpr(expr) => column_name(expr),
+                other => other.to_string(),
+            };
+            select.projection.iter().map(name).collect::<Vec<_>>().join(" ")
+        };
+        for (sql, expected) in [
+            ("SELECT 1, 'a', 1 + 1, -x, NULL, a IS NULL", "?column? ?column? ?column? ?column? ?column? ?column?"),
+            ("SELECT count(*), pg_catalog.Upper(a), sum(x) OVER ()", "count upper sum"),
+            ("SELECT a, t.B, \"B\", (t.a), a::text, (a + 1)::int, a[1]", "a b B a a int4 a"),
+            (
+                "SELECT 'a'::varchar(3), 1::double precision, '1'::timestamptz, DATE '2020-01-01'",
+                "varchar float8 timestamptz date",
+            ),
+            (
+                "SELECT true, CASE WHEN a THEN 1 END, CASE WHEN a THEN 1 ELSE b END, coalesce(a, b)",
+                "?column? case b coalesce",
+            ),
+            (
+                "SELECT (SELECT max(a) FROM t), EXISTS (SELECT 1), ARRAY[1], extract(year FROM a)",
+                "max exists array extract",
+            ),
+            (
+                "SELECT trim(a), current_date, interval '1 day', a AT TIME ZONE 'UTC'",
+                "btrim current_date interval timezone",
+            ),
+        ] {
+            assert_eq!(names(sql), expected, "{sql}");
+        }
+    }
+}

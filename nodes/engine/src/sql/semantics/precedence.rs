@@ -1,0 +1,108 @@
+//! Operator precedence as in PostgreSQL. The parser's generic dialect reads `a IS DISTINCT FROM b AND c` as `a IS
+//! DISTINCT FROM (b AND c)` (apache/datafusion-sqlparser-rs #2436), `a -> 'b' = 1` as `a -> ('b' = 1)`, and `^` as
+//! exclusive or, where PostgreSQL uses `^` for powers and `#` for exclusive or. It does not support BETWEEN SYMMETRIC.
+
+use datafusion::sql::sqlparser::{
+    ast::{
+        BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, UnaryOperator, Value,
+    },
+    dialect::{Dialect, PostgreSqlDialect, Precedence},
+    keywords::Keyword,
+    parser::{Parser, ParserError},
+    tokenizer::Token,
+};
+use greylag_protocol::MeshError;
+
+use crate::{
+    sql::ast::{Copies, call, literal},
+    trees::copy_expr,
+};
+
+const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
+
+pub(crate) fn precedence_of(precedence: Precedence) -> u8 {
+    POSTGRES.prec_value(precedence)
+}
+
+pub(crate) fn next_precedence(parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+    match &parser.peek_token_ref().token {
+        // PostgreSQL does not have `{a: 1}` and `a:b`.
+        Token::Colon => None,
+        _ => POSTGRES.get_next_precedence(parser),
+    }
+}
+
+/// Parses an operator and its right side, if the parser's own precedence for it is wrong.
+pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
+    let word = |at: usize| match &parser.peek_nth_token_ref(at).token {
+        Token::Word(word) => word.keyword,
+        _ => Keyword::NoKeyword,
+    };
+    let operator = match &parser.peek_token_ref().token {
+        Token::Caret => BinaryOperator::PGExp,
+        Token::Sharp => BinaryOperator::PGBitwiseXor,
+        Token::Word(is) if is.keyword == Keyword::IS => {
+            let negated = word(1) == Keyword::NOT;
+            let at = 1 + usize::from(negated);
+            if word(at) != Keyword::DISTINCT || word(at + 1) != Keyword::FROM {
+                return None;
+            }
+            (0..at + 2).for_each(|_| parser.advance_token());
+            let right = parser.parse_subexpr(precedence).map(Box::new);
+            let left = Box::new(copy_expr(left));
+            return Some(right.map(|right| match negated {
+                true => Expr::IsNotDistinctFrom(left, right),
+                false => Expr::IsDistinctFrom(left, right),
+            }));
+        }
+        Token::Word(_) => {
+            let negated = word(0) == Keyword::NOT;
+            let at = usize::from(negated);
+            if word(at) != Keyword::BETWEEN || word(at + 1) != Keyword::SYMMETRIC {
+                return None;
+            }
+            (0..at + 2).for_each(|_| parser.advance_token());
+            return Some(between_symmetric(parser, left, negated));
+        }
+        _ => return None,
+    };
+    parser.advance_token();
+    let right = parser.parse_subexpr(precedence).map(Box::new);
+    Some(right.map(|right| Expr::BinaryOp { left: Box::new(copy_expr(left)), op: operator, right }))
+}
+
+/// Placeholder for BETWEEN SYMMETRIC until the statement has been parsed.
+const SYMMETRIC: &str = "between_symmetric";
+
+fn between_symmetric(parser: &mut Parser<'_>, left: &Expr, negated: bool) -> Result<Expr, ParserError> {
+    let binding = precedence_of(Precedence::Between);
+    let low = parser.parse_subexpr(binding)?;
+    parser.expect_keyword_is(Keyword::AND)?;
+    let high = parser.parse_subexpr(binding)?;
+    let between = call(Ident::new(SYMMETRIC), vec![copy_expr(left), low, high]);
+    Ok(match negated {
+        true => Expr::UnaryOp { op: UnaryOperator::Not, expr: Box::new(between) },
+        false => between,
+    })
+}
+
+pub(crate) fn is_symmetric(function: &Function) -> bool {
+    matches!(function.name.0.as_slice(), [name] if name.as_ident().is_some_and(|name| name.value == SYMMETRIC))
+}
+
+/// `x BETWEEN SYMMETRIC a AND b`: the bounds may be in either order.
+pub(crate) fn symmetric(expr: &mut Expr, copies: &mut Copies) -> Result<(), MeshError> {
+    copies.add(expr, 1)?;
+    let Expr::Function(Function { args: FunctionArguments::List(list), .. }) = &*expr else { return Ok(()) };
+    let [x, a, b] = list.args.as_slice() else { return Ok(()) };
+    let operand = |arg: &FunctionArg| match arg {
+        FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Box::new(Expr::Nested(Box::new(expr.clone()))),
+        _ => Box::new(literal(Value::Null)),
+    };
+    let between =
+        |low, high| Expr::Between { expr: operand(x), negated: false, low: operand(low), high: operand(high) };
+    let either =
+        Expr::BinaryOp { left: Box::new(between(a, b)), op: BinaryOperator::Or, right: Box::new(between(b, a)) };
+    *expr = Expr::Nested(Box::new(either));
+    Ok(())
+}

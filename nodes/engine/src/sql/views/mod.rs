@@ -1,0 +1,279 @@
+//! Views: puts their queries in the place of their names, in the text of a statement, before anything else happens to
+//! it. So a view is authorized, planned and cached as if its query had been written there.
+//!
+//! INVARIANT: what a view means does not depend on the statement around it, because its query is kept with the full
+//! names of its tables.
+
+mod measures;
+
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc};
+
+use arrow::datatypes::Schema;
+use datafusion::sql::{
+    parser::Statement as DfStatement,
+    planner::object_name_to_table_reference,
+    sqlparser::ast::{
+        Ident, ObjectName, ObjectNamePart, Query, Select, SetExpr, Statement, TableAlias, TableFactor, TableWithJoins,
+        VisitorMut,
+    },
+};
+use greylag_actors::ports::planner::Catalog;
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    messages::control::TableName,
+    schema::WireSchema,
+    state::{VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views},
+};
+
+use self::measures::Measures;
+use super::{ast::folded, limits::text::Text, statement::one_statement};
+use crate::{
+    catalog::{MESH_CATALOG, resolve},
+    error::{mesh_error, unsupported},
+    limits::run_metered,
+    trees::visit_mut,
+};
+
+/// All queries of views in one statement, bytes.
+const BYTES_MAX: usize = 1 << 20;
+
+/// The statement with the queries of the views that it names; `None` if it names none.
+pub(crate) fn expanded(sql: &str, views: &Views) -> Result<Option<String>> {
+    run_metered(sql.len() + BYTES_MAX, || {
+        let mut statement = one_statement(Text::of(sql)?)?;
+        let mut naming = Naming { views, common: Vec::new(), found: Found::default(), work: &mut Expand };
+        let Some(query) = query_of(&mut statement) else {
+            return Ok(described(&statement).and_then(|name| naming.view(name)).map(|view| columns_of(&view.name)));
+        };
+        match visit_mut(query, &mut naming) {
+            ControlFlow::Break(error) => Err(error),
+            ControlFlow::Continue(()) if naming.found.bytes == 0 => Ok(None),
+            ControlFlow::Continue(()) => Ok(Some(statement.to_string())),
+        }
+    })
+}
+
+/// What the query of a view means. The columns are left to the planner.
+pub(crate) fn query(sql: &str, catalog: &Catalog, views: &Views) -> Result<ViewQuery> {
+    run_metered(sql.len(), || {
+        let mut statement = one_statement(Text::of(sql)?)?;
+        let invalid = || MeshError::new(ErrorCode::InvalidResource, "a view needs a query: `SELECT ...`");
+        let DfStatement::Statement(inner) = &mut statement else { return Err(invalid()) };
+        if !matches!(**inner, Statement::Query(_)) {
+            return Err(invalid());
+        }
+        let mut naming = Naming { views, common: Vec::new(), found: Found::default(), work: &mut Qualify(catalog) };
+        if let ControlFlow::Break(error) = visit_mut(inner.as_mut(), &mut naming) {
+            return Err(error);
+        }
+        let Found { tables, depth, .. } = naming.found;
+        if depth >= VIEW_DEPTH_MAX {
+            let message = format!("more than {VIEW_DEPTH_MAX} views would use each other");
+            return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        }
+        let columns = WireSchema(Arc::new(Schema::empty()));
+        Ok(ViewQuery { text: statement.to_string(), tables: tables.into_iter().collect(), depth: depth + 1, columns })
+    })
+}
+
+/// The table that a statement describes.
+fn described(statement: &DfStatement) -> Option<&ObjectName> {
+    let DfStatement::Statement(inner) = statement else { return None };
+    match inner.as_ref() {
+        Statement::ExplainTable { table_name, .. } => Some(table_name),
+        Statement::ShowColumns { show_options, .. } => show_options.show_in.as_ref()?.parent_name.as_ref(),
+        _ => None,
+    }
+}
+
+fn columns_of(view: &str) -> String {
+    format!(
+        "SELECT name AS column_name, type AS data_type, nullable AS is_nullable, source_type \
+         FROM greylag.system.columns WHERE schema = '{VIEWS_SCHEMA}' AND \"table\" = '{view}' ORDER BY position"
+    )
+}
+
+fn query_of(statement: &mut DfStatement) -> Option<&mut Statement> {
+    match statement {
+        DfStatement::Statement(inner) if matches!(**inner, Statement::Query(_)) => Some(inner),
+        DfStatement::Explain(explain) => query_of(&mut explain.statement),
+        _ => None,
+    }
+}
+
+/// What has been found in a query.
+#[derive(Default)]
+struct Found {
+    tables: BTreeSet<TableName>,
+    /// Of the views that it names.
+    depth: u32,
+    /// Of their queries.
+    bytes: usize,
+}
+
+impl Found {
+    /// GL1005 if the text would become too long.
+    fn add(&mut self, bytes: usize, what: &str) -> Result<()> {
+        self.bytes += bytes;
+        match self.bytes > BYTES_MAX {
+            true => Err(unsupported(format!("so many or such large views, `{what}` among them"))),
+            false => Ok(()),
+        }
+    }
+}
+
+/// What happens to a name in FROM.
+trait Work {
+    /// Whether measures are replaced too.
+    fn replaces_measures(&self) -> bool;
+    fn view(&mut self, factor: &mut TableFactor, view: &View, found: &mut Found) -> Result<()>;
+    fn table(&mut self, name: &mut ObjectName, found: &mut Found) -> Result<()>;
+}
+
+/// Walks over the names in FROM that stand for tables or views.
+struct Naming<'a> {
+    views: &'a Views,
+    /// Names of common tables, by the queries around.
+    common: Vec<BTreeSet<String>>,
+    found: Found,
+    work: &'a mut dyn Work,
+}
+
+impl Naming<'_> {
+    fn is_common(&self, name: &ObjectName) -> bool {
+        let [ObjectNamePart::Identifier(name)] = name.0.as_slice() else { return false };
+        self.common.iter().any(|names| names.contains(&folded(name)))
+    }
+
+    /// `name`, `views.name` or `greylag.views.name`.
+    fn view(&self, name: &ObjectName) -> Option<View> {
+        let parts: Option<Vec<String>> = name.0.iter().map(|part| part.as_ident().map(folded)).collect();
+        let parts = parts?;
+        let (own, before) = parts.split_last()?;
+        let is_view = match before {
+            [] => true,
+            [schema] => schema == VIEWS_SCHEMA,
+            [catalog, schema] => catalog == MESH_CATALOG && schema == VIEWS_SCHEMA,
+            _ => false,
+        };
+        self.views.get(own).filter(|_| is_view).map(|view| view.value.clone())
+    }
+
+    /// The measures that expressions beside this FROM can name.
+    fn measures(&self, from: &[TableWithJoins]) -> Measures {
+        match self.work.replaces_measures() {
+            true => Measures::of(from, &|name| self.view(name).filter(|_| !self.is_common(name))),
+            false => Measures::default(),
+        }
+    }
+
+    fn replaced(&mut self, bytes: Result<usize>) -> ControlFlow<MeshError> {
+        match bytes.and_then(|bytes| self.found.add(bytes, "measures")) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(error) => ControlFlow::Break(error),
+        }
+    }
+
+    fn factor(&mut self, factor: &mut TableFactor) -> Result<()> {
+        let TableFactor::Table { name, args: None, .. } = factor else { return Ok(()) };
+        if self.is_common(name) {
+            return Ok(());
+        }
+        match self.view(name) {
+            Some(view) => self.work.view(factor, &view, &mut self.found),
+            None => self.work.table(name, &mut self.found),
+        }
+    }
+}
+
+impl VisitorMut for Naming<'_> {
+    type Break = MeshError;
+
+    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<MeshError> {
+        let names = query.with.iter().flat_map(|with| &with.cte_tables).map(|table| folded(&table.alias.name));
+        self.common.push(names.collect());
+        match (query.body.as_ref(), &mut query.order_by) {
+            (SetExpr::Select(select), Some(order)) => {
+                let measures = self.measures(&select.from);
+                self.replaced(measures.replace(order))
+            }
+            _ => ControlFlow::Continue(()),
+        }
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<MeshError> {
+        let measures = self.measures(&select.from);
+        self.replaced(measures.select(select))
+    }
+
+    fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<MeshError> {
+        self.common.pop();
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<MeshError> {
+        match self.factor(factor) {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(error) => ControlFlow::Break(error),
+        }
+    }
+}
+
+/// Puts the query of a view in its place. The walk then goes on inside of it, where all names are full.
+struct Expand;
+
+impl Work for Expand {
+    fn replaces_measures(&self) -> bool {
+        true
+    }
+
+    fn view(&mut self, factor: &mut TableFactor, view: &View, found: &mut Found) -> Result<()> {
+        let TableFactor::Table { name, alias, .. } = factor else { return Ok(()) };
+        let query = view.query.as_ref().map(|query| query.text.as_str()).unwrap_or_default();
+        found.add(query.len().max(1), &view.name)?;
+        let DfStatement::Statement(inner) = one_statement(Text::of(query)?)? else { return Ok(()) };
+        let Statement::Query(subquery) = *inner else { return Ok(()) };
+        let own = name.0.last().and_then(|part| part.as_ident()).cloned();
+        let alias =
+            alias.take().or_else(|| own.map(|name| TableAlias { explicit: true, name, columns: Vec::new(), at: None }));
+        *factor = TableFactor::Derived { lateral: false, subquery, alias, sample: None };
+        Ok(())
+    }
+
+    fn table(&mut self, _: &mut ObjectName, _: &mut Found) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// Writes the full names of tables and views.
+struct Qualify<'a>(&'a Catalog);
+
+impl Work for Qualify<'_> {
+    /// A view keeps the names, since the measures may change.
+    fn replaces_measures(&self) -> bool {
+        false
+    }
+
+    fn view(&mut self, factor: &mut TableFactor, view: &View, found: &mut Found) -> Result<()> {
+        if let TableFactor::Table { name, .. } = factor {
+            *name = full([MESH_CATALOG, VIEWS_SCHEMA, &view.name]);
+        }
+        if let Some(query) = &view.query {
+            found.depth = found.depth.max(query.depth);
+            found.tables.extend(query.tables.iter().cloned());
+        }
+        Ok(())
+    }
+
+    fn table(&mut self, name: &mut ObjectName, found: &mut Found) -> Result<()> {
+        let reference = object_name_to_table_reference(name.clone(), true).map_err(mesh_error)?;
+        let table = resolve(self.0, &reference)?.name();
+        *name = full([&table.source, &table.schema, &table.table]);
+        found.tables.insert(table);
+        Ok(())
+    }
+}
+
+fn full(parts: [&str; 3]) -> ObjectName {
+    ObjectName(parts.iter().map(|part| ObjectNamePart::Identifier(Ident::with_quote('"', *part))).collect())
+}

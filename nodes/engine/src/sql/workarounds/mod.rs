@@ -1,0 +1,9 @@
+//! Rewrites syntax that DataFusion plans wrongly. Each file has a case in `tests/it/upstream.rs`, which fails once
+//! DataFusion is right: then delete both.
+
+pub(crate) mod calls;
+pub(crate) mod order_by;
+pub(crate) mod star;
+pub(crate) mod synonyms;
+pub(crate) mod ties;
+pub(crate) mod using;
