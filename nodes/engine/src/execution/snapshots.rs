@@ -12,7 +12,7 @@ use greylag_actors::ports::planner::{Openings, SubqueryPlan};
 use greylag_protocol::{SourceName, schema::Dialect};
 
 use super::edge_scan::EdgeScanExec;
-use crate::pushdown::scan::EdgeScan;
+use crate::pushdown::{find_capabilities, scan::EdgeScan};
 
 /// Runs its input repeatedly.
 const RECURSION: &str = "RecursiveQueryExec";
@@ -25,18 +25,11 @@ pub(crate) fn shared(scans: &[Arc<EdgeScan>], plan: &Arc<dyn ExecutionPlan>) -> 
         *readers.entry(&scan.source).or_default() += if repeated.contains(&scan.ordinal) { 2 } else { 1 };
     }
     let openings = scans.iter().map(|scan| {
-        let several = holds_snapshots(scan.dialect) && readers.get(&scan.source).is_some_and(|readers| *readers > 1);
+        let several = find_capabilities(scan.dialect).holds_snapshots()
+            && readers.get(&scan.source).is_some_and(|readers| *readers > 1);
         several.then(|| if repeated.contains(&scan.ordinal) { Openings::Repeated } else { Openings::Once })
     });
     openings.collect()
-}
-
-/// Whether a source supports one snapshot for several sub-queries (see `Connector::snapshot`).
-fn holds_snapshots(dialect: Dialect) -> bool {
-    match dialect {
-        Dialect::Postgres | Dialect::MySql => true,
-        Dialect::Sqlite | Dialect::DataFusion => false,
-    }
 }
 
 /// Ordinals of the sub-queries that may be opened more than once.

@@ -12,16 +12,15 @@ use datafusion::{
 use greylag_protocol::schema::Dialect;
 
 use super::{
-    capability::{self, Agreement, Kind, Traits, groupable, kind, sortable},
+    capability::{self, Agreement, Kind, Traits, kind},
     convert::{BaseColumn, Operand, Scope, native_scalar, operand},
+    dialects::capabilities::SumForm,
     estimate::groups,
+    find_capabilities,
     ir::Scalar,
     remote_plan::RemotePlan,
     rule::is_movable,
 };
-
-/// Most digits of a decimal that MySQL sums without the risk of silent clamping.
-const MYSQL_SUM_DIGITS_MAX: u8 = 28;
 
 /// An output column of the aggregate.
 struct Computed {
@@ -134,7 +133,7 @@ fn group_key(scope: Scope<'_>, key: &Expr, remote_plan: &RemotePlan) -> Result<O
     {
         let forced = column.traits.agreement == Agreement::Forced;
         let scalar = column.scalar.clone();
-        return Ok(groupable(scope.dialect, column.traits).then(|| Computed {
+        return Ok(find_capabilities(scope.dialect).groups_alike(column.traits).then(|| Computed {
             scalar: if forced { scalar.bytewise() } else { scalar },
             sent: None,
             // Conditions on a group column with forced comparison are not pushed down.
@@ -147,7 +146,7 @@ fn group_key(scope: Scope<'_>, key: &Expr, remote_plan: &RemotePlan) -> Result<O
     }
     let traits = Traits::native(kind(&type_of(remote_plan, key)?));
     let scalar = native_scalar(scope, key).filter(|scalar| !matches!(scalar, Scalar::Literal(_)));
-    Ok(scalar.filter(|_| groupable(scope.dialect, traits)).map(|scalar| Computed {
+    Ok(scalar.filter(|_| find_capabilities(scope.dialect).groups_alike(traits)).map(|scalar| Computed {
         scalar,
         sent: None,
         traits,
@@ -163,7 +162,10 @@ fn type_of(remote_plan: &RemotePlan, expr: &Expr) -> Result<DataType> {
 
 fn function_of(scope: Scope<'_>, function: &AggregateFunction, result: &DataType) -> Result<Option<Computed>> {
     let (name, params) = (function.func.name(), &function.params);
-    if !capability::aggregate(scope.dialect, name) || !params.order_by.is_empty() || params.null_treatment.is_some() {
+    if !find_capabilities(scope.dialect).computes_aggregate(name)
+        || !params.order_by.is_empty()
+        || params.null_treatment.is_some()
+    {
         return Ok(None);
     }
     for part in params.args.iter().chain(params.filter.as_deref()) {
@@ -220,10 +222,12 @@ fn foreign(scope: Scope<'_>, name: &str, distinct: bool, argument: &Expr, result
     let forced = column.traits.agreement == Agreement::Forced;
     let scalar = || if forced { column.scalar.clone().bytewise() } else { column.scalar.clone() };
     match name {
-        "count" if distinct => groupable(scope.dialect, column.traits).then(|| count(aggregate(Some(scalar())))),
+        "count" if distinct => {
+            find_capabilities(scope.dialect).groups_alike(column.traits).then(|| count(aggregate(Some(scalar()))))
+        }
         "count" => column.traits.null_agrees.then(|| count(aggregate(Some(column.scalar.clone())))),
         "min" | "max" => {
-            let ordered = sortable(scope.dialect, column.traits)
+            let ordered = find_capabilities(scope.dialect).sorts_alike(column.traits)
                 && !matches!(column.traits.kind, Kind::Binary | Kind::Uuid)
                 && !forced;
             let scalar = aggregate(Some(column.scalar.clone()));
@@ -242,26 +246,12 @@ fn sum(dialect: Dialect, column: &BaseColumn, summed: Scalar, result: &DataType)
     if column.traits.agreement != Agreement::Native {
         return None;
     }
-    let data_type = column.field.data_type();
-    if let (Dialect::Sqlite, DataType::Int64, DataType::Decimal128(..)) = (dialect, data_type, result) {
-        // SQLite returns an integer or fails on overflow.
-        let (traits, sent) = (Traits::native(Kind::Signed), Some(DataType::Int64));
-        return Some(Computed { scalar: summed, sent, traits, distinct: None });
-    }
-    let exact = match (dialect, data_type, result) {
-        (Dialect::MySql, DataType::Int8 | DataType::Int16 | DataType::Int32, DataType::Int64) => true,
-        // A sum of BIGINT is a decimal that is large enough.
-        (Dialect::MySql | Dialect::Postgres, DataType::Int64, DataType::Decimal128(..)) => true,
-        (Dialect::MySql, DataType::Decimal128(digits, _), DataType::Decimal128(..)) => *digits <= MYSQL_SUM_DIGITS_MAX,
-        (Dialect::Postgres, DataType::Decimal128(..) | DataType::Decimal256(..), _) => result.is_decimal(),
-        (Dialect::Postgres | Dialect::Sqlite, _, DataType::Int64) => column.traits.kind == Kind::Signed,
-        _ => false,
-    };
-    // A cast would round the sum of a `numeric` without a scale; the edge converts the exact sum, or fails.
-    let as_it_is = dialect == Dialect::Postgres && result.is_decimal();
-    let scalar = match as_it_is {
-        true => summed,
-        false => Scalar::Cast { scalar: Box::new(summed), to: result.clone(), trying: false },
-    };
-    exact.then(|| Computed { scalar, sent: None, traits: Traits::native(kind(result)), distinct: None })
+    let (scalar, sent) =
+        match find_capabilities(dialect).choose_sum(column.field.data_type(), column.traits.kind, result)? {
+            SumForm::Cast => (Scalar::Cast { scalar: Box::new(summed), to: result.clone(), trying: false }, None),
+            SumForm::AsItIs => (summed, None),
+            SumForm::Integer => (summed, Some(DataType::Int64)),
+        };
+    let traits = Traits::native(kind(sent.as_ref().unwrap_or(result)));
+    Some(Computed { scalar, sent, traits, distinct: None })
 }

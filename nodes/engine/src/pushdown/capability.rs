@@ -1,13 +1,10 @@
-//! Lists what each dialect supports: the columns that it compares like Arrow, and the functions and aggregates that it
-//! computes identically. Everything else stays in DataFusion.
-//!
-//! Differential tests check every entry: against DataFusion and SQLite in this crate, against PostgreSQL and MariaDB in
-//! `connectors` and in the end-to-end tests.
+//! The properties of a value in a source that decide what may be pushed down. `dialects` has the facts about each
+//! source.
 
 use arrow::datatypes::{DataType, TimeUnit};
 use greylag_protocol::schema::{Dialect, NativeColumn};
 
-use super::storage::Storage;
+use super::{find_capabilities, storage::Storage};
 use crate::catalog::logical_type::{LogicalType, Rules};
 
 /// Type families. Sources compare values within one family by value.
@@ -71,19 +68,6 @@ impl Traits {
     }
 }
 
-/// Most digits of a decimal that SQLite's binary floating point preserves.
-const SQLITE_DECIMAL_DIGITS_MAX: u8 = 15;
-
-/// PostgreSQL types whose values decode to text and whose `=` is that of text.
-const POSTGRES_TEXT: [&str; 2] = ["text", "character varying"];
-/// Prefix of the connector's names for PostgreSQL's composite types. A composite value whose fields are all NULL `IS
-/// NULL` there.
-const POSTGRES_COMPOSITE: &str = "composite ";
-/// Types that compare with a finite literal as doubles do. MySQL's `double(m,d)` compares with a tolerance.
-const FLOATS: [&str; 3] = ["double precision", "real", "double"];
-/// The text types of MySQL and MariaDB.
-const MYSQL_TEXT: [&str; 6] = ["varchar", "char", "text", "tinytext", "mediumtext", "longtext"];
-
 pub(crate) fn kind(data_type: &DataType) -> Kind {
     match data_type {
         DataType::Boolean => Kind::Boolean,
@@ -106,85 +90,17 @@ pub(crate) fn column(dialect: Dialect, data_type: &DataType, native: Option<&Nat
         return Traits::native(kind);
     }
     let Some(native) = native else { return Traits::NOTHING };
-    let trusted = native.order_is_binary && is_comparable(dialect, data_type);
+    let source = find_capabilities(dialect);
+    let trusted = native.order_is_binary && source.compares_type(data_type);
     let agreement = match (kind, trusted) {
         (Kind::Other, _) => Agreement::Unknown,
         (_, true) => Agreement::Native,
-        (Kind::Float, false) if dialect != Dialect::Sqlite && FLOATS.contains(&native.type_name.as_str()) => {
-            Agreement::Native
-        }
-        (Kind::Text, false) if collated_text(dialect, &native.type_name) => Agreement::Forced,
+        (Kind::Float, false) if source.compares_as_double(&native.type_name) => Agreement::Native,
+        (Kind::Text, false) if source.is_collated_text(&native.type_name) => Agreement::Forced,
         _ => Agreement::Unknown,
     };
-    let null_agrees = match dialect {
-        Dialect::Postgres => !native.type_name.starts_with(POSTGRES_COMPOSITE),
-        _ => agreement != Agreement::Unknown,
-    };
+    let null_agrees = source.agrees_on_null(&native.type_name, agreement);
     Traits { kind, agreement, null_agrees, storage: Storage::of(dialect, data_type, &native.type_name) }
-}
-
-/// Whether the dialect has literals of the type that compare with its columns by value.
-fn is_comparable(dialect: Dialect, data_type: &DataType) -> bool {
-    match (dialect, data_type) {
-        (Dialect::DataFusion, _) => true,
-        (Dialect::Sqlite, DataType::Decimal128(precision, _)) => *precision <= SQLITE_DECIMAL_DIGITS_MAX,
-        // Booleans are stored as 0 and 1, as text, or as anything else.
-        (Dialect::Sqlite | Dialect::MySql, DataType::Boolean) => false,
-        (Dialect::Sqlite, DataType::Timestamp(_, _)) => false,
-        (Dialect::Postgres | Dialect::MySql, DataType::Timestamp(unit, _)) => {
-            matches!(unit, TimeUnit::Microsecond | TimeUnit::Millisecond | TimeUnit::Second)
-        }
-        _ => true,
-    }
-}
-
-/// Whether a text column's own `=` matches all texts with equal bytes, and its bytes can be read.
-fn collated_text(dialect: Dialect, type_name: &str) -> bool {
-    let base = type_name.split('(').next().unwrap_or_default().trim().to_ascii_lowercase();
-    match dialect {
-        Dialect::Postgres => POSTGRES_TEXT.contains(&base.as_str()) && !type_name.ends_with(']'),
-        Dialect::MySql => {
-            let base = base.split_whitespace().next().unwrap_or_default();
-            MYSQL_TEXT.contains(&base)
-        }
-        // Their columns may have a declared collation or a type affinity that does not constrain the values, and the
-        // schema does not say which.
-        Dialect::Sqlite | Dialect::DataFusion => false,
-    }
-}
-
-/// Whether the source's `ORDER BY` on a value has DataFusion's order, apart from NULLs.
-pub(crate) fn sortable(dialect: Dialect, traits: Traits) -> bool {
-    match (dialect, traits.kind) {
-        (Dialect::DataFusion, Kind::Other) => false,
-        (Dialect::DataFusion, _) => true,
-        // Because of NaN and negative zero.
-        (_, Kind::Float | Kind::Other | Kind::Boolean) => false,
-        (_, Kind::Label) => false,
-        // `max_sort_length` truncates the compared values.
-        (Dialect::MySql, Kind::Text | Kind::Binary) => false,
-        (Dialect::Postgres, Kind::Text) => traits.agreement != Agreement::Unknown,
-        _ => traits.agreement == Agreement::Native,
-    }
-}
-
-/// Whether a source can distinguish two snapshots of a table (see `Connector::query_by_key`).
-pub(crate) fn names_content(dialect: Dialect) -> bool {
-    dialect == Dialect::Postgres
-}
-
-/// Whether the source treats the same values as equal as DataFusion does, in `GROUP BY`, `DISTINCT` and join keys.
-pub(crate) fn groupable(dialect: Dialect, traits: Traits) -> bool {
-    match (dialect, traits.kind) {
-        (Dialect::DataFusion, kind) => !matches!(kind, Kind::Other | Kind::Float),
-        (_, Kind::Float | Kind::Other) => false,
-        (Dialect::Postgres, Kind::Text) => traits.agreement != Agreement::Unknown,
-        // `max_sort_length` also applies when MySQL sorts in order to group.
-        (Dialect::MySql, Kind::Text | Kind::Binary) => {
-            traits.agreement == Agreement::Native && traits.storage.is_sorted_whole()
-        }
-        _ => traits.agreement == Agreement::Native,
-    }
 }
 
 /// Whether the two values may be compared with each other.
@@ -193,55 +109,6 @@ pub(crate) fn comparable(left: Traits, right: Traits) -> bool {
         && left.kind != Kind::Other
         && left.agreement != Agreement::Unknown
         && right.agreement != Agreement::Unknown
-}
-
-/// Functions that an edge's DataFusion computes identically: same code, no state, no locale, no clock, and a result for
-/// every input.
-const FUNCTIONS: [&str; 31] = [
-    "abs",
-    "ascii",
-    "bit_length",
-    "btrim",
-    "ceil",
-    "character_length",
-    "coalesce",
-    "concat",
-    "concat_ws",
-    "contains",
-    "date_part",
-    "date_trunc",
-    "ends_with",
-    "floor",
-    "initcap",
-    "left",
-    "lower",
-    "lpad",
-    "ltrim",
-    "nullif",
-    "octet_length",
-    "replace",
-    "reverse",
-    "right",
-    "rpad",
-    "rtrim",
-    "split_part",
-    "starts_with",
-    "strpos",
-    "substr",
-    "upper",
-];
-
-/// Whether a scalar function may be pushed down.
-pub(crate) fn function(dialect: Dialect, name: &str) -> bool {
-    dialect == Dialect::DataFusion && FUNCTIONS.contains(&name)
-}
-
-/// Aggregates that may be pushed down; `aggregate` checks their arguments.
-pub(crate) fn aggregate(dialect: Dialect, name: &str) -> bool {
-    match dialect {
-        Dialect::DataFusion => matches!(name, "count" | "sum" | "min" | "max" | "avg"),
-        _ => matches!(name, "count" | "sum" | "min" | "max"),
-    }
 }
 
 #[cfg(test)]
@@ -302,7 +169,7 @@ mod tests {
             (Postgres, DataType::Utf8, "text", true),
         ] {
             let traits = column(dialect, &data_type, Some(&native(type_name, true)));
-            assert_eq!(groupable(dialect, traits), expected, "{dialect:?} {type_name}");
+            assert_eq!(find_capabilities(dialect).groups_alike(traits), expected, "{dialect:?} {type_name}");
         }
     }
 

@@ -16,6 +16,7 @@ use greylag_protocol::schema::Dialect;
 use super::{
     capability::{Agreement, Traits},
     convert::BaseColumn,
+    find_capabilities,
     ir::Scalar,
     remote_plan::RemotePlan,
 };
@@ -59,15 +60,6 @@ fn push_cast(expr: &Expr, dialect: Dialect, columns: &mut Vec<BaseColumn>) -> Op
     Some(cast(Expr::Column(column), to))
 }
 
-/// Dates are left out, because the source would print them in the time zone and style of its account.
 fn may_not_fit(dialect: Dialect, column: &BaseColumn) -> bool {
-    match (dialect, column.field.data_type()) {
-        // Not `money`, which always fits.
-        (Dialect::Postgres, decimal) if decimal.is_decimal() => column.traits.agreement == Agreement::Native,
-        (Dialect::Postgres, DataType::List(item)) => {
-            !matches!(item.data_type(), DataType::Timestamp(..) | DataType::Date32)
-        }
-        (Dialect::Postgres, DataType::Interval(_)) | (Dialect::Postgres | Dialect::MySql, DataType::Time64(_)) => true,
-        _ => false,
-    }
+    find_capabilities(dialect).may_not_fit(column.field.data_type(), column.traits.agreement)
 }

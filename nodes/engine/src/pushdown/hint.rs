@@ -14,6 +14,7 @@ use greylag_protocol::schema::Dialect;
 use super::{
     capability::{self, Agreement},
     convert::{Operand, operand},
+    find_capabilities,
     ir::{OrderKey, Scalar},
     remote_plan::RemotePlan,
 };
@@ -28,7 +29,7 @@ pub(super) fn top(remote_plan: &RemotePlan, sort: &Sort, rows: u64) -> Result<Op
     for key in &sort.expr {
         let expr = remote_plan.to_base(&key.expr)?;
         let Some(Operand::Column(column)) = operand(remote_plan.scope(), &expr) else { return Ok(None) };
-        if !capability::sortable(remote_plan.source.dialect, column.traits) {
+        if !find_capabilities(remote_plan.source.dialect).sorts_alike(column.traits) {
             return Ok(None);
         }
         let scalar = column.scalar.clone();
@@ -57,11 +58,11 @@ pub(super) fn by_key(remote_plan: &RemotePlan, sort: &Sort) -> Result<Option<Rem
     let Scalar::Column { table, name } = &column.scalar else { return Ok(None) };
     let unique = remote_plan.unique.contains(&BTreeSet::from([(*table, name.clone())]));
     let dialect = remote_plan.source.dialect;
-    if !integer || !unique || !capability::sortable(dialect, column.traits) {
+    if !integer || !unique || !find_capabilities(dialect).sorts_alike(column.traits) {
         return Ok(None);
     }
     // The key has no NULLs. This matches the dialect's default, so that no extra sort key is needed.
-    let nulls_first = dialect != Dialect::Postgres;
+    let nulls_first = find_capabilities(dialect).sorts_nulls_first();
     let order = OrderKey { scalar: column.scalar.clone(), descending: false, nulls_first };
     let key = column.column.clone();
     let mut remote_plan = remote_plan.clone();

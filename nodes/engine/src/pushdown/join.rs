@@ -15,9 +15,10 @@ use datafusion::{
 use greylag_protocol::schema::Dialect;
 
 use super::{
-    capability::{Agreement, groupable},
+    capability::Agreement,
     convert::{self, BaseColumn, Operand, compare_columns, operand},
     estimate::{SEMI_SELECTIVITY, join_pays, joined_rows},
+    find_capabilities,
     ir::{BinaryOp, JoinItem, JoinKind, OutputColumn, Scalar},
     remote_plan::RemotePlan,
     rule::{JoinMode, is_movable},
@@ -65,11 +66,11 @@ impl Keys {
                 return Ok(None);
             };
             let dialect = left.source.dialect;
-            if !groupable(dialect, l.traits) || !groupable(dialect, r.traits) {
+            if !find_capabilities(dialect).groups_alike(l.traits) || !find_capabilities(dialect).groups_alike(r.traits)
+            {
                 return Ok(None);
             }
-            // MySQL compares instants correctly only through a function, for which it has no index.
-            if dialect == Dialect::MySql && matches!(l.field.data_type(), DataType::Timestamp(_, Some(_))) {
+            if !find_capabilities(dialect).indexes_join_key(l.field.data_type()) {
                 return Ok(None);
             }
             let Some(equal) = compare_columns(l, BinaryOp::Eq, r).and_then(|form| form.exact) else {

@@ -21,6 +21,7 @@ use greylag_protocol::{
 };
 
 use super::{
+    find_capabilities,
     ir::{BinaryOp, Scalar},
     remote_plan::RemotePlan,
 };
@@ -28,8 +29,6 @@ use crate::thresholds::{FILE_PART_ROWS_MIN, PART_ROWS_MIN};
 
 /// Bytes of a page, unless PostgreSQL was compiled with another size: then the parts are of unequal size.
 const PAGE_BYTES: u64 = 8192;
-/// The first release that reads a range of pages without reading the others.
-const VERSION_MIN: u32 = 14;
 
 /// The parts of a scan, at most so many. Only one if it is not worth it, or if the rows are more than those of a table.
 pub(super) fn of(remote_plan: RemotePlan, most: usize) -> Vec<RemotePlan> {
@@ -72,7 +71,7 @@ fn page_range(table: u32, pages: u64, TablePart { index, count, .. }: TablePart)
 fn reads_pages(source: &SourceSchema) -> bool {
     let version = source.version.trim_start_matches(|letter: char| !letter.is_ascii_digit());
     let major = version.split(|letter: char| !letter.is_ascii_digit()).next().and_then(|major| major.parse().ok());
-    source.dialect == Dialect::Postgres && major.is_some_and(|major: u32| major >= VERSION_MIN)
+    major.is_some_and(|major| find_capabilities(source.dialect).reads_pages(major))
 }
 
 /// The leaves of the parts as one plan.

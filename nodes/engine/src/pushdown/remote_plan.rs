@@ -29,6 +29,7 @@ use super::{
     convert::{self, BaseColumn, PARTS_MAX, Pushable, Scope},
     dialects::{ROW_MARK, list_dates},
     estimate::{HAVING_SELECTIVITY, width},
+    find_capabilities,
     ir::{JoinItem, OrderKey, OutputColumn, Scalar, Select, TableRef},
     scan::{EdgeScan, EdgeScanNode},
     selectivity::selectivity,
@@ -343,7 +344,7 @@ impl RemotePlan {
 
     /// How to resume after a key in this column. `None` for a source that cannot tell whether its content has changed.
     fn keyset(&self, column: usize, query: &SourceQuery) -> Option<KeysetPlan> {
-        if !capability::names_content(query.dialect) {
+        if !find_capabilities(query.dialect).names_content() {
             return None;
         }
         let TableRef { schema, name, .. } = self.from.clone();

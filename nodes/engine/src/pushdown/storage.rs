@@ -7,13 +7,7 @@ use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use greylag_protocol::schema::Dialect;
 
-/// PostgreSQL's `NAMEDATALEN`, without the terminating zero.
-const POSTGRES_NAME_BYTES: usize = 63;
-/// Bytes of a character in MySQL's widest character set.
-const MYSQL_CHARACTER_BYTES: usize = 4;
-/// Longest value that MySQL and MariaDB sort and group by completely: `max_sort_length`, minus the bytes for the
-/// length.
-const MYSQL_SORTED_BYTES_MAX: usize = 1020;
+use super::find_capabilities;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Storage {
@@ -30,22 +24,7 @@ pub(crate) enum Storage {
 impl Storage {
     pub(crate) fn of(dialect: Dialect, data_type: &DataType, type_name: &str) -> Self {
         let (base, length) = declared(type_name);
-        let times = |unit: usize| length.map_or(Self::Any, |length| Self::Bytes(length.saturating_mul(unit)));
-        match (dialect, base.as_str()) {
-            (Dialect::Postgres, "name") => Self::Bytes(POSTGRES_NAME_BYTES),
-            (Dialect::Postgres, "character") if *data_type == DataType::Utf8 => Self::Padded,
-            (Dialect::MySql, "datetime") => {
-                Self::Digits(length.and_then(|digits| u32::try_from(digits).ok()).unwrap_or_default())
-            }
-            (Dialect::MySql, "decimal") => match data_type {
-                DataType::Decimal128(_, scale) => Self::Digits(scale.unsigned_abs().into()),
-                _ => Self::Any,
-            },
-            (Dialect::MySql, "char" | "varchar") => times(MYSQL_CHARACTER_BYTES),
-            (Dialect::MySql, "binary" | "varbinary") => times(1),
-            (Dialect::MySql, "tinytext" | "tinyblob") => Self::Bytes(u8::MAX.into()),
-            _ => Self::Any,
-        }
+        find_capabilities(dialect).find_storage(data_type, &base, length)
     }
 
     /// Whether a literal exceeds the column's capacity. No value of the column equals it then, but the source may
@@ -60,11 +39,6 @@ impl Storage {
                 surplus.is_none_or(|surplus| unscaled % surplus != 0)
             }
         }
-    }
-
-    /// Whether MySQL and MariaDB distinguish all values when they sort or group by them.
-    pub(crate) fn is_sorted_whole(self) -> bool {
-        matches!(self, Self::Bytes(bytes) if bytes <= MYSQL_SORTED_BYTES_MAX)
     }
 }
 
@@ -151,11 +125,5 @@ mod tests {
         ] {
             assert_eq!(storage.cuts(&value), cut, "{storage:?} {value:?}");
         }
-    }
-
-    #[test]
-    fn long_texts_are_not_grouped_by_whole() {
-        assert!(Storage::Bytes(1020).is_sorted_whole());
-        assert!(!Storage::Bytes(1021).is_sorted_whole() && !Storage::Any.is_sorted_whole());
     }
 }

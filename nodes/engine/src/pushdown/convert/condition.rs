@@ -14,7 +14,8 @@ use greylag_protocol::schema::Dialect;
 use super::{BaseColumn, DEPTH_MAX, Operand, PARTS_MAX, Pushable, Scope, like, logical, operand};
 use crate::pushdown::{
     capability::{Agreement, Kind, comparable, kind},
-    dialects::{is_plain_text, literal},
+    dialects::literal,
+    find_capabilities,
     ir::{BinaryOp, IsTest, Scalar},
 };
 
@@ -137,7 +138,7 @@ pub(super) fn compare(dialect: Dialect, column: &BaseColumn, op: BinaryOp, value
                 BinaryOp::Eq | BinaryOp::NotEq => Scalar::binary(op, text.bytewise(), value_text.bytewise()),
                 _ => Scalar::binary(op, text.bytes(), value_text.bytes()),
             };
-            if op == BinaryOp::Eq && own_equality_holds(dialect, value) {
+            if op == BinaryOp::Eq && find_capabilities(dialect).matches_equal_bytes(value) {
                 // The first half alone matches every equal value, and can use an index.
                 let exact = Scalar::all(vec![native.clone(), bytes]);
                 Some(Pushable { loose: native, exact })
@@ -146,16 +147,6 @@ pub(super) fn compare(dialect: Dialect, column: &BaseColumn, op: BinaryOp, value
             }
         }
         _ => None,
-    }
-}
-
-/// Whether a collated column's own `=` matches every value with the literal's bytes. Not so in MySQL for characters
-/// that the column's character set may lack.
-fn own_equality_holds(dialect: Dialect, value: &ScalarValue) -> bool {
-    match dialect {
-        Dialect::Postgres => true,
-        Dialect::MySql => is_plain_text(value),
-        Dialect::Sqlite | Dialect::DataFusion => false,
     }
 }
 
@@ -202,7 +193,7 @@ fn in_list(scope: Scope<'_>, column: &BaseColumn, list: &[Expr], negated: bool) 
         return Some(Pushable::exact(membership(false, negated)));
     }
     let bytes = membership(true, negated);
-    if negated || !values.iter().all(|value| own_equality_holds(scope.dialect, value)) {
+    if negated || !values.iter().all(|value| find_capabilities(scope.dialect).matches_equal_bytes(value)) {
         return Some(Pushable::exact(bytes));
     }
     let native = membership(false, false);

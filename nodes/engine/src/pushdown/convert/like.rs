@@ -8,7 +8,8 @@ use greylag_protocol::schema::Dialect;
 use super::{BaseColumn, Operand, Pushable, Scope, condition::compare, operand};
 use crate::pushdown::{
     capability::{Agreement, Kind},
-    dialects::{literal, text_of},
+    dialects::{capabilities::LikeForm, literal, text_of},
+    find_capabilities,
     ir::{BinaryOp, IsTest, Scalar},
 };
 
@@ -24,33 +25,30 @@ pub(super) fn like(scope: Scope<'_>, like: &Like) -> Option<Pushable> {
     }
     literal(scope.dialect, value)?;
     let scalar = column.scalar.clone();
-    let text = match (scope.dialect, column.traits.agreement) {
-        (_, Agreement::Unknown) | (Dialect::DataFusion, _) => return None,
-        (Dialect::Sqlite, Agreement::Forced) => return None,
-        (Dialect::Sqlite, Agreement::Native) => return taken_apart(column, pattern, like.negated),
-        (Dialect::Postgres, Agreement::Forced) => scalar.bytewise(),
-        // The MySQL grammar sets the collation for LIKE itself.
-        (Dialect::MySql, _) | (Dialect::Postgres, Agreement::Native) => scalar,
+    let text = match find_capabilities(scope.dialect).choose_like(column.traits.agreement)? {
+        LikeForm::AsItIs => scalar,
+        LikeForm::Bytewise => scalar.bytewise(),
+        LikeForm::Pieces => return taken_apart(scope.dialect, column, pattern, like.negated),
     };
     let scalar = Scalar::Like { text: Box::new(text), pattern: pattern.to_owned(), negated: like.negated };
     Some(Pushable::exact(scalar))
 }
 
 /// Splits the pattern into comparisons and substring tests.
-fn taken_apart(column: &BaseColumn, pattern: &str, negated: bool) -> Option<Pushable> {
-    let positive = pieces(column, pattern)?;
+fn taken_apart(dialect: Dialect, column: &BaseColumn, pattern: &str, negated: bool) -> Option<Pushable> {
+    let positive = pieces(dialect, column, pattern)?;
     if !negated {
         return Some(positive);
     }
     Some(Pushable::exact(Scalar::Not(Box::new(positive.exact?))))
 }
 
-fn pieces(column: &BaseColumn, pattern: &str) -> Option<Pushable> {
+fn pieces(dialect: Dialect, column: &BaseColumn, pattern: &str) -> Option<Pushable> {
     let has_single = pattern.contains('_');
     let parts: Vec<&str> = pattern.split(['%', '_']).collect();
     let (first, rest) = parts.split_first()?;
     if rest.is_empty() {
-        return compare(Dialect::Sqlite, column, BinaryOp::Eq, &pattern.into());
+        return compare(dialect, column, BinaryOp::Eq, &pattern.into());
     }
     let mut all = Vec::new();
     let mut is_exact = !has_single;

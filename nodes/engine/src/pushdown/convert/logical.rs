@@ -10,6 +10,7 @@ use crate::{
     catalog::logical_type::Rules,
     pushdown::{
         dialects::{literal, text_of},
+        find_capabilities,
         ir::{BinaryOp, Scalar},
     },
 };
@@ -76,8 +77,8 @@ impl<'a> Comparison<'a> {
         // No value has another text, and the source would fail on it or read it in its own way.
         self.texts.retain(|text| of.read_text(text).as_deref() == Some(text));
         let condition = self.write_condition(BUILT_IN)?;
-        // MariaDB reads some UUIDs as NULL, so the condition cannot be negated.
-        Some(if dialect == Dialect::MySql {
+        // A condition that may be NULL cannot be negated.
+        Some(if !find_capabilities(dialect).reads_every_label() {
             Pushable { loose: condition, exact: None }
         } else {
             Pushable::exact(condition)

@@ -20,6 +20,7 @@ use crate::{
     pushdown::{
         capability::{self, Kind, kind},
         dialects::{literal, text_of},
+        find_capabilities,
         ir::{BinaryOp, IsTest, Scalar},
     },
 };
@@ -132,7 +133,7 @@ impl Spelling<'_> {
                 }
                 let name = function.func.name();
                 let steady = function.func.signature().volatility == Volatility::Immutable;
-                if !steady || !capability::function(Dialect::DataFusion, name) {
+                if !steady || !find_capabilities(Dialect::DataFusion).computes_function(name) {
                     return None;
                 }
                 Scalar::Function { name: name.to_owned(), arguments: self.each(function.args.iter().collect(), next)? }

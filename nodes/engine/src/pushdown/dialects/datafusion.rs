@@ -5,11 +5,78 @@
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 
-use super::{Grammar, values};
+use super::{Grammar, capabilities::Capabilities, values};
+use crate::pushdown::{
+    capability::{Kind, Traits},
+    ir::Select,
+};
+
+/// Functions that an edge's DataFusion computes identically: same code, no state, no locale, no clock, and a result for
+/// every input.
+const FUNCTIONS: [&str; 31] = [
+    "abs",
+    "ascii",
+    "bit_length",
+    "btrim",
+    "ceil",
+    "character_length",
+    "coalesce",
+    "concat",
+    "concat_ws",
+    "contains",
+    "date_part",
+    "date_trunc",
+    "ends_with",
+    "floor",
+    "initcap",
+    "left",
+    "lower",
+    "lpad",
+    "ltrim",
+    "nullif",
+    "octet_length",
+    "replace",
+    "reverse",
+    "right",
+    "rpad",
+    "rtrim",
+    "split_part",
+    "starts_with",
+    "strpos",
+    "substr",
+    "upper",
+];
 
 pub(super) struct DataFusion;
 
+/// Conditions and aggregates are converted by `convert::native`, which asks nothing about single columns.
+impl Capabilities for DataFusion {
+    fn sorts_alike(&self, traits: Traits) -> bool {
+        traits.kind != Kind::Other
+    }
+
+    fn groups_alike(&self, traits: Traits) -> bool {
+        !matches!(traits.kind, Kind::Other | Kind::Float)
+    }
+
+    fn reads_every_label(&self) -> bool {
+        true
+    }
+
+    fn computes_function(&self, name: &str) -> bool {
+        FUNCTIONS.contains(&name)
+    }
+
+    fn computes_aggregate(&self, name: &str) -> bool {
+        matches!(name, "count" | "sum" | "min" | "max" | "avg")
+    }
+}
+
 impl Grammar for DataFusion {
+    fn write_select(&self, select: &Select) -> Option<String> {
+        super::select::write(self, select)
+    }
+
     fn literal(&self, value: &ScalarValue) -> Option<String> {
         let data_type = value.data_type();
         if value.is_null() {

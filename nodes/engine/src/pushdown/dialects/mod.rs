@@ -1,6 +1,7 @@
-//! Writes the tree of `ir` as SQL in a source's dialect. It writes exactly what it receives: `capability` and `convert`
-//! decide what that may be, and use [`literal`] to check which values a dialect can express.
+//! One file for each dialect of a source: what it computes as DataFusion does (`capabilities`), and how its SQL is
+//! written (`Grammar`). The writer writes exactly the tree of `ir` that it receives.
 
+pub(super) mod capabilities;
 mod datafusion;
 #[cfg(test)]
 mod literal_test;
@@ -15,18 +16,18 @@ use ::datafusion::common::ScalarValue;
 use arrow::datatypes::DataType;
 use greylag_protocol::{MeshError, Result, schema::Dialect};
 
-use super::ir::{OrderKey, Select};
-pub(crate) use mysql_dates::list_dates;
+use self::capabilities::Capabilities;
+use super::{
+    convert::BaseColumn,
+    ir::{DateColumn, OrderKey, Select},
+};
 
 /// Name of the placeholder column in a `SELECT` of which only the number of rows matters.
 pub(crate) const ROW_MARK: &str = "one";
 
 /// The `SELECT` as text.
 pub(crate) fn sql(dialect: Dialect, select: &Select) -> Result<String> {
-    let written = match dialect {
-        Dialect::MySql => mysql_dates::write(select),
-        _ => select::write(grammar(dialect), select),
-    };
+    let written = grammar(dialect).write_select(select);
     written.ok_or_else(|| MeshError::internal(format!("a pushed-down part cannot be written for {dialect:?}")))
 }
 
@@ -35,14 +36,18 @@ pub(crate) fn literal(dialect: Dialect, value: &ScalarValue) -> Option<String> {
     grammar(dialect).literal(value)
 }
 
-/// Whether all dialects write a text in plain quotes: printable ASCII without a backslash.
-pub(crate) fn is_plain_text(value: &ScalarValue) -> bool {
-    values::text(value).is_some_and(mysql::is_plain)
-}
-
 /// The text of a text value, whatever its Arrow type.
 pub(crate) fn text_of(value: &ScalarValue) -> Option<&str> {
     values::text(value)
+}
+
+/// The columns of a scan that are not compared as they are read.
+pub(crate) fn list_dates(dialect: Dialect, columns: &[BaseColumn]) -> Vec<DateColumn> {
+    grammar(dialect).list_dates(columns)
+}
+
+pub(crate) fn find_capabilities(dialect: Dialect) -> &'static dyn Capabilities {
+    grammar(dialect)
 }
 
 fn grammar(dialect: Dialect) -> &'static dyn Grammar {
@@ -56,7 +61,14 @@ fn grammar(dialect: Dialect) -> &'static dyn Grammar {
 
 /// The differences between dialects. `None` means that the dialect lacks the feature: a bug in the code that built the
 /// tree, except for literals.
-trait Grammar: Sync {
+trait Grammar: Capabilities {
+    /// The whole `SELECT`; `select::write` does that for most dialects.
+    fn write_select(&self, select: &Select) -> Option<String>;
+
+    fn list_dates(&self, _columns: &[BaseColumn]) -> Vec<DateColumn> {
+        Vec::new()
+    }
+
     fn quote(&self, name: &str) -> String {
         values::quoted(name, '"')
     }

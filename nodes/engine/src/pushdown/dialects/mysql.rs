@@ -1,13 +1,111 @@
 //! MySQL and MariaDB. Everything but plain ASCII is written in hexadecimal, so that neither `sql_mode` nor the
 //! connection's character set changes it; text is compared by its UTF-8 bytes.
 
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 
-use super::{Grammar, values};
-use crate::pushdown::ir::OrderKey;
+use super::{
+    Grammar,
+    capabilities::{Capabilities, LikeForm, SumForm, groups_natively, sorts_natively, strip_length},
+    mysql_dates, values,
+};
+use crate::pushdown::{
+    capability::{Agreement, Kind, Traits},
+    convert::BaseColumn,
+    ir::{DateColumn, OrderKey, Select},
+    storage::Storage,
+};
+
+const TEXT_TYPES: [&str; 6] = ["varchar", "char", "text", "tinytext", "mediumtext", "longtext"];
+/// Bytes of a character in the widest character set.
+const CHARACTER_BYTES: usize = 4;
+/// Longest value that is sorted and grouped by completely: `max_sort_length`, minus the bytes for the length.
+const SORTED_BYTES_MAX: usize = 1020;
+/// Most digits of a decimal that is summed without the risk of silent clamping.
+const SUM_DIGITS_MAX: u8 = 28;
 
 pub(super) struct MySql;
+
+impl Capabilities for MySql {
+    fn compares_type(&self, data_type: &DataType) -> bool {
+        // Booleans are numbers, which may be others than 0 and 1.
+        !matches!(data_type, DataType::Boolean | DataType::Timestamp(TimeUnit::Nanosecond, _))
+    }
+
+    /// `double(m,d)` compares with a tolerance.
+    fn compares_as_double(&self, type_name: &str) -> bool {
+        type_name == "double"
+    }
+
+    fn is_collated_text(&self, type_name: &str) -> bool {
+        strip_length(type_name).split_whitespace().next().is_some_and(|base| TEXT_TYPES.contains(&base))
+    }
+
+    /// Not for characters that the column's character set may lack.
+    fn matches_equal_bytes(&self, value: &ScalarValue) -> bool {
+        values::text(value).is_some_and(is_plain)
+    }
+
+    /// MariaDB reads some UUIDs as NULL.
+    fn reads_every_label(&self) -> bool {
+        false
+    }
+
+    fn find_storage(&self, data_type: &DataType, base: &str, length: Option<usize>) -> Storage {
+        let times = |unit: usize| length.map_or(Storage::Any, |length| Storage::Bytes(length.saturating_mul(unit)));
+        match (base, data_type) {
+            ("datetime", _) => {
+                Storage::Digits(length.and_then(|digits| u32::try_from(digits).ok()).unwrap_or_default())
+            }
+            ("decimal", DataType::Decimal128(_, scale)) => Storage::Digits(scale.unsigned_abs().into()),
+            ("char" | "varchar", _) => times(CHARACTER_BYTES),
+            ("binary" | "varbinary", _) => times(1),
+            ("tinytext" | "tinyblob", _) => Storage::Bytes(u8::MAX.into()),
+            _ => Storage::Any,
+        }
+    }
+
+    /// `max_sort_length` truncates the compared values.
+    fn sorts_alike(&self, traits: Traits) -> bool {
+        sorts_natively(traits) && !matches!(traits.kind, Kind::Text | Kind::Binary)
+    }
+
+    /// `max_sort_length` also applies when it sorts in order to group.
+    fn groups_alike(&self, traits: Traits) -> bool {
+        let is_whole = !matches!(traits.kind, Kind::Text | Kind::Binary)
+            || matches!(traits.storage, Storage::Bytes(..=SORTED_BYTES_MAX));
+        groups_natively(traits) && is_whole
+    }
+
+    /// Instants are compared correctly only through a function.
+    fn indexes_join_key(&self, data_type: &DataType) -> bool {
+        !matches!(data_type, DataType::Timestamp(_, Some(_)))
+    }
+
+    /// The grammar sets the collation itself.
+    fn choose_like(&self, agreement: Agreement) -> Option<LikeForm> {
+        (agreement != Agreement::Unknown).then_some(LikeForm::AsItIs)
+    }
+
+    fn choose_sum(&self, column: &DataType, _: Kind, result: &DataType) -> Option<SumForm> {
+        let is_exact = match (column, result) {
+            (DataType::Int8 | DataType::Int16 | DataType::Int32, DataType::Int64) => true,
+            // A sum of BIGINT is a decimal that is large enough.
+            (DataType::Int64, DataType::Decimal128(..)) => true,
+            (DataType::Decimal128(digits, _), DataType::Decimal128(..)) => *digits <= SUM_DIGITS_MAX,
+            _ => false,
+        };
+        is_exact.then_some(SumForm::Cast)
+    }
+
+    fn may_not_fit(&self, data_type: &DataType, _: Agreement) -> bool {
+        matches!(data_type, DataType::Time64(_))
+    }
+
+    fn holds_snapshots(&self) -> bool {
+        true
+    }
+}
 
 impl Grammar for MySql {
     fn quote(&self, name: &str) -> String {
@@ -71,6 +169,14 @@ impl Grammar for MySql {
         Some(format!("CONVERT({text} USING utf8mb4) COLLATE utf8mb4_bin"))
     }
 
+    fn write_select(&self, select: &Select) -> Option<String> {
+        mysql_dates::write(select)
+    }
+
+    fn list_dates(&self, columns: &[BaseColumn]) -> Vec<DateColumn> {
+        mysql_dates::list_dates(columns)
+    }
+
     fn writes_functions(&self) -> bool {
         true
     }
@@ -87,7 +193,7 @@ impl Grammar for MySql {
 }
 
 /// Whether the text in plain quotes is read the same with every `sql_mode` and character set.
-pub(super) fn is_plain(text: &str) -> bool {
+fn is_plain(text: &str) -> bool {
     text.bytes().all(|b| matches!(b, b' '..=b'~') && b != b'\\')
 }
 

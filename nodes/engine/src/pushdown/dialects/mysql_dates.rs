@@ -25,11 +25,11 @@ const DAY_SECONDS: i64 = 86_400;
 const BOUND_SECONDS: RangeInclusive<i64> = 3 * DAY_SECONDS..=i32::MAX as i64 - 3 * DAY_SECONDS;
 
 /// The columns of a scan that need this rewrite.
-pub(crate) fn list_dates(dialect: Dialect, columns: &[BaseColumn]) -> Vec<DateColumn> {
+pub(super) fn list_dates(columns: &[BaseColumn]) -> Vec<DateColumn> {
     let describe = |column: &BaseColumn| {
-        let is_instant = match (dialect, column.field.data_type()) {
-            (Dialect::MySql, DataType::Date32) => false,
-            (Dialect::MySql, DataType::Timestamp(_, zone)) => zone.is_some(),
+        let is_instant = match column.field.data_type() {
+            DataType::Date32 => false,
+            DataType::Timestamp(_, zone) => zone.is_some(),
             _ => return None,
         };
         // The server counts distinct values only in indexes.

@@ -4,15 +4,60 @@
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 
-use super::{Grammar, values};
+use super::{
+    Grammar,
+    capabilities::{Capabilities, LikeForm, SumForm},
+    values,
+};
+use crate::pushdown::{
+    capability::{Agreement, Kind},
+    ir::Select,
+};
 
 /// Up to this many significant digits and this power of ten, the product or quotient of two exact doubles is exact.
 const EXACT_DIGITS_MAX: usize = 15;
 const EXACT_EXPONENT_MAX: i32 = 22;
+/// Most digits of a decimal that binary floating point preserves.
+const DECIMAL_DIGITS_MAX: u8 = 15;
 
 pub(super) struct Sqlite;
 
+/// No text counts as collated: a column may have a declared collation or a type affinity that does not constrain its
+/// values, and the schema does not say which.
+impl Capabilities for Sqlite {
+    fn compares_type(&self, data_type: &DataType) -> bool {
+        match data_type {
+            DataType::Decimal128(precision, _) => *precision <= DECIMAL_DIGITS_MAX,
+            // They are stored as numbers, as text, or as anything else.
+            DataType::Boolean | DataType::Timestamp(..) => false,
+            _ => true,
+        }
+    }
+
+    fn reads_every_label(&self) -> bool {
+        true
+    }
+
+    /// Its own LIKE ignores case.
+    fn choose_like(&self, agreement: Agreement) -> Option<LikeForm> {
+        (agreement == Agreement::Native).then_some(LikeForm::Pieces)
+    }
+
+    /// It returns an integer, or fails on overflow.
+    fn choose_sum(&self, column: &DataType, kind: Kind, result: &DataType) -> Option<SumForm> {
+        match (column, result) {
+            (DataType::Int64, DataType::Decimal128(..)) => Some(SumForm::Integer),
+            (_, DataType::Int64) if kind == Kind::Signed => Some(SumForm::Cast),
+            _ => None,
+        }
+    }
+}
+
 impl Grammar for Sqlite {
+    fn write_select(&self, select: &Select) -> Option<String> {
+        super::select::write(self, select)
+    }
+
     fn literal(&self, value: &ScalarValue) -> Option<String> {
         if let Some(text) = values::text(value) {
             return Some(text_literal(text));
