@@ -65,11 +65,11 @@ const CALLS: [(&str, Call); 26] = [
 
 /// The functions that replace DataFusion's.
 pub(super) fn functions(known: &[Arc<ScalarUDF>]) -> Vec<Arc<ScalarUDF>> {
-    let mended = CALLS.iter().filter_map(|(name, call)| {
+    let overrides = CALLS.iter().filter_map(|(name, call)| {
         let inner = known.iter().find(|function| function.name() == *name)?;
         Some(Arc::new(function(inner, *call)))
     });
-    mended.collect()
+    overrides.collect()
 }
 
 /// `regexp_match`, for expressions that are built from it.
@@ -369,4 +369,17 @@ fn matched(inner: &ScalarUDF, args: ScalarFunctionArgs) -> Result<ColumnarValue>
 /// `regexp_count(text, pattern[, start[, flags]])`
 fn counted(inner: &ScalarUDF, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
     inner.invoke_with_args(patterns::translated(args, 1, 3)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::execution::SessionStateDefaults;
+
+    use super::*;
+
+    /// After a rename, DataFusion's implementation would be used without an error.
+    #[test]
+    fn every_overridden_function_exists() {
+        assert_eq!(functions(&SessionStateDefaults::default_scalar_functions()).len(), CALLS.len());
+    }
 }

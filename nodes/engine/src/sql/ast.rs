@@ -19,7 +19,7 @@ const SUBQUERY_SIZE: usize = 100;
 
 /// Counts expressions that rewriting duplicates.
 #[derive(Default)]
-pub(super) struct Copies(usize);
+pub(crate) struct Copies(usize);
 
 impl Copies {
     /// Call before duplicating an expression this many times. Returns GL1005 if the statement would grow too much.

@@ -10,7 +10,7 @@ use greylag_protocol::{MeshError, Result};
 use super::{
     ast::{Copies, call, literal},
     semantics::{casts, clauses, patterns, precedence, rows, table_functions},
-    workarounds::{order_by::by_position, star, ties, using::in_where},
+    workarounds::{star, ties, using::in_where},
 };
 use crate::trees::{into_flow, visit_mut};
 
@@ -32,7 +32,6 @@ impl VisitorMut for Correcting {
     type Break = MeshError;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<MeshError> {
-        by_position(query);
         into_flow(ties::correct(query, &mut self.copies).and_then(|()| clauses::query(query)))
     }
 

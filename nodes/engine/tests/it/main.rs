@@ -35,4 +35,5 @@ mod spelling;
 mod statements;
 mod time_units;
 mod tpch;
+mod upstream;
 mod world;

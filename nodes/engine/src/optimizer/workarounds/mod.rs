@@ -40,6 +40,10 @@ pub(crate) fn optimize(
 
 /// DataFusion's rule that makes leaves yield to other tasks.
 const COOPERATES: &str = "EnsureCooperative";
+/// This rule pushes limits below windows that need later rows.
+const LIMITS_WINDOWS: &str = "LimitPushPastWindows";
+/// This rule may fail on constants, and only saves time.
+const AGGREGATES_STATISTICS: &str = "aggregate_statistics";
 
 /// Whether one sub-query does all the work but the choice of columns: no other rule can improve such a plan.
 fn is_bare_scan(plan: &Arc<dyn ExecutionPlan>) -> bool {
@@ -61,13 +65,42 @@ pub(crate) fn optimize_operators(
 ) -> Result<Arc<dyn ExecutionPlan>> {
     match rule.name() {
         name if name != COOPERATES && is_bare_scan(&plan) => Ok(plan),
-        // This rule pushes limits below windows that need all rows.
-        "LimitPushPastWindows" => Ok(plan),
+        LIMITS_WINDOWS => Ok(plan),
         sorts::MOVES_SORTS => apply(properties::true_ones(sorts::limits_apart(plan)?)?),
         sorts::CHECKS_ORDER => apply(sorts::complete(plan)?),
-        // This rule may fail on constants, and only saves time.
-        "aggregate_statistics" => apply(Arc::clone(&plan)).or(Ok(plan)),
+        AGGREGATES_STATISTICS => apply(Arc::clone(&plan)).or(Ok(plan)),
         name if filters::matches_by_name(name) && !filters::names_are_clear(&plan) => Ok(plan),
         _ => apply(plan),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use datafusion::{optimizer::Optimizer, physical_optimizer::optimizer::PhysicalOptimizer};
+
+    use super::*;
+
+    /// After a rename, a workaround would be skipped without an error.
+    #[test]
+    fn every_named_rule_exists() {
+        let (logical, physical) = (Optimizer::new().rules, PhysicalOptimizer::new().rules);
+        let names: Vec<&str> =
+            logical.iter().map(|rule| rule.name()).chain(physical.iter().map(|rule| rule.name())).collect();
+        for name in [
+            joins::ELIMINATE_CROSS_JOIN,
+            joins::EXTRACT_EQUIJOIN,
+            aggregates::MOVES_CONDITIONS,
+            aggregates::GROUPS_DISTINCT,
+            projections::RULE,
+            nested_casts::SIMPLIFIES,
+            sorts::MOVES_SORTS,
+            sorts::CHECKS_ORDER,
+            COOPERATES,
+            LIMITS_WINDOWS,
+            AGGREGATES_STATISTICS,
+        ] {
+            assert!(names.contains(&name), "{name}");
+        }
+        assert!(names.into_iter().any(filters::matches_by_name));
     }
 }

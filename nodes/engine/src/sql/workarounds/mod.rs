@@ -2,7 +2,6 @@
 //! DataFusion is right: then delete both.
 
 pub(crate) mod calls;
-pub(crate) mod order_by;
 pub(crate) mod star;
 pub(crate) mod synonyms;
 pub(crate) mod ties;

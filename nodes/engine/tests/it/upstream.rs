@@ -1,0 +1,183 @@
+//! Shows that DataFusion still has the fault behind each file of a `workarounds` folder. When an upgrade makes a test
+//! here fail, delete the workaround and its case.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use arrow::{
+    array::{ArrayRef, Int64Array, RecordBatch},
+    datatypes::{DataType, Schema},
+    util::display::array_value_to_string,
+};
+use datafusion::{
+    common::{Result, config::ConfigOptions},
+    execution::SessionStateBuilder,
+    logical_expr::{ColumnarValue, Operator},
+    physical_expr::{
+        PhysicalExpr,
+        expressions::{BinaryExpr, CastExpr, Column, lit},
+    },
+    physical_optimizer::{PhysicalOptimizerRule, filter_pushdown::FilterPushdown, optimizer::PhysicalOptimizer},
+    physical_plan::{ExecutionPlan, collect, filter::FilterExec, projection::ProjectionExec},
+    prelude::SessionContext,
+};
+use greylag_engine::session::{plain, reference};
+use greylag_protocol::schema::Dialect;
+
+use crate::{data::Table, world::World};
+
+/// Workarounds whose fault does not show in the rows of a statement, and has a test of its own below.
+const OTHERS: [&str; 4] = [
+    "analyzer/workarounds/any",
+    "optimizer/workarounds/filters",
+    "optimizer/workarounds/nested_casts",
+    "sql/workarounds/synonyms",
+];
+/// Its fault needs a plan that our analyzer makes.
+const AFTER_OUR_RULES: &str = "optimizer/workarounds/sorts";
+
+fn read_cases() -> Vec<[String; 3]> {
+    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/upstream.txt")).unwrap();
+    let cases = text.lines().filter(|line| !line.starts_with('#'));
+    cases.map(|line| line.split(" | ").map(str::to_owned).collect::<Vec<_>>().try_into().unwrap()).collect()
+}
+
+fn make_table() -> Table {
+    let column = |values: [Option<i64>; 3]| Arc::new(Int64Array::from(values.to_vec())) as ArrayRef;
+    Table::of("t", &["k"], vec![("k", column([Some(1), Some(2), Some(3)])), ("v", column([None, Some(5), Some(4)]))])
+}
+
+fn add_table(session: SessionContext) -> SessionContext {
+    session.register_batch("t", make_table().batches.remove(0)).unwrap();
+    session
+}
+
+fn write_rows(batches: Option<Vec<RecordBatch>>) -> String {
+    let Some(batches) = batches else { return "ERROR".to_owned() };
+    let write_row = |batch: &RecordBatch, row| {
+        batch.columns().iter().map(|column| array_value_to_string(column, row).unwrap()).collect::<Vec<_>>().join(",")
+    };
+    let rows = batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| write_row(batch, row)));
+    rows.collect::<Vec<_>>().join(";")
+}
+
+#[test]
+fn every_workaround_has_a_case() {
+    let mut files = BTreeSet::new();
+    for folder in ["sql/workarounds", "analyzer/workarounds", "optimizer/workarounds"] {
+        for file in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(folder)).unwrap() {
+            files.insert(format!("{folder}/{}", file.unwrap().path().file_stem().unwrap().display()));
+        }
+    }
+    let cases = read_cases().into_iter().map(|[file, ..]| file).chain(OTHERS.map(str::to_owned));
+    let is_module = |file: &String| !file.ends_with("/mod");
+    files.retain(is_module);
+    assert_eq!(files, cases.filter(is_module).collect());
+}
+
+#[tokio::test]
+async fn datafusion_still_returns_other_rows() {
+    let world = World::new(&[("one", Dialect::DataFusion, &[make_table()])]);
+    let their_operators = SessionStateBuilder::new_from_existing(reference().unwrap().state())
+        .with_physical_optimizer_rules(PhysicalOptimizer::new().rules);
+    let mut breaches = Vec::new();
+    let (plain, mixed) = (add_table(plain()), add_table(SessionContext::new_with_state(their_operators.build())));
+    for [file, sql, right] in read_cases() {
+        let ours = write_rows(world.answer(&sql).await.ok());
+        if ours != right {
+            breaches.push(format!("{file}: we return {ours} for {sql}"));
+        }
+        let session = if file == AFTER_OUR_RULES { &mixed } else { &plain };
+        if write_rows(async { session.sql(&sql).await?.collect().await }.await.ok()) == right {
+            breaches.push(format!("{file}: DataFusion is right for {sql}"));
+        }
+    }
+    assert!(breaches.is_empty(), "{}", breaches.join("\n"));
+}
+
+#[tokio::test]
+async fn datafusion_still_leaves_the_list_of_any_without_a_type() {
+    let plan = add_table(plain()).state().create_logical_plan("select k from t where k = any ($1)").await.unwrap();
+    assert!(!plan.get_parameter_types().unwrap()["$1"].as_ref().is_some_and(DataType::is_list));
+}
+
+#[tokio::test]
+async fn datafusion_still_doubles_the_text_of_nested_synonyms() {
+    let measure_plan = async |levels: usize| {
+        let sql = format!("select {}k{} from t", "pow(".repeat(levels), ", 1)".repeat(levels));
+        add_table(plain()).state().create_logical_plan(&sql).await.unwrap().to_string().len()
+    };
+    assert!(measure_plan(12).await > 20 * measure_plan(6).await);
+}
+
+#[tokio::test]
+async fn datafusion_still_pushes_conditions_down_by_name() {
+    let session = add_table(plain());
+    let scan = session.table("t").await.unwrap().create_physical_plan().await.unwrap();
+    let column = |name, at| Arc::new(Column::new(name, at)) as Arc<dyn PhysicalExpr>;
+    let filter = |condition, input| Arc::new(FilterExec::try_new(condition, input).unwrap()) as Arc<dyn ExecutionPlan>;
+    let equals = |column, value: i64| Arc::new(BinaryExpr::new(column, Operator::Eq, lit(value))) as _;
+    let twins = [(column("k", 0), "x".to_owned()), (column("v", 1), "x".to_owned())];
+    let twins = Arc::new(ProjectionExec::try_new(twins, filter(equals(column("k", 0), 2), scan)).unwrap());
+    let plan = filter(equals(column("x", 1), 5), twins);
+    let run = async |plan| write_rows(collect(plan, session.task_ctx()).await.ok());
+    let pushed = FilterPushdown::new().optimize(Arc::clone(&plan), &ConfigOptions::default()).unwrap();
+    assert_eq!(run(plan).await, "2,5");
+    assert_ne!(run(pushed).await, "2,5");
+}
+
+static QUESTIONS: AtomicUsize = AtomicUsize::new(0);
+
+/// Counts how often it is asked whether it is nullable.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Counting;
+
+impl std::fmt::Display for Counting {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("counting")
+    }
+}
+
+impl PhysicalExpr for Counting {
+    fn data_type(&self, _: &Schema) -> Result<DataType> {
+        Ok(DataType::Int64)
+    }
+
+    fn nullable(&self, _: &Schema) -> Result<bool> {
+        QUESTIONS.fetch_add(1, Ordering::Relaxed);
+        Ok(false)
+    }
+
+    fn evaluate(&self, batch: &RecordBatch) -> Result<ColumnarValue> {
+        lit(1_i64).evaluate(batch)
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn PhysicalExpr>> {
+        Vec::new()
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn PhysicalExpr>>) -> Result<Arc<dyn PhysicalExpr>> {
+        Ok(self)
+    }
+
+    fn fmt_sql(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
+}
+
+#[test]
+fn datafusion_still_doubles_its_work_with_each_nested_cast() {
+    let nested = (0..10).fold(Arc::new(Counting) as Arc<dyn PhysicalExpr>, |operand, _| {
+        let sum = Arc::new(BinaryExpr::new(operand, Operator::Plus, lit(1_i64)));
+        Arc::new(CastExpr::new(sum, DataType::Int64, None))
+    });
+    nested.nullable(&Schema::empty()).unwrap();
+    assert!(QUESTIONS.load(Ordering::Relaxed) >= 1 << 10);
+}
