@@ -15,6 +15,9 @@ pub(crate) const KEYS_BYTES_MAX: usize = 1 << 20;
 /// and in the statement: 1 MiB.
 pub(crate) const KEY_RANGE_MAX: u64 = 1 << 23;
 
+/// Most keys of a set that are further apart. Each takes up to 9 bytes in the statement, so they need no more room.
+pub(crate) const FAR_KEYS_MAX: usize = 100_000;
+
 /// Join keys are sent only if they are at most this part of the column's distinct values: more of them leave out so few
 /// rows that comparing costs more than sending the rest.
 pub(crate) const KEYS_PART_MAX: f64 = 0.5;

@@ -1,7 +1,7 @@
 //! Remembers the integer keys of the rows that a join reads first, while they pass. DataFusion keeps them too, but only
 //! in a hash table that can be asked about single values.
 
-use std::{fmt, mem, sync::Arc};
+use std::{collections::BTreeSet, fmt, mem, sync::Arc};
 
 use arrow::{
     array::{Array, AsArray, Int64Array, RecordBatch},
@@ -20,7 +20,10 @@ use datafusion::{
 use futures::{StreamExt, future, stream};
 use parking_lot::Mutex;
 
-use crate::{functions::key_set::KeySet, thresholds::KEY_RANGE_MAX};
+use crate::{
+    functions::key_set::KeySet,
+    thresholds::{FAR_KEYS_MAX, KEY_RANGE_MAX},
+};
 
 /// Bits of a word.
 const WORD: i64 = 64;
@@ -46,6 +49,14 @@ impl Bits {
     fn add_all(&mut self, other: &Self) -> bool {
         let bits = (other.from..).zip(&other.words).filter(|(_, bits)| **bits != 0);
         bits.into_iter().all(|(at, bits)| self.word(at).map(|word| *word |= bits).is_some())
+    }
+
+    fn list_keys(&self) -> impl Iterator<Item = i64> {
+        let words = self.words.iter().enumerate().filter(|(_, bits)| **bits != 0);
+        words.flat_map(|(at, bits)| {
+            let first = (self.from + at as i64) * WORD;
+            (0..WORD).filter(move |bit| bits >> bit & 1 == 1).map(move |bit| first + bit)
+        })
     }
 
     fn word(&mut self, at: i64) -> Option<&mut u64> {
@@ -74,11 +85,42 @@ impl Bits {
     }
 }
 
-impl From<&Bits> for KeySet {
-    fn from(keys: &Bits) -> Self {
-        let first = keys.words.iter().take_while(|word| **word == 0).count();
-        let bits = keys.words[first..].iter().flat_map(|word| word.to_le_bytes());
-        Self::Bits { least: (keys.from + first as i64).saturating_mul(WORD), bits: bits.collect() }
+/// The keys that one partition or all have passed.
+#[derive(Debug, Clone, Default)]
+struct Collected {
+    /// Setting a bit is several times faster than inserting into any tree or compressed bitmap.
+    near: Bits,
+    /// Those that are too far from the first ones.
+    far: BTreeSet<i64>,
+}
+
+impl Collected {
+    /// Adds a key. Returns whether there is room for it.
+    fn add(&mut self, key: i64) -> bool {
+        if !self.near.add(key) {
+            self.far.insert(key);
+        }
+        self.far.len() <= FAR_KEYS_MAX
+    }
+
+    fn add_all(&mut self, other: &Self) -> bool {
+        let has_near = self.near.add_all(&other.near) || other.near.list_keys().all(|key| self.add(key));
+        has_near && other.far.iter().all(|key| self.add(*key))
+    }
+
+    /// `None` if the keys would not fit into a statement.
+    fn make_set(&self) -> Option<KeySet> {
+        if self.far.is_empty() {
+            let first = self.near.words.iter().take_while(|word| **word == 0).count();
+            let bits = self.near.words[first..].iter().flat_map(|word| word.to_le_bytes());
+            return Some(KeySet::Bits {
+                least: (self.near.from + first as i64).saturating_mul(WORD),
+                bits: bits.collect(),
+            });
+        }
+        let mut all = self.far.clone();
+        all.extend(self.near.list_keys().take(FAR_KEYS_MAX));
+        (all.len() <= FAR_KEYS_MAX).then(|| KeySet::of(&Vec::from_iter(all)))
     }
 }
 
@@ -90,18 +132,18 @@ pub(super) struct BuildKeys(Mutex<Seen>);
 struct Seen {
     /// Partitions whose rows have not all passed.
     partitions: usize,
-    /// `None` if the keys are too far apart.
-    keys: Option<Bits>,
+    /// `None` if there are too many keys that are far apart.
+    keys: Option<Collected>,
 }
 
 impl BuildKeys {
     /// All keys, once all rows have passed.
     pub(super) fn set(&self) -> Option<KeySet> {
         let seen = self.0.lock();
-        seen.keys.as_ref().filter(|_| seen.partitions == 0).map(KeySet::from)
+        seen.keys.as_ref().filter(|_| seen.partitions == 0)?.make_set()
     }
 
-    fn end(&self, keys: Option<Bits>) {
+    fn end(&self, keys: Option<Collected>) {
         let mut seen = self.0.lock();
         seen.partitions = seen.partitions.saturating_sub(1);
         let all = seen.keys.take().zip(keys);
@@ -137,7 +179,7 @@ impl BuildKeysExec {
     /// Remembers an integer column.
     pub(super) fn remember(&mut self, key: &Arc<dyn PhysicalExpr>) -> Arc<BuildKeys> {
         let partitions = self.input.output_partitioning().partition_count();
-        let seen = Arc::new(BuildKeys(Mutex::new(Seen { partitions, keys: Some(Bits::default()) })));
+        let seen = Arc::new(BuildKeys(Mutex::new(Seen { partitions, keys: Some(Collected::default()) })));
         self.columns.push(SeenColumn { key: Arc::clone(key), seen: Arc::clone(&seen) });
         seen
     }
@@ -149,8 +191,8 @@ impl BuildKeysExec {
 }
 
 impl SeenColumn {
-    /// Adds the keys of a batch; drops all if they are too far apart.
-    fn add(&self, batch: &RecordBatch, keys: &mut Option<Bits>) -> Result<()> {
+    /// Adds the keys of a batch; drops all if there is no room.
+    fn add(&self, batch: &RecordBatch, keys: &mut Option<Collected>) -> Result<()> {
         let Some(bits) = keys else { return Ok(()) };
         let column = cast(&self.key.evaluate(batch)?.into_array(batch.num_rows())?, &DataType::Int64)?;
         let column: &Int64Array = column.as_primitive::<Int64Type>();
@@ -219,7 +261,7 @@ impl ExecutionPlan for BuildKeysExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let rows = self.input.execute(partition, context)?;
         let columns = self.columns.clone();
-        let mut keys = vec![Some(Bits::default()); columns.len()];
+        let mut keys = vec![Some(Collected::default()); columns.len()];
         let passed = rows.map(Some).chain(stream::once(future::ready(None))).filter_map(move |batch| {
             future::ready(match batch {
                 Some(Ok(batch)) => {
@@ -245,10 +287,10 @@ mod tests {
     use super::*;
 
     fn seen(parts: &[&[i64]]) -> Option<KeySet> {
-        let seen = BuildKeys(Mutex::new(Seen { partitions: parts.len(), keys: Some(Bits::default()) }));
+        let seen = BuildKeys(Mutex::new(Seen { partitions: parts.len(), keys: Some(Collected::default()) }));
         for part in parts {
             assert_eq!(seen.set(), None, "not all rows have passed");
-            let mut bits = Bits::default();
+            let mut bits = Collected::default();
             seen.end(part.iter().all(|key| bits.add(*key)).then_some(bits));
         }
         seen.set()
@@ -264,12 +306,14 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_are_far_apart_are_not_remembered() {
-        assert_eq!(seen(&[&[i64::MIN, i64::MAX]]), None);
-        assert_eq!(seen(&[&[0], &[KEY_RANGE_MAX as i64 + 1]]), None);
-        assert_eq!(seen(&[&[1 << 40, 0]]), None);
+    fn keys_that_are_far_apart_are_remembered_up_to_a_limit() {
+        assert_eq!(seen(&[&[i64::MAX, i64::MIN]]), Some(KeySet::of(&[i64::MIN, i64::MAX])));
+        assert_eq!(seen(&[&[1 << 40, -3, 1 << 40], &[7, -3]]), Some(KeySet::of(&[-3, 7, 1 << 40])));
         let range = KEY_RANGE_MAX as i64;
         assert_eq!(seen(&[&[range - 1, 0], &[1]]).unwrap().len(), 3);
         assert_eq!(seen(&[&(0..range).rev().step_by(999).collect::<Vec<_>>()]).unwrap().len(), 8398);
+        let sparse: Vec<i64> = (0..=FAR_KEYS_MAX as i64).map(|at| at << 30).collect();
+        assert_eq!(seen(&[&sparse[1..]]).unwrap().len(), FAR_KEYS_MAX);
+        assert_eq!(seen(&[&sparse]), None);
     }
 }
