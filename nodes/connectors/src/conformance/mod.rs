@@ -7,6 +7,7 @@
 
 pub(crate) mod checks;
 pub(crate) mod fixture;
+#[path = "../../../engine/tests/it/allocated.rs"]
 pub(crate) mod memory;
 pub(crate) mod text;
 

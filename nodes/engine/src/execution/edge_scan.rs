@@ -95,7 +95,6 @@ impl EdgeScanExec {
                 if let Some(distinct) = base.distinct {
                     column.distinct_count = Precision::Inexact(usize::try_from(distinct).unwrap_or(rows).min(rows));
                 }
-                #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
                 if let Some(nulls) = base.nulls {
                     column.null_count = Precision::Inexact((nulls * rows as f64) as usize);
                 }

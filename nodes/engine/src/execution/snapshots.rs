@@ -9,7 +9,7 @@ use std::{
 
 use datafusion::physical_plan::ExecutionPlan;
 use greylag_actors::ports::planner::{Openings, SubqueryPlan};
-use greylag_protocol::{SourceName, schema::Dialect};
+use greylag_protocol::SourceName;
 
 use super::edge_scan::EdgeScanExec;
 use crate::pushdown::{find_capabilities, scan::EdgeScan};

@@ -26,7 +26,7 @@ use super::{calendar::Moment, moment_at, text_at};
 pub(super) const UTC: [&str; 4] = ["UTC", "+00:00", "Z", "Etc/UTC"];
 
 /// The arguments of one batch.
-pub(super) struct Arguments {
+pub(crate) struct Arguments {
     values: Vec<Value>,
     config: Arc<ConfigOptions>,
     /// Rows to compute: 1 if all arguments are constants.

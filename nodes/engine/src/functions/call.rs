@@ -41,7 +41,7 @@ pub(crate) enum Kind {
 }
 
 /// One signature of a function: its arguments, its result type, and its implementation.
-pub(super) struct Form {
+pub(crate) struct Form {
     pub(super) takes: &'static [Kind],
     /// Whether the last argument may be omitted or repeated any number of times.
     pub(super) repeats: bool,

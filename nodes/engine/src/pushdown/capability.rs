@@ -1,7 +1,7 @@
 //! The properties of a value in a source that decide what may be pushed down. `dialects` has the facts about each
 //! source.
 
-use arrow::datatypes::{DataType, TimeUnit};
+use arrow::datatypes::DataType;
 use greylag_protocol::schema::{Dialect, NativeColumn};
 
 use super::{find_capabilities, storage::Storage};

@@ -13,13 +13,7 @@ use datafusion::{
 };
 use greylag_protocol::schema::Dialect;
 
-use super::{
-    capability::{Agreement, Traits},
-    convert::BaseColumn,
-    find_capabilities,
-    ir::Scalar,
-    remote_plan::RemotePlan,
-};
+use super::{capability::Traits, convert::BaseColumn, find_capabilities, ir::Scalar, remote_plan::RemotePlan};
 use crate::{analyzer::semantics::texts::find_conversion, trees::rewriter};
 
 /// Replaces such casts in what is left to compute with columns of their own.

@@ -31,7 +31,6 @@ pub(crate) fn joined_rows(many: &RemotePlan, one: &RemotePlan) -> Option<f64> {
 }
 
 /// Whether joining at the source transfers fewer bytes than sending both sides.
-#[allow(clippy::cast_precision_loss, reason = "an estimate")]
 pub(crate) fn join_pays(many: &RemotePlan, one: &RemotePlan) -> bool {
     let (Some(left), Some(right), Some(joined)) = (many.rows, one.rows, joined_rows(many, one)) else {
         // Without estimates, assume that it does if the `one` side is filtered.
@@ -46,7 +45,6 @@ pub(crate) fn groups(rows: Option<f64>, distinct: &[Option<u64>]) -> Option<f64>
     if distinct.is_empty() {
         return Some(1.0);
     }
-    #[allow(clippy::cast_precision_loss, reason = "an estimate")]
     let product: Option<f64> = distinct.iter().map(|d| d.map(|d| d.max(1) as f64)).product();
     match (rows, product) {
         (Some(rows), Some(product)) => Some(product.min(rows)),

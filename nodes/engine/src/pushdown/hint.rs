@@ -9,7 +9,6 @@ use datafusion::{
     common::Result,
     logical_expr::{Expr, Limit, LogicalPlan, Projection, Sort},
 };
-use greylag_protocol::schema::Dialect;
 
 use super::{
     capability::{self, Agreement},

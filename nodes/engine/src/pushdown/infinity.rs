@@ -1,7 +1,6 @@
 //! Protects a plan from infinite dates once it is known whether it reads dates from PostgreSQL.
 
 use datafusion::common::Result;
-use greylag_protocol::schema::Dialect;
 
 use super::{Cut, find_capabilities};
 use crate::analyzer::infinity::{is_date, protect_plan};

@@ -7,12 +7,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use arrow::datatypes::DataType;
 use datafusion::{
     common::{JoinType, NullEquality, Result},
     logical_expr::{Expr, Join, utils::split_conjunction},
 };
-use greylag_protocol::schema::Dialect;
 
 use super::{
     capability::Agreement,

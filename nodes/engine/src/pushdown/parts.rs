@@ -15,10 +15,7 @@ use datafusion::{
     common::DFSchemaRef,
     logical_expr::{LogicalPlan, Union},
 };
-use greylag_protocol::{
-    messages::edge::TablePart,
-    schema::{Dialect, SourceSchema},
-};
+use greylag_protocol::{messages::edge::TablePart, schema::SourceSchema};
 
 use super::{
     find_capabilities,

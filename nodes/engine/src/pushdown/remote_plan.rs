@@ -91,7 +91,6 @@ impl RemotePlan {
         let relation = TableReference::bare(format!("t{id}"));
         let columns = table.columns();
         let every: Vec<usize> = (0..columns.fields().len()).collect();
-        #[allow(clippy::cast_precision_loss, reason = "an estimate")]
         let rows = described.rows.map(|rows| rows as f64);
         let base: Vec<BaseColumn> = scan
             .projection
@@ -320,7 +319,6 @@ impl RemotePlan {
         if fields.is_empty() {
             fields.push(Field::new(ROW_MARK, arrow::datatypes::DataType::Int64, false));
         }
-        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "an estimate of at least 0")]
         let rows = self.rows.map(|rows| rows as usize);
         let limit = self.limit.map(|limit| usize::try_from(limit).unwrap_or(usize::MAX));
         Ok(Arc::new(EdgeScan {

@@ -77,7 +77,6 @@ fn part(scope: Scope<'_>, condition: &Expr) -> f64 {
             if between.negated { 1.0 - within } else { within }
         }
         Expr::InList(list) => {
-            #[allow(clippy::cast_precision_loss, reason = "an estimate")]
             let within = (column(&list.expr).map_or(EQUAL, equal) * list.list.len() as f64).min(1.0);
             if list.negated { 1.0 - within } else { within }
         }
@@ -99,7 +98,6 @@ fn part(scope: Scope<'_>, condition: &Expr) -> f64 {
 }
 
 /// Part of a range that is at most this value.
-#[allow(clippy::cast_precision_loss, reason = "an estimate")]
 fn below((least, greatest): (i64, i64), value: i64) -> f64 {
     let width = greatest.abs_diff(least) as f64 + 1.0;
     ((value as f64 - least as f64 + 1.0) / width).clamp(0.0, 1.0)
@@ -108,7 +106,6 @@ fn below((least, greatest): (i64, i64), value: i64) -> f64 {
 fn equal(column: &BaseColumn) -> f64 {
     // There are no more different integers than lie between the least and the greatest.
     let range = column.range.map(|(least, greatest)| greatest.abs_diff(least).saturating_add(1));
-    #[allow(clippy::cast_precision_loss, reason = "an estimate")]
     column
         .distinct
         .or(range)

@@ -159,7 +159,6 @@ impl SourceQuery {
     }
 
     /// Whether so many keys leave out enough rows. The column that they come from has `all` values.
-    #[allow(clippy::cast_precision_loss, reason = "estimates")]
     fn is_narrow(&self, base: &BaseColumn, keys: usize, all: Option<u64>) -> bool {
         // There are no more different integers than lie between the least and the greatest.
         let range = base.range.map(|(least, greatest)| greatest.abs_diff(least).saturating_add(1));
@@ -178,7 +177,6 @@ fn is_range(base: &BaseColumn, value: &ScalarValue) -> bool {
 }
 
 /// Whether the range of the keys is much narrower than that of the column.
-#[allow(clippy::cast_precision_loss, reason = "estimates")]
 fn leaves_out(base: &BaseColumn, keys: &Keys) -> bool {
     let (Some((first, last)), Some((least, greatest))) = (base.range, keys.range()) else { return true };
     let width = |from: i64, to: i64| to.saturating_sub(from).max(0) as f64 + 1.0;

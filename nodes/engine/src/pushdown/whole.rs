@@ -64,7 +64,6 @@ fn repeated(plan: &LogicalPlan) -> Result<Vec<LogicalPlan>> {
 /// Whether one table's source may return all of it.
 fn is_small(groups: &LogicalPlan) -> Result<bool> {
     let remote = of_one_source(groups)?.filter(|remote| remote.joins.is_empty());
-    #[allow(clippy::cast_precision_loss, reason = "an estimate")]
     let bytes = remote.and_then(|remote| Some(remote.rows? * remote.row_bytes() as f64));
     Ok(bytes.is_some_and(|bytes| bytes <= SAME_BYTES_MAX as f64))
 }
@@ -130,7 +129,6 @@ impl Whole {
         if fields.is_empty() {
             fields.push(Field::new(ROW_MARK, DataType::Int64, false));
         }
-        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "an estimate of at least 0")]
         let rows = rows.map(|rows| rows as usize);
         let scan = Arc::new(EdgeScan {
             ordinal: u32::try_from(self.scans.len()).unwrap_or(u32::MAX),
@@ -371,7 +369,6 @@ impl Whole {
             relation.select.order.push(OrderKey { scalar, descending: !key.asc, nulls_first: key.nulls_first });
         }
         relation.select.limit = u64::try_from(fetch).ok();
-        #[allow(clippy::cast_precision_loss, reason = "an estimate")]
         let rows = Some(relation.rows.map_or(fetch as f64, |rows| rows.min(fetch as f64)));
         Ok(Some(Relation { rows, is_small: true, ..relation }))
     }

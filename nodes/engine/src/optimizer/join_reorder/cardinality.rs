@@ -67,7 +67,6 @@ impl Cardinality {
             },
             LogicalPlan::Filter(filter) => Self::of(&filter.input)?.map(|size| size.keeping(CONDITION)),
             LogicalPlan::Limit(limit) => Self::of(&limit.input)?.map(|size| match limit.get_fetch_type() {
-                #[allow(clippy::cast_precision_loss, reason = "an estimate")]
                 Ok(FetchType::Literal(Some(fetch))) => Self { rows: size.rows.min(fetch as f64), ..size },
                 _ => size,
             }),
@@ -83,7 +82,6 @@ impl Cardinality {
     fn of_remote(remote: &RemotePlan) -> Option<Self> {
         let rows = remote.rows?;
         let whole = remote.rows_whole.unwrap_or(rows).max(rows);
-        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "an estimate of at least 0")]
         let most = whole as u64;
         let distinct = remote.output.iter().map(|expr| {
             let Expr::Column(column) = expr else { return None };
@@ -120,7 +118,6 @@ impl Cardinality {
 /// Part of all pairs of rows whose values in these columns are equal. A column is its input's size and its position.
 pub(super) fn equal(left: Option<(&Cardinality, usize)>, right: Option<(&Cardinality, usize)>) -> f64 {
     let (Some((left, l)), Some((right, r))) = (left, right) else { return CONDITION };
-    #[allow(clippy::cast_precision_loss, reason = "an estimate")]
     let values = match (left.distinct[l], right.distinct[r]) {
         (Some(l), Some(r)) if l.is_counted && r.is_counted => l.values.max(r.values) as f64,
         // Most joins are by a key of the smaller table.

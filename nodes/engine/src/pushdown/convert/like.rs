@@ -7,7 +7,7 @@ use greylag_protocol::schema::Dialect;
 
 use super::{BaseColumn, Operand, Pushable, Scope, condition::compare, operand};
 use crate::pushdown::{
-    capability::{Agreement, Kind},
+    capability::Kind,
     dialects::{capabilities::LikeForm, literal, text_of},
     find_capabilities,
     ir::{BinaryOp, IsTest, Scalar},

@@ -93,7 +93,7 @@ impl Grammar for DataFusion {
                 let text = if let Some(text) = values::text(value) {
                     values::quoted(text, '\'')
                 } else if let Some(bytes) = values::bytes(value) {
-                    format!("X'{}'", values::hex(bytes))
+                    format!("X'{}'", hex::encode_upper(bytes))
                 } else if let Some((time, zone)) = values::timestamp(value) {
                     if zone.is_some_and(|zone| !values::is_utc(zone)) {
                         return None;

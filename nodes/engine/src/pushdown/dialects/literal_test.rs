@@ -128,7 +128,6 @@ proptest! {
         let value = ScalarValue::Decimal128(Some(unscaled), 15, scale);
         let sql = literal(Dialect::Sqlite, &value).unwrap();
         let nearest: f64 = sql.parse().unwrap();
-        #[allow(clippy::cast_precision_loss, reason = "fifteen digits fit")]
         let back = match sqlite(&sql) {
             rusqlite::types::Value::Integer(v) => v as f64,
             rusqlite::types::Value::Real(v) => v,

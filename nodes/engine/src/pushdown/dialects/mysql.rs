@@ -117,7 +117,7 @@ impl Grammar for MySql {
             return Some(text_literal(text));
         }
         if let Some(bytes) = values::bytes(value) {
-            return Some(format!("X'{}'", values::hex(bytes)));
+            return Some(format!("X'{}'", hex::encode_upper(bytes)));
         }
         // Compared with `UNIX_TIMESTAMP` of a column: see `mysql_dates`.
         if let ScalarValue::TimestampMicrosecond(Some(micros), Some(_)) = value {
@@ -154,7 +154,7 @@ impl Grammar for MySql {
     }
 
     fn bytewise_literal(&self, value: &ScalarValue) -> Option<String> {
-        values::text(value).map(|text| format!("X'{}'", values::hex(text.as_bytes())))
+        values::text(value).map(|text| format!("X'{}'", hex::encode_upper(text.as_bytes())))
     }
 
     fn bytes(&self, text: &str) -> Option<String> {
@@ -202,6 +202,6 @@ fn text_literal(text: &str) -> String {
     if is_plain(text) && !text.is_empty() {
         values::quoted(text, '\'')
     } else {
-        format!("_utf8mb4 X'{}'", values::hex(text.as_bytes()))
+        format!("_utf8mb4 X'{}'", hex::encode_upper(text.as_bytes()))
     }
 }

@@ -12,7 +12,6 @@ use std::ops::RangeInclusive;
 
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use greylag_protocol::schema::Dialect;
 
 use super::{Grammar, mysql::MySql, select};
 use crate::pushdown::{

@@ -202,7 +202,7 @@ impl Grammar for Postgres {
 }
 
 fn bytes_literal(bytes: &[u8]) -> String {
-    format!("decode('{}', 'hex')", values::hex(bytes))
+    format!("decode('{}', 'hex')", hex::encode_upper(bytes))
 }
 
 fn text_literal(text: &str) -> Option<String> {

@@ -63,7 +63,7 @@ impl Grammar for Sqlite {
             return Some(text_literal(text));
         }
         if let Some(bytes) = values::bytes(value) {
-            return Some(format!("X'{}'", values::hex(bytes)));
+            return Some(format!("X'{}'", hex::encode_upper(bytes)));
         }
         if let ScalarValue::UInt64(Some(v)) = value
             && i64::try_from(*v).is_err()
@@ -95,7 +95,7 @@ impl Grammar for Sqlite {
 
 fn text_literal(text: &str) -> String {
     if text.contains('\0') {
-        format!("CAST(X'{}' AS TEXT)", values::hex(text.as_bytes()))
+        format!("CAST(X'{}' AS TEXT)", hex::encode_upper(text.as_bytes()))
     } else {
         values::quoted(text, '\'')
     }

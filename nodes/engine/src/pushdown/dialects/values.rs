@@ -26,13 +26,6 @@ pub(super) fn quoted(text: &str, quote: char) -> String {
     out
 }
 
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut out, byte| {
-        let _ = write!(out, "{byte:02X}");
-        out
-    })
-}
-
 /// The text of a text value.
 pub(super) fn text(value: &ScalarValue) -> Option<&str> {
     match value {
@@ -136,7 +129,6 @@ mod tests {
     #[test]
     fn spellings() {
         assert_eq!(quoted("it's", '\''), "'it''s'");
-        assert_eq!(hex(&[0, 0xAB]), "00AB");
         let decimals = [
             (0, 2, "0.00"),
             (-5, 2, "-0.05"),
