@@ -8,9 +8,6 @@ use crate::{
     tree::{SourceFile, assert_none, files},
 };
 
-/// Crates that still have circles.
-const WITH_CIRCLES: [&str; 4] = ["nodes/engine", "nodes/gateways", "nodes/greylag", "protocol"];
-
 /// For each module, the others that it imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
@@ -20,7 +17,7 @@ fn modules_do_not_import_each_other_in_circles() {
     for file in files("rs").into_iter().filter(|file| !file.is_test()) {
         let Some((name, path)) = file.path.split_once("/src/") else { continue };
         let module = path.split('/').next().unwrap_or(path).trim_end_matches(".rs");
-        if !["lib", "main"].contains(&module) && !WITH_CIRCLES.contains(&name) {
+        if !["lib", "main"].contains(&module) {
             let imports = crates.entry(name.to_owned()).or_default();
             let others = imported(&file).into_iter().filter(|other| other != module);
             imports.entry(module.to_owned()).or_default().extend(others);
