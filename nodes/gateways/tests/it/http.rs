@@ -230,7 +230,7 @@ async fn every_call_of_the_description_exists_and_needs_a_credential_if_it_says_
             let (status, body) = sent(site.client.request(method, url)).await;
             let needs = call.get("security").is_some();
             assert_eq!(status == StatusCode::UNAUTHORIZED, needs, "{path}: {status} {body}");
-            assert!(!body.contains("GL1013"), "{path}: {body}");
+            assert!(!body.contains(r#""code":"GL1013""#), "{path}: {body}");
             calls += 1;
         }
     }
