@@ -17,7 +17,9 @@ impl Level {
     pub const ADDED_ROLES: Self = Self(2);
     /// Edges pin versions of tables, and list their files.
     pub const VERSIONS: Self = Self(3);
-    pub const NEWEST: Self = Self::VERSIONS;
+    /// Tickets and moved statements carry their session's time zone.
+    pub const TIME_ZONES: Self = Self(4);
+    pub const NEWEST: Self = Self::TIME_ZONES;
 }
 
 /// The level of a mesh whose log states none.

@@ -38,7 +38,8 @@ const UUID_TEXT: &str = "greylag.uuid";
 /// Marks the field if the source's own type says more than the Arrow type: `json`, `jsonb` and `uuid` are texts.
 pub fn marked(field: &Field, native: Option<&str>) -> Option<Field> {
     let mark = match native? {
-        "json" | "jsonb" => json::MARK.1,
+        "jsonb" => return Some(json::mark_jsonb(field.clone())),
+        "json" => json::MARK.1,
         "uuid" => UUID_TEXT,
         _ => return None,
     };
@@ -121,6 +122,7 @@ impl ColumnType {
     pub fn of(field: &Field) -> Self {
         let (key, _) = json::MARK;
         match field.metadata().get(key).map(String::as_str) {
+            _ if json::is_jsonb(field) => return Self { of: &JSONB, is_array: false, modifier: -1 },
             Some(name) if name == json::MARK.1 => return Self { of: &JSON, is_array: false, modifier: -1 },
             Some(UUID_TEXT) => return Self { of: &UUID, is_array: false, modifier: -1 },
             Some(VECTOR) => return Self { of: &INT2VECTOR, is_array: false, modifier: -1 },
@@ -143,7 +145,7 @@ impl ColumnType {
     }
 
     /// The type of a table's column as its source has declared it. It can say more than the type in a result, where
-    /// `character varying(25)` and `jsonb` are `text` and `json`.
+    /// `character varying(25)` is `text`.
     pub fn declared(field: &Field, native: Option<&str>) -> Self {
         let (base, length) = match native.and_then(|native| native.strip_suffix(')')?.split_once('(')) {
             Some((base, length)) => (Some(base), length.parse().ok()),
@@ -152,7 +154,6 @@ impl ColumnType {
         let of = match base {
             Some("character varying" | "varchar") => &VARCHAR,
             Some("character" | "char") => &BPCHAR,
-            Some("jsonb") => &JSONB,
             _ => return Self::of(marked(field, native).as_ref().unwrap_or(field)),
         };
         Self { of, is_array: false, modifier: length.map_or(-1, |length: i32| length + MODIFIER_BASE) }
@@ -215,18 +216,29 @@ pub fn precision_and_scale(modifier: i32) -> Option<(i32, i32)> {
     Some((packed >> 16, packed & 0xffff))
 }
 
+/// What a foreign key does to rows that lose their parent: its letter in `pg_constraint`, and its name.
+pub const REFERENTIAL_ACTIONS: [(&str, &str); 5] =
+    [("a", "NO ACTION"), ("r", "RESTRICT"), ("c", "CASCADE"), ("n", "SET NULL"), ("d", "SET DEFAULT")];
+
 /// Settings that clients read, with their values. All but the reported ones are fixed for their reader.
-pub const SETTINGS: [(&str, &str); 34] = [
+pub const SETTINGS: [(&str, &str); 45] = [
     ("application_name", ""),
     ("bytea_output", "hex"),
+    ("check_function_bodies", "on"),
     ("client_encoding", "UTF8"),
     ("client_min_messages", "notice"),
     ("datestyle", "ISO, MDY"),
     ("default_transaction_deferrable", "off"),
     ("default_transaction_isolation", "read committed"),
     ("default_transaction_read_only", "on"),
+    ("enable_hashjoin", "on"),
+    ("enable_indexscan", "on"),
+    ("enable_mergejoin", "on"),
+    ("enable_nestloop", "on"),
+    ("enable_seqscan", "on"),
     ("extra_float_digits", "1"),
     ("idle_in_transaction_session_timeout", "0"),
+    ("idle_session_timeout", "0"),
     ("in_hot_standby", "off"),
     ("integer_datetimes", "on"),
     ("intervalstyle", "postgres"),
@@ -237,6 +249,9 @@ pub const SETTINGS: [(&str, &str); 34] = [
     ("lock_timeout", "0"),
     ("max_identifier_length", "63"),
     ("max_index_keys", "32"),
+    ("max_parallel_workers_per_gather", "2"),
+    ("plan_cache_mode", "auto"),
+    ("random_page_cost", "4"),
     ("row_security", "on"),
     ("search_path", ""),
     ("server_encoding", "UTF8"),
@@ -245,6 +260,7 @@ pub const SETTINGS: [(&str, &str); 34] = [
     ("session_authorization", ""),
     ("standard_conforming_strings", "on"),
     ("statement_timeout", "0"),
+    ("synchronize_seqscans", "on"),
     ("synchronous_commit", "on"),
     ("timezone", "UTC"),
     ("transaction_deferrable", "off"),

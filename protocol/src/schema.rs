@@ -144,6 +144,9 @@ pub struct TableSchema {
     pub primary_key: Vec<String>,
     /// Further sets of columns that are unique and not NULL.
     pub unique: Vec<Vec<String>>,
+    /// As declared. Plans do not rely on them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub foreign_keys: Vec<ForeignKey>,
     /// Estimated number of rows.
     pub rows: Option<u64>,
     /// Estimated size in bytes.
@@ -157,6 +160,29 @@ pub struct TableSchema {
     pub unsupported: Vec<(String, String)>,
     /// What the source says about the table, in words.
     pub comment: Option<String>,
+}
+
+/// Columns of a table that refer to a key of a table of the same source.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForeignKey {
+    pub name: String,
+    pub referenced_schema: String,
+    pub referenced_table: String,
+    /// Each column with the one that it refers to, in key order.
+    pub columns: Vec<(String, String)>,
+    /// As in SQL: `NO ACTION`, `RESTRICT`, `CASCADE`, `SET NULL` or `SET DEFAULT`.
+    pub on_update: String,
+    pub on_delete: String,
+}
+
+impl ForeignKey {
+    /// Adds a key of one column to a list that is read row by row, or its column to the last key of that name.
+    pub fn append_to(self, keys: &mut Vec<Self>) {
+        match keys.last_mut() {
+            Some(last) if last.name == self.name => last.columns.extend(self.columns),
+            _ => keys.push(self),
+        }
+    }
 }
 
 /// The row groups of a table's files.

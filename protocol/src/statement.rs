@@ -15,6 +15,7 @@ use crate::{
     Result,
     admin::{Explanation, KeyInfo, LevelOverview, MeshOverview, WhyRequest},
     claims::Claims,
+    connection::WeakConnection,
     ids::{JobId, NodeId, QueryId, SourceName},
     level::Level,
     principal::Principal,
@@ -23,6 +24,7 @@ use crate::{
         Allowed, AllowedRoles, AttributeKind, BearerToken, GovernanceSettings, History, Network, QuotaKey, RegisterOp,
         RegisterRequest, Resource, ResourceId, Scope, SourceSpec, TagPlace,
     },
+    text::zone::Zone,
     transaction::WeakTransaction,
 };
 
@@ -56,6 +58,9 @@ pub struct SessionOptions {
     /// Schemas in which a table without a schema is looked for first, in order. Other tables are found too if no other
     /// has their name.
     pub search_path: Vec<String>,
+    /// By its name in Arrow; `None` is UTC. Nodes below `Level::TIME_ZONES` would ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
     /// What the client has already received: the rows continue from there, or the statement fails with GL3012.
     pub resume: ResumePoint,
     /// The query that has described this statement. Its decision and plan are used if they still hold.
@@ -63,13 +68,27 @@ pub struct SessionOptions {
     /// Set at `REPEATABLE READ`. It never leaves the process.
     #[serde(skip)]
     pub transaction: WeakTransaction,
+    /// It never leaves the process either.
+    #[serde(skip)]
+    pub connection: WeakConnection,
 }
 
 impl SessionOptions {
+    pub fn find_zone(&self) -> Zone {
+        self.time_zone.as_deref().and_then(Zone::parse_label).unwrap_or(Zone::UTC)
+    }
+
     /// Those that a plan depends on; the others as they are by default.
     pub fn for_planning(&self) -> Self {
         let Self { delivery, batch_rows, resumable, .. } = *self;
-        Self { delivery, batch_rows, resumable, search_path: self.search_path.clone(), ..Self::default() }
+        Self {
+            delivery,
+            batch_rows,
+            resumable,
+            search_path: self.search_path.clone(),
+            time_zone: self.time_zone.clone(),
+            ..Self::default()
+        }
     }
 }
 
@@ -81,9 +100,11 @@ impl Default for SessionOptions {
             batch_rows: 8192,
             resumable: false,
             search_path: Vec::new(),
+            time_zone: None,
             resume: ResumePoint::default(),
             described: None,
             transaction: WeakTransaction::default(),
+            connection: WeakConnection::default(),
         }
     }
 }

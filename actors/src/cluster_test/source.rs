@@ -220,6 +220,7 @@ impl Connector for FakeConnector {
             native,
             primary_key: vec!["k".into()],
             unique: Vec::new(),
+            foreign_keys: Vec::new(),
             rows: Some(self.source.rows),
             bytes: None,
             row_groups: None,

@@ -7,6 +7,7 @@ use arrow::array::RecordBatch;
 use async_trait::async_trait;
 use greylag_protocol::{
     ErrorCode, JobId, MeshError, QueryId, Result,
+    level::Level,
     messages::control::{ControlReply, ControlRequest, JobNote},
     resume::ResumePoint,
     sql::{Command, Handler},
@@ -71,6 +72,7 @@ impl Statements {
             return Err(MeshError::new(ErrorCode::Syntax, message));
         }
         self.check_stays()?;
+        self.check_time_zone(&session.options)?;
         let busy = self.ctx.work.begin(Role::Coordinator).map_err(|error| error.at_node(self.ctx.node))?;
         let standard = Duration::from_millis(self.ctx.timing.statement_timeout_ms);
         let request = StatementRequest {
@@ -84,6 +86,16 @@ impl Statements {
             moved: None,
         };
         Ok((self.coordinator().await?, request))
+    }
+
+    /// GL4018 while a node would ignore the zone in a ticket. The statements of a connection have no tickets.
+    fn check_time_zone(&self, options: &SessionOptions) -> Result<()> {
+        if options.time_zone.is_none() || options.connection.0.is_some() {
+            return Ok(());
+        }
+        let (needed, level) = (Level::TIME_ZONES, self.ctx.mesh.state().level);
+        let message = || format!("`greylag.time_zone` needs protocol level {needed}, but the mesh is at level {level}");
+        if level >= needed { Ok(()) } else { Err(MeshError::new(ErrorCode::LevelTooLow, message())) }
     }
 
     /// Starts a statement and waits for its plan. Dropping the future, or the rows, ends the statement.

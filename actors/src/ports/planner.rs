@@ -2,11 +2,10 @@
 //! hands the finished plan to the coordinator; the plan calls back through [`SubqueryOpener`] for every scan of a
 //! source.
 
-use std::{any::Any, collections::BTreeMap, sync::Arc};
+use std::{any::Any, collections::BTreeMap, sync::Arc, time::Duration};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use async_trait::async_trait;
-pub use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, QueryId, Result, SourceName,
     messages::{
@@ -16,11 +15,12 @@ use greylag_protocol::{
     obligation::{Notice, TableObligation},
     schema::SourceSchema,
     state::{ViewQuery, Views},
-    statement::{BatchStream, SessionOptions},
+    statement::{BatchStream, Session, SessionOptions},
     step::{Step, StepTimes},
 };
 
 use crate::disclosure::VisibleMetrics;
+pub use greylag_cluster::environment::Cores;
 
 /// What all sources offer, as one statement sees it from its first step to its last.
 #[derive(Debug, Clone, Default)]
@@ -270,6 +270,20 @@ pub trait SubqueryOpener: Send + Sync {
     fn merge_order(&self) -> MergeOrder {
         MergeOrder::default()
     }
+    /// The attempts of the statement's sub-queries so far.
+    fn list_attempts(&self) -> Vec<AttemptFigures> {
+        Vec::new()
+    }
+}
+
+/// What one attempt of a sub-query has received.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AttemptFigures {
+    pub source: String,
+    pub ordinal: u32,
+    pub rows: u64,
+    pub bytes: u64,
+    pub elapsed: Duration,
 }
 
 /// Content of `system.*`.
@@ -277,6 +291,10 @@ pub trait SubqueryOpener: Send + Sync {
 pub trait SystemTables: Send + Sync {
     /// Names and schemas of the system tables.
     fn schemas(&self) -> Vec<(&'static str, SchemaRef)>;
+    /// Whose view of the tables this is.
+    fn get_session(&self) -> Option<&Session> {
+        None
+    }
     async fn rows(&self, table: &str) -> Result<RecordBatch>;
 }
 

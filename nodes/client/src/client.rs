@@ -33,7 +33,8 @@ use crate::{
     tls::{ClientTls, with_causes},
     wire::{
         ADMIN_ACTION, BATCH_ROWS_HEADER, CANCEL_ACTION, CLIENT_HEADER, DELIVERY_HEADER, GATEWAYS_HEADER,
-        MESSAGE_BYTES_MAX, QUERY_HEADER, REQUEST_BYTES_MAX, RESUMABLE_HEADER, RESUME_HEADER, TIMEOUT_HEADER,
+        MESSAGE_BYTES_MAX, QUERY_HEADER, REQUEST_BYTES_MAX, RESUMABLE_HEADER, RESUME_HEADER, TIME_ZONE_HEADER,
+        TIMEOUT_HEADER,
     },
 };
 
@@ -168,6 +169,7 @@ impl Client {
             (DELIVERY_HEADER, delivery),
             (BATCH_ROWS_HEADER, batch_rows),
             (RESUMABLE_HEADER, resumable),
+            (TIME_ZONE_HEADER, options.time_zone.as_ref().map(|_| options.find_zone().write_setting())),
         ] {
             match value {
                 Some(value) => self.set_header(name, &value)?,

@@ -7,7 +7,7 @@
 use super::{
     admin::{self, AdminCommand, Listing},
     copy::{self, CopyFormat},
-    cursor,
+    cursor, prepared,
     setting::{self, Isolation},
     tokens::Token,
     words::{Words, report_unsupported},
@@ -36,10 +36,26 @@ pub enum Command {
         name: String,
         value: Option<String>,
     },
+    /// The same until the end of the transaction.
+    SetLocal {
+        name: String,
+        value: Option<String>,
+    },
     ResetAll,
     /// `SHOW` with the name of a setting.
     Show(String),
     DiscardAll,
+    /// With the SQL text of each declared type.
+    Prepare {
+        name: String,
+        types: Vec<String>,
+        query: String,
+    },
+    /// With the SQL text of each argument.
+    Execute {
+        name: String,
+        arguments: Vec<String>,
+    },
     /// `None`: all prepared statements.
     Deallocate(Option<String>),
     Declare {
@@ -121,6 +137,8 @@ fn parse_for_connection(first: &str, mut words: Words<'_>) -> Result<Option<Comm
         "savepoint" => Command::Savepoint,
         "release" => Command::Release,
         "discard" => read_name_or_all(words)?.map_or(Command::DiscardAll, |_| Command::Nothing("DISCARD")),
+        "prepare" => prepared::parse_prepare(words)?,
+        "execute" => prepared::parse_execute(words)?,
         "deallocate" => {
             words.take_keyword("prepare");
             Command::Deallocate(read_name_or_all(words)?)

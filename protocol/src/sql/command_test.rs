@@ -41,6 +41,8 @@ fn list_connection_cases() -> Vec<(&'static str, Command)> {
         ("RELEASE \"_pg3_1\"", Command::Release),
         ("SET extra_float_digits = 3", make_set("extra_float_digits", Some("3"))),
         ("SET SESSION datestyle TO 'ISO'", make_set("datestyle", Some("ISO"))),
+        ("SET TIME ZONE LOCAL", make_set("timezone", None)),
+        ("SET TIME ZONE INTERVAL '-03:30' HOUR TO MINUTE", make_set("timezone", Some("<-03:30>+03:30"))),
         ("set search_path to \"A b\", public", make_set("search_path", Some("A b, public"))),
         ("SET TIME ZONE 'UTC'", make_set("timezone", Some("UTC"))),
         ("SET NAMES 'UTF8'", make_set("client_encoding", Some("UTF8"))),
@@ -74,7 +76,10 @@ fn list_session_cases() -> Vec<(&'static str, Command)> {
         ("/* c */ SET greylag.batch_rows = 100", rows(Some("100"))),
         ("set GREYLAG.batch_rows='100';", rows(Some("100"))),
         (" Set Session greylag.batch_rows TO 100 ;; ", rows(Some("100"))),
-        ("SET LOCAL greylag.batch_rows = DEFAULT;", rows(None)),
+        (
+            "SET LOCAL greylag.batch_rows = DEFAULT;",
+            Command::SetLocal { name: "greylag.batch_rows".into(), value: None },
+        ),
         ("RESET greylag.batch_rows;", rows(None)),
         ("SET greylag.search_path = my-shop, \"B\"", make_set("greylag.search_path", Some("my-shop, B"))),
         ("SET greylag.search_path = ''", make_set("greylag.search_path", Some(""))),
@@ -249,9 +254,23 @@ fn drop_takes_every_kind_of_named_resource() {
     assert_eq!(kinds, ["source", "policy", "tag", "attribute", "quota", "view"]);
 }
 
+#[test]
+fn types_and_arguments_of_prepared_statements_stay_text() {
+    let types = vec!["numeric(6, 2)".into(), "int[]".into()];
+    let prepare = Command::Prepare { name: "p".into(), types, query: "SELECT $1".into() };
+    let execute = Command::Execute { name: "p".into(), arguments: vec!["ARRAY[1, 2]".into(), "',)'".into()] };
+    let parse = |sql| Command::parse(sql, Handler::Connection).map_err(|error| error.code);
+    assert_eq!(parse("PREPARE p (numeric(6, 2), int[]) AS SELECT $1"), Ok(Some(prepare)));
+    assert_eq!(parse("EXECUTE p (ARRAY[1, 2], ',)' /* ) */)"), Ok(Some(execute)));
+    for wrong in ["PREPARE p", "EXECUTE p (", "EXECUTE p (1,)", "EXECUTE p (1])", "EXECUTE p (1) 2", "EXECUTE p (1; 2)"]
+    {
+        assert_eq!(parse(wrong), Err(ErrorCode::Syntax), "{wrong}");
+    }
+}
+
 const BEGINNINGS: &str = "SET|SET greylag.a|SET LOCAL greylag.a =|RESET|RESET greylag.a|SHOW|SHOW greylag.a|BEGIN|\
     DECLARE c|FETCH|COPY|COPY t TO STDOUT|CREATE VIEW v|CREATE VIEW v MEASURES (a AS|CREATE SOURCE s USING k WITH (|\
-    DROP|DROP quota|KILL QUERY";
+    PREPARE p (|EXECUTE p (|DROP|DROP quota|KILL QUERY";
 const FRAGMENTS: &str = "(|)|,|;|=|-|'|\"|$$|$|/*|*/|--|E'\\|'é'|\"İ\"|7|a|as|to|for|from|all|default|stdout|with|\
     hold|null|delimiter|views|time|zone|transaction|isolation|serializable";
 

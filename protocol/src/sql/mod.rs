@@ -7,6 +7,7 @@ mod command;
 mod command_test;
 mod copy;
 mod cursor;
+mod prepared;
 mod setting;
 mod tokens;
 mod words;

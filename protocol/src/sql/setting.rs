@@ -42,7 +42,7 @@ pub(super) fn find_isolation(words: &Words<'_>) -> Result<Option<Isolation>> {
 /// Whether the statement that begins with `first` is about one of the mesh's own settings.
 pub(super) fn names_option(first: &str, mut words: Words<'_>) -> bool {
     if first == "set" {
-        skip_scope(&mut words);
+        read_scope(&mut words);
     }
     words.peek().and_then(Token::name).is_some_and(|name| name.starts_with(OPTION_PREFIX))
 }
@@ -50,7 +50,7 @@ pub(super) fn names_option(first: &str, mut words: Words<'_>) -> bool {
 /// `SET [SESSION | LOCAL] name [TO | =] value`, `SET TRANSACTION modes` or
 /// `SET SESSION CHARACTERISTICS AS TRANSACTION modes`.
 pub(super) fn parse_set(mut words: Words<'_>) -> Result<Command> {
-    skip_scope(&mut words);
+    let is_local = read_scope(&mut words);
     let is_default = words.take_keyword("characteristics");
     if is_default || words.take_keyword("transaction") {
         return Ok(match find_isolation(&words)? {
@@ -68,7 +68,25 @@ pub(super) fn parse_set(mut words: Words<'_>) -> Result<Command> {
     if !words.take_keyword("to") {
         words.take_symbol('=');
     }
-    Ok(Command::Set { name, value: read_value(words)? })
+    let value = if name == "timezone" { read_zone(words)? } else { read_value(words)? };
+    Ok(if is_local { Command::SetLocal { name, value } } else { Command::Set { name, value } })
+}
+
+/// `LOCAL` is the default. `INTERVAL '-03:30' HOUR TO MINUTE` counts east, unlike the text `'-03:30'`.
+fn read_zone(mut words: Words<'_>) -> Result<Option<String>> {
+    if words.take_keyword("local") {
+        return check_single_statement(words).map(|()| None);
+    }
+    if !words.take_keyword("interval") {
+        return read_value(words);
+    }
+    let offset = words.read_text("an offset")?;
+    check_single_statement(words)?;
+    let offset = offset.trim_end_matches(|letter: char| letter.is_alphabetic() || letter == ' ');
+    Ok(Some(match offset.strip_prefix('-') {
+        Some(west) => format!("<-{west}>+{west}"),
+        None => format!("<+{east}>-{east}", east = offset.trim_start_matches('+')),
+    }))
 }
 
 /// `RESET name` or `RESET ALL`.
@@ -89,10 +107,9 @@ pub(super) fn parse_show(mut words: Words<'_>) -> Result<Option<Command>> {
     }
 }
 
-fn skip_scope(words: &mut Words<'_>) {
-    if !words.take_keyword("session") {
-        words.take_keyword("local");
-    }
+/// Whether it is `LOCAL`.
+fn read_scope(words: &mut Words<'_>) -> bool {
+    !words.take_keyword("session") && words.take_keyword("local")
 }
 
 /// Some settings have a name of several words: `TIME ZONE`.

@@ -10,6 +10,7 @@ use crate::{Result, infinity::Infinity};
 
 /// Marks a column as JSON, with the name from Arrow's canonical extension types.
 pub const MARK: (&str, &str) = ("ARROW:extension:name", "arrow.json");
+const JSONB: &str = "greylag.jsonb";
 
 /// The field, marked as text of this type.
 pub fn marked_as(field: Field, name: &str) -> Field {
@@ -20,6 +21,15 @@ pub fn marked_as(field: Field, name: &str) -> Field {
 pub fn is_marked(field: &Field) -> bool {
     let (key, name) = MARK;
     field.metadata().get(key).is_some_and(|own| own == name)
+}
+
+/// The field, marked as JSON that clients of PostgreSQL get as `jsonb`.
+pub fn mark_jsonb(field: Field) -> Field {
+    field.with_metadata([MARK, (JSONB, "true")].map(|(key, value)| (key.to_owned(), value.to_owned())).into())
+}
+
+pub fn is_jsonb(field: &Field) -> bool {
+    is_marked(field) && field.metadata().contains_key(JSONB)
 }
 
 /// The value of one row as JSON.

@@ -3,6 +3,7 @@
 pub mod calendar;
 pub mod json;
 pub mod list;
+pub mod zone;
 
 use std::fmt::{Display, Write};
 
@@ -18,7 +19,10 @@ use arrow::{
     util::display::{ArrayFormatter, FormatOptions},
 };
 
-use self::calendar::{Civil, DAY_NANOS, HOUR_NANOS, MINUTE_NANOS, Moment, SECOND_NANOS};
+use self::{
+    calendar::{Civil, DAY_NANOS, HOUR_NANOS, MINUTE_NANOS, Moment, SECOND_NANOS},
+    zone::{Zone, write_offset},
+};
 use crate::{ErrorCode, MeshError, Result, decimal::UNCONSTRAINED, infinity::Infinity};
 
 /// Characters that need quotes inside a list.
@@ -219,17 +223,20 @@ fn float(digits: String, whole_max: i32) -> String {
     format!("{sign}{}.{}", &digits[..whole], &digits[whole..])
 }
 
-/// A date or timestamp, with `between` separating date and time.
+/// A stored date or timestamp, with `between` separating date and time. One with a time zone is shown in that zone.
 pub fn point(moment: Moment, data_type: &DataType, between: char) -> String {
-    let Civil { year, month, day } = moment.civil();
+    let zone = match data_type {
+        DataType::Timestamp(_, Some(label)) => Some(Zone::parse_label(label).unwrap_or(Zone::UTC)),
+        _ => None,
+    };
+    let local = zone.map_or(moment, |zone| zone.to_local(moment));
+    let Civil { year, month, day } = local.civil();
     let shown = if year > 0 { year } else { 1 - year };
     let mut text = format!("{shown:04}-{month:02}-{day:02}");
-    if let DataType::Timestamp(_, zone) = data_type {
+    if let DataType::Timestamp(..) = data_type {
         text.push(between);
-        text.push_str(&time(moment.nanos));
-        if zone.is_some() {
-            text.push_str(if between == 'T' { "+00:00" } else { "+00" });
-        }
+        text.push_str(&time(local.nanos));
+        text.extend(zone.map(|zone| write_offset(zone.find_offset(moment), between == 'T')));
     }
     if year <= 0 {
         text.push_str(" BC");
@@ -237,7 +244,8 @@ pub fn point(moment: Moment, data_type: &DataType, between: char) -> String {
     text
 }
 
-fn time(nanos: i64) -> String {
+/// A time of day.
+pub fn time(nanos: i64) -> String {
     let (hours, minutes, seconds) = (nanos / HOUR_NANOS, nanos / MINUTE_NANOS % 60, nanos / SECOND_NANOS % 60);
     format!("{hours:02}:{minutes:02}:{seconds:02}{}", fraction(nanos % SECOND_NANOS))
 }

@@ -83,6 +83,7 @@ impl Connector for MemorySource {
                 columns: WireSchema(columns),
                 primary_key: Vec::new(),
                 unique: Vec::new(),
+                foreign_keys: Vec::new(),
                 rows: Some(table.batches.iter().map(|b| b.num_rows() as u64).sum()),
                 bytes: None,
                 row_groups: None,

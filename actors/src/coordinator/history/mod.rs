@@ -10,14 +10,15 @@ use greylag_protocol::{
 };
 use tokio::time::{Duration, Instant};
 
-mod recent;
-
 use self::recent::{Entry, Recent};
 use crate::{
     disclosure::{self, VisibleMetrics},
     limits::admission_queue::Position,
     metrics::{self, Outcome},
+    ports::planner::AttemptFigures,
 };
+
+mod recent;
 
 /// Finished statements kept in memory.
 pub const QUERIES_KEPT_MAX: usize = 200;
@@ -226,6 +227,18 @@ impl QueryHistory {
                 look(&progress.attempt);
             }
         });
+    }
+
+    pub fn measure_attempts(&self, query: QueryId) -> Vec<AttemptFigures> {
+        let mut figures = Vec::new();
+        self.attempts.visit(|AttemptProgress { attempt, started, over }| {
+            if attempt.row.query == query {
+                let (source, ordinal) = (attempt.row.source.clone(), attempt.row.ordinal);
+                let elapsed = if *over { Duration::from_micros(attempt.elapsed_us) } else { started.elapsed() };
+                figures.push(AttemptFigures { source, ordinal, rows: attempt.rows, bytes: attempt.bytes, elapsed });
+            }
+        });
+        figures
     }
 
     /// Running attempts first, then the most recent, as this reader may see them.

@@ -32,7 +32,7 @@ use crate::{
         subquery::{self, Budget, LostEdges, Opening},
     },
     disclosure::is_kept_back,
-    ports::planner::{MergeOrder, SubqueryOpener, SubqueryPlan},
+    ports::planner::{AttemptFigures, MergeOrder, SubqueryOpener, SubqueryPlan},
 };
 
 /// Sub-queries that one run of a plan may open.
@@ -197,6 +197,10 @@ impl SubqueryOpener for Opener {
 
     fn merge_order(&self) -> MergeOrder {
         self.0.merge_order.clone()
+    }
+
+    fn list_attempts(&self) -> Vec<AttemptFigures> {
+        self.0.facts.history.measure_attempts(self.0.facts.query)
     }
 
     fn accepts_join_keys(&self, source: &SourceName) -> bool {

@@ -9,6 +9,8 @@ mod governed;
 mod known;
 mod observed;
 pub mod postgres;
+#[cfg(test)]
+mod reference_test;
 mod resources;
 
 use std::sync::Arc;
@@ -76,6 +78,10 @@ impl SystemTables for Tables {
         schemas()
     }
 
+    fn get_session(&self) -> Option<&Session> {
+        Some(&self.session)
+    }
+
     async fn rows(&self, table: &str) -> Result<RecordBatch> {
         let (coordinator, reader) = (&self.coordinator, &self.session.principal);
         match table {
@@ -104,6 +110,7 @@ impl SystemTables for Tables {
             "usage" => observed::usage(gather::usage(coordinator).await, reader),
             "files" => files::gather_files(coordinator, reader).await,
             "quotas" => resources::quotas(coordinator),
+            postgres::TIME_ZONES => postgres::list_time_zones(coordinator.ctx.environment.clock.unix_ms()),
             name if name.contains('.') => postgres::rows(name, &self.known().await?.tables, &self.session),
             _ => Err(MeshError::new(ErrorCode::UnknownTable, format!("unknown table `system.{table}`"))),
         }

@@ -97,6 +97,7 @@ pub(crate) fn describe_table((schema, name): &TableKey, table: Option<&Table>) -
         native: table.map(|table| table.native.clone()).unwrap_or_default(),
         primary_key: Vec::new(),
         unique: Vec::new(),
+        foreign_keys: Vec::new(),
         rows: table.and_then(|table| table.rows),
         bytes: table.map(|table| table.bytes),
         row_groups: table.and_then(|table| table.row_groups),

@@ -9,12 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use arrow::datatypes::{DataType, Field, Schema};
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
-    schema::{Dialect, NativeColumn, SourceSchema, TableSchema},
+    schema::{Dialect, ForeignKey, NativeColumn, SourceSchema, TableSchema},
 };
 use mysql_async::Row;
 
 use super::{
     definition::{self, Table},
+    foreign_keys,
     ranges::{self, Ranged},
     session::{Session, text},
     types::Declared,
@@ -35,12 +36,7 @@ pub(super) async fn read(
 ) -> Result<SourceSchema> {
     let names = schemas.iter().map(|name| literal(name)).collect::<Vec<_>>().join(", ");
     if explicit {
-        let sql = format!("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA WHERE SCHEMA_NAME IN ({names})");
-        let found = session.rows(&sql).await?;
-        if let Some(missing) = schemas.iter().find(|name| !found.iter().any(|row| text(row, 0) == name.as_str())) {
-            let message = format!("option `schemas`: the server has no database `{missing}` that the account may use");
-            return Err(MeshError::new(ErrorCode::InvalidResource, message));
-        }
+        check_schemas(session, schemas, &names).await?;
     }
     let mut tables: BTreeMap<(String, String), Building> = BTreeMap::new();
     let sql = format!(
@@ -74,6 +70,11 @@ pub(super) async fn read(
             if text(&row, 11).contains("select") { table.column(&row) } else { table.has_denied_columns = true }
         }
     }
+    for (table, column) in foreign_keys::read_columns(session, &names).await? {
+        if let Some(table) = tables.get_mut(&table) {
+            column.append_to(&mut table.foreign_keys);
+        }
+    }
     // A broken view has no columns at all. It stays, so that a query gets the server's explanation.
     tables.retain(|_, table| !table.has_denied_columns || !table.fields.is_empty());
     let enforced: Vec<_> = tables.iter().filter(|(_, table)| table.enforced).map(|(name, _)| name.clone()).collect();
@@ -98,6 +99,17 @@ pub(super) async fn read(
     })
 }
 
+/// `names` are the schemas as a list of literals.
+async fn check_schemas(session: &mut Session, schemas: &[String], names: &str) -> Result<()> {
+    let sql = format!("SELECT SCHEMA_NAME FROM information_schema.SCHEMATA WHERE SCHEMA_NAME IN ({names})");
+    let found = session.rows(&sql).await?;
+    if let Some(missing) = schemas.iter().find(|name| !found.iter().any(|row| text(row, 0) == name.as_str())) {
+        let message = format!("option `schemas`: the server has no database `{missing}` that the account may use");
+        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+    }
+    Ok(())
+}
+
 fn key(row: &Row) -> (String, String) {
     (text(row, 0).into_owned(), text(row, 1).into_owned())
 }
@@ -116,6 +128,7 @@ struct Building {
     unsupported: Vec<(String, String)>,
     /// Name of a unique index, and its columns.
     keys: Vec<(String, Vec<String>)>,
+    foreign_keys: Vec<ForeignKey>,
     /// Unique indexes over expressions or column prefixes.
     partial: Vec<String>,
     distinct: BTreeMap<String, u64>,
@@ -234,6 +247,7 @@ impl Building {
             native: self.native,
             primary_key,
             unique,
+            foreign_keys: self.foreign_keys,
             rows: self.rows,
             bytes: self.bytes,
             row_groups: None,

@@ -14,6 +14,7 @@ mod catalog;
 mod decode;
 mod definition;
 mod errors;
+mod foreign_keys;
 mod ranges;
 mod session;
 mod settings;

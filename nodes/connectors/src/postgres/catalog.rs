@@ -13,11 +13,12 @@ use std::collections::BTreeMap;
 use arrow::datatypes::Schema;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
-    schema::{Dialect, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
+    schema::{Dialect, ForeignKey, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
 };
 
 use super::{
     definition::{DEFINITION, TREE},
+    foreign_keys,
     held::{Held, REPEATABLE_READ},
     logical_types,
     session::{Session, TextRow},
@@ -101,6 +102,11 @@ pub(super) async fn read(
     for row in session.text_rows(&keys_sql(&listed)).await? {
         if let Some(table) = tables.get_mut(text(&row, 0)) {
             table.key_column(&row);
+        }
+    }
+    for row in session.text_rows(&foreign_keys::write_sql(&listed)).await? {
+        if let Some(table) = tables.get_mut(text(&row, 0)) {
+            foreign_keys::read_column(|at| text(&row, at)).append_to(&mut table.foreign_keys);
         }
     }
     for row in session.text_rows(&ancestors_sql(&listed)).await? {
@@ -267,6 +273,7 @@ struct Building {
     row_bytes: u64,
     /// Index oid, whether primary, columns.
     keys: Vec<(String, bool, Vec<String>)>,
+    foreign_keys: Vec<ForeignKey>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -300,6 +307,7 @@ impl Building {
             unsupported: Vec::new(),
             row_bytes: ROW_OVERHEAD_BYTES,
             keys: Vec::new(),
+            foreign_keys: Vec::new(),
         }
     }
 
@@ -378,6 +386,7 @@ impl Building {
             native: self.native,
             primary_key,
             unique,
+            foreign_keys: self.foreign_keys,
             rows,
             bytes: self.bytes,
             row_groups: (!self.has_parts).then_some(ONE_PIECE),

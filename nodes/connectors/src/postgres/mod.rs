@@ -20,6 +20,7 @@ mod definition;
 mod encryption;
 mod errors;
 mod failover;
+mod foreign_keys;
 mod held;
 mod logical_types;
 mod passfile;

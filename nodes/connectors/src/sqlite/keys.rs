@@ -1,15 +1,18 @@
-//! Primary keys and unique sets, as far as they hold for the returned values.
+//! Foreign keys as declared; primary keys and unique sets as far as they hold for the returned values.
 //!
 //! SQLite enforces uniqueness of stored values, and allows NULLs in most primary keys. A set is reported only if its
 //! columns cannot be NULL and two different stored values are never returned as the same one, as long as they have
 //! the canonical form of their type. Plans rely on keys only where that is enforced or verified.
 
+use std::collections::BTreeMap;
+
 use arrow::datatypes::DataType;
+use greylag_protocol::schema::ForeignKey;
 use rusqlite::Connection;
 
 use super::{
     affinity::Affinity,
-    schema::{Column, Table},
+    schema::{Column, SCHEMA, Table},
 };
 
 /// One index.
@@ -49,6 +52,39 @@ pub(super) fn indexes(connection: &Connection, table: &Table) -> rusqlite::Resul
         index.columns = parts.into_iter().map(|(column, _)| column).collect();
     }
     Ok(indexes)
+}
+
+/// SQLite keeps no names of keys, and other names as the declaration spells them. A declaration without columns refers
+/// to the primary key. Keys that refer to nothing are left out.
+pub(super) fn read_foreign_keys(connection: &Connection, table: &Table) -> rusqlite::Result<Vec<ForeignKey>> {
+    let mut list = connection.prepare(
+        "SELECT k.id, r.name, k.\"from\", (SELECT c.name FROM pragma_table_info(r.name, 'main') AS c \
+            WHERE iif(k.\"to\" IS NULL, c.pk = k.seq + 1, c.name = k.\"to\" COLLATE NOCASE)), k.on_update, k.on_delete \
+         FROM pragma_foreign_key_list(?1, 'main') AS k \
+         JOIN main.sqlite_schema AS r ON r.type = 'table' AND r.name = k.\"table\" COLLATE NOCASE \
+         ORDER BY k.id DESC, k.seq",
+    )?;
+    let (mut rows, mut keys) = (list.query([&table.name])?, Vec::new());
+    while let Some(row) = rows.next()? {
+        let column = ForeignKey {
+            name: row.get::<_, i64>(0)?.to_string(),
+            referenced_schema: SCHEMA.to_owned(),
+            referenced_table: row.get(1)?,
+            columns: vec![(row.get(2)?, row.get::<_, Option<String>>(3)?.unwrap_or_default())],
+            on_update: row.get(4)?,
+            on_delete: row.get(5)?,
+        };
+        column.append_to(&mut keys);
+    }
+    keys.retain(|key| key.columns.iter().all(|(_, referenced)| !referenced.is_empty()));
+    let mut taken = BTreeMap::<String, usize>::new();
+    for key in &mut keys {
+        let columns: Vec<&str> = key.columns.iter().map(|(column, _)| column.as_str()).collect();
+        let name = format!("{}_{}_fkey", table.name, columns.join("_"));
+        let earlier = *taken.entry(name.clone()).and_modify(|count| *count += 1).or_default();
+        key.name = if earlier == 0 { name } else { format!("{name}{earlier}") };
+    }
+    Ok(keys)
 }
 
 /// The primary key, in key order.

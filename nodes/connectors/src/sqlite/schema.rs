@@ -138,6 +138,8 @@ fn describe_table(
         native,
         primary_key: keys::primary(columns),
         unique: keys::unique(columns, &indexes),
+        foreign_keys: skip_refused(table, "foreign keys", keys::read_foreign_keys(connection, table))?
+            .unwrap_or_default(),
         rows: statistics.rows,
         bytes: None,
         row_groups: None,

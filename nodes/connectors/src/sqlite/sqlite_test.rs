@@ -499,3 +499,20 @@ async fn a_plan_is_not_run_on_tables_that_have_changed_since() {
         assert_eq!(table(&connector, "t").await.definition, known);
     }
 }
+
+#[tokio::test]
+async fn foreign_keys_have_the_names_of_their_tables() {
+    let file = File::with(
+        "CREATE TABLE Pair (b INTEGER, A TEXT, PRIMARY KEY (a, b));
+         CREATE TABLE child (x TEXT, y INTEGER, z INTEGER REFERENCES gone (id), w INTEGER REFERENCES pair (nothing_there),
+             FOREIGN KEY (x, y) REFERENCES PAIR ON DELETE CASCADE, FOREIGN KEY (X, y) REFERENCES pair (a, B));",
+    );
+    let connector = file.connect(&[]).await;
+    let keys = table(&connector, "child").await.foreign_keys;
+    let names: Vec<_> = keys.iter().map(|key| (key.name.as_str(), key.on_delete.as_str())).collect();
+    assert_eq!(names, [("child_x_y_fkey", "CASCADE"), ("child_x_y_fkey1", "NO ACTION")]);
+    for key in keys {
+        assert_eq!(key.referenced_table, "Pair");
+        assert_eq!(key.columns, [("x".into(), "A".into()), ("y".into(), "b".into())]);
+    }
+}

@@ -311,6 +311,7 @@ mod tests {
             native: vec![],
             primary_key: vec![],
             unique: vec![],
+            foreign_keys: Vec::new(),
             rows: None,
             bytes: None,
             row_groups: None,

@@ -261,6 +261,7 @@ fn describe(name: &SourceName, dialect: Dialect, tables: &[Table]) -> SourceSche
             native: table.schema().fields().iter().map(|field| native(dialect, field)).collect(),
             primary_key: if dialect == Dialect::DataFusion { vec![] } else { table.key.clone() },
             unique: vec![],
+            foreign_keys: Vec::new(),
             rows: Some(table.batches.iter().map(|batch| batch.num_rows() as u64).sum()),
             bytes: None,
             row_groups: None,

@@ -1,14 +1,14 @@
-//! Replies about table keys. The mesh knows primary keys only, so replies about foreign keys are empty.
+//! Replies about primary and foreign keys.
 
 use std::sync::Arc;
 
 use arrow::{
-    array::{ArrayRef, Int32Array, RecordBatch, StringArray, new_null_array},
+    array::{ArrayRef, Int32Array, RecordBatch, StringArray, UInt8Array, new_null_array},
     datatypes::{DataType, Field, Schema, SchemaRef},
 };
 use arrow_flight::sql::CommandGetPrimaryKeys;
 use greylag_protocol::{
-    MeshError, Result,
+    ErrorCode, MeshError, Result,
     statement::{Session, StatementService},
 };
 
@@ -55,6 +55,48 @@ pub(super) async fn primary_keys(
     columns.push(new_null_array(&DataType::Utf8, sequence.len()));
     columns.push(Arc::new(Int32Array::from(sequence)));
     RecordBatch::try_new(primary_key_schema(), columns)
+        .map_err(|e| MeshError::internal(format!("the reply about keys could not be built: {e}")))
+}
+
+/// Source, schema and name of the tables at both ends of foreign keys. `None` stands for any.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Ends {
+    pub(super) parent: [Option<String>; 3],
+    pub(super) child: [Option<String>; 3],
+}
+
+/// One row for each column of each key between these tables.
+pub(super) async fn list_foreign_keys(
+    service: &dyn StatementService,
+    session: &Session,
+    ends: &Ends,
+) -> Result<RecordBatch> {
+    /// Flight SQL numbers them in this order.
+    const ACTIONS: [&str; 5] = ["CASCADE", "RESTRICT", "SET NULL", "NO ACTION", "SET DEFAULT"];
+    let columns = ["source", "referenced_schema", "referenced_table", "source", "schema", "\"table\""];
+    let desired = columns.iter().zip(ends.parent.iter().chain(&ends.child));
+    let conditions = desired.filter_map(|(column, name)| Some(format!("{column} = {}", literal(name.as_ref()?))));
+    let sql = format!(
+        "SELECT source, referenced_schema, referenced_table, referenced_column, schema, \"table\", \"column\", position, \
+         name, on_update, on_delete FROM information_schema.foreign_key_columns \
+         WHERE {} ORDER BY 1, 2, 3, 5, 6, 9, 8",
+        conditions.collect::<Vec<_>>().join(" AND ")
+    );
+    let rows: Vec<[String; 11]> = match list(service, session, &sql).await {
+        // A policy may allow `system.tables` and not the catalog, and tools ask for keys unbidden.
+        Err(error) if error.code == ErrorCode::Denied => Vec::new(),
+        rows => rows?,
+    };
+    let read_texts = |at: usize| Arc::new(StringArray::from_iter_values(rows.iter().map(|row| &row[at]))) as ArrayRef;
+    let read_actions = |at: usize| {
+        let numbers =
+            rows.iter().map(|row| (0..).zip(ACTIONS).find(|(_, name)| *name == row[at]).map(|(number, _)| number));
+        Arc::new(numbers.collect::<UInt8Array>()) as ArrayRef
+    };
+    let mut columns = [0, 1, 2, 3, 0, 4, 5, 6].map(read_texts).to_vec();
+    columns.push(Arc::new(rows.iter().map(|row| row[7].parse().ok()).collect::<Int32Array>()));
+    columns.extend([read_texts(8), new_null_array(&DataType::Utf8, rows.len()), read_actions(9), read_actions(10)]);
+    RecordBatch::try_new(foreign_key_schema(), columns)
         .map_err(|e| MeshError::internal(format!("the reply about keys could not be built: {e}")))
 }
 

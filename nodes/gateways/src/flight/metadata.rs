@@ -40,7 +40,7 @@ pub(super) enum Question {
     TypeInfo(CommandGetXdbcTypeInfo),
     PrimaryKeys(CommandGetPrimaryKeys),
     /// Exported keys, imported keys, cross references.
-    ForeignKeys,
+    ForeignKeys(keys::Ends),
 }
 
 macro_rules! asked_by {
@@ -69,9 +69,18 @@ asked_by! {
     CommandGetSqlInfo => |c| Self::SqlInfo(c);
     CommandGetXdbcTypeInfo => |c| Self::TypeInfo(c);
     CommandGetPrimaryKeys => |c| Self::PrimaryKeys(c);
-    CommandGetExportedKeys => |_| Self::ForeignKeys;
-    CommandGetImportedKeys => |_| Self::ForeignKeys;
-    CommandGetCrossReference => |_| Self::ForeignKeys;
+    CommandGetExportedKeys => |c| Self::ForeignKeys(keys::Ends {
+        parent: [c.catalog, c.db_schema, Some(c.table)],
+        ..Default::default()
+    });
+    CommandGetImportedKeys => |c| Self::ForeignKeys(keys::Ends {
+        child: [c.catalog, c.db_schema, Some(c.table)],
+        ..Default::default()
+    });
+    CommandGetCrossReference => |c| Self::ForeignKeys(keys::Ends {
+        parent: [c.pk_catalog, c.pk_db_schema, Some(c.pk_table)],
+        child: [c.fk_catalog, c.fk_db_schema, Some(c.fk_table)],
+    });
 }
 
 impl Question {
@@ -85,7 +94,7 @@ impl Question {
             Self::SqlInfo(_) => info::sql_info_schema(),
             Self::TypeInfo(_) => info::type_info_schema(),
             Self::PrimaryKeys(_) => keys::primary_key_schema(),
-            Self::ForeignKeys => keys::foreign_key_schema(),
+            Self::ForeignKeys(_) => keys::foreign_key_schema(),
         }
     }
 }
@@ -123,7 +132,7 @@ pub(super) async fn answer(
         Question::SqlInfo(command) => info::sql_info(command),
         Question::TypeInfo(command) => info::type_info(command),
         Question::PrimaryKeys(command) => keys::primary_keys(service, session, &command).await,
-        Question::ForeignKeys => Ok(RecordBatch::new_empty(keys::foreign_key_schema())),
+        Question::ForeignKeys(ends) => keys::list_foreign_keys(service, session, &ends).await,
     }
 }
 

@@ -9,6 +9,7 @@ use arrow::{
 };
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
+    connection::WeakConnection,
     postgres::DATABASE,
     principal::Principal,
     sql::{Command, Isolation, statements},
@@ -26,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     GATEWAY,
-    cancel::{CancelKey, CancelKeys},
+    cancel::CancelKeys,
     command::parse_command,
     copy::CopyWriter,
     encode::{Column, Format},
@@ -35,13 +36,14 @@ use super::{
     rows::{Rows, Stop, Target},
     settings::Settings,
     startup::{self, Greeted},
+    state::ConnectionState,
     transaction::Transaction,
     wire::Wire,
 };
 use crate::{
     front::{self, Front, shutting_down},
     identity::Need,
-    listener::{Client, Connection},
+    listener::{Charge, Client, Connection},
 };
 
 pub(super) struct Backend {
@@ -51,14 +53,13 @@ pub(super) struct Backend {
     authorization: Option<String>,
     principal: Principal,
     pub(super) wire: Wire,
-    settings: Settings,
+    pub(super) state: Arc<ConnectionState>,
     pub(super) transaction: Transaction,
     /// Set while the transaction is at `REPEATABLE READ`.
     repeatable: Option<Arc<transaction::Transaction>>,
     pub(super) prepared: BTreeMap<String, Arc<Prepared>>,
     /// Portals of the extended protocol, and cursors.
     pub(super) portals: BTreeMap<String, Portal>,
-    key: CancelKey,
     closing: CancellationToken,
     /// After an error, messages of the extended protocol are ignored until the next `Sync`.
     pub(super) skipping: bool,
@@ -108,21 +109,21 @@ impl Backend {
                 wire.put(&ParameterStatus::new(name, value))?;
             }
             wire.put(&BackendKeyData::new(key.id, key.secret()))?;
-            Ok((settings, key))
+            key.assign_owner(&principal);
+            Ok(Arc::new(ConnectionState::new(key, settings)))
         })();
         match begun {
-            Ok((settings, key)) => Ok(Self {
+            Ok(state) => Ok(Self {
                 front,
                 client,
                 authorization,
                 principal,
                 wire,
-                settings,
+                state,
                 transaction: Transaction::default(),
                 repeatable: None,
                 prepared: BTreeMap::new(),
                 portals: BTreeMap::new(),
-                key,
                 closing,
                 skipping: false,
             }),
@@ -139,7 +140,7 @@ impl Backend {
     async fn serve(&mut self) -> Result<(), Fault> {
         self.ready().await?;
         loop {
-            let charge = self.client.connections().request_bytes.open(&self.principal);
+            let charge = self.open_charge();
             let message = tokio::select! {
                 biased;
                 () = self.closing.cancelled() => return Err(Fault::Fatal(shutting_down())),
@@ -164,6 +165,8 @@ impl Backend {
                     Err(Fault::Error(error)) => {
                         self.fail(&error)?;
                         self.skipping = true;
+                        // A client may wait for the error before it sends `Sync`.
+                        self.wire.flush().await?;
                     }
                     other => other?,
                 },
@@ -171,8 +174,19 @@ impl Backend {
         }
     }
 
+    pub(super) fn open_charge(&self) -> Charge {
+        self.client.connections().request_bytes.open(&self.principal)
+    }
+
     /// Tells the client that the next statement can come.
     async fn ready(&mut self) -> Result<(), Fault> {
+        if self.transaction == Transaction::None {
+            self.state.lock().end_transaction(true)?;
+        }
+        let news = self.state.lock().take_news();
+        for (name, value) in news {
+            self.wire.put(&ParameterStatus::new(name, value))?;
+        }
         self.wire.put(&ReadyForQuery::new(self.transaction.status()))?;
         Ok(self.wire.flush().await?)
     }
@@ -208,8 +222,8 @@ impl Backend {
         self.transaction.check(command)?;
         let stop = self.begin_statement();
         match command {
-            Command::Query(sql) => {
-                let mut rows = self.start(sql, None, None, &stop).await?;
+            Command::Query(_) | Command::Execute { .. } => {
+                let mut rows = self.start_command(command, None, None, &stop).await?;
                 self.describe(&rows.columns, &[])?;
                 let (sent, _) = rows.send(&mut self.wire, None, &Target::Client(&[]), &stop).await?;
                 self.wire.put(&CommandComplete::new(format!("SELECT {sent}")))
@@ -228,13 +242,13 @@ impl Backend {
                 rows.send(&mut self.wire, None, &Target::Client(&[]), &stop).await?;
                 self.wire.put(&CommandComplete::new("SHOW".into()))
             }
-            other => self.control(other, &stop).await,
+            other => self.control(other, None, &stop).await,
         }
     }
 
     /// Begins to listen for cancel requests.
     pub(super) fn begin_statement(&self) -> Stop {
-        Stop { requested: self.key.begin(), closing: self.closing.clone() }
+        Stop { requested: self.state.key.begin(), closing: self.closing.clone() }
     }
 
     /// The session of one call. The client is authenticated again.
@@ -245,9 +259,13 @@ impl Backend {
             _ => Fault::Error(error),
         })?;
         let transaction = WeakTransaction(self.repeatable.as_ref().map(Arc::downgrade).unwrap_or_default());
-        let options = |_: &Principal| Ok(SessionOptions { described, transaction, ..self.settings.options.clone() });
-        let choice = self.settings.choice()?;
-        Ok(front::session(GATEWAY, principal, need, choice, options, Some(&self.client))?)
+        let connection = WeakConnection(Some(Arc::downgrade(&self.state) as _));
+        let settings = &self.state.lock().current;
+        let options =
+            |_: &Principal| Ok(SessionOptions { described, transaction, connection, ..settings.options.clone() });
+        let session = front::session(GATEWAY, principal, need, settings.choice()?, options, Some(&self.client))?;
+        self.state.key.assign_owner(&session.principal);
+        Ok(session)
     }
 
     /// Starts a query.
@@ -290,11 +308,12 @@ impl Backend {
         let value = match (name, self.transaction, &self.repeatable) {
             ("transaction_isolation", _, Some(_)) => Isolation::RepeatableRead.as_str().to_owned(),
             ("transaction_isolation", Transaction::None, _) => {
-                self.settings.get_default_isolation().as_str().to_owned()
+                self.state.lock().current.get_default_isolation().as_str().to_owned()
             }
-            _ => self.settings.get(name)?,
+            _ => self.state.lock().current.get(name)?,
         };
         let value = StringArray::from(vec![value]);
+        let name = if name == "timezone" { "TimeZone" } else { name };
         let schema = Arc::new(Schema::new(vec![Field::new(name, DataType::Utf8, true)]));
         let batch = RecordBatch::try_new(schema.clone(), vec![Arc::new(value)])
             .map_err(|e| MeshError::internal(format!("a setting could not be put into a row: {e}")))?;
@@ -330,11 +349,16 @@ impl Backend {
     }
 
     /// Statements that return no rows, except `COPY`.
-    pub(super) async fn control(&mut self, command: &Command, stop: &Stop) -> Result<(), Fault> {
+    pub(super) async fn control(
+        &mut self,
+        command: &Command,
+        parameters: Option<RecordBatch>,
+        stop: &Stop,
+    ) -> Result<(), Fault> {
         match command {
             Command::Copy { query, format } => return self.copy(query, CopyWriter(format), stop).await,
             Command::Declare { cursor, query, hold, binary } => {
-                let rows = self.start(query, None, None, stop).await?;
+                let rows = self.start(query, parameters, None, stop).await?;
                 let format = if *binary { Format::Binary } else { Format::Text };
                 self.open(cursor.clone(), Portal::cursor(rows, format, *hold))?;
             }
@@ -343,15 +367,12 @@ impl Backend {
                 self.portals.remove(cursor);
             }
             Command::Close(None) => self.portals.clear(),
-            Command::Set { name, value } => {
-                self.settings.set(name, value.clone())?;
-                if let Some((name, value)) = self.settings.reported().find(|(known, _)| known.to_lowercase() == *name) {
-                    self.wire.put(&ParameterStatus::new(name, value))?;
-                }
-            }
-            Command::ResetAll => self.settings.reset(),
+            Command::Set { name, value } => self.state.lock().set(name, value.as_deref(), false)?,
+            Command::SetLocal { name, value } => self.state.lock().set(name, value.as_deref(), true)?,
+            Command::Prepare { name, types, query } => self.prepare_query(name, types, query).await?,
+            Command::ResetAll => self.state.lock().reset(),
             Command::DiscardAll => {
-                self.settings.reset();
+                self.state.lock().reset();
                 self.prepared.clear();
                 self.portals.clear();
             }
@@ -361,7 +382,8 @@ impl Backend {
             }
             Command::Deallocate(None) => self.prepared.clear(),
             Command::Begin(level) if self.transaction == Transaction::None => {
-                self.set_isolation(level.unwrap_or(self.settings.get_default_isolation()))?;
+                let default = self.state.lock().current.get_default_isolation();
+                self.set_isolation(level.unwrap_or(default))?;
             }
             Command::Begin(Some(level)) | Command::SetIsolation(level) if self.transaction != Transaction::None => {
                 self.set_isolation(*level)?;
@@ -369,6 +391,8 @@ impl Backend {
             Command::Commit | Command::Rollback => {
                 self.portals.retain(|_, portal| portal.hold);
                 self.repeatable = None;
+                let is_committed = *command == Command::Commit && self.transaction != Transaction::Failed;
+                self.state.lock().end_transaction(is_committed || self.transaction == Transaction::None)?;
             }
             _ => {}
         }

@@ -1,8 +1,9 @@
-//! Cancel requests. They arrive over another connection, with the random key that the client was given for this one.
+//! Cancel requests. They arrive over another connection, with the random key that the client was given for this one,
+//! or as a call of `pg_cancel_backend` by its owner or an administrator.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use greylag_protocol::{MeshError, Result};
+use greylag_protocol::{MeshError, Result, owner::Owner, principal::Principal};
 use parking_lot::Mutex;
 use pgwire::messages::{cancel::CancelRequest, startup::SecretKey};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -10,7 +11,8 @@ use tokio_util::sync::CancellationToken;
 
 /// What clients know as the process id of their connection, with what belongs to it.
 type Known = Arc<Mutex<BTreeMap<i32, ([u8; 4], Running)>>>;
-type Running = Arc<Mutex<CancellationToken>>;
+/// The last statement of a connection, and whose it is once it has a session.
+type Running = Arc<Mutex<(CancellationToken, Option<Owner>)>>;
 
 /// The keys of all connections.
 #[derive(Clone, Default)]
@@ -50,7 +52,7 @@ impl CancelKeys {
             }
             _ => return,
         };
-        running.lock().cancel();
+        running.lock().0.cancel();
     }
 }
 
@@ -62,8 +64,33 @@ impl CancelKey {
     /// Begins a statement. A request that arrived before has no effect on it.
     pub(super) fn begin(&self) -> CancellationToken {
         let token = CancellationToken::new();
-        *self.running.lock() = token.clone();
+        self.running.lock().0 = token.clone();
         token
+    }
+
+    pub(super) fn assign_owner(&self, principal: &Principal) {
+        let (_, owner) = &mut *self.running.lock();
+        if !owner.as_ref().is_some_and(|owner| owner.is(principal)) {
+            *owner = Some(Owner::from(principal));
+        }
+    }
+
+    /// Whether there is a connection with this id that `caller` may cancel.
+    pub(super) fn cancel_other(&self, caller: &Principal, id: i32) -> bool {
+        let Some(running) = self.known.lock().get(&id).map(|(_, running)| running.clone()) else { return false };
+        let (token, owner) = &*running.lock();
+        let is_allowed = owner.as_ref().is_some_and(|owner| owner.admits(caller));
+        if is_allowed {
+            token.cancel();
+        }
+        is_allowed
+    }
+}
+
+/// Without the secret.
+impl std::fmt::Debug for CancelKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("CancelKey").field(&self.id).finish()
     }
 }
 

@@ -20,7 +20,8 @@ pub(super) fn get_tag(command: &Command) -> &'static str {
         Command::Rollback | Command::RollbackTo => "ROLLBACK",
         Command::Savepoint => "SAVEPOINT",
         Command::Release => "RELEASE",
-        Command::Set { value: Some(_), .. } => "SET",
+        Command::Set { value: Some(_), .. } | Command::SetLocal { .. } => "SET",
+        Command::Prepare { .. } => "PREPARE",
         Command::Set { value: None, .. } | Command::ResetAll => "RESET",
         Command::Show(_) => "SHOW",
         Command::DiscardAll => "DISCARD ALL",
@@ -33,6 +34,6 @@ pub(super) fn get_tag(command: &Command) -> &'static str {
         Command::Close(Some(_)) => "CLOSE CURSOR",
         Command::Copy { .. } => "COPY",
         Command::Nothing(tag) => tag,
-        Command::Query(_) | Command::List(_) | Command::Admin(_) => "SELECT",
+        Command::Query(_) | Command::Execute { .. } | Command::List(_) | Command::Admin(_) => "SELECT",
     }
 }

@@ -18,7 +18,7 @@ use bytes::{Buf, Bytes};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     postgres::{PgType, TEXT, element_of, type_with},
-    text::list::elements,
+    text::{list::elements, moment_at, zone::Zone},
 };
 use pgwire::messages::extendedquery::Bind;
 
@@ -31,7 +31,7 @@ const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * 86_400_000_000;
 const DIGITS_MAX: u8 = 38;
 
 /// The values of a `Bind` message as one row. `types` are the parameters' oids, as far as they are known.
-pub(super) fn row(bind: &Bind, types: &[u32]) -> Result<Option<RecordBatch>> {
+pub(super) fn row(bind: &Bind, types: &[u32], zone: Zone) -> Result<Option<RecordBatch>> {
     if bind.parameters.len() != types.len() {
         let message = format!("the statement has {} placeholders, but {} values", types.len(), bind.parameters.len());
         return Err(MeshError::new(ErrorCode::Parameters, message));
@@ -46,7 +46,7 @@ pub(super) fn row(bind: &Bind, types: &[u32]) -> Result<Option<RecordBatch>> {
         each => each.get(at).map_or(Err(wrong("a format code is missing")), |code| Format::of(*code)),
     };
     let values = bind.parameters.iter().zip(types).enumerate().map(|(at, (value, oid))| {
-        let value = value_of(value.as_ref(), *oid, format(at)?);
+        let value = value_of(value.as_ref(), *oid, format(at)?, zone);
         value.map_err(|error| MeshError::new(error.code, format!("the value for `${}`: {}", at + 1, error.message)))
     });
     one_row(values.collect::<Result<Vec<_>>>()?).map(Some)
@@ -84,13 +84,13 @@ fn arrow_type(oid: u32) -> DataType {
     }
 }
 
-fn value_of(value: Option<&Bytes>, oid: u32, format: Format) -> Result<ArrayRef> {
+fn value_of(value: Option<&Bytes>, oid: u32, format: Format, zone: Zone) -> Result<ArrayRef> {
     let Some(bytes) = value else { return Ok(new_null_array(&arrow_type(oid), 1)) };
     match (format, element_of(oid)) {
-        (Format::Text, None) => from_text(text(bytes)?, oid),
-        (Format::Text, Some(element)) => {
-            list(elements(text(bytes)?).map_err(|e| wrong(e.message))?, element, |text| from_text(&text, element.oid))
-        }
+        (Format::Text, None) => from_text(text(bytes)?, oid, zone),
+        (Format::Text, Some(element)) => list(elements(text(bytes)?).map_err(|e| wrong(e.message))?, element, |text| {
+            from_text(&text, element.oid, zone)
+        }),
         (Format::Binary, None) => from_binary(bytes.clone(), type_with(oid).unwrap_or(&TEXT)),
         (Format::Binary, Some(element)) => list(binaries(bytes.clone())?, element, |bytes| from_binary(bytes, element)),
     }
@@ -101,10 +101,15 @@ fn text(bytes: &[u8]) -> Result<&str> {
 }
 
 /// A text as a value of its type, or as it is if Arrow does not read it: the engine accepts more notations.
-fn from_text(text: &str, oid: u32) -> Result<ArrayRef> {
+fn from_text(text: &str, oid: u32, zone: Zone) -> Result<ArrayRef> {
     let texts: ArrayRef = Arc::new(StringArray::from(vec![text]));
     let to = match arrow_type(oid) {
         DataType::Utf8 => return Ok(texts),
+        DataType::Timestamp(_, label) => return Ok(read_timestamp(text, label.map(|_| zone)).unwrap_or(texts)),
+        // Arrow would go by the day in UTC.
+        DataType::Date32 if text.len() > 10 && read_timestamp(text, None).is_some() => {
+            return from_text(&text[..10], oid, zone);
+        }
         DataType::Binary => {
             let digits = text.strip_prefix("\\x").unwrap_or(text);
             let bytes = hex::decode(digits).map_err(|_| wrong("it is not written as `\\x` and digits"))?;
@@ -120,6 +125,23 @@ fn from_text(text: &str, oid: u32) -> Result<ArrayRef> {
         other => other,
     };
     Ok(cast(&texts, &to).ok().filter(|value| value.null_count() == 0).unwrap_or(texts))
+}
+
+/// An instant if `session_zone` is given, which applies to a text without an offset. Otherwise an offset is ignored.
+fn read_timestamp(text: &str, session_zone: Option<Zone>) -> Option<ArrayRef> {
+    let suffix = text.get(10..)?.find(['+', '-', 'Z']).map_or(text.len(), |at| at + 10);
+    let (local, offset) = text.split_at(suffix);
+    if local.contains(|letter: char| letter.is_alphabetic() && letter != 'T') {
+        return None;
+    }
+    let local =
+        cast(&StringArray::from(vec![local.trim_end()]), &DataType::Timestamp(TimeUnit::Microsecond, None)).ok()?;
+    let moment = local.is_valid(0).then(|| moment_at(&local, 0))??;
+    let written = if offset.is_empty() { session_zone } else { Some(Zone::parse_suffix(offset)?) };
+    let Some(zone) = session_zone.and(written) else { return Some(local) };
+    let instant = zone.to_instant(moment);
+    let micros = instant.day * 86_400_000_000 + instant.nanos / 1_000;
+    Some(Arc::new(TimestampMicrosecondArray::from(vec![micros]).with_timezone("UTC")))
 }
 
 fn from_binary(mut bytes: Bytes, kind: &PgType) -> Result<ArrayRef> {
@@ -147,7 +169,7 @@ fn from_binary(mut bytes: Bytes, kind: &PgType) -> Result<ArrayRef> {
             let value = IntervalMonthDayNano::new(months, days, micros.saturating_mul(1_000));
             Arc::new(IntervalMonthDayNanoArray::from(vec![value]))
         }
-        "numeric" => return from_text(&numeric(bytes)?, kind.oid),
+        "numeric" => return from_text(&numeric(bytes)?, kind.oid, Zone::UTC),
         "uuid" => Arc::new(StringArray::from(vec![uuid::Uuid::from_u128(bytes.get_u128()).to_string()])),
         "jsonb" => Arc::new(StringArray::from(vec![text(bytes.get(1..).unwrap_or_default())?])),
         _ => Arc::new(StringArray::from(vec![text(&bytes)?])),
@@ -241,7 +263,7 @@ mod tests {
 
     #[test]
     fn texts_take_their_type_or_stay_texts() {
-        let of = |text: &'static str, oid| value_of(Some(&Bytes::from(text)), oid, Format::Text).unwrap();
+        let of = |text: &'static str, oid| value_of(Some(&Bytes::from(text)), oid, Format::Text, Zone::UTC).unwrap();
         assert_eq!(of("42", 0).data_type(), &DataType::Utf8);
         assert_eq!(of("42", 20).data_type(), &DataType::Int64);
         assert_eq!(
@@ -254,12 +276,26 @@ mod tests {
         assert_eq!(shown(of("{1,NULL,3}", 1007)), "[1, , 3]");
         assert_eq!(shown(of("{a,\"b, \\\"c\",NULL,\"NULL\",\"\"}", 1009)), "[a, b, \"c, , NULL, ]");
         assert_eq!(shown(of("{}", 1009)), "[]");
-        assert!(value_of(Some(&Bytes::from("1,2")), 1007, Format::Text).is_err());
+        assert!(value_of(Some(&Bytes::from("1,2")), 1007, Format::Text, Zone::UTC).is_err());
+    }
+
+    #[test]
+    fn offsets_count_only_for_instants_and_the_session_supplies_a_missing_one() {
+        let madrid = Zone::parse_setting("Europe/Madrid").unwrap();
+        for (text, oid, expected) in [
+            ("2025-05-01 00:30:00", 1184, "2025-04-30T22:30:00Z"),
+            ("2025-05-01T00:30:00.000-05:00", 1184, "2025-05-01T05:30:00Z"),
+            ("2025-05-01T23:30:00.000-05:00", 1114, "2025-05-01T23:30:00"),
+            ("2025-05-01T23:30:00.000-05:00", 1082, "2025-05-01"),
+            ("2025-05-01", 1184, "2025-04-30T22:00:00Z"),
+        ] {
+            assert_eq!(shown(from_text(text, oid, madrid).unwrap()), expected, "{text}");
+        }
     }
 
     #[test]
     fn binary_values_are_read_or_refused() {
-        let of = |bytes: &[u8], oid| value_of(Some(&Bytes::copy_from_slice(bytes)), oid, Format::Binary);
+        let of = |bytes: &[u8], oid| value_of(Some(&Bytes::copy_from_slice(bytes)), oid, Format::Binary, Zone::UTC);
         assert_eq!(shown(of(&7_i32.to_be_bytes(), 23).unwrap()), "7");
         assert_eq!(shown(of(&0_i32.to_be_bytes(), 1082).unwrap()), "2000-01-01");
         let mut number = BytesMut::new();

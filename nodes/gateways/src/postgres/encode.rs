@@ -19,6 +19,8 @@ use uuid::Uuid;
 
 /// Days from 1970-01-01 to 2000-01-01, where PostgreSQL's binary dates begin.
 const EPOCH_DAYS: i64 = 10_957;
+/// The first byte of a binary `jsonb`.
+const JSONB_VERSION: u8 = 1;
 const DAY_MICROS: i64 = DAY_NANOS / 1_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -154,6 +156,10 @@ fn binary(kind: ColumnType, field: &Field, array: &ArrayRef, row: usize, out: &m
             let text = text::written(array, row)?;
             let id = Uuid::try_parse(&text).map_err(|_| MeshError::internal("a text is not a uuid"))?;
             out.put_slice(id.as_bytes());
+        }
+        "jsonb" => {
+            out.put_u8(JSONB_VERSION);
+            out.put_slice(text::written(array, row)?.as_bytes());
         }
         "json" if text_at(array, row).is_none() => out.put_slice(json::value(array, row, field)?.as_bytes()),
         _ => out.put_slice(text::written(array, row)?.as_bytes()),

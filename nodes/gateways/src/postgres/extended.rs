@@ -36,9 +36,11 @@ const STATEMENT: u8 = b'S';
 
 pub(super) struct Prepared {
     /// `None`: an empty text.
-    command: Option<Command>,
+    pub(super) command: Option<Command>,
     /// Oids of the parameters' types.
-    parameters: Vec<u32>,
+    pub(super) parameters: Vec<u32>,
+    /// The types that `PREPARE` has declared, as written.
+    pub(super) declared: Vec<String>,
     /// `None`: the statement returns no rows.
     pub(super) columns: Option<Arc<[Column]>>,
     /// The query that has described the statement, for its first execution.
@@ -67,6 +69,7 @@ impl Portal {
         let prepared = Prepared {
             command: None,
             parameters: Vec::new(),
+            declared: Vec::new(),
             columns: Some(rows.columns.clone()),
             described: Mutex::default(),
             _charge: None,
@@ -126,7 +129,24 @@ impl Backend {
     }
 
     async fn parse(&mut self, parse: Parse, charge: Charge) -> Result<(), Fault> {
-        let name = parse.name.unwrap_or_default();
+        let command = match statements(&parse.query)[..] {
+            [] => None,
+            [sql] => Some(parse_command(sql)?),
+            _ => return Err(MeshError::new(ErrorCode::Syntax, "a prepared statement must be a single one").into()),
+        };
+        self.prepare(parse.name.unwrap_or_default(), command, &parse.type_oids, Vec::new(), charge).await?;
+        self.wire.put(&ParseComplete::new())
+    }
+
+    /// Describes a statement and keeps it under its name. `given` are the oids of its parameters, as far as known.
+    pub(super) async fn prepare(
+        &mut self,
+        name: String,
+        command: Option<Command>,
+        given: &[u32],
+        declared: Vec<String>,
+        charge: Charge,
+    ) -> Result<(), Fault> {
         if !name.is_empty() && self.prepared.contains_key(&name) {
             let message = format!("prepared statement `{name}` already exists");
             return Err(MeshError::new(ErrorCode::UnknownPrepared, message).into());
@@ -135,16 +155,12 @@ impl Backend {
             let message = format!("a connection can have {PREPARED_MAX} prepared statements");
             return Err(MeshError::new(ErrorCode::GatewayFull, message).into());
         }
-        let command = match statements(&parse.query)[..] {
-            [] => None,
-            [sql] => Some(parse_command(sql)?),
-            _ => return Err(MeshError::new(ErrorCode::Syntax, "a prepared statement must be a single one").into()),
-        };
         if let Some(command) = &command {
             self.transaction.check(command)?;
         }
         let mut prepared = Prepared {
             parameters: Vec::new(),
+            declared,
             columns: None,
             described: Mutex::default(),
             _charge: Some(charge),
@@ -152,10 +168,14 @@ impl Backend {
         };
         match &prepared.command {
             Some(Command::Query(sql)) => {
-                let (parameters, columns, described) = self.described(sql, &parse.type_oids).await?;
+                let (parameters, columns, described) = self.described(sql, given).await?;
                 (prepared.parameters, prepared.columns) = (parameters, Some(columns));
                 prepared.described = Mutex::new(described);
             }
+            Some(Command::Declare { query, .. }) if query.contains('$') => {
+                (prepared.parameters, ..) = self.described(query, given).await?;
+            }
+            Some(Command::Execute { name, .. }) => prepared.columns = self.find_prepared(name)?.columns.clone(),
             Some(Command::Fetch { cursor, skip: false, .. }) => {
                 prepared.columns = self.cursor(cursor)?.prepared.columns.clone();
             }
@@ -163,7 +183,11 @@ impl Backend {
             _ => {}
         }
         self.prepared.insert(name, Arc::new(prepared));
-        self.wire.put(&ParseComplete::new())
+        Ok(())
+    }
+
+    pub(super) fn find_prepared(&self, name: &str) -> Result<Arc<Prepared>> {
+        self.prepared.get(name).cloned().ok_or_else(|| unknown_statement(name))
     }
 
     /// Types of parameters, columns, and the query that has found them. The client's types come before those that the
@@ -201,8 +225,8 @@ impl Backend {
 
     fn bind(&mut self, bind: Bind, charge: Charge) -> Result<(), Fault> {
         let statement = bind.statement_name.clone().unwrap_or_default();
-        let prepared = self.prepared.get(&statement).cloned().ok_or_else(|| unknown_statement(&statement))?;
-        let parameters = decode::row(&bind, &prepared.parameters)?;
+        let prepared = self.find_prepared(&statement)?;
+        let parameters = decode::row(&bind, &prepared.parameters, self.state.lock().current.options.find_zone())?;
         let formats = bind.result_column_format_codes.iter().map(|code| Format::of(*code)).collect::<Result<_>>()?;
         let portal = Portal {
             prepared,
@@ -230,7 +254,7 @@ impl Backend {
     fn describe_named(&mut self, describe: &Describe) -> Result<(), Fault> {
         let name = describe.name.clone().unwrap_or_default();
         let (prepared, formats) = if describe.target_type == STATEMENT {
-            let prepared = self.prepared.get(&name).cloned().ok_or_else(|| unknown_statement(&name))?;
+            let prepared = self.find_prepared(&name)?;
             self.wire.put(&ParameterDescription::new(prepared.parameters.clone()))?;
             (prepared, Vec::new())
         } else {
@@ -252,17 +276,17 @@ impl Backend {
         let Some(command) = &prepared.command else { return self.wire.put(&EmptyQueryResponse::new()) };
         self.transaction.check(command)?;
         match command {
-            Command::Query(sql) if !portal.started => {
+            Command::Query(_) | Command::Execute { .. } if !portal.started => {
                 let described = prepared.described.lock().take();
-                portal.rows = Some(self.start(sql, portal.parameters.take(), described, &stop).await?);
+                portal.rows = Some(self.start_command(command, portal.parameters.take(), described, &stop).await?);
             }
             Command::Show(name) if !portal.started => portal.rows = Some(self.shown(name)?),
-            Command::Query(_) | Command::Show(_) => {}
+            Command::Query(_) | Command::Execute { .. } | Command::Show(_) => {}
             Command::Fetch { cursor, count, skip } => {
                 self.cursor(cursor)?.formats = portal.formats;
                 return self.fetch(cursor, *count, *skip, &stop).await;
             }
-            other => return self.control(other, &stop).await,
+            other => return self.control(other, portal.parameters.take(), &stop).await,
         }
         portal.started = true;
         let (sent, ended) = match &mut portal.rows {

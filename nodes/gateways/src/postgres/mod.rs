@@ -19,9 +19,11 @@ mod decode;
 mod encode;
 mod extended;
 mod fault;
+mod prepare;
 mod rows;
 mod settings;
 mod startup;
+mod state;
 mod transaction;
 mod wire;
 

@@ -1,9 +1,10 @@
 //! A connection's settings: PostgreSQL's own, as far as clients set them, and the mesh's options and claims
 //! (`greylag.delivery`, `greylag.agent_id`).
 //!
-//! INVARIANT: a setting that would change results is accepted only if it asks for what happens anyway.
+//! INVARIANT: a setting that would change results is accepted only if it has its effect, or asks for what happens
+//! anyway.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use greylag_client::session_options::{OptionFault, OptionValue};
 use greylag_protocol::{
@@ -18,9 +19,7 @@ use greylag_protocol::{
 use crate::session;
 
 /// Prefix of the mesh's own settings.
-const OWN: &str = "greylag.";
-/// PostgreSQL's `search_path` is an option of the mesh.
-const SEARCH_PATH: &str = "greylag.search_path";
+pub(super) const OWN: &str = "greylag.";
 /// Settings that clients are told of when they connect and when they change, as they write them.
 const REPORTED: [&str; 13] = [
     "application_name",
@@ -42,16 +41,17 @@ const VALUE_BYTES_MAX: usize = 4 << 10;
 /// Settings that one connection can have.
 const SETTINGS_MAX: usize = 256;
 
-#[derive(Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Settings {
+    /// Those of the start-up message, to which `RESET` returns.
+    initial: Arc<BTreeMap<String, String>>,
     /// Those that differ from their defaults, by their names in lower case.
     changed: BTreeMap<String, String>,
     pub(super) options: SessionOptions,
 }
 
 impl Settings {
-    /// From the parameters of a start-up message. Drivers send the time zone of their machine unasked, which has no
-    /// effect: times are UTC.
+    /// From the parameters of a start-up message.
     pub(super) fn of(parameters: &BTreeMap<String, String>, principal: &Principal) -> Result<Self> {
         let mut settings = Self::default();
         settings.changed.insert("session_authorization".into(), principal.id.clone());
@@ -63,13 +63,13 @@ impl Settings {
             .filter(|(name, _)| !["user", "database", "options", "replication"].contains(&name.as_str()));
         let named = named.map(|(name, value)| (name.clone(), value.clone()));
         let chosen = parameters.get("options").map(|options| in_options(options)).transpose()?.unwrap_or_default();
-        for (name, value) in named.chain(chosen) {
-            let name = name.to_lowercase();
-            // Extensions of the protocol, none of which is offered.
-            if name != "timezone" && !name.starts_with("_pq_.") {
-                settings.set(&name, Some(value))?;
-            }
+        let all = named.chain(chosen).map(|(name, value)| (name_option(&name.to_lowercase()).to_owned(), value));
+        // Extensions of the protocol, none of which is offered.
+        let initial: BTreeMap<String, String> = all.filter(|(name, _)| !name.starts_with("_pq_.")).collect();
+        for (name, value) in &initial {
+            settings.set(name, Some(value.clone()))?;
         }
+        settings.initial = Arc::new(initial);
         Ok(settings)
     }
 
@@ -78,13 +78,14 @@ impl Settings {
         if value.as_ref().is_some_and(|value| value.len() > VALUE_BYTES_MAX) || self.changed.len() >= SETTINGS_MAX {
             return Err(invalid(format!("`{name}`: the value is too long, or there are too many settings")));
         }
-        let name = if name == "search_path" { SEARCH_PATH } else { name };
+        let (given, name) = (name, name_option(name));
+        let value = value.or_else(|| self.initial.get(name).cloned());
         if let Some(own) = name.strip_prefix(OWN) {
             if !session::CLAIMS.contains(&own) {
                 let value = value.map_or(OptionValue::Unset, OptionValue::Text);
                 return session::set(&mut self.options, name, &value).map_err(|fault| match fault {
                     OptionFault::Name => unknown(name),
-                    OptionFault::Value => invalid(format!("invalid value for `{name}`")),
+                    OptionFault::Value => invalid(format!("invalid value for `{given}`")),
                 });
             }
         } else if name == "statement_timeout" {
@@ -111,6 +112,16 @@ impl Settings {
     pub(super) fn reset(&mut self) {
         self.changed.retain(|name, _| ["session_authorization", "is_superuser"].contains(&name.as_str()));
         self.options = SessionOptions::default();
+        for name in Arc::clone(&self.initial).keys() {
+            // They have been accepted before.
+            let _ = self.set(name, None);
+        }
+    }
+
+    /// Those that differ from their defaults and are no options of the mesh.
+    pub(super) fn list_changed(&self) -> Vec<(String, String)> {
+        let timeout = ("statement_timeout".to_owned(), self.get("statement_timeout").unwrap_or_default());
+        self.changed.clone().into_iter().chain([timeout]).collect()
     }
 
     /// The value of a setting. GL6002 for an unknown one.
@@ -118,7 +129,7 @@ impl Settings {
         if name == "statement_timeout" {
             return Ok(self.options.timeout.map_or("0".to_owned(), |timeout| format!("{}ms", timeout.as_millis())));
         }
-        let name = if name == "search_path" { SEARCH_PATH } else { name };
+        let name = name_option(name);
         if let Some(changed) = self.changed.get(name) {
             return Ok(changed.clone());
         }
@@ -146,6 +157,15 @@ impl Settings {
     }
 }
 
+/// Two of PostgreSQL's settings are options of the mesh.
+fn name_option(name: &str) -> &str {
+    match name {
+        "search_path" => "greylag.search_path",
+        "timezone" => "greylag.time_zone",
+        other => other,
+    }
+}
+
 /// Whether results are as the setting asks.
 fn is_offered(name: &str, value: &str) -> bool {
     // asyncpg sends quotes.
@@ -154,7 +174,6 @@ fn is_offered(name: &str, value: &str) -> bool {
     match name {
         "client_encoding" => one_of(&["utf8", "utf-8", "unicode", "sql_ascii"]),
         "datestyle" => value.starts_with("iso") && !value.contains("dmy"),
-        "timezone" => one_of(&["utc", "etc/utc", "gmt", "z", "0", "+00", "+00:00", "local"]),
         "intervalstyle" => value == "postgres",
         "bytea_output" => value == "hex",
         "standard_conforming_strings" | "integer_datetimes" => one_of(&["on", "true", "yes", "1"]),
@@ -244,7 +263,10 @@ mod tests {
         ];
         let settings = started(&jdbc).unwrap();
         let reported: BTreeMap<_, _> = settings.reported().collect();
-        assert_eq!((reported["TimeZone"].as_str(), reported["session_authorization"].as_str()), ("UTC", "ada"));
+        assert_eq!(
+            (reported["TimeZone"].as_str(), reported["session_authorization"].as_str()),
+            ("Europe/Paris", "ada")
+        );
         assert_eq!(reported.len(), REPORTED.len());
     }
 
@@ -265,7 +287,7 @@ mod tests {
     #[test]
     fn what_would_change_results_is_refused() {
         let mut settings = started(&[]).unwrap();
-        for (name, value) in [("timezone", "Europe/Paris"), ("datestyle", "German"), ("bytea_output", "escape")] {
+        for (name, value) in [("datestyle", "German"), ("bytea_output", "escape")] {
             assert_eq!(settings.set(name, Some(value.into())).unwrap_err().code, ErrorCode::Unsupported, "{name}");
         }
         settings.set("timezone", Some("utc".into())).unwrap();

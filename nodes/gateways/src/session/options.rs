@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use greylag_client::session_options::{OptionFault, OptionValue};
-use greylag_protocol::statement::{Delivery, SessionOptions};
+use greylag_protocol::{
+    statement::{Delivery, SessionOptions},
+    text::zone::Zone,
+};
 
 /// Maximum of `greylag.batch_rows`.
 pub(crate) const BATCH_ROWS_MAX: u32 = 1 << 20;
@@ -48,6 +51,15 @@ pub(crate) fn set(options: &mut SessionOptions, name: &str, value: &OptionValue)
                 OptionValue::Text(text) => schemas(text),
                 _ => return Err(OptionFault::Value),
             }
+        }
+        "greylag.time_zone" => {
+            let zone = match value {
+                OptionValue::Unset => Zone::UTC,
+                OptionValue::Text(text) if text.is_empty() => Zone::UTC,
+                OptionValue::Text(text) => Zone::parse_setting(text).ok_or(OptionFault::Value)?,
+                _ => return Err(OptionFault::Value),
+            };
+            options.time_zone = (zone != Zone::UTC).then(|| zone.write_label());
         }
         _ => return Err(OptionFault::Name),
     }
@@ -94,6 +106,7 @@ pub(crate) fn listed(options: &SessionOptions) -> BTreeMap<String, OptionValue> 
         ("greylag.batch_rows".to_owned(), OptionValue::Whole(options.batch_rows.into())),
         ("greylag.resumable".to_owned(), OptionValue::Text(options.resumable.to_string())),
         ("greylag.search_path".to_owned(), OptionValue::Text(options.search_path.join(", "))),
+        ("greylag.time_zone".to_owned(), OptionValue::Text(options.find_zone().write_setting())),
     ]
     .into()
 }
@@ -110,6 +123,7 @@ mod tests {
             timeout: Some(Duration::from_millis(9)),
             batch_rows: 3,
             resumable: true,
+            time_zone: Some("-03:30".into()),
             search_path: vec!["shop".into(), "My pg.sales".into()],
             ..SessionOptions::default()
         };

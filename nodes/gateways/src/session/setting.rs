@@ -26,7 +26,7 @@ impl Setting {
     /// Parses a setting. `None` for any other statement; GL1001 if it starts like a setting but is invalid.
     pub(crate) fn parse(sql: &str) -> Result<Option<Self>> {
         Ok(match Command::parse(sql, Handler::Session)? {
-            Some(Command::Set { name, value }) => {
+            Some(Command::Set { name, value } | Command::SetLocal { name, value }) => {
                 Some(Self::Set { name, value: value.map_or(OptionValue::Unset, OptionValue::Text) })
             }
             Some(Command::Show(name)) => Some(Self::Show { name }),

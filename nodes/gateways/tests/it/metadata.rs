@@ -163,21 +163,26 @@ async fn primary_keys_are_listed_in_key_order() {
 }
 
 #[tokio::test]
-async fn foreign_keys_are_empty_of_the_right_schema() {
+async fn foreign_keys_are_listed_from_either_end() {
     let gateway = open().await;
     let mut client = gateway.flight_sql("ada").await;
     let table = || "orders".to_owned();
     let exported = CommandGetExportedKeys { table: table(), ..Default::default() };
     let imported = CommandGetImportedKeys { table: table(), ..Default::default() };
-    let cross = CommandGetCrossReference { pk_table: table(), fk_table: table(), ..Default::default() };
+    let cross = CommandGetCrossReference { pk_table: table(), fk_table: "lines".into(), ..Default::default() };
     let infos = [
         client.get_exported_keys(exported).await.unwrap(),
         client.get_imported_keys(imported).await.unwrap(),
         client.get_cross_reference(cross).await.unwrap(),
     ];
-    for info in infos {
+    for (info, rows) in infos.into_iter().zip([1, 0, 1]) {
         let batch = fetched(&gateway, &mut client, info).await;
-        assert_eq!((batch.num_columns(), batch.num_rows()), (13, 0));
+        assert_eq!((batch.num_columns(), batch.num_rows()), (13, rows));
+        for (at, expected) in [(2, "orders"), (3, "id"), (6, "lines"), (7, "order_id"), (9, "lines_fkey")] {
+            assert_eq!(texts(&batch, at), vec![expected; rows]);
+        }
+        assert_eq!(batch.column(11).as_primitive::<arrow::datatypes::UInt8Type>().values(), &vec![3; rows]);
+        assert_eq!(batch.column(12).as_primitive::<arrow::datatypes::UInt8Type>().values(), &vec![0; rows]);
     }
 }
 
@@ -262,6 +267,7 @@ async fn session_options_are_kept_in_a_cookie() {
         ("greylag.delivery".to_owned(), text("spooled")),
         ("greylag.resumable".to_owned(), text("false")),
         ("greylag.search_path".to_owned(), text("")),
+        ("greylag.time_zone".to_owned(), text("UTC")),
         ("greylag.timeout_ms".to_owned(), whole(1500)),
     ];
     assert_eq!(now.options(), expected.into());

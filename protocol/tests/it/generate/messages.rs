@@ -20,7 +20,7 @@ use greylag_protocol::{
     owner::Owner,
     principal::{Principal, PrincipalKind, Priority},
     resume::ResumePoint,
-    schema::{Dialect, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
+    schema::{Dialect, ForeignKey, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
     state::{ResourceId, *},
     statement::{AdminCall, AdminReply, Delivery, JobState, JoinTokenInfo, Progress, SessionOptions},
     step::{Step, StepTimes},
@@ -53,10 +53,10 @@ pub trait TypeVisitor {
 }
 
 macro_rules! structs {
-    ($($name:ident { $($field:ident),* $(,)? } $(+ $unsent:ident)?)*) => {
+    ($($name:ident { $($field:ident),* $(,)? } $(+ $unsent:ident)*)*) => {
         $(impl Each for $name {
             fn each(dice: &mut Dice) -> Vec<Self> {
-                vec![Self { $($field: Roll::roll(dice),)* $($unsent: Default::default())? }]
+                vec![Self { $($field: Roll::roll(dice),)* $($unsent: Default::default(),)* }]
             }
         })*
 
@@ -381,7 +381,8 @@ structs! {
     ResumePoint { batches, rows, digest }
     Trailer { attempt, batches, rows, reattached }
     SourceSchema { source, kind, dialect, version, default_schema, tables }
-    TableSchema { schema, name, columns, native, primary_key, unique, rows, bytes, row_groups, definition, unsupported, comment }
+    TableSchema { schema, name, columns, native, primary_key, unique, foreign_keys, rows, bytes, row_groups, definition, unsupported, comment }
+    ForeignKey { name, referenced_schema, referenced_table, columns, on_update, on_delete }
     NativeColumn { type_name, order_is_binary, distinct, range, nulls, comment }
     JoinRequest { token_id, signature, body }
     JoinReply { proof, body }
@@ -435,7 +436,7 @@ structs! {
     Source { spec, version }
     Grant { id, public_key, uses_left, expires_unix_ms, allowed }
     JoinTokenInfo { id, uses_left, expires_unix_ms, allowed }
-    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, resume, described } + transaction
+    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, resume, described } + transaction + connection
     MeshOverview { node, leader, members }
     MemberOverview { id, name, address, status, voter, roles, link_error }
     KeyInfo {

@@ -8,6 +8,7 @@ use greylag_protocol::{
     ErrorClass, ErrorCode, MeshError, NodeId, Result, SourceName,
     frame::{FrameKind, SMALL_BYTES_MAX, StreamTag},
     ipc::{Decoder, Encoder},
+    level::Level,
     messages::{control::SubqueryRow, edge::Compression},
     owner::Owner,
     request::Request,
@@ -43,6 +44,9 @@ pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restar
     let source = prepared.plan.largest_source().filter(|_| restarts.run() == 1 && query.moved.is_none())?;
     // Some of these show what only this node knows.
     if prepared.grant.tables().iter().any(|table| system_tables::schema_of(table).is_some()) {
+        return None;
+    }
+    if query.session.options.time_zone.is_some() && query.ctx().mesh.state().level < Level::TIME_ZONES {
         return None;
     }
     // The snapshots of a transaction stay here.

@@ -1,5 +1,7 @@
 //! Rows of `pg_catalog`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use greylag_protocol::{
     postgres::{CLASSES, ColumnType, DATABASE, PG_CLASS, SETTINGS, TYPES},
     principal::Principal,
@@ -8,7 +10,7 @@ use greylag_protocol::{
 
 use super::{
     objects::{Key, Object, ObjectColumn, Objects, PG_CATALOG},
-    values::{Row, row},
+    values::{Row, Value, row},
 };
 
 /// The owner of everything.
@@ -45,6 +47,7 @@ pub(super) fn rows(table: &str, objects: &Objects, session: &Session) -> Vec<Row
                 .collect()
         }
         "pg_type" => TYPES.iter().flat_map(|kind| types(kind)).collect(),
+        "pg_type_functions" => list_type_functions(),
         "pg_index" => keys().map(|(table, key)| index(table, key)).collect(),
         "pg_constraint" => keys().map(|(table, key)| constraint(table, key)).collect(),
         "pg_indexes" => {
@@ -99,7 +102,7 @@ fn relation(table: &Object) -> Row {
         oid: table.oid, relname: table.known.name.table.as_str(), relnamespace: table.namespace, relowner: OWNER,
         relam: if is_table { HEAP } else { 0 }, reltuples: row_count(table), relhasindex: !table.keys.is_empty(),
         relpersistence: "p", relkind: if is_table { "r" } else { "v" }, relnatts: table.columns.len() as i64,
-        relispopulated: true, relreplident: "d", relacl: vec!["=r/greylag"],
+        relhastriggers: table.is_linked, relispopulated: true, relreplident: "d", relacl: vec!["=r/greylag"],
     }
 }
 
@@ -154,6 +157,19 @@ fn types(kind: &greylag_protocol::postgres::PgType) -> [Row; 2] {
     let mut list = common(format!("_{}", kind.name), array, "array");
     list.extend(row! { typlen: -1, typcategory: "A", typelem: oid });
     [scalar, list]
+}
+
+/// The functions that `pg_type` names, with the columns of `pg_proc`.
+fn list_type_functions() -> Vec<Row> {
+    let rows: Vec<Row> = TYPES.iter().flat_map(|kind| types(kind)).collect();
+    let values =
+        rows.iter().flat_map(|row| ["typinput", "typoutput", "typreceive", "typsend"].map(|name| row.get(name)));
+    let names: BTreeSet<&str> = values
+        .filter_map(|value| if let Some(Value::Text(name)) = value { Some(name.as_str()) } else { None })
+        .collect();
+    let describe =
+        |(oid, name)| row! { oid: oid, proname: name, pronamespace: PG_CATALOG, proowner: OWNER, prokind: "f" };
+    (1..).zip(names).map(describe).collect()
 }
 
 fn index(table: &Object, key: &Key) -> Row {
@@ -217,8 +233,12 @@ fn roles(reader: &Principal) -> Vec<Row> {
 fn settings(objects: &Objects, session: &Session) -> Vec<Row> {
     let chosen = session.options.search_path.iter().map(String::as_str);
     let search_path = if chosen.len() == 0 { objects.search_path() } else { chosen.collect() };
-    let settings = SETTINGS.iter().map(|(name, value)| {
+    let changed = session.options.connection.upgrade().map(|connection| connection.list_settings()).unwrap_or_default();
+    let mut values: BTreeMap<&str, &str> = SETTINGS.into_iter().collect();
+    values.extend(changed.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let settings = values.iter().map(|(name, value)| {
         let value = match *name {
+            "timezone" => session.options.find_zone().write_setting(),
             "search_path" => search_path.join(", "),
             "session_authorization" => session.principal.id.clone(),
             "is_superuser" if session.principal.is_admin() => "on".to_owned(),

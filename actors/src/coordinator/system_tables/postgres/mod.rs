@@ -7,14 +7,27 @@
 //! INVARIANT: a row is only about tables that the reader may know of, and without columns hidden from it.
 
 mod contents;
+mod foreign_keys;
 mod information;
 mod objects;
+mod references;
 mod values;
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
-use arrow::{array::RecordBatch, datatypes::SchemaRef};
-use greylag_protocol::{ErrorCode, MeshError, Result, statement::Session};
+use arrow::{
+    array::RecordBatch,
+    datatypes::{IntervalMonthDayNano, SchemaRef},
+};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    statement::Session,
+    text::{
+        self,
+        calendar::{Moment, SECOND_NANOS},
+        zone::Zone,
+    },
+};
 
 use self::{
     objects::Objects,
@@ -24,12 +37,17 @@ use super::known::KnownTable;
 
 /// Tables and columns, in lines such as `pg_catalog.pg_am oid:long amname:name`.
 const COLUMNS: &str = include_str!("columns.txt");
+/// The one table whose rows depend on the time.
+pub const TIME_ZONES: &str = "pg_catalog.pg_timezone_names";
+
 /// Tables that are not always empty.
-const FILLED: [&str; 29] = [
+const FILLED: [&str; 33] = [
     "information_schema.character_sets",
     "information_schema.columns",
+    "information_schema.foreign_key_columns",
     "information_schema.key_column_usage",
     "information_schema.constraint_column_usage",
+    "information_schema.referential_constraints",
     "information_schema.schemata",
     "information_schema.table_constraints",
     "information_schema.table_privileges",
@@ -53,7 +71,9 @@ const FILLED: [&str; 29] = [
     "pg_catalog.pg_stat_user_tables",
     "pg_catalog.pg_tables",
     "pg_catalog.pg_tablespace",
+    TIME_ZONES,
     "pg_catalog.pg_type",
+    "pg_catalog.pg_type_functions",
     "pg_catalog.pg_user",
 ];
 
@@ -86,13 +106,28 @@ pub fn is_empty(name: &str) -> bool {
 pub fn rows(name: &str, known: &[KnownTable], session: &Session) -> Result<RecordBatch> {
     let unknown = || MeshError::new(ErrorCode::UnknownTable, format!("unknown table `{name}`"));
     let (columns, _) = TABLES.get(name).ok_or_else(unknown)?;
-    let rows = match name.split_once('.') {
-        _ if is_empty(name) => Vec::new(),
-        Some(("information_schema", table)) => information::rows(table, &Objects::of(known)),
-        Some((_, table)) => contents::rows(table, &Objects::of(known), session),
-        None => return Err(unknown()),
+    let (schema, table) = name.split_once('.').ok_or_else(unknown)?;
+    let objects = Objects::of(if is_empty(name) { &[] } else { known });
+    let mut rows = match schema {
+        "information_schema" => information::rows(table, &objects),
+        _ => contents::rows(table, &objects, session),
     };
+    rows.extend(foreign_keys::list_rows(table, &objects));
     values::batch(name, columns, &rows)
+}
+
+/// Each zone as it is at this instant.
+pub fn list_time_zones(unix_ms: u64) -> Result<RecordBatch> {
+    let now = Moment { day: (unix_ms / 86_400_000) as i64, nanos: (unix_ms % 86_400_000) as i64 * 1_000_000 };
+    let rows = Zone::list_named().map(|zone| {
+        let offset = IntervalMonthDayNano::new(0, 0, i64::from(zone.find_offset(now)) * SECOND_NANOS);
+        values::row! {
+            name: zone.write_label(), abbrev: zone.abbreviate(now), utc_offset: text::interval(offset),
+            is_dst: zone.is_summer_time(now),
+        }
+    });
+    let columns = TABLES.get(TIME_ZONES).map_or(&[][..], |(columns, _)| columns);
+    values::batch(TIME_ZONES, columns, &rows.collect::<Vec<_>>())
 }
 
 #[cfg(test)]

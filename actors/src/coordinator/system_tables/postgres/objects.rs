@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use greylag_protocol::{name, postgres::ColumnType};
 
+use super::references::{Reference, list_references};
 use crate::coordinator::system_tables::known::KnownTable;
 
 /// PostgreSQL's own oids of schemas.
@@ -22,6 +23,15 @@ pub(super) struct Object<'a> {
     pub(super) known: &'a KnownTable,
     pub(super) columns: Vec<ObjectColumn>,
     pub(super) keys: Vec<Key>,
+    /// Whether a foreign key begins or ends here.
+    pub(super) is_linked: bool,
+}
+
+pub(super) struct Constraint<'a> {
+    pub(super) oid: i64,
+    pub(super) reference: Reference<'a>,
+    /// Of the columns that refer, and of those that they refer to.
+    pub(super) numbers: [Vec<i64>; 2],
 }
 
 pub(super) struct ObjectColumn {
@@ -47,6 +57,7 @@ pub(super) struct Objects<'a> {
     /// Oids of the schemas by name.
     pub(super) namespaces: BTreeMap<String, i64>,
     pub(super) tables: Vec<Object<'a>>,
+    pub(super) foreign_keys: Vec<Constraint<'a>>,
 }
 
 impl<'a> Objects<'a> {
@@ -73,16 +84,32 @@ impl<'a> Objects<'a> {
                 known,
                 columns,
                 keys,
+                is_linked: false,
             }
         });
-        let tables = tables.collect();
-        Self { namespaces, tables }
+        let mut tables: Vec<Object> = tables.collect();
+        let foreign_keys = list_references(known).into_iter().filter_map(|reference| {
+            let Reference { key, from, to } = reference;
+            let pairs =
+                key.columns.iter().map(|(own, other)| tables[from].find_number(own).zip(tables[to].find_number(other)));
+            let (own, referenced) = pairs.collect::<Option<(Vec<_>, Vec<_>)>>()?;
+            (tables[from].is_linked, tables[to].is_linked) = (true, true);
+            let oid = oids.next(&["foreign key", &tables[from].schema, &known[from].name.table, &key.name]);
+            Some(Constraint { oid, reference, numbers: [own, referenced] })
+        });
+        Self { namespaces, foreign_keys: foreign_keys.collect(), tables }
     }
 
     /// Schemas of sources.
     pub(super) fn search_path(&self) -> Vec<&str> {
         let own = ["pg_catalog", "information_schema", "system"];
         self.namespaces.keys().map(String::as_str).filter(|name| !own.contains(name)).collect()
+    }
+}
+
+impl Object<'_> {
+    fn find_number(&self, column: &str) -> Option<i64> {
+        self.columns.iter().find(|known| known.name == column).map(|known| known.number)
     }
 }
 

@@ -108,3 +108,19 @@ async fn values_without_a_meaning_are_refused_by_name() {
     assert_eq!(error.code, ErrorCode::ValueOutOfRange, "{error}");
     assert!(error.message.contains("`t`"), "{error}");
 }
+
+#[tokio::test]
+async fn foreign_keys_are_read_in_key_order() {
+    let server = fixture().await;
+    let (parent, child) = (server.table("parent"), server.table("child"));
+    let key = format!("CONSTRAINT link FOREIGN KEY (y, x) REFERENCES {parent} (a, b)");
+    let tables =
+        format!("CREATE TABLE {parent} (b INT, a INT, PRIMARY KEY (a, b)); CREATE TABLE {child} (x INT, y INT, {key})");
+    server.run(&tables).await;
+    let keys = table(&server, "child").await.foreign_keys;
+    assert_eq!(keys.len(), 1, "{keys:?}");
+    let key = &keys[0];
+    assert_eq!([&key.name, &key.referenced_schema, &key.referenced_table], ["link", &server.database, "parent"]);
+    assert_eq!(key.columns, [("y".into(), "a".into()), ("x".into(), "b".into())]);
+    assert_eq!(table(&server, "parent").await.foreign_keys, []);
+}

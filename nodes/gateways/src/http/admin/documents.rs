@@ -63,6 +63,7 @@ pub(in crate::http) enum ResourceDocument {
         /// The time zone of policies, such as `+02:00`.
         #[schema(pattern = "^(Z|[+-][0-9]{2}:[0-9]{2})$")]
         utc_offset: Option<String>,
+        /// In nano-credits for each unit.
         #[serde(default)]
         prices: Prices,
         /// The first that matches a principal applies.

@@ -5,7 +5,9 @@ mod description;
 
 use std::collections::BTreeMap;
 
-use greylag_client::wire::{BATCH_ROWS_HEADER, DELIVERY_HEADER, RESUMABLE_HEADER, SEARCH_PATH_HEADER, TIMEOUT_HEADER};
+use greylag_client::wire::{
+    BATCH_ROWS_HEADER, DELIVERY_HEADER, RESUMABLE_HEADER, SEARCH_PATH_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER,
+};
 use greylag_protocol::{ErrorCode, MeshError, Result, principal::Priority};
 use hyper::{Method, StatusCode};
 use serde::Serialize;
@@ -19,8 +21,6 @@ use utoipa::{
     },
 };
 
-pub(super) use description::Description;
-
 use super::{
     browser::CREDENTIAL,
     call::Call,
@@ -29,6 +29,7 @@ use super::{
     routes::{Access, ROUTES, Route},
 };
 use crate::session::{BATCH_ROWS_MAX, CLAIM_BYTES_MAX, list_headers};
+pub(super) use description::Description;
 
 const OVERVIEW: &str = "SQL and administration of a mesh. For `application/x-ndjson`, a schema describes one line. \
                         A result that fails after its beginning breaks the connection instead of ending normally.";
@@ -132,6 +133,7 @@ fn describe_header(name: &str) -> Parameter {
             (of(Type::Boolean).into(), "Makes the order of the rows depend only on the statement and the data.")
         }
         SEARCH_PATH_HEADER => (of(Type::String).into(), "Schemas in which tables are looked for first, with commas."),
+        TIME_ZONE_HEADER => (of(Type::String).into(), "The session's time zone, such as `Europe/Madrid`."),
         "greylag-acts-for" => (claim(), "The person for whom an agent or service acts, if its credential allows that."),
         "greylag-agent-id" => (claim(), "The agent that makes the call."),
         "greylag-framework" => (claim(), "The framework that the agent is built with."),
@@ -162,6 +164,8 @@ fn describe_error(codes: &[ErrorCode], schema: RefOr<Schema>) -> Response {
     ResponseBuilder::new().description(lines.join("\n")).content(JSON, Content::new(Some(schema))).build()
 }
 
+#[cfg(test)]
+mod reference_test;
 #[cfg(test)]
 #[path = "document_test.rs"]
 mod tests;
