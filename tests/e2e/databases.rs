@@ -62,7 +62,7 @@ async fn tpch_over_five_kinds_of_source() -> anyhow::Result<()> {
             }
             Err(error) => wrong.push(format!("q{:02}: {error}", query.number)),
         }
-        let sql = format!("EXPLAIN {}", query.sql);
+        let sql = format!("EXPLAIN VERBOSE {}", query.sql);
         let rows = connection.query(&sql).await?;
         writeln!(pushed, "-- q{:02}", query.number)?;
         let mut sent: Vec<String> = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::{any::Any, sync::Arc};
 
-use arrow::{array::RecordBatch, datatypes::Schema};
+use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use async_trait::async_trait;
 use datafusion::{
     execution::SessionState,
@@ -27,18 +27,19 @@ use crate::{
     error::mesh_error,
     execution::{
         describe,
-        explain::{self, AnalyzePlan},
+        explain::{self, analyze::AnalyzePlan},
         generic::Generic,
-        plan::{Executable, QueryPlan, UnboundPlan},
+        plan::{Executable, QueryPlan, UnboundPlan, present_schema},
         session::{EngineConfig, Sessions},
     },
+    functions::zones::find_session_zone,
     limits::{self, Roomy, memory::NodeMemory},
     optimizer::optimized::Optimized,
     sql::{
         limits::{expressions::check as check_expressions, lists::check as check_lists},
         semantics::ctes::check_common_tables,
         spelling::respell_columns,
-        statement::{Command, Parsed, parsed},
+        statement::{Command, Layout, Parsed, parsed},
         views,
         workarounds::{calls::check_calls, synonyms::replace_synonyms},
     },
@@ -69,7 +70,7 @@ impl Engine {
     async fn query(&self, request: &PlanRequest, query: &SqlStatement) -> Result<Arc<dyn ExecutablePlan>> {
         Ok(match self.planned(request, query).await? {
             Planned::Bound(plan) => Arc::new(Executable(plan)),
-            Planned::Unbound { schema, parameters } => Arc::new(UnboundPlan::new(&schema, parameters.schema())),
+            Planned::Unbound { schema, parameters } => Arc::new(UnboundPlan::new(schema, parameters.schema())),
         })
     }
 
@@ -78,7 +79,7 @@ impl Engine {
         request: &PlanRequest,
         query: &SqlStatement,
         analyze: bool,
-        verbose: bool,
+        layout: Layout,
     ) -> Result<Arc<dyn ExecutablePlan>> {
         let delivery = request.options.delivery;
         let kept_back = request.grant.visible_metrics() < VisibleMetrics::All;
@@ -86,15 +87,17 @@ impl Engine {
         let request = without_sizes.as_ref().unwrap_or(request);
         let edges = request.edges.as_ref();
         Ok(match self.planned(request, query).await? {
-            Planned::Unbound { parameters, .. } => Arc::new(UnboundPlan::new(&explain::schema(), parameters.schema())),
+            Planned::Unbound { parameters, .. } => {
+                Arc::new(UnboundPlan::new(explain::choose_schema(layout), parameters.schema()))
+            }
             Planned::Bound(_) if analyze && kept_back => {
                 let message = "policies keep rows or values back: counts of the statement's steps would tell of them";
                 return Err(MeshError::new(ErrorCode::Denied, message));
             }
-            Planned::Bound(plan) if analyze => Arc::new(AnalyzePlan::new(plan, edges, delivery, verbose)?),
+            Planned::Bound(plan) if analyze => Arc::new(AnalyzePlan::new(plan, edges, delivery, layout)),
             Planned::Bound(plan) => {
                 let parameters = Executable(Arc::clone(&plan)).parameters();
-                Arc::new(explain::explain(&plan, parameters, request, verbose).await?)
+                Arc::new(explain::explain(&plan, parameters, request, layout).await?)
             }
         })
     }
@@ -105,12 +108,13 @@ impl Engine {
         let parameters = Parameters::of(&logical)?;
         let logical = match (&request.parameters, parameters.is_empty()) {
             (None, false) => {
-                let schema = logical.schema().as_arrow().clone();
+                let typed = analyzer::derive_types(logical, state.config_options());
+                let schema = present_schema(typed.schema().as_arrow(), &state);
                 return Ok(Planned::Unbound { schema, parameters });
             }
             (None, true) => logical,
             (Some(values), true) if values.num_columns() == 0 => logical,
-            (Some(values), _) => parameters.bind(logical, values)?,
+            (Some(values), _) => parameters.bind(logical, values, find_session_zone(state.config_options()))?,
         };
         let optimized = Optimized::of(&state, &logical, query)?;
         let plan = QueryPlan::of(&self.sessions, state, optimized, request, parameters.schema(), times).await?;
@@ -135,7 +139,7 @@ impl Engine {
 
 enum Planned {
     Bound(Arc<QueryPlan>),
-    Unbound { schema: Schema, parameters: Parameters },
+    Unbound { schema: SchemaRef, parameters: Parameters },
 }
 
 /// The statement as a plan, with every table behind the gate.
@@ -182,8 +186,8 @@ impl QueryEngine for Engine {
     async fn plan(&self, request: &PlanRequest) -> Result<Arc<dyn ExecutablePlan>> {
         match &parsed(request)?.command {
             Command::Query(query) => Roomy::new(self.query(request, query)).await,
-            Command::Explain { query, analyze, verbose } => {
-                Roomy::new(self.explained(request, query, *analyze, *verbose)).await
+            Command::Explain { query, analyze, layout } => {
+                Roomy::new(self.explained(request, query, *analyze, *layout)).await
             }
             Command::ShowTables => {
                 covered(request, &system_table(SYSTEM_TABLES))?;

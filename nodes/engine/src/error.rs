@@ -79,10 +79,9 @@ fn classify(error: &DataFusionError) -> (ErrorCode, String) {
             (ErrorCode::Unsupported, format!("{what} is supported"))
         }
         DataFusionError::Plan(message) | DataFusionError::Configuration(message) => {
-            match (unsupported_syntax(message), unknown_function(message)) {
-                (Some(syntax), _) => (ErrorCode::Unsupported, syntax),
-                (None, function) => (ErrorCode::InvalidStatement, function.unwrap_or_else(|| message.clone())),
-            }
+            let unsupported = unsupported_syntax(message).map(|syntax| (ErrorCode::Unsupported, syntax));
+            let invalid = || (ErrorCode::InvalidStatement, find_cause(message).to_owned());
+            unsupported.or_else(|| unknown_function(message)).unwrap_or_else(invalid)
         }
         DataFusionError::NotImplemented(message) => {
             (ErrorCode::Unsupported, unsupported_syntax(message).unwrap_or_else(|| message.clone()))
@@ -95,6 +94,9 @@ fn classify(error: &DataFusionError) -> (ErrorCode, String) {
         DataFusionError::ArrowError(arrow, _) => arrow_error(arrow),
         DataFusionError::IoError(io) if io.kind() == std::io::ErrorKind::StorageFull => {
             (ErrorCode::DiskFull, "no space is left for spilling".into())
+        }
+        DataFusionError::Internal(message) if message.contains("failed to match any signature") => {
+            (ErrorCode::InvalidStatement, message.split(", errors:").next().unwrap_or(message).to_owned())
         }
         other => (ErrorCode::Internal, other.strip_backtrace()),
     }
@@ -124,11 +126,22 @@ fn unsupported_syntax(message: &str) -> Option<String> {
 }
 
 /// DataFusion always suggests the nearest function, however different its name is.
-fn unknown_function(message: &str) -> Option<String> {
+fn unknown_function(message: &str) -> Option<(ErrorCode, String)> {
     let mut quoted = message.strip_prefix("Invalid function '")?.split('\'');
     let name = quoted.next()?;
+    if include_str!("postgres_functions.txt").split_whitespace().any(|known| known == name) {
+        return Some((ErrorCode::Unsupported, format!("PostgreSQL's function `{name}` is not supported here")));
+    }
     let offered: Vec<&str> = quoted.nth(1).into_iter().collect();
-    Some(format!("function `{name}` is not known{}", suggestion(name, &offered)))
+    Some((ErrorCode::InvalidStatement, format!("function `{name}` is not known{}", suggestion(name, &offered))))
+}
+
+/// What a function says about its arguments, without DataFusion's words around it.
+fn find_cause(message: &str) -> &str {
+    let cause = message
+        .split_once("user-defined coercion failed with: ")
+        .map(|(_, cause)| cause.trim_start_matches("Error during planning: "));
+    cause.and_then(|cause| cause.split("No function matches").next()).unwrap_or(message)
 }
 
 fn schema_error(error: &SchemaError) -> (ErrorCode, String) {

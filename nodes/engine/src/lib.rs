@@ -10,8 +10,8 @@
 //! | folder | works on |
 //! |---|---|
 //! | `limits` | time, stack and memory of any stage |
-//! | `functions` | batches of values |
 //! | `catalog` | tables and their types |
+//! | `functions` | batches of values |
 //! | `sql` | text and syntax trees |
 //! | `analyzer` | logical plans: their types and their meaning |
 //! | `pushdown` | the parts of logical plans that sources run, and their SQL |
@@ -29,6 +29,8 @@ mod nearest;
 mod numbers;
 mod optimizer;
 mod pushdown;
+#[cfg(test)]
+mod reference_test;
 mod sql;
 pub mod thresholds;
 mod trees;

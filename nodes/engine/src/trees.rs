@@ -6,10 +6,10 @@ use std::ops::ControlFlow;
 
 use datafusion::{
     common::{
-        Result,
+        Column, DFSchema, Result,
         tree_node::{Transformed, TreeNode},
     },
-    logical_expr::{Expr as LogicalExpr, LogicalPlan, expr_rewriter::NamePreserver},
+    logical_expr::{Aggregate, Expr as LogicalExpr, LogicalPlan, expr_rewriter::NamePreserver},
     sql::sqlparser::ast::{
         Expr, ObjectName, Query, Select, SetExpr, Statement, TableFactor, Value, ValueWithSpan, Values, Visit,
         VisitMut, Visitor, VisitorMut,
@@ -57,9 +57,14 @@ pub(crate) fn take_expr(expr: &mut Expr) -> Expr {
 
 /// Moves a query out of its tree.
 pub(crate) fn take_query(query: &mut Query) -> Query {
-    let empty = Query {
+    let empty = SetExpr::Values(Values { explicit_row: false, value_keyword: false, rows: Vec::new() });
+    std::mem::replace(query, make_query(empty))
+}
+
+pub(crate) fn make_query(body: SetExpr) -> Query {
+    Query {
         with: None,
-        body: Box::new(SetExpr::Values(Values { explicit_row: false, value_keyword: false, rows: Vec::new() })),
+        body: Box::new(body),
         order_by: None,
         limit_clause: None,
         fetch: None,
@@ -68,8 +73,12 @@ pub(crate) fn take_query(query: &mut Query) -> Query {
         settings: None,
         format_clause: None,
         pipe_operators: Vec::new(),
-    };
-    std::mem::replace(query, empty)
+    }
+}
+
+/// The columns of a node that a projection above it can keep: DataFusion removes its own when it resolves `grouping`.
+pub(crate) fn list_lasting_columns(schema: &DFSchema) -> impl Iterator<Item = (usize, Column)> {
+    schema.columns().into_iter().enumerate().filter(|(_, column)| column.name != Aggregate::INTERNAL_GROUPING_ID)
 }
 
 /// Clones an expression, and counts that as work.

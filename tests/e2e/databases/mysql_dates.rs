@@ -24,7 +24,7 @@ const SETUP: &str = "INSERT IGNORE INTO mysql.time_zone VALUES (9001, 'N');
     CREATE TABLE plain AS SELECT * FROM keyed; ALTER TABLE plain MODIFY ts TIMESTAMP(3) NULL; ANALYZE TABLE keyed;
     CREATE VIEW days AS SELECT id, DATE(ts) AS day, ts FROM keyed;";
 /// The same rows as Greylag must see them.
-const EXPECTED: &str = "(SELECT id, d::date AS d, n::timestamp AS n, ts::timestamp AS ts FROM (VALUES
+const EXPECTED: &str = "(SELECT id, d::date AS d, n::timestamp AS n, ts::timestamptz AS ts FROM (VALUES
     (1, NULL, NULL, NULL), (2, NULL, '2021-10-31 00:30:00', '2021-10-31 00:30:00'), (3, NULL, NULL, '2021-10-31 01:30:00'),
     (4, '2021-10-31', NULL, '2021-10-31 01:10:00'), (5, '2020-02-29', NULL, NULL),
     (6, '2021-10-31', '2021-03-28 02:30:00', '2021-03-28 00:59:59'), (7, NULL, NULL, '2021-03-28 01:00:00'),
@@ -67,7 +67,7 @@ async fn check_statement(connection: &Connection, statement: &str, pushed: &str)
     let expected = read_rows(connection, &statement.replace("$t", EXPECTED)).await?;
     for table in ["keyed", "plain"] {
         let sql = statement.replace("$t", table);
-        let explained = texts(&connection.query(&format!("EXPLAIN {sql}")).await?, 1)?;
+        let explained = texts(&connection.query(&format!("EXPLAIN VERBOSE {sql}")).await?, 1)?;
         let sent: String = explained.into_iter().filter(|text| text.starts_with("SELECT")).collect();
         assert!(sent.contains(pushed), "{sql}: {sent}");
         assert_eq!(read_rows(connection, &sql).await?, expected, "{sql}: {sent}");

@@ -44,8 +44,6 @@ SELECT 1::text || 'a', '5' + 1, '2.5' * 2.0, 1 = '1', 'a' || 1;
 SELECT id FROM numbers WHERE i = '7';
 SELECT id FROM words WHERE t = 10;
 SELECT pg_typeof(1.5), pg_typeof('a'::text), pg_typeof(1::integer);
--- rows: SELECT 'bigint'
--- differs: an integer literal has 64 bits.
 SELECT pg_typeof(1);
 
 -- A cast that loses something cannot be undone on the other side of a comparison.

@@ -63,3 +63,7 @@ SELECT id, day::timestamp, seen::date, seen - INTERVAL '1 day', extract(year FRO
 SELECT max(seen), min(day), count(DISTINCT day) FROM ages;
 SELECT id FROM ages WHERE day = '9999-12-31' OR seen = '1001-01-01';
 SELECT a.id, b.id FROM ages a JOIN ages b ON a.day = b.seen;
+
+-- # A text in `coalesce` has the type of the value before it
+-- each column: day | seen
+SELECT id, coalesce({column}, '2025-01-01') FROM moments;

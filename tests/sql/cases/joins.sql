@@ -73,3 +73,10 @@ WITH x AS (SELECT id, * FROM teams) SELECT name FROM x;
 SELECT x.team FROM (SELECT u.team, u.* FROM users u UNION ALL SELECT 1, * FROM users) x;
 SELECT u.id FROM users u WHERE (u.id, u.team) IN (SELECT t.owner, t.team FROM (SELECT t.owner, t.* FROM tickets t) t);
 SELECT id, *, row_number() OVER (ORDER BY id) FROM users;
+
+-- # Numbers in ORDER BY count the columns of `*` after USING
+SELECT * FROM (SELECT id AS k, -id AS v FROM users) z LEFT JOIN (SELECT 1 AS k) a USING (k) ORDER BY 1;
+-- each kind: RIGHT | FULL
+SELECT k FROM (SELECT id::bigint AS k FROM users) a {kind} JOIN (SELECT 99 AS k) b USING (k);
+-- each kind: RIGHT | FULL
+SELECT k FROM (SELECT 1 AS k) a {kind} JOIN (SELECT id + 3000000000 AS k FROM users) b USING (k);

@@ -48,8 +48,6 @@ SELECT i {op} i FROM extremes WHERE id = 1;
 SELECT -{column} FROM extremes WHERE id = 2;
 -- each column: s | i | b
 SELECT abs({column}) FROM extremes WHERE id = 2;
--- rows: SELECT -2147483649
--- differs: an integer literal has 64 bits.
 SELECT i - 1 FROM extremes WHERE id = 2;
 SELECT b / -1 FROM extremes WHERE id = 2;
 SELECT b % -1 FROM extremes WHERE id = 2;

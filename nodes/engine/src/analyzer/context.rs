@@ -26,14 +26,16 @@ use parking_lot::Mutex;
 
 use super::{
     governed::GovernedTable,
+    keep_exact,
     limits::{chain, growth::check_arguments, relations::CheckRelations},
     memory::charge_expr,
     operators::Types,
-    semantics::truth::SmallNumbers,
+    semantics::{operators::PostgresOperators, truth::SmallNumbers},
 };
 use crate::{
     catalog::{Resolved, SourceTable, SystemTable, resolve},
     error::{external, mesh_error},
+    functions::{connection, overloads::add_overloads},
     limits::{self, memory::Account, stop::check},
     nearest::suggestion,
 };
@@ -47,7 +49,7 @@ pub(crate) struct StatementContext<'a> {
     catalog: &'a Catalog,
     grant: &'a Grant,
     system: &'a Arc<dyn SystemTables>,
-    /// Those of the session, and one of ours.
+    /// Those of the session, between ours.
     operators: Vec<Arc<dyn ExprPlanner>>,
     relations: [Arc<dyn RelationPlanner>; 1],
     /// Time that row filters and masks have taken.
@@ -61,7 +63,7 @@ impl<'a> StatementContext<'a> {
         grant: &'a Grant,
         system: &'a Arc<dyn SystemTables>,
     ) -> Self {
-        let mut operators = state.expr_planners().to_vec();
+        let mut operators = [&[Arc::new(PostgresOperators) as _], state.expr_planners()].concat();
         operators.push(Arc::new(SmallNumbers));
         let relations = [Arc::new(CheckRelations::default()) as _];
         Self { state, catalog, grant, system, operators, relations, times: Mutex::default() }
@@ -134,8 +136,9 @@ impl ContextProvider for StatementContext<'_> {
         let simplifier = ExprSimplifier::new(context);
         let schema = DFSchema::empty();
         let account = Account::planning();
-        let args =
-            args.into_iter().map(|arg| simplifier.simplify(charge_expr(simplifier.coerce(arg, &schema)?, &account)?));
+        let args = args.into_iter().map(|arg| {
+            simplifier.simplify(charge_expr(simplifier.coerce(keep_exact(arg, &schema)?, &schema)?, &account)?)
+        });
         let args: Vec<Expr> = args.collect::<Result<_>>()?;
         let arguments = TableFunctionArgs::new(&args, self.state);
         Ok(provider_as_source(function.create_table_provider_with_args(arguments)?))
@@ -160,7 +163,8 @@ impl ContextProvider for StatementContext<'_> {
 
     fn get_function_meta(&self, name: &str) -> Option<Arc<ScalarUDF>> {
         limits::spend_steps(EXPRESSION_STEPS);
-        self.state.scalar_functions().get(name).cloned().or_else(|| chain::chain(name))
+        let known = self.state.scalar_functions().get(name).cloned().map(add_overloads);
+        known.or_else(|| chain::chain(name)).or_else(|| connection::find_function(name, self.system.get_session()))
     }
 
     fn get_higher_order_meta(&self, name: &str) -> Option<Arc<HigherOrderUDF>> {

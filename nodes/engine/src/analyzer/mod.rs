@@ -18,6 +18,7 @@ pub(crate) mod limits;
 pub(crate) mod logical_types;
 pub(crate) mod memory;
 pub(crate) mod operators;
+mod parameter_types;
 pub(crate) mod parameters;
 pub(crate) mod semantics;
 pub(crate) mod workarounds;
@@ -29,6 +30,7 @@ use datafusion::{
         DFSchema, Result,
         tree_node::{Transformed, TreeNode},
     },
+    config::ConfigOptions,
     logical_expr::{Expr, JoinConstraint, LogicalPlan, ScalarUDF},
     optimizer::AnalyzerRule,
     sql::sqlparser::ast::Statement,
@@ -38,7 +40,7 @@ use self::{
     decorrelate::Decorrelate,
     infinity::InfiniteLiterals,
     logical_types::LogicalTypes,
-    semantics::{numbers, overflow, wide},
+    semantics::{numbers, overflow, time_zone::SessionZone, wide},
     workarounds::{any, grouping_sets, order_by, set_operations, star, using, windows},
 };
 use crate::{
@@ -52,9 +54,15 @@ pub(crate) fn list_rules(own: Vec<Arc<dyn AnalyzerRule + Send + Sync>>) -> Vec<A
         vec![Arc::new(LogicalTypes), Arc::new(numbers::ExactNumbers)];
     rules.extend(own);
     rules.push(Arc::new(Decorrelate));
+    rules.push(Arc::new(SessionZone));
     rules.push(Arc::new(overflow::CheckedArithmetic));
     rules.push(Arc::new(InfiniteLiterals));
     rules
+}
+
+/// The plan with the types that its columns will have, as far as they are known without its parameters.
+pub(crate) fn derive_types(plan: LogicalPlan, config: &ConfigOptions) -> LogicalPlan {
+    numbers::ExactNumbers.analyze(plan.clone(), config).unwrap_or(plan)
 }
 
 /// Applies the first of these rules to one expression, before type coercion.
@@ -69,7 +77,7 @@ pub(crate) fn checked(expr: Expr, schema: &DFSchema) -> Result<Expr> {
 
 /// Corrects a plan as the SQL planner produced it.
 pub(crate) fn planned(plan: LogicalPlan, statement: &Statement) -> Result<LogicalPlan> {
-    let corrected = any::correct(star::correct(plan)?)?.transform_up_with_subqueries(|node| match node {
+    let corrected = any::correct(star::correct(plan, statement)?)?.transform_up_with_subqueries(|node| match node {
         LogicalPlan::Join(join) if join.join_constraint == JoinConstraint::Using => using::correct(join, statement),
         LogicalPlan::Join(join) => set_operations::correct(join),
         LogicalPlan::Sort(sort) => order_by::correct(sort),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
 use datafusion::{
-    common::{Column, DFSchema, ExprSchema, Result, ScalarValue, TableReference, tree_node::TreeNode},
-    functions_nested::extract::array_element,
+    common::{Column, DFSchema, Result, ScalarValue, TableReference, tree_node::TreeNode},
+    functions_aggregate::percentile_cont::percentile_cont_udaf,
     logical_expr::{
         Expr, ExprSchemable, WindowFunctionDefinition, cast, lit,
         planner::{ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawWindowExpr, TypePlanner},
@@ -15,7 +15,10 @@ use datafusion::{
 
 use super::{
     logical_types::plan_type,
-    semantics::wide::{ANY_SCALE, plan_wide_operation},
+    semantics::{
+        numbers::find_integer,
+        wide::{ANY_SCALE, plan_wide_operation},
+    },
 };
 use crate::functions::{
     aggregates,
@@ -23,9 +26,7 @@ use crate::functions::{
     growth::Growth::Constants,
     json,
     numbers::is_wide,
-    overrides,
     parts::DatePart,
-    scalar_function,
 };
 
 /// Precision and scale of the decimal that a number in a text literal becomes.
@@ -81,19 +82,9 @@ impl ExprPlanner for Planner {
         Ok(PlannerResult::Planned(DatePart::function().call(args)))
     }
 
-    /// `substring(text from 'pattern')`: the first group, or the whole match.
-    fn plan_substring(&self, args: Vec<Expr>) -> Result<PlannerResult<Vec<Expr>>> {
-        let [text, pattern @ Expr::Literal(ScalarValue::Utf8(_) | ScalarValue::Utf8View(_), _)] = args.as_slice()
-        else {
-            return Ok(PlannerResult::Original(args));
-        };
-        let title = format!("substring({},{})", text.schema_name(), pattern.schema_name());
-        let found = overrides::regexp_match().call(args);
-        Ok(PlannerResult::Planned(array_element(found, lit(1_i64)).alias(title)))
-    }
-
     fn plan_aggregate(&self, mut expr: RawAggregateExpr) -> Result<PlannerResult<RawAggregateExpr>> {
-        expr.args.iter_mut().for_each(name_with_casts);
+        // Its arguments have to equal the keys.
+        expr.args.iter_mut().filter(|_| expr.func.name() != "grouping").for_each(name_with_casts);
         Ok(if aggregates::is_ours(&expr.func) {
             PlannerResult::Planned(aggregates::planned(expr)?)
         } else {
@@ -104,6 +95,12 @@ impl ExprPlanner for Planner {
     fn plan_window(&self, mut expr: RawWindowExpr) -> Result<PlannerResult<RawWindowExpr>> {
         expr.args.iter_mut().chain(&mut expr.partition_by).for_each(name_with_casts);
         match &expr.func_def {
+            WindowFunctionDefinition::AggregateUDF(function)
+                if function.name().ends_with("_cont") && aggregates::is_ours(function) =>
+            {
+                expr.func_def = WindowFunctionDefinition::AggregateUDF(percentile_cont_udaf());
+                Ok(PlannerResult::Original(expr))
+            }
             WindowFunctionDefinition::AggregateUDF(function) if aggregates::is_ours(function) => {
                 unsupported(format_args!("`{}` as a window function", function.name()))
             }
@@ -115,14 +112,15 @@ impl ExprPlanner for Planner {
 /// DataFusion names a column after its expression without casts, so `max(x::text)` and `max(x)` would be the same
 /// column.
 fn name_with_casts(arg: &mut Expr) {
-    let casts = arg.exists(|expr| Ok(matches!(expr, Expr::Cast(_)))).unwrap_or_default();
+    let casts =
+        arg.exists(|expr| Ok(matches!(expr, Expr::Cast(cast) if find_integer(cast).is_none()))).unwrap_or_default();
     if casts {
         let name = arg.to_string();
         *arg = std::mem::take(arg).alias(name);
     }
 }
 
-/// `INTERVAL '1 day' * 2` and `'5' + 1`: a text literal takes the type of the other operand.
+/// `'5' + 1`: a text literal takes the type of the other operand.
 fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
     let is_text = |expr: &Expr| matches!(expr, Expr::Literal(ScalarValue::Utf8(Some(_)), _));
     use ast::BinaryOperator::{Divide, Eq, Gt, GtEq, Lt, LtEq, Minus, Modulo, Multiply, NotEq, Plus};
@@ -137,22 +135,6 @@ fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResul
     }
     if !matches!(expr.op, Plus | Minus | Multiply | Divide | Modulo) {
         return Ok(PlannerResult::Original(expr));
-    }
-    let is_interval = |expr: &Expr| match expr {
-        Expr::Literal(value, _) => matches!(value.data_type(), DataType::Interval(_)),
-        Expr::Column(column) => schema.data_type(column).is_ok_and(|found| matches!(found, DataType::Interval(_))),
-        Expr::Cast(cast) => matches!(cast.field.data_type(), DataType::Interval(_)),
-        _ => false,
-    };
-    let (left_is_interval, right_is_interval) = (is_interval(&expr.left), is_interval(&expr.right));
-    if left_is_interval != right_is_interval && matches!(expr.op, Multiply | Divide) {
-        let (interval, number) = if left_is_interval { (expr.left, expr.right) } else { (expr.right, expr.left) };
-        let name = if expr.op == Multiply { "interval_times" } else { "interval_part" };
-        if right_is_interval && expr.op == Divide || !number.get_type(schema)?.is_numeric() {
-            let (left, right) = if left_is_interval { (interval, number) } else { (number, interval) };
-            return Ok(PlannerResult::Original(RawBinaryExpr { op: expr.op, left, right }));
-        }
-        return Ok(PlannerResult::Planned(scalar_function(name)?.call(vec![interval, number])));
     }
     if is_text(&expr.left) != is_text(&expr.right) {
         let (text, other) = match is_text(&expr.left) {
@@ -187,6 +169,13 @@ impl TypePlanner for Types {
     fn plan_type_field(&self, sql_type: &ast::DataType) -> Result<Option<FieldRef>> {
         Ok(match sql_type {
             ast::DataType::JSON => Some(Arc::new(json::marked(Field::new("json", DataType::Utf8, true)))),
+            ast::DataType::Timestamp(digits, ast::TimezoneInfo::Tz | ast::TimezoneInfo::WithTimeZone) => {
+                let unit = if *digits == Some(9) { TimeUnit::Nanosecond } else { TimeUnit::Microsecond };
+                Some(Arc::new(Field::new("timestamptz", DataType::Timestamp(unit, Some("UTC".into())), true)))
+            }
+            ast::DataType::Custom(name, _) if name.to_string().eq_ignore_ascii_case("jsonpath") => {
+                Some(Arc::new(Field::new("jsonpath", DataType::Utf8, true)))
+            }
             // A time has microsecond precision.
             ast::DataType::Time(..) => {
                 Some(Arc::new(Field::new("time", DataType::Time64(TimeUnit::Microsecond), true)))

@@ -10,13 +10,21 @@ use datafusion::{
     common::{ParamValues, ScalarValue},
     logical_expr::LogicalPlan,
 };
-use greylag_protocol::{ErrorCode, MeshError, Result, infinity::Infinity};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    infinity::Infinity,
+    text::{list::elements, zone::Zone},
+};
 
 use super::{
     infinity::{find_infinity, make_value},
+    parameter_types::infer_types,
     semantics::dates::choose_text_type,
 };
-use crate::error::mesh_error;
+use crate::{
+    error::mesh_error,
+    functions::{readable, zones::rewrite_instant},
+};
 
 /// Most placeholders in one statement.
 const PARAMETERS_MAX: usize = 4096;
@@ -32,7 +40,10 @@ impl Parameters {
     pub(crate) fn of(plan: &LogicalPlan) -> Result<Self> {
         let mut numbered = BTreeMap::new();
         let types: BTreeMap<_, _> = plan.get_parameter_types().map_err(mesh_error)?.into_iter().collect();
+        let mut inferred =
+            if types.values().any(Option::is_none) { infer_types(plan).map_err(mesh_error)? } else { BTreeMap::new() };
         for (name, data_type) in types {
+            let data_type = data_type.filter(|known| !known.is_null()).or_else(|| inferred.remove(&name));
             let number = name.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
             match number {
                 Some(number @ 1..=PARAMETERS_MAX) => drop(numbered.insert(number, data_type)),
@@ -70,7 +81,7 @@ impl Parameters {
 
     /// Replaces the placeholders in a plan with the values of the batch's single row. Returns GL1007 if they do not
     /// fit.
-    pub(crate) fn bind(&self, plan: LogicalPlan, values: &RecordBatch) -> Result<LogicalPlan> {
+    pub(crate) fn bind(&self, plan: LogicalPlan, values: &RecordBatch, zone: Option<Zone>) -> Result<LogicalPlan> {
         if values.num_columns() != self.types.len() || values.num_rows() != 1 {
             return Err(wrong(format!(
                 "the statement has {} placeholders, but {} rows of {} values were given",
@@ -88,7 +99,7 @@ impl Parameters {
                 let value = ScalarValue::try_from_array(column, 0).map_err(mesh_error)?;
                 match data_type {
                     None | Some(DataType::Null) => Ok(value),
-                    Some(desired) => taken_as(value, desired)
+                    Some(desired) => taken_as(value, desired, zone.unwrap_or(Zone::UTC))
                         .ok_or_else(|| wrong(format!("the value for `${}` cannot be converted to {desired}", at + 1))),
                 }
             })
@@ -99,7 +110,7 @@ impl Parameters {
 
 /// Converts a value to the type that the statement expects. A value that this would change stays as it is, so that `k =
 /// ?` with 1.5 matches no integer. Text is parsed, as a literal would be.
-fn taken_as(value: ScalarValue, desired: &DataType) -> Option<ScalarValue> {
+fn taken_as(value: ScalarValue, desired: &DataType, zone: Zone) -> Option<ScalarValue> {
     if value.is_null() {
         return ScalarValue::try_from(desired).ok();
     }
@@ -110,6 +121,16 @@ fn taken_as(value: ScalarValue, desired: &DataType) -> Option<ScalarValue> {
         return Some(infinite);
     }
     let is_text = value.data_type().is_string();
+    let value = match (value.try_as_str().flatten(), desired) {
+        (Some(text), DataType::Timestamp(_, Some(_))) => rewrite_instant(text, zone).into(),
+        (Some(text), list) if list.is_list() => return read_list(text)?.cast_to(list).ok(),
+        (Some(text), _) => readable(text, desired).map_or(value, Into::into),
+        // The plan's casts apply the session's zone.
+        (None, _) if is_instant(&value.data_type()) != is_instant(desired) && desired.is_temporal() => {
+            return Some(value);
+        }
+        _ => value,
+    };
     let desired = &if is_text { choose_text_type(&value, desired) } else { desired.clone() };
     let taken = value.cast_to(desired).ok().filter(|taken| !taken.is_null());
     let same = |taken: &ScalarValue| taken.cast_to(&value.data_type()).is_ok_and(|back| back == value);
@@ -126,4 +147,13 @@ pub(crate) fn missing(count: usize) -> MeshError {
 
 fn wrong(message: String) -> MeshError {
     MeshError::new(ErrorCode::Parameters, message)
+}
+
+fn is_instant(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Timestamp(_, Some(_)))
+}
+
+fn read_list(text: &str) -> Option<ScalarValue> {
+    let texts: Vec<ScalarValue> = elements(text).ok()?.into_iter().map(ScalarValue::Utf8).collect();
+    Some(ScalarValue::List(ScalarValue::new_list_nullable(&texts, &DataType::Utf8)))
 }

@@ -27,7 +27,7 @@ use datafusion::{
         DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
         execution_plan::{Boundedness, EmissionType},
         filter_pushdown::{ChildPushdownResult, FilterPushdownPhase, FilterPushdownPropagation},
-        metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet},
+        metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, RecordOutput},
         statistics::StatisticsArgs,
         stream::RecordBatchStreamAdapter,
     },
@@ -201,7 +201,9 @@ impl ExecutionPlan for EdgeScanExec {
             });
             Ok(checked.boxed())
         });
-        let batches = opened.try_flatten().inspect_ok(move |batch| metrics.record_output(batch.num_rows()));
+        let batches = opened.try_flatten().inspect_ok(move |batch| {
+            batch.record_output(&metrics);
+        });
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches)))
     }
 

@@ -22,7 +22,9 @@ use greylag_actors::{
     ports::planner::{ColumnsRead, Cores, ExecutablePlan, PlanRequest, SubqueryOpener, SubqueryPlan},
     stop::Stop,
 };
-use greylag_protocol::{Result, SourceName, schema::Dialect, statement::BatchStream, step::StepTimes};
+use greylag_protocol::{
+    Result, SourceName, schema::Dialect, statement::BatchStream, step::StepTimes, text::zone::Zone,
+};
 use parking_lot::Mutex;
 
 use super::{
@@ -41,6 +43,7 @@ use crate::{
     analyzer::{memory, parameters::missing},
     catalog::conform::conform,
     error::mesh_error,
+    functions::zones::{find_session_zone, relabel_type},
     limits::{
         Roomy,
         memory::{Account, QueryMemory},
@@ -121,8 +124,8 @@ impl QueryPlan {
         let subqueries = scans.map(|(scan, shared)| scan.subquery(blocking.contains(&scan.ordinal), shared)).collect();
         Ok(Self {
             sessions: Arc::clone(sessions),
+            schema: present_schema(cut.plan.schema().as_arrow(), &state),
             state,
-            schema: plain(cut.plan.schema().as_arrow()),
             bytes: plan_bytes(&cut.plan).map_err(mesh_error)?,
             largest_source: if hides_sizes { None } else { largest_source(&cut).map_err(mesh_error)? },
             plan: cut.plan,
@@ -386,8 +389,8 @@ pub(crate) struct UnboundPlan {
 }
 
 impl UnboundPlan {
-    pub(crate) fn new(schema: &Schema, parameters: SchemaRef) -> Self {
-        Self { schema: plain(schema), parameters }
+    pub(crate) fn new(schema: SchemaRef, parameters: SchemaRef) -> Self {
+        Self { schema, parameters }
     }
 }
 
@@ -414,13 +417,14 @@ impl ExecutablePlan for UnboundPlan {
 }
 
 /// The schema as clients get it: text and bytes in their plain layout, which every client reads and which is smaller on
-/// the wire than views are.
-fn plain(schema: &Schema) -> SchemaRef {
+/// the wire than views are, and instants in the session's time zone.
+pub(crate) fn present_schema(schema: &Schema, state: &SessionState) -> SchemaRef {
+    let label = find_session_zone(state.config_options()).map(Zone::write_label);
     let fields = schema.fields().iter().map(|field| {
         let data_type = match field.data_type() {
             DataType::Utf8View => DataType::Utf8,
             DataType::BinaryView => DataType::Binary,
-            other => other.clone(),
+            other => label.as_ref().map_or_else(|| other.clone(), |label| relabel_type(other, label)),
         };
         as_written(field).with_data_type(data_type)
     });

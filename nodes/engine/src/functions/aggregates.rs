@@ -36,7 +36,7 @@ use super::{
 };
 
 /// Names, and whether the function supports `WITHIN GROUP`.
-const NAMES: [(&str, bool); 17] = [
+const NAMES: [(&str, bool); 19] = [
     ("arg_max", false),
     ("arg_min", false),
     ("count_if", false),
@@ -51,6 +51,8 @@ const NAMES: [(&str, bool); 17] = [
     ("max_by", false),
     ("min_by", false),
     ("mode", true),
+    ("percentile_cont", true),
+    ("quantile_cont", true),
     ("percentile_disc", true),
     ("quantile_disc", true),
     ("json_group_object", false),
@@ -103,6 +105,11 @@ pub(crate) fn planned(call: RawAggregateExpr) -> Result<Expr> {
             let fraction = cast(fraction.clone(), DataType::Float64);
             scalar_function("value_at_fraction")?.call(vec![ordered_list(value), fraction])
         }
+        ("percentile_cont" | "quantile_cont", [value, fraction]) => {
+            let values = aggregate(array_agg_udaf(), &call, vec![value.clone()], Vec::new(), present(&call, &[value]));
+            let is_descending = lit(call.order_by.first().is_some_and(|key| !key.asc));
+            scalar_function("value_between")?.call(vec![values, fraction.clone(), is_descending])
+        }
         ("group_concat", [value]) => texts(&call, value, lit(","))?,
         ("group_concat", [value, between]) => texts(&call, value, between.clone())?,
         ("listagg", args) => {
@@ -124,7 +131,7 @@ pub(crate) fn planned(call: RawAggregateExpr) -> Result<Expr> {
             }
             let member = scalar_function("json_member")?.call(vec![key.clone(), value.clone()]);
             let members = aggregate(array_agg_udaf(), &call, vec![member], call.order_by.clone(), filter(&call));
-            scalar_function("json_of_members")?.call(vec![members, lit(json::kind_of(&name))])
+            scalar_function(&format!("{}_of_members", json::kind_of(&name)))?.call(vec![members])
         }
         _ => return plan_err!("function `{name}` does not take {} arguments", call.args.len()),
     };
@@ -134,14 +141,14 @@ pub(crate) fn planned(call: RawAggregateExpr) -> Result<Expr> {
 /// `json_agg` and similar ones. Values are converted to JSON before they are aggregated, so that values that are JSON
 /// already are not quoted.
 fn of_json(call: &RawAggregateExpr, value: &Expr) -> Result<Expr> {
-    let kind = lit(json::kind_of(call.func.name()));
+    let join = |what: &str| scalar_function(&format!("{}_of_{what}", json::kind_of(call.func.name())));
     if call.distinct {
         let values = aggregate(array_agg_udaf(), call, vec![value.clone()], order(call, value), filter(call));
-        return Ok(scalar_function("json_of_elements")?.call(vec![values, kind]));
+        return Ok(join("elements")?.call(vec![values]));
     }
     let value = scalar_function("to_json")?.call(vec![value.clone()]);
     let values = aggregate(array_agg_udaf(), call, vec![value], call.order_by.clone(), filter(call));
-    Ok(scalar_function("json_of_values")?.call(vec![values, kind]))
+    Ok(join("values")?.call(vec![values]))
 }
 
 fn texts(call: &RawAggregateExpr, value: &Expr, between: Expr) -> Result<Expr> {

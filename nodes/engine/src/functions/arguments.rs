@@ -1,13 +1,15 @@
 //! The arguments of a function call, row by row, and helpers that build the result column. A constant is stored once,
 //! whatever the number of rows.
 
-use std::sync::Arc;
+use std::{cell::RefCell, rc::Rc, sync::Arc};
 
 use arrow::{
     array::{
-        Array, ArrayRef, AsArray, Decimal128Array, Float64Array, Int64Array, IntervalMonthDayNanoArray, StringArray,
-        StringBuilder,
+        Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Float64Array, Int32Array, Int64Array,
+        IntervalMonthDayNanoArray, ListArray, StringArray, StringBuilder,
     },
+    buffer::OffsetBuffer,
+    compute::cast,
     datatypes::{
         DataType, Decimal128Type, Decimal256Type, Field, FieldRef, Float64Type, Int64Type, IntervalMonthDayNano,
         IntervalMonthDayNanoType, i256,
@@ -16,11 +18,16 @@ use arrow::{
 };
 use datafusion::{
     common::{Result, config::ConfigOptions, internal_err},
-    functions::datetime::to_local_time,
     logical_expr::{ColumnarValue, ScalarFunctionArgs},
 };
+use greylag_protocol::text::zone::Zone;
 
-use super::{calendar::Moment, moment_at, text_at};
+use super::{
+    calendar::Moment,
+    call::out_of_range,
+    moment_at, text_at,
+    zones::{find_session_zone, relabel_type},
+};
 
 /// Time zones in which the stored value of a timestamp is the local time.
 pub(super) const UTC: [&str; 4] = ["UTC", "+00:00", "Z", "Etc/UTC"];
@@ -37,20 +44,31 @@ struct Value {
     array: ArrayRef,
     constant: bool,
     field: FieldRef,
+    /// Set for a timestamp with time zone.
+    zone: Option<Zone>,
 }
 
 impl Arguments {
     pub(super) fn new(args: ScalarFunctionArgs, constant: bool) -> Result<Self> {
         let rows = if constant { 1 } else { args.number_rows };
         let fields = args.arg_fields.iter().map(Arc::clone);
+        let label = find_session_zone(&args.config_options).map(Zone::write_label);
         let values = args.args.iter().zip(fields).map(|(arg, field)| {
-            let arg = local(arg, &args)?;
             let constant = matches!(arg, ColumnarValue::Scalar(_));
             let array = match arg {
-                ColumnarValue::Array(array) => array,
+                ColumnarValue::Array(array) => Arc::clone(array),
                 ColumnarValue::Scalar(scalar) => scalar.to_array()?,
             };
-            Ok(Value { array, constant, field })
+            // Whatever writes an instant as text takes the zone from its type.
+            let array = match &label {
+                Some(label) => cast(&array, &relabel_type(array.data_type(), label))?,
+                None => array,
+            };
+            let zone = match array.data_type() {
+                DataType::Timestamp(_, Some(label)) => Some(Zone::parse_label(label).unwrap_or(Zone::UTC)),
+                _ => None,
+            };
+            Ok(Value { array, constant, field, zone })
         });
         Ok(Self { values: values.collect::<Result<_>>()?, config: Arc::clone(&args.config_options), rows })
     }
@@ -82,6 +100,11 @@ impl Arguments {
         (!value.array.is_null(row) && *value.array.data_type() != DataType::Null).then_some((&value.array, row))
     }
 
+    /// The index of a row in an argument's column.
+    pub(super) fn index(&self, arg: usize, row: usize) -> usize {
+        if self.values.get(arg).is_some_and(|value| value.constant) { 0 } else { row }
+    }
+
     pub(super) fn text(&self, arg: usize, row: usize) -> Option<&str> {
         let (array, row) = self.place(arg, row)?;
         text_at(array, row)
@@ -107,8 +130,58 @@ impl Arguments {
         Some((array.as_primitive_opt::<Decimal128Type>()?.value(row), *scale))
     }
 
-    /// A date, a timestamp of any unit, or a time, which counts as one on day 0.
+    pub(super) fn boolean(&self, arg: usize, row: usize) -> Option<bool> {
+        let (array, row) = self.place(arg, row)?;
+        Some(array.as_boolean_opt()?.value(row))
+    }
+
+    pub(super) fn bytes(&self, arg: usize, row: usize) -> Option<&[u8]> {
+        let (array, row) = self.place(arg, row)?;
+        Some(array.as_binary_opt::<i32>()?.value(row))
+    }
+
+    /// The elements of a list.
+    pub(super) fn list(&self, arg: usize, row: usize) -> Option<ArrayRef> {
+        let (array, row) = self.place(arg, row)?;
+        Some(array.as_list_opt::<i32>()?.value(row))
+    }
+
+    /// The elements of a list of texts.
+    pub(super) fn list_texts(&self, arg: usize, row: usize) -> Option<Vec<Option<&str>>> {
+        let (array, row) = self.place(arg, row)?;
+        let lists = array.as_list_opt::<i32>()?;
+        let (texts, ends) = (lists.values(), lists.value_offsets());
+        let places = ends[row] as usize..ends[row + 1] as usize;
+        Some(places.map(|at| text_at(texts, at).filter(|_| texts.is_valid(at))).collect())
+    }
+
+    /// An argument that may be left out.
+    pub(super) fn optional<T>(&self, arg: usize, default: T, given: impl FnOnce(usize) -> Option<T>) -> Option<T> {
+        if arg < self.len() { given(arg) } else { Some(default) }
+    }
+
+    /// Parses a text argument, once for each run of equal texts.
+    pub(super) fn parse_texts<T, F: Fn(&str) -> Result<T>>(&self, arg: usize, parse: F) -> Parsed<'_, T, F> {
+        Parsed { args: self, arg, parse, last: RefCell::new(None) }
+    }
+
+    pub(super) fn session_zone(&self) -> Zone {
+        find_session_zone(&self.config).unwrap_or(Zone::UTC)
+    }
+
+    /// The zone in which a timestamp with time zone is read.
+    pub(super) fn zone(&self, arg: usize) -> Option<Zone> {
+        self.values.get(arg)?.zone
+    }
+
+    /// A date, a timestamp of any unit as local time, or a time, which counts as one on day 0.
     pub(super) fn moment(&self, arg: usize, row: usize) -> Option<Moment> {
+        let stored = self.stored_moment(arg, row)?;
+        Some(self.zone(arg).map_or(stored, |zone| zone.to_local(stored)))
+    }
+
+    /// The same, but in UTC for a timestamp with time zone.
+    pub(super) fn stored_moment(&self, arg: usize, row: usize) -> Option<Moment> {
         let (array, row) = self.place(arg, row)?;
         moment_at(array, row)
     }
@@ -129,6 +202,36 @@ impl Arguments {
 
     pub(super) fn integers(&self, value: impl Fn(usize) -> Option<Result<i64>>) -> Result<ArrayRef> {
         self.each::<i64, Int64Array>(value)
+    }
+
+    /// As PostgreSQL's `integer`.
+    pub(super) fn counts(&self, value: impl Fn(usize) -> Option<Result<usize>>) -> Result<ArrayRef> {
+        self.each::<i32, Int32Array>(|row| {
+            Some(value(row)?.and_then(|count| count.try_into().or_else(|_| out_of_range())))
+        })
+    }
+
+    pub(super) fn booleans(&self, value: impl Fn(usize) -> Option<Result<bool>>) -> Result<ArrayRef> {
+        self.each::<bool, BooleanArray>(value)
+    }
+
+    /// Lists whose elements `make_elements` puts into one column.
+    pub(super) fn lists<T>(
+        &self,
+        value: impl Fn(usize) -> Option<Result<Vec<T>>>,
+        make_elements: impl FnOnce(Vec<T>) -> Result<ArrayRef>,
+    ) -> Result<ArrayRef> {
+        let (mut all, mut lengths) = (Vec::new(), Vec::with_capacity(self.rows));
+        for row in 0..self.rows {
+            let list = value(row).transpose()?;
+            lengths.push(list.as_ref().map(Vec::len));
+            all.extend(list.into_iter().flatten());
+        }
+        make_lists(make_elements(all)?, &lengths)
+    }
+
+    pub(super) fn text_lists(&self, value: impl Fn(usize) -> Option<Result<Vec<Option<String>>>>) -> Result<ArrayRef> {
+        self.lists(value, make_texts)
     }
 
     pub(super) fn doubles(&self, value: impl Fn(usize) -> Option<Result<f64>>) -> Result<ArrayRef> {
@@ -158,9 +261,7 @@ impl Arguments {
                 None => texts.append_null(),
                 Some(text) => {
                     bytes = bytes.saturating_add(text.len());
-                    if i32::try_from(bytes).is_err() {
-                        return Err(ArrowError::OffsetOverflowError(bytes).into());
-                    }
+                    check_offset(bytes)?;
                     texts.append_value(text);
                 }
             }
@@ -168,22 +269,6 @@ impl Arguments {
         let texts: StringArray = texts.finish();
         Ok(Arc::new(texts))
     }
-}
-
-/// Converts a timestamp to local time in its time zone.
-fn local(arg: &ColumnarValue, args: &ScalarFunctionArgs) -> Result<ColumnarValue> {
-    let DataType::Timestamp(unit, Some(zone)) = arg.data_type() else { return Ok(arg.clone()) };
-    if UTC.contains(&zone.as_ref()) {
-        return Ok(arg.clone());
-    }
-    let field = |data_type| Arc::new(Field::new("time", data_type, true));
-    to_local_time().invoke_with_args(ScalarFunctionArgs {
-        args: vec![arg.clone()],
-        arg_fields: vec![field(arg.data_type())],
-        number_rows: args.number_rows,
-        return_field: field(DataType::Timestamp(unit, None)),
-        config_options: Arc::clone(&args.config_options),
-    })
 }
 
 /// Drops trailing zeros and decimal places beyond 28 digits, which leaves room to compute, and all digits beyond 38.
@@ -196,4 +281,40 @@ fn shorten_decimal(mut digits: i256, mut scale: i8) -> (i128, i8) {
             _ => (digits, scale) = (digits / i256::from_i128(10), scale.saturating_sub(1)),
         }
     }
+}
+
+pub(super) struct Parsed<'a, T, F> {
+    args: &'a Arguments,
+    arg: usize,
+    parse: F,
+    last: RefCell<Option<(&'a str, Rc<T>)>>,
+}
+
+impl<T, F: Fn(&str) -> Result<T>> Parsed<'_, T, F> {
+    /// `None` for NULL.
+    pub(super) fn find(&self, row: usize) -> Option<Result<Rc<T>>> {
+        let (text, mut last) = (self.args.text(self.arg, row)?, self.last.borrow_mut());
+        if let Some((_, parsed)) = last.as_ref().filter(|(known, _)| *known == text) {
+            return Some(Ok(Rc::clone(parsed)));
+        }
+        Some((self.parse)(text).map(|parsed| Rc::clone(&last.insert((text, Rc::new(parsed))).1)))
+    }
+}
+
+pub(super) fn make_texts(texts: Vec<Option<String>>) -> Result<ArrayRef> {
+    check_offset(texts.iter().flatten().map(String::len).sum())?;
+    Ok(Arc::new(StringArray::from(texts)))
+}
+
+/// Divides a column into lists of these lengths; `None` is NULL.
+pub(super) fn make_lists(elements: ArrayRef, lengths: &[Option<usize>]) -> Result<ArrayRef> {
+    check_offset(elements.len())?;
+    let item = Arc::new(Field::new_list_field(elements.data_type().clone(), true));
+    let offsets = OffsetBuffer::from_lengths(lengths.iter().map(|length| length.unwrap_or(0)));
+    let nulls = lengths.iter().map(Option::is_some).collect();
+    Ok(Arc::new(ListArray::try_new(item, offsets, elements, Some(nulls))?))
+}
+
+fn check_offset(offset: usize) -> Result<()> {
+    i32::try_from(offset).map(drop).map_err(|_| ArrowError::OffsetOverflowError(offset).into())
 }

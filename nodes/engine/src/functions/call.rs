@@ -11,6 +11,7 @@ use std::{
 
 use arrow::{
     array::ArrayRef,
+    compute::cast,
     datatypes::{DataType, Field, FieldRef, IntervalUnit, TimeUnit},
 };
 use datafusion::{
@@ -18,11 +19,22 @@ use datafusion::{
     logical_expr::{
         ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
         simplify::{ExprSimplifyResult, SimplifyContext},
+        type_coercion::binary::comparison_coercion,
     },
 };
-use greylag_protocol::{ErrorCode, MeshError, postgres::VECTOR, text::json::marked_as};
+use greylag_protocol::{
+    ErrorCode, MeshError,
+    postgres::VECTOR,
+    text::json::{is_jsonb, mark_jsonb, marked_as},
+};
 
-use super::{arguments::Arguments, growth::Growth, json};
+use super::{
+    arguments::Arguments,
+    growth::Growth,
+    json,
+    texts::name_type,
+    zones::{LOCAL, instant_type},
+};
 use crate::error::external;
 
 /// The type of an argument.
@@ -33,10 +45,22 @@ pub(crate) enum Kind {
     Double,
     Decimal,
     Date,
+    /// With or without time zone.
     Timestamp,
+    /// A timestamp without time zone.
+    Local,
+    /// A timestamp with time zone.
+    Instant,
     Time,
     Interval,
+    Boolean,
+    Bytes,
     List,
+    /// A list of texts.
+    Texts,
+    /// A list whose elements get one type with all other arguments of this kind and of the next.
+    Elements,
+    Element,
     Any,
 }
 
@@ -72,6 +96,10 @@ pub(crate) enum Gives {
     Always(DataType),
     /// Text that holds JSON: it is not quoted when it is inserted into other JSON.
     Json,
+    /// The same in the notation of `jsonb`.
+    Jsonb,
+    /// `jsonb` if the first argument is, otherwise `json`.
+    SameJson,
     /// Text that PostgreSQL's clients read as an `int2vector`.
     Vector,
     /// Derived from the types of the arguments.
@@ -105,13 +133,42 @@ impl Scalar {
         })
     }
 
+    /// The declaration behind a function, if it is one of these.
+    pub(crate) fn find(function: &ScalarUDF) -> Option<&'static Self> {
+        function.inner().downcast_ref::<Function>().map(|function| function.scalar)
+    }
+
+    pub(super) fn accepts(&self, types: &[DataType]) -> bool {
+        self.forms.iter().any(|form| form.fit(types).is_some())
+    }
+
+    /// The types of its arguments, for the reference.
+    #[cfg(test)]
+    pub(crate) fn write_forms(&self) -> String {
+        let write_form = |form: &Form| {
+            let kinds = form.takes.iter().map(|kind| match kind {
+                Kind::Instant => "timestamptz".to_owned(),
+                Kind::Local => "timestamp".to_owned(),
+                Kind::Texts => "text[]".to_owned(),
+                Kind::List | Kind::Elements => "array".to_owned(),
+                other => format!("{other:?}").to_lowercase(),
+            });
+            format!("({}{})", kinds.collect::<Vec<_>>().join(", "), if form.repeats { " ..." } else { "" })
+        };
+        self.forms.iter().map(write_form).collect::<Vec<_>>().join(", ")
+    }
+
+    pub(crate) fn gives_jsonb(&self) -> bool {
+        self.forms.iter().all(|form| matches!(form.gives, Gives::Jsonb))
+    }
+
     /// The form that fits best, and the types to which its arguments are cast.
     fn form(&self, types: &[DataType]) -> Result<(&Form, Vec<DataType>)> {
         let fitting = self.forms.iter().filter_map(|form| form.fit(types).map(|(cost, types)| (cost, form, types)));
         match fitting.min_by_key(|(cost, ..)| *cost) {
             Some((_, form, types)) => Ok((form, types)),
             None => {
-                let types: Vec<String> = types.iter().map(ToString::to_string).collect();
+                let types: Vec<String> = types.iter().map(name_type).collect();
                 plan_err!("function `{}` does not take ({})", self.name(), types.join(", "))
             }
         }
@@ -128,7 +185,37 @@ impl Form {
         let kinds = self.takes.iter().chain(self.takes.last().into_iter().cycle());
         let fitted: Vec<(u32, DataType)> =
             types.iter().zip(kinds).map(|(data_type, kind)| kind.fit(data_type)).collect::<Option<_>>()?;
-        Some((fitted.iter().map(|(cost, _)| cost).sum(), fitted.into_iter().map(|(_, fitted)| fitted).collect()))
+        let cost = fitted.iter().map(|(cost, _)| cost).sum();
+        Some((cost, self.unite_elements(fitted.into_iter().map(|(_, fitted)| fitted).collect())?))
+    }
+
+    /// A text beside other elements is read as one of them, or as a list of them.
+    fn unite_elements(&self, mut types: Vec<DataType>) -> Option<Vec<DataType>> {
+        let mut common: Option<DataType> = None;
+        for (kind, data_type) in self.takes.iter().zip(&types) {
+            let element = match (kind, data_type) {
+                (Kind::Elements, DataType::List(item)) => item.data_type(),
+                (Kind::Elements, _) => &DataType::Null,
+                (Kind::Element, element) => element,
+                _ => continue,
+            };
+            common = Some(match common {
+                Some(known) if element.is_null() || element.is_string() && !known.is_null() => known,
+                Some(known) if !known.is_null() && !known.is_string() => comparison_coercion(&known, element)?,
+                _ => element.clone(),
+            });
+        }
+        let Some(common) = common.map(|common| if common.is_null() { DataType::Utf8 } else { common }) else {
+            return Some(types);
+        };
+        for (kind, data_type) in self.takes.iter().zip(&mut types) {
+            match kind {
+                Kind::Elements => *data_type = DataType::new_list(common.clone(), true),
+                Kind::Element => *data_type = common.clone(),
+                _ => {}
+            }
+        }
+        Some(types)
     }
 }
 
@@ -141,12 +228,22 @@ impl Kind {
         };
         let text = matches!(data_type, Utf8 | LargeUtf8 | Utf8View);
         Some(match (self, data_type) {
-            (Self::Any, other) => (0, other.clone()),
+            (Self::Any | Self::Element, other) => (0, other.clone()),
             (Self::Text, Utf8 | LargeUtf8 | Utf8View) => (0, data_type.clone()),
             (Self::Text, Null) => (1, Utf8),
             (Self::Integer, Int64) => (0, Int64),
             (Self::Integer, Int8 | Int16 | Int32 | UInt8 | UInt16 | UInt32 | UInt64 | Null) => (1, Int64),
+            // Such as the result of `extract`.
+            (Self::Integer, Decimal128(_, 0)) => (8, Int64),
+            // A literal or a parameter without a type.
+            (Self::Integer, _) if text => (9, Int64),
+            (Self::Double, _) if text => (10, Float64),
+            (Self::Boolean, DataType::Boolean | Null) => (0, DataType::Boolean),
+            (Self::Boolean, _) if text => (9, DataType::Boolean),
+            (Self::Bytes, Null) => (2, DataType::Binary),
+            (Self::Bytes, _) if text || data_type.is_binary() => (if text { 9 } else { 0 }, DataType::Binary),
             (Self::Decimal, Decimal128(..) | DataType::Decimal256(..)) => (0, data_type.clone()),
+            (Self::Decimal, Null) => (4, Decimal128(20, 0)),
             (Self::Decimal, Int8 | Int16 | Int32 | Int64 | UInt8 | UInt16 | UInt32 | UInt64) => (2, Decimal128(20, 0)),
             (Self::Double, Float64) => (0, Float64),
             (Self::Double, Float16 | Float32 | Null) => (1, Float64),
@@ -155,16 +252,26 @@ impl Kind {
             (Self::Date, Date32) => (0, Date32),
             (Self::Date, Date64 | Null) => (1, Date32),
             (Self::Date, _) if text => (6, Date32),
-            (Self::Timestamp, DataType::Timestamp(..)) => (0, data_type.clone()),
-            (Self::Timestamp, Date32 | Date64 | Null) => (1, DataType::Timestamp(TimeUnit::Microsecond, None)),
-            (Self::Timestamp, _) if text => (5, DataType::Timestamp(TimeUnit::Microsecond, None)),
+            (Self::Timestamp, DataType::Timestamp(..))
+            | (Self::Local, DataType::Timestamp(_, None))
+            | (Self::Instant, DataType::Timestamp(_, Some(_))) => (0, data_type.clone()),
+            (Self::Timestamp | Self::Local, Date32 | Date64 | Null) => (1, LOCAL),
+            (Self::Timestamp | Self::Local, _) if text => (5, LOCAL),
+            (Self::Instant, Date32 | Date64 | Null) => (1, instant_type()),
+            (Self::Instant, DataType::Timestamp(..)) => (2, instant_type()),
+            (Self::Instant, _) if text => (5, instant_type()),
             (Self::Interval, DataType::Interval(IntervalUnit::MonthDayNano)) => (0, data_type.clone()),
             (Self::Interval, DataType::Interval(_) | Duration(_) | Null) => {
                 (1, DataType::Interval(IntervalUnit::MonthDayNano))
             }
             (Self::Interval, _) if text => (7, DataType::Interval(IntervalUnit::MonthDayNano)),
             (Self::Time, DataType::Time32(_) | DataType::Time64(_)) => (0, DataType::Time64(TimeUnit::Nanosecond)),
+            (Self::Time, Null) => (2, DataType::Time64(TimeUnit::Nanosecond)),
             (Self::List, List(_) | LargeList(_) | FixedSizeList(..)) => (0, data_type.clone()),
+            (Self::Texts, List(_) | LargeList(_) | FixedSizeList(..)) => (0, DataType::new_list(Utf8, true)),
+            (Self::Texts, _) if text || data_type.is_null() => (8, DataType::new_list(Utf8, true)),
+            (Self::Elements, List(item) | LargeList(item) | FixedSizeList(item, _)) => (0, List(Arc::clone(item))),
+            (Self::Elements, _) if text || data_type.is_null() => (8, Null),
             _ => return None,
         })
     }
@@ -239,7 +346,7 @@ impl ScalarUDFImpl for Function {
     fn return_type(&self, types: &[DataType]) -> Result<DataType> {
         match self.scalar.form(types)?.0.gives {
             Gives::Always(ref data_type) => Ok(data_type.clone()),
-            Gives::Json | Gives::Vector => Ok(DataType::Utf8),
+            Gives::Json | Gives::Jsonb | Gives::SameJson | Gives::Vector => Ok(DataType::Utf8),
             Gives::Computed(of) => of(types),
         }
     }
@@ -248,7 +355,9 @@ impl ScalarUDFImpl for Function {
         let types: Vec<DataType> = args.arg_fields.iter().map(|field| field.data_type().clone()).collect();
         let field = Field::new(self.name(), self.return_type(&types)?, true);
         Ok(Arc::new(match self.scalar.form(&types)?.0.gives {
-            Gives::Json => json::marked(field),
+            Gives::Jsonb => mark_jsonb(field),
+            Gives::SameJson if args.arg_fields.first().is_some_and(|first| is_jsonb(first)) => mark_jsonb(field),
+            Gives::Json | Gives::SameJson => json::marked(field),
             Gives::Vector => marked_as(field, VECTOR),
             _ => field,
         }))
@@ -269,7 +378,9 @@ impl ScalarUDFImpl for Function {
         let types: Vec<DataType> = args.arg_fields.iter().map(|field| field.data_type().clone()).collect();
         let (form, _) = self.scalar.form(&types)?;
         let constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
-        let result = (form.call)(&Arguments::new(args, constant)?)?;
+        let declared = args.return_type().clone();
+        // Arguments have the session's time zone, which a result must not take over.
+        let result = cast(&(form.call)(&Arguments::new(args, constant)?)?, &declared)?;
         Ok(if constant {
             ColumnarValue::Scalar(ScalarValue::try_from_array(&result, 0)?)
         } else {

@@ -21,11 +21,14 @@ use super::{
     written as written_value,
 };
 
-pub(super) static FUNCTIONS: [Scalar; 3] = [
+pub(super) static FUNCTIONS: [Scalar; 4] = [
+    scalar!(Constants, "pg_size_pretty" => form(&[Integer], Gives::Always(DataType::Utf8), |args| {
+        args.texts(|row| Some(Ok(write_size(args.integer(0, row)?))))
+    })),
     scalar!(Arguments(16), "parse_ident" =>
     form(&[Text], Gives::Computed(|_| Ok(DataType::List(Arc::new(Field::new_list_field(DataType::Utf8, true))))), |args| {
         let mut lists = ListBuilder::new(StringBuilder::new());
-        for row in 0..args.len() {
+        for row in 0..args.rows {
             match args.text(0, row).map(parts).transpose()? {
                 Some(parts) => lists.append_value(parts.into_iter().map(Some)),
                 None => lists.append_null(),
@@ -45,6 +48,14 @@ pub(super) static FUNCTIONS: [Scalar; 3] = [
     })),
 ];
 
+/// In the first unit in which it is less than 10,240, rounded.
+fn write_size(bytes: i64) -> String {
+    let round = |shift: u32| (u128::from(bytes.unsigned_abs()) + (1 << shift >> 1)) >> shift;
+    let mut units = (0..).step_by(10).zip(["bytes", "kB", "MB", "GB", "TB"]);
+    let (shift, unit) = units.find(|(shift, _)| round(*shift) < 10_240).unwrap_or((50, "PB"));
+    format!("{}{} {unit}", if bytes < 0 { "-" } else { "" }, round(shift))
+}
+
 /// The parts of a name with dots, as SQL reads it.
 fn parts(name: &str) -> Result<Vec<String>> {
     let (mut parts, mut rest) = (Vec::new(), name.trim());
@@ -61,7 +72,9 @@ fn parts(name: &str) -> Result<Vec<String>> {
                 (whole, after)
             }
             None => {
-                let end = rest.find(|c: char| !c.is_alphanumeric() && c != '_' && c != '$').unwrap_or(rest.len());
+                let end = rest
+                    .find(|c: char| c.is_ascii() && !c.is_alphanumeric() && c != '_' && c != '$')
+                    .unwrap_or(rest.len());
                 (rest[..end].to_lowercase(), &rest[end..])
             }
         };

@@ -4,11 +4,13 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `numbers`, `texts`, `dates`, `json` | scalar functions, one table each |
-//! | `aggregates` | aggregates built from DataFusion's |
-//! | `overrides`, `parts` | DataFusion functions with a replaced implementation |
-//! | `sum_avg` | exact sums and averages |
-//! | `identity`, `key_set`, `unary` | functions that only plans call |
+//! | `numbers`, `numeric`, `texts`, `bytes`, `regex`, `arrays`, `json`, `containment` | scalar functions by subject |
+//! | `dates`, `timestamps`, `fields`, `zones`, `series` | those of dates and times |
+//! | `connection` | those about the client's connection |
+//! | `aggregates`, `percentiles`, `sum_avg` | aggregates |
+//! | `overloads` | more forms of DataFusion's functions, for statements |
+//! | `overrides`, `parts` | DataFusion's functions with a replaced implementation, also for edges |
+//! | `identity`, `key_set`, `unary` | functions that only plans call, like each module's `INTERNAL` ones |
 //! | `growth` | what each function may allocate |
 //!
 //! INVARIANT: an edge that reads files has the same functions ([`WithFunctions`]), since it runs the SQL text that it
@@ -17,23 +19,39 @@
 mod accumulators;
 pub(crate) mod aggregates;
 mod arguments;
+mod arrays;
+mod bytes;
 pub(crate) mod call;
 mod catalog;
+pub(crate) mod connection;
+mod containment;
 mod dates;
+pub(crate) mod fields;
 pub(crate) mod growth;
 pub(crate) mod identity;
+mod interval_average;
 pub(crate) mod json;
 pub(crate) mod key_set;
+pub(crate) mod network;
+pub(crate) mod number_key;
 pub(crate) mod numbers;
+mod numeric;
+pub(crate) mod overloads;
 pub(crate) mod overrides;
 mod parse;
+mod parse_time;
 pub(crate) mod parts;
-mod patterns;
+mod percentiles;
+pub(crate) mod range;
+pub(crate) mod regex;
+mod series;
 pub(crate) mod sum_avg;
 mod template;
 mod texts;
+mod timestamps;
 pub(crate) mod unary;
 mod units;
+pub(crate) mod zones;
 
 use std::{
     collections::BTreeSet,
@@ -49,11 +67,12 @@ use datafusion::{
 };
 use greylag_protocol::text::{self, calendar, moment_at, text_at};
 
-use self::{call::Scalar, growth::Growth, parts::DatePart};
+use self::{call::Scalar, parts::DatePart};
 use crate::error::external;
 pub(crate) use dates::list_date_functions;
 pub(crate) use json::{Json, read as read_json};
-pub(crate) use parse::{bytes, readable, without_exponent};
+pub(crate) use parse::{read_bytes, readable, without_exponent};
+pub(crate) use texts::WRITE_TEXT;
 
 /// Aliases under which other databases have these functions. A DataFusion function that is replaced here must lose all
 /// of its names: a remaining one would bring it back when a session is built from another.
@@ -76,17 +95,46 @@ const AGGREGATE_ALIASES: [(&str, &[&str]); 5] = [
     ("var", &["variance"]),
 ];
 
+/// The scalar functions of ours that statements call, each with its heading in `docs/functions.md`.
+pub(crate) fn list_offered() -> impl Iterator<Item = (&'static str, &'static Scalar)> {
+    let subjects: [(&str, &[&[Scalar]]); 8] = [
+        ("Numbers", const { &[&numbers::FUNCTIONS, &numeric::FUNCTIONS] }),
+        ("Dates and times", const { &[&dates::FUNCTIONS, &dates::PARTS, &timestamps::FUNCTIONS, &zones::FUNCTIONS] }),
+        ("Text", const { &[&texts::FUNCTIONS] }),
+        ("Bytes", const { &[&bytes::FUNCTIONS] }),
+        ("Regular expressions", const { &[&regex::FUNCTIONS] }),
+        ("Arrays", const { &[&arrays::FUNCTIONS] }),
+        ("Other functions", const { &[&containment::FUNCTIONS, &catalog::FUNCTIONS] }),
+        ("JSON", const { &[&json::FUNCTIONS, &json::edit::FUNCTIONS, &json::sql_path::FUNCTIONS] }),
+    ];
+    let label = |(subject, tables): (&'static str, &'static [&[Scalar]])| {
+        tables.iter().copied().flatten().map(move |scalar| (subject, scalar))
+    };
+    subjects.into_iter().flat_map(label)
+}
+
 /// All scalar functions that are implemented here.
 fn scalars() -> impl Iterator<Item = &'static Scalar> {
-    let (numbers, dates) = (&numbers::FUNCTIONS, dates::FUNCTIONS.iter().chain(&dates::PARTS));
-    let texts = texts::FUNCTIONS.iter().chain(&patterns::FUNCTIONS);
-    numbers
-        .iter()
-        .chain(dates)
-        .chain(texts)
-        .chain(&catalog::FUNCTIONS)
-        .chain(&json::FUNCTIONS)
-        .chain(&aggregates::LISTS)
+    list_offered().map(|(_, scalar)| scalar).chain(list_internal())
+}
+
+/// Those that other SQL is rewritten to.
+pub(crate) fn list_internal() -> impl Iterator<Item = &'static Scalar> {
+    let tables: [&[Scalar]; 12] = [
+        &numeric::INTERNAL,
+        &fields::INTERNAL,
+        &timestamps::INTERNAL,
+        &zones::INTERNAL,
+        &series::INTERNAL,
+        &regex::INTERNAL,
+        &arrays::INTERNAL,
+        &containment::INTERNAL,
+        &json::INTERNAL,
+        &json::sql_path::INTERNAL,
+        &aggregates::LISTS,
+        &percentiles::INTERNAL,
+    ];
+    tables.into_iter().flatten()
 }
 
 /// One of these functions, for use in an expression.
@@ -105,11 +153,6 @@ pub(crate) fn written(array: &ArrayRef, row: usize) -> Result<String> {
 /// The elements of a list.
 fn elements(array: &ArrayRef, row: usize) -> Result<ArrayRef> {
     text::elements(array, row).map_err(external)
-}
-
-/// How much memory one of them needs.
-pub(crate) fn find_growth(name: &str) -> Option<Growth> {
-    scalars().find(|scalar| scalar.name() == name).map(|scalar| scalar.growth)
 }
 
 /// Whether there is an aggregate function of this name.
@@ -152,6 +195,7 @@ impl WithFunctions for SessionStateBuilder {
                 *function = Arc::new(AggregateUDF::clone(function).with_aliases(aliases.iter().copied()));
             }
         }
+        aggregates.retain(|theirs| aggregates::functions().all(|ours| ours.name() != theirs.name()));
         aggregates.extend(aggregates::functions().map(Arc::new));
         builder
     }

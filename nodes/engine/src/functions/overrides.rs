@@ -7,13 +7,13 @@ use std::{
 };
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, StringArray},
+    array::{Array, ArrayRef, AsArray, Int64Array, StringArray},
     compute::{cast, kernels::cmp::eq, nullif},
     datatypes::{DataType, FieldRef, Float32Type, Float64Type, Int64Type},
 };
 use datafusion::{
     common::{Result, ScalarValue},
-    functions::{math, regex},
+    functions::math,
     logical_expr::{
         ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
         interval_arithmetic::Interval,
@@ -24,7 +24,7 @@ use datafusion::{
 use super::{
     arguments::{Arguments, UTC},
     call::{failed, out_of_range, unsupported},
-    dates, patterns, template, text_at,
+    dates, template, text_at,
     units::unit,
 };
 
@@ -34,7 +34,7 @@ type Call = fn(&ScalarUDF, ScalarFunctionArgs) -> Result<ColumnarValue>;
 const LINE: usize = 76;
 
 /// Names of functions, and their replacements.
-const CALLS: [(&str, Call); 26] = [
+const CALLS: [(&str, Call); 25] = [
     ("acos", defined),
     ("acosh", defined),
     ("array_length", counted_elements),
@@ -42,6 +42,7 @@ const CALLS: [(&str, Call); 26] = [
     ("atanh", not_nan),
     ("chr", character),
     ("cos", defined),
+    ("cot", not_nan),
     ("date_trunc", truncated),
     ("degrees", defined),
     ("encode", encoded),
@@ -50,12 +51,10 @@ const CALLS: [(&str, Call); 26] = [
     ("log", logarithm),
     ("log10", defined),
     ("log2", defined),
+    ("lpad", pad),
     ("power", defined),
-    ("regexp_count", counted),
-    ("regexp_like", matched),
-    ("regexp_match", matched),
-    ("regexp_replace", replaced),
     ("round", half_to_even),
+    ("rpad", pad),
     ("sin", defined),
     ("sqrt", defined),
     ("tan", defined),
@@ -70,11 +69,6 @@ pub(super) fn functions(known: &[Arc<ScalarUDF>]) -> Vec<Arc<ScalarUDF>> {
         Some(Arc::new(function(inner, *call)))
     });
     overrides.collect()
-}
-
-/// `regexp_match`, for expressions that are built from it.
-pub(crate) fn regexp_match() -> ScalarUDF {
-    function(&regex::regexp_match(), matched)
 }
 
 fn function(inner: &Arc<ScalarUDF>, call: Call) -> ScalarUDF {
@@ -260,7 +254,7 @@ fn truncated(inner: &ScalarUDF, mut args: ScalarFunctionArgs) -> Result<Columnar
             let constant = args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_)));
             let to = args.return_type().clone();
             let args = Arguments::new(args, constant)?;
-            let truncated = dates::moments(&args, &to, |row| Some(Ok(unit.truncate(args.moment(1, row)?))));
+            let truncated = dates::moments(&args, &to, |row| Some(Ok(unit.truncate(args.stored_moment(1, row)?))));
             single(truncated?, constant)
         }
         Some((_, name)) => {
@@ -355,20 +349,19 @@ fn encoded(inner: &ScalarUDF, mut args: ScalarFunctionArgs) -> Result<ColumnarVa
     })
 }
 
-/// `regexp_replace(text, pattern, replacement[, flags])`
-fn replaced(inner: &ScalarUDF, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-    let args = patterns::translated(args, 1, 3)?;
-    inner.invoke_with_args(patterns::with_texts(args, 2, patterns::replacement)?)
+/// `date_trunc` as edges have it.
+pub(super) fn date_trunc() -> ScalarUDF {
+    function(&datafusion::functions::datetime::date_trunc(), truncated)
 }
 
-/// `regexp_like(text, pattern[, flags])`, `regexp_match` likewise.
-fn matched(inner: &ScalarUDF, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-    inner.invoke_with_args(patterns::translated(args, 1, 2)?)
-}
-
-/// `regexp_count(text, pattern[, start[, flags]])`
-fn counted(inner: &ScalarUDF, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-    inner.invoke_with_args(patterns::translated(args, 1, 3)?)
+/// DataFusion panics for a column with a negative length.
+fn pad(inner: &ScalarUDF, mut args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    if let Some(ColumnarValue::Array(lengths)) = args.args.get_mut(1)
+        && let Some(numbers) = lengths.as_primitive_opt::<Int64Type>()
+    {
+        *lengths = Arc::new(numbers.iter().map(|length| Some(length?.max(0))).collect::<Int64Array>());
+    }
+    inner.invoke_with_args(args)
 }
 
 #[cfg(test)]

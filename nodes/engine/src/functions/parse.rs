@@ -4,10 +4,13 @@
 use std::fmt::Write;
 
 use arrow::datatypes::{DataType, IntervalMonthDayNano};
+use greylag_protocol::text::{point, time, zone::Zone};
 
 use super::{
-    calendar::{Civil, DAY_NANOS, HOUR_NANOS, MINUTE_NANOS, SECOND_NANOS},
+    calendar::{DAY_NANOS, HOUR_NANOS, MINUTE_NANOS, Moment, SECOND_NANOS},
+    parse_time::{parse_date, parse_time, parse_timestamp},
     units::{Unit, unit},
+    zones::rewrite_instant,
 };
 
 /// Most digits of a decimal.
@@ -16,57 +19,19 @@ const DECIMAL_DIGITS: usize = 76;
 /// Rewrites a text to the form that a cast to this type accepts. `None` if it needs no change or is invalid.
 pub(crate) fn readable(text: &str, to: &DataType) -> Option<String> {
     match to {
-        DataType::Date32 | DataType::Date64 => date_and_time(text.trim()).map(|(date, _)| iso(date)),
-        DataType::Timestamp(..) => {
-            let (date, time) = date_and_time(text.trim())?;
-            let (time, next) = time.map_or_else(|| Some((String::from("00:00:00"), false)), clock)?;
-            let date = if next { Civil::of(date.days() + 1) } else { date };
-            Some(format!("{}T{time}", iso(date)))
+        DataType::Date32 | DataType::Date64 => {
+            Some(point(Moment { day: parse_date(text)?.days(), nanos: 0 }, &DataType::Date32, ' '))
         }
-        DataType::Time32(_) | DataType::Time64(_) => clock(text.trim()).filter(|(_, next)| !next).map(|(time, _)| time),
+        // The zone is dropped, and not applied.
+        DataType::Timestamp(_, None) => Some(point(parse_timestamp(text)?.0, to, 'T')),
+        DataType::Timestamp(..) => Some(rewrite_instant(text, Zone::UTC)),
+        DataType::Time32(_) | DataType::Time64(_) => parse_time(text).map(time),
         DataType::Interval(_) => interval(text).map(|interval| {
             format!("{} months {} days {} nanoseconds", interval.months, interval.days, interval.nanoseconds)
         }),
         DataType::Decimal128(..) | DataType::Decimal256(..) => without_exponent(text.trim()),
         _ => None,
     }
-}
-
-fn iso(date: Civil) -> String {
-    format!("{:04}-{:02}-{:02}", date.year, date.month, date.day)
-}
-
-/// The date at the beginning of a text, and the time after it.
-fn date_and_time(text: &str) -> Option<(Civil, Option<&str>)> {
-    let end = text.find(['T', 't', ' ']).unwrap_or(text.len());
-    let (date, time) = (&text[..end], text[end..].get(1..).map(str::trim).filter(|time| !time.is_empty()));
-    let number = |digits: &str| digits.parse::<i64>().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()));
-    let [year, month, day] = if date.len() == 8 && number(date).is_some() {
-        [&date[..4], &date[4..6], &date[6..]]
-    } else {
-        let separator = if date.contains('/') { '/' } else { '-' };
-        let mut parts = date.split(separator);
-        let [Some(year), Some(month), Some(day), None] = std::array::from_fn(|_| parts.next()) else { return None };
-        (year.len() >= 4).then_some([year, month, day])?
-    };
-    let date = Civil::checked(number(year)?, number(month)?, number(day)?)?;
-    ((1..=9999).contains(&date.year)).then_some((date, time))
-}
-
-/// The time with seconds and any time zone, and whether it belongs to the next day, as `24:00` does.
-fn clock(text: &str) -> Option<(String, bool)> {
-    let end = text.find(|c: char| !(c.is_ascii_digit() || c == ':' || c == '.')).unwrap_or(text.len());
-    let (time, zone) = (&text[..end], text[end..].trim());
-    let mut parts = time.splitn(3, ':');
-    let (hours, minutes, seconds) = (parts.next()?, parts.next()?, parts.next().unwrap_or("00"));
-    let well_formed =
-        (1..=2).contains(&hours.len()) && minutes.len() == 2 && seconds.find('.').unwrap_or(seconds.len()) == 2;
-    if !well_formed {
-        return None;
-    }
-    let next = hours == "24" && minutes == "00" && seconds.bytes().all(|byte| matches!(byte, b'0' | b'.'));
-    let hours = if next { "00" } else { hours };
-    Some((format!("{hours:0>2}:{minutes}:{seconds}{zone}"), next))
 }
 
 /// Months, days and nanoseconds of an interval. Fractions carry over to the next smaller unit.
@@ -108,15 +73,19 @@ fn interval(text: &str) -> Option<IntervalMonthDayNano> {
     if any { sum.interval() } else { None }
 }
 
-/// Rewrites `1day` as `1 day`.
+/// Rewrites `1day2h` as `1 day 2 h`.
 fn spaced(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 4);
     let mut last = ' ';
     for letter in text.chars() {
-        if letter.is_alphabetic() && last.is_ascii_digit() {
+        // `1 year - 1 day`
+        if letter == '@' || letter == ' ' && matches!(last, '+' | '-') {
+            continue;
+        }
+        if letter.is_alphabetic() && last.is_ascii_digit() || last.is_alphabetic() && !letter.is_alphabetic() {
             out.push(' ');
         }
-        out.push(letter);
+        out.push(if letter == ',' { ' ' } else { letter });
         last = letter;
     }
     out
@@ -256,7 +225,7 @@ pub(crate) fn without_exponent(text: &str) -> Option<String> {
 }
 
 /// The bytes that a text represents: hexadecimal digits as in `\x00ff`, or characters with the escapes `\\` and `\377`.
-pub(crate) fn bytes(text: &str) -> Option<Vec<u8>> {
+pub(crate) fn read_bytes(text: &str) -> Option<Vec<u8>> {
     if let Some(digits) = text.strip_prefix("\\x") {
         let digits: Vec<u8> = digits.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
         let pairs = digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok());
@@ -295,7 +264,7 @@ mod tests {
             (" 20240105 ", "2024-01-05T00:00:00"),
             ("2024/01/05 7:30", "2024-01-05T07:30:00"),
             ("2023-12-31 24:00:00", "2024-01-01T00:00:00"),
-            ("2023-12-31T23:59:59.5 +02", "2023-12-31T23:59:59.5+02"),
+            ("2023-12-31T23:59:59.5 +02", "2023-12-31T23:59:59.5"),
         ];
         for (text, expected) in cases {
             assert_eq!(readable(text, &timestamp).as_deref(), Some(expected));
@@ -338,8 +307,8 @@ mod tests {
         assert_eq!(without_exponent("1.25e1").as_deref(), Some("12.5"));
         assert_eq!(without_exponent("1.5E-3").as_deref(), Some("0.0015"));
         assert_eq!(without_exponent("12"), None);
-        assert_eq!(bytes("\\x00fF"), Some(vec![0, 255]));
-        assert_eq!(bytes("a\\\\\\001"), Some(vec![b'a', b'\\', 1]));
-        assert_eq!((bytes("\\x0"), bytes("\\9")), (None, None));
+        assert_eq!(read_bytes("\\x00fF"), Some(vec![0, 255]));
+        assert_eq!(read_bytes("a\\\\\\001"), Some(vec![b'a', b'\\', 1]));
+        assert_eq!((read_bytes("\\x0"), read_bytes("\\9")), (None, None));
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{
     DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Decimal128Type, Decimal256Type, Field, FieldRef,
+    IntervalUnit,
 };
 use datafusion::{
     common::{Result, internal_err},
@@ -19,12 +20,14 @@ use datafusion::{
     },
 };
 
-use super::{accumulators::Rule, numbers::is_wide};
+use super::{accumulators::Rule, interval_average::IntervalAverage, numbers::is_wide};
 
 /// Digits of a sum of 64-bit integers: those of one integer, plus ten for the number of rows.
 const SUM_OF_BIGINT_DIGITS: u8 = 29;
 /// Digits that a sum has in addition to those of its values.
 const SUM_DIGITS_MORE: u8 = 10;
+
+const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
 /// `sum` and `avg`.
 pub(crate) fn functions() -> [Arc<AggregateUDF>; 2] {
@@ -52,6 +55,10 @@ fn scale_of(data_type: &DataType) -> Option<i8> {
 }
 
 impl Total {
+    fn averages_intervals(&self, result: &DataType) -> bool {
+        self.average && *result == INTERVAL
+    }
+
     fn rule(&self, argument: &DataType, result: &DataType) -> Option<Rule> {
         let scale = scale_of(argument)?;
         Some(Rule { average: self.average, scale, result: result.clone() })
@@ -93,7 +100,7 @@ impl AggregateUDFImpl for Total {
             | DataType::Decimal128(..)
             | DataType::Decimal256(..)
             | DataType::Duration(_) => argument.clone(),
-            DataType::Interval(_) if !self.average => argument.clone(),
+            DataType::Interval(_) => INTERVAL,
             DataType::Dictionary(_, value) => return self.coerce_types(&[value.as_ref().clone()]),
             other => {
                 return datafusion::common::plan_err!(
@@ -125,6 +132,7 @@ impl AggregateUDFImpl for Total {
                 DECIMAL256_MAX_PRECISION,
                 if self.average { QUOTIENT_SCALE.max(*scale) } else { *scale },
             ),
+            DataType::Interval(_) => INTERVAL,
             other => self.plain.return_type(std::slice::from_ref(other))?,
         })
     }
@@ -133,6 +141,7 @@ impl AggregateUDFImpl for Total {
         match self.rule(args.expr_fields[0].data_type(), args.return_field.data_type()) {
             Some(rule) if is_wide(&rule.result) => Ok(rule.create_accumulator::<Decimal256Type>(args.is_distinct)),
             Some(rule) => Ok(rule.create_accumulator::<Decimal128Type>(args.is_distinct)),
+            None if self.averages_intervals(args.return_type()) => Ok(Box::new(IntervalAverage::default())),
             None => self.plain.accumulator(args),
         }
     }
@@ -140,11 +149,18 @@ impl AggregateUDFImpl for Total {
     fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
         match scale_of(args.expr_fields[0].data_type()) {
             Some(_) if !args.is_distinct => self.accumulator(args),
+            None if self.averages_intervals(args.return_type()) => self.accumulator(args),
             _ => self.plain.create_sliding_accumulator(args),
         }
     }
 
     fn state_fields(&self, args: StateFieldsArgs<'_>) -> Result<Vec<FieldRef>> {
+        if self.averages_intervals(args.return_type()) {
+            let parts = [("sum", INTERVAL), ("count", DataType::Int64)];
+            return Ok(parts
+                .map(|(name, of)| Arc::new(Field::new(format_state_name(args.name, name), of, true)))
+                .into());
+        }
         let rule = self.rule(args.input_fields[0].data_type(), args.return_field.data_type());
         let Some(sum) = rule.as_ref().map(Rule::sum_type) else { return self.plain.state_fields(args) };
         if args.is_distinct {
@@ -160,7 +176,7 @@ impl AggregateUDFImpl for Total {
     fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {
         match scale_of(args.expr_fields[0].data_type()) {
             Some(_) => !args.is_distinct,
-            None => self.plain.groups_accumulator_supported(args),
+            None => !self.averages_intervals(args.return_type()) && self.plain.groups_accumulator_supported(args),
         }
     }
 

@@ -11,6 +11,7 @@ use datafusion::{
     functions::datetime,
     logical_expr::{ColumnarValue, ScalarFunctionArgs},
 };
+use greylag_protocol::postgres::ColumnType;
 
 use super::{
     arguments::Arguments,
@@ -23,7 +24,6 @@ use super::{
         Growth::{Arguments as Times, Constants, Worst},
         Row,
     },
-    patterns,
     template::{self, Clock, Numeral},
     written,
 };
@@ -165,7 +165,7 @@ fn number(text: &str) -> (Option<usize>, &str) {
 }
 
 fn moment_to_char(args: &Arguments) -> Result<ArrayRef> {
-    to_char(args, |args, row| args.moment(0, row).map(Clock::Moment))
+    to_char(args, |args, row| Some(Clock::Moment(args.moment(0, row)?, args.zone(0).zip(args.stored_moment(0, row)))))
 }
 
 fn interval_to_char(args: &Arguments) -> Result<ArrayRef> {
@@ -187,7 +187,7 @@ fn double_to_char(args: &Arguments) -> Result<ArrayRef> {
 
 /// Uses MySQL's templates.
 fn date_format(args: &Arguments) -> Result<ArrayRef> {
-    let templates = args.texts(|row| Some(patterns::of_mysql(args.text(1, row)?)))?;
+    let templates = args.texts(|row| Some(template::of_mysql(args.text(1, row)?)))?;
     chrono(args, &templates)
 }
 
@@ -249,30 +249,52 @@ fn to_number(args: &Arguments) -> Result<ArrayRef> {
 
 /// PostgreSQL's name for a type.
 fn type_name(args: &Arguments) -> Result<ArrayRef> {
-    fn name(data_type: &DataType) -> String {
-        match data_type {
-            DataType::Null => "unknown",
-            DataType::Boolean => "boolean",
-            DataType::Int8 | DataType::Int16 | DataType::UInt8 => "smallint",
-            DataType::Int32 | DataType::UInt16 => "integer",
-            DataType::Int64 | DataType::UInt32 => "bigint",
-            DataType::Float16 | DataType::Float32 => "real",
-            DataType::Float64 => "double precision",
-            DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => "text",
-            DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => "bytea",
-            DataType::Date32 | DataType::Date64 => "date",
-            DataType::Time32(_) | DataType::Time64(_) => "time without time zone",
-            DataType::Timestamp(_, None) => "timestamp without time zone",
-            DataType::Timestamp(_, Some(_)) => "timestamp with time zone",
-            DataType::Interval(_) | DataType::Duration(_) => "interval",
-            DataType::UInt64 => "numeric",
-            DataType::List(item) | DataType::LargeList(item) => return format!("{}[]", name(item.data_type())),
-            DataType::Struct(_) => "record",
-            other if other.is_decimal() => "numeric",
-            other => return other.to_string(),
-        }
-        .to_owned()
-    }
-    let name = args.field(0).map(|field| name(field.data_type())).unwrap_or_default();
+    let name = args.field(0).map(name_field).unwrap_or_default();
     args.texts(|_| Some(Ok(name.clone())))
+}
+
+fn name_field(field: &Field) -> String {
+    let marked = ColumnType::of(field).of;
+    if field.data_type().is_string() { marked.sql_name.to_owned() } else { name_type(field.data_type()) }
+}
+
+/// As PostgreSQL names it.
+pub(super) fn name_type(data_type: &DataType) -> String {
+    match data_type {
+        DataType::Null => "unknown",
+        DataType::Boolean => "boolean",
+        DataType::Int8 | DataType::Int16 | DataType::UInt8 => "smallint",
+        DataType::Int32 | DataType::UInt16 => "integer",
+        DataType::Int64 | DataType::UInt32 => "bigint",
+        DataType::Float16 | DataType::Float32 => "real",
+        DataType::Float64 => "double precision",
+        DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => "text",
+        DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => "bytea",
+        DataType::Date32 | DataType::Date64 => "date",
+        DataType::Time32(_) | DataType::Time64(_) => "time without time zone",
+        DataType::Timestamp(_, None) => "timestamp without time zone",
+        DataType::Timestamp(_, Some(_)) => "timestamp with time zone",
+        DataType::Interval(_) | DataType::Duration(_) => "interval",
+        DataType::UInt64 => "numeric",
+        DataType::List(item) | DataType::LargeList(item) => return format!("{}[]", name_type(item.data_type())),
+        DataType::Struct(_) => "record",
+        other if other.is_decimal() => "numeric",
+        other => return other.to_string(),
+    }
+    .to_owned()
+}
+
+pub(super) static CONCAT: Scalar = scalar!(Times(16), "concat" =>
+    repeating(&[Any], TEXT, |args| args.texts(|row| Some(join_arguments(args, 0, "", row)))));
+pub(super) static CONCAT_WS: Scalar = scalar!(Worst(|row| (0..row.args.len()).map(|arg| 16 * row.bytes(arg) + row.bytes(0)).sum()), "concat_ws" =>
+    repeating(&[Text, Any], TEXT, |args| args.texts(|row| Some(join_arguments(args, 1, args.text(0, row)?, row)))));
+
+/// Casts to text, which depend on the session's time zone.
+pub(crate) static WRITE_TEXT: Scalar = scalar!(Times(16), "written" => form(&[Any], TEXT, |args| {
+    args.texts(|row| args.place(0, row).map(|(values, place)| written(values, place)))
+}));
+
+fn join_arguments(args: &Arguments, first: usize, between: &str, row: usize) -> Result<String> {
+    let values = (first..args.len()).filter_map(|arg| args.place(arg, row));
+    Ok(values.map(|(values, place)| written(values, place)).collect::<Result<Vec<_>>>()?.join(between))
 }

@@ -12,7 +12,7 @@ use datafusion::{
 use greylag_protocol::schema::Dialect;
 
 use super::{
-    capability::{self, Agreement, Kind, Traits, kind},
+    capability::{Agreement, Kind, Traits, kind},
     convert::{BaseColumn, Operand, Scope, native_scalar, operand},
     dialects::capabilities::SumForm,
     estimate::groups,
@@ -144,9 +144,17 @@ fn group_key(scope: Scope<'_>, key: &Expr, remote_plan: &RemotePlan) -> Result<O
     if scope.dialect != Dialect::DataFusion {
         return Ok(None);
     }
-    let traits = Traits::native(kind(&type_of(remote_plan, key)?));
+    // A double that was an integer, such as a year from `date_part`, is neither NaN nor -0.
+    let groups_as = match key {
+        Expr::Cast(cast) if cast.field.data_type().is_floating() && type_of(remote_plan, &cast.expr)?.is_integer() => {
+            &cast.expr
+        }
+        key => key,
+    };
+    let [traits, alike] =
+        [type_of(remote_plan, key)?, type_of(remote_plan, groups_as)?].map(|of| Traits::native(kind(&of)));
     let scalar = native_scalar(scope, key).filter(|scalar| !matches!(scalar, Scalar::Literal(_)));
-    Ok(scalar.filter(|_| find_capabilities(scope.dialect).groups_alike(traits)).map(|scalar| Computed {
+    Ok(scalar.filter(|_| find_capabilities(scope.dialect).groups_alike(alike)).map(|scalar| Computed {
         scalar,
         sent: None,
         traits,

@@ -11,7 +11,7 @@ use datafusion::{
 };
 
 use super::{
-    capability::{self, Agreement},
+    capability::Agreement,
     convert::{Operand, operand},
     find_capabilities,
     ir::{OrderKey, Scalar},

@@ -2,13 +2,21 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, ObjectName,
-    ObjectNamePart, Value, ValueWithSpan,
+use datafusion::sql::sqlparser::{
+    ast::{
+        CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
+        GroupByExpr, Ident, ObjectName, ObjectNamePart, Select, SelectFlavor, SelectItem, SetExpr, TableAlias,
+        TableFactor, TableWithJoins, Value, ValueWithSpan, helpers::attached_token::AttachedToken,
+    },
+    tokenizer::{Location, Span},
 };
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
-use crate::{error::unsupported, limits::spend_steps, trees::visit_expressions};
+use crate::{
+    error::unsupported,
+    limits::spend_steps,
+    trees::{make_query, visit_expressions},
+};
 
 /// Most expressions that rewriting may add to a statement. A comparison of rows is written out with some of its values
 /// twice, so nested rows would double the statement at each level.
@@ -23,7 +31,7 @@ pub(crate) struct Copies(usize);
 
 impl Copies {
     /// Call before duplicating an expression this many times. Returns GL1005 if the statement would grow too much.
-    pub(super) fn add(&mut self, expr: &Expr, times: usize) -> Result<()> {
+    pub(crate) fn add(&mut self, expr: &Expr, times: usize) -> Result<()> {
         let mut size = 0;
         let _ = visit_expressions(expr, &mut |part| {
             let is_subquery = matches!(part, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. });
@@ -40,7 +48,7 @@ impl Copies {
 }
 
 /// GL1004: the statement is wrong, not just unsupported.
-pub(super) fn invalid(message: &str) -> MeshError {
+pub(crate) fn invalid(message: &str) -> MeshError {
     MeshError::new(ErrorCode::InvalidStatement, message)
 }
 
@@ -64,7 +72,7 @@ pub(crate) fn call(name: Ident, args: Vec<Expr>) -> Expr {
 }
 
 /// The text of a literal.
-pub(super) fn text(value: &Value) -> Option<&str> {
+pub(crate) fn text(value: &Value) -> Option<&str> {
     match value {
         Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) | Value::UnicodeStringLiteral(text) => {
             Some(text)
@@ -75,7 +83,7 @@ pub(super) fn text(value: &Value) -> Option<&str> {
 }
 
 pub(crate) fn literal(value: Value) -> Expr {
-    Expr::Value(ValueWithSpan { value, span: datafusion::sql::sqlparser::tokenizer::Span::empty() })
+    Expr::Value(ValueWithSpan { value, span: Span::empty() })
 }
 
 /// The name by which DataFusion looks a function up.
@@ -89,4 +97,87 @@ pub(crate) fn function_name(name: &ObjectName) -> String {
 /// A name as the planner compares it.
 pub(crate) fn folded(name: &Ident) -> String {
     if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
+}
+
+/// The span of an alias whose function has one column, and of the name of that column where the alias stands for it.
+pub(crate) const SCALAR_ALIAS: Span =
+    Span { start: Location { line: u64::MAX, column: 1 }, end: Location { line: u64::MAX, column: 1 } };
+/// Begins the names of columns that a sub-query has only for the order of an aggregate.
+pub(crate) const ORDER_KEY: &str = "__key";
+
+pub(crate) fn make_text(text: &str) -> Expr {
+    literal(Value::SingleQuotedString(text.to_owned()))
+}
+
+pub(crate) fn make_number(number: i64) -> Expr {
+    literal(Value::Number(number.to_string(), false))
+}
+
+pub(crate) fn cast(value: Expr, data_type: DataType) -> Expr {
+    Expr::Cast { kind: CastKind::Cast, expr: Box::new(value), data_type, array: false, format: None }
+}
+
+/// The arguments that are expressions without a name.
+pub(crate) fn list_arguments(args: &mut [FunctionArg]) -> impl Iterator<Item = &mut Expr> {
+    args.iter_mut()
+        .filter_map(|arg| if let FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) = arg { Some(expr) } else { None })
+}
+
+pub(crate) fn find_arguments(function: &mut Function) -> impl Iterator<Item = &mut Expr> {
+    list_arguments(if let FunctionArguments::List(list) = &mut function.args { &mut list.args } else { &mut [] })
+}
+
+/// Whether it names a column or has a sub-query.
+pub(crate) fn uses_columns(expr: &Expr) -> bool {
+    let found = visit_expressions(expr, &mut |part| match part {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Subquery(_) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
+}
+
+/// `SELECT columns FROM from`, with a name for each position.
+pub(crate) fn make_select(columns: Vec<Expr>, name: impl Fn(usize) -> String, from: Option<TableFactor>) -> SetExpr {
+    let named = columns
+        .into_iter()
+        .enumerate()
+        .map(|(at, expr)| SelectItem::ExprWithAlias { expr, alias: Ident::new(name(at)) });
+    SetExpr::Select(Box::new(Select {
+        select_token: AttachedToken::empty(),
+        optimizer_hints: Vec::new(),
+        distinct: None,
+        select_modifiers: None,
+        top: None,
+        top_before_distinct: false,
+        projection: named.collect(),
+        exclude: None,
+        into: None,
+        from: from.into_iter().map(|relation| TableWithJoins { relation, joins: Vec::new() }).collect(),
+        lateral_views: Vec::new(),
+        prewhere: None,
+        selection: None,
+        connect_by: Vec::new(),
+        group_by: GroupByExpr::Expressions(Vec::new(), Vec::new()),
+        cluster_by: Vec::new(),
+        distribute_by: Vec::new(),
+        sort_by: Vec::new(),
+        having: None,
+        named_window: Vec::new(),
+        qualify: None,
+        window_before_qualify: false,
+        value_table_mode: None,
+        flavor: SelectFlavor::Standard,
+    }))
+}
+
+/// Such a `SELECT` in FROM, whose columns are numbered after `prefix`.
+pub(crate) fn make_derived(
+    columns: Vec<Expr>,
+    prefix: &str,
+    from: Option<TableFactor>,
+    lateral: bool,
+    alias: Option<TableAlias>,
+) -> TableFactor {
+    let subquery = Box::new(make_query(make_select(columns, |at| format!("{prefix}{at}"), from)));
+    TableFactor::Derived { lateral, subquery, alias, sample: None }
 }

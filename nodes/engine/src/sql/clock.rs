@@ -10,14 +10,17 @@ use datafusion::{
 };
 
 use super::ast::function_name;
-use crate::trees::visit_expressions;
+use crate::{functions::connection, trees::visit_expressions};
 
-/// Whether it calls a function whose value is the same within a statement and another in the next, such as `now()`.
+/// Whether it calls a function whose value is the same within a statement and another in the next, such as `now()`,
+/// or one about its connection.
 pub(crate) fn is_read(statement: &Statement, state: &SessionState) -> bool {
     let found = visit_expressions(statement, &mut |expr| match expr {
         Expr::Function(call) => {
-            let function = state.scalar_functions().get(&function_name(&call.name));
-            match function.is_some_and(|function| function.signature().volatility == Volatility::Stable) {
+            let name = function_name(&call.name);
+            let function = state.scalar_functions().get(&name);
+            let is_stable = function.is_some_and(|function| function.signature().volatility == Volatility::Stable);
+            match is_stable || connection::is_known(&name) {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
             }

@@ -5,7 +5,7 @@
 //! | `statement` | parses one statement, refuses what is not a query, and runs the passes below |
 //! | `views` | replaces the names of views with their queries, in the text |
 //! | `tokens`, `as_of` | rewrite tokens that the parser lacks or misreads |
-//! | `binder`, `spelling` | resolve the names of columns |
+//! | `binder`, `spelling`, `whole_rows` | resolve the names of columns |
 //! | `pg_catalog` | rewrites queries of PostgreSQL's catalog |
 //! | `rewrite` | applies `semantics` and `workarounds` in one pass; `ast` builds their nodes |
 //! | `limits` | keeps the tree shallow, and predicts what planning it costs |
@@ -16,7 +16,7 @@ mod ast;
 mod binder;
 pub(crate) mod clock;
 pub(crate) mod limits;
-mod pg_catalog;
+pub(crate) mod pg_catalog;
 mod rewrite;
 pub(crate) mod semantics;
 mod shape;
@@ -24,4 +24,5 @@ pub(crate) mod spelling;
 pub(crate) mod statement;
 mod tokens;
 pub(crate) mod views;
+mod whole_rows;
 pub(crate) mod workarounds;

@@ -9,8 +9,8 @@ use greylag_protocol::{MeshError, Result};
 
 use super::{
     ast::{Copies, call, literal},
-    semantics::{casts, clauses, patterns, precedence, rows, table_functions},
-    workarounds::{star, ties, using::in_where},
+    semantics::{calls, casts, clauses, integers, ordered_input, patterns, precedence, rows, set_functions},
+    workarounds::{arrays, star, ties, unnest_names, using::in_where, values},
 };
 use crate::trees::{into_flow, visit_mut};
 
@@ -32,6 +32,9 @@ impl VisitorMut for Correcting {
     type Break = MeshError;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<MeshError> {
+        values::unite_rows(query);
+        integers::widen_recursion(query);
+        integers::narrow_values(query);
         into_flow(ties::correct(query, &mut self.copies).and_then(|()| clauses::query(query)))
     }
 
@@ -39,15 +42,34 @@ impl VisitorMut for Correcting {
         rows::in_condition(select);
         star::mark(select);
         in_where(select);
-        into_flow(clauses::select(select))
+        ordered_input::pass_order(select);
+        integers::narrow_select(select);
+        into_flow(set_functions::rewrite_select(select, &mut self.copies).and_then(|()| clauses::select(select)))
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<MeshError> {
-        table_functions::correct(factor);
-        into_flow(clauses::table(factor))
+        into_flow(set_functions::rewrite_factor(factor, &mut self.copies).and_then(|()| clauses::table(factor)))
+    }
+
+    fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<MeshError> {
+        unnest_names::name_in_select(select);
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<MeshError> {
+        unnest_names::name_in_factor(factor);
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
+        integers::narrow_operands(expr);
+        ControlFlow::Continue(())
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
+        if calls::rewrite_operator(expr) {
+            return ControlFlow::Continue(());
+        }
         into_flow(match expr {
             Expr::UnaryOp { op: UnaryOperator::Minus, expr: operand } if matches!(**operand, Expr::Interval(_)) => {
                 casts::negative_interval(expr);
@@ -55,7 +77,15 @@ impl VisitorMut for Correcting {
             }
             Expr::Like { .. } | Expr::ILike { .. } => patterns::like(expr),
             Expr::SimilarTo { .. } => patterns::similar_to(expr),
-            Expr::Cast { .. } | Expr::TypedString(_) => casts::correct(expr),
+            Expr::Cast { .. } | Expr::TypedString(_) => calls::rewrite_moment(expr).and_then(|()| casts::correct(expr)),
+            Expr::CompoundFieldAccess { access_chain, .. } => {
+                arrays::complete_slices(access_chain);
+                Ok(())
+            }
+            Expr::Array(_) => {
+                arrays::call_make_array(expr);
+                Ok(())
+            }
             Expr::Value(value) => {
                 // Bit strings are read as text, as bit columns are.
                 if let Value::UnicodeStringLiteral(text) | Value::SingleQuotedByteStringLiteral(text) = &value.value {
@@ -75,7 +105,9 @@ impl VisitorMut for Correcting {
             Expr::Function(function) if precedence::is_symmetric(function) => {
                 precedence::symmetric(expr, &mut self.copies)
             }
-            Expr::Function(function) => clauses::function(function),
+            Expr::Function(function) => {
+                clauses::function(function).and_then(|()| calls::rewrite_call(expr, &mut self.copies))
+            }
             Expr::InSubquery { .. } => rows::in_subquery(expr, &mut self.copies),
             Expr::BinaryOp { .. } | Expr::InList { .. } | Expr::IsNull(_) | Expr::IsNotNull(_) => {
                 rows::compared(expr, &mut self.copies)

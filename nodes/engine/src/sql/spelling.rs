@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use datafusion::sql::{
     planner::object_name_to_table_reference,
-    sqlparser::ast::{Ident, ObjectName, Select, Statement},
+    sqlparser::ast::{Expr, Ident, ObjectName, Select, Statement},
 };
 use greylag_actors::{
     coordinator::system_tables,
@@ -20,6 +20,7 @@ use super::{
     ast::folded,
     binder::{Column, Relation, Resolver, Scope, bind_names},
     semantics::names::distinct,
+    whole_rows::{expand_row, name_expanded},
 };
 use crate::catalog::{Resolved, resolve};
 
@@ -118,8 +119,13 @@ impl Resolver for Spelling<'_> {
         parts.first_mut().map_or(Ok(()), |name| self.respell_column(name, None, scopes))
     }
 
+    fn rewrite_expression(&mut self, expr: &mut Expr, scopes: &[Scope<()>]) {
+        expand_row(expr, scopes);
+    }
+
     /// `SELECT title, "Title"` now has one column twice.
     fn finish_select_list(&mut self, select: &mut Select) {
+        name_expanded(select);
         if self.has_respelled {
             distinct(select);
         }

@@ -6,7 +6,7 @@
 use std::{any::Any, collections::BTreeSet, ops::ControlFlow};
 
 use datafusion::{
-    common::TableReference,
+    common::{TableReference, format::ExplainFormat},
     error::DataFusionError,
     sql::{
         parser::{DFParserBuilder, Statement as DfStatement},
@@ -93,12 +93,21 @@ pub(crate) enum Command {
     Explain {
         query: Box<SqlStatement>,
         analyze: bool,
-        verbose: bool,
+        layout: Layout,
     },
     /// `SHOW TABLES`
     ShowTables,
     /// `DESCRIBE t`, `SHOW COLUMNS FROM t`
     Describe(TableReference),
+}
+
+/// How `EXPLAIN` shows its answer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Layout {
+    /// All that DataFusion tells, in lines of any length.
+    pub(crate) is_verbose: bool,
+    /// Lines of text in the column `QUERY PLAN`.
+    pub(crate) is_one_column: bool,
 }
 
 /// A command with the tables it names, as written.
@@ -157,7 +166,10 @@ impl Parsed {
                 DfStatement::Statement(inner) if matches!(*inner, SqlStatement::Query(_)) => Command::Explain {
                     query: Box::new(readable(*inner)?),
                     analyze: explain.options.analyze,
-                    verbose: explain.options.verbose,
+                    layout: Layout {
+                        is_verbose: explain.options.verbose,
+                        is_one_column: explain.options.format == Some(ExplainFormat::Tree),
+                    },
                 },
                 other => return Err(refusal(&other.to_string())),
             },

@@ -267,7 +267,6 @@ async fn clauses_that_would_be_ignored_are_refused() {
         "select * from l start with id = 1 connect by prior id = x",
         "select * from l partition (p0)",
         "select id, count(*) from l group by id with totals",
-        "select * from generate_series(1, 3) with ordinality",
         "select * ilike 'a%' from l",
         "select * from l for json auto",
         "select * from l settings max_threads = 1",

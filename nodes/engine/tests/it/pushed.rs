@@ -144,7 +144,7 @@ async fn to_files() {
         ("select id from odd where b", r#"SELECT "id" FROM "main"."odd" WHERE "b""#),
         (
             "select date_part('year', d), sum(m * 2) from odd group by 1",
-            r#"SELECT date_part('year', "d") AS "k1", sum("m" * arrow_cast('2', 'Decimal128(20, 0)')) AS "a1" FROM "main"."odd" GROUP BY date_part('year', "d")"#,
+            r#"SELECT arrow_cast(date_part('year', "d"), 'Float64') AS "k1", sum("m" * arrow_cast('2', 'Decimal128(10, 0)')) AS "a1" FROM "main"."odd" GROUP BY arrow_cast(date_part('year', "d"), 'Float64')"#,
         ),
         (
             "select count(*) filter (where s > 1), avg(m) from odd",

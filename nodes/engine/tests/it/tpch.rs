@@ -94,3 +94,19 @@ async fn what_is_sent_to_each_source() {
         panic!("run with {UPDATE}=1 if this change is intended:\n{}", changed.join("\n"));
     }
 }
+
+#[tokio::test]
+async fn every_line_of_an_explanation_fits_a_terminal() {
+    let world = two();
+    let deep = (0..14).fold("select n_name from nation".to_owned(), |inner, at| {
+        format!("select * from ({inner} order by 1 limit {at} offset 1) t union all select 'x'")
+    });
+    for (name, sql) in queries().into_iter().chain([("deep".to_owned(), deep)]) {
+        for form in ["explain", "explain (analyze, format tree)"] {
+            let cells = crate::compare::rows(&world.answer(&format!("{form} {sql}")).await.unwrap()).concat();
+            let widest =
+                cells.iter().flat_map(|cell| cell.trim_matches('`').lines()).map(|line| line.chars().count()).max();
+            assert!(widest.is_some_and(|widest| widest <= 100), "{form} of {name}: {widest:?}");
+        }
+    }
+}

@@ -18,17 +18,16 @@ use arrow::{
 };
 use datafusion::{
     common::{Result, config::ConfigOptions},
-    execution::SessionStateBuilder,
     logical_expr::{ColumnarValue, Operator},
     physical_expr::{
         PhysicalExpr,
         expressions::{BinaryExpr, CastExpr, Column, lit},
     },
-    physical_optimizer::{PhysicalOptimizerRule, filter_pushdown::FilterPushdown, optimizer::PhysicalOptimizer},
-    physical_plan::{ExecutionPlan, collect, filter::FilterExec, projection::ProjectionExec},
+    physical_optimizer::{PhysicalOptimizerRule, filter_pushdown::FilterPushdown},
+    physical_plan::{ExecutionPlan, collect, coop::CooperativeExec, filter::FilterExec, projection::ProjectionExec},
     prelude::SessionContext,
 };
-use greylag_engine::session::{plain, reference};
+use greylag_engine::session::plain;
 use greylag_protocol::schema::Dialect;
 
 use crate::{data::Table, world::World};
@@ -40,8 +39,8 @@ const OTHERS: [&str; 4] = [
     "optimizer/workarounds/nested_casts",
     "sql/workarounds/synonyms",
 ];
-/// Its fault needs a plan that our analyzer makes.
-const AFTER_OUR_RULES: &str = "optimizer/workarounds/sorts";
+/// No statement is known that shows its fault in DataFusion alone. `corrections.rs` has the one that showed it here.
+const UNPROVEN: &str = "optimizer/workarounds/sorts";
 
 fn read_cases() -> Vec<[String; 3]> {
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/upstream.txt")).unwrap();
@@ -76,7 +75,8 @@ fn every_workaround_has_a_case() {
             files.insert(format!("{folder}/{}", file.unwrap().path().file_stem().unwrap().display()));
         }
     }
-    let cases = read_cases().into_iter().map(|[file, ..]| file).chain(OTHERS.map(str::to_owned));
+    let cases =
+        read_cases().into_iter().map(|[file, ..]| file).chain(OTHERS.map(str::to_owned)).chain([UNPROVEN.to_owned()]);
     let is_module = |file: &String| !file.ends_with("/mod");
     files.retain(is_module);
     assert_eq!(files, cases.filter(is_module).collect());
@@ -85,16 +85,13 @@ fn every_workaround_has_a_case() {
 #[tokio::test]
 async fn datafusion_still_returns_other_rows() {
     let world = World::new(&[("one", Dialect::DataFusion, &[make_table()])]);
-    let their_operators = SessionStateBuilder::new_from_existing(reference().unwrap().state())
-        .with_physical_optimizer_rules(PhysicalOptimizer::new().rules);
     let mut breaches = Vec::new();
-    let (plain, mixed) = (add_table(plain()), add_table(SessionContext::new_with_state(their_operators.build())));
+    let session = add_table(plain());
     for [file, sql, right] in read_cases() {
         let ours = write_rows(world.answer(&sql).await.ok());
         if ours != right {
             breaches.push(format!("{file}: we return {ours} for {sql}"));
         }
-        let session = if file == AFTER_OUR_RULES { &mixed } else { &plain };
         if write_rows(async { session.sql(&sql).await?.collect().await }.await.ok()) == right {
             breaches.push(format!("{file}: DataFusion is right for {sql}"));
         }
@@ -126,11 +123,14 @@ async fn datafusion_still_pushes_conditions_down_by_name() {
     let equals = |column, value: i64| Arc::new(BinaryExpr::new(column, Operator::Eq, lit(value))) as _;
     let twins = [(column("k", 0), "x".to_owned()), (column("v", 1), "x".to_owned())];
     let twins = Arc::new(ProjectionExec::try_new(twins, filter(equals(column("k", 0), 2), scan)).unwrap());
-    let plan = filter(equals(column("x", 1), 5), twins);
     let run = async |plan| write_rows(collect(plan, session.task_ctx()).await.ok());
-    let pushed = FilterPushdown::new().optimize(Arc::clone(&plan), &ConfigOptions::default()).unwrap();
-    assert_eq!(run(plan).await, "2,5");
-    assert_ne!(run(pushed).await, "2,5");
+    let mut pushed = Vec::new();
+    for (at, value) in [(0, 2), (1, 5)] {
+        let plan = filter(equals(column("x", at), value), Arc::new(CooperativeExec::new(twins.clone())));
+        assert_eq!(run(Arc::clone(&plan)).await, "2,5");
+        pushed.push(run(FilterPushdown::new().optimize(plan, &ConfigOptions::default()).unwrap()).await);
+    }
+    assert_ne!(pushed, ["2,5"; 2]);
 }
 
 static QUESTIONS: AtomicUsize = AtomicUsize::new(0);

@@ -22,6 +22,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use greylag_gateways::csv::{Cell, Csv, SPREADSHEET, USUAL};
 use greylag_protocol::{
     decimal::UNCONSTRAINED,
+    explain,
     infinity::Infinity,
     schema::distinct_names,
     statement::BatchStream,
@@ -84,6 +85,7 @@ async fn write_result(
     match format {
         // Prints nothing for results without columns, such as that of `SET`.
         Format::Table | Format::Csv | Format::Spreadsheet if schema.fields().is_empty() => counted(batches).await,
+        Format::Table if explain::is_explanation(&schema) => write_explanation(batches, &mut out.writer).await,
         Format::Table => table(&schema, batches, &mut out.writer).await,
         Format::Csv => csv(USUAL, &schema, batches, out).await,
         Format::Spreadsheet => csv(SPREADSHEET, &schema, batches, out).await,
@@ -124,6 +126,15 @@ fn spell_column(column: &ArrayRef, format: Format) -> anyhow::Result<ArrayRef> {
 
 async fn counted(batches: BatchStream) -> anyhow::Result<usize> {
     Ok(batches.try_fold(0, async |rows, batch| Ok(rows + batch.num_rows())).await?)
+}
+
+async fn write_explanation(mut batches: BatchStream, out: &mut impl Write) -> anyhow::Result<usize> {
+    let mut rows = 0;
+    while let Some(batch) = batches.try_next().await? {
+        explain::write_lines(&batch).iter().try_for_each(|line| writeln!(out, "{}", escape_controls(line)))?;
+        rows += batch.num_rows();
+    }
+    Ok(rows)
 }
 
 async fn table(schema: &SchemaRef, mut batches: BatchStream, out: &mut impl Write) -> anyhow::Result<usize> {

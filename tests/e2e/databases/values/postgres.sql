@@ -74,12 +74,14 @@ SELECT min(ip), max(ip) FROM v
 SELECT id, ip, ip::text, ip || '' FROM v
 SELECT v.id FROM v JOIN o ON ip = net
 SELECT id FROM v WHERE ip > '9.255.0.0'::inet -- sends WHERE
-SELECT id FROM v WHERE ip << '10.0.0.0/8' -- fails `<<` is not supported for the type `inet`
-SELECT lower(ir) FROM v -- fails `lower` is not supported for the type `int4range`
-SELECT id FROM v WHERE ir && '[1,2)' -- fails GL1005
-SELECT id FROM v WHERE ir @> 3 -- fails `@>` is not supported for the type `int4range`
-SELECT id FROM v WHERE j @> '{}' -- fails `@>` is not supported for the type `jsonb`
-SELECT j || '{"a": 1}' FROM v -- fails `||` is not supported for the type `jsonb`
+SELECT id FROM v WHERE ip << '10.0.0.0/8'
+SELECT lower(ir) FROM v
+SELECT id FROM v WHERE ir && '[1,2)'
+SELECT id FROM v WHERE ir @> 3
+SELECT id FROM v WHERE j @> '{}'
+SELECT j || '{"a": 1}' FROM v
+SELECT ir * ir FROM v -- fails GL1005
+SELECT id FROM v WHERE ir << ir
 SELECT '[1,5]'::int4range, '10/8'::cidr
 SELECT id FROM v WHERE j -> 'b' = '1.000' OR j = to_jsonb(100)
 SELECT j, json_build_array(j) FROM v WHERE id = 1 GROUP BY j

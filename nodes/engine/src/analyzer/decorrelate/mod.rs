@@ -15,6 +15,7 @@ mod checks;
 mod pull_up;
 mod references;
 mod replace;
+mod row_by_row;
 mod single;
 mod types;
 
@@ -35,7 +36,10 @@ use datafusion::{
     optimizer::AnalyzerRule,
 };
 
-use self::references::{depends_on, is_simple, subplans};
+use self::{
+    references::{depends_on, is_simple, subplans},
+    row_by_row::reads_no_table,
+};
 use super::limits::plan::check as check_plan;
 use crate::{
     error::{external, unsupported},
@@ -158,6 +162,9 @@ impl Unnesting {
             _ => (None, None),
         };
         match lateral {
+            Some(lateral) if join.join_type == JoinType::Inner && reads_no_table(&lateral)? => {
+                self.extend_rows(join, LogicalPlan::clone(&lateral))
+            }
             Some(lateral) => self.lateral(join, LogicalPlan::clone(&lateral), alias),
             None if join.filter.as_ref().is_some_and(has_subquery) => self.condition(join),
             None => Ok(LogicalPlan::Join(join)),

@@ -99,11 +99,28 @@ impl Unnesting {
         }
         let input = skip_left_joins(input, &outer);
         reads_alike_twice(input)?;
-        let names: Vec<(Column, String)> = outer.into_iter().map(|(_, column)| (column, self.name("outer"))).collect();
+        self.carry_domain(plan, outer.into_iter().map(|(_, column)| column).collect(), input, &schema, true)
+    }
+
+    /// Rewrites a sub-query that treats each row by itself, so that it returns all columns of `input` too.
+    pub(super) fn carry_all_columns(&mut self, plan: LogicalPlan, input: &LogicalPlan) -> Result<Related> {
+        self.carry_domain(plan, input.schema().columns(), input, input.schema(), false)
+    }
+
+    fn carry_domain(
+        &mut self,
+        plan: LogicalPlan,
+        outer: Vec<Column>,
+        input: &LogicalPlan,
+        schema: &DFSchema,
+        is_distinct: bool,
+    ) -> Result<Related> {
+        let names: Vec<(Column, String)> = outer.into_iter().map(|column| (column, self.name("outer"))).collect();
         let columns = names.iter().map(|(column, name)| Expr::Column(column.clone()).alias(name));
-        let domain = LogicalPlanBuilder::from(input.clone()).project(columns)?.distinct()?.build()?;
+        let values = LogicalPlanBuilder::from(input.clone()).project(columns)?;
+        let domain = if is_distinct { values.distinct()? } else { values }.build()?;
         let links = names.iter().map(|(column, name)| (Expr::Column(column.clone()), name.clone())).collect();
-        let mut carry = Carry { unnesting: self, outer: &schema, source: Source::Domain(domain), links, names };
+        let mut carry = Carry { unnesting: self, outer: schema, source: Source::Domain(domain), links, names };
         let plan = carry.plan(plan)?;
         Ok(Related { plan, links: carry.links, nulls: NullEquality::NullEqualsNull })
     }
@@ -127,6 +144,9 @@ impl Carry<'_> {
         if !depends_on(&plan, self.outer)? {
             return match &self.source {
                 Source::Equations => Ok(plan),
+                Source::Domain(domain) if matches!(&plan, LogicalPlan::EmptyRelation(one) if one.produce_one_row) => {
+                    Ok(domain.clone())
+                }
                 Source::Domain(domain) => LogicalPlanBuilder::from(plan).cross_join(domain.clone())?.build(),
             };
         }

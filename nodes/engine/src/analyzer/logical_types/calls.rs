@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use arrow::datatypes::DataType;
 use datafusion::{
     common::{DFSchema, Result},
-    logical_expr::{Expr, SortExpr, WindowFrameBound, WindowFrameUnits, expr::ScalarFunction},
+    logical_expr::{Expr, SortExpr, WindowFrameBound, WindowFrameUnits, cast, expr::ScalarFunction, lit},
 };
+use greylag_protocol::decimal::UNCONSTRAINED;
 
 use super::{
     functions::Operation,
@@ -15,14 +17,19 @@ use super::{
     },
 };
 use crate::{
-    catalog::logical_type::{LogicalType, Method, Relation, Rules},
-    functions::scalar_function,
+    catalog::logical_type::{LogicalType, Method, RangeOf, Relation, Rules},
+    functions::{
+        call::Scalar,
+        scalar_function,
+        zones::{LOCAL, instant_type},
+    },
 };
 
 /// Functions that `citext` replaces with ones that ignore the case of their second argument.
-const SEARCHING: [&str; 8] = [
+const SEARCHING: [&str; 9] = [
+    "regexp_all_matches",
+    "regexp_like",
     "regexp_match",
-    "regexp_matches",
     "regexp_replace",
     "regexp_split_to_array",
     "replace",
@@ -34,10 +41,14 @@ const SEARCHING: [&str; 8] = [
 pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFSchema) -> Result<Meaning> {
     let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return Ok(Meaning::Plain) };
     // `jsonb_agg(DISTINCT ..)` must not quote values that are JSON already.
-    if func.name() == "json_of_elements" && matches!(children, [Meaning::Typed(of), _] if of.rules == Rules::Jsonb) {
-        *func = Arc::new(scalar_function("json_of_values")?);
+    if func.name().ends_with("_of_elements") && matches!(children, [Meaning::Typed(of)] if of.rules == Rules::Jsonb) {
+        *func = Arc::new(scalar_function(&func.name().replace("elements", "values"))?);
     }
-    let name = func.name();
+    if let Some(typed) = call_typed_function(func.name(), args, children)? {
+        *expr = typed;
+        return Ok(Meaning::Plain);
+    }
+    let (name, gives_jsonb) = (func.name(), Scalar::find(func).is_some_and(Scalar::gives_jsonb));
     let operation = format_args!("`{name}`");
     let mut operands: Vec<Operand<'_>> = args.iter_mut().zip(children).collect();
     let (one, two) = (operands.len().min(1), operands.len().min(2));
@@ -50,10 +61,11 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         }
         "nvl2" | "if" | "iif" => return unite_operands(&mut operands[one..]),
         "opaque" | "array_element" | "array_slice" | "array_reverse" | "array_pop_back" | "array_pop_front"
-        | "array_any_value" | "flatten" | "get_field" | "value_at_fraction" => {
+        | "array_any_value" | "flatten" | "get_field" | "value_at_fraction" | "trim_array" | "array_or_empty" => {
             return Ok(children.first().and_then(Meaning::logical_type).cloned().into());
         }
-        "array_has" | "array_has_all" | "array_has_any" | "array_position" | "array_positions" => {
+        "array_has" | "array_has_all" | "array_has_any" | "array_position" | "array_positions" | "array_includes"
+        | "array_overlaps" => {
             return make_comparable(&mut operands[..two], Relation::Equality, &operation, schema)
                 .map(|()| Meaning::Plain);
         }
@@ -80,9 +92,47 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         "array_min" | "array_max" | "array_sort" => decorate(&mut operands[..one], Relation::Order, name, schema)?,
         "array_distinct" => decorate(&mut operands, Relation::Equality, name, schema)?,
         "struct" | "named_struct" => return Ok(describe_row(&operands)),
-        _ => return check_text_function(name, &operands),
+        _ => return check_text_function(name, &operands, gives_jsonb),
     };
     Ok(finish_call(expr, (of, finish)))
+}
+
+/// The call that a function or operator stands for with operands of these types, if they decide that.
+fn call_typed_function(name: &str, args: &mut Vec<Expr>, children: &[Meaning]) -> Result<Option<Expr>> {
+    let mut types = children.iter().filter_map(Meaning::logical_type);
+    let (of, operator) = (types.next(), args.get(2).and_then(find_text).unwrap_or_default().to_owned());
+    let call = |name: &str, args: Vec<Expr>| Ok(Some(scalar_function(name)?.call(args)));
+    match (name, of.map(|of| &of.rules), operator.as_str()) {
+        ("lower" | "upper", Some(Rules::Range(bounds)), _) => {
+            let bound = scalar_function("range_bound")?.call([std::mem::take(args), vec![lit(name)]].concat());
+            Ok(Some(cast(bound, describe_bounds(*bounds).1)))
+        }
+        ("relate_values", Some(Rules::Range(bounds)), _) => {
+            call(name, [std::mem::take(args), vec![lit(describe_bounds(*bounds).0)]].concat())
+        }
+        ("relate_values", Some(Rules::Network { .. }), _) => {
+            call(name, [std::mem::take(args), vec![lit("inet")]].concat())
+        }
+        ("relate_values", None | Some(Rules::Jsonb | Rules::MySqlJson), "@>") => {
+            call("jsonb_contains", args.drain(..2).collect())
+        }
+        ("relate_values", None | Some(Rules::Jsonb | Rules::MySqlJson), "<@") => {
+            call("jsonb_contains", args.drain(..2).rev().collect())
+        }
+        ("relate_values", ..) => of.map_or(Ok(None), |of| Err(of.refuse_operation(format_args!("`{operator}`")))),
+        _ => Ok(None),
+    }
+}
+
+/// The name of a type of such ranges, and the type of its bounds.
+fn describe_bounds(of: RangeOf) -> (&'static str, DataType) {
+    match of {
+        RangeOf::Integer => ("int8range", DataType::Int64),
+        RangeOf::Numeric => ("numrange", UNCONSTRAINED),
+        RangeOf::Date => ("daterange", DataType::Date32),
+        RangeOf::Timestamp => ("tsrange", LOCAL),
+        RangeOf::Timestamptz => ("tstzrange", instant_type()),
+    }
 }
 
 /// The type of a call's result, and what turns the result into a value of it.
@@ -132,7 +182,7 @@ fn describe_row(fields: &[Operand<'_>]) -> Meaning {
 }
 
 /// All other functions see text. GL1005 if the source has one of this name that sees more.
-fn check_text_function(name: &str, operands: &[Operand<'_>]) -> Result<Meaning> {
+fn check_text_function(name: &str, operands: &[Operand<'_>], gives_jsonb: bool) -> Result<Meaning> {
     let first = operands.first().and_then(|(_, meaning)| meaning.logical_type());
     let second = operands.get(1).and_then(|(expr, _)| find_text(expr));
     if let Some(of) = first {
@@ -140,8 +190,11 @@ fn check_text_function(name: &str, operands: &[Operand<'_>]) -> Result<Meaning> 
             Rules::CaseInsensitive { .. } => {
                 SEARCHING.contains(&name) && second.is_none_or(|text| text.to_lowercase() != text.to_uppercase())
             }
-            Rules::Range(_) => matches!(name, "lower" | "upper"),
-            Rules::Opaque { .. } => matches!(name, "lower" | "upper" | "character_length" | "json_get" | "regexp_like"),
+            Rules::Range(_) | Rules::Network { .. } => name == "jsonb_delete",
+            Rules::Opaque { .. } => {
+                matches!(name, "lower" | "upper" | "character_length" | "json_get" | "regexp_like" | "host" | "isempty")
+                    || name.starts_with("jsonb_")
+            }
             _ => false,
         };
         if differs {
@@ -156,10 +209,11 @@ fn check_text_function(name: &str, operands: &[Operand<'_>]) -> Result<Meaning> 
     }
     let is_jsonb = match name {
         "json_get" | "json_get_path" | "json_extract_path" => first.is_some_and(|of| of.rules == Rules::Jsonb),
-        "json_of_values" | "json_of_elements" | "json_of_members" => second == Some("jsonb"),
-        _ => matches!(name, "to_jsonb" | "jsonb_build_object" | "jsonb_build_array"),
+        _ => gives_jsonb,
     };
-    Ok(is_jsonb.then(|| Arc::new(LogicalType::new("jsonb", Rules::Jsonb))).into())
+    // The functions that make ranges have the names of their types.
+    let made = if is_jsonb { "jsonb" } else { Some(name).filter(|name| name.ends_with("range")).unwrap_or_default() };
+    Ok(Rules::find_builtin(made).map(|rules| Arc::new(LogicalType::new(made, rules))).into())
 }
 
 /// May leave a function around the aggregate, which `grouping` moves above its node.

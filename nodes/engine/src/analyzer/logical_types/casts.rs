@@ -81,7 +81,7 @@ pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -
         find_type(name, scope).ok_or_else(|| external(unsupported(format_args!("a cast to the type `{name}`"))))?;
     match (from, &to.rules) {
         (Meaning::Typed(of), _) if of.name == to.name => return Ok(from.clone()),
-        (_, Rules::Jsonb | Rules::CaseInsensitive { .. }) => {}
+        (_, Rules::CaseInsensitive { .. }) => {}
         // It stays a literal, which only the source can read.
         (Meaning::Untyped, Rules::Opaque { .. }) => return Ok(Meaning::Untyped),
         (Meaning::Typed(_), Rules::Network { prints_mask: true }) | (_, Rules::Opaque { .. }) => {

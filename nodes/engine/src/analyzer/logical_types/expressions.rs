@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     catalog::logical_type::{LogicalType, Method, Relation, Rules},
+    functions::{read_json, scalar_function},
     limits::stop::check,
     trees::rewriter,
 };
@@ -64,6 +65,11 @@ fn rewrite_node(expr: &mut Expr, children: &[Meaning], scope: &Scope<'_>) -> Res
             None => Meaning::Plain,
         },
         Expr::ScalarSubquery(subquery) => rewrite_subquery(subquery, scope)?,
+        Expr::BinaryExpr(binary) if joins_documents(binary, children) => {
+            let sides = [&mut binary.left, &mut binary.right].map(|side| std::mem::take(&mut **side));
+            *expr = scalar_function("jsonb_concat")?.call(sides.into());
+            Meaning::Typed(Arc::new(LogicalType::new("jsonb", Rules::Jsonb)))
+        }
         Expr::BinaryExpr(binary) if find_relation(binary.op).is_none() => {
             rewrite_operator(binary, children, &scope.schema)?
         }
@@ -190,17 +196,11 @@ fn rewrite_in_list(list: &mut InList, children: &[Meaning], schema: &DFSchema) -
 fn rewrite_operator(binary: &mut BinaryExpr, children: &[Meaning], schema: &DFSchema) -> Result<Meaning> {
     use Operator::{RegexIMatch, RegexMatch, RegexNotIMatch, RegexNotMatch, StringConcat};
     let BinaryExpr { left, op, right } = binary;
-    let is_document = |expr: &Expr, meaning: &Meaning, of: &LogicalType| match meaning {
-        Meaning::Typed(other) => of.is_compatible(other),
-        Meaning::Untyped => find_text(expr).is_some_and(|text| of.read_text(text).is_some()),
-        Meaning::Plain => false,
-    };
     let mut operands: Vec<_> = [&mut **left, &mut **right].into_iter().zip(children).collect();
     for (at, of) in children.iter().enumerate().filter_map(|(at, meaning)| Some((at, meaning.logical_type()?))) {
         let is_supported = match (&of.rules, *op) {
             (Rules::Interval, _) => true,
             (Rules::Opaque { .. }, _) => false,
-            (Rules::Jsonb, StringConcat) => !operands.iter().all(|(expr, meaning)| is_document(expr, meaning, of)),
             (_, StringConcat | RegexMatch | RegexNotMatch | RegexIMatch | RegexNotIMatch) => true,
             _ => false,
         };
@@ -266,4 +266,16 @@ pub(super) fn compare_across(
     };
     let relation = find_relation(op).unwrap_or(Relation::Order);
     make_comparable(&mut [(left, &left_meaning), (right, &right_meaning)], relation, &format_args!("`{op}`"), schema)
+}
+
+/// Whether this is `||` of two `jsonb` values. Beside a text, it joins texts.
+fn joins_documents(binary: &BinaryExpr, children: &[Meaning]) -> bool {
+    let is_jsonb = |meaning: &Meaning| meaning.logical_type().is_some_and(|of| of.rules == Rules::Jsonb);
+    let is_document = |(side, meaning): (&Expr, &Meaning)| match meaning {
+        Meaning::Untyped => find_text(side).is_none_or(|text| read_json(text).is_ok()),
+        meaning => is_jsonb(meaning),
+    };
+    binary.op == Operator::StringConcat
+        && children.iter().any(is_jsonb)
+        && [&*binary.left, &*binary.right].into_iter().zip(children).all(is_document)
 }

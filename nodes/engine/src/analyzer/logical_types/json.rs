@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::keys::make_number_key;
-use crate::functions::{Json, read_json};
+use crate::functions::{Json, number_key::make_number_key, read_json};
 
 /// Ends a string, and comes before all of its characters.
 const END: char = '\u{1}';

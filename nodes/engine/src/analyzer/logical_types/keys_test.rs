@@ -4,8 +4,10 @@
 
 use proptest::{prelude::*, test_runner::RngSeed};
 
-use super::keys::make_number_key;
-use crate::catalog::logical_type::{LogicalType, Rules};
+use crate::{
+    catalog::logical_type::{LogicalType, Rules},
+    functions::number_key::make_number_key,
+};
 
 const TYPES: [&str; 9] =
     ["uuid", "inet", "cidr", "jsonb", "int4range", "numrange", "daterange", "tsrange", "tstzrange"];

@@ -10,7 +10,7 @@
 //!
 //! | module | works on |
 //! |---|---|
-//! | `keys`, `json`, `range` | one value: its canonical text and its sort key |
+//! | `keys`, `json` | one value: its canonical text and its sort key |
 //! | `functions` | batches of values |
 //! | `operands`, `expressions`, `calls`, `casts` | expressions |
 //! | `plans`, `grouping` | nodes of a plan |
@@ -28,7 +28,6 @@ mod keys;
 mod keys_test;
 mod operands;
 mod plans;
-mod range;
 
 pub(crate) use casts::{exempt_condition, plan_type};
 pub(crate) use functions::{fold_constant, is_ours, is_total, may_reject_text, unwrap_comparison};

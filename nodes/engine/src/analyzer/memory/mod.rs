@@ -159,7 +159,7 @@ fn call_charged(call: ScalarFunction, account: &Account) -> Result<Transformed<E
     if is_ours || Charged::plain(&func).is_some() {
         return Ok(Transformed::no(Expr::ScalarFunction(ScalarFunction { func, args })));
     }
-    let growth = match Growth::of(func.name()) {
+    let growth = match Growth::find(&func) {
         Some(Growth::Fixed) => return Ok(Transformed::no(Expr::ScalarFunction(ScalarFunction { func, args }))),
         Some(growth) => growth,
         None => return plan_err!("function `{}` is not supported: its memory usage is unknown", func.name()),

@@ -4,13 +4,17 @@
 //! A column of dates is still compared as dates if the interval has whole days: the comparison can then be pushed down
 //! or use an index, with the same result.
 
+use std::sync::Arc;
+
 use arrow::datatypes::{DataType, IntervalMonthDayNano, TimeUnit};
 use datafusion::{
-    common::DFSchema,
-    functions::datetime::to_local_time,
+    common::{DFSchema, Result},
     logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator, cast},
     scalar::ScalarValue,
 };
+use greylag_protocol::text::calendar::SECOND_NANOS;
+
+use crate::functions::{call::Scalar, fields::choose_extract, scalar_function};
 
 const TIMESTAMP: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
 
@@ -18,30 +22,47 @@ fn is_date(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Date32 | DataType::Date64)
 }
 
-/// Casts the date in a sum with an interval to a timestamp.
+/// Casts the date in a sum with an interval to a timestamp, and a timestamp whose unit is too coarse for it.
 pub(super) fn exact(sides: &mut [&mut Expr; 2], schema: &DFSchema) -> bool {
-    let types = [&sides[0], &sides[1]].map(|side| side.get_type(schema).ok());
-    let at = match types {
-        [Some(date), Some(DataType::Interval(_))] if is_date(&date) => 0,
-        [Some(DataType::Interval(_)), Some(date)] if is_date(&date) => 1,
+    let (at, time) = match [&sides[0], &sides[1]].map(|side| side.get_type(schema).ok()) {
+        [Some(time), Some(DataType::Interval(_))] => (0, time),
+        [Some(DataType::Interval(_)), Some(time)] => (1, time),
         _ => return false,
     };
-    let date = std::mem::take(sides[at]);
-    *sides[at] = cast(date, TIMESTAMP);
+    let has_seconds = matches!(sides[1 - at].as_literal(), Some(ScalarValue::IntervalMonthDayNano(Some(by))) if by.nanoseconds % SECOND_NANOS == 0);
+    let finer = match time {
+        DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond, zone) if !has_seconds => {
+            DataType::Timestamp(TimeUnit::Microsecond, zone)
+        }
+        date if is_date(&date) => TIMESTAMP,
+        _ => return false,
+    };
+    *sides[at] = cast(std::mem::take(sides[at]), finer);
     true
 }
 
-/// Rewrites `timezone('Europe/Oslo', x)`, which is `x AT TIME ZONE 'Europe/Oslo'`, as casts. DataFusion would return a
-/// timestamp with time zone for an `x` that has one.
-pub(super) fn in_zone(args: &[Expr], schema: &DFSchema) -> Option<Expr> {
-    let [Expr::Literal(zone, _), time] = args else { return None };
-    let zone = zone.try_as_str().flatten()?;
-    let is_instant = matches!(time.get_type(schema), Ok(DataType::Timestamp(_, Some(_))));
-    let there = cast(time.clone(), DataType::Timestamp(TimeUnit::Microsecond, Some(zone.into())));
-    Some(match is_instant {
-        true => to_local_time().call(vec![there]),
-        false => cast(there, DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()))),
-    })
+/// Gives a choice between dates and timestamps one type.
+pub(super) fn unite(choices: &mut [&mut Expr], schema: &DFSchema) -> bool {
+    texts_beside(choices, schema) | same_unit(choices, schema)
+}
+
+/// `date_part('year', d) = 2024` compares exact numbers, so that it can become a range of `d`.
+pub(super) fn compare_whole_part(sides: &mut [&mut Expr; 2], schema: &DFSchema) -> Result<bool> {
+    let is_whole = sides
+        .each_ref()
+        .map(|side| matches!(side, Expr::Literal(..)) && side.get_type(schema).is_ok_and(|of| of.is_integer()));
+    for (at, side) in sides.iter_mut().enumerate() {
+        if let Expr::ScalarFunction(call) = side
+            && is_whole[1 - at]
+            && call.name() == "date_part"
+            && Scalar::find(&call.func).is_some()
+            && let Some(field) = call.args.first().and_then(|field| field.as_literal()?.try_as_str()?)
+        {
+            call.func = Arc::new(scalar_function(choose_extract(field))?);
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Converts the sides of a comparison with dates and times to types that compare correctly.
@@ -128,9 +149,10 @@ fn same_unit(sides: &mut [&mut Expr], schema: &DFSchema) -> bool {
             _ => None,
         })
         .collect();
-    let [zone, rest @ ..] = zones.as_slice() else { return false };
+    // Beside an instant, a local time becomes one.
+    let Some(zone) = zones.iter().max_by_key(|zone| zone.is_some()) else { return false };
     let known = |data_type: &DataType| is_date(data_type) || matches!(data_type, DataType::Timestamp(..));
-    if rest.iter().any(|other| other != zone) || !types.iter().all(known) || types.iter().all(|one| *one == types[0]) {
+    if !types.iter().all(known) || types.iter().all(|one| *one == types[0]) {
         return false;
     }
     let common = DataType::Timestamp(TimeUnit::Microsecond, (*zone).clone());

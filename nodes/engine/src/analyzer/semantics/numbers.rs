@@ -16,9 +16,10 @@ use datafusion::{
         tree_node::{Transformed, TreeNode},
     },
     logical_expr::{
-        BinaryExpr, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union, Values,
-        cast,
-        expr::{InSubquery, SetComparison},
+        BinaryExpr, Cast, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union,
+        Values, cast,
+        expr::{InSubquery, ScalarFunction, SetComparison},
+        lit,
         utils::merge_schema,
     },
     optimizer::AnalyzerRule,
@@ -31,7 +32,10 @@ use super::{
 };
 use crate::{
     analyzer::decorrelate::outer_types,
-    functions::numbers::is_wide,
+    functions::{
+        numbers::is_wide,
+        overloads::{ADOPTING, adopts_literals, is_overloaded, resolve_overload},
+    },
     limits::stop::check,
     trees::{rewrite_keeping_names, rewriter},
 };
@@ -78,6 +82,7 @@ fn corrected(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     match expr {
         Expr::BinaryExpr(binary) => binary_expression(binary, schema),
+        Expr::ScalarFunction(call) if is_overloaded(&call.func) => choose_overload(call, schema).map(Transformed::yes),
         Expr::Between(mut between) => {
             let mut sides = [between.expr.as_mut(), between.low.as_mut(), between.high.as_mut()];
             let changed = alike(&mut sides, schema) | dates::comparable(&mut sides, schema);
@@ -96,7 +101,9 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
         Expr::Case(mut case) => {
             let mut results: Vec<&mut Expr> = case.when_then_expr.iter_mut().map(|(_, then)| then.as_mut()).collect();
             results.extend(case.else_expr.as_deref_mut());
-            let mut changed = alike(&mut results, schema);
+            let mut changed = texts::adopt_literals(&mut results, schema, DataType::is_list)
+                | alike(&mut results, schema)
+                | dates::unite(&mut results, schema);
             if let Some(operand) = &mut case.expr {
                 let whens = case.when_then_expr.iter_mut().map(|(when, _)| when.as_mut());
                 let mut compared: Vec<&mut Expr> = std::iter::once(operand.as_mut()).chain(whens).collect();
@@ -106,7 +113,7 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
         }
         Expr::ScalarFunction(mut call) if CHOOSING.contains(&call.func.name()) => {
             let mut args: Vec<&mut Expr> = call.args.iter_mut().collect();
-            let changed = alike(&mut args, schema);
+            let changed = alike(&mut args, schema) | dates::unite(&mut args, schema);
             Ok(Transformed::new_transformed(Expr::ScalarFunction(call), changed))
         }
         Expr::ScalarFunction(mut call) if call.func.name() == "character_length" => {
@@ -117,17 +124,13 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
             }
             Ok(Transformed::new_transformed(Expr::ScalarFunction(call), of_bytes))
         }
-        Expr::ScalarFunction(call) if call.func.name() == "timezone" => Ok(match dates::in_zone(&call.args, schema) {
-            Some(casts) => Transformed::yes(casts),
-            None => Transformed::no(Expr::ScalarFunction(call)),
-        }),
         Expr::ScalarFunction(mut call) if matches!(call.name(), "mod" | "div") => {
             let [left, right] = &mut call.args[..] else { return Ok(Transformed::no(Expr::ScalarFunction(call))) };
             let wide = plan_wide_operation(call.func.name(), [left, right], schema);
             Ok(wide.map_or(Transformed::no(Expr::ScalarFunction(call)), Transformed::yes))
         }
         Expr::Cast(_) | Expr::TryCast(_) => Ok(cast_expression(expr, schema)),
-        expr if unsigned::is_count(&expr) => Ok(Transformed::yes(cast(expr, DataType::Int64))),
+        expr if unsigned::is_count(&expr) => Ok(Transformed::yes(cast(expr, DataType::Int32))),
         Expr::InSubquery(InSubquery { mut expr, mut subquery, negated }) => {
             let changed = column(&mut expr, &mut subquery, schema)?;
             Ok(Transformed::new_transformed(Expr::InSubquery(InSubquery { expr, subquery, negated }), changed))
@@ -152,6 +155,10 @@ fn cast_expression(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
             let value = if is_exact { double(*cast.expr) } else { Expr::Cast(cast) };
             Transformed::new_transformed(value, is_exact)
         }
+        // An `integer` literal, which other rules have to see as one.
+        Expr::Cast(cast) if find_integer(&cast).is_some() => {
+            Transformed::yes(lit(ScalarValue::Int32(find_integer(&cast))))
+        }
         Expr::Cast(mut cast) if cast.field.data_type().is_string() => {
             let changed = texts::written(&mut cast.expr, schema);
             Transformed::new_transformed(Expr::Cast(cast), changed)
@@ -166,6 +173,15 @@ fn cast_expression(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
         }
         expr => Transformed::no(expr),
     }
+}
+
+fn choose_overload(mut call: ScalarFunction, schema: &DFSchema) -> Result<Expr> {
+    resolve_overload(&mut call, schema)?;
+    if !ADOPTING.contains(&call.name()) {
+        return Ok(Expr::ScalarFunction(call));
+    }
+    texts::adopt_literals(&mut call.args.iter_mut().collect::<Vec<_>>(), schema, adopts_literals);
+    Ok(expression(Expr::ScalarFunction(call), schema)?.data)
 }
 
 fn binary_expression(mut binary: BinaryExpr, schema: &DFSchema) -> Result<Transformed<Expr>> {
@@ -183,7 +199,8 @@ fn binary_expression(mut binary: BinaryExpr, schema: &DFSchema) -> Result<Transf
     let mut sides = [binary.left.as_mut(), binary.right.as_mut()];
     match binary.op {
         Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom => {
-            let changed = alike(&mut sides, schema)
+            let changed = dates::compare_whole_part(&mut sides, schema)?
+                | alike(&mut sides, schema)
                 | dates::comparable(&mut sides, schema)
                 | texts::same_bytes(&mut sides, schema)
                 | exact::comparable(&mut sides, schema);
@@ -370,4 +387,11 @@ fn branches(union: Union) -> Result<Transformed<LogicalPlan>> {
     });
     let union = Union::try_new_with_loose_types(inputs.collect::<Result<_>>()?)?;
     Ok(Transformed::yes(LogicalPlan::Union(union)))
+}
+
+pub(crate) fn find_integer(cast: &Cast) -> Option<i32> {
+    let (DataType::Int32, Some(ScalarValue::Int64(number))) = (cast.field.data_type(), cast.expr.as_literal()) else {
+        return None;
+    };
+    i32::try_from((*number)?).ok()
 }

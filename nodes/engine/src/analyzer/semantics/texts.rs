@@ -22,15 +22,16 @@ use greylag_protocol::{
     text::{list::elements, text_at},
 };
 
-use super::wide;
+use super::{dates::choose_text_type, wide};
 use crate::{
     analyzer::infinity::make_value,
     error::external,
     functions::{
-        self,
+        self, WRITE_TEXT,
         numbers::is_wide,
         readable,
         unary::{Unary, call},
+        zones::INSTANT_TEXT,
     },
 };
 
@@ -54,16 +55,8 @@ pub(super) fn joined(sides: &mut [&mut Expr; 2], schema: &DFSchema) -> bool {
     !sides.iter().any(joins) && sides.iter_mut().fold(false, |changed, side| written(side, schema) | changed)
 }
 
-static WRITTEN: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
-    Unary::function(
-        "written",
-        |_| DataType::Utf8,
-        |values| {
-            let text = |row| (!values.is_null(row)).then(|| functions::written(values, row)).transpose();
-            Ok(Arc::new((0..values.len()).map(text).collect::<Result<StringArray>>()?))
-        },
-    )
-});
+static WRITTEN: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| Arc::new(WRITE_TEXT.function()));
+static INSTANT: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| Arc::new(INSTANT_TEXT.function()));
 
 /// The operand and the type of a function that stands for a cast to text or to a double.
 pub(crate) fn find_conversion(expr: &Expr) -> Option<(&Expr, DataType)> {
@@ -90,14 +83,16 @@ pub(super) fn read(text: &Expr, from: &DataType, to: &DataType) -> Option<Expr> 
         }
         return match to {
             DataType::Binary => {
-                functions::bytes(value).map(|bytes| Expr::Literal(ScalarValue::Binary(Some(bytes)), None))
+                functions::read_bytes(value).map(|bytes| Expr::Literal(ScalarValue::Binary(Some(bytes)), None))
             }
+            DataType::Timestamp(_, Some(_)) => Some(call(&INSTANT, text.clone())),
             to => readable(value, to).map(|text| Expr::Literal(ScalarValue::Utf8(Some(text)), metadata.clone())),
         };
     }
     let function = match to {
         DataType::Date32 | DataType::Date64 => &DATE,
-        DataType::Timestamp(..) => &TIMESTAMP,
+        DataType::Timestamp(_, None) => &TIMESTAMP,
+        DataType::Timestamp(..) => &INSTANT,
         DataType::Time32(_) | DataType::Time64(_) => &TIME,
         DataType::Interval(_) => &INTERVAL,
         DataType::Decimal128(..) | DataType::Decimal256(..) => &DECIMAL,
@@ -105,6 +100,22 @@ pub(super) fn read(text: &Expr, from: &DataType, to: &DataType) -> Option<Expr> 
         _ => return None,
     };
     Some(call(function, text.clone()))
+}
+
+/// Reads text literals as the type of the other values, if `adopts` holds for it.
+pub(super) fn adopt_literals(values: &mut [&mut Expr], schema: &DFSchema, adopts: fn(&DataType) -> bool) -> bool {
+    let is_text = |value: &Expr| matches!(value, Expr::Literal(ScalarValue::Utf8(Some(_)), _));
+    if !values.iter().any(|value| is_text(value)) {
+        return false;
+    }
+    let first =
+        values.iter().find(|value| !matches!(value, Expr::Literal(ScalarValue::Utf8(_) | ScalarValue::Null, _)));
+    let Some(to) = first.and_then(|value| value.get_type(schema).ok()).filter(adopts) else { return false };
+    for value in values.iter_mut().filter(|value| is_text(value)) {
+        let to = value.as_literal().map_or_else(|| to.clone(), |text| choose_text_type(text, &to));
+        **value = cast(read(value, &DataType::Utf8, &to).unwrap_or_else(|| value.clone()), to);
+    }
+    true
 }
 
 /// Converts a literal that is compared with bytes to bytes.
@@ -166,7 +177,7 @@ static BYTES: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
             let bytes = (0..texts.len()).map(|row| {
                 let text = text_at(texts, row).filter(|_| !texts.is_null(row));
                 text.map(|text| {
-                    functions::bytes(text).map_or_else(|| exec_err!("a text is not a valid byte string"), Ok)
+                    functions::read_bytes(text).map_or_else(|| exec_err!("a text is not a valid byte string"), Ok)
                 })
                 .transpose()
             });

@@ -13,6 +13,7 @@ use datafusion::{
     },
     logical_expr::{Distinct, Expr, JoinConstraint, JoinType, LogicalPlan, Projection},
     scalar::ScalarValue,
+    sql::sqlparser::ast::{self, OrderByKind, Statement, Value, ValueWithSpan},
 };
 
 use crate::{
@@ -25,19 +26,47 @@ fn is_marked(filter: &Expr) -> Result<bool> {
 }
 
 /// Corrects the values of every `*` in a statement, and also the column order of the outermost SELECT's.
-pub(crate) fn correct(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let corrected = outermost(plan)?.transform_up_with_subqueries(|node| match node {
+pub(crate) fn correct(plan: LogicalPlan, statement: &Statement) -> Result<LogicalPlan> {
+    let corrected = outermost(plan, &list_positions(statement))?.transform_up_with_subqueries(|node| match node {
         LogicalPlan::Projection(projection) => star(projection, false),
         node => Ok(Transformed::no(node)),
     });
     Ok(corrected?.data)
 }
 
-fn outermost(plan: LogicalPlan) -> Result<LogicalPlan> {
+/// For each key of the outermost ORDER BY, the column that it names by its number.
+fn list_positions(statement: &Statement) -> Vec<Option<usize>> {
+    let Statement::Query(query) = statement else { return Vec::new() };
+    let Some(OrderByKind::Expressions(keys)) = query.order_by.as_ref().map(|order| &order.kind) else {
+        return Vec::new();
+    };
+    let read_position = |key: &ast::Expr| match key {
+        ast::Expr::Value(ValueWithSpan { value: Value::Number(digits, _), .. }) => {
+            digits.parse::<usize>().ok()?.checked_sub(1)
+        }
+        _ => None,
+    };
+    keys.iter().map(|key| read_position(&key.expr)).collect()
+}
+
+fn outermost(plan: LogicalPlan, positions: &[Option<usize>]) -> Result<LogicalPlan> {
     match plan {
         LogicalPlan::Projection(projection) => Ok(star(projection, true)?.data),
-        LogicalPlan::Limit(_) | LogicalPlan::Sort(_) | LogicalPlan::Distinct(Distinct::All(_)) => {
-            plan.map_children(|input| outermost(input).map(Transformed::yes))?.data.recompute_schema()
+        LogicalPlan::Sort(mut sort) => {
+            let before = Arc::clone(sort.input.schema());
+            sort.input = Arc::new(outermost(Arc::unwrap_or_clone(sort.input), &[])?);
+            if *sort.input.schema() != before && sort.expr.len() == positions.len() {
+                let columns = sort.input.schema().columns();
+                for (key, position) in sort.expr.iter_mut().zip(positions) {
+                    if let Some(column) = position.and_then(|at| columns.get(at)) {
+                        key.expr = Expr::Column(column.clone());
+                    }
+                }
+            }
+            Ok(LogicalPlan::Sort(sort))
+        }
+        LogicalPlan::Limit(_) | LogicalPlan::Distinct(Distinct::All(_)) => {
+            plan.map_children(|input| outermost(input, positions).map(Transformed::yes))?.data.recompute_schema()
         }
         plan => Ok(plan),
     }

@@ -6,7 +6,7 @@ use std::{ops::ControlFlow, sync::Arc};
 use datafusion::{
     common::{Column, ExprSchema, Result, tree_node::Transformed},
     functions::core::expr_fn::coalesce,
-    logical_expr::{Expr, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder},
+    logical_expr::{Expr, ExprSchemable, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder},
     sql::sqlparser::ast::{self, Statement, Visitor},
 };
 
@@ -30,7 +30,8 @@ pub(crate) fn correct(join: Join, statement: &Statement) -> Result<Transformed<L
     let keys: Vec<(Column, Column)> = keys.collect();
     for (left, right) in &keys {
         let types = [join.left.schema().field_from_column(left)?, join.right.schema().field_from_column(right)?];
-        if types[0].data_type() != types[1].data_type() {
+        let [one, other] = types.map(|field| field.data_type());
+        if one != other && !(one.is_signed_integer() && other.is_signed_integer()) {
             let what = format_args!("a RIGHT or FULL JOIN USING `{}` with different types", left.name);
             return Err(external(unsupported(what)));
         }
@@ -46,7 +47,8 @@ pub(crate) fn correct(join: Join, statement: &Statement) -> Result<Transformed<L
     let columns = join.schema.columns().into_iter().map(|column| {
         let Some((left, right)) = keys.iter().find(|(left, _)| *left == column) else { return Expr::Column(column) };
         let (left, right) = (Expr::Column(left.clone()), Expr::Column(right.clone()));
-        let merged = if full { coalesce(vec![left, right]) } else { right };
+        let is_alike = left.get_type(&join.schema).ok() == right.get_type(&join.schema).ok();
+        let merged = if full || !is_alike { coalesce(vec![left, right]) } else { right };
         merged.alias_qualified(column.relation, column.name)
     });
     let columns: Vec<Expr> = columns.collect();

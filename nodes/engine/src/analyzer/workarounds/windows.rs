@@ -9,15 +9,15 @@ use datafusion::{
     logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Window, expr_rewriter::NamePreserver},
 };
 
-use crate::limits::stop::check;
+use crate::{limits::stop::check, trees::list_lasting_columns};
 
 /// Prefix of the computed columns' names.
 const COMPUTED: &str = "__window_order";
 
 pub(crate) fn correct(window: Window) -> Result<Transformed<LogicalPlan>> {
     check()?;
-    let columns = window.schema.columns();
-    let mut below: Vec<Expr> = window.input.schema().columns().into_iter().map(Expr::Column).collect();
+    let columns: Vec<Expr> = list_lasting_columns(&window.schema).map(|(_, column)| column.into()).collect();
+    let mut below: Vec<Expr> = list_lasting_columns(window.input.schema()).map(|(_, column)| column.into()).collect();
     let own = below.len();
     let names = NamePreserver::new_for_projection();
     let exprs = window.window_expr.iter().map(|expr| {
@@ -36,7 +36,7 @@ pub(crate) fn correct(window: Window) -> Result<Transformed<LogicalPlan>> {
     }
     let input = LogicalPlanBuilder::new_from_arc(window.input).project(below)?.build()?;
     let windowed = LogicalPlan::Window(Window::try_new(exprs, Arc::new(input))?);
-    LogicalPlanBuilder::from(windowed).project(columns.into_iter().map(Expr::Column))?.build().map(Transformed::yes)
+    LogicalPlanBuilder::from(windowed).project(columns)?.build().map(Transformed::yes)
 }
 
 /// Replaces an expression with a column, and adds the expression to `below`.

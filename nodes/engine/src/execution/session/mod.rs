@@ -154,6 +154,7 @@ impl Sessions {
         };
         let mut config = self.state.config().clone().with_batch_size(batch_rows).with_target_partitions(partitions);
         config.options_mut().optimizer.prefer_hash_join = !fallback.joins_spill;
+        config.options_mut().execution.time_zone.clone_from(&options.time_zone);
         *state.config_mut() = config;
         state.mark_start_execution();
         StatementState { state: Some(state), sessions: Arc::clone(self), resumable: options.resumable }

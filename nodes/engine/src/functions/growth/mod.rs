@@ -5,20 +5,21 @@
 
 mod series;
 pub(crate) mod size;
+mod table;
 
 use Growth::{Arguments, Constants, Exact, Fixed, Worst};
 use datafusion::{
     common::{Result, plan_err},
-    logical_expr::ColumnarValue,
+    logical_expr::{ColumnarValue, ScalarUDF},
 };
 use greylag_protocol::row_bytes;
 
 use self::{
-    series::series,
+    series::{filled, series},
     size::{Widths, integer, list_length, scalar_bytes, text},
+    table::TABLE,
 };
-use super::is_chain;
-use crate::functions;
+use super::{call::Scalar, connection, is_chain};
 
 /// Bytes per row that any result takes, whatever the arguments are.
 const ROW_BYTES: u64 = 64;
@@ -29,7 +30,7 @@ const WRITTEN_BYTES: u64 = 48;
 /// Bytes that a list needs for each element in addition to its value: its index and its offset.
 const ELEMENT_BYTES: u64 = 24;
 /// Largest compiled regular expression: the `regex` crate rejects larger ones.
-const PROGRAM_BYTES_MAX: u64 = 10 << 20;
+pub(super) const PROGRAM_BYTES_MAX: u64 = 10 << 20;
 /// Bytes of a compiled regular expression for each character of the pattern: Unicode classes are large.
 const PROGRAM_BYTES: u64 = 32 << 10;
 
@@ -50,203 +51,6 @@ pub(crate) enum Growth {
     /// An upper bound computed from the values of a row. If that is too much, smaller batches are tried.
     Worst(fn(&Row<'_>) -> u64),
 }
-
-/// Functions by their memory growth.
-const TABLE: [(Growth, &[&str]); 18] = [
-    (
-        Fixed,
-        &[
-            "abs",
-            "acos",
-            "acosh",
-            "asin",
-            "asinh",
-            "atan",
-            "atan2",
-            "atanh",
-            "cbrt",
-            "ceil",
-            "cos",
-            "cosh",
-            "cot",
-            "degrees",
-            "exp",
-            "factorial",
-            "floor",
-            "gcd",
-            "isnan",
-            "iszero",
-            "lcm",
-            "ln",
-            "log",
-            "log2",
-            "log10",
-            "nanvl",
-            "pi",
-            "power",
-            "radians",
-            "random",
-            "signum",
-            "sin",
-            "sinh",
-            "sqrt",
-            "tan",
-            "tanh",
-            "round",
-            "trunc",
-            "current_date",
-            "current_time",
-            "date_bin",
-            "from_unixtime",
-            "make_date",
-            "make_time",
-            "now",
-            "to_local_time",
-            "version",
-            "input_file_name",
-            "file_row_index",
-            "get_field",
-            "arrow_typeof",
-            "chr",
-            "uuid",
-            "to_hex",
-        ],
-    ),
-    (
-        Constants,
-        &[
-            "ascii",
-            "bit_length",
-            "character_length",
-            "octet_length",
-            "contains",
-            "starts_with",
-            "ends_with",
-            "strpos",
-            "find_in_set",
-            "levenshtein",
-            "date_part",
-            "date_trunc",
-            "to_date",
-            "to_time",
-            "to_unixtime",
-            "to_timestamp",
-            "to_timestamp_seconds",
-            "to_timestamp_millis",
-            "to_timestamp_micros",
-            "to_timestamp_nanos",
-            "digest",
-            "md5",
-            "sha224",
-            "sha256",
-            "sha384",
-            "sha512",
-            "cardinality",
-            "array_ndims",
-            "array_length",
-            "array_has",
-            "array_has_all",
-            "array_has_any",
-            "empty",
-            "array_sum",
-            "array_avg",
-            "array_product",
-            "array_position",
-            "array_distance",
-            "cosine_distance",
-            "inner_product",
-            "arrow_field",
-            "arrow_metadata",
-            "union_tag",
-        ],
-    ),
-    (
-        Arguments(1),
-        &[
-            "concat",
-            "concat_ws",
-            "overlay",
-            "nullif",
-            "nvl",
-            "nvl2",
-            "coalesce",
-            "greatest",
-            "least",
-            "btrim",
-            "ltrim",
-            "rtrim",
-            "left",
-            "right",
-            "substr",
-            "substr_index",
-            "split_part",
-            "reverse",
-            "struct",
-            "named_struct",
-            "union_extract",
-            "with_metadata",
-            "decode",
-            "array_element",
-            "array_any_value",
-            "array_min",
-            "array_max",
-            "map_keys",
-            "map_values",
-            "map_entries",
-            "flatten",
-        ],
-    ),
-    (
-        Arguments(3),
-        &[
-            "lower",
-            "upper",
-            "initcap",
-            "encode",
-            "make_array",
-            "map",
-            "map_extract",
-            "arrow_cast",
-            "arrow_try_cast",
-            "cast_to_type",
-            "try_cast_to_type",
-            "array_append",
-            "array_prepend",
-            "array_concat",
-            "array_slice",
-            "array_pop_back",
-            "array_pop_front",
-            "array_reverse",
-            "array_remove",
-            "array_remove_all",
-            "array_remove_n",
-            "array_compact",
-            "array_sort",
-            "array_add",
-            "array_subtract",
-            "array_scale",
-            "array_normalize",
-        ],
-    ),
-    // These convert elements to another format to compare them.
-    (
-        Arguments(8),
-        &["array_distinct", "array_except", "array_intersect", "array_union", "array_positions", "array_dims"],
-    ),
-    (Arguments(16), &["string_to_array"]),
-    (Exact(repeated), &["repeat"]),
-    (Worst(padded), &["lpad", "rpad"]),
-    (Worst(replaced), &["replace"]),
-    (Worst(translated), &["translate"]),
-    (Worst(written), &["to_char"]),
-    (Worst(matched), &["regexp_count", "regexp_instr", "regexp_like", "regexp_match", "regexp_replace"]),
-    (Worst(joined), &["array_to_string"]),
-    (Worst(zipped), &["arrays_zip"]),
-    (Exact(elements_repeated), &["array_repeat"]),
-    (Exact(resized), &["array_resize"]),
-    (Worst(elements_replaced), &["array_replace", "array_replace_all", "array_replace_n"]),
-    (Exact(series), &["range", "generate_series"]),
-];
 
 /// Aggregates: they keep at most the size of a batch for each batch, and DataFusion charges that afterwards.
 const AGGREGATES: [&str; 39] = [
@@ -321,14 +125,26 @@ impl Growth {
     /// The first argument is a list: the other arguments of the row, once for each of its elements.
     pub(crate) const CAPTURED: Self = Exact(captured);
 
+    pub(super) const SERIES: Self = Exact(|row| series(row).saturating_mul(2));
+    pub(super) const REPLACED: Self = Worst(elements_replaced);
+    /// `array_fill(element, lengths)`
+    pub(super) const FILLED: Self = Exact(filled);
+
+    /// That of a function of ours, or else the table's entry.
+    pub(crate) fn find(function: &ScalarUDF) -> Option<Self> {
+        let is_about_connection = connection::is_known(function.name());
+        let declared =
+            Scalar::find(function).map(|scalar| scalar.growth).or(is_about_connection.then_some(Arguments(1)));
+        declared.or_else(|| Self::of(function.name()))
+    }
+
     /// The table's entry for a function.
     pub(crate) fn of(function: &str) -> Option<Self> {
         if is_chain(function) {
             // The result so far, and that of the next step.
             return Some(Arguments(2));
         }
-        let growth = TABLE.iter().find(|(_, names)| names.contains(&function)).map(|(growth, _)| *growth);
-        growth.or_else(|| functions::find_growth(function))
+        TABLE.iter().find(|(_, names)| names.contains(&function)).map(|(growth, _)| *growth)
     }
 
     /// Whether splitting a batch may reduce the total estimate.
@@ -410,7 +226,14 @@ impl Row<'_> {
         self.args.get(arg).and_then(|arg| text(arg, self.at)).unwrap_or_default()
     }
 
-    fn elements(&self, arg: usize) -> u64 {
+    /// Bytes of the second argument as a compiled regular expression.
+    pub(super) fn measure_pattern(&self) -> u64 {
+        // `{9}` repeats the pattern before it.
+        let letters = if self.text(1).contains('{') { u64::MAX } else { self.text(1).len() as u64 };
+        letters.saturating_mul(PROGRAM_BYTES).min(PROGRAM_BYTES_MAX)
+    }
+
+    pub(super) fn elements(&self, arg: usize) -> u64 {
         self.args.get(arg).map_or(0, |arg| list_length(arg, self.at))
     }
 }
@@ -450,12 +273,8 @@ fn written(row: &Row<'_>) -> u64 {
 /// `regexp_replace(text, pattern, replacement[, flags])` and similar ones: the compiled pattern, and the result of a
 /// replacement.
 fn matched(row: &Row<'_>) -> u64 {
-    let (text, pattern, replacement) = (row.text(0).len() as u64, row.text(1), row.text(2));
-    // `{9}` repeats the pattern before it.
-    let counted = pattern.contains('{');
-    let program = (pattern.len() as u64).saturating_mul(PROGRAM_BYTES).min(PROGRAM_BYTES_MAX);
-    let program = if counted { PROGRAM_BYTES_MAX } else { program };
-    let places = if row.text(3).contains('g') { text.saturating_add(1) } else { 1 };
+    let (text, program, replacement) = (row.text(0).len() as u64, row.measure_pattern(), row.text(2));
+    let places = if row.text(3).contains('g') || row.args.len() > 4 { text.saturating_add(1) } else { 1 };
     // Each group holds a part of the text, and groups of different matches do not overlap.
     let groups = replacement.bytes().filter(|byte| matches!(byte, b'\\' | b'$')).count() as u64;
     let replaced = places.saturating_mul(replacement.len() as u64).saturating_add(groups.saturating_mul(text));

@@ -1,6 +1,10 @@
 //! Estimates how many elements `range` and `generate_series` return for a row, for integers, dates and timestamps.
 
-use arrow::datatypes::IntervalMonthDayNanoType;
+use arrow::{
+    array::AsArray,
+    compute::cast,
+    datatypes::{DataType, IntervalMonthDayNanoType, UInt32Type},
+};
 use datafusion::{common::ScalarValue, logical_expr::ColumnarValue};
 
 use super::Row;
@@ -36,6 +40,7 @@ const DAY_NS: i128 = 86_400_000_000_000;
 fn instant(value: &ColumnarValue, row: usize) -> Option<i128> {
     let (ticks, unit) = match at(value, row)? {
         ScalarValue::Int64(integer) => (integer, 1),
+        decimal if decimal.data_type().is_decimal() => return scale_decimal(&decimal),
         ScalarValue::Date32(days) => (days.map(i64::from), DAY_NS),
         ScalarValue::Date64(ms) | ScalarValue::TimestampMillisecond(ms, _) => (ms, 1_000_000),
         ScalarValue::TimestampSecond(seconds, _) => (seconds, 1_000_000_000),
@@ -58,6 +63,10 @@ enum Step {
 fn step_of(value: &ColumnarValue, row: usize) -> Option<Step> {
     match at(value, row)? {
         ScalarValue::Int64(step) => step.map(|step| Step::By(step.into())),
+        // Too small a step to be counted may still be one.
+        decimal if decimal.data_type().is_decimal() => {
+            scale_decimal(&decimal).map(|step| if step == 0 { Step::Unsteady } else { Step::By(step) })
+        }
         ScalarValue::IntervalMonthDayNano(interval) => {
             let (months, days, ns) = IntervalMonthDayNanoType::to_parts(interval?);
             let (months, days, ns) = (i128::from(months), i128::from(days), i128::from(ns));
@@ -77,4 +86,18 @@ fn at(value: &ColumnarValue, row: usize) -> Option<ScalarValue> {
         ColumnarValue::Scalar(scalar) => Some(scalar.clone()),
         ColumnarValue::Array(array) => ScalarValue::try_from_array(array, row).ok(),
     }
+}
+
+/// In units of 10^-18, and at most as large as fits.
+fn scale_decimal(decimal: &ScalarValue) -> Option<i128> {
+    let ScalarValue::Float64(double) = decimal.cast_to(&DataType::Float64).ok()? else { return None };
+    Some((double? * 1e18) as i128)
+}
+
+/// `array_fill(element, lengths)`
+pub(super) fn filled(row: &Row<'_>) -> u64 {
+    let Some(ScalarValue::List(lengths)) = row.args.get(1).and_then(|lengths| at(lengths, row.at)) else { return 0 };
+    let counts = cast(&lengths.value(0), &DataType::UInt32).ok();
+    let count = counts.and_then(|counts| counts.as_primitive::<UInt32Type>().iter().next().flatten());
+    u64::from(count.unwrap_or(0)).saturating_mul(2 * (row.bytes(0) + ELEMENT_BYTES))
 }

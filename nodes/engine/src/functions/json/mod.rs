@@ -1,7 +1,10 @@
 //! Functions for JSON stored as text, which is how sources return their `json` and `jsonb` columns.
 
+mod document;
+pub(super) mod edit;
 mod path;
-mod scan;
+mod read;
+pub(super) mod sql_path;
 mod write;
 
 use std::borrow::Cow;
@@ -13,16 +16,18 @@ use arrow::{
 use datafusion::common::Result;
 use greylag_protocol::text::json::{MARK, marked_as};
 
+use self::document::Document;
+pub(crate) use self::read::{Json, read};
 use super::{
     arguments::Arguments,
     call::{
         Gives,
-        Kind::{Any, Integer, List, Text},
+        Kind::{Any, Boolean, Integer, List, Text, Texts},
         Scalar, failed, form, repeating, scalar,
     },
-    growth::Growth::{Arguments as Times, Constants},
+    growth::Growth::{self, Arguments as Times, Constants},
+    regex::TEXTS,
 };
-pub(crate) use scan::{Json, read};
 
 /// Functions that have an operator.
 const OPERATORS: [(&str, &str); 4] =
@@ -50,25 +55,29 @@ pub(crate) fn marked(field: Field) -> Field {
 }
 
 const TEXT: Gives = Gives::Always(DataType::Utf8);
+/// Each child of two bytes becomes a text of its own.
+const LISTED: Growth = Times(48);
 
-pub(super) static FUNCTIONS: [Scalar; 22] = [
+pub(super) static FUNCTIONS: [Scalar; 18] = [
     scalar!(Times(1), "json_get" =>
-        form(&[Text, Text], Gives::Json, |args| args.texts(|row| step(args, row, raw))),
-        form(&[Text, Integer], Gives::Json, |args| args.texts(|row| step(args, row, raw)))),
+        form(&[Text, Text], Gives::SameJson, |args| args.texts(|row| step(args, row, raw))),
+        form(&[Text, Integer], Gives::SameJson, |args| args.texts(|row| step(args, row, raw)))),
     scalar!(Times(1), "json_get_text" =>
         form(&[Text, Text], TEXT, |args| args.texts(|row| step(args, row, shown))),
         form(&[Text, Integer], TEXT, |args| args.texts(|row| step(args, row, shown)))),
-    scalar!(Times(2), "json_get_path" => form(&[Text, Text], Gives::Json, |args| along(args, path::of_array, raw))),
-    scalar!(Times(2), "json_get_path_text" => form(&[Text, Text], TEXT, |args| along(args, path::of_array, shown))),
+    scalar!(Times(2), "json_get_path" => form(&[Text, Text], Gives::SameJson, |args| along(args, path::of_array, raw)),
+ form(&[Text, Texts], Gives::SameJson, |args| named(args, raw))),
+    scalar!(Times(2), "json_get_path_text" => form(&[Text, Text], TEXT, |args| along(args, path::of_array, shown)),
+ form(&[Text, Texts], TEXT, |args| named(args, shown))),
     scalar!(Times(1), "json_extract_path", "jsonb_extract_path" =>
-        repeating(&[Text, Text], Gives::Json, |args| named(args, raw))),
+        repeating(&[Text, Text], Gives::SameJson, |args| named(args, raw))),
     scalar!(Times(1), "json_extract_path_text", "jsonb_extract_path_text" =>
         repeating(&[Text, Text], TEXT, |args| named(args, shown))),
     scalar!(Times(2), "json_extract" => form(&[Text, Text], Gives::Json, |args| along(args, path::of_dollar, raw))),
     scalar!(Times(2), "json_extract_string" => form(&[Text, Text], TEXT, |args| along(args, path::of_dollar, shown))),
     scalar!(Times(2), "json_extract_scalar" => form(&[Text, Text], TEXT, |args| along(args, path::of_dollar, single))),
     scalar!(Constants, "json_array_length", "jsonb_array_length" =>
-        form(&[Text], Gives::Always(DataType::Int64), length)),
+        form(&[Text], Gives::Always(DataType::Int32), length)),
     scalar!(Constants, "json_typeof", "jsonb_typeof" =>
         form(&[Text], TEXT, |args| args.texts(|row| Some(read(args.text(0, row)?).map(|json| json.kind().into()))))),
     scalar!(Constants, "json_valid" => form(&[Text], Gives::Always(DataType::Boolean), |args| {
@@ -77,23 +86,35 @@ pub(super) static FUNCTIONS: [Scalar; 22] = [
     scalar!(Times(8), "json_build_object" =>
         repeating(&[Any], Gives::Json, |args| args.texts(|row| Some(write::object(args, row))))),
     scalar!(Times(16), "jsonb_build_object" =>
-        repeating(&[Any], Gives::Json, |args| normalized(args, |row| Some(write::object(args, row))))),
+        repeating(&[Any], Gives::Jsonb, |args| normalized(args, |row| Some(write::object(args, row))))),
     scalar!(Times(8), "json_build_array" =>
         repeating(&[Any], Gives::Json, |args| args.texts(|row| Some(write::array(args, row))))),
     scalar!(Times(16), "jsonb_build_array" =>
-        repeating(&[Any], Gives::Json, |args| normalized(args, |row| Some(write::array(args, row))))),
+        repeating(&[Any], Gives::Jsonb, |args| normalized(args, |row| Some(write::array(args, row))))),
     scalar!(Times(8), "to_json", "array_to_json", "row_to_json" =>
         form(&[Any], Gives::Json, |args| args.texts(|row| args.place(0, row).map(|_| write::value(args, 0, row))))),
-    scalar!(Times(16), "to_jsonb" => form(&[Any], Gives::Json, |args| {
+    scalar!(Times(16), "to_jsonb" => form(&[Any], Gives::Jsonb, |args| {
         normalized(args, |row| args.place(0, row).map(|_| write::value(args, 0, row)))
     })),
-    // Used to implement `json_agg` and `json_object_agg`.
+];
+
+pub(super) static INTERNAL: [Scalar; 14] = [
+    // The parts of `json_agg` and `json_object_agg`.
     scalar!(Times(8), "json_member" => form(&[Any, Any], TEXT, write::member)),
-    scalar!(Times(4), "json_of_values" =>
-        form(&[List, Text], Gives::Json, |args| write::joined(args, "[", "]"))),
-    scalar!(Times(16), "json_of_elements" => form(&[List, Text], Gives::Json, write::elements_joined)),
-    scalar!(Times(4), "json_of_members" =>
-        form(&[List, Text], Gives::Json, |args| write::joined(args, "{ ", " }"))),
+    scalar!(Times(4), "json_of_values" => form(&[List], Gives::Json, |args| args.texts(|row| write::joined(args, row, "[", "]")))),
+    scalar!(Times(16), "jsonb_of_values" => form(&[List], Gives::Jsonb, |args| normalized(args, |row| write::joined(args, row, "[", "]")))),
+    scalar!(Times(16), "json_of_elements" => form(&[List], Gives::Json, |args| args.texts(|row| write::elements_joined(args, row)))),
+    scalar!(Times(16), "jsonb_of_elements" => form(&[List], Gives::Jsonb, |args| normalized(args, |row| write::elements_joined(args, row)))),
+    scalar!(Times(4), "json_of_members" => form(&[List], Gives::Json, |args| args.texts(|row| write::joined(args, row, "{ ", " }")))),
+    scalar!(Times(16), "jsonb_of_members" => form(&[List], Gives::Jsonb, |args| normalized(args, |row| write::joined(args, row, "{", "}")))),
+    scalar!(Times(8), "json_of_row" => repeating(&[Boolean, Any], Gives::Json, |args| args.texts(|row| write::write_row(args, row)))),
+    // The rows of `json_array_elements`, `json_each` and the like.
+    scalar!(LISTED, "json_elements" => form(&[Text], TEXTS, |args| list_elements(args, raw))),
+    scalar!(LISTED, "json_element_texts" => form(&[Text], TEXTS, |args| list_elements(args, shown))),
+    scalar!(LISTED, "json_keys" => form(&[Text], TEXTS, |args| list_members(args, |key, _| Ok(Some(key.to_owned()))))),
+    scalar!(LISTED, "json_values" => form(&[Text], TEXTS, |args| list_members(args, |_, value| raw(value)))),
+    scalar!(LISTED, "json_value_texts" => form(&[Text], TEXTS, |args| list_members(args, |_, value| shown(value)))),
+    scalar!(LISTED, "json_alone" => form(&[Text], TEXTS, |args| args.text_lists(|row| Some(raw(args.text(0, row)?).map(|json| vec![json]))))),
 ];
 
 /// Returns the value as it is written.
@@ -174,18 +195,19 @@ fn along(args: &Arguments, path: fn(&str) -> Result<Vec<Cow<'_, str>>>, given: G
     })
 }
 
-/// Follows a path whose names are separate arguments.
+/// Follows a path whose names are a list, or separate arguments.
 fn named(args: &Arguments, given: Given) -> Result<ArrayRef> {
     args.texts(|row| {
-        let names = (1..args.len()).map(|arg| args.text(arg, row).map(Cow::Borrowed)).collect::<Option<Vec<_>>>()?;
+        let names = args.list_texts(1, row).unwrap_or_else(|| (1..args.len()).map(|arg| args.text(arg, row)).collect());
+        let names = names.into_iter().map(|name| name.map(Cow::Borrowed)).collect::<Option<Vec<_>>>()?;
         walk(args.text(0, row)?, &names, given).transpose()
     })
 }
 
 fn length(args: &Arguments) -> Result<ArrayRef> {
-    args.integers(|row| {
+    args.counts(|row| {
         Some(match read(args.text(0, row)?) {
-            Ok(Json::Array(elements)) => Ok(elements.len() as i64),
+            Ok(Json::Array(elements)) => Ok(elements.len()),
             Ok(_) => failed("`json_array_length` takes an array"),
             Err(error) => Err(error),
         })
@@ -194,5 +216,28 @@ fn length(args: &Arguments) -> Result<ArrayRef> {
 
 /// Writes the result as `jsonb` does.
 fn normalized(args: &Arguments, json: impl Fn(usize) -> Option<Result<String>>) -> Result<ArrayRef> {
-    args.texts(|row| Some(json(row)?.and_then(|json| write::normal(&json))))
+    args.texts(|row| Some(json(row)?.and_then(|json| normalize(&json))))
+}
+
+/// JSON as `jsonb` writes it.
+pub(crate) fn normalize(json: &str) -> Result<String> {
+    Ok(Document::parse(json)?.to_string())
+}
+
+fn list_elements(args: &Arguments, given: Given) -> Result<ArrayRef> {
+    args.text_lists(|row| {
+        Some(read(args.text(0, row)?).and_then(|json| match json {
+            Json::Array(elements) => elements.into_iter().map(given).collect(),
+            _ => failed("only a JSON array has elements"),
+        }))
+    })
+}
+
+fn list_members(args: &Arguments, given: fn(&str, &str) -> Result<Option<String>>) -> Result<ArrayRef> {
+    args.text_lists(|row| {
+        Some(read(args.text(0, row)?).and_then(|json| match json {
+            Json::Object(members) => members.into_iter().map(|(key, value)| given(&key, value)).collect(),
+            _ => failed("only a JSON object has keys"),
+        }))
+    })
 }

@@ -1,8 +1,6 @@
 //! Converts values to JSON as PostgreSQL does: `json` keeps its input and adds whitespace of its own; `jsonb` sorts
 //! keys, keeps the last of duplicate ones, and writes numbers without exponents.
 
-use std::{borrow::Cow, collections::BTreeMap};
-
 use arrow::{
     array::{Array, ArrayRef, AsArray},
     datatypes::{DataType, Field},
@@ -13,7 +11,6 @@ use greylag_protocol::text::{
     text_at,
 };
 
-use super::scan::{Json, read};
 use crate::{
     error::external,
     functions::{
@@ -63,41 +60,32 @@ pub(super) fn member(args: &Arguments) -> Result<ArrayRef> {
 }
 
 /// Joins a list of JSON texts, for `json_agg` and `json_object_agg`.
-pub(super) fn joined(args: &Arguments, begin: &str, end: &str) -> Result<ArrayRef> {
-    args.texts(|row| {
-        let (lists, place) = args.place(0, row)?;
-        let json = elements(lists, place).map(|values| {
-            let values = (0..values.len()).map(|row| text_at(&values, row).filter(|_| values.is_valid(row)));
-            let values: Vec<&str> = values.map(|value| value.unwrap_or("null")).collect();
-            format!("{begin}{}{end}", values.join(", "))
-        });
-        Some(match args.text(1, row) {
-            Some("jsonb") => json.and_then(|json| normal(&json)),
-            _ => json,
-        })
-    })
+pub(super) fn joined(args: &Arguments, row: usize, begin: &str, end: &str) -> Option<Result<String>> {
+    let (lists, place) = args.place(0, row)?;
+    let json = elements(lists, place).map(|values| {
+        let values = (0..values.len()).map(|row| text_at(&values, row).filter(|_| values.is_valid(row)));
+        let values: Vec<&str> = values.map(|value| value.unwrap_or("null")).collect();
+        format!("{begin}{}{end}", values.join(", "))
+    });
+    Some(json)
 }
 
 /// As [`joined`], for a list of other values.
-pub(super) fn elements_joined(args: &Arguments) -> Result<ArrayRef> {
-    args.texts(|row| {
-        let (lists, place) = args.place(0, row)?;
-        let json = elements(lists, place).and_then(|values| {
-            let item = Field::new("item", values.data_type().clone(), true);
-            let values = (0..values.len()).map(|row| of(&values, row, &item));
-            Ok(format!("[{}]", values.collect::<Result<Vec<_>>>()?.join(", ")))
-        });
-        Some(match args.text(1, row) {
-            Some("jsonb") => json.and_then(|json| normal(&json)),
-            _ => json,
-        })
-    })
+pub(super) fn elements_joined(args: &Arguments, row: usize) -> Option<Result<String>> {
+    let (lists, place) = args.place(0, row)?;
+    let json = elements(lists, place).and_then(|values| {
+        let item = Field::new("item", values.data_type().clone(), true);
+        let values = (0..values.len()).map(|row| of(&values, row, &item));
+        Ok(format!("[{}]", values.collect::<Result<Vec<_>>>()?.join(", ")))
+    });
+    Some(json)
 }
 
 fn key(keys: &ArrayRef, row: usize) -> Result<String> {
     match keys.data_type() {
         DataType::Boolean => Ok(format!("\"{}\"", keys.as_boolean().value(row))),
         DataType::List(_) | DataType::Struct(_) => unsupported("a list or row as a JSON key"),
+        DataType::Timestamp(..) => of(keys, row, &Field::new("key", keys.data_type().clone(), true)),
         _ => written(keys, row).map(|key| quoted(&key)),
     }
 }
@@ -107,29 +95,8 @@ fn of(array: &ArrayRef, row: usize, field: &Field) -> Result<String> {
     json::value(array, row, field).map_err(external)
 }
 
-/// Writes JSON as `jsonb` does.
-pub(super) fn normal(json: &str) -> Result<String> {
-    Ok(match read(json)? {
-        Json::Object(members) => {
-            // Keys are sorted by length, then by bytes.
-            let members: BTreeMap<(usize, Cow<'_, str>), &str> =
-                members.into_iter().map(|(key, value)| ((key.len(), key), value)).collect();
-            let members =
-                members.into_iter().map(|((_, key), value)| Ok(format!("{}: {}", quoted(&key), normal(value)?)));
-            format!("{{{}}}", members.collect::<Result<Vec<_>>>()?.join(", "))
-        }
-        Json::Array(elements) => {
-            let elements = elements.into_iter().map(normal);
-            format!("[{}]", elements.collect::<Result<Vec<_>>>()?.join(", "))
-        }
-        Json::Text(text) => quoted(&text),
-        Json::Plain(word @ ("true" | "false" | "null")) => word.to_owned(),
-        Json::Plain(number) => plain_number(number)?,
-    })
-}
-
 /// Removes the exponent of a number, and the sign of zero.
-fn plain_number(number: &str) -> Result<String> {
+pub(super) fn plain_number(number: &str) -> Result<String> {
     let (sign, unsigned) = number.strip_prefix('-').map_or(("", number), |rest| ("-", rest));
     let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -154,10 +121,21 @@ fn plain_number(number: &str) -> Result<String> {
     Ok(if fraction.is_empty() { format!("{sign}{whole}") } else { format!("{sign}{whole}.{fraction}") })
 }
 
+/// `json_of_row(may_be_missing, name, value, ...)`. The row of an outer join is missing if all its values are NULL.
+pub(super) fn write_row(args: &Arguments, row: usize) -> Option<Result<String>> {
+    let values = || (2..args.len()).step_by(2);
+    if args.boolean(0, row)? && values().all(|arg| args.place(arg, row).is_none()) {
+        return None;
+    }
+    let members = values()
+        .map(|arg| Ok(format!("{}:{}", quoted(args.text(arg - 1, row).unwrap_or_default()), value(args, arg, row)?)));
+    Some(members.collect::<Result<Vec<_>>>().map(|members| format!("{{{}}}", members.join(","))))
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
+    use crate::functions::json::document::Document;
 
     #[test]
     fn jsonb_is_written_in_one_way() {
@@ -168,7 +146,7 @@ mod tests {
             ("{\"\":[{},[]]}", "{\"\": [{}, []]}"),
         ];
         for (json, normalized) in cases {
-            assert_eq!(normal(json).unwrap(), normalized);
+            assert_eq!(Document::parse(json).unwrap().to_string(), normalized);
         }
     }
 }

@@ -1,14 +1,16 @@
 //! PostgreSQL's templates for dates and times, such as `YYYY-MM-DD HH24:MI`: a template is parsed once into items,
 //! which then format a date (`write`) or parse a text (`read`).
 
+mod mysql;
 mod number;
 mod read;
 mod write;
 
 pub(super) use self::{
+    mysql::of_mysql,
     number::{Numeral, SCALE},
     read::read,
-    write::{Clock, write},
+    write::{Clock, DAYS, MONTHS, write},
 };
 
 /// The case of a word.
@@ -56,7 +58,7 @@ pub(super) enum Field {
     Year(u32),
     /// `Y,YYY`
     YearComma,
-    /// Not supported: `FX` and time zones.
+    /// Time zones, which are only written, and `FX`.
     Other,
 }
 

@@ -1,6 +1,7 @@
 //! Formats dates and times with a template.
 
 use datafusion::common::Result;
+use greylag_protocol::text::zone::{Zone, write_offset};
 
 use super::{Field, Item, Letters};
 use crate::functions::{
@@ -8,7 +9,7 @@ use crate::functions::{
     call::unsupported,
 };
 
-pub(super) const MONTHS: [&str; 12] = [
+pub(in crate::functions) const MONTHS: [&str; 12] = [
     "January",
     "February",
     "March",
@@ -23,7 +24,8 @@ pub(super) const MONTHS: [&str; 12] = [
     "December",
 ];
 /// Starts with Monday.
-pub(super) const DAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
+pub(in crate::functions) const DAYS: [&str; 7] =
+    ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 const ROMAN: [&str; 12] = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
 /// Width of the longest month or day name: others are padded with blanks.
 const NAME_WIDTH: usize = 9;
@@ -31,21 +33,26 @@ const NAME_WIDTH: usize = 9;
 /// The value to format: a point in time or an interval, which has no calendar date.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::functions) enum Clock {
-    Moment(Moment),
-    Length { months: i64, days: i64, nanos: i64 },
+    /// The local time, and for an instant its zone and itself.
+    Moment(Moment, Option<(Zone, Moment)>),
+    Length {
+        months: i64,
+        days: i64,
+        nanos: i64,
+    },
 }
 
 impl Clock {
     fn date(self) -> Civil {
         match self {
-            Self::Moment(moment) => moment.civil(),
+            Self::Moment(moment, _) => moment.civil(),
             Self::Length { months, days, .. } => Civil { year: months / 12, month: months % 12, day: days },
         }
     }
 
     fn nanos(self) -> i64 {
         match self {
-            Self::Moment(moment) => moment.nanos,
+            Self::Moment(moment, _) => moment.nanos,
             Self::Length { nanos, .. } => nanos,
         }
     }
@@ -53,7 +60,7 @@ impl Clock {
     /// Returns GL1005 for a pattern that does not apply to intervals.
     fn moment(self, name: &str) -> Result<Moment> {
         match self {
-            Self::Moment(moment) => Ok(moment),
+            Self::Moment(moment, _) => Ok(moment),
             Self::Length { .. } => unsupported(format_args!("`{name}` in a template for an interval")),
         }
     }
@@ -109,7 +116,7 @@ fn word(field: Field, name: &str, clock: Clock) -> Result<Option<(String, usize)
             let year = shown_year(clock.moment(name)?.civil().year);
             (format!("{},{:03}", year / 1000, year % 1000), 0)
         }
-        Field::Other => return unsupported(format_args!("`{name}` in a template for dates")),
+        Field::Other => (write_zone(name, clock)?, 0),
         _ => return Ok(None),
     }))
 }
@@ -185,4 +192,20 @@ pub(in crate::functions) fn suffix(number: &str) -> &'static str {
         Some(b'3') if !teen => "rd",
         _ => "th",
     }
+}
+
+fn write_zone(name: &str, clock: Clock) -> Result<String> {
+    let Clock::Moment(_, instant) = clock else {
+        return unsupported(format_args!("`{name}` in a template for an interval"));
+    };
+    let offset = instant.map_or(0, |(zone, instant)| zone.find_offset(instant)) / 60 * 60;
+    let letters = instant.map(|(zone, instant)| zone.abbreviate(instant)).unwrap_or_default();
+    Ok(match name.to_ascii_uppercase().as_str() {
+        "TZ" if name == "tz" => letters.to_lowercase(),
+        "TZ" => letters,
+        "TZH" => write_offset(offset, true)[..3].to_owned(),
+        "TZM" => write_offset(offset, true)[4..].to_owned(),
+        "OF" => write_offset(offset, false),
+        _ => String::new(),
+    })
 }

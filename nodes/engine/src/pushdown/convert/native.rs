@@ -17,8 +17,9 @@ use greylag_protocol::schema::Dialect;
 use super::{DEPTH_MAX, PARTS_MAX, Pushable, Scope, operand::keeps_value};
 use crate::{
     analyzer::semantics::overflow::checked_operator,
+    functions::call::Scalar as Declared,
     pushdown::{
-        capability::{self, Kind, kind},
+        capability::{Kind, kind},
         dialects::{literal, text_of},
         find_capabilities,
         ir::{BinaryOp, IsTest, Scalar},
@@ -132,7 +133,9 @@ impl Spelling<'_> {
                     return Some(Scalar::binary(binary_op(op)?, self.scalar(left, next)?, self.scalar(right, next)?));
                 }
                 let name = function.func.name();
-                let steady = function.func.signature().volatility == Volatility::Immutable;
+                // An edge has DataFusion's function under the name of an overload.
+                let steady = function.func.signature().volatility == Volatility::Immutable
+                    && Declared::find(&function.func).is_none();
                 if !steady || !find_capabilities(Dialect::DataFusion).computes_function(name) {
                     return None;
                 }

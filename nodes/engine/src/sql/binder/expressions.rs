@@ -60,16 +60,20 @@ impl<R: Resolver> Names<'_, '_, R> {
     }
 
     fn bind_name(&mut self, parts: &mut [Ident]) -> Result<()> {
+        let result = if let [name] = &*parts { self.find_result(name) } else { None };
         let Binder { resolver, scopes, .. } = &mut *self.binder;
-        if let (Aliases::Alone(result) | Aliases::OutsideAggregates(result), [name]) = (&self.aliases, &*parts)
-            && self.without_aliases == 0
-        {
-            let name = folded(name);
-            if result.columns().any(|column| *column.name == *name) {
-                return resolver.resolve_column(parts, &[Scope::new(vec![Relation::clone(result)])]);
-            }
+        match result {
+            Some(result) => resolver.resolve_column(parts, &[Scope::new(vec![result])]),
+            None => resolver.resolve_column(parts, scopes),
         }
-        resolver.resolve_column(parts, scopes)
+    }
+
+    /// The select list, if the name stands for one of its columns here.
+    fn find_result(&self, name: &Ident) -> Option<Relation<R::Tag>> {
+        let (Aliases::Alone(result) | Aliases::OutsideAggregates(result)) = &self.aliases else { return None };
+        let name = folded(name);
+        (self.without_aliases == 0 && result.columns().any(|column| *column.name == *name))
+            .then(|| Relation::clone(result))
     }
 
     /// The parser reads `t.list[1]` as `t`, a field and an element.
@@ -112,6 +116,9 @@ impl<R: Resolver> VisitorMut for Names<'_, '_, R> {
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
         let is_field = self.fields.pop_if(|field| std::ptr::eq(*field, expr)).is_some();
+        if !is_field && !matches!(expr, Expr::Identifier(name) if self.find_result(name).is_some()) {
+            self.binder.resolver.rewrite_expression(expr, &self.binder.scopes);
+        }
         into_flow(match expr {
             _ if is_field => Ok(()),
             Expr::Identifier(name) => self.bind_name(std::slice::from_mut(name)),

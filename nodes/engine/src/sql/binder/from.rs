@@ -8,9 +8,19 @@ use crate::sql::ast::folded;
 
 impl<R: Resolver> Binder<'_, R> {
     pub(super) fn bind_joins(&mut self, tables: &mut TableWithJoins) -> Result<()> {
+        let first = self.count_relations();
         self.bind_factor(&mut tables.relation)?;
         for join in &mut tables.joins {
+            let joined = self.count_relations();
             self.bind_factor(&mut join.relation)?;
+            let missing = match join.join_operator {
+                JoinOperator::Left(_) | JoinOperator::LeftOuter(_) => joined..self.count_relations(),
+                JoinOperator::Right(_) | JoinOperator::RightOuter(_) => first..joined,
+                JoinOperator::FullOuter(_) => first..self.count_relations(),
+                _ => 0..0,
+            };
+            let missing = self.scopes.last_mut().and_then(|scope| scope.relations.get_mut(missing));
+            missing.into_iter().flatten().for_each(|relation| relation.may_be_missing = true);
             self.bind_expressions(&mut join.join_operator, Aliases::None)?;
             let (merged, is_natural) = match find_constraint(&mut join.join_operator) {
                 Some(JoinConstraint::Using(names)) => {
@@ -24,6 +34,10 @@ impl<R: Resolver> Binder<'_, R> {
             }
         }
         Ok(())
+    }
+
+    fn count_relations(&self) -> usize {
+        self.scopes.last().map_or(0, |scope| scope.relations.len())
     }
 
     fn bind_factor(&mut self, factor: &mut TableFactor) -> Result<()> {
@@ -63,7 +77,7 @@ impl<R: Resolver> Binder<'_, R> {
     }
 
     fn bind_nested_join(&mut self, tables: &mut TableWithJoins, alias: Option<&TableAlias>) -> Result<()> {
-        let before = self.scopes.last().map_or(0, |scope| scope.relations.len());
+        let before = self.count_relations();
         self.bind_joins(tables)?;
         let (Some(scope), Some(alias)) = (self.scopes.last_mut(), alias) else { return Ok(()) };
         if alias.columns.is_empty() {

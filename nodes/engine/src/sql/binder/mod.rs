@@ -20,7 +20,10 @@ use datafusion::sql::sqlparser::ast::{
 use greylag_protocol::Result;
 
 use self::expressions::Aliases;
-use super::{ast::folded, semantics::names::column_name};
+use super::{
+    ast::{SCALAR_ALIAS, folded},
+    semantics::names::column_name,
+};
 use crate::limits::{COLUMNS_MAX, spend_steps, too_much};
 pub(crate) use scope::{Column, Relation, Scope, find_tag};
 pub(crate) use tables::list_tables;
@@ -35,6 +38,9 @@ pub(crate) trait Resolver {
 
     /// Called for each name of a column. The innermost scope is the last.
     fn resolve_column(&mut self, parts: &mut [Ident], scopes: &[Scope<Self::Tag>]) -> Result<()>;
+
+    /// Called for each expression before its names are resolved, unless it names a column of the select list.
+    fn rewrite_expression(&mut self, _: &mut Expr, _: &[Scope<Self::Tag>]) {}
 
     /// The tag of a computed column.
     fn tag_expression(&self, _: &Expr) -> Option<Self::Tag> {
@@ -241,6 +247,7 @@ fn last_part(name: &mut ObjectName) -> Option<&mut Ident> {
 fn apply_alias<T: Clone>(mut relation: Relation<T>, alias: Option<&TableAlias>) -> Relation<T> {
     let Some(alias) = alias else { return relation };
     relation.name = Some(folded(&alias.name));
+    relation.is_scalar = alias.name.span == SCALAR_ALIAS;
     if !alias.columns.is_empty() {
         // The planner requires a name for every column.
         let was_open = mem::take(&mut relation.is_open);

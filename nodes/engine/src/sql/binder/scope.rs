@@ -27,11 +27,15 @@ pub(crate) struct Relation<T> {
     pub(crate) columns: Rc<Vec<Column<T>>>,
     /// Whether it may have further columns, at any position.
     pub(crate) is_open: bool,
+    /// Whether it is a function with one column, for which its name stands too.
+    pub(crate) is_scalar: bool,
+    /// Whether an outer join may put NULLs in its place.
+    pub(crate) may_be_missing: bool,
 }
 
 impl<T: Clone> Relation<T> {
     pub(crate) fn new(columns: Vec<Column<T>>) -> Self {
-        Self { name: None, columns: Rc::new(columns), is_open: false }
+        Self { name: None, columns: Rc::new(columns), is_open: false, is_scalar: false, may_be_missing: false }
     }
 
     pub(crate) fn unknown() -> Self {

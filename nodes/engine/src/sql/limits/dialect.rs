@@ -68,7 +68,9 @@ impl Dialect for Watching {
         let left = self.steps_left.get();
         self.steps_left.set(left.saturating_sub(1));
         let room = stacker::remaining_stack().is_none_or(|bytes| bytes > STACK_BYTES_LEFT);
-        (left == 0 || !room).then_some(Err(ParserError::RecursionLimitExceeded))
+        (left == 0 || !room)
+            .then_some(Err(ParserError::RecursionLimitExceeded))
+            .or_else(|| precedence::parse_prefix(parser))
     }
 
     fn parse_infix(&self, parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {

@@ -73,14 +73,14 @@ fn is_about_nothing(select: &Select, origins: &Origins) -> bool {
     has_no_input && !has_total(select)
 }
 
-/// `contype = 'f'`: only primary keys and unique constraints are known.
+/// `contype = 'c'`: only keys are known.
 fn asks_for_other_constraints(condition: &Expr, origins: &Origins) -> bool {
     match condition {
         Expr::Nested(inside) => asks_for_other_constraints(inside, origins),
         Expr::BinaryOp { left, op: BinaryOperator::And, right } => {
             asks_for_other_constraints(left, origins) || asks_for_other_constraints(right, origins)
         }
-        _ => matches!(read_equation(condition, origins), Some((Origin::ConstraintKind, "f" | "c" | "t" | "x"))),
+        _ => matches!(read_equation(condition, origins), Some((Origin::ConstraintKind, "c" | "t" | "x"))),
     }
 }
 
@@ -127,7 +127,9 @@ fn has_no_rows(table: &TableWithJoins, origins: &Origins) -> bool {
 
 fn factor_is_empty(factor: &TableFactor, origins: &Origins) -> bool {
     match factor {
-        TableFactor::Table { name, args: None, .. } => origins.of_table(name).is_some_and(is_empty),
+        TableFactor::Table { name, args: None, .. } => {
+            origins.of_table(name).is_some_and(is_empty) && !origins.stands_for_type_functions(name)
+        }
         TableFactor::NestedJoin { table_with_joins, .. } => has_no_rows(table_with_joins, origins),
         TableFactor::Derived { subquery, .. } => {
             find_select(subquery).is_some_and(|select| is_about_nothing(select, origins))

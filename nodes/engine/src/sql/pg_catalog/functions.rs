@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::LazyLock};
 
 use datafusion::sql::sqlparser::{
     ast::{
-        AccessExpr, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName,
-        TableAliasColumnDef, TableFactor, Value, VisitorMut,
+        AccessExpr, Expr, Function, FunctionArguments, Ident, ObjectName, TableAliasColumnDef, TableFactor, Value,
+        VisitorMut,
     },
     dialect::GenericDialect,
     parser::Parser,
@@ -32,9 +32,7 @@ const OWNER: &str = "'greylag'";
 const USER: &str = "(SELECT s.setting FROM pg_catalog.pg_settings AS s WHERE s.name = 'session_authorization')";
 
 /// Functions and what they stand for.
-const MEANINGS: [(&str, &str); 71] = [
-    ("array_lower", "CASE WHEN cardinality($1) > 0 THEN 1 END"),
-    ("array_upper", "array_length($1, $2)"),
+const MEANINGS: [(&str, &str); 66] = [
     (
         "col_description",
         "(SELECT min(d.description) FROM pg_catalog.pg_description AS d WHERE d.objoid = $1 AND d.objsubid = $2)",
@@ -53,7 +51,6 @@ const MEANINGS: [(&str, &str); 71] = [
     ),
     ("current_setting", "(SELECT s.setting FROM pg_catalog.pg_settings AS s WHERE s.name = lower($1))"),
     ("current_user", USER),
-    ("generate_subscripts", "unnest(generate_series(1, cardinality($1)))"),
     ("has_any_column_privilege", TRUE),
     ("has_column_privilege", TRUE),
     ("has_database_privilege", TRUE),
@@ -68,7 +65,6 @@ const MEANINGS: [(&str, &str); 71] = [
         "(SELECT min(d.description) FROM pg_catalog.pg_description AS d WHERE d.objoid = $1 AND d.objsubid = 0)",
     ),
     ("pg_advisory_unlock_all", NULL),
-    ("pg_backend_pid", "0"),
     ("pg_char_to_encoding", "6"),
     ("pg_collation_is_visible", TRUE),
     ("pg_conversion_is_visible", TRUE),
@@ -106,7 +102,7 @@ const MEANINGS: [(&str, &str); 71] = [
     ("pg_postmaster_start_time", "CAST(NULL AS TIMESTAMP WITH TIME ZONE)"),
     ("pg_relation_is_publishable", "false"),
     ("pg_relation_size", NO_SIZE),
-    ("pg_size_pretty", "(CAST($1 AS TEXT) || ' bytes')"),
+    ("pg_stat_get_numscans", NO_SIZE),
     ("pg_statistics_obj_is_visible", TRUE),
     ("pg_table_is_visible", TRUE),
     ("pg_table_size", NO_SIZE),
@@ -116,14 +112,13 @@ const MEANINGS: [(&str, &str); 71] = [
     ("pg_ts_dict_is_visible", TRUE),
     ("pg_type_is_visible", TRUE),
     ("session_user", USER),
-    ("set_config", "$2"),
     ("shobj_description", NULL),
     ("to_regclass", "(SELECT min(r.oid) FROM pg_catalog.pg_relation_names AS r WHERE r.name = replace($1, '\"', ''))"),
     (
         "to_regnamespace",
         "(SELECT min(n.oid) FROM pg_catalog.pg_namespace AS n WHERE n.nspname = replace($1, '\"', ''))",
     ),
-    ("to_regtype", "(SELECT min(t.oid) FROM pg_catalog.pg_type AS t WHERE t.typname = $1)"),
+    ("to_regtype", "(SELECT min(t.oid) FROM pg_catalog.pg_type AS t WHERE $1 IN (t.typname, format_type(t.oid, -1)))"),
     ("txid_current", "0"),
     ("user", USER),
     ("version", concat!("'PostgreSQL 15.0 (Greylag ", env!("CARGO_PKG_VERSION"), "), 64-bit'")),
@@ -131,6 +126,11 @@ const MEANINGS: [(&str, &str); 71] = [
 
 static PARSED: LazyLock<BTreeMap<&str, Expr>> =
     LazyLock::new(|| MEANINGS.iter().filter_map(|(name, sql)| Some((*name, parse_template(sql)?))).collect());
+
+#[cfg(test)]
+pub(crate) fn list_functions() -> impl Iterator<Item = &'static str> {
+    MEANINGS.iter().map(|(name, _)| *name)
+}
 
 pub(super) fn parse_template(sql: &str) -> Option<Expr> {
     Parser::new(&GenericDialect {}).try_with_sql(sql).and_then(|mut parser| parser.parse_expr()).ok()
@@ -209,12 +209,7 @@ pub(super) fn call(expr: &mut Expr, origins: &Origins) {
 }
 
 fn take_arguments(function: &mut Function) -> Vec<Expr> {
-    let FunctionArguments::List(list) = &mut function.args else { return Vec::new() };
-    let args = list.args.iter_mut().filter_map(|arg| match arg {
-        FunctionArg::Unnamed(FunctionArgExpr::Expr(arg)) => Some(take_expr(arg)),
-        _ => None,
-    });
-    args.collect()
+    ast::find_arguments(function).map(take_expr).collect()
 }
 
 /// `(_pg_expandarray(list)).n` is the position of an element, and `(keys).x` the element itself.
@@ -231,7 +226,10 @@ pub(super) fn field(expr: &mut Expr, origins: &Origins) {
     match (field.value.to_lowercase().as_str(), inside) {
         ("x", inside) => *expr = take_expr(inside),
         ("n", Expr::Function(function)) => {
-            *expr = ast::call(Ident::new("generate_subscripts"), take_arguments(function));
+            *expr = ast::call(
+                Ident::new("generate_subscripts"),
+                [take_arguments(function), vec![ast::make_number(1)]].concat(),
+            );
         }
         _ => {}
     }

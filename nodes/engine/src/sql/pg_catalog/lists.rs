@@ -1,8 +1,6 @@
 //! Lists of numbers and names in the catalog, such as the columns of a key. Clients read them in ways that the planner
 //! does not support.
 
-use std::ops::ControlFlow;
-
 use datafusion::sql::sqlparser::{
     ast::{
         AccessExpr, ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr,
@@ -19,10 +17,11 @@ use super::{
 };
 use crate::{
     sql::{
-        ast::{call, literal},
+        ast::{call, literal, make_derived, uses_columns},
         binder::name_parts,
+        semantics::set_functions::returns_rows,
     },
-    trees::{take_expr, take_query, visit_expressions},
+    trees::{take_expr, take_query},
 };
 
 fn last(expr: &Expr) -> Option<&Ident> {
@@ -84,7 +83,7 @@ pub(super) fn aggregate_rows(query: &mut Query) -> Option<Expr> {
     let SetExpr::Select(select) = list.body.as_mut() else { return None };
     let TableFactor::Derived { subquery, .. } = &mut select.from.first_mut()?.relation else { return None };
     **subquery = take_query(query);
-    Some(Expr::Subquery(list))
+    Some(call(Ident::new("array_or_empty"), vec![Expr::Subquery(list)]))
 }
 
 /// `t CROSS JOIN unnest(t.list) AS a` becomes `(SELECT *, unnest(list) AS a FROM t) AS t`.
@@ -97,7 +96,10 @@ pub(super) fn beside(select: &mut Select, origins: &Origins) {
             _ => continue,
         };
         let found = table.joins.iter().enumerate().find_map(|(at, join)| {
-            let TableFactor::UNNEST { array_exprs, alias: Some(alias), .. } = &join.relation else { return None };
+            let TableFactor::UNNEST { array_exprs, alias: Some(alias), with_ordinality: false, .. } = &join.relation
+            else {
+                return None;
+            };
             let [list] = array_exprs.as_slice() else { return None };
             let is_crossed = matches!(join.join_operator, JoinOperator::CrossJoin(_));
             (is_crossed && origins.of_column(list) == Some(origin)).then_some((at, last(list)?, &alias.name))
@@ -123,47 +125,26 @@ fn relation(sql: &str) -> Option<TableFactor> {
     Some(select.from.pop()?.relation)
 }
 
-/// Functions that the planner knows in FROM.
-const TABLES: [&str; 3] = ["generate_series", "range", "unnest"];
-
-/// Functions in FROM that the planner does not know there: `f(x) AS y` is a row with the column `y`, and the arguments
-/// of `generate_series` can be computed.
+/// A scalar function in FROM: `f(x) AS y` is a row with the column `y`.
 pub(super) fn in_from(factor: &mut TableFactor) {
-    let TableFactor::Table { name, alias, args: Some(TableFunctionArgs { args, .. }), .. } = factor else { return };
-    let Some(function) = own_name(name) else { return };
-    let found = |is_sought: &dyn Fn(&Expr) -> bool| {
-        let mut look = |expr: &Expr| match is_sought(expr) {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        };
-        args.iter().any(|arg| visit_expressions(arg, &mut look).is_break())
-    };
-    let is_series = function == "generate_series";
-    let is_computed = |expr: &Expr| match expr {
-        Expr::Subquery(_) => true,
-        Expr::Function(function) => !matches!(function.args, FunctionArguments::None),
-        _ => false,
-    };
-    if TABLES.contains(&function.as_str()) && !(is_series && found(&is_computed)) {
+    let TableFactor::Table { name, alias, args: Some(TableFunctionArgs { args, .. }), with_ordinality: false, .. } =
+        factor
+    else {
         return;
-    }
-    let lateral = found(&|expr| matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)));
-    let Some(mut subquery) = parse_query("SELECT 1") else { return };
-    let SetExpr::Select(select) = subquery.body.as_mut() else { return };
-    let name = Ident::new(function);
+    };
+    let Some(name) = own_name(name).filter(|name| !returns_rows(name)).map(Ident::new) else { return };
     let mut value = call(name.clone(), Vec::new());
     if let Expr::Function(function) = &mut value
         && let FunctionArguments::List(list) = &mut function.args
     {
         list.args = std::mem::take(args);
     }
-    let value = if is_series { call(Ident::new("unnest"), vec![value]) } else { value };
-    select.projection = vec![SelectItem::UnnamedExpr(value)];
     let mut alias = alias.take().unwrap_or(TableAlias { explicit: true, name, columns: Vec::new(), at: None });
     if alias.columns.is_empty() {
         alias.columns.push(TableAliasColumnDef { name: alias.name.clone(), data_type: None });
     }
-    *factor = TableFactor::Derived { lateral, subquery, alias: Some(alias), sample: None };
+    let is_lateral = uses_columns(&value);
+    *factor = make_derived(vec![value], "__column", None, is_lateral, Some(alias));
 }
 
 /// `relkind = ANY ($1)`: ADBC does not say that the value is a list.

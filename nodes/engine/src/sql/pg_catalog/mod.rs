@@ -25,6 +25,9 @@ use self::origins::Origins;
 use super::ast::function_name;
 use crate::trees::{into_result, visit_mut};
 
+#[cfg(test)]
+pub(crate) use functions::list_functions;
+
 /// Rewrites a query. Statements without such parts stay as they are.
 pub(crate) fn rewrite(statement: &mut Statement) -> Result<()> {
     let origins = Origins::find(statement)?;
@@ -53,6 +56,7 @@ impl VisitorMut for Rewriting {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<MeshError> {
+        names::replace_functions_table(factor, &self.0);
         functions::table(factor);
         ControlFlow::Continue(())
     }
@@ -143,7 +147,7 @@ mod tests {
             ),
             ("SELECT n.xmin FROM pg_catalog.pg_namespace n", "SELECT 0 AS xmin FROM pg_catalog.pg_namespace n"),
             ("SELECT g.xmin FROM boxes g", "SELECT g.xmin FROM boxes g"),
-            ("SELECT x FROM lower('A') AS x", "SELECT x FROM (SELECT lower('A')) AS x (x)"),
+            ("SELECT x FROM lower('A') AS x", "SELECT x FROM (SELECT lower('A') AS __column0) AS x (x)"),
         ];
         for (sql, expected) in cases {
             assert_eq!(rewritten(sql), expected, "{sql}");

@@ -1,14 +1,19 @@
 //! Casts to PostgreSQL's types of catalog objects. A text cast to `regclass` is the oid of the table with that name; an
 //! oid cast to it is shown as the name.
 
-use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, BinaryOperator, DataType, ExactNumberInfo, Expr, Value};
+use datafusion::sql::sqlparser::ast::{
+    ArrayElemTypeDef, BinaryOperator, DataType, ExactNumberInfo, Expr, Ident, Value,
+};
 use greylag_protocol::postgres::CLASSES;
 
 use super::{
     functions::{fill_template, meaning, parse_template},
     own_name,
 };
-use crate::{sql::ast::literal, trees::copy_expr};
+use crate::{
+    sql::ast::{call, literal, make_number},
+    trees::copy_expr,
+};
 
 /// Functions with which clients write the name of a table.
 const TEXTS: [&str; 5] = ["concat", "concat_ws", "format", "quote_ident", "replace"];
@@ -30,7 +35,7 @@ pub(super) fn cast(expr: &mut Expr) {
         "regnamespace" if text_of(value).is_some() => meaning("to_regnamespace", std::slice::from_ref(value)),
         "regnamespace" => name_of(value, "nspname", "pg_namespace"),
         "regtype" if text_of(value).is_some() => meaning("to_regtype", std::slice::from_ref(value)),
-        "regtype" => name_of(value, "typname", "pg_type"),
+        "regtype" => Some(call(Ident::new("format_type"), vec![copy_expr(value), make_number(-1)])),
         "regproc" | "regprocedure" => match text_of(value) {
             Some(text) => Some(string(text.rsplit('.').next().unwrap_or_default())),
             None => Some(copy_expr(value)),

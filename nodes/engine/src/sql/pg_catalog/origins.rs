@@ -28,6 +28,8 @@ pub(super) enum Origin {
     TypeKind,
     /// The name of a function. PostgreSQL stores its oid, with 0 for none.
     Function,
+    /// `pg_proc.oid`.
+    FunctionOid,
     /// An `int2vector`: the first element is `[0]`, and clients read it as `1 2 3`.
     Vector,
     /// The columns of a constraint.
@@ -48,6 +50,7 @@ fn classify_column(table: &str, column: &str) -> Option<Origin> {
         ("pg_class", "relkind") => Origin::RelationKind,
         ("pg_type", "typtype") => Origin::TypeKind,
         ("pg_type", "typinput" | "typoutput" | "typreceive" | "typsend") => Origin::Function,
+        ("pg_proc", "oid") => Origin::FunctionOid,
         ("pg_index", "indclass" | "indcollation" | "indkey" | "indoption") => Origin::Vector,
         ("pg_class", "reloptions") | ("pg_attribute", "attoptions") => Origin::Absent,
         _ => Origin::Other,
@@ -84,6 +87,12 @@ impl Origins {
     /// The table of the catalog that a name in FROM stands for.
     pub(super) fn of_table(&self, name: &ObjectName) -> Option<&str> {
         self.tables.get(&locate(name.0.last()?.as_ident()?)).map(String::as_str)
+    }
+
+    /// Whether this is `pg_proc` in a statement that may look up the functions of types in it.
+    pub(super) fn stands_for_type_functions(&self, name: &ObjectName) -> bool {
+        self.of_table(name) == Some("pg_catalog.pg_proc")
+            && self.columns.values().any(|origin| *origin == Origin::Function)
     }
 
     /// Whether a part of the statement may read a user's table, itself or through a common table.

@@ -9,7 +9,8 @@ use greylag_protocol::Result;
 
 use crate::{
     functions::{readable, without_exponent},
-    sql::ast::{call, literal, text},
+    sql::ast::{call, literal, make_number, text},
+    trees::take_expr,
 };
 
 /// Fractional digits of a second in PostgreSQL.
@@ -18,6 +19,7 @@ const TIMESTAMP_DIGITS: u64 = 6;
 const DECIMAL_DIGITS: usize = 36;
 
 pub(crate) fn correct(expr: &mut Expr) -> Result<()> {
+    round_seconds(expr);
     let mut padded = false;
     let length = match expr {
         Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
@@ -112,4 +114,12 @@ fn length(data_type: &DataType) -> Option<Option<u64>> {
         Some(CharacterLength::Max) => None,
         None => plain,
     })
+}
+
+/// `timestamp(0)` rounds, where DataFusion cuts.
+fn round_seconds(expr: &mut Expr) {
+    let (Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. })) = expr else { return };
+    let DataType::Timestamp(Some(digits @ ..TIMESTAMP_DIGITS), _) = data_type else { return };
+    let wanted = make_number(std::mem::replace(digits, TIMESTAMP_DIGITS) as i64);
+    *expr = call(Ident::new("round_timestamp"), vec![wanted, take_expr(expr)]);
 }

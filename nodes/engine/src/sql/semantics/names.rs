@@ -223,10 +223,11 @@ fn type_name(data_type: &DataType) -> String {
 
 /// The field under the name that the statement gave it.
 pub(crate) fn as_written(field: &Field) -> Field {
-    match field.name().split_once(MARK) {
-        Some((name, _)) => field.clone().with_name(name),
-        None => field.clone(),
-    }
+    field.clone().with_name(strip_suffix(field.name()))
+}
+
+pub(crate) fn strip_suffix(name: &str) -> &str {
+    name.split_once(MARK).map_or(name, |(name, _)| name)
 }
 
 #[cfg(test)]

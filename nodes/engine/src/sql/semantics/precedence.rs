@@ -18,6 +18,9 @@ use crate::{
     trees::copy_expr,
 };
 
+/// Words that are operators only in other dialects, or that PostgreSQL does not reserve.
+const RARE_OPERATORS: [Keyword; 7] =
+    [Keyword::DIV, Keyword::MATCH, Keyword::MEMBER, Keyword::OPERATOR, Keyword::REGEXP, Keyword::RLIKE, Keyword::XOR];
 const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 
 pub(crate) fn precedence_of(precedence: Precedence) -> u8 {
@@ -28,6 +31,14 @@ pub(crate) fn next_precedence(parser: &Parser<'_>) -> Option<Result<u8, ParserEr
     match &parser.peek_token_ref().token {
         // PostgreSQL does not have `{a: 1}` and `a:b`.
         Token::Colon => None,
+        // After a value it is no placeholder.
+        Token::Placeholder(mark) if mark == "?" => Some(Ok(precedence_of(Precedence::PgOther))),
+        // Without an operand after it, it is an alias.
+        Token::Word(word)
+            if RARE_OPERATORS.contains(&word.keyword) && ends_item(&parser.peek_nth_token_ref(1).token) =>
+        {
+            Some(Ok(0))
+        }
         _ => POSTGRES.get_next_precedence(parser),
     }
 }
@@ -41,6 +52,21 @@ pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
     let operator = match &parser.peek_token_ref().token {
         Token::Caret => BinaryOperator::PGExp,
         Token::Sharp => BinaryOperator::PGBitwiseXor,
+        Token::Overlap => BinaryOperator::PGOverlap,
+        first @ (Token::Placeholder(_) | Token::ShiftLeft | Token::ShiftRight) => {
+            let operator = match (first, &parser.peek_nth_token_ref(1).token) {
+                (Token::Placeholder(_), Token::Pipe) => BinaryOperator::QuestionPipe,
+                (Token::Placeholder(_), Token::Ampersand) => BinaryOperator::QuestionAnd,
+                (Token::Placeholder(_), _) => BinaryOperator::Question,
+                (shift, Token::Eq) => BinaryOperator::Custom(format!("{shift}=")),
+                _ => return None,
+            };
+            // The others are two tokens.
+            if operator != BinaryOperator::Question {
+                parser.advance_token();
+            }
+            operator
+        }
         Token::Word(is) if is.keyword == Keyword::IS => {
             let negated = word(1) == Keyword::NOT;
             let at = 1 + usize::from(negated);
@@ -105,4 +131,25 @@ pub(crate) fn symmetric(expr: &mut Expr, copies: &mut Copies) -> Result<(), Mesh
         Expr::BinaryOp { left: Box::new(between(a, b)), op: BinaryOperator::Or, right: Box::new(between(b, a)) };
     *expr = Expr::Nested(Box::new(either));
     Ok(())
+}
+
+fn ends_item(token: &Token) -> bool {
+    matches!(token, Token::Comma | Token::RParen | Token::SemiColon | Token::EOF)
+        || matches!(token, Token::Word(word) if word.keyword == Keyword::FROM)
+}
+
+/// Parses `@ x`, `|/ x` and `||/ x`, which the generic dialect lacks.
+pub(crate) fn parse_prefix(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+    let function = match parser.peek_token_ref().token {
+        Token::AtSign => "abs",
+        Token::PGSquareRoot => "sqrt",
+        Token::PGCubeRoot => "cbrt",
+        _ => return None,
+    };
+    parser.advance_token();
+    Some(
+        parser
+            .parse_subexpr(precedence_of(Precedence::PgOther))
+            .map(|operand| call(Ident::new(function), vec![operand])),
+    )
 }

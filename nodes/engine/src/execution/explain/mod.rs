@@ -2,28 +2,26 @@
 //! and what happens if an edge is lost in the middle of it. With `ANALYZE` the statement is run, its rows are dropped,
 //! and the operators carry what they measured.
 
+pub(crate) mod analyze;
+mod tree;
+
 use std::sync::Arc;
 
 use arrow::{
     array::{ArrayRef, RecordBatch, StringArray},
     datatypes::{DataType, Field, Schema, SchemaRef},
 };
-use datafusion::{
-    execution::SendableRecordBatchStream,
-    physical_plan::{ExecutionPlan, display::DisplayableExecutionPlan, displayable},
-};
-use futures::{StreamExt, stream};
+use datafusion::physical_plan::{ExecutionPlan, displayable};
 use greylag_actors::{
     disclosure::VisibleMetrics,
-    ports::planner::{
-        ColumnsRead, EdgeDirectory, Estimate, ExecutablePlan, Grant, PlanRequest, SubqueryOpener, SubqueryPlan,
-    },
+    ports::planner::{EdgeDirectory, Estimate, ExecutablePlan, Grant, PlanRequest, SubqueryPlan},
 };
 use greylag_protocol::{
     MeshError, Result, SourceName,
+    explain::{MARK, WIDTH_MAX, wrap_sql, wrap_text, write_lines},
     messages::control::TableName,
     obligation::NoticeMode,
-    statement::{BatchStream, Delivery},
+    statement::Delivery,
     step::Step,
 };
 
@@ -32,7 +30,7 @@ use super::{
     plan::{Executable, FixedPlan, QueryPlan},
     shared_scans, snapshots,
 };
-use crate::{error::mesh_error, limits::Roomy, thresholds::LARGE_ROWS_MIN};
+use crate::{error::mesh_error, sql::statement::Layout, thresholds::LARGE_ROWS_MIN};
 
 /// What happens to a sub-query whose rows are all held back until they have come.
 const RULE_HELD: &str = "R0, R1, R4";
@@ -42,7 +40,8 @@ const RULE_USED: &str = "R0, R3, R4, R5";
 /// The same, in the order of a key that the source can go on after.
 const RULE_KEYED: &str = "R0, R2, R3, R4, R5";
 
-/// One line of the answer.
+/// One row of the answer.
+#[derive(Clone)]
 struct Line {
     plan_type: String,
     plan: String,
@@ -58,10 +57,18 @@ impl Line {
 }
 
 /// The answer's columns.
-pub(crate) fn schema() -> SchemaRef {
+pub(crate) fn choose_schema(layout: Layout) -> SchemaRef {
+    if layout.is_one_column {
+        Arc::new(Schema::new(vec![Field::new("QUERY PLAN", DataType::Utf8, false)]))
+    } else {
+        schema()
+    }
+}
+
+fn schema() -> SchemaRef {
     Arc::new(Schema::new(vec![
         Field::new("plan_type", DataType::Utf8, false),
-        Field::new("plan", DataType::Utf8, false),
+        Field::new("plan", DataType::Utf8, false).with_metadata([(MARK.0.to_owned(), MARK.1.to_owned())].into()),
         Field::new("source", DataType::Utf8, true),
         Field::new("node", DataType::Utf8, true),
         Field::new("restart_rule", DataType::Utf8, true),
@@ -73,19 +80,16 @@ pub(crate) async fn explain(
     plan: &Arc<QueryPlan>,
     parameters: SchemaRef,
     request: &PlanRequest,
-    verbose: bool,
+    layout: Layout,
 ) -> Result<FixedPlan> {
     let (edges, delivery) = (request.edges.as_ref(), request.options.delivery);
     let physical = plan.operators().await.map_err(mesh_error)?.root;
-    let logical = if verbose {
-        plan.logical().display_indent_schema().to_string()
+    let (logical, operators) = if layout.is_verbose {
+        (plan.logical().display_indent_schema().to_string(), displayable(physical.as_ref()).indent(true).to_string())
     } else {
-        plan.logical().display_indent().to_string()
+        (tree::draw_logical(plan.logical()), tree::draw_operators(physical.as_ref(), |_| None))
     };
-    let mut lines = vec![
-        Line::of_plan("logical_plan", logical),
-        Line::of_plan("physical_plan", displayable(physical.as_ref()).indent(verbose).to_string()),
-    ];
+    let mut lines = vec![Line::of_plan("logical_plan", logical), Line::of_plan("physical_plan", operators)];
     let subqueries = Executable(Arc::clone(plan)).subqueries();
     lines.extend(subquery_lines(&plan.file_sources, &subqueries, edges, delivery));
     lines.extend(shared_scans::reported(plan.same_rows()).into_iter().map(|text| Line::of_plan("same rows", text)));
@@ -95,7 +99,7 @@ pub(crate) async fn explain(
         Line { source: Some(source.to_string()), ..Line::of_plan("coordinator", text) }
     }));
     lines.extend(step_lines(request, &subqueries));
-    Ok(FixedPlan { answer: table(&lines)?, parameters })
+    Ok(FixedPlan { answer: lay_out(lines, layout)?, parameters })
 }
 
 /// Says which large tables are read whole for a join, and what would help.
@@ -140,69 +144,6 @@ pub(crate) fn without_sizes(request: &PlanRequest) -> PlanRequest {
         }
     }
     PlanRequest { catalog: Arc::new(catalog), ..request.clone() }
-}
-
-/// Runs a plan and tells what its operators measured.
-pub(crate) struct AnalyzePlan {
-    plan: Arc<QueryPlan>,
-    /// Texts of the lines about sub-queries, made when the statement was planned.
-    subqueries: RecordBatch,
-    verbose: bool,
-}
-
-impl AnalyzePlan {
-    pub(crate) fn new(
-        plan: Arc<QueryPlan>,
-        edges: &dyn EdgeDirectory,
-        delivery: Delivery,
-        verbose: bool,
-    ) -> Result<Self> {
-        let lines = subquery_lines(&plan.file_sources, &Executable(Arc::clone(&plan)).subqueries(), edges, delivery);
-        Ok(Self { plan, subqueries: table(&lines)?, verbose })
-    }
-}
-
-impl ExecutablePlan for AnalyzePlan {
-    fn schema(&self) -> SchemaRef {
-        schema()
-    }
-
-    fn parameters(&self) -> SchemaRef {
-        Executable(Arc::clone(&self.plan)).parameters()
-    }
-
-    fn subqueries(&self) -> Vec<SubqueryPlan> {
-        Executable(Arc::clone(&self.plan)).subqueries()
-    }
-
-    fn bytes(&self) -> usize {
-        Executable(Arc::clone(&self.plan)).bytes()
-    }
-
-    fn reads(&self) -> Option<&[ColumnsRead]> {
-        Some(self.plan.reads())
-    }
-
-    fn execute(&self, opener: Arc<dyn SubqueryOpener>) -> Result<BatchStream> {
-        let (plan, subqueries, verbose) = (Arc::clone(&self.plan), self.subqueries.clone(), self.verbose);
-        let measured = stream::once(async move {
-            let operators = plan.operators().await.map_err(mesh_error)?;
-            let (physical, batches) = plan.start(&operators, opener).map_err(mesh_error)?;
-            let rows = count(batches).await?;
-            let operators = DisplayableExecutionPlan::with_metrics(physical.as_ref()).indent(verbose).to_string();
-            table(&[Line::of_plan("plan_with_metrics", operators), Line::of_plan("output_rows", rows.to_string())])
-        });
-        let rest = (subqueries.num_rows() > 0).then_some(Ok(subqueries));
-        Ok(Box::pin(Roomy::new(measured.chain(stream::iter(rest)))))
-    }
-}
-
-async fn count(mut batches: SendableRecordBatchStream) -> Result<usize> {
-    let mut rows = 0;
-    while let Some(batch) = batches.next().await {
-        rows += batch.map_err(mesh_error)?.num_rows();
-    }
-    Ok(rows)
 }
 
 fn subquery_lines(
@@ -290,6 +231,21 @@ fn cost(grant: &Grant, subqueries: &[SubqueryPlan]) -> String {
     let rest =
         if unknown > 0 { format!(", and {unknown} sub-queries of which nothing is known") } else { String::new() };
     format!("about {rows} rows, {bytes} bytes in {} sub-queries{rest}", known.len())
+}
+
+fn lay_out(mut lines: Vec<Line>, layout: Layout) -> Result<RecordBatch> {
+    for line in lines.iter_mut().filter(|_| !layout.is_verbose) {
+        line.plan = match line.restart_rule {
+            Some(_) => wrap_sql(&line.plan, WIDTH_MAX).join("\n"),
+            None => wrap_text(&line.plan, WIDTH_MAX).join("\n"),
+        };
+    }
+    let answer = table(&lines)?;
+    if !layout.is_one_column {
+        return Ok(answer);
+    }
+    RecordBatch::try_new(choose_schema(layout), vec![Arc::new(StringArray::from(write_lines(&answer)))])
+        .map_err(|error| MeshError::internal(format!("an explanation cannot be put together: {error}")))
 }
 
 fn table(lines: &[Line]) -> Result<RecordBatch> {

@@ -9,25 +9,25 @@ use arrow::{
 use chrono::{NaiveDate, NaiveDateTime, Utc};
 use greylag_protocol::text::{calendar::Moment, point};
 
-use super::keys::make_number_key;
-use crate::{catalog::logical_type::RangeOf, functions::readable};
+use super::{number_key::make_number_key, readable};
+use crate::catalog::logical_type::RangeOf;
 
 const DAY_MICROS: i64 = 86_400_000_000;
 
-pub(super) enum Range {
+pub(crate) enum Range {
     Empty,
     /// `None` is unbounded.
     Between(Option<Bound>, Option<Bound>),
 }
 
-pub(super) struct Bound {
+pub(crate) struct Bound {
     text: String,
     key: String,
     is_inclusive: bool,
 }
 
 impl Range {
-    pub(super) fn parse(text: &str, of: RangeOf) -> Option<Self> {
+    pub(crate) fn parse(text: &str, of: RangeOf) -> Option<Self> {
         let text = text.trim();
         if text.eq_ignore_ascii_case("empty") {
             return Some(Self::Empty);
@@ -61,7 +61,27 @@ impl Range {
         Some(Self::Between(lower, upper))
     }
 
-    pub(super) fn make_key(&self) -> String {
+    /// `None` for an operator that ranges lack here.
+    pub(super) fn relate(&self, operator: &str, other: &Self) -> Option<bool> {
+        let (own, others) = (self.locate_ends(), other.locate_ends());
+        Some(match operator {
+            "@>" => others.is_none_or(|(from, to)| own.is_some_and(|(lower, upper)| lower <= from && to <= upper)),
+            "&&" => own.zip(others).is_some_and(|((lower, upper), (from, to))| lower <= to && from <= upper),
+            "<<" => own.zip(others).is_some_and(|((_, upper), (from, _))| upper < from),
+            "<@" => other.relate("@>", self)?,
+            ">>" => other.relate("<<", self)?,
+            _ => return None,
+        })
+    }
+
+    /// Keys of the first and the last place that it includes. An excluded bound lies just beside its value.
+    fn locate_ends(&self) -> Option<(String, String)> {
+        let Self::Between(lower, upper) = self else { return None };
+        let lower = lower.as_ref().map_or("0".into(), |at| format!("1{}{}", at.key, 2 - u8::from(at.is_inclusive)));
+        Some((lower, upper.as_ref().map_or("2".into(), |at| format!("1{}{}", at.key, u8::from(at.is_inclusive)))))
+    }
+
+    pub(crate) fn make_key(&self) -> String {
         let Self::Between(lower, upper) = self else { return String::new() };
         let lower = lower.as_ref().map_or("0".into(), |at| format!("1{}{}", at.key, u8::from(!at.is_inclusive)));
         let upper = upper.as_ref().map_or("2".into(), |at| format!("1{}{}", at.key, u8::from(at.is_inclusive)));

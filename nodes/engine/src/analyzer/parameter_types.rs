@@ -1,0 +1,75 @@
+//! Derives the types of placeholders from their places, where DataFusion leaves them open: in `LIMIT`, as conditions, as
+//! arguments of functions, and beside the results of `CASE`.
+
+use std::collections::BTreeMap;
+
+use arrow::datatypes::DataType;
+use datafusion::{
+    common::{
+        DFSchema, Result,
+        tree_node::{TreeNode, TreeNodeRecursion},
+    },
+    logical_expr::{
+        BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, type_coercion::functions::fields_with_udf,
+        utils::merge_schema,
+    },
+};
+
+use crate::functions::overloads::find_original;
+
+pub(super) fn infer_types(plan: &LogicalPlan) -> Result<BTreeMap<String, DataType>> {
+    let mut types = BTreeMap::new();
+    let mut note = |expr: &Expr, data_type: DataType| {
+        if let (Expr::Placeholder(placeholder), false) = (expr, data_type.is_null()) {
+            types.entry(placeholder.id.clone()).or_insert(data_type);
+        }
+    };
+    plan.apply_with_subqueries(|node| {
+        match node {
+            LogicalPlan::Limit(limit) => {
+                limit.skip.iter().chain(&limit.fetch).for_each(|rows| note(rows, DataType::Int64))
+            }
+            LogicalPlan::Filter(filter) => note(&filter.predicate, DataType::Boolean),
+            _ => {}
+        }
+        let schema = merge_schema(&node.inputs());
+        node.apply_expressions(|expr| {
+            expr.apply(|expr| {
+                infer_operands(expr, &schema, &mut note);
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })
+    })?;
+    Ok(types)
+}
+
+fn infer_operands(expr: &Expr, schema: &DFSchema, note: &mut impl FnMut(&Expr, DataType)) {
+    let is_open = |expr: &Expr| matches!(expr, Expr::Placeholder(_));
+    match expr {
+        Expr::Not(value) | Expr::IsTrue(value) | Expr::IsFalse(value) => note(value, DataType::Boolean),
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right }) => {
+            [left, right].into_iter().for_each(|side| note(side, DataType::Boolean));
+        }
+        Expr::Case(case) => {
+            case.when_then_expr
+                .iter()
+                .filter(|_| case.expr.is_none())
+                .for_each(|(when, _)| note(when, DataType::Boolean));
+            let results = || case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
+            if results().any(|result| is_open(result))
+                && let Ok(common) = expr.get_type(schema)
+            {
+                results().for_each(|result| note(result, common.clone()));
+            }
+        }
+        Expr::ScalarFunction(call) if call.args.iter().any(is_open) => {
+            let fields = call.args.iter().map(|arg| Ok(arg.to_field(schema)?.1)).collect::<Result<Vec<_>>>();
+            let coerced = fields.and_then(|fields| fields_with_udf(&fields, find_original(&call.func)));
+            call.args
+                .iter()
+                .zip(coerced.unwrap_or_default())
+                .for_each(|(arg, field)| note(arg, field.data_type().clone()));
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,128 @@
+//! `EXPLAIN ANALYZE`: runs a statement as it would run alone, drops its rows, and tells what was measured.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use arrow::datatypes::SchemaRef;
+use datafusion::{
+    common::{human_readable_duration, human_readable_size},
+    physical_plan::{ExecutionPlan, display::DisplayableExecutionPlan},
+};
+use futures::{TryStreamExt, future, stream};
+use greylag_actors::ports::planner::{
+    AttemptFigures, ColumnsRead, Cores, EdgeDirectory, ExecutablePlan, SubqueryOpener, SubqueryPlan,
+};
+use greylag_protocol::{
+    Result,
+    statement::{BatchStream, Delivery},
+};
+
+use super::{Line, choose_schema, lay_out, subquery_lines, tree};
+use crate::{
+    error::mesh_error,
+    execution::{
+        edge_scan::EdgeScanExec,
+        plan::{Executable, QueryPlan},
+    },
+    limits::Roomy,
+    sql::statement::Layout,
+};
+
+pub(crate) struct AnalyzePlan {
+    plan: Executable,
+    /// The rows about sub-queries, made when the statement was planned.
+    subqueries: Vec<Line>,
+    layout: Layout,
+}
+
+impl AnalyzePlan {
+    pub(crate) fn new(plan: Arc<QueryPlan>, edges: &dyn EdgeDirectory, delivery: Delivery, layout: Layout) -> Self {
+        let plan = Executable(plan);
+        Self { subqueries: subquery_lines(&plan.0.file_sources, &plan.subqueries(), edges, delivery), plan, layout }
+    }
+}
+
+impl ExecutablePlan for AnalyzePlan {
+    fn schema(&self) -> SchemaRef {
+        choose_schema(self.layout)
+    }
+
+    fn parameters(&self) -> SchemaRef {
+        self.plan.parameters()
+    }
+
+    fn subqueries(&self) -> Vec<SubqueryPlan> {
+        self.plan.subqueries()
+    }
+
+    fn bytes(&self) -> usize {
+        self.plan.bytes()
+    }
+
+    fn reads(&self) -> Option<&[ColumnsRead]> {
+        self.plan.reads()
+    }
+
+    fn cores(&self) -> Cores {
+        // Drawing the answer is too much work for shared threads.
+        if self.plan.cores() == Cores::All { Cores::All } else { Cores::One }
+    }
+
+    fn can_save_memory(&self) -> bool {
+        self.plan.can_save_memory()
+    }
+
+    fn execute(&self, opener: Arc<dyn SubqueryOpener>) -> Result<BatchStream> {
+        let (plan, subqueries, layout) = (Arc::clone(&self.plan.0), self.subqueries.clone(), self.layout);
+        let measured = stream::once(async move {
+            let operators = plan.operators().await.map_err(mesh_error)?;
+            let (root, batches) = plan.start(&operators, Arc::clone(&opener)).map_err(mesh_error)?;
+            let rows =
+                batches.try_fold(0, |rows, batch| future::ok(rows + batch.num_rows())).await.map_err(mesh_error)?;
+            let attempts = opener.list_attempts();
+            let operators = match layout.is_verbose {
+                true => DisplayableExecutionPlan::with_metrics(root.as_ref()).indent(true).to_string(),
+                false => tree::draw_operators(root.as_ref(), |node| write_figures(node, &attempts)),
+            };
+            let lines = [Line::of_plan("plan_with_metrics", operators), Line::of_plan("output_rows", rows.to_string())];
+            lay_out(lines.into_iter().chain(subqueries).chain(sum_sources(&attempts)).collect(), layout)
+        });
+        Ok(Box::pin(Roomy::new(measured)))
+    }
+}
+
+/// What an operator has measured. For a sub-query, that is what has come from its edges.
+fn write_figures(node: &dyn ExecutionPlan, attempts: &[AttemptFigures]) -> Option<String> {
+    let metrics = node.metrics()?;
+    let mut text = format!("output_rows={}", metrics.output_rows()?);
+    if let Some(leaf) = node.downcast_ref::<EdgeScanExec>() {
+        let own = attempts
+            .iter()
+            .filter(|attempt| attempt.ordinal == leaf.scan().ordinal && attempt.source == leaf.scan().source.as_str());
+        return Some(format!("{text}, {}", write_totals(own)));
+    }
+    text.push_str(&format!(", elapsed_compute={}", human_readable_duration(metrics.elapsed_compute()? as u64)));
+    if let Some((count, bytes)) = metrics.spill_count().zip(metrics.spilled_bytes()).filter(|(count, _)| *count > 0) {
+        text.push_str(&format!(", spill_count={count}, spilled_bytes={}", human_readable_size(bytes)));
+    }
+    Some(text)
+}
+
+fn sum_sources(attempts: &[AttemptFigures]) -> Vec<Line> {
+    let mut sources: BTreeMap<&str, Vec<&AttemptFigures>> = BTreeMap::new();
+    attempts.iter().for_each(|attempt| sources.entry(&attempt.source).or_default().push(attempt));
+    let lines = sources.into_iter().map(|(source, attempts)| {
+        let rows: u64 = attempts.iter().map(|attempt| attempt.rows).sum();
+        let text = format!("rows={rows}, {}", write_totals(attempts.into_iter()));
+        Line { source: Some(source.to_owned()), ..Line::of_plan("source", text) }
+    });
+    lines.collect()
+}
+
+/// Attempts that ran at the same time count each with its own time.
+fn write_totals<'a>(attempts: impl Iterator<Item = &'a AttemptFigures>) -> String {
+    let (count, bytes, time) = attempts.fold((0, 0, Duration::ZERO), |(count, bytes, time), attempt| {
+        (count + 1, bytes + attempt.bytes, time + attempt.elapsed)
+    });
+    let (time, bytes) = (human_readable_duration(time.as_nanos() as u64), human_readable_size(bytes as usize));
+    format!("time={time}, bytes={bytes}, attempts={count}")
+}

@@ -1,0 +1,96 @@
+//! Functions of `bytea` values.
+
+use arrow::{
+    array::{ArrayRef, BinaryArray},
+    datatypes::DataType,
+};
+use datafusion::common::Result;
+
+use super::{
+    arguments::Arguments,
+    call::{
+        Gives,
+        Kind::{Bytes, Integer, Text},
+        Scalar, failed, form, scalar, unsupported,
+    },
+    growth::Growth::{Arguments as Times, Constants},
+};
+
+const BYTES: Gives = Gives::Always(DataType::Binary);
+const COUNT: Gives = Gives::Always(DataType::Int32);
+
+pub(super) static FUNCTIONS: [Scalar; 4] = [
+    scalar!(Times(1), "convert_from" => form(&[Bytes, Text], Gives::Always(DataType::Utf8), |args| args.texts(|row| {
+        let (bytes, encoding) = (args.bytes(0, row)?, args.text(1, row)?);
+        Some(check_encoding(encoding).and_then(|()| match str::from_utf8(bytes) {
+            Ok(text) if !text.contains('\0') => Ok(text.to_owned()),
+            _ => failed("the bytes are not a text in UTF8"),
+        }))
+    }))),
+    scalar!(Constants, "get_byte" => form(&[Bytes, Integer], COUNT, |args| args.counts(|row| find_byte(args, row, 1)))),
+    scalar!(Constants, "get_bit" => form(&[Bytes, Integer], COUNT, |args| args.counts(|row| {
+        let bit = args.integer(1, row)?.rem_euclid(8);
+        Some(find_byte(args, row, 8)?.map(|byte| byte >> bit & 1))
+    }))),
+    scalar!(Times(1), "convert_to" => form(&[Text, Text], BYTES, |args| args.each::<&str, BinaryArray>(|row| {
+        let text = args.text(0, row)?;
+        Some(check_encoding(args.text(1, row)?).map(|()| text))
+    }))),
+];
+
+/// A negative `integer` has eight digits, not sixteen.
+pub(super) static TO_HEX: Scalar = scalar!(Constants, "to_hex" => form(&[Integer], Gives::Always(DataType::Utf8), |args| {
+    args.texts(|row| Some(Ok(format!("{:x}", args.integer(0, row)? as i32))))
+}));
+pub(super) static OCTET_LENGTH: Scalar = scalar!(Constants, "octet_length" => form(&[Bytes], COUNT, |args| args.counts(|row| Some(Ok(args.bytes(0, row)?.len())))));
+pub(super) static BIT_LENGTH: Scalar = scalar!(Constants, "bit_length" => form(&[Bytes], COUNT, |args| args.counts(|row| Some(Ok(8 * args.bytes(0, row)?.len())))));
+pub(super) static SUBSTR: Scalar = scalar!(Times(1), "substr" => form(&[Bytes, Integer], BYTES, cut_bytes), form(&[Bytes, Integer, Integer], BYTES, cut_bytes));
+pub(super) static OVERLAY: Scalar = scalar!(Times(3), "overlay" =>
+    form(&[Bytes, Bytes, Integer], BYTES, replace_bytes), form(&[Bytes, Bytes, Integer, Integer], BYTES, replace_bytes));
+pub(super) static BTRIM: Scalar = scalar!(Times(1), "btrim" => form(&[Bytes, Bytes], BYTES, |args| {
+    args.each::<&[u8], BinaryArray>(|row| {
+        let (bytes, mut is_removed) = (args.bytes(0, row)?, [false; 256]);
+        args.bytes(1, row)?.iter().for_each(|byte| is_removed[usize::from(*byte)] = true);
+        let stays = |byte: &u8| !is_removed[usize::from(*byte)];
+        let kept = bytes.iter().position(stays).zip(bytes.iter().rposition(stays));
+        Some(Ok(kept.map_or(&[][..], |(first, last)| &bytes[first..=last])))
+    })
+}));
+
+fn check_encoding(name: &str) -> Result<()> {
+    if name.replace('-', "").eq_ignore_ascii_case("utf8") { Ok(()) } else { unsupported("an encoding other than UTF8") }
+}
+
+fn find_byte(args: &Arguments, row: usize, positions: i64) -> Option<Result<usize>> {
+    let (bytes, index) = (args.bytes(0, row)?, args.integer(1, row)?.div_euclid(positions));
+    let byte = usize::try_from(index).ok().and_then(|index| bytes.get(index));
+    Some(byte.map_or_else(|| failed("a position lies outside of a `bytea` value"), |byte| Ok((*byte).into())))
+}
+
+/// The bytes from the position `start` to before `end`, counted from 1.
+fn slice(bytes: &[u8], start: i64, end: i64) -> &[u8] {
+    let [start, end] = [start, end].map(|at| at.saturating_sub(1).clamp(0, bytes.len() as i64) as usize);
+    &bytes[start.min(end)..end]
+}
+
+fn cut_bytes(args: &Arguments) -> Result<ArrayRef> {
+    args.each::<&[u8], BinaryArray>(|row| {
+        let (bytes, start) = (args.bytes(0, row)?, args.integer(1, row)?);
+        Some(match args.optional(2, i64::MAX, |arg| args.integer(arg, row))? {
+            ..0 => failed("the length of a substring is negative"),
+            length => Ok(slice(bytes, start, start.saturating_add(length))),
+        })
+    })
+}
+
+fn replace_bytes(args: &Arguments) -> Result<ArrayRef> {
+    args.each::<Vec<u8>, BinaryArray>(|row| {
+        let (bytes, new, start) = (args.bytes(0, row)?, args.bytes(1, row)?, args.integer(2, row)?);
+        let end = start.saturating_add(args.optional(3, new.len() as i64, |arg| args.integer(arg, row))?);
+        Some(if start < 1 {
+            failed("the start of `overlay` is 1 or more")
+        } else {
+            Ok([slice(bytes, 1, start), new, slice(bytes, end, i64::MAX)].concat())
+        })
+    })
+}

@@ -1,0 +1,183 @@
+//! `extract`, which returns `numeric`, and `date_part`, which returns a double, for dates, times and intervals.
+
+use arrow::{
+    array::ArrayRef,
+    datatypes::{DataType, IntervalMonthDayNano},
+};
+use datafusion::{
+    common::Result,
+    logical_expr::{Expr, cast, lit, simplify::SimplifyContext},
+};
+
+use super::{
+    arguments::Arguments,
+    calendar::{DAY_NANOS, HOUR_NANOS, MINUTE_NANOS, Moment, SECOND_NANOS},
+    call::{
+        Gives,
+        Kind::{Date, Interval, Text, Time, Timestamp},
+        Scalar, failed, form,
+    },
+    growth::Growth::Constants,
+    parts::DatePart,
+    units::{Unit, unit},
+    zones::find_session_zone,
+};
+
+/// Fields are computed with this many decimal places.
+const SCALE: i8 = 16;
+const ONE: i128 = 10_i128.pow(SCALE as u32);
+/// Those that DataFusion's `date_part` has as integers. It is faster, can be pushed down, and be turned into a range.
+const WHOLE: [&str; 11] =
+    ["year", "quarter", "month", "week", "day", "hour", "minute", "dow", "isodow", "doy", "isoyear"];
+
+macro_rules! part {
+    ($name:literal, $gives:expr, $call:expr) => {
+        Scalar {
+            names: &[$name],
+            growth: Constants,
+            forms: &[
+                form(&[Text, Timestamp], Gives::Always($gives), $call),
+                form(&[Text, Date], Gives::Always($gives), $call),
+                form(&[Text, Time], Gives::Always($gives), $call),
+                form(&[Text, Interval], Gives::Always($gives), $call),
+            ],
+            instead: Some(|args, context| use_whole_part(args, context, $gives)),
+        }
+    };
+}
+
+macro_rules! extract {
+    ($name:literal, $precision:literal, $scale:literal) => {
+        part!($name, DataType::Decimal128($precision, $scale), |args| compute_decimals(args, $precision, $scale))
+    };
+}
+
+pub(super) static DATE_PART: Scalar = part!("date_part", DataType::Float64, compute_doubles);
+
+/// One for each number of decimal places.
+pub(super) static INTERNAL: [Scalar; 4] = [
+    extract!("extract", 20, 0),
+    extract!("extract_milliseconds", 20, 3),
+    extract!("extract_seconds", 24, 6),
+    extract!("extract_julian", 28, 16),
+];
+
+/// The function behind `extract(field FROM ..)`.
+pub(crate) fn choose_extract(field: &str) -> &'static str {
+    match normalize_field(field).as_str() {
+        "millisecond" => "extract_milliseconds",
+        "second" | "epoch" => "extract_seconds",
+        "julian" => "extract_julian",
+        _ => "extract",
+    }
+}
+
+fn normalize_field(field: &str) -> String {
+    unit(field).map_or_else(|| field.trim_matches(['\'', '"']).to_ascii_lowercase(), |(_, name)| name.to_owned())
+}
+
+fn use_whole_part(args: &[Expr], context: &SimplifyContext, gives: DataType) -> Result<Option<Expr>> {
+    let [Expr::Literal(field, _), value] = args else { return Ok(None) };
+    let field = normalize_field(field.try_as_str().flatten().unwrap_or_default());
+    let is_local = match context.get_data_type(value)? {
+        DataType::Timestamp(_, Some(_)) => find_session_zone(context.config_options()).is_none(),
+        other => matches!(other, DataType::Date32 | DataType::Timestamp(..)),
+    };
+    let is_whole = is_local && WHOLE.contains(&field.as_str());
+    Ok(is_whole.then(|| cast(DatePart::function().call(vec![lit(field), value.clone()]), gives)))
+}
+
+pub(super) fn compute_doubles(args: &Arguments) -> Result<ArrayRef> {
+    let fields = args.parse_texts(0, |field| Ok(normalize_field(field)));
+    args.doubles(|row| {
+        let value = fields.find(row)?.and_then(|field| compute_field(&field, args, row).transpose()).transpose()?;
+        // Both are exact as doubles for most values, so the quotient is the nearest one.
+        Some(value.map(|value| match value % 10_000_000_000 {
+            0 => (value / 10_000_000_000) as f64 / 1e6,
+            _ => value as f64 / ONE as f64,
+        }))
+    })
+}
+
+fn compute_decimals(args: &Arguments, precision: u8, scale: i8) -> Result<ArrayRef> {
+    let (fields, divisor) =
+        (args.parse_texts(0, |field| Ok(normalize_field(field))), 10_i128.pow((SCALE - scale) as u32));
+    args.decimals((precision, scale), |row| {
+        let value = fields.find(row)?.and_then(|field| compute_field(&field, args, row).transpose()).transpose()?;
+        Some(value.map(|value| value.div_euclid(divisor)))
+    })
+}
+
+/// In units of `1 / ONE`.
+fn compute_field(field: &str, args: &Arguments, row: usize) -> Option<Result<i128>> {
+    let value = match args.interval(1, row) {
+        Some(interval) => read_interval(field, interval),
+        None => {
+            let (stored, zone) = (args.stored_moment(1, row)?, args.zone(1));
+            let offset = zone.map(|zone| i128::from(zone.find_offset(stored)));
+            let local = args.moment(1, row)?;
+            match field {
+                "epoch" => Some(stored.since(Moment { day: 0, nanos: 0 }) * (ONE / i128::from(SECOND_NANOS))),
+                "timezone" => offset.map(|seconds| seconds * ONE),
+                "timezone_hour" => offset.map(|seconds| seconds / 3_600 * ONE),
+                "timezone_minute" => offset.map(|seconds| seconds / 60 % 60 * ONE),
+                _ if matches!(args.field(1)?.data_type(), DataType::Time64(_)) => read_clock(field, local.nanos),
+                _ => read_clock(field, local.nanos).or_else(|| read_calendar(field, local)),
+            }
+        }
+    };
+    Some(value.map_or_else(|| failed("`extract` has no such field for a value of this type"), Ok))
+}
+
+fn read_clock(field: &str, nanos: i64) -> Option<i128> {
+    Some(match unit(field)?.0 {
+        Unit::Nanos(HOUR_NANOS) => i128::from(nanos / HOUR_NANOS) * ONE,
+        Unit::Nanos(MINUTE_NANOS) => i128::from(nanos / MINUTE_NANOS % 60) * ONE,
+        Unit::Nanos(unit @ ..=SECOND_NANOS) => i128::from(nanos % MINUTE_NANOS) * ONE / i128::from(unit),
+        _ => return None,
+    })
+}
+
+fn read_calendar(field: &str, moment: Moment) -> Option<i128> {
+    let date = moment.civil();
+    // There is no year 0, and no century 0.
+    let count = |year: i64, years: i64| if year > 0 { (year - 1) / years + 1 } else { year / years - 1 };
+    let whole = match field {
+        "day" => date.day,
+        "month" => date.month,
+        "quarter" => (date.month + 2) / 3,
+        "week" => moment.iso_week().1,
+        "year" => count(date.year, 1),
+        "isoyear" => count(moment.iso_week().0, 1),
+        "decade" => date.year.div_euclid(10),
+        "century" => count(date.year, 100),
+        "millennium" => count(date.year, 1_000),
+        "dow" => moment.iso_weekday() % 7,
+        "isodow" => moment.iso_weekday(),
+        "doy" => moment.year_day(),
+        "julian" => {
+            return Some(i128::from(moment.julian()) * ONE + i128::from(moment.nanos) * ONE / i128::from(DAY_NANOS));
+        }
+        _ => return None,
+    };
+    Some(i128::from(whole) * ONE)
+}
+
+fn read_interval(field: &str, interval: IntervalMonthDayNano) -> Option<i128> {
+    let (months, days) = (i128::from(interval.months), i128::from(interval.days));
+    let whole = match field {
+        // A year has 365.25 days, and a month 30.
+        "epoch" => {
+            let seconds = months / 12 * 31_557_600 + (months % 12 * 30 + days) * 86_400;
+            return Some(seconds * ONE + i128::from(interval.nanoseconds) * (ONE / i128::from(SECOND_NANOS)));
+        }
+        "day" => days,
+        "month" => months % 12,
+        "quarter" => months % 12 / 3 + 1,
+        _ => match unit(field)?.0 {
+            Unit::Months(unit) => months / i128::from(unit),
+            _ => return read_clock(field, interval.nanoseconds),
+        },
+    };
+    Some(whole * ONE)
+}

@@ -1,0 +1,167 @@
+//! Roots, logarithms and powers of `numeric` values, and angles in degrees. They are computed with doubles and rounded to
+//! the 15 digits that a double always has right; whole powers are exact.
+
+use std::sync::Arc;
+
+use arrow::{
+    array::{ArrayRef, Decimal256Array},
+    compute::cast,
+    datatypes::{DataType, i256},
+};
+use datafusion::common::Result;
+use greylag_protocol::decimal::UNCONSTRAINED;
+use num_bigint::BigInt;
+
+use super::{
+    arguments::Arguments,
+    call::{
+        Gives,
+        Kind::{Decimal, Double, Integer},
+        Scalar, failed, form, out_of_range, scalar, unsupported,
+    },
+    growth::Growth::Fixed,
+};
+
+const NUMERIC: Gives = Gives::Always(UNCONSTRAINED);
+const DOUBLE: Gives = Gives::Always(DataType::Float64);
+/// Digits of such a number before its point, and after it.
+const PLACES: i64 = 38;
+/// Largest exponent whose power is computed exactly.
+const EXACT_EXPONENT_MAX: i128 = 256;
+
+macro_rules! of_one {
+    ($name:literal, $compute:expr) => {
+        scalar!(Fixed, $name => form(&[Decimal], NUMERIC, |args| round_results(args, |row| read_double(args, 0, row).map($compute))))
+    };
+}
+
+macro_rules! in_degrees {
+    ($name:literal, $compute:expr) => {
+        scalar!(Fixed, $name => form(&[Double], DOUBLE, |args| compute_degrees(args, |row| args.double(0, row).map($compute))))
+    };
+}
+
+pub(super) static SQRT: Scalar = of_one!("sqrt", f64::sqrt);
+pub(super) static EXP: Scalar = of_one!("exp", f64::exp);
+pub(super) static LN: Scalar = of_one!("ln", |value| positive(value).ln());
+pub(super) static LOG10: Scalar = of_one!("log10", |value| positive(value).log10());
+pub(super) static LOG: Scalar = scalar!(Fixed, "log" =>
+form(&[Decimal], NUMERIC, |args| round_results(args, |row| Some(positive(read_double(args, 0, row)?).log10()))),
+form(&[Decimal, Decimal], NUMERIC, |args| round_results(args, |row| {
+    Some(positive(read_double(args, 1, row)?).ln() / positive(read_double(args, 0, row)?).ln())
+})));
+pub(super) static POWER: Scalar = scalar!(Fixed, "power" => form(&[Decimal, Decimal], NUMERIC, raise_to_powers));
+pub(super) static FACTORIAL: Scalar = scalar!(Fixed, "factorial" =>
+form(&[Integer], Gives::Always(DataType::Decimal128(38, 0)), |args| args.decimals((38, 0), |row| {
+    Some(match args.integer(0, row)? {
+        ..0 => failed("a negative number has no factorial"),
+        last => (1..=last.into()).try_fold(1, i128::checked_mul).map_or_else(out_of_range, Ok),
+    })
+})));
+
+pub(super) static FUNCTIONS: [Scalar; 10] = [
+    scalar!(Fixed, "trim_scale" => form(&[Decimal], NUMERIC, |args| Ok(cast(args.column(0)?, &UNCONSTRAINED)?))),
+    scalar!(Fixed, "min_scale" => form(&[Decimal], Gives::Always(DataType::Int32), |args| args.counts(|row| {
+        let (digits, scale) = args.decimal(0, row)?;
+        let zeros = (1..=scale.max(0) as u32).take_while(|places| digits % 10_i128.pow(*places) == 0).count();
+        Some(Ok(scale.max(0) as usize - zeros))
+    }))),
+    in_degrees!("sind", sine),
+    in_degrees!("cosd", cosine),
+    in_degrees!("tand", |angle| sine(angle) / cosine(angle)),
+    in_degrees!("cotd", |angle| cosine(angle) / sine(angle)),
+    in_degrees!("asind", |value| value.asin().to_degrees()),
+    in_degrees!("acosd", |value| value.acos().to_degrees()),
+    in_degrees!("atand", |value| value.atan().to_degrees()),
+    scalar!(Fixed, "atan2d" => form(&[Double, Double], DOUBLE, |args| {
+        compute_degrees(args, |row| Some(args.double(0, row)?.atan2(args.double(1, row)?).to_degrees()))
+    })),
+];
+
+/// For the results of aggregates such as `stddev`.
+pub(super) static INTERNAL: [Scalar; 1] = [
+    scalar!(Fixed, "round_to_numeric" => form(&[Double], NUMERIC, |args| round_results(args, |row| args.double(0, row)))),
+];
+
+fn positive(value: f64) -> f64 {
+    if value > 0.0 { value } else { f64::NAN }
+}
+
+/// Exactly 0 at multiples of 180.
+fn sine(degrees: f64) -> f64 {
+    if degrees % 180.0 == 0.0 { 0.0 } else { (degrees % 360.0).to_radians().sin() }
+}
+
+fn cosine(degrees: f64) -> f64 {
+    sine(degrees % 360.0 + 90.0)
+}
+
+fn compute_degrees(args: &Arguments, compute: impl Fn(usize) -> Option<f64>) -> Result<ArrayRef> {
+    args.doubles(|row| {
+        let (result, is_given) =
+            (compute(row)?, (0..args.len()).any(|arg| args.double(arg, row).is_some_and(f64::is_nan)));
+        Some(if result.is_nan() && !is_given {
+            reject_argument()
+        } else {
+            Ok(format!("{result:.14e}").parse().unwrap_or(result) + 0.0)
+        })
+    })
+}
+
+fn reject_argument<T>() -> Result<T> {
+    failed("a function is not defined for one of its arguments")
+}
+
+fn read_double(args: &Arguments, arg: usize, row: usize) -> Option<f64> {
+    let (digits, scale) = args.decimal(arg, row)?;
+    format!("{digits}e{}", -i16::from(scale)).parse().ok()
+}
+
+fn round_results(args: &Arguments, compute: impl Fn(usize) -> Option<f64>) -> Result<ArrayRef> {
+    collect_numbers(args, |row| compute(row).map(round_double))
+}
+
+fn collect_numbers(args: &Arguments, compute: impl Fn(usize) -> Option<Result<i256>>) -> Result<ArrayRef> {
+    let numbers: Decimal256Array = (0..args.rows).map(|row| compute(row).transpose()).collect::<Result<_>>()?;
+    Ok(Arc::new(numbers.with_data_type(UNCONSTRAINED)))
+}
+
+fn round_double(value: f64) -> Result<i256> {
+    let text = format!("{value:.14e}").replace('.', "");
+    match text
+        .split_once('e')
+        .and_then(|(digits, exponent)| Some((digits.parse::<i64>().ok()?, exponent.parse::<i64>().ok()?)))
+    {
+        Some((digits, exponent)) => rescale(digits.into(), 14 - exponent),
+        None if value.is_nan() => reject_argument(),
+        None => out_of_range(),
+    }
+}
+
+/// Digits with this many decimal places, as they are stored.
+fn rescale(digits: BigInt, scale: i64) -> Result<i256> {
+    let power = |exponent: i64| BigInt::from(10).pow(exponent.unsigned_abs() as u32);
+    let stored = match PLACES - scale {
+        more @ 0.. => digits * power(more),
+        fewer => {
+            let half = power(fewer) / 2;
+            (if digits < BigInt::ZERO { digits - half } else { digits + half }) / power(fewer)
+        }
+    };
+    let fitting = i256::from_string(&stored.to_string()).filter(|_| stored.magnitude() < power(2 * PLACES).magnitude());
+    fitting
+        .map_or_else(|| unsupported("a `numeric` result of more than 38 digits, unlike a `double precision` one,"), Ok)
+}
+
+fn raise_to_powers(args: &Arguments) -> Result<ArrayRef> {
+    collect_numbers(args, |row| {
+        let ((base, scale), exponent) = (args.decimal(0, row)?, read_double(args, 1, row)?);
+        Some(match exponent as i128 {
+            whole @ 0..=EXACT_EXPONENT_MAX if exponent.fract() == 0.0 => {
+                rescale(BigInt::from(base).pow(whole as u32), i64::from(scale) * whole as i64)
+            }
+            _ if base == 0 && exponent < 0.0 => reject_argument(),
+            _ => round_double(read_double(args, 0, row)?.powf(exponent)),
+        })
+    })
+}

@@ -1,0 +1,187 @@
+//! Calls and operators that stand for other expressions: the clock, casts by the name of their type, named arguments,
+//! `OVERLAPS`, `LIKE ANY`, and `lag` with a computed default.
+
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, CaseWhen, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, TimezoneInfo,
+    UnaryOperator, Value, helpers::attached_token::AttachedToken,
+};
+use greylag_protocol::Result;
+
+use crate::{
+    error::unsupported,
+    sql::ast::{
+        Copies, call, cast, find_arguments, folded, function_name, invalid, literal, make_number, make_text, text,
+        uses_columns,
+    },
+    trees::take_expr,
+};
+
+const INSTANT: DataType = DataType::Timestamp(Some(6), TimezoneInfo::WithTimeZone);
+const LOCAL: DataType = DataType::Timestamp(Some(6), TimezoneInfo::None);
+const INTERVAL_PARTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
+
+/// DataFusion's `now()` is UTC without a time zone.
+fn read_clock() -> Expr {
+    call(Ident::new("timezone"), vec![make_text("UTC"), call(Ident::new("now"), Vec::new())])
+}
+
+/// Call after the arguments are visited.
+pub(crate) fn rewrite_call(expr: &mut Expr, copies: &mut Copies) -> Result<()> {
+    let Expr::Function(function) = expr else { return Ok(()) };
+    let (name, count) = (function_name(&function.name), find_arguments(function).count());
+    let mut take_first = || find_arguments(function).next().map_or_else(|| literal(Value::Null), take_expr);
+    *expr = match (name.as_str(), count) {
+        ("now" | "current_timestamp" | "transaction_timestamp" | "statement_timestamp" | "clock_timestamp", 0) => {
+            read_clock()
+        }
+        ("current_timestamp", 1) => call(Ident::new("round_timestamp"), vec![take_first(), read_clock()]),
+        ("localtimestamp", 0) => cast(read_clock(), LOCAL),
+        ("localtimestamp", 1) => call(Ident::new("round_timestamp"), vec![take_first(), cast(read_clock(), LOCAL)]),
+        ("current_date" | "today", 0) => cast(read_clock(), DataType::Date),
+        ("current_time" | "localtime", 0) => cast(read_clock(), DataType::Time(None, TimezoneInfo::None)),
+        ("gen_random_uuid", 0) => cast(take_expr(expr), DataType::Uuid),
+        ("jsonb_object", _) => {
+            function.name = vec![Ident::new("json_object")].into();
+            cast(take_expr(expr), DataType::JSONB)
+        }
+        ("make_interval", _) => call(Ident::new(name), order_arguments(&mut function.args)?),
+        ("lag" | "lead", 3) => return choose_default(expr, copies),
+        (name, 1) => match find_type(name) {
+            Some(data_type) => cast(take_first(), data_type),
+            None => return Ok(()),
+        },
+        _ => return Ok(()),
+    };
+    Ok(())
+}
+
+fn find_type(name: &str) -> Option<DataType> {
+    Some(match name {
+        "bool" => DataType::Boolean,
+        "date" => DataType::Date,
+        "float4" => DataType::Real,
+        "float8" => DataType::DoublePrecision,
+        "int2" => DataType::SmallInt(None),
+        "int4" => DataType::Int(None),
+        "int8" => DataType::BigInt(None),
+        "text" => DataType::Text,
+        "timestamptz" => INSTANT,
+        _ => return None,
+    })
+}
+
+fn order_arguments(args: &mut FunctionArguments) -> Result<Vec<Expr>> {
+    let mut ordered = vec![make_number(0); INTERVAL_PARTS.len()];
+    let FunctionArguments::List(list) = args else { return Ok(ordered) };
+    for (position, arg) in list.args.iter_mut().enumerate() {
+        let (place, value) = match arg {
+            FunctionArg::Unnamed(value) => (Some(position), value),
+            FunctionArg::Named { name, arg, .. } | FunctionArg::ExprNamed { name: Expr::Identifier(name), arg, .. } => {
+                (INTERVAL_PARTS.iter().position(|part| *part == folded(name)), arg)
+            }
+            FunctionArg::ExprNamed { arg, .. } => (None, arg),
+        };
+        let (Some(place), FunctionArgExpr::Expr(value)) = (place.and_then(|at| ordered.get_mut(at)), value) else {
+            return Err(invalid(&format!("`make_interval` takes {}", INTERVAL_PARTS.join(", "))));
+        };
+        *place = take_expr(value);
+    }
+    Ok(ordered)
+}
+
+/// DataFusion takes only a constant as the default. `lag(true, n)` is NULL exactly where there is no such row.
+fn choose_default(expr: &mut Expr, copies: &mut Copies) -> Result<()> {
+    let Expr::Function(function) = expr else { return Ok(()) };
+    let Some(default) = find_arguments(function).nth(2).filter(|default| uses_columns(default)).map(take_expr) else {
+        return Ok(());
+    };
+    if let FunctionArguments::List(list) = &mut function.args {
+        list.args.pop();
+    }
+    let mut probe = function.clone();
+    find_arguments(&mut probe).take(1).for_each(|value| *value = literal(Value::Boolean(true)));
+    copies.add(expr, 1)?;
+    *expr = Expr::Case {
+        case_token: AttachedToken::empty(),
+        end_token: AttachedToken::empty(),
+        operand: None,
+        conditions: vec![CaseWhen { condition: Expr::IsNull(Box::new(Expr::Function(probe))), result: default }],
+        else_result: Some(Box::new(take_expr(expr))),
+    };
+    Ok(())
+}
+
+/// `'now'`, `'today'`, `'tomorrow'` and `'yesterday'` as dates and timestamps.
+pub(crate) fn rewrite_moment(expr: &mut Expr) -> Result<()> {
+    let (written, data_type) = match &*expr {
+        Expr::TypedString(typed) => (&typed.value, &typed.data_type),
+        Expr::Cast { expr: value, data_type, .. } => {
+            if let Expr::Value(value) = &**value {
+                (value, data_type)
+            } else {
+                return Ok(());
+            }
+        }
+        _ => return Ok(()),
+    };
+    let has_offset = text(&written.value).is_some_and(|time| time.contains(['+', '-']));
+    if has_offset && matches!(data_type, DataType::Time(_, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone)) {
+        return Err(unsupported("a `time with time zone` with an offset"));
+    }
+    let days = match text(&written.value).map(|word| word.trim().to_ascii_lowercase()).as_deref() {
+        _ if !matches!(data_type, DataType::Date | DataType::Timestamp(..) | DataType::Time(..)) => return Ok(()),
+        Some("now") => None,
+        Some("today") => Some(0),
+        Some("tomorrow") => Some(1),
+        Some("yesterday") => Some(-1),
+        _ => return Ok(()),
+    };
+    let day = |days| call(Ident::new("date_add"), vec![cast(read_clock(), DataType::Date), make_number(days)]);
+    *expr = cast(days.map_or_else(read_clock, day), data_type.clone());
+    Ok(())
+}
+
+/// Returns whether it was one of these operators.
+pub(crate) fn rewrite_operator(expr: &mut Expr) -> bool {
+    let is_negated = matches!(expr, Expr::Like { negated: true, .. } | Expr::ILike { negated: true, .. });
+    let like =
+        format!("{}~~{}", if is_negated { "!" } else { "" }, if matches!(expr, Expr::ILike { .. }) { "*" } else { "" });
+    let quantifier = if matches!(expr, Expr::AllOp { .. }) { "ALL" } else { "ANY" };
+    let match_patterns = |value: &mut Expr, patterns: &mut Expr, operator: &str, quantifier| {
+        let patterns = match take_expr(patterns) {
+            // `LIKE ANY ('a%', 'b%')`
+            Expr::Tuple(each) => call(Ident::new("make_array"), each),
+            list => list,
+        };
+        call(Ident::new("match_patterns"), vec![take_expr(value), patterns, make_text(operator), make_text(quantifier)])
+    };
+    *expr = match expr {
+        Expr::Like { expr, pattern, any, escape_char: None, .. }
+        | Expr::ILike { expr, pattern, any, escape_char: None, .. } => match &mut **pattern {
+            patterns if *any => match_patterns(expr, patterns, &like, "ANY"),
+            Expr::Function(all) if function_name(&all.name) == "all" => match find_arguments(all).next() {
+                Some(patterns) => match_patterns(expr, patterns, &like, "ALL"),
+                None => return false,
+            },
+            _ => return false,
+        },
+        Expr::AnyOp { left, compare_op, right, .. } | Expr::AllOp { left, compare_op, right }
+            if compare_op.to_string().contains('~') && !matches!(**right, Expr::Subquery(_)) =>
+        {
+            match_patterns(left, right, &compare_op.to_string(), quantifier)
+        }
+        Expr::BinaryOp { left, op: BinaryOperator::Overlaps, right } => match (&mut **left, &mut **right) {
+            (Expr::Tuple(one), Expr::Tuple(other)) => {
+                call(Ident::new("overlaps"), one.drain(..).chain(other.drain(..)).collect())
+            }
+            _ => return false,
+        },
+        Expr::UnaryOp { op: UnaryOperator::BitwiseNot, expr } => Expr::Nested(Box::new(Expr::BinaryOp {
+            left: Box::new(take_expr(expr)),
+            op: BinaryOperator::PGBitwiseXor,
+            right: Box::new(cast(make_number(-1), DataType::SmallInt(None))),
+        })),
+        _ => return false,
+    };
+    true
+}
