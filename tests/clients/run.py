@@ -19,10 +19,12 @@ import urllib.parse
 
 import psycopg
 
+import applications
 import javascript
 import node
 import openapi
 import programs
+import tpcds
 from programs import POSTGRES, Server
 
 HERE = pathlib.Path(__file__).parent
@@ -191,6 +193,13 @@ def everything(started, provider, parts):
     examples(started, "docs/clients.md", staff)
     examples(started, "docs/audit.md", ["n1: records 1 to ", "clean: "])
     check("Chromium: sign-in through an OpenID provider", lambda: signed_in(started, provider))
+    desks = applications.create(), applications.declare(started)
+    for client in applications.CLIENTS:
+        check(f"{client}: as with PostgreSQL", lambda: applications.compare(client, *desks))
+    check("time zones and keys behind policies", lambda: applications.sessions.check_policies(started, desks[1]))
+    check("pg_cancel_backend: only one's own", lambda: applications.sessions.check_cancelling(started, desks[1]))
+    check("EXPLAIN ANALYZE: figures of a source", lambda: applications.sessions.check_analyzing(desks[1]))
+    check("TPC-DS: the rows of 99 queries", lambda: tpcds.compare(started))
 
 
 def main():
