@@ -81,20 +81,20 @@ impl Workload {
     }
 }
 
-/// Selective joins across sources, by the names that the yardstick gives them.
+/// Selective joins across sources, named by the side that has few rows.
 const SELECTIVE: [(&str, &str); 3] = [
     (
-        "f04",
+        "few-parts",
         "SELECT count(*) AS n, sum(l.l_extendedprice) AS s, avg(l.l_quantity) AS a FROM part p \
          JOIN lineitem l ON l.l_partkey = p.p_partkey WHERE p.p_brand = 'Brand#23' AND p.p_container = 'MED BOX'",
     ),
     (
-        "f10",
+        "few-lines",
         "SELECT count(*) AS n, sum(o_totalprice) AS s FROM orders WHERE o_orderkey IN (SELECT l_orderkey \
          FROM lineitem WHERE l_shipdate = CAST('1995-03-05' AS date) AND l_quantity >= 49)",
     ),
     (
-        "f11",
+        "few-customers",
         "SELECT c.c_custkey, c.c_name, sum(l.l_extendedprice * (1 - l.l_discount)) AS revenue FROM customer c \
          JOIN orders o ON o.o_custkey = c.c_custkey JOIN lineitem l ON l.l_orderkey = o.o_orderkey \
          WHERE c.c_nationkey = 7 AND c.c_acctbal > 9900 GROUP BY c.c_custkey, c.c_name \
