@@ -1,5 +1,5 @@
 //! Reference semantics of policies: asks Cedar's own authorizer about single rows, columns and tables. Decisions must
-//! match it, as masks must match [`mask::apply`](super::mask::apply).
+//! match it, as masks must match [`mask::apply`].
 //!
 //! It is slow and of no use to a planner, because it needs the rows. It uses neither residuals nor row filters, and
 //! builds its own entities. Of Greylag's own code it relies on [`Policy`] for the annotations, and on the local time.
