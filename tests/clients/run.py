@@ -215,6 +215,7 @@ def main():
         with node.started(sys.argv[1], provider.settings()) as started:
             everything(started, provider, parts)
     check("demo: the commands that it prints", lambda: demo(sys.argv[1]))
+    check("time zones at protocol levels 3 and 4", lambda: applications.sessions.check_levels(sys.argv[1]))
     openapi.run_checks(sys.argv[1], check)
     print(f"Summary clients: {passed} passed, {len(failures)} failed")
     sys.exit(bool(failures))

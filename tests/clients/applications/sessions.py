@@ -5,7 +5,9 @@ import concurrent.futures
 import functools
 import re
 
+import node
 import psycopg
+import requests
 from node import wait_for
 
 # Each runs on a connection of its own, which starts in New York.
@@ -130,3 +132,16 @@ def check_analyzing(server):
     assert re.search(
         r"^source +desk: rows=3, time=[\d.]+[µm]?s, bytes=[1-9][\d.]* B, attempts=1$", text, re.MULTILINE
     ), text
+
+
+def check_levels(greylag):
+    """While a node may be one that ignores the zone in a ticket, only connections can have one."""
+    sql = "SELECT (timestamptz '2025-04-30 22:30Z')::date::text AS day"
+    for settings, expected in [("level_max = 3", "GL4018"), ("", "2025-05-01")]:
+        with node.started(greylag, settings) as started:
+            headers = {"Authorization": f"Bearer {started.token}", "greylag-time-zone": "Asia/Tokyo"}
+            reply = requests.post(f"http://127.0.0.1:{started.ports['http']}/v1/sql", sql, headers=headers, timeout=60)
+            assert expected in reply.text, reply.text
+            url = f"postgres://admin:{started.token}@127.0.0.1:{started.ports['postgres']}/greylag"
+            with psycopg.connect(url, options="-c timezone=Asia/Tokyo") as connection:
+                assert select(connection, sql) == [("2025-05-01",)]

@@ -181,7 +181,7 @@ impl Backend {
     /// Tells the client that the next statement can come.
     async fn ready(&mut self) -> Result<(), Fault> {
         if self.transaction == Transaction::None {
-            self.state.lock().end_transaction(true)?;
+            self.state.lock().end_transaction(true);
         }
         let news = self.state.lock().take_news();
         for (name, value) in news {
@@ -392,7 +392,7 @@ impl Backend {
                 self.portals.retain(|_, portal| portal.hold);
                 self.repeatable = None;
                 let is_committed = *command == Command::Commit && self.transaction != Transaction::Failed;
-                self.state.lock().end_transaction(is_committed || self.transaction == Transaction::None)?;
+                self.state.lock().end_transaction(is_committed || self.transaction == Transaction::None);
             }
             _ => {}
         }

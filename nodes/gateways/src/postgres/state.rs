@@ -20,7 +20,7 @@ pub(super) struct Scopes {
     /// Without the changes of `SET LOCAL`, if there are any.
     lasting: Option<Settings>,
     /// The time zone before this transaction first changed it, to which a rollback returns.
-    former_zone: Option<String>,
+    former_zone: Option<Option<String>>,
     /// What the client has been told. `None`: nothing has changed since.
     told: Option<Vec<(String, String)>>,
 }
@@ -38,7 +38,7 @@ impl ConnectionState {
 impl Scopes {
     fn prepare_change(&mut self) {
         self.told.get_or_insert_with(|| self.current.reported().collect());
-        self.former_zone.get_or_insert_with(|| self.current.options.find_zone().write_setting());
+        self.former_zone.get_or_insert_with(|| self.current.options.time_zone.clone());
     }
 
     pub(super) fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
@@ -58,13 +58,15 @@ impl Scopes {
     }
 
     /// Also after statements that were in no transaction.
-    pub(super) fn end_transaction(&mut self, is_committed: bool) -> Result<()> {
-        let Some(former_zone) = self.former_zone.take() else { return Ok(()) };
+    pub(super) fn end_transaction(&mut self, is_committed: bool) {
+        let Some(former_zone) = self.former_zone.take() else { return };
         self.told.get_or_insert_with(|| self.current.reported().collect());
         if let Some(lasting) = self.lasting.take() {
             self.current = lasting;
         }
-        if is_committed { Ok(()) } else { self.current.set("timezone", Some(former_zone)) }
+        if !is_committed {
+            self.current.options.time_zone = former_zone;
+        }
     }
 
     /// The reported settings that the client does not know yet.
