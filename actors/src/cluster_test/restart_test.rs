@@ -39,6 +39,19 @@ async fn a_held_back_result_is_made_again_at_another_edge() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_that_the_connector_notices_first_is_no_cancellation() {
+    let world = World::with_edges(2, ROWS, Limits::default()).await;
+    let tell_edges = |act: Act| [1, 2].map(|edge| world.source.tell(edge, act.clone()));
+    for after in [None, Some(2_500)] {
+        tell_edges(Act::SeeStopAfter(after));
+        assert_eq!(multiset(&world.rows(&anybody(), "stream a").await.unwrap()), whole(ROWS, 1), "{after:?}");
+    }
+    tell_edges(Act::FailAfter(2_500, MeshError::new(ErrorCode::Cancelled, "cancelled in the database")));
+    assert_eq!(world.rows(&anybody(), "stream a").await.unwrap_err().code, ErrorCode::Cancelled);
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_that_were_used_but_have_not_left_restart_the_query() {
     let world = World::with_edges(2, ROWS, window(1 << 10)).await;
     for way in ways(2_500) {

@@ -24,6 +24,7 @@ use greylag_protocol::{
     statement::BatchStream,
 };
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 use crate::ports::edge::{Basis, Connector, ConnectorFactory, ConnectorQuery, EdgeRows, HeldSnapshot, Secrets};
 
@@ -40,6 +41,8 @@ pub enum Act {
     /// Hangs before the first row.
     HangAtOnce,
     FailAtOnce(MeshError),
+    /// Notices the edge's stop before the edge does, after this many rows or before the first.
+    SeeStopAfter(Option<u64>),
 }
 
 #[derive(Default)]
@@ -267,6 +270,7 @@ impl Connector for FakeConnector {
         });
         match &act {
             Some(Act::FailAtOnce(error)) => return Err(error.clone()),
+            Some(Act::SeeStopAfter(None)) => return Err(see_stop(&query.cancel)),
             Some(Act::HangAtOnce) => {
                 source.hanging.notify_one();
                 std::future::pending::<()>().await;
@@ -277,16 +281,17 @@ impl Connector for FakeConnector {
         let step = (query.batch_rows as u64 * 2 / 3).max(1);
         let edge = if source.one_order.load(Ordering::SeqCst) { 0 } else { self.edge };
         Ok(futures::stream::unfold((first, live), move |(sent, live)| {
-            let (source, act) = (source.clone(), act.clone());
+            let (source, act, cancel) = (source.clone(), act.clone(), query.cancel.clone());
             async move {
                 let until = match &act {
                     Some(Act::FailAfter(rows, _) | Act::PanicAfter(rows) | Act::HangAfter(rows)) => *rows,
-                    Some(Act::FailWhenTold(rows)) => *rows,
+                    Some(Act::FailWhenTold(rows) | Act::SeeStopAfter(Some(rows))) => *rows,
                     _ => source.rows,
                 };
                 if sent == until {
                     return match act {
                         Some(Act::FailAfter(_, error)) => Some((Err(error), (u64::MAX, live))),
+                        Some(Act::SeeStopAfter(_)) => Some((Err(see_stop(&cancel)), (u64::MAX, live))),
                         Some(Act::PanicAfter(_)) => panic!("the connector was told to panic"),
                         Some(Act::FailWhenTold(_)) => {
                             let reported = source.reported.notified();
@@ -312,6 +317,11 @@ impl Connector for FakeConnector {
         })
         .boxed())
     }
+}
+
+fn see_stop(cancel: &CancellationToken) -> MeshError {
+    cancel.cancel();
+    MeshError::new(ErrorCode::Cancelled, "the sub-query was cancelled")
 }
 
 /// Rows `from..from + rows` in the order of this edge.

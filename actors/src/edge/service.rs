@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ping::Pinger,
-    stream::{CancelOnDrop, EdgeStream, Format},
+    stream::{CancelOnDrop, EdgeStream, Format, report_stop},
 };
 use crate::{
     NodeCtx,
@@ -122,7 +122,7 @@ impl SourceService {
             Entry::Admitted(permit) => Ok(permit),
             Entry::Queued(queued) => match timeout(QUEUE_WAIT_MAX, queued.wait()).await {
                 Ok(Some(permit)) => Ok(permit),
-                Ok(None) => Err(self.stopping()),
+                Ok(None) => Err(report_stop()),
                 Err(_) => Err(busy(format!("no permit became free within {} s", QUEUE_WAIT_MAX.as_secs()))),
             },
             Entry::Refused => Err(busy(format!("{QUEUE_MAX} sub-queries are already waiting for a permit"))),
@@ -133,15 +133,11 @@ impl SourceService {
     async fn bounded<T>(&self, deadline: Instant, call: impl Future<Output = Result<T>>) -> Result<T> {
         let outcome = tokio::select! {
             biased;
-            () = self.stop.cancelled() => Err(self.stopping()),
+            () = self.stop.cancelled() => Err(report_stop()),
             outcome = caught("a source's connector", call) => outcome,
             () = sleep_until(deadline) => Err(MeshError::new(ErrorCode::Deadline, "the edge call's deadline has passed")),
         };
         outcome.map_err(|error| self.named(error))
-    }
-
-    fn stopping(&self) -> MeshError {
-        MeshError::new(ErrorCode::ShuttingDown, "the edge is stopping")
     }
 
     fn named(&self, error: MeshError) -> MeshError {
@@ -171,11 +167,11 @@ impl LocalEdge for SourceService {
             };
             let request = async move { connector.query_on(query, subquery.basis).await };
             let answer = if computes {
-                computed(&self.ctx.computing, Cores::All, "a sub-query", (), request).await?
+                computed(&self.ctx.computing, Cores::All, "a sub-query", (), request).await
             } else {
-                request.await?
+                request.await
             };
-            Ok((permit, answer))
+            Ok((permit, answer.map_err(|error| cancel.classify_error(error))?))
         };
         let (permit, answer) = self.bounded(deadline, opening).await?;
         self.pinger.note_answer();

@@ -18,6 +18,10 @@ use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOw
 
 use crate::{limits::admission_queue::Permit, rebatch::Rebatcher, roles::drain::Busy};
 
+pub fn report_stop() -> MeshError {
+    MeshError::new(ErrorCode::ShuttingDown, "the edge is stopping")
+}
+
 /// Cancels its token when dropped, unless disarmed.
 pub struct CancelOnDrop {
     token: CancellationToken,
@@ -31,6 +35,12 @@ impl CancelOnDrop {
 
     pub fn token(&self) -> CancellationToken {
         self.token.clone()
+    }
+
+    /// Before the drop only the edge's stop cancels the token, and the connector may notice that first. Its error would
+    /// end the statement, which another edge can finish.
+    pub fn classify_error(&self, error: MeshError) -> MeshError {
+        if error.code == ErrorCode::Cancelled && self.token.is_cancelled() { report_stop() } else { error }
     }
 
     /// The query has ended, so there is nothing to cancel.
@@ -128,7 +138,7 @@ impl EdgeStream {
     fn over(&mut self, cx: &mut Context<'_>) -> Option<MeshError> {
         self.rows.as_ref()?;
         if self.stopped.as_mut().poll(cx).is_ready() {
-            return Some(MeshError::new(ErrorCode::ShuttingDown, "the edge is stopping"));
+            return Some(report_stop());
         }
         let late = self.deadline.as_mut().poll(cx).is_ready();
         late.then(|| MeshError::new(ErrorCode::Deadline, "the sub-query's deadline has passed"))
@@ -150,7 +160,7 @@ impl Stream for EdgeStream {
                 this.rows = None;
                 this.rebatcher = Rebatcher::new(this.rebatcher.schema(), 1);
                 let (source, node) = this.owner.clone();
-                Poll::Ready(Some(Err(error.of_source(source).at_node(node))))
+                Poll::Ready(Some(Err(this.cancel.classify_error(error).of_source(source).at_node(node))))
             }
             Poll::Pending => Poll::Pending,
         }
