@@ -7,8 +7,8 @@ import { report } from "./probes.mjs";
 // With one connection, a statement is answered only if the one before it has ended.
 const db = knex({ client: "pg", connection: process.argv[2], searchPath: ["desk"], pool: { min: 0, max: 1 } });
 const tickets = (...columns) => db("tickets").select("id", ...columns).orderBy("id");
-const ENDLESS = `select count(*) from generate_series(1, 20000) a (n), generate_series(1, 20000) b (n),
-  generate_series(1, 20000) c (n) where (a.n + b.n + c.n) % 70000 = 0`;
+// It takes little memory and no disk, so only the cancellation ends it.
+const ENDLESS = "select max(a.n + b.n) from generate_series(1, 1000000) a (n), generate_series(1, 1000000) b (n)";
 
 async function cancel() {
   const outcome = await db.raw(ENDLESS).timeout(1000, { cancel: true }).catch((error) => error);

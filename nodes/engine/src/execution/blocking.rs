@@ -9,7 +9,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use super::edge_scan::EdgeScanExec;
 
 /// Streaming operators.
-const PASSING: [&str; 15] = [
+const PASSING: [&str; 16] = [
     "CoalesceBatchesExec",
     "CoalescePartitionsExec",
     "CooperativeExec",
@@ -21,6 +21,7 @@ const PASSING: [&str; 15] = [
     "BufferExec",
     "AsyncFuncExec",
     "BuildKeysExec",
+    "BuildSideExec",
     "ViewTextsExec",
     "WriteTextsExec",
     "UnnestRowsExec",

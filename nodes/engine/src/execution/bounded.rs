@@ -38,7 +38,10 @@ use datafusion::{
 use futures::{Stream, StreamExt, TryStreamExt};
 use greylag_protocol::row_bytes::{batch_bytes, batch_row_bytes, row_bytes};
 
-use crate::{error::external, functions::growth::size::is_long, limits::memory::QueryMemory};
+use crate::{
+    error::external, functions::growth::size::is_long, limits::memory::QueryMemory,
+    optimizer::workarounds::nested_loops::guard_build_sides,
+};
 
 /// Most bytes of rows that are expanded or unnested at a time. A row that is larger is processed alone.
 const BATCH_BYTES_MAX: u64 = 8 << 20;
@@ -71,7 +74,7 @@ pub(crate) fn bounded(plan: Arc<dyn ExecutionPlan>, memory: &QueryMemory) -> Res
             None => Ok(Transformed::no(node)),
         }
     })?;
-    Ok(bounded.data)
+    guard_build_sides(bounded.data)
 }
 
 /// Makes a filter return the matching rows of each batch immediately, and combines them into larger batches above it.

@@ -5,7 +5,10 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use arrow::array::RecordBatch;
+use arrow::{
+    array::{AsArray, RecordBatch},
+    datatypes::Int64Type,
+};
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
 use greylag_actors::ports::planner::{SubqueryOpener, SubqueryPlan};
@@ -170,6 +173,25 @@ async fn a_query_over_its_memory_fails_by_name_or_spills() {
     let answer = spilling.answer(sort).await.unwrap();
     assert_eq!(rows(&answer), rows(&spilling.expected(sort).await.unwrap()));
     assert_eq!(spilling.engine.memory_used(), 0);
+}
+
+#[tokio::test]
+async fn a_nested_loop_over_its_memory_spills_or_fails_by_name() {
+    let folder = tempfile::tempdir().unwrap();
+    let count_rows = async |target_partitions, join: &str| {
+        let spill_dir = Some(folder.path().join("spill"));
+        let config =
+            EngineConfig { query_memory_bytes_max: 3 << 20, spill_dir, target_partitions, ..Default::default() };
+        let sql = format!(
+            "select count(*) from (select x + y as n from generate_series(1, 30) a(x), generate_series(1, 20000) b(y)) \
+             {join} generate_series(0, 2) c(m) on (n + m) % 4 = 0"
+        );
+        let answer = World::with_config(&[], config).answer(&sql).await;
+        answer.map(|batches| batches[0].column(0).as_primitive::<Int64Type>().value(0)).map_err(|error| error.code)
+    };
+    assert_eq!(count_rows(2, "join").await, Ok(450_000));
+    assert_eq!(count_rows(1, "left join").await, Ok(600_000));
+    assert_eq!(count_rows(2, "left join").await, Err(ErrorCode::Memory));
 }
 
 #[tokio::test]

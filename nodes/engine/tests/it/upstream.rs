@@ -18,6 +18,7 @@ use arrow::{
 };
 use datafusion::{
     common::{Result, config::ConfigOptions},
+    execution::runtime_env::RuntimeEnvBuilder,
     logical_expr::{ColumnarValue, Operator},
     physical_expr::{
         PhysicalExpr,
@@ -25,7 +26,7 @@ use datafusion::{
     },
     physical_optimizer::{PhysicalOptimizerRule, filter_pushdown::FilterPushdown},
     physical_plan::{ExecutionPlan, collect, coop::CooperativeExec, filter::FilterExec, projection::ProjectionExec},
-    prelude::SessionContext,
+    prelude::{SessionConfig, SessionContext},
 };
 use greylag_engine::session::plain;
 use greylag_protocol::schema::Dialect;
@@ -33,10 +34,11 @@ use greylag_protocol::schema::Dialect;
 use crate::{data::Table, world::World};
 
 /// Workarounds whose fault does not show in the rows of a statement, and has a test of its own below.
-const OTHERS: [&str; 4] = [
+const OTHERS: [&str; 5] = [
     "analyzer/workarounds/any",
     "optimizer/workarounds/filters",
     "optimizer/workarounds/nested_casts",
+    "optimizer/workarounds/nested_loops",
     "sql/workarounds/synonyms",
 ];
 /// No statement is known that shows its fault in DataFusion alone. `corrections.rs` has the one that showed it here.
@@ -131,6 +133,17 @@ async fn datafusion_still_pushes_conditions_down_by_name() {
         pushed.push(run(FilterPushdown::new().optimize(plan, &ConfigOptions::default()).unwrap()).await);
     }
     assert_ne!(pushed, ["2,5"; 2]);
+}
+
+#[tokio::test]
+async fn datafusion_still_runs_the_input_of_a_nested_loop_twice() {
+    let runtime = RuntimeEnvBuilder::new().with_memory_limit(1 << 20, 1.0).build_arc().unwrap();
+    let session = SessionContext::new_with_config_rt(SessionConfig::new().with_target_partitions(2), runtime);
+    let sql = "select count(*) from generate_series(1, 30) a(x), generate_series(1, 20000) b(y), \
+               generate_series(1, 3) c(z) where (x + y + z) % 2 = 0";
+    session.sql("set datafusion.optimizer.join_reordering = false").await.unwrap();
+    let rows = tokio::spawn(session.sql(sql).await.unwrap().collect()).await;
+    assert!(rows.is_err_and(|error| error.is_panic()));
 }
 
 static QUESTIONS: AtomicUsize = AtomicUsize::new(0);

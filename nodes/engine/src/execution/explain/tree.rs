@@ -29,7 +29,7 @@ pub(super) fn draw_operators(
 
 /// Skips operators that only yield to the scheduler.
 fn skip_plumbing(mut node: &dyn ExecutionPlan) -> &dyn ExecutionPlan {
-    while let (&[child], "CooperativeExec") = (&node.children()[..], node.name()) {
+    while let (&[child], "CooperativeExec" | "BuildSideExec") = (&node.children()[..], node.name()) {
         node = child.as_ref();
     }
     node

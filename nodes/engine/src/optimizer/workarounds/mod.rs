@@ -5,6 +5,7 @@ mod aggregates;
 mod filters;
 mod joins;
 mod nested_casts;
+pub(crate) mod nested_loops;
 mod projections;
 mod properties;
 pub(crate) mod sorts;
