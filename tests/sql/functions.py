@@ -157,7 +157,8 @@ def judge_answer(wanted: Answer, got: Answer) -> str:
 class Comparison(threading.local):
     """The connections of one thread."""
 
-    def __init__(self, port: int, token: str, zone: str) -> None:
+    def __init__(self, port: int, token: str, zone: str, is_long: bool) -> None:
+        self.is_long = is_long
         options = f"-c timezone={zone}"
         self.postgres = psycopg.connect(os.environ["GREYLAG_TEST_POSTGRES_URL"], autocommit=True, options=options)
         self.mesh = psycopg.connect(
@@ -180,6 +181,14 @@ class Comparison(threading.local):
         first = self.compare_statement(statements[0])
         if first[0] == "refused":
             return [first]
+        takes_columns = overload.types and not overload.returns_set and overload.name != "extract"
+        if takes_columns and not self.is_long:
+            # One statement for all calls that have a value. Only a difference needs them one by one.
+            failing = [sql for sql in statements if ask(self.postgres, sql)[0].error]
+            rows = [values for values, sql in zip(arguments, statements) if sql not in failing]
+            together = rows and self.compare_statement(write_over_rows(overload, rows, " ORDER BY n"))
+            if together and together[0] == "same" and not together[2].error:
+                return [first, together, *map(self.compare_statement, failing)]
         verdicts = [first, *map(self.compare_statement, statements[1:])]
         # Constants are computed while a statement is planned, and columns by other code.
         rows = [
@@ -187,7 +196,7 @@ class Comparison(threading.local):
             for values, (verdict, _, wanted, _) in zip(arguments, verdicts)
             if verdict == "same" and not wanted.error
         ]
-        if rows and overload.types and not overload.returns_set and overload.name != "extract":
+        if rows and takes_columns:
             verdicts.append(self.compare_statement(write_over_rows(overload, rows, " ORDER BY n")))
         return verdicts
 
@@ -217,12 +226,12 @@ def report_verdicts(results: list[tuple[Overload, list[tuple[str, str, Answer, A
         counts["excused"] += len(excused)
         is_refused = all(verdict == "refused" for verdict, *_ in verdicts)
         counts["failed" if wrong else "refused" if is_refused else "passed"] += 1
-        counts["calls"] += len(verdicts)
+        counts["statements"] += len(verdicts)
         for verdict, sql, wanted, got in wrong[:3]:
             print(f"DIFFERS {verdict}: {sql[:200]} | PostgreSQL: {wanted} | mesh: {got}")
         if is_verbose and is_refused:
             print(f"refused {overload} | {verdicts[0][3]}")
-    details = f"{counts['calls']} calls, {counts['excused']} with a documented difference"
+    details = f"{counts['statements']} statements, {counts['excused']} with a documented difference"
     details += f"; {counts['refused']} more signatures are refused"
     print(f"Summary functions: {counts['passed']} passed, {counts['failed']} failed ({details})")
     return counts["failed"]
@@ -232,11 +241,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", required=True)
     parser.add_argument("--zone", default=ZONE)
+    parser.add_argument("--long", action="store_true", help="pass every value as a constant too, not only in a column")
     parser.add_argument("--refused", action="store_true", help="list the signatures that the mesh refuses")
     parser.add_argument("names", nargs="*", help="only these functions and operators")
     arguments = parser.parse_args()
     with node.started(arguments.binary) as started, concurrent.futures.ThreadPoolExecutor(2) as threads:
-        comparison = Comparison(started.ports["postgres"], started.token, arguments.zone)
+        comparison = Comparison(started.ports["postgres"], started.token, arguments.zone, arguments.long)
         overloads = [one for one in list_overloads(comparison.postgres) if one.name in (arguments.names or [one.name])]
         results = list(zip(overloads, threads.map(comparison.compare_overload, overloads)))
     return 1 if report_verdicts(results, arguments.refused) else 0

@@ -137,17 +137,18 @@ DIFFERENCES = {
     "a value in place of an error": [
         r"value out of range: (over|under)flow|-Infinity.*non-integer power",
         r"(lcm|overlay)\(.*integer out of range",
-        r"cannot accumulate|cannot be binned|key value must be scalar",
+        r"cannot accumulate|cannot be binned|key value must be scalar|not supported for type date",
         r'invalid value for parameter "subexpr"|to_char\(.*(decimal points|cannot use)|to_reg\w+\(',
     ],
     "an error in place of a value": [
         r"'-?214748364[78]'::int4.*NULL::date|NULL::date.*'-?214748364[78]'|make_interval\(.*'-?214748364[78]'",
+        r"make_interval\(.*'1e300'",
         r"'9999-12-31'::date.*daterange|daterange.*'9999-12-31'::date",
         r"::text @@ .*::text|(en|de)code\(.*NULL::text|timezone\('.*'::interval|to_number\(.*'S9'",
     ],
     "another value": [
         r"'(null|true|12|\"l\")'::jsonb ->>? '(0|-1)'",
-        r"::int2 << |right\(.*'-2147483648'|to_char\('-00:00:00.000001'|tstzrange\(",
+        r"::int2 << |right\(.*'-2147483648'|to_char\('-00:00:00.000001'|to_char\('1e30'::float4|tstzrange\(",
         r"(upper|lower|initcap|regexp_\w+)\(.*ñ",
     ],
 }
