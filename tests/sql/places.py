@@ -36,7 +36,7 @@ class Mentions:
     def __init__(self, tables):
         self.tables = tables
         quoted = r"(?P<quoted>'(?:[^']|'')*'|\"(?:[^\"]|\"\")*\")"
-        before = r"(?P<before>\b(?:FROM|JOIN)\s+(?:ONLY\s+)?\(*|,\s*)"
+        before = r"(?P<before>\b(?:FROM|JOIN|TABLE)\s+(?:ONLY\s+)?\(*|,\s*)"
         table = rf"(?P<table>{'|'.join(tables)})\b(?!\s*[.(=<>!+*/|-])"
         alias = rf"(?P<alias>\s+(?:AS\s+)?(?!(?:{'|'.join(NO_ALIAS.split())})\b)\w+)?"
         self.pattern = re.compile(f"{quoted}|{before}{table}{alias}", re.I)

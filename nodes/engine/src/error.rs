@@ -78,6 +78,9 @@ fn classify(error: &DataFusionError) -> (ErrorCode, String) {
             let what = "a sub-query over the outer query's columns in ORDER BY: in the select list, with an alias, it";
             (ErrorCode::Unsupported, format!("{what} is supported"))
         }
+        DataFusionError::Plan(message) if message.ends_with("does not support named arguments") => {
+            (ErrorCode::Unsupported, message.clone())
+        }
         DataFusionError::Plan(message) | DataFusionError::Configuration(message) => {
             let unsupported = unsupported_syntax(message).map(|syntax| (ErrorCode::Unsupported, syntax));
             let invalid = || (ErrorCode::InvalidStatement, find_cause(message).to_owned());

@@ -5,6 +5,7 @@
 //! | `statement` | parses one statement, refuses what is not a query, and runs the passes below |
 //! | `views` | replaces the names of views with their queries, in the text |
 //! | `tokens`, `as_of` | rewrite tokens that the parser lacks or misreads |
+//! | `missing_syntax` | names what PostgreSQL has and the parser lacks |
 //! | `binder`, `spelling`, `whole_rows` | resolve the names of columns |
 //! | `pg_catalog` | rewrites queries of PostgreSQL's catalog |
 //! | `rewrite` | applies `semantics` and `workarounds` in one pass; `ast` builds their nodes |
@@ -16,6 +17,7 @@ mod ast;
 mod binder;
 pub(crate) mod clock;
 pub(crate) mod limits;
+mod missing_syntax;
 pub(crate) mod pg_catalog;
 mod rewrite;
 pub(crate) mod semantics;

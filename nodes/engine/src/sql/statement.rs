@@ -29,6 +29,7 @@ use greylag_protocol::{
 use super::{
     binder::list_tables,
     limits::{dialect::Watching, syntax::shorten, text::Text},
+    missing_syntax::find_missing_syntax,
     pg_catalog,
     rewrite::correct as correct_syntax,
     semantics::{names::name_columns, truth},
@@ -253,7 +254,10 @@ pub(crate) fn one_statement(text: Text) -> Result<DfStatement> {
         .with_recursion_limit(NESTING_MAX)
         .build()
         .map_err(failed)?;
-    let mut statements = parser.parse_statements().map_err(failed)?;
+    let mut statements = parser.parse_statements().map_err(failed).map_err(|error| match error.code {
+        ErrorCode::Syntax => find_missing_syntax(&parser.parser.into_tokens()).map_or(error, unsupported),
+        _ => error,
+    })?;
     match (statements.pop_front(), statements.len()) {
         (None, _) => Err(MeshError::new(ErrorCode::Syntax, "the statement is empty")),
         (Some(statement), 0) => Ok(statement),

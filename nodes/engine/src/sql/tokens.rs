@@ -1,5 +1,5 @@
 //! Tokens that the parser does not support or misreads: `AS MATERIALIZED` of a common table, numbers like `0x1F`, which
-//! it reads as bytes, and EXCLUDE in a window.
+//! it reads as bytes, EXCLUDE in a window, `TABLE t`, `trim(FROM x)`, and `::int ARRAY`, which it reads as an alias.
 
 use datafusion::sql::sqlparser::{
     keywords::Keyword,
@@ -18,6 +18,7 @@ pub(crate) fn rewrite_tokens(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWith
     let mut tokens = tokens.into_iter().peekable();
     while let Some(mut token) = tokens.next() {
         let word = |at: Option<usize>| at.and_then(|at: usize| out.get(at)).map_or(Keyword::NoKeyword, keyword);
+        let is_token = |at: Option<usize>, wanted| at.and_then(|at| out.get(at)).is_some_and(|it| it.token == wanted);
         match (&token.token, keyword(&token)) {
             (Token::Whitespace(_), _) => {
                 out.push(token);
@@ -35,6 +36,17 @@ pub(crate) fn rewrite_tokens(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWith
                     return Err(unsupported("EXCLUDE in a window"));
                 }
                 while tokens.next_if(|next| !matches!(next.token, Token::RParen | Token::EOF)).is_some() {}
+                continue;
+            }
+            (_, Keyword::TABLE) if last.is_none() => {
+                out.extend([Token::make_keyword("SELECT"), Token::Mul].map(TokenWithSpan::wrap));
+                token.token = Token::make_keyword("FROM");
+            }
+            (_, Keyword::FROM) if word(before) == Keyword::TRIM && is_token(last, Token::LParen) => continue,
+            (_, Keyword::ARRAY) if is_token(before, Token::DoubleColon) => {
+                if !tokens.peek().is_some_and(|next| next.token == Token::LBracket) {
+                    out.extend([Token::LBracket, Token::RBracket].map(TokenWithSpan::wrap));
+                }
                 continue;
             }
             (Token::HexStringLiteral(digits), _) => {

@@ -301,6 +301,9 @@ async fn what_is_not_supported_is_named_in_sql_s_own_words() {
             "ASOF JOIN is not supported",
         ),
         ("select t collate \"de_DE\" from odd", ErrorCode::Unsupported, "COLLATE is not supported"),
+        ("select * from rows from (unnest([1]))", ErrorCode::Unsupported, "ROWS FROM is not supported"),
+        ("select id from odd order by id using >", ErrorCode::Unsupported, "ORDER BY with USING is not supported"),
+        ("select int4range(1, 2) -|- int4range(2, 3)", ErrorCode::Unsupported, "the operator `-|-` is not supported"),
         ("select iff(true, 1, 2)", ErrorCode::InvalidStatement, "function `iff` is not known"),
     ] {
         let error = world.answer(sql).await.unwrap_err();

@@ -190,7 +190,8 @@ fn check_text_function(name: &str, operands: &[Operand<'_>], gives_jsonb: bool) 
             Rules::CaseInsensitive { .. } => {
                 SEARCHING.contains(&name) && second.is_none_or(|text| text.to_lowercase() != text.to_uppercase())
             }
-            Rules::Range(_) | Rules::Network { .. } => name == "jsonb_delete",
+            // `-` of two texts was planned before their types were known.
+            Rules::Range(_) | Rules::Network { .. } if name == "jsonb_delete" => return Err(of.refuse_operation("`-`")),
             Rules::Opaque { .. } => {
                 matches!(name, "lower" | "upper" | "character_length" | "json_get" | "regexp_like" | "host" | "isempty")
                     || name.starts_with("jsonb_")

@@ -119,11 +119,14 @@ fn raise_to(subscript: &mut Expr, least: i64) -> Result<()> {
     Ok(())
 }
 
-/// In `labels = '{a,b}'` and `labels || '{c}'`, the text is a list.
+/// In `labels = '{a,b}'`, `labels || '{c}'` and `labels || NULL`, the literal is a list.
 fn read_list_literal(mut expr: RawBinaryExpr, schema: &DFSchema) -> RawBinaryExpr {
-    let is_braced = |side: &Expr| find_literal(side).is_some_and(|text| text.starts_with('{'));
+    let is_list = |side: &Expr| match side {
+        Expr::Literal(ScalarValue::Null, _) => expr.op == BinaryOperator::StringConcat,
+        _ => find_literal(side).is_some_and(|text| text.starts_with('{')),
+    };
     let (literal, other) = match (&mut expr.left, &mut expr.right) {
-        (other, literal) | (literal, other) if is_braced(literal) => (literal, other),
+        (other, literal) | (literal, other) if is_list(literal) => (literal, other),
         _ => return expr,
     };
     if let Ok(list @ DataType::List(_)) = other.get_type(schema) {

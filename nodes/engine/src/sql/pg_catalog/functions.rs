@@ -208,6 +208,13 @@ pub(super) fn call(expr: &mut Expr, origins: &Origins) {
     }
 }
 
+pub(super) fn call_bare(expr: &mut Expr, origins: &Origins) {
+    if let (Some(Origin::Call), Expr::Identifier(name)) = (origins.of_column(expr), &*expr) {
+        *expr = ast::call(name.clone(), Vec::new());
+        call(expr, origins);
+    }
+}
+
 fn take_arguments(function: &mut Function) -> Vec<Expr> {
     ast::find_arguments(function).map(take_expr).collect()
 }

@@ -74,6 +74,7 @@ impl VisitorMut for Rewriting {
                 lists::written(right);
             }
             Expr::Function(_) => functions::call(expr, &self.0),
+            Expr::Identifier(_) => functions::call_bare(expr, &self.0),
             Expr::Cast { .. } => objects::cast(expr),
             Expr::BinaryOp { .. } | Expr::Collate { .. } => names::correct(expr, &self.0),
             Expr::CompoundFieldAccess { .. } => lists::element(expr, &self.0),

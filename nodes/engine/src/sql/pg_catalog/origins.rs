@@ -38,6 +38,8 @@ pub(super) enum Origin {
     Absent,
     /// `xmin` and the like, which every table of PostgreSQL has.
     Version,
+    /// No column, but a function that PostgreSQL calls without brackets.
+    Call,
     /// A result of `_pg_expandarray`.
     Element,
     Other,
@@ -134,7 +136,8 @@ impl Resolver for Origins {
     fn resolve_column(&mut self, parts: &mut [Ident], scopes: &[Scope<Origin>]) -> Result<()> {
         let (table, column) = split_name(parts);
         let origin = find_tag(scopes, table.as_deref(), &column)
-            .or_else(|| is_version(scopes, table.as_deref()?, &column).then_some(Origin::Version));
+            .or_else(|| is_version(scopes, table.as_deref()?, &column).then_some(Origin::Version))
+            .or_else(|| is_bare_call(scopes, parts, &column).then_some(Origin::Call));
         if let (Some(name), Some(origin)) = (parts.last(), origin) {
             self.columns.insert(locate(name), origin);
         }
@@ -158,4 +161,12 @@ fn is_version(scopes: &[Scope<Origin>], table: &str, column: &str) -> bool {
     let innermost = || scopes.iter().rfind(|scope| scope.find_relations(Some(table)).next().is_some());
     ["cmax", "cmin", "xmax", "xmin"].contains(&column)
         && innermost().is_some_and(|scope| scope.find_relations(Some(table)).all(is_catalog))
+}
+
+/// A user's column of that name wins, and so does a table whose columns are not known yet.
+fn is_bare_call(scopes: &[Scope<Origin>], parts: &[Ident], name: &str) -> bool {
+    let lacks_column =
+        |relation: &Relation<Origin>| !relation.is_open && relation.columns().all(|column| &*column.name != name);
+    matches!((parts, name), ([Ident { quote_style: None, .. }], "current_role" | "current_schema"))
+        && scopes.iter().flat_map(|scope| &scope.relations).all(lacks_column)
 }

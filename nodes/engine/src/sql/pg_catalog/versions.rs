@@ -10,7 +10,7 @@ use crate::sql::{ast::literal, semantics::names::column_name};
 pub(super) fn keep_names(select: &mut Select, origins: &Origins) {
     for item in &mut select.projection {
         if let SelectItem::UnnamedExpr(expr) = item
-            && origins.of_column(expr) == Some(Origin::Version)
+            && matches!(origins.of_column(expr), Some(Origin::Version | Origin::Call))
         {
             *item = SelectItem::ExprWithAlias { alias: Ident::new(column_name(expr)), expr: expr.clone() };
         }

@@ -1,6 +1,7 @@
 //! Operator precedence as in PostgreSQL. The parser's generic dialect reads `a IS DISTINCT FROM b AND c` as `a IS
 //! DISTINCT FROM (b AND c)` (apache/datafusion-sqlparser-rs #2436), `a -> 'b' = 1` as `a -> ('b' = 1)`, and `^` as
-//! exclusive or, where PostgreSQL uses `^` for powers and `#` for exclusive or. It does not support BETWEEN SYMMETRIC.
+//! exclusive or, where PostgreSQL uses `^` for powers and `#` for exclusive or. It does not support BETWEEN SYMMETRIC,
+//! and takes ISNULL and NOTNULL for aliases.
 
 use datafusion::sql::sqlparser::{
     ast::{
@@ -33,6 +34,7 @@ pub(crate) fn next_precedence(parser: &Parser<'_>) -> Option<Result<u8, ParserEr
         Token::Colon => None,
         // After a value it is no placeholder.
         Token::Placeholder(mark) if mark == "?" => Some(Ok(precedence_of(Precedence::PgOther))),
+        token if find_null_test(token).is_some() => Some(Ok(precedence_of(Precedence::Is))),
         // Without an operand after it, it is an alias.
         Token::Word(word)
             if RARE_OPERATORS.contains(&word.keyword) && ends_item(&parser.peek_nth_token_ref(1).token) =>
@@ -45,6 +47,10 @@ pub(crate) fn next_precedence(parser: &Parser<'_>) -> Option<Result<u8, ParserEr
 
 /// Parses an operator and its right side, if the parser's own precedence for it is wrong.
 pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
+    if let Some(test) = find_null_test(&parser.peek_token_ref().token) {
+        parser.advance_token();
+        return Some(Ok(test(Box::new(copy_expr(left)))));
+    }
     let word = |at: usize| match &parser.peek_nth_token_ref(at).token {
         Token::Word(word) => word.keyword,
         _ => Keyword::NoKeyword,
@@ -97,6 +103,16 @@ pub(crate) fn infix(parser: &mut Parser<'_>, left: &Expr, precedence: u8) -> Opt
     Some(right.map(|right| Expr::BinaryOp { left: Box::new(copy_expr(left)), op: operator, right }))
 }
 
+fn find_null_test(token: &Token) -> Option<fn(Box<Expr>) -> Expr> {
+    match token {
+        Token::Word(word) if word.keyword == Keyword::NOTNULL => Some(Expr::IsNotNull),
+        Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("isnull") => {
+            Some(Expr::IsNull)
+        }
+        _ => None,
+    }
+}
+
 /// Placeholder for BETWEEN SYMMETRIC until the statement has been parsed.
 const SYMMETRIC: &str = "between_symmetric";
 
@@ -138,9 +154,11 @@ fn ends_item(token: &Token) -> bool {
         || matches!(token, Token::Word(word) if word.keyword == Keyword::FROM)
 }
 
-/// Parses `@ x`, `|/ x` and `||/ x`, which the generic dialect lacks.
+/// Parses `@ x`, `|/ x` and `||/ x`, which the generic dialect lacks, and `(-x) ^ 2` and `~(x + 1)` without brackets.
 pub(crate) fn parse_prefix(parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
     let function = match parser.peek_token_ref().token {
+        Token::Minus => return Some(parse_unary(parser, UnaryOperator::Minus, Precedence::Caret)),
+        Token::Tilde => return Some(parse_unary(parser, UnaryOperator::BitwiseNot, Precedence::PgOther)),
         Token::AtSign => "abs",
         Token::PGSquareRoot => "sqrt",
         Token::PGCubeRoot => "cbrt",
@@ -152,4 +170,9 @@ pub(crate) fn parse_prefix(parser: &mut Parser<'_>) -> Option<Result<Expr, Parse
             .parse_subexpr(precedence_of(Precedence::PgOther))
             .map(|operand| call(Ident::new(function), vec![operand])),
     )
+}
+
+fn parse_unary(parser: &mut Parser<'_>, op: UnaryOperator, precedence: Precedence) -> Result<Expr, ParserError> {
+    parser.advance_token();
+    Ok(Expr::UnaryOp { op, expr: Box::new(parser.parse_subexpr(precedence_of(precedence))?) })
 }
