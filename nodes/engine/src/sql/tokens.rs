@@ -44,7 +44,7 @@ pub(crate) fn rewrite_tokens(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWith
             }
             (_, Keyword::FROM) if word(before) == Keyword::TRIM && is_token(last, Token::LParen) => continue,
             (_, Keyword::ARRAY) if is_token(before, Token::DoubleColon) => {
-                if !tokens.peek().is_some_and(|next| next.token == Token::LBracket) {
+                if tokens.peek().is_none_or(|next| next.token != Token::LBracket) {
                     out.extend([Token::LBracket, Token::RBracket].map(TokenWithSpan::wrap));
                 }
                 continue;
