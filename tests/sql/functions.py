@@ -28,12 +28,13 @@ CALLS_MAX = 24
 ZONE = "Europe/Madrid"
 REFUSALS = ("GL1001", "GL1004", "GL1005", "GL5004")
 
+# Functions like `database_to_xml` would read all that other tests have left in the database, for minutes.
 OVERLOADS = """
 SELECT p.proname, p.prokind::text, p.proretset, p.provariadic <> 0, p.pronargdefaults,
   ARRAY(SELECT t.typname::text FROM unnest(p.proargtypes) WITH ORDINALITY a (type, n) JOIN pg_type t ON t.oid = a.type
         ORDER BY n)
 FROM pg_proc p
-WHERE p.pronamespace = 11 AND p.provolatile <> 'v' AND p.prokind IN ('f', 'a') AND p.proname !~ '^_?pg_'
+WHERE p.pronamespace = 11 AND p.provolatile <> 'v' AND p.prokind IN ('f', 'a') AND p.proname !~ '^_?pg_|_to_xml'
   AND coalesce(obj_description(p.oid, 'pg_proc'), '') !~ '^(implementation of|I/O|aggregate |hash|less-equal|deprec)'
 UNION ALL
 SELECT o.oprname, 'o', false, false, 0, array_remove(ARRAY[l.typname::text, r.typname::text], NULL)
