@@ -10,6 +10,7 @@ mod deprecated;
 pub mod disclosure;
 pub mod edge;
 pub mod events;
+mod exchange;
 #[cfg(test)]
 mod fixture;
 pub mod limits;
@@ -29,6 +30,7 @@ pub mod spill;
 pub mod stop;
 pub mod supervision;
 pub mod task;
+pub mod worker;
 
 pub use context::NodeCtx;
 pub use node::{Node, NodeParts, PeersKind};

@@ -6,7 +6,8 @@
 //! ├── peers          calls between role actors
 //! ├── edge-accept    edge calls of other nodes
 //! ├── moved-accept   statements that other coordinators move here
-//! ├── roles          coordinator, planner, policy, edge/…: restarts without limit, with back-off
+//! ├── stage-accept   stages of other coordinators, and requests for their rows
+//! ├── roles          coordinator, planner, policy, edge/…, worker: restarts without limit, with back-off
 //! ├── placement      starts and stops the children of `roles`
 //! ├── source-health  reports whether this node reaches the sources of its edges
 //! ├── drain          reports the idle roles of a draining node
@@ -46,6 +47,7 @@ use crate::{
     spill::SpillSpace,
     supervision::{ActorHome, Budget, ChildSpec, Strategy, Supervisor, SupervisorRef},
     task::Computing,
+    worker,
 };
 
 /// How role actors of different nodes call each other.
@@ -84,7 +86,8 @@ impl Node {
         let specs = role_specs(&ctx);
         let streams = Arc::new(Mutex::new(ctx.mesh.serve(StreamTag::Data)?));
         let moved = coordinator::moved_spec(&ctx, ctx.mesh.serve(StreamTag::Statement)?);
-        let services = vec![edge::gateway_spec(&ctx, streams), moved];
+        let stages = worker::accept_spec(&ctx, ctx.mesh.serve(StreamTag::Stage)?);
+        let services = vec![edge::gateway_spec(&ctx, streams), moved, stages];
         Self::assemble(ctx, parts.peers, services, specs).await
     }
 
@@ -198,6 +201,7 @@ pub(crate) fn role_specs(ctx: &Arc<NodeCtx>) -> RoleSpecs {
         Role::Planner => planner::child_spec(&ctx),
         Role::Policy => policy::child_spec(&ctx),
         Role::Edge(source) => edge::child_spec(&ctx, source.clone()),
+        Role::Worker => worker::child_spec(&ctx),
     })
 }
 

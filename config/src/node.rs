@@ -113,6 +113,8 @@ pub struct Limits {
     pub query_restarts_max: u32,
     /// Sub-queries that one edge runs at the same time; further ones wait.
     pub edge_subqueries_max: u32,
+    /// Statements whose stages the worker runs at the same time; further ones use other workers. 0: it runs none.
+    pub worker_statements_max: u32,
     /// Open bi-streams per peer.
     pub peer_streams_max: u32,
     /// Clients connected to the gateways at the same time; further ones get an error and are disconnected.
@@ -208,6 +210,7 @@ impl Default for Limits {
             subquery_attempts_max: 12,
             query_restarts_max: 32,
             edge_subqueries_max: 32,
+            worker_statements_max: 16,
             peer_streams_max: 1024,
             gateway_connections_max: 1024,
             address_connections_max: 512,

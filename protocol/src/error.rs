@@ -122,6 +122,7 @@ codes! {
     NotAllowed 4016 "42501" Permanent "the node's join token does not allow this" "use another node, or let this one join again with a token whose `--role` allows it";
     NodesLost 4017 "40003" Permanent "nodes were lost while running the statement, so it is not retried" "the statement may be the cause: check their logs and `greylag audit verify` before you run it again";
     LevelTooLow 4018 "55000" Permanent "the change needs a higher protocol level than the mesh is at" "upgrade all nodes, then run `greylag upgrade finalize`";
+    WorkerLost 4019 "40001" Transient "a worker was lost while it ran a part of the statement" "run the statement again; see system.nodes";
     // 5xxx: resources.
     QueueFull 5001 "53300" Overload "the admission queue is full" "run the statement again later, or raise `limits.queue_statements_max`";
     Deadline 5002 "57014" Permanent "the deadline has passed" "raise the time limit or narrow the statement";

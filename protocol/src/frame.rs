@@ -13,9 +13,9 @@ use crate::{
 };
 
 /// ALPN for members at the newest protocol level, which follows the dot. Requires a client certificate.
-pub const ALPN_MESH: &[u8] = b"greylag/2.4";
+pub const ALPN_MESH: &[u8] = b"greylag/2.5";
 /// The same for nodes that are not members yet.
-pub const ALPN_JOIN: &[u8] = b"greylag-join/2.4";
+pub const ALPN_JOIN: &[u8] = b"greylag-join/2.5";
 
 /// First byte of a bi-stream on [`ALPN_MESH`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +39,8 @@ pub enum StreamTag {
     Health = 8,
     /// One statement that a coordinator runs for another.
     Statement = 9,
+    /// The tasks of one run at a worker, or one request for their rows.
+    Stage = 10,
 }
 
 impl TryFrom<u8> for StreamTag {
@@ -54,6 +56,7 @@ impl TryFrom<u8> for StreamTag {
             7 => Self::Authority,
             8 => Self::Health,
             9 => Self::Statement,
+            10 => Self::Stage,
             _ => return Err(MeshError::new(ErrorCode::MalformedFrame, format!("unknown stream tag {tag}"))),
         })
     }

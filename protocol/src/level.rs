@@ -19,7 +19,9 @@ impl Level {
     pub const VERSIONS: Self = Self(3);
     /// Tickets and moved statements carry their session's time zone.
     pub const TIME_ZONES: Self = Self(4);
-    pub const NEWEST: Self = Self::TIME_ZONES;
+    /// Workers run stages of plans.
+    pub const WORKERS: Self = Self(5);
+    pub const NEWEST: Self = Self::WORKERS;
 }
 
 /// The level of a mesh whose log states none.

@@ -24,6 +24,7 @@ pub mod level;
 pub mod messages;
 pub mod name;
 pub mod obligation;
+mod options;
 pub mod owner;
 pub mod postgres;
 pub mod principal;

@@ -10,22 +10,22 @@ use futures::Stream;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-pub use crate::job::{JobState, Progress};
 use crate::{
     Result,
     admin::{Explanation, KeyInfo, LevelOverview, MeshOverview, WhyRequest},
     claims::Claims,
-    connection::WeakConnection,
     ids::{JobId, NodeId, QueryId, SourceName},
     level::Level,
     principal::Principal,
-    resume::{Digests, ResumePoint},
+    resume::Digests,
     state::{
         Allowed, AllowedRoles, AttributeKind, BearerToken, GovernanceSettings, History, Network, QuotaKey, RegisterOp,
         RegisterRequest, Resource, ResourceId, Scope, SourceSpec, TagPlace,
     },
-    text::zone::Zone,
-    transaction::WeakTransaction,
+};
+pub use crate::{
+    job::{JobState, Progress},
+    options::{Delivery, Distribution, SessionOptions},
 };
 
 /// Batches of one result, in order, ending after the last row or at the first error. Dropping it cancels the query.
@@ -42,80 +42,6 @@ pub struct Session {
     pub options: SessionOptions,
     /// What the caller claims about itself.
     pub claims: Claims,
-}
-
-/// Settings that a client may choose for its statements (`SET greylag.*`).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SessionOptions {
-    pub delivery: Delivery,
-    /// Time limit for the whole statement, from admission to the last row; `None`: the node's own limit.
-    pub timeout: Option<Duration>,
-    /// Rows per batch; digests are also computed per batch. At least 1.
-    pub batch_rows: u32,
-    /// Makes the order of the rows depend only on the statement and the data, so that another run can continue where
-    /// this one was lost. This prevents some parallel execution.
-    pub resumable: bool,
-    /// Schemas in which a table without a schema is looked for first, in order. Other tables are found too if no other
-    /// has their name.
-    pub search_path: Vec<String>,
-    /// By its name in Arrow; `None` is UTC. Nodes below `Level::TIME_ZONES` would ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub time_zone: Option<String>,
-    /// What the client has already received: the rows continue from there, or the statement fails with GL3012.
-    pub resume: ResumePoint,
-    /// The query that has described this statement. Its decision and plan are used if they still hold.
-    pub described: Option<QueryId>,
-    /// Set at `REPEATABLE READ`. It never leaves the process.
-    #[serde(skip)]
-    pub transaction: WeakTransaction,
-    /// It never leaves the process either.
-    #[serde(skip)]
-    pub connection: WeakConnection,
-}
-
-impl SessionOptions {
-    pub fn find_zone(&self) -> Zone {
-        self.time_zone.as_deref().and_then(Zone::parse_label).unwrap_or(Zone::UTC)
-    }
-
-    /// Those that a plan depends on; the others as they are by default.
-    pub fn for_planning(&self) -> Self {
-        let Self { delivery, batch_rows, resumable, .. } = *self;
-        Self {
-            delivery,
-            batch_rows,
-            resumable,
-            search_path: self.search_path.clone(),
-            time_zone: self.time_zone.clone(),
-            ..Self::default()
-        }
-    }
-}
-
-impl Default for SessionOptions {
-    fn default() -> Self {
-        Self {
-            delivery: Delivery::Streamed,
-            timeout: None,
-            batch_rows: 8192,
-            resumable: false,
-            search_path: Vec::new(),
-            time_zone: None,
-            resume: ResumePoint::default(),
-            described: None,
-            transaction: WeakTransaction::default(),
-            connection: WeakConnection::default(),
-        }
-    }
-}
-
-/// How a sub-query's rows are released to the plan.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Delivery {
-    /// Buffered up to the limit, then released as they arrive.
-    Streamed,
-    /// Buffered until the trailer has arrived, whatever their size.
-    Spooled,
 }
 
 /// The schema of a statement, known without running it.

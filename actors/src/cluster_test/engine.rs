@@ -17,7 +17,7 @@ use arrow::{
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName,
+    ErrorCode, MeshError, NodeId, Result, SourceName,
     messages::{
         control::{Action, TableName},
         edge::TablePart,
@@ -25,11 +25,17 @@ use greylag_protocol::{
     statement::BatchStream,
 };
 
-use super::source::{AFTER, schema};
+use super::{
+    source::{AFTER, schema},
+    worker_test::Counting,
+};
 use crate::{
-    ports::planner::{
-        Catalog, Estimate, ExecutablePlan, KeysetPlan, Openings, ParsedStatement, PlanRequest, QueryEngine, RestAfter,
-        SubqueryOpener, SubqueryPlan, SystemTables,
+    ports::{
+        planner::{
+            Catalog, Estimate, ExecutablePlan, KeysetPlan, Openings, ParsedStatement, PlanRequest, QueryEngine,
+            RestAfter, SubqueryOpener, SubqueryPlan, SystemTables, Undivided,
+        },
+        worker::{Exchange, TaskSet},
     },
     stop,
 };
@@ -121,6 +127,14 @@ impl ParsedStatement for FakeStatement {
 
 #[async_trait]
 impl QueryEngine for FakeEngine {
+    fn get_build(&self) -> Option<&str> {
+        Some("fake")
+    }
+
+    fn open_tasks(&self, _: NodeId, _: Arc<dyn SubqueryOpener>, _: Arc<dyn Exchange>) -> Result<Arc<dyn TaskSet>> {
+        Ok(Arc::new(Counting::default()))
+    }
+
     fn parse(&self, sql: &str) -> Result<Arc<dyn ParsedStatement>> {
         let redacted = words(sql).into_iter().map(|word| if word.parse::<u64>().is_ok() { "?" } else { word });
         let redacted = redacted.collect::<Vec<_>>().join(" ");
@@ -143,6 +157,7 @@ impl QueryEngine for FakeEngine {
                 estimate: Some(Estimate { rows: 1_000, bytes: 64_000 }),
                 in_snapshot: matches!(words[0], "together" | "parts").then_some(Openings::Once),
                 definitions: Vec::new(),
+                undivided: Undivided::Shown { ordinal: ordinal as u32, sql: None },
                 part: (words[0] == "parts" && !request.fallback.whole_tables).then_some(TablePart {
                     index: ordinal as u32,
                     count: sources.len() as u32,

@@ -23,6 +23,7 @@ mod source;
 mod steps_test;
 mod watch_test;
 mod wire_test;
+mod worker_test;
 
 use std::{
     collections::BTreeMap,

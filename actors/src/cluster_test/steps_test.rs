@@ -94,6 +94,7 @@ async fn the_planner_plans_nothing_that_no_decision_covers() {
             statement: ctx.engine.parse("stream a").unwrap(),
             parameters: None,
             fallback: Default::default(),
+            workers: Default::default(),
             catalog,
             options: options(),
             system: Arc::new(NoTables),

@@ -13,7 +13,9 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent
 use tokio::time::Instant;
 
 use super::{Coordinator, catalog::CatalogHandle, jobs::notes::Known, watch_revocations};
-use crate::{NodeCtx, RoleMessage, Wire, observation, rpc::RoleGuard, task::TaskGuard};
+use crate::{
+    NodeCtx, RoleMessage, Wire, observation, ports::coordinator::SubqueryHost, rpc::RoleGuard, task::TaskGuard,
+};
 
 pub struct CoordinatorActor;
 
@@ -22,7 +24,7 @@ pub struct State {
     _revocations: TaskGuard,
     _pings: TaskGuard,
     /// Dropped with the actor: gateways find no coordinator then.
-    _guards: [RoleGuard; 2],
+    _guards: [RoleGuard; 3],
 }
 
 impl Drop for State {
@@ -40,6 +42,7 @@ impl Actor for CoordinatorActor {
         let catalog = CatalogHandle::spawn(&ctx, myself.get_cell()).await?;
         let coordinator = Arc::new(Coordinator::new(ctx.clone(), myself.get_cell(), catalog));
         let offered = ctx.directory.offer(Role::Coordinator, coordinator.clone());
+        let hosting = ctx.directory.offer::<dyn SubqueryHost>(Role::Coordinator, coordinator.clone());
         let entered = ctx.directory.enter(Role::Coordinator, myself);
         let watching = watch_revocations(Arc::downgrade(&coordinator), ctx.clone());
         let pings = TaskGuard::control(coordinator.health.clone().watch_edges());
@@ -47,7 +50,7 @@ impl Actor for CoordinatorActor {
             coordinator,
             _pings: pings,
             _revocations: TaskGuard::control(watching),
-            _guards: [offered, entered],
+            _guards: [offered, hosting, entered],
         })
     }
 

@@ -1,4 +1,4 @@
-//! Finds the edges that can serve a source, and makes edge calls that are not queries.
+//! Finds the edges that can serve a source and the workers, and makes edge calls that are not queries.
 
 use std::{sync::Arc, time::Duration};
 
@@ -73,12 +73,16 @@ pub fn nearest(ctx: &NodeCtx, source: &SourceName) -> Vec<NodeId> {
     edges.into_iter().map(|(node, _)| node).collect()
 }
 
-/// Lists edges for `EXPLAIN`.
+/// Lists edges and workers for `EXPLAIN`.
 pub struct LiveEdges(pub Arc<NodeCtx>);
 
 impl EdgeDirectory for LiveEdges {
     fn edges(&self, source: &SourceName) -> Vec<NodeId> {
         nearest(&self.0, source)
+    }
+
+    fn list_workers(&self) -> Vec<NodeId> {
+        list_workers(&self.0)
     }
 }
 
@@ -179,4 +183,15 @@ async fn call_edge(
     };
     let outcome = timeout_at(Instant::now() + within, call).await.unwrap_or_else(|_| Err(late()));
     outcome.map_err(|error: MeshError| error.of_source(source.clone()).at_node(edge))
+}
+
+/// The workers that can be reached and are not leaving, by id from this node on, so that coordinators prefer different
+/// ones.
+pub fn list_workers(ctx: &NodeCtx) -> Vec<NodeId> {
+    let (state, links) = (ctx.mesh.state(), ctx.mesh.links());
+    let mut workers = state.live_holders(&Role::Worker);
+    let is_linked = |node: &NodeId| *node == ctx.node || links.borrow().get(node) == Some(&LinkState::Connected);
+    workers.retain(|node| is_linked(node) && !state.draining.contains(node));
+    workers.sort_by_key(|node| (*node < ctx.node, *node));
+    workers
 }

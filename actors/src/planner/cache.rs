@@ -14,7 +14,10 @@ use greylag_protocol::{
 use lru::LruCache;
 use parking_lot::Mutex;
 
-use crate::ports::planner::{Fallback, PlanRequest};
+use crate::ports::{
+    planner::{Fallback, PlanRequest},
+    worker::WorkerLayout,
+};
 
 /// Texts remembered, with plans or without.
 const TEXTS_MAX: usize = 512;
@@ -38,6 +41,7 @@ pub struct PlanKey {
 struct Uses {
     options: SessionOptions,
     fallback: Fallback,
+    workers: WorkerLayout,
     schemas: Vec<Schema>,
     obligations: Vec<TableObligation>,
     salt: Arc<[u8]>,
@@ -63,6 +67,7 @@ impl PlanKey {
         let uses = Uses {
             options: request.options.for_planning(),
             fallback: request.fallback,
+            workers: request.workers.clone(),
             schemas: read.collect(),
             obligations: request.grant.obligations().to_vec(),
             salt: request.grant.salt().clone(),
@@ -177,6 +182,7 @@ mod tests {
         let uses = Uses {
             options: SessionOptions::default(),
             fallback: Fallback::default(),
+            workers: WorkerLayout::default(),
             schemas: Vec::new(),
             obligations: Vec::new(),
             salt: Arc::from([]),

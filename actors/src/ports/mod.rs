@@ -4,3 +4,4 @@
 pub mod coordinator;
 pub mod edge;
 pub mod planner;
+pub mod worker;

@@ -18,7 +18,9 @@ use greylag_protocol::{
     statement::{BatchStream, Session, SessionOptions},
     step::{Step, StepTimes},
 };
+use serde::{Deserialize, Serialize};
 
+use super::worker::{Exchange, TaskSet, WorkerLayout, Workers};
 use crate::disclosure::VisibleMetrics;
 pub use greylag_cluster::environment::Cores;
 
@@ -163,6 +165,7 @@ pub struct PlanRequest {
     /// One row, one column for each placeholder.
     pub parameters: Option<RecordBatch>,
     pub fallback: Fallback,
+    pub workers: WorkerLayout,
     pub catalog: Arc<Catalog>,
     pub options: SessionOptions,
     /// Content of `system.*`, read when the plan runs.
@@ -182,6 +185,8 @@ pub struct Fallback {
     pub joins_spill: bool,
     /// No table is read in parts.
     pub whole_tables: bool,
+    /// A resumable statement returns the same rows in each run, even if that keeps it from the workers.
+    pub repeats_rows: bool,
 }
 
 /// What a sub-query will probably send.
@@ -215,6 +220,19 @@ pub struct SubqueryPlan {
     pub shown: Option<String>,
     /// Set if it reads only a part of its table.
     pub part: Option<TablePart>,
+    pub undivided: Undivided,
+}
+
+/// How a sub-query appears to a principal who may not know how large the tables are, and so into how many parts they
+/// were divided.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Undivided {
+    /// With the ordinal that it would have if no table had parts, and for a first part with the SQL of the whole table.
+    Shown {
+        ordinal: u32,
+        sql: Option<String>,
+    },
+    Hidden,
 }
 
 impl SubqueryPlan {
@@ -229,7 +247,7 @@ impl SubqueryPlan {
 }
 
 /// How often a run opens a sub-query.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Openings {
     Once,
     /// It is part of a recursion.
@@ -274,10 +292,15 @@ pub trait SubqueryOpener: Send + Sync {
     fn list_attempts(&self) -> Vec<AttemptFigures> {
         Vec::new()
     }
+
+    /// The workers that have agreed to take part in this run. They are asked at the first call.
+    async fn enlist_workers(&self) -> Result<Option<Arc<dyn Workers>>> {
+        Ok(None)
+    }
 }
 
 /// What one attempt of a sub-query has received.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptFigures {
     pub source: String,
     pub ordinal: u32,
@@ -298,9 +321,14 @@ pub trait SystemTables: Send + Sync {
     async fn rows(&self, table: &str) -> Result<RecordBatch>;
 }
 
-/// Who would serve a source now.
+/// Who would serve a source now, and who would run stages.
 pub trait EdgeDirectory: Send + Sync {
-    fn edges(&self, source: &SourceName) -> Vec<greylag_protocol::NodeId>;
+    fn edges(&self, source: &SourceName) -> Vec<NodeId>;
+
+    /// The first is this node, if it is one of them.
+    fn list_workers(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
 }
 
 /// Columns of one table that a plan reads.
@@ -344,6 +372,17 @@ pub trait ExecutablePlan: Any + Send + Sync {
     fn largest_source(&self) -> Option<&SourceName> {
         None
     }
+    /// Whether it has stages for workers. They return their rows in another order each time.
+    fn is_distributed(&self) -> bool {
+        false
+    }
+
+    /// False for the plan of a resumable statement whose runs may differ, as sums of floating-point numbers from several
+    /// workers do. Its result may leave only if it is one batch; otherwise see [`Fallback::repeats_rows`].
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+
     /// Starts it. Work is done only as the stream is polled (and on tasks that end when it is dropped).
     fn execute(&self, opener: Arc<dyn SubqueryOpener>) -> Result<BatchStream>;
 }
@@ -378,6 +417,21 @@ pub trait QueryEngine: Send + Sync + 'static {
     }
     /// Plans a statement that [`Self::parse`] has returned.
     async fn plan(&self, request: &PlanRequest) -> Result<Arc<dyn ExecutablePlan>>;
+    /// Equal for engines that read each other's stages and compute the same hashes. `None` if it runs no stages.
+    fn get_build(&self) -> Option<&str> {
+        None
+    }
+
+    /// An empty set for the tasks of another node's run. They end with the work that calls this.
+    fn open_tasks(
+        &self,
+        _node: NodeId,
+        _opener: Arc<dyn SubqueryOpener>,
+        _exchange: Arc<dyn Exchange>,
+    ) -> Result<Arc<dyn TaskSet>> {
+        Err(MeshError::new(ErrorCode::Unsupported, "this engine runs no stages"))
+    }
+
     /// The generic plan of a statement that comes again with other values. `plan` is what [`Self::plan`] has returned for
     /// it. `None` if its values decide how it is planned.
     async fn generic(&self, _request: &PlanRequest, _plan: &dyn ExecutablePlan) -> Option<Arc<dyn GenericPlan>> {

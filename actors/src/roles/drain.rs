@@ -78,7 +78,7 @@ impl Work {
         let is_idle = |role: &Role| match role {
             // A planner works only for the coordinator on its node.
             Role::Planner => !roles.busy.contains_key(&Role::Coordinator) && handed_over.contains(&Role::Coordinator),
-            Role::Coordinator | Role::Policy | Role::Edge(_) => !roles.busy.contains_key(role),
+            Role::Coordinator | Role::Policy | Role::Edge(_) | Role::Worker => !roles.busy.contains_key(role),
         };
         let idle_roles: BTreeSet<Role> = handed_over.iter().filter(|role| is_idle(role)).cloned().collect();
         roles.idle_roles = idle_roles.clone();

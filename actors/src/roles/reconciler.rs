@@ -32,7 +32,7 @@ enum Step {
 fn desired(state: &ControlState, node: NodeId) -> Wanted {
     let version = |role: &Role| match role {
         Role::Edge(source) => state.sources.get(source).map(|source| source.version),
-        Role::Coordinator | Role::Planner | Role::Policy => Some(0),
+        Role::Coordinator | Role::Planner | Role::Policy | Role::Worker => Some(0),
     };
     state.roles_of(node).into_iter().filter_map(|role| version(&role).map(|version| (role, version))).collect()
 }

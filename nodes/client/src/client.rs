@@ -32,9 +32,9 @@ use crate::{
     status::{CODE, from_status},
     tls::{ClientTls, with_causes},
     wire::{
-        ADMIN_ACTION, BATCH_ROWS_HEADER, CANCEL_ACTION, CLIENT_HEADER, DELIVERY_HEADER, GATEWAYS_HEADER,
-        MESSAGE_BYTES_MAX, QUERY_HEADER, REQUEST_BYTES_MAX, RESUMABLE_HEADER, RESUME_HEADER, TIME_ZONE_HEADER,
-        TIMEOUT_HEADER,
+        ADMIN_ACTION, BATCH_ROWS_HEADER, CANCEL_ACTION, CLIENT_HEADER, DELIVERY_HEADER, DISTRIBUTION_HEADER,
+        GATEWAYS_HEADER, MESSAGE_BYTES_MAX, QUERY_HEADER, REQUEST_BYTES_MAX, RESUMABLE_HEADER, RESUME_HEADER,
+        TIME_ZONE_HEADER, TIMEOUT_HEADER,
     },
 };
 
@@ -169,6 +169,7 @@ impl Client {
             (DELIVERY_HEADER, delivery),
             (BATCH_ROWS_HEADER, batch_rows),
             (RESUMABLE_HEADER, resumable),
+            (DISTRIBUTION_HEADER, (!options.distribution.is_auto()).then(|| options.distribution.name().to_owned())),
             (TIME_ZONE_HEADER, options.time_zone.as_ref().map(|_| options.find_zone().write_setting())),
         ] {
             match value {

@@ -16,6 +16,7 @@ pub const TIMEOUT_HEADER: &str = "greylag-timeout-ms";
 pub const DELIVERY_HEADER: &str = "greylag-delivery";
 pub const BATCH_ROWS_HEADER: &str = "greylag-batch-rows";
 pub const RESUMABLE_HEADER: &str = "greylag-resumable";
+pub const DISTRIBUTION_HEADER: &str = "greylag-distribution";
 pub const SEARCH_PATH_HEADER: &str = "greylag-search-path";
 /// The session's time zone, as `SET TIME ZONE` takes it.
 pub const TIME_ZONE_HEADER: &str = "greylag-time-zone";

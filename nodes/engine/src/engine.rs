@@ -12,10 +12,13 @@ use datafusion::{
 use greylag_actors::{
     coordinator::system_tables::system_table,
     disclosure::VisibleMetrics,
-    ports::planner::{Catalog, ExecutablePlan, GenericPlan, ParsedStatement, PlanRequest, QueryEngine},
+    ports::{
+        planner::{Catalog, ExecutablePlan, GenericPlan, ParsedStatement, PlanRequest, QueryEngine, SubqueryOpener},
+        worker::{Exchange, TaskSet},
+    },
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    ErrorCode, MeshError, NodeId, Result,
     messages::control::TableName,
     state::{ViewQuery, Views},
     step::StepTimes,
@@ -27,6 +30,7 @@ use crate::{
     error::mesh_error,
     execution::{
         describe,
+        distributed::{BUILD, tasks::Tasks},
         explain::{self, analyze::AnalyzePlan},
         generic::Generic,
         plan::{Executable, QueryPlan, UnboundPlan, present_schema},
@@ -202,6 +206,19 @@ impl QueryEngine for Engine {
                 Ok(Arc::new(describe::columns(&table, obligation, request.system.as_ref())?))
             }
         }
+    }
+
+    fn get_build(&self) -> Option<&str> {
+        Some(BUILD)
+    }
+
+    fn open_tasks(
+        &self,
+        node: NodeId,
+        opener: Arc<dyn SubqueryOpener>,
+        exchange: Arc<dyn Exchange>,
+    ) -> Result<Arc<dyn TaskSet>> {
+        Ok(Tasks::new(node, Arc::clone(&self.sessions), self.memory().query(), opener, exchange))
     }
 
     async fn generic(&self, request: &PlanRequest, plan: &dyn ExecutablePlan) -> Option<Arc<dyn GenericPlan>> {

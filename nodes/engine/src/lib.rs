@@ -28,6 +28,7 @@ mod limits;
 mod nearest;
 mod numbers;
 mod optimizer;
+mod portable;
 mod pushdown;
 #[cfg(test)]
 mod reference_test;

@@ -38,8 +38,28 @@ pub(crate) const PART_ROWS_MIN: f64 = 75_000.0;
 /// them instead of all saves time.
 pub(crate) const FILE_PART_ROWS_MIN: f64 = 250_000.0;
 
-/// Most parts in which a table is read at a time, whatever the number of cores: each is a connection to its source.
-pub(crate) const PARTS_MAX: usize = 4;
+/// Most parts of a database's table, whatever the number of cores. Each needs a connection, and those beyond the source's
+/// limit wait for one.
+pub(crate) const DATABASE_PARTS_MAX: usize = 32;
+
+/// The same for files.
+pub(crate) const FILE_PARTS_MAX: usize = 512;
+
+/// A plan with so many sub-queries gets no more parts: one run may open 1,024.
+pub(crate) const PLAN_PARTS_MAX: usize = 768;
+
+/// Fewest bytes that the joins, groups and windows of a statement are estimated to read if it runs on the workers. One
+/// core takes about a tenth of a second for these, and starting stages takes a few milliseconds.
+pub(crate) const DISTRIBUTED_BYTES_MIN: usize = 64 << 20;
+
+/// Largest side of a join that is sent to all tasks, so that the other side need not be shuffled: estimated bytes, or
+/// rows if those are unknown. Each worker holds a copy.
+pub(crate) const BROADCAST_BYTES_MAX: usize = 16 << 20;
+pub(crate) const BROADCAST_ROWS_MAX: usize = 500_000;
+
+/// Most rows that a join is estimated to read first if it stays in one task, so that its keys reach the sources. This
+/// concerns only joins that cannot be broadcast.
+pub(crate) const KEYED_ROWS_MAX: usize = 100_000;
 
 /// Rows from which on a table is large: `EXPLAIN` says which of them are read whole for a join.
 pub(crate) const LARGE_ROWS_MIN: usize = 1_000_000;

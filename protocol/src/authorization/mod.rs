@@ -57,6 +57,8 @@ pub const fn of_stream(tag: StreamTag) -> Requirement {
         StreamTag::Data => Requirement::Coordinator,
         // It names a principal that the receiver trusts.
         StreamTag::Statement => Requirement::Coordinator,
+        // Plans to run, and rows to which no row filter or mask has been applied yet.
+        StreamTag::Stage => Requirement::Coordinator,
         // These reveal which actors run and the health of other members.
         StreamTag::Actor | StreamTag::Health => Requirement::MoreThanEdges,
         StreamTag::Control | StreamTag::Forward | StreamTag::Authority | StreamTag::Beat => Requirement::Member,

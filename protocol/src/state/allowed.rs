@@ -13,7 +13,7 @@ use crate::{
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub enum Allowed {
-    /// Includes the planner.
+    /// Includes the planner and the worker.
     Coordinator,
     Policy,
     /// Of any source.
@@ -30,7 +30,7 @@ impl Member {
     pub fn may_hold(&self, role: &Role) -> bool {
         let Some(allowed) = &self.allowed else { return true };
         match role {
-            Role::Coordinator | Role::Planner => allowed.contains(&Allowed::Coordinator),
+            Role::Coordinator | Role::Planner | Role::Worker => allowed.contains(&Allowed::Coordinator),
             Role::Policy => allowed.contains(&Allowed::Policy),
             Role::Edge(source) => {
                 allowed.contains(&Allowed::AnyEdge) || allowed.contains(&Allowed::Edge(source.clone()))

@@ -21,6 +21,7 @@ pub fn list_standard_roles(level: Level) -> BTreeMap<Role, DesiredRole> {
         (Role::Coordinator, RoleCount::All),
         (Role::Planner, RoleCount::All),
         (Role::Policy, RoleCount::AtMost(POLICY_NODES)),
+        (Role::Worker, RoleCount::All),
     ]
     .into_iter()
     .filter(|(role, _)| role.level() <= level)
@@ -32,6 +33,7 @@ impl Role {
     pub fn level(&self) -> Level {
         match self {
             Self::Coordinator | Self::Planner | Self::Policy | Self::Edge(_) => Level::OLDEST,
+            Self::Worker => Level::WORKERS,
         }
     }
 }

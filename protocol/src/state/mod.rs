@@ -131,6 +131,7 @@ pub enum Role {
     Planner,
     Policy,
     Edge(SourceName),
+    Worker,
 }
 
 impl std::fmt::Display for Role {
@@ -140,6 +141,7 @@ impl std::fmt::Display for Role {
             Role::Planner => f.write_str("planner"),
             Role::Policy => f.write_str("policy"),
             Role::Edge(source) => write!(f, "edge/{source}"),
+            Role::Worker => f.write_str("worker"),
         }
     }
 }

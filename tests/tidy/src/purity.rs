@@ -77,7 +77,7 @@ fn sessions_are_made_in_one_folder() {
 
 #[test]
 fn roles_do_not_import_each_other() {
-    let roles = ["coordinator", "planner", "policy", "edge"];
+    let roles = ["coordinator", "planner", "policy", "edge", "worker"];
     let mut breaches = Vec::new();
     for file in files("rs") {
         let Some(role) = roles.iter().find(|r| file.path.starts_with(&format!("actors/src/{r}/"))) else { continue };

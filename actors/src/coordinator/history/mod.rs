@@ -15,7 +15,7 @@ use crate::{
     disclosure::{self, VisibleMetrics},
     limits::admission_queue::Position,
     metrics::{self, Outcome},
-    ports::planner::AttemptFigures,
+    ports::planner::{AttemptFigures, Undivided},
 };
 
 mod recent;
@@ -126,6 +126,7 @@ pub struct Attempt {
     row: SubqueryRow,
     owner: Owner,
     kept_back: bool,
+    undivided: Undivided,
     pub rows: u64,
     pub bytes: u64,
     elapsed_us: u64,
@@ -142,10 +143,16 @@ impl Attempt {
     }
 
     /// The metrics of an attempt describe what was read, not what was returned, so a reader sees all of them or none.
-    fn shown_to(self, reader: &Principal) -> SubqueryRow {
+    /// Parts and moves follow from the size of tables, so they are such metrics too.
+    fn shown_to(mut self, reader: &Principal) -> Option<SubqueryRow> {
         let own = self.owner.is(reader);
         let all = disclosure::visible_metrics(reader, &self.owner, self.kept_back) == VisibleMetrics::All;
-        SubqueryRow {
+        if self.kept_back && !all {
+            let Undivided::Shown { ordinal, sql } = self.undivided else { return None };
+            self.row.ordinal = ordinal;
+            self.row.sql = sql.as_deref().map_or(self.row.sql, cut);
+        }
+        Some(SubqueryRow {
             sql: if own { self.row.sql } else { disclosure::without_values(&self.row.sql) },
             rows: all.then_some(self.rows),
             bytes: all.then_some(self.bytes),
@@ -153,7 +160,7 @@ impl Attempt {
             error: self.error.map(|error| disclosure::shown(&error, reader, &self.owner)),
             own,
             ..self.row
-        }
+        })
     }
 }
 
@@ -203,10 +210,10 @@ impl QueryHistory {
     }
 
     /// Opens an attempt's row in the state `running`.
-    pub fn attempt(&self, mut row: SubqueryRow, owner: Owner, kept_back: bool) -> AttemptEntry {
+    pub fn attempt(&self, mut row: SubqueryRow, owner: Owner, kept_back: bool, undivided: Undivided) -> AttemptEntry {
         row.sql = cut(&row.sql);
         row.state = "running".into();
-        let attempt = Attempt { row, owner, kept_back, rows: 0, bytes: 0, elapsed_us: 0, error: None };
+        let attempt = Attempt { row, owner, kept_back, undivided, rows: 0, bytes: 0, elapsed_us: 0, error: None };
         AttemptEntry(self.attempts.open(AttemptProgress { attempt, started: Instant::now(), over: false }))
     }
 
@@ -248,7 +255,7 @@ impl QueryHistory {
             progress.settle(now);
             progress.attempt.shown_to(reader)
         };
-        self.attempts.rows().into_iter().map(settled).collect()
+        self.attempts.rows().into_iter().filter_map(settled).collect()
     }
 }
 

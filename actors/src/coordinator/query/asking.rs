@@ -10,11 +10,9 @@ use crate::{
     coordinator::{
         circuits::Circuits,
         edges::{candidates, find_restart_grace},
-        subquery::{
-            core::{NO_EDGE_MS, NO_EDGE_PAUSES_MAX, OUTAGE_MS_MAX, RETRY},
-            node_lost,
-        },
+        subquery::core::{NO_EDGE_MS, NO_EDGE_PAUSES_MAX, OUTAGE_MS_MAX, RETRY},
     },
+    exchange::node_lost,
 };
 
 /// Longest search for an edge that can be reached.

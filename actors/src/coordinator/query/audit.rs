@@ -16,6 +16,7 @@ use greylag_protocol::{
     messages::control::{Action, Decision, TableName, Verdict},
     statement::Session,
 };
+use parking_lot::Mutex;
 
 use super::{planning::Prepared, shape::shape, state::Query};
 use crate::{
@@ -38,8 +39,6 @@ pub struct Findings {
     pub reads: Option<Vec<ColumnsRead>>,
     /// What its principal may know of its metrics, by the strictest decision so far.
     pub visible_metrics: VisibleMetrics,
-    /// What another coordinator has read for it.
-    pub read_elsewhere: Vec<SourceRead>,
     /// Names and types of the result's columns, once its caller knows them.
     announced: Option<Vec<(String, DataType)>>,
 }
@@ -47,15 +46,7 @@ pub struct Findings {
 impl Default for Findings {
     fn default() -> Self {
         let visible_metrics = VisibleMetrics::All;
-        Self {
-            references: None,
-            grant: None,
-            denial: None,
-            reads: None,
-            visible_metrics,
-            read_elsewhere: Vec::new(),
-            announced: None,
-        }
+        Self { references: None, grant: None, denial: None, reads: None, visible_metrics, announced: None }
     }
 }
 
@@ -121,7 +112,8 @@ impl Query {
             return;
         }
         let Some((totals, began_unix_ms)) = self.history.totals() else { return };
-        let sources = sources_read(&self.coordinator.history, self.id, &findings.read_elsewhere);
+        let elsewhere: Vec<SourceRead> = self.read_elsewhere.lock().values().flatten().cloned().collect();
+        let sources = sources_read(&self.coordinator.history, self.id, &elsewhere);
         let at_unix_ms = self.ctx().environment.clock.unix_ms();
         let record = AuditRecord::Statement(Box::new(StatementRecord {
             at_unix_ms,
@@ -192,15 +184,18 @@ fn permitted(grant: &Grant) -> Decision {
 
 /// The attempts of one statement by source and edge, those of this coordinator added to those of another.
 pub fn sources_read(history: &QueryHistory, query: QueryId, elsewhere: &[SourceRead]) -> Vec<SourceRead> {
-    let mut all: BTreeMap<_, _> =
-        elsewhere.iter().map(|read| ((read.source.clone(), read.edge), read.clone())).collect();
-    history.attempts_of(query, |attempt| {
-        let (source, edge) = (attempt.source().to_owned(), attempt.edge());
-        let read = all.entry((source.clone(), edge));
-        let read = read.or_insert(SourceRead { source, edge, attempts: 0, rows: 0, bytes: 0 });
-        read.attempts += 1;
-        read.rows += attempt.rows;
-        read.bytes += attempt.bytes;
-    });
+    let mut all = BTreeMap::new();
+    let mut add = |source: &str, edge: NodeId, attempts: u32, rows: u64, bytes: u64| {
+        let none = || SourceRead { source: source.to_owned(), edge, attempts: 0, rows: 0, bytes: 0 };
+        let read = all.entry((source.to_owned(), edge)).or_insert_with(none);
+        read.attempts += attempts;
+        read.rows += rows;
+        read.bytes += bytes;
+    };
+    elsewhere.iter().for_each(|read| add(&read.source, read.edge, read.attempts, read.rows, read.bytes));
+    history.attempts_of(query, |attempt| add(attempt.source(), attempt.edge(), 1, attempt.rows, attempt.bytes));
     all.into_values().collect()
 }
+
+/// What other nodes have read for a statement, by node.
+pub type ReadElsewhere = Arc<Mutex<BTreeMap<NodeId, Vec<SourceRead>>>>;

@@ -107,6 +107,7 @@ mod tests {
             schema: Arc::new(Schema::empty()),
             blocks_consumer: false,
             keyset: None,
+            undivided: crate::ports::planner::Undivided::Hidden,
             estimate: estimate.map(|(rows, bytes)| Estimate { rows, bytes }),
             in_snapshot: None,
             definitions: Vec::new(),

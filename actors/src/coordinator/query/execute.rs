@@ -8,14 +8,14 @@ use std::{
 };
 
 use arrow::array::RecordBatch;
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryFutureExt, future::try_join};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     resume::{Replay, ResumePoint},
     statement::BatchStream,
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     moved,
@@ -27,11 +27,16 @@ use super::{
 };
 use crate::{
     coordinator::replay_buffer::{
+        ReplayBuffer,
         check::Verified,
-        core::{BufferedBatch, Refusal},
+        core::{BufferedBatch, Buffering, Refusal},
     },
+    exchange::node_lost,
     rebatch::Rebatcher,
 };
+
+/// How much later than a stream the link to its node is seen to be lost.
+const DEATH_NOTICED_MAX: Duration = Duration::from_millis(100);
 
 /// Runs the plan once. `Ok` once the output has the end. What was used is charged whatever the outcome, unless
 /// another coordinator has the account.
@@ -60,17 +65,73 @@ pub async fn run(
 async fn run_plan(output: &Output<'_>, prepared: &Prepared, restarts: &Restarts) -> Result<(), RunFailure> {
     let run = Run::new(output.query, prepared, restarts);
     let executing = async {
+        if prepared.plan.is_distributed() {
+            return push_held_back(output, &run, prepared, restarts).await;
+        }
         let batches = prepared.plan.execute(Arc::new(Opener(run.clone())))?;
-        output.push_all(batches, prepared, restarts.resume()).await
+        Ok(output.push_all(batches, prepared, restarts.resume()).await?)
     };
-    tokio::select! {
+    let outcome = tokio::select! {
         biased;
-        lost = run.lost() => Err(lost),
-        pushed = executing => pushed.map_err(|error| match run.cause() {
+        lost = run.lost() => Err(lost.into()),
+        pushed = executing => pushed,
+    };
+    match outcome {
+        Err(RunFailure::Failed(cause) | RunFailure::Lost { cause, .. }) if cause.code == ErrorCode::WorkerLost => {
+            Err(blame_worker(output.query, cause).await)
+        }
+        Err(RunFailure::Failed(error)) => Err(match run.cause() {
             Some(cause) => RunFailure::Failed(cause),
-            None if error.code == ErrorCode::Memory && prepared.plan.can_save_memory() => RunFailure::OutOfMemory(error),
+            None if error.code == ErrorCode::Memory && prepared.plan.can_save_memory() => {
+                RunFailure::OutOfMemory(error)
+            }
             None => RunFailure::Failed(error),
         }),
+        other => other,
+    }
+}
+
+/// Runs a plan on workers, and holds its result back until it is complete or there is no room for it. Another run would
+/// return the rows in another order, and a slow client does not keep the workers.
+async fn push_held_back(
+    output: &Output<'_>,
+    run: &Arc<Run>,
+    prepared: &Prepared,
+    restarts: &Restarts,
+) -> Result<(), RunFailure> {
+    let query = output.query;
+    let (buffer, released) = ReplayBuffer::new(Buffering::Build, &query.room, None, |_| ());
+    buffer.fence(output.run);
+    let holding = async {
+        let crew = run.open_crew(query.read_elsewhere.clone());
+        let (mut batches, mut rows) = (prepared.plan.execute(Arc::new(Opener(run.clone())))?, 0);
+        while let Some(batch) = crew.until_over_budget(batches.next()).await?.transpose()? {
+            rows += batch.num_rows() as u64;
+            if rows > u64::from(query.batch_rows()) && !prepared.plan.is_repeatable() {
+                return Err(RunFailure::Unrepeatable);
+            }
+            buffer.push(output.run, BufferedBatch::new(batch, &query.digests)).await.map_err(refused)?;
+        }
+        drop(batches);
+        crew.dismiss().await?;
+        Ok(buffer.complete(Verified::in_process(output.run, rows)).map_err(refused)?)
+    };
+    let pushing = output.push_all(Box::pin(released), prepared, restarts.resume()).map_err(RunFailure::Failed);
+    try_join(holding, pushing).await.map(drop)
+}
+
+/// The run is repeated without the worker, unless the statement may be what ends nodes.
+async fn blame_worker(query: &Query, cause: MeshError) -> RunFailure {
+    let ctx = query.ctx();
+    let cause = match cause.node {
+        Some(node) if timeout(DEATH_NOTICED_MAX, node_lost(ctx, node)).await.is_ok() => {
+            query.lost.with(node, cause, |node| ctx.mesh.is_cut_off(node)).await
+        }
+        _ => cause,
+    };
+    match cause.code {
+        ErrorCode::WorkerLost => RunFailure::Lost { edge: cause.node, cause },
+        _ => RunFailure::Failed(cause),
     }
 }
 

@@ -20,13 +20,15 @@ use tokio::time::Instant;
 use super::{
     asking::Asker,
     restart::{Restarts, RunFailure},
-    snapshots::Snapshot,
     state::Query,
     transaction::Kept,
 };
 use crate::{
     coordinator::edges::pin_tables,
-    ports::planner::{Catalog, Grant, References},
+    ports::{
+        coordinator::Snapshot,
+        planner::{Catalog, Grant, References},
+    },
 };
 
 /// What a statement has pinned.

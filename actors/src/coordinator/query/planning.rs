@@ -6,7 +6,7 @@ use std::sync::Arc;
 use greylag_cluster::environment::Cores;
 use greylag_protocol::{ErrorCode, MeshError, Result, state::Role, statement::Session, versions::AMBIGUOUS_TEXT};
 
-use super::{explain, restart::Restarts, state::Query};
+use super::{crew::count_workers, explain, restart::Restarts, state::Query};
 use crate::{
     NodeCtx,
     coordinator::{Coordinator, HANDLE_WAIT_MAX, edges::LiveEdges, handle_within, system_tables::Tables},
@@ -50,6 +50,7 @@ pub fn request(
         statement: references.statement.clone(),
         parameters: None,
         fallback: Default::default(),
+        workers: count_workers(&coordinator.ctx, &session.principal, grant.tables()),
         catalog: references.catalog.clone(),
         options: session.options.clone(),
         system: Arc::new(Tables::new(coordinator.clone(), session.clone())),

@@ -10,7 +10,7 @@ use crate::{
         replay_buffer::core::Fenced,
         subquery::core::{RETRY, is_outdated},
     },
-    ports::planner::Fallback,
+    ports::{coordinator::Loss, planner::Fallback},
 };
 
 /// Times that a statement is planned again because of changed tables, before it runs on them as they are.
@@ -29,6 +29,8 @@ pub enum RunFailure {
     OutOfMemory(MeshError),
     /// The plan reads a table in parts, and has no snapshot of it: a row that moves could be missed or read twice.
     NoSnapshot(MeshError),
+    /// The result of a resumable statement is too large to leave at once, and another run might not reproduce it.
+    Unrepeatable,
     Failed(MeshError),
 }
 
@@ -148,6 +150,11 @@ impl Restarts {
                 self.lost = Some(cause.clone());
                 return Next::Again { again: Again::Plan, pause_ms: 0, else_fails: cause };
             }
+            RunFailure::Unrepeatable => {
+                self.fallback.repeats_rows = true;
+                self.run += 1;
+                return Next::Again { again: Again::Plan, pause_ms: 0, else_fails: reject_unrepeatable() };
+            }
             // Rows that have left would come in another order.
             RunFailure::OutOfMemory(error) if found.taken.is_empty() && !self.fallback.joins_spill => {
                 (self.fallback.joins_spill, self.fallback.whole_tables) = (true, true);
@@ -202,9 +209,25 @@ impl Restarts {
 
 /// GL3004, naming node and source of what was lost.
 fn lost(cause: &MeshError, why: &str) -> MeshError {
-    if is_outdated(cause) {
+    if is_outdated(cause) || cause.code == ErrorCode::WorkerLost {
         return MeshError { message: format!("{}, and {why}", cause.message), ..cause.clone() };
     }
     let message = format!("a sub-query was lost and {why}: {} {}", cause.code, cause.message);
     MeshError { code: ErrorCode::SubqueryLost, message, node: cause.node, source: cause.source.clone() }
+}
+
+pub fn reject_unrepeatable() -> MeshError {
+    MeshError::new(
+        ErrorCode::SubqueryLost,
+        "the statement has to run on one node to be resumable, but its restarts are used up",
+    )
+}
+
+impl From<Loss> for RunFailure {
+    fn from(loss: Loss) -> Self {
+        match loss {
+            Loss::Rows { cause, edge } => Self::Lost { cause, edge },
+            Loss::Snapshot(cause) => Self::NoSnapshot(cause),
+        }
+    }
 }

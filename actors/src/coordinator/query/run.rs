@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use async_trait::async_trait;
@@ -17,22 +17,30 @@ use ractor::ActorCell;
 use tokio::{sync::SetOnce, time::Instant};
 
 use super::{
+    audit::ReadElsewhere,
+    crew::Crew,
     metering::Meter,
     planning::Prepared,
-    restart::{Restarts, RunFailure},
-    snapshots::{SNAPSHOTS_LOST_MAX, Snapshot, Snapshots},
+    restart::Restarts,
+    snapshots::{SNAPSHOTS_LOST_MAX, Snapshots},
     state::Query,
 };
 use crate::{
     NodeCtx,
     coordinator::{
+        Coordinator,
         circuits::Circuits,
         history::QueryHistory,
         replay_buffer::{Room, core::Buffering},
+        service::TIMEOUT_MAX,
         subquery::{self, Budget, LostEdges, Opening},
     },
     disclosure::is_kept_back,
-    ports::planner::{AttemptFigures, MergeOrder, SubqueryOpener, SubqueryPlan},
+    ports::{
+        coordinator::{Loss, RunBrief, Snapshot},
+        planner::{AttemptFigures, MergeOrder, SubqueryOpener, SubqueryPlan},
+        worker::{RunId, Workers},
+    },
 };
 
 /// Sub-queries that one run of a plan may open.
@@ -76,7 +84,11 @@ pub struct Run {
     openings: Mutex<BTreeMap<u32, u32>>,
     /// Why a sub-query has failed for good. The plan reports it too, but in the engine's words.
     cause: OnceLock<MeshError>,
-    lost: SetOnce<RunFailure>,
+    lost: SetOnce<Loss>,
+    /// Ordinals of the sub-queries that have ended here.
+    ended: Mutex<Vec<u32>>,
+    /// Set if the plan has stages. It ends with the execution, which sub-queries may outlive.
+    crew: OnceLock<Weak<Crew>>,
 }
 
 impl Run {
@@ -113,10 +125,50 @@ impl Run {
         if restarts.resume().is_empty() {
             query.merge_order.lock().clear();
         }
+        Self::assemble(facts, query.merge_order.clone(), query.session.options.delivery, pinned, snapshots)
+    }
+
+    /// The part of another coordinator's run that this node has.
+    pub fn from_brief(coordinator: &Coordinator, id: RunId, brief: RunBrief) -> Arc<Self> {
+        let ctx = &coordinator.ctx;
+        let facts = Arc::new(RunFacts {
+            ctx: ctx.clone(),
+            history: coordinator.history.clone(),
+            circuits: coordinator.circuits.clone(),
+            query: id.query,
+            supervisor: Some(coordinator.cell.clone()),
+            trace: TraceId(id.query.0.as_u128()),
+            owner: brief.owner,
+            kept_back: brief.kept_back,
+            epoch: brief.epoch,
+            deadline: Instant::now() + brief.time_left.min(TIMEOUT_MAX),
+            batch_rows: brief.batch_rows,
+            run: id.run,
+            excluded: brief.excluded,
+            room: Room::open(ctx),
+            budget: Budget::new(ctx.limits.query_restarts_max),
+            lost: LostEdges::default(),
+            meter: Arc::default(),
+            digests: Digests::default(),
+            compares_tables: brief.compares_tables,
+        });
+        let pinned = brief.snapshots.into_iter().collect();
+        Self::assemble(facts, MergeOrder::default(), brief.delivery, pinned, Snapshots::none())
+    }
+
+    fn assemble(
+        facts: Arc<RunFacts>,
+        merge_order: MergeOrder,
+        delivery: Delivery,
+        pinned: BTreeMap<SourceName, Snapshot>,
+        snapshots: Snapshots,
+    ) -> Arc<Self> {
         Arc::new(Self {
             facts,
-            merge_order: query.merge_order.clone(),
-            delivery: query.session.options.delivery,
+            merge_order,
+            delivery,
+            ended: Mutex::default(),
+            crew: OnceLock::new(),
             pinned,
             snapshots: Mutex::new(snapshots),
             openings: Mutex::default(),
@@ -126,8 +178,50 @@ impl Run {
     }
 
     /// Resolves if the run cannot succeed any more, and another may.
-    pub async fn lost(&self) -> RunFailure {
+    pub async fn lost(&self) -> Loss {
         self.lost.wait().await.clone()
+    }
+
+    /// The first loss counts.
+    pub fn note_loss(&self, loss: Loss) {
+        let _ = self.lost.set(loss);
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.lost.initialized()
+    }
+
+    /// What other nodes have to know, once the run has all its snapshots.
+    pub async fn write_brief(&self) -> Result<RunBrief> {
+        let (facts, reader) = (&self.facts, self.snapshots.lock().reader());
+        let mut snapshots = self.pinned.clone();
+        snapshots.extend(reader.await_all().await?.as_deref().cloned().unwrap_or_default());
+        Ok(RunBrief {
+            owner: facts.owner.clone(),
+            kept_back: facts.kept_back,
+            epoch: facts.epoch,
+            time_left: facts.deadline.saturating_duration_since(Instant::now()),
+            batch_rows: facts.batch_rows,
+            delivery: self.delivery,
+            excluded: facts.excluded.clone(),
+            compares_tables: facts.compares_tables,
+            snapshots: snapshots.into_iter().collect(),
+        })
+    }
+
+    /// Lets the plan use workers for as long as the result is kept.
+    pub fn open_crew(self: &Arc<Self>, read_elsewhere: ReadElsewhere) -> Arc<Crew> {
+        let crew = Arc::new(Crew::new(self.clone(), read_elsewhere));
+        let _ = self.crew.set(Arc::downgrade(&crew));
+        crew
+    }
+
+    fn find_crew(&self) -> Option<Arc<Crew>> {
+        self.crew.get()?.upgrade()
+    }
+
+    pub fn list_ended(&self) -> Vec<u32> {
+        self.ended.lock().clone()
     }
 
     /// Why a sub-query has failed for good, if one has.
@@ -143,11 +237,17 @@ impl Run {
 
     /// A sub-query was lost after the plan had used rows of it.
     pub fn subquery_lost(&self, cause: MeshError, edge: Option<NodeId>) {
-        let _ = self.lost.set(RunFailure::Lost { cause, edge });
+        self.note_loss(Loss::Rows { cause, edge });
     }
 
     /// A sub-query has all its rows, or needs none any more.
     pub fn subquery_ended(&self, ordinal: u32) {
+        self.release_snapshot(ordinal);
+        self.ended.lock().push(ordinal);
+    }
+
+    /// The same for one of any node.
+    pub fn release_snapshot(&self, ordinal: u32) {
         self.snapshots.lock().has_read(ordinal);
     }
 
@@ -178,7 +278,7 @@ impl SubqueryOpener for Opener {
         if plan.part.is_some_and(|part| part.row_groups.is_none()) && snapshot.is_none() {
             let message = "the source has no snapshot in which a table can be read in parts";
             let cause = MeshError::new(ErrorCode::SnapshotLost, message).of_source(plan.source.clone());
-            let _ = run.lost.set(RunFailure::NoSnapshot(cause));
+            run.note_loss(Loss::Snapshot(cause));
             // The run is dropped, and this call with it.
             return std::future::pending().await;
         }
@@ -200,7 +300,16 @@ impl SubqueryOpener for Opener {
     }
 
     fn list_attempts(&self) -> Vec<AttemptFigures> {
-        self.0.facts.history.measure_attempts(self.0.facts.query)
+        let mut attempts = self.0.facts.history.measure_attempts(self.0.facts.query);
+        attempts.extend(self.0.find_crew().iter().flat_map(|crew| crew.list_attempts()));
+        attempts
+    }
+
+    async fn enlist_workers(&self) -> Result<Option<Arc<dyn Workers>>> {
+        match self.0.find_crew() {
+            Some(crew) => crew.enlist().await.map(Some),
+            None => Ok(None),
+        }
     }
 
     fn accepts_join_keys(&self, source: &SourceName) -> bool {

@@ -27,8 +27,11 @@ use tokio::{sync::watch, time::Instant};
 use super::{asking::Asker, run::RunFacts};
 use crate::{
     coordinator::{edges::local_edge, subquery::core::Candidate},
-    ports::edge::HeldSnapshot,
-    ports::planner::{Openings, SubqueryPlan},
+    ports::{
+        coordinator::Snapshot,
+        edge::HeldSnapshot,
+        planner::{Openings, SubqueryPlan},
+    },
     task::TaskGuard,
 };
 
@@ -38,15 +41,6 @@ pub const SNAPSHOTS_LOST_MAX: u32 = 3;
 
 /// Kinds of sources whose snapshots occupy one of a limited number of connections.
 const SERVER_KINDS: [&str; 2] = ["postgres", "mysql"];
-
-/// A snapshot, and the edge that holds it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Snapshot {
-    pub shared: SharedSnapshot,
-    pub edge: NodeId,
-    /// Whether it only names versions of tables ([`super::pins`]). The edge holds nothing then, but has them at hand.
-    pub names_versions: bool,
-}
 
 impl Snapshot {
     /// The edges at which a sub-query can read it, if there is one.
@@ -120,13 +114,15 @@ pub struct SnapshotReader(Option<watch::Receiver<Option<Result<Taken>>>>);
 impl SnapshotReader {
     /// The snapshot of a source, once the run has all of them; `None` if the source is read as it is.
     pub async fn of(&self, source: &SourceName) -> Result<Option<Snapshot>> {
+        Ok(self.await_all().await?.and_then(|taken| taken.get(source).cloned()))
+    }
+
+    /// `None` if the run needs none.
+    pub async fn await_all(&self) -> Result<Option<Taken>> {
         let Some(mut taken) = self.0.clone() else { return Ok(None) };
         let gone = |_| MeshError::new(ErrorCode::Cancelled, "the run has ended");
         let taken = taken.wait_for(Option::is_some).await.map_err(gone)?.clone();
-        match taken {
-            Some(taken) => Ok(taken?.get(source).cloned()),
-            None => Ok(None),
-        }
+        taken.transpose()
     }
 }
 

@@ -30,7 +30,12 @@ use tokio::{
 use tracing::Instrument;
 
 use super::{
-    audit::Findings, described::Described, metering::Meter, moved::Agreed, pins::Pins, planning::Prepared,
+    audit::{Findings, ReadElsewhere},
+    described::Described,
+    metering::Meter,
+    moved::Agreed,
+    pins::Pins,
+    planning::Prepared,
     quota::ChargeAccount,
 };
 use crate::{
@@ -40,7 +45,7 @@ use crate::{
         Coordinator, Registered,
         history::{QueryEntry, Stage},
         jobs::access::AccessSlot,
-        replay_buffer::{Released, ReplayBuffer, Room, share::MemoryShare},
+        replay_buffer::{Released, ReplayBuffer, Room},
         subquery::{Budget, LostEdges},
     },
     disclosure,
@@ -104,6 +109,7 @@ pub struct Query {
     /// Where it is charged, once something has been reserved for it.
     pub account: OnceLock<ChargeAccount>,
     pub findings: Mutex<Findings>,
+    pub read_elsewhere: ReadElsewhere,
     pub pins: Mutex<Pins>,
     /// Supervises its sub-queries while it runs.
     pub actor: OnceLock<ActorCell>,
@@ -151,8 +157,7 @@ impl Query {
             }
         };
         let findings = prepared.as_ref().map(Findings::of).unwrap_or_default();
-        let share = Arc::new(MemoryShare::of(ctx.held.clone(), ctx.limits.query_buffer_bytes_max()));
-        let room = Room { share, disk: ctx.spill.clone() };
+        let room = Room::open(ctx);
         let (announce, announced) = oneshot::channel();
         let query = Arc::new_cyclic(|query: &Weak<Self>| {
             let reader = query.clone();
@@ -181,6 +186,7 @@ impl Query {
                 lost: LostEdges::default(),
                 account: OnceLock::new(),
                 findings: Mutex::new(findings),
+                read_elsewhere: ReadElsewhere::default(),
                 pins: Mutex::default(),
                 actor: OnceLock::new(),
                 described: Mutex::new(prepared),

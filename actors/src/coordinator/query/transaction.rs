@@ -17,12 +17,8 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{
-    asking::Asker,
-    snapshots::{Snapshot, take},
-    state::Query,
-};
-use crate::task::TaskGuard;
+use super::{asking::Asker, snapshots::take, state::Query};
+use crate::{ports::coordinator::Snapshot, task::TaskGuard};
 
 /// Counts the snapshots that the transactions of one coordinator hold, by source.
 #[derive(Default)]

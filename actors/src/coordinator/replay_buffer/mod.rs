@@ -35,13 +35,24 @@ use self::{
     core::{BufferCore, BufferedBatch, Buffering, Fenced, KeyPosition, Offer, Refusal, Take},
     share::MemoryShare,
 };
-use crate::spill::{SpillFile, SpillSpace};
+use crate::{
+    NodeCtx,
+    spill::{SpillFile, SpillSpace},
+};
 
 /// Memory and disk space for a query's waiting rows.
 #[derive(Debug, Clone)]
 pub struct Room {
     pub share: Arc<MemoryShare>,
     pub disk: Arc<SpillSpace>,
+}
+
+impl Room {
+    /// That of one more query on this node.
+    pub fn open(ctx: &NodeCtx) -> Self {
+        let share = Arc::new(MemoryShare::of(ctx.held.clone(), ctx.limits.query_buffer_bytes_max()));
+        Self { share, disk: ctx.spill.clone() }
+    }
 }
 
 /// The producer's and supervisor's handle. Clones share one buffer.

@@ -60,7 +60,12 @@ pub struct AttemptState {
 /// Runs an attempt to its end. Its row of `system.subqueries` is in the past before anybody acts on the outcome.
 pub async fn perform(arguments: &AttemptArguments) -> Outcome {
     let facts = &arguments.facts;
-    let entry = facts.history.attempt(row_of(arguments), facts.owner.clone(), facts.kept_back);
+    let entry = facts.history.attempt(
+        row_of(arguments),
+        facts.owner.clone(),
+        facts.kept_back,
+        arguments.plan.undivided.clone(),
+    );
     let outcome = caught("an attempt", async { Ok(receive::run(arguments, &entry).await) }).await;
     let outcome = outcome.unwrap_or_else(Outcome::Failed);
     match &outcome {

@@ -36,12 +36,13 @@ use self::{
 };
 use super::{
     edges::candidates,
-    query::{Run, RunFacts, Snapshot, metering::even_bytes_of},
+    query::{Run, RunFacts, metering::even_bytes_of},
     replay_buffer::{Released, ReplayBuffer, core::Buffering},
 };
-use crate::{ports::planner::SubqueryPlan, rebatch::bytes_of};
-
-pub use receive::{compression, node_lost};
+use crate::{
+    ports::{coordinator::Snapshot, planner::SubqueryPlan},
+    rebatch::bytes_of,
+};
 
 /// Restarts left to a query, its sub-queries and itself together. Clones are one budget.
 #[derive(Debug, Clone)]

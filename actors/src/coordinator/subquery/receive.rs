@@ -8,25 +8,20 @@ use arrow::{
     datatypes::SchemaRef,
 };
 use futures::StreamExt;
-use greylag_cluster::{
-    LinkState,
-    transport::{FrameReader, FrameWriter},
-};
+use greylag_cluster::transport::{FrameReader, FrameWriter};
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, Result,
     frame::{FrameKind, REQUEST_BYTES_MAX, SMALL_BYTES_MAX, StreamTag},
     ipc::Decoder,
     messages::edge::{
-        AfterKey, Compression, EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, Keyset, SignedSubquery, Subquery,
-        Trailer,
+        AfterKey, EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, Keyset, SignedSubquery, Subquery, Trailer,
     },
     owner::Owner,
     principal::PrincipalKind,
     schema::WireSchema,
-    state::MemberStatus,
     wire,
 };
-use tokio::time::{Duration, Instant};
+use tokio::time::Instant;
 
 use super::{attempt::AttemptArguments, core::Rule};
 use crate::{
@@ -40,6 +35,7 @@ use crate::{
         },
     },
     edge::core::stale,
+    exchange::{compression, node_lost},
     ports::{
         edge::{Basis, LocalSubquery},
         planner::SubqueryPlan,
@@ -220,16 +216,6 @@ fn began(arguments: &AttemptArguments, entry: &AttemptEntry, snapshot: Option<St
     }
 }
 
-/// None on loopback, where bytes are cheaper than compressing them.
-pub fn compression(ctx: &NodeCtx, edge: NodeId) -> Compression {
-    let state = ctx.mesh.state();
-    let address = state.member(edge).and_then(|member| member.address.parse::<std::net::SocketAddr>().ok());
-    match address {
-        Some(address) if address.ip().is_loopback() => Compression::None,
-        _ => Compression::Lz4,
-    }
-}
-
 async fn receive(arguments: &AttemptArguments, entry: &AttemptEntry, reader: &mut FrameReader) -> Result<(), Outcome> {
     let AttemptArguments { facts, plan, id, edge, buffer, .. } = arguments;
     let mut check = StreamCheck::new(*id, facts.batch_rows);
@@ -300,29 +286,4 @@ fn under(schema: &SchemaRef, batch: RecordBatch) -> Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     RecordBatch::try_new_with_options(schema.clone(), batch.columns().to_vec(), &options)
         .map_err(|error| MeshError::new(ErrorCode::MalformedFrame, format!("an edge's batch does not fit: {error}")))
-}
-
-/// Returns when the node has been lost: its link here, or its place among the members that are up. A stream may take
-/// longer to die than either.
-pub async fn node_lost(ctx: &NodeCtx, node: NodeId) -> MeshError {
-    let mut links = ctx.mesh.links();
-    let mut states = ctx.mesh.watch();
-    loop {
-        if links.borrow_and_update().get(&node) == Some(&LinkState::Lost) {
-            return MeshError::new(ErrorCode::PeerUnreachable, format!("the link to {node} was lost"));
-        }
-        let up = states.borrow_and_update().member(node).is_some_and(|m| m.status != MemberStatus::Down);
-        if !up {
-            return MeshError::new(ErrorCode::PeerUnreachable, format!("{node} is down"));
-        }
-        let changed = tokio::select! {
-            biased;
-            changed = links.changed() => changed,
-            changed = states.changed() => changed,
-        };
-        if changed.is_err() {
-            // The mesh is closing; the stream itself will tell.
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    }
 }

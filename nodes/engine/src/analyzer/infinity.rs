@@ -36,6 +36,7 @@ use datafusion::{
     physical_expr_common::datum::apply,
 };
 use greylag_protocol::{ErrorCode, MeshError, infinity::Infinity};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     error::external,
@@ -147,13 +148,13 @@ fn protect_expression(expr: Expr, schema: &DFSchema) -> Result<Expr> {
 }
 
 /// What is done with the finite values.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 enum Step {
     Cast {
         is_safe: bool,
     },
-    Shift(Operator),
-    Call(Arc<ScalarUDF>),
+    Shift(#[serde(with = "crate::portable")] Operator),
+    Call(#[serde(with = "crate::portable")] Arc<ScalarUDF>),
     /// Nothing: they are passed to the named operation, which has no result for the others.
     Refuse(String),
 }
@@ -165,10 +166,12 @@ impl Step {
     }
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct Protected {
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Protected {
     step: Step,
+    #[serde(with = "crate::portable")]
     returns: DataType,
+    #[serde(skip, default = "crate::analyzer::recipes::accept_any_arguments")]
     signature: Signature,
 }
 

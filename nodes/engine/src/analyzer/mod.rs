@@ -9,6 +9,7 @@
 //! | `logical_types`, `semantics`, `infinity` | analyzer rules that decide by the types of expressions |
 //! | `decorrelate` | turns sub-queries in expressions into joins |
 //! | `limits`, `memory` | measure the plan, and make its functions charge memory |
+//! | `recipes` | says how workers make its functions again |
 
 pub(crate) mod context;
 pub(crate) mod decorrelate;
@@ -20,6 +21,7 @@ pub(crate) mod memory;
 pub(crate) mod operators;
 mod parameter_types;
 pub(crate) mod parameters;
+pub(crate) mod recipes;
 pub(crate) mod semantics;
 pub(crate) mod workarounds;
 

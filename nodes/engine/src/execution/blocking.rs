@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use datafusion::physical_plan::ExecutionPlan;
 
-use super::edge_scan::EdgeScanExec;
+use super::{edge_scan::EdgeScanExec, operators::list_inputs};
 
 /// Streaming operators.
 const PASSING: [&str; 16] = [
@@ -44,7 +44,7 @@ pub(crate) fn blocking(plan: &Arc<dyn ExecutionPlan>) -> BTreeSet<u32> {
             continue;
         }
         let name = node.name();
-        for (at, child) in node.children().into_iter().enumerate() {
+        for (at, child) in list_inputs(node).into_iter().enumerate() {
             let child_blocks = if BUILDING.contains(&name) {
                 at == 0
             } else if name == SCALAR {

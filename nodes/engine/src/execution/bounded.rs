@@ -3,7 +3,7 @@
 //! Joins and `unnest` copy a row for each of its matches or elements, and do not charge the copies. A join therefore
 //! receives texts as views, which are copied without their content, and they are expanded above the join, a few
 //! megabytes at a time; `unnest` receives only as many rows at a time as memory allows. Window functions keep all rows
-//! of a partition, which are charged on their way in.
+//! of a partition, and a broadcast all of its input; these are charged on their way in.
 
 use std::{
     collections::BTreeSet,
@@ -35,6 +35,7 @@ use datafusion::{
         windows::{BoundedWindowAggExec, WindowAggExec},
     },
 };
+use datafusion_distributed::BroadcastExec;
 use futures::{Stream, StreamExt, TryStreamExt};
 use greylag_protocol::row_bytes::{batch_bytes, batch_row_bytes, row_bytes};
 
@@ -58,7 +59,8 @@ pub(crate) fn bounded(plan: Arc<dyn ExecutionPlan>, memory: &QueryMemory) -> Res
             let input = BoundedExec::over(Arc::clone(input.properties()), input, Work::Unnest { lists }, memory);
             return replaced(&node, vec![input]).map(Transformed::yes);
         }
-        let kept = if node.is::<WindowAggExec>() { 2 } else { usize::from(node.is::<BoundedWindowAggExec>()) };
+        let keeps_once = node.is::<BoundedWindowAggExec>() || node.is::<BroadcastExec>();
+        let kept = if node.is::<WindowAggExec>() { 2 } else { usize::from(keeps_once) };
         if kept > 0 {
             let inputs = node.children().into_iter().map(|input| {
                 let properties = Arc::clone(input.properties());

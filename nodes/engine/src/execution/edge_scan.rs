@@ -37,6 +37,7 @@ use greylag_actors::ports::planner::{SubqueryOpener, SubqueryPlan};
 use greylag_protocol::{ErrorCode, MeshError};
 
 use super::{
+    distributed::staged::Dispatch,
     dynamic_filter::{self, KeyFilter, Required},
     shared_scans::{Place, SharedScan},
 };
@@ -45,10 +46,12 @@ use crate::{catalog::conform::conform, error::external, pushdown::scan::EdgeScan
 /// What the leaves of one run need, passed in the task's session extensions.
 pub(crate) struct Run {
     pub(crate) opener: Arc<dyn SubqueryOpener>,
-    /// Indexed by ordinal.
+    /// In the order of their ordinals. A task has only its own.
     pub(crate) subqueries: Arc<Vec<SubqueryPlan>>,
     /// By ordinal, where leaves find rows that others read too.
     pub(crate) same: BTreeMap<u32, (Place, Arc<SharedScan>)>,
+    /// Set at the coordinator of a plan with stages.
+    pub(crate) dispatch: Option<Arc<Dispatch>>,
 }
 
 /// Executes one sub-query as a leaf of the plan.
@@ -166,7 +169,8 @@ impl ExecutionPlan for EdgeScanExec {
         let (filters, sent) = (self.filters.clone(), Arc::clone(&self.sent));
         let pool = Arc::clone(context.memory_pool());
         let opened = futures::stream::once(async move {
-            let Some(subquery) = usize::try_from(scan.ordinal).ok().and_then(|at| run.subqueries.get(at)) else {
+            let position = run.subqueries.binary_search_by_key(&scan.ordinal, |subquery| subquery.ordinal);
+            let Some(subquery) = position.ok().and_then(|at| run.subqueries.get(at)) else {
                 return Err(external(MeshError::internal("a plan requests an unknown sub-query")));
             };
             let filters = if run.opener.accepts_join_keys(&scan.source) { &filters[..] } else { &[] };

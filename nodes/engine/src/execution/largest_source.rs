@@ -22,14 +22,14 @@ pub(crate) fn largest_source(cut: &Cut) -> Result<Option<SourceName>> {
     let mut sources: BTreeMap<&SourceName, usize> = BTreeMap::new();
     for scan in &cut.scans {
         let bytes = sources.entry(&scan.source).or_default();
-        *bytes = bytes.saturating_add(scan.rows.unwrap_or_default().saturating_mul(scan.row_bytes));
+        *bytes = bytes.saturating_add(scan.count_bytes());
     }
     let largest = sources.into_iter().max_by_key(|(_, bytes)| *bytes);
     Ok(largest.filter(|(_, bytes)| *bytes >= MOVED_BYTES_MIN).map(|(source, _)| source.clone()))
 }
 
 /// Whether a plan ends with groups, or with a small limit.
-fn returns_little(mut plan: &LogicalPlan) -> Result<bool> {
+pub(super) fn returns_little(mut plan: &LogicalPlan) -> Result<bool> {
     loop {
         plan = match plan {
             LogicalPlan::Aggregate(_) => return Ok(true),

@@ -3,7 +3,9 @@
 //! | module | what it does |
 //! |---|---|
 //! | `session` | makes DataFusion's sessions, with the functions and rules of the other stages |
-//! | `plan`, `generic`, `resumable` | finished plans, and how their operators are made and started |
+//! | `plan`, `generic`, `resumable`, `operators` | finished plans, and how their operators are made and started |
+//! | `distributed` | runs parts of a plan on workers |
+//! | `hidden` | keeps rules away from operators that are finished |
 //! | `planner`, `edge_scan` | the leaf that reads one sub-query |
 //! | `dynamic_filter`, `shared_scans`, `snapshots`, `blocking`, `largest_source` | how and where sub-queries are read |
 //! | `bounded`, `merge` | limit the memory of operators, and merge their partitions repeatably |
@@ -12,12 +14,15 @@
 mod blocking;
 mod bounded;
 pub(crate) mod describe;
+pub(crate) mod distributed;
 mod dynamic_filter;
 pub(crate) mod edge_scan;
 pub(crate) mod explain;
 pub(crate) mod generic;
+mod hidden;
 mod largest_source;
 mod merge;
+mod operators;
 pub(crate) mod plan;
 mod plan_size;
 mod planner;

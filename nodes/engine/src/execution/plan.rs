@@ -9,30 +9,35 @@ use arrow::{
 };
 use datafusion::{
     common::{DataFusionError, Result as DataFusionResult, tree_node::Transformed},
-    execution::{SendableRecordBatchStream, SessionState},
+    execution::{SendableRecordBatchStream, SessionState, TaskContext},
     logical_expr::{LogicalPlan, Union},
-    physical_plan::{
-        ExecutionPlan, ExecutionPlanProperties, coop::CooperativeExec, execution_plan::reset_plan_states,
-        joins::HashJoinExec,
-    },
+    physical_plan::{ExecutionPlan, coop::CooperativeExec, execution_plan::reset_plan_states, joins::HashJoinExec},
 };
 use futures::{StreamExt, TryStreamExt, future, stream};
 use greylag_actors::{
-    disclosure::is_kept_back,
     ports::planner::{ColumnsRead, Cores, ExecutablePlan, PlanRequest, SubqueryOpener, SubqueryPlan},
     stop::Stop,
 };
 use greylag_protocol::{
-    Result, SourceName, schema::Dialect, statement::BatchStream, step::StepTimes, text::zone::Zone,
+    Result, SourceName,
+    schema::Dialect,
+    statement::{BatchStream, Distribution},
+    step::StepTimes,
+    text::zone::Zone,
 };
 use parking_lot::Mutex;
 
 use super::{
     blocking::blocking,
-    bounded, dynamic_filter,
+    distributed::{
+        Spread,
+        choice::{Choice, choose_cut},
+        staged::{Dispatch, mark_staged},
+    },
     edge_scan::Run,
     largest_source::largest_source,
     merge::merged,
+    operators::{equip, is_parallel, list_operators},
     plan_size::plan_bytes,
     planner, resumable,
     session::{Sessions, StatementState},
@@ -51,9 +56,12 @@ use crate::{
         with_room,
     },
     optimizer::{join_reorder, optimized::Optimized, workarounds::sorts::large_limits_apart},
-    pushdown::{self, Cut, EdgeWork, infinity::protect_cut, scan::EdgeScan},
+    pushdown::{
+        Cut,
+        scan::{EdgeScan, list_undivided},
+    },
     sql::semantics::names::as_written,
-    thresholds::{PARTS_MAX, SHARED_ROWS_MAX},
+    thresholds::SHARED_ROWS_MAX,
 };
 
 /// Operators kept for the next runs of one plan.
@@ -82,6 +90,8 @@ pub(crate) struct QueryPlan {
     reads: Vec<ColumnsRead>,
     reusable: bool,
     cores: Cores,
+    is_distributed: bool,
+    is_repeatable: bool,
     largest_source: Option<SourceName>,
     /// Whether a join keeps one of its sides in memory, and could do without.
     hashes: bool,
@@ -96,11 +106,19 @@ pub(crate) struct Operators {
     memory: QueryMemory,
 }
 
+/// One run of a plan.
+pub(crate) struct Started {
+    /// What runs, with its metrics.
+    pub(crate) root: Arc<dyn ExecutionPlan>,
+    pub(crate) rows: SendableRecordBatchStream,
+    pub(crate) dispatch: Option<Arc<Dispatch>>,
+}
+
 impl QueryPlan {
     /// Cuts out of an optimised plan what its sources do, and plans the rest.
     pub(crate) async fn of(
         sessions: &Arc<Sessions>,
-        state: StatementState,
+        mut state: StatementState,
         optimized: Optimized,
         request: &PlanRequest,
         parameters: SchemaRef,
@@ -108,29 +126,35 @@ impl QueryPlan {
     ) -> Result<Self> {
         let Optimized { plan, reads, reusable } = optimized;
         let can_spill = sessions.can_spill() && state.config().options().optimizer.prefer_hash_join;
-        // Parts and the choice of a coordinator show in `system.subqueries`, and follow from statistics about all rows.
-        let hides_sizes = is_kept_back(request.grant.obligations());
-        let is_whole = hides_sizes || request.fallback.whole_tables;
-        let parts_max = if is_whole { 1 } else { state.config().target_partitions().min(PARTS_MAX) };
         let plan = join_reorder::reorder_joins(plan).map_err(mesh_error)?;
-        let cut = pushdown::cut(plan, EdgeWork::of(request), parts_max).and_then(protect_cut).map_err(mesh_error)?;
+        let Choice { cut, is_distributed, is_repeatable } =
+            choose_cut(plan, request, sessions.count_cores()).map_err(mesh_error)?;
+        let mut same = shared_scans::places(&cut.scans)?;
+        if is_distributed {
+            // Workers read the others again, so that those need not meet on one node.
+            same.retain(|_, place| cut.scans[place.scan].query.may_vary());
+            let is_forced = request.options.distribution == Distribution::Always;
+            state.distribute(Spread { is_forced, local_scans: same.keys().copied().collect() }, is_repeatable);
+        }
         let operators = Operators::plan(sessions, &state, &cut.plan).await.map_err(mesh_error)?;
         let blocking = blocking(&operators.root);
         let cores = cores(&cut, &operators.root);
         // A resumable statement joins sorted rows only in its parallel parts.
         let can_spill = can_spill && (cores == Cores::All || !state.is_resumable());
         let shared = snapshots::shared(&cut.scans, &operators.root);
-        let scans = cut.scans.iter().zip(shared);
-        let subqueries = scans.map(|(scan, shared)| scan.subquery(blocking.contains(&scan.ordinal), shared)).collect();
+        let scans = cut.scans.iter().zip(shared).zip(list_undivided(&cut.scans)?);
+        let subqueries = scans
+            .map(|((scan, shared), undivided)| scan.subquery(blocking.contains(&scan.ordinal), shared, undivided))
+            .collect();
         Ok(Self {
             sessions: Arc::clone(sessions),
             schema: present_schema(cut.plan.schema().as_arrow(), &state),
             state,
             bytes: plan_bytes(&cut.plan).map_err(mesh_error)?,
-            largest_source: if hides_sizes { None } else { largest_source(&cut).map_err(mesh_error)? },
+            largest_source: if is_distributed { None } else { largest_source(&cut).map_err(mesh_error)? },
             plan: cut.plan,
             subqueries: Arc::new(subqueries),
-            same: shared_scans::places(&cut.scans)?,
+            same,
             file_sources: cut
                 .scans
                 .iter()
@@ -142,7 +166,9 @@ impl QueryPlan {
             reads,
             reusable,
             cores,
-            hashes: can_spill && has_hash_join(&operators.root),
+            is_distributed,
+            is_repeatable,
+            hashes: can_spill && list_operators(&operators.root).any(|node| node.is::<HashJoinExec>()),
             idle: Mutex::new(vec![operators]),
         })
     }
@@ -176,18 +202,26 @@ impl QueryPlan {
         }
     }
 
-    /// Starts operators, which end with the work that asks for them. Returns what runs, with its metrics, and its rows.
+    /// What operators run with, apart from their run.
+    pub(crate) fn make_context(&self, operators: &Operators) -> Arc<TaskContext> {
+        self.sessions.make_context(self.state.config().clone(), &operators.memory)
+    }
+
+    /// Starts operators, which end with the work that asks for them.
     pub(crate) fn start(
         &self,
         operators: &Operators,
         opener: Arc<dyn SubqueryOpener>,
-    ) -> DataFusionResult<(Arc<dyn ExecutionPlan>, SendableRecordBatchStream)> {
+        is_analyzed: bool,
+    ) -> DataFusionResult<Started> {
         let root = stoppable(Arc::clone(&operators.root), &Stop::current())?;
         let order = opener.merge_order();
-        let run = Run { opener, subqueries: Arc::clone(&self.subqueries), same: shared_scans::of_run(&self.same) };
-        let task = self.sessions.task(&self.state, &operators.memory, Arc::new(run));
-        let rows = merged(&root, &task, order)?;
-        Ok((root, rows))
+        let dispatch = || Arc::new(Dispatch::new(Arc::clone(&self.sessions), operators.memory.clone(), is_analyzed));
+        let dispatch = self.is_distributed.then(dispatch);
+        let (subqueries, same) = (Arc::clone(&self.subqueries), shared_scans::of_run(&self.same));
+        let run = Arc::new(Run { opener, subqueries, same, dispatch: dispatch.clone() });
+        let context = self.sessions.make_context(self.state.config().clone().with_extension(run), &operators.memory);
+        Ok(Started { rows: merged(&root, &context, order)?, root, dispatch })
     }
 
     /// Takes operators back that have run to their end, if they can run again.
@@ -205,7 +239,7 @@ impl QueryPlan {
         let schema = Arc::clone(&self.schema);
         let started = stream::once(async move {
             let operators = self.operators().await?;
-            let (_, rows) = self.start(&operators, opener)?;
+            let Started { rows, .. } = self.start(&operators, opener, false)?;
             let ending = stream::once(async move {
                 self.take_back(operators);
                 Ok(None)
@@ -266,16 +300,6 @@ fn cores(cut: &Cut, operators: &Arc<dyn ExecutionPlan>) -> Cores {
     }
 }
 
-/// Whether any part of a plan has several partitions.
-fn is_parallel(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    plan.output_partitioning().partition_count() > 1 || plan.children().into_iter().any(is_parallel)
-}
-
-/// Whether a join keeps one side in memory.
-fn has_hash_join(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    plan.is::<HashJoinExec>() || plan.children().into_iter().any(has_hash_join)
-}
-
 /// Creates the operators for a plan, or for a part of one.
 pub(crate) async fn operators(
     state: &SessionState,
@@ -288,7 +312,11 @@ pub(crate) async fn operators(
     }
     let plan = memory::charge(grouped(plan.clone())?, &Account::run(memory))?;
     let physical = state.query_planner().create_physical_plan(&plan, state).await?;
-    bounded::bounded(dynamic_filter::attach(large_limits_apart(physical)?)?, memory)
+    let physical = large_limits_apart(physical)?;
+    match state.config().get_extension::<Spread>() {
+        Some(spread) => equip(mark_staged(physical, &spread)?, memory),
+        None => equip(physical, memory),
+    }
 }
 
 /// Puts unions of thousands together in groups: DataFusion compares each input of a union with all others.
@@ -346,6 +374,14 @@ impl ExecutablePlan for Executable {
 
     fn can_save_memory(&self) -> bool {
         self.0.hashes
+    }
+
+    fn is_distributed(&self) -> bool {
+        self.0.is_distributed
+    }
+
+    fn is_repeatable(&self) -> bool {
+        self.0.is_repeatable
     }
 
     fn execute(&self, opener: Arc<dyn SubqueryOpener>) -> Result<BatchStream> {

@@ -305,7 +305,8 @@ impl std::fmt::Debug for Function {
 
 impl PartialEq for Function {
     fn eq(&self, other: &Self) -> bool {
-        self.scalar.name() == other.scalar.name()
+        // Two overloads may have one name.
+        std::ptr::eq(self.scalar, other.scalar)
     }
 }
 

@@ -10,11 +10,16 @@ use datafusion::{
     },
 };
 
+use super::unary::Unary;
+
 /// Tells the optimizer nothing about its argument.
 pub(crate) static OPAQUE: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| make_identity("opaque", Volatility::Volatile));
 /// Hides a cast from the simplifier.
 pub(crate) static EXACT_CAST: LazyLock<Arc<ScalarUDF>> =
     LazyLock::new(|| make_identity("exact_cast", Volatility::Immutable));
+/// Stands between nested casts.
+pub(crate) static BARRIER: LazyLock<Arc<ScalarUDF>> =
+    LazyLock::new(|| Unary::function("identity", Clone::clone, |values| Ok(Arc::clone(values))));
 
 fn make_identity(name: &'static str, volatility: Volatility) -> Arc<ScalarUDF> {
     Arc::new(ScalarUDF::new_from_impl(Identity { name, signature: Signature::any(1, volatility) }))

@@ -61,7 +61,7 @@ use std::{
 use arrow::array::ArrayRef;
 use datafusion::{
     common::{Result, internal_err},
-    execution::SessionStateBuilder,
+    execution::{SessionStateBuilder, SessionStateDefaults},
     functions_aggregate::all_default_aggregate_functions,
     logical_expr::{AggregateUDF, ScalarUDF},
 };
@@ -176,29 +176,55 @@ pub(crate) trait WithFunctions {
 impl WithFunctions for SessionStateBuilder {
     fn with_functions(self) -> Self {
         let mut builder = self.with_default_features();
-        let functions = builder.scalar_functions().get_or_insert_default();
-        let mut ours = overrides::functions(functions);
-        ours.push(Arc::new(DatePart::function()));
-        ours.extend(scalars().map(|scalar| Arc::new(scalar.function())));
-        let aliases = SCALAR_ALIASES.iter().flat_map(|(_, aliases)| *aliases);
-        let taken: BTreeSet<&str> = ours.iter().map(|function| function.name()).chain(aliases.copied()).collect();
-        functions.retain(|function| !taken.contains(function.name()));
-        functions.extend(ours.iter().map(Arc::clone));
-        for function in functions.iter_mut() {
-            if let Some((_, aliases)) = SCALAR_ALIASES.iter().find(|(name, _)| *name == function.name()) {
-                *function = Arc::new(ScalarUDF::clone(function).with_aliases(aliases.iter().copied()));
-            }
-        }
-        let aggregates = builder.aggregate_functions().get_or_insert_default();
-        for function in aggregates.iter_mut() {
-            if let Some((_, aliases)) = AGGREGATE_ALIASES.iter().find(|(name, _)| *name == function.name()) {
-                *function = Arc::new(AggregateUDF::clone(function).with_aliases(aliases.iter().copied()));
-            }
-        }
-        aggregates.retain(|theirs| aggregates::functions().all(|ours| ours.name() != theirs.name()));
-        aggregates.extend(aggregates::functions().map(Arc::new));
+        add_scalars(builder.scalar_functions().get_or_insert_default());
+        add_aggregates(builder.aggregate_functions().get_or_insert_default());
         builder
     }
+}
+
+fn add_scalars(functions: &mut Vec<Arc<ScalarUDF>>) {
+    let mut ours = overrides::functions(functions);
+    ours.push(Arc::new(DatePart::function()));
+    ours.extend(scalars().map(|scalar| Arc::new(scalar.function())));
+    let aliases = SCALAR_ALIASES.iter().flat_map(|(_, aliases)| *aliases);
+    let taken: BTreeSet<&str> = ours.iter().map(|function| function.name()).chain(aliases.copied()).collect();
+    functions.retain(|function| !taken.contains(function.name()));
+    functions.extend(ours.iter().map(Arc::clone));
+    for function in functions.iter_mut() {
+        if let Some((_, aliases)) = SCALAR_ALIASES.iter().find(|(name, _)| *name == function.name()) {
+            *function = Arc::new(ScalarUDF::clone(function).with_aliases(aliases.iter().copied()));
+        }
+    }
+}
+
+fn add_aggregates(functions: &mut Vec<Arc<AggregateUDF>>) {
+    for function in functions.iter_mut() {
+        if let Some((_, aliases)) = AGGREGATE_ALIASES.iter().find(|(name, _)| *name == function.name()) {
+            *function = Arc::new(AggregateUDF::clone(function).with_aliases(aliases.iter().copied()));
+        }
+    }
+    functions.retain(|theirs| aggregates::functions().all(|ours| ours.name() != theirs.name()));
+    functions.extend(aggregates::functions().map(Arc::new));
+}
+
+/// Every scalar function of this module that a plan may call, and DataFusion's, which its rules bring in.
+pub(crate) fn list_scalars() -> Vec<Arc<ScalarUDF>> {
+    let mut functions = SessionStateDefaults::default_scalar_functions();
+    add_scalars(&mut functions);
+    functions.extend(SessionStateDefaults::default_scalar_functions());
+    functions.extend(overloads::list_overloads());
+    functions
+        .extend([&identity::OPAQUE, &identity::EXACT_CAST, &identity::BARRIER].map(|function| Arc::clone(function)));
+    functions
+}
+
+/// The same for aggregates.
+pub(crate) fn list_aggregates() -> Vec<Arc<AggregateUDF>> {
+    let mut functions = all_default_aggregate_functions();
+    add_aggregates(&mut functions);
+    functions.extend(all_default_aggregate_functions());
+    functions.extend(sum_avg::functions());
+    functions
 }
 
 /// Prefix of these functions' names; the operators follow. No other function has a blank in its name.

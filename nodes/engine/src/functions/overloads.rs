@@ -89,6 +89,10 @@ pub(crate) fn add_overloads(theirs: Arc<ScalarUDF>) -> Arc<ScalarUDF> {
     Arc::new(ScalarUDF::new_from_impl(Overloaded { theirs, signature }))
 }
 
+pub(super) fn list_overloads() -> impl Iterator<Item = Arc<ScalarUDF>> {
+    OVERLOADS.iter().map(|(ours, _)| Arc::new(ours.function()))
+}
+
 pub(crate) fn is_overloaded(function: &ScalarUDF) -> bool {
     function.inner().is::<Overloaded>()
 }

@@ -10,6 +10,7 @@
 use std::{
     fmt,
     hash::{Hash, Hasher},
+    panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -36,6 +37,7 @@ use datafusion::{
 };
 use futures::{Stream, StreamExt};
 use greylag_actors::stop::{self, Stop};
+use greylag_protocol::MeshError;
 
 use crate::error::external;
 
@@ -179,7 +181,12 @@ impl Stream for StoppableStream {
             *ended = true;
             return Poll::Ready(Some(Err(external(error))));
         }
-        stop.within(|| inner.poll_next_unpin(context))
+        // A broadcast between tasks would take a panic of its input for the end of the rows.
+        let polled = catch_unwind(AssertUnwindSafe(|| stop.within(|| inner.poll_next_unpin(context))));
+        polled.unwrap_or_else(|_| {
+            *ended = true;
+            Poll::Ready(Some(Err(external(MeshError::internal("an operator panicked")))))
+        })
     }
 }
 

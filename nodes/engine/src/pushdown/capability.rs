@@ -3,12 +3,13 @@
 
 use arrow::datatypes::DataType;
 use greylag_protocol::schema::{Dialect, NativeColumn};
+use serde::{Deserialize, Serialize};
 
 use super::{find_capabilities, storage::Storage};
 use crate::catalog::logical_type::{LogicalType, Rules};
 
 /// Type families. Sources compare values within one family by value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Kind {
     Boolean,
     Signed,
@@ -27,7 +28,7 @@ pub(crate) enum Kind {
 }
 
 /// Whether a source's own `=`, `<` and `ORDER BY` on a column agree with DataFusion's on the decoded values.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Agreement {
     /// They agree.
     Native,
@@ -38,7 +39,7 @@ pub(crate) enum Agreement {
 }
 
 /// Properties of a value in a source.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Traits {
     pub(crate) kind: Kind,
     pub(crate) agreement: Agreement,

@@ -5,9 +5,10 @@
 //! returns exactly DataFusion's result for it, or, in a loose filter, at least every row of it.
 
 use datafusion::{arrow::datatypes::DataType, common::ScalarValue};
+use serde::{Deserialize, Serialize};
 
 /// One `SELECT`.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Select {
     pub(crate) from: TableRef,
     pub(crate) joins: Vec<JoinItem>,
@@ -24,7 +25,7 @@ pub(crate) struct Select {
 }
 
 /// A table in FROM. Its id is unique within the whole plan.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TableRef {
     pub(crate) id: u32,
     pub(crate) schema: String,
@@ -37,7 +38,7 @@ pub(crate) struct TableRef {
 
 /// A `DATE`, `DATETIME` or `TIMESTAMP` column of MySQL, which is not compared as it is read: see
 /// `dialects::mysql_dates`.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct DateColumn {
     pub(crate) name: String,
     /// Whether it is a `TIMESTAMP`.
@@ -46,7 +47,7 @@ pub(crate) struct DateColumn {
     pub(crate) is_indexed: bool,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct JoinItem {
     pub(crate) kind: JoinKind,
     pub(crate) table: TableRef,
@@ -54,7 +55,7 @@ pub(crate) struct JoinItem {
     pub(crate) on: Vec<Scalar>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum JoinKind {
     Inner,
     Left,
@@ -64,14 +65,14 @@ pub(crate) enum JoinKind {
     Anti,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OutputColumn {
     pub(crate) scalar: Scalar,
     /// Unique within the `SELECT`.
     pub(crate) name: String,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OrderKey {
     pub(crate) scalar: Scalar,
     pub(crate) descending: bool,
@@ -79,13 +80,13 @@ pub(crate) struct OrderKey {
 }
 
 /// A value or a condition.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Scalar {
     Column {
         table: u32,
         name: String,
     },
-    Literal(ScalarValue),
+    Literal(#[serde(with = "crate::portable")] ScalarValue),
     /// The place of the first row of a page, to compare with `ctid`. For PostgreSQL only.
     Page(u64),
     Binary {
@@ -144,6 +145,7 @@ pub(crate) enum Scalar {
     Negative(Box<Scalar>),
     Cast {
         scalar: Box<Scalar>,
+        #[serde(with = "crate::portable")]
         to: DataType,
         trying: bool,
     },
@@ -164,7 +166,7 @@ pub(crate) enum Scalar {
     },
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum IsTest {
     Null,
     NotNull,
@@ -176,7 +178,7 @@ pub(crate) enum IsTest {
     NotUnknown,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BinaryOp {
     Eq,
     NotEq,

@@ -15,25 +15,69 @@ use datafusion::{
     common::DFSchemaRef,
     logical_expr::{LogicalPlan, Union},
 };
-use greylag_protocol::{messages::edge::TablePart, schema::SourceSchema};
+use greylag_actors::ports::worker::WorkerLayout;
+use greylag_protocol::{
+    SourceName,
+    messages::edge::TablePart,
+    schema::{Dialect, SourceSchema},
+};
 
 use super::{
     find_capabilities,
     ir::{BinaryOp, Scalar},
     remote_plan::RemotePlan,
 };
-use crate::thresholds::{FILE_PART_ROWS_MIN, PART_ROWS_MIN};
+use crate::thresholds::{
+    DATABASE_PARTS_MAX, FILE_PART_ROWS_MIN, FILE_PARTS_MAX, PART_ROWS_MIN, PLAN_PARTS_MAX, SHARED_ROWS_MAX,
+};
 
 /// Bytes of a page, unless PostgreSQL was compiled with another size: then the parts are of unequal size.
 const PAGE_BYTES: u64 = 8192;
 
-/// The parts of a scan, at most so many. Only one if it is not worth it, or if the rows are more than those of a table.
-pub(super) fn of(remote_plan: RemotePlan, most: usize) -> Vec<RemotePlan> {
+/// Who reads the tables of a statement. By default one core does.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Division {
+    pub(crate) has_parts: bool,
+    /// Of one node.
+    pub(crate) cores: usize,
+    /// Set if the statement is distributed.
+    pub(crate) workers: Option<WorkerLayout>,
+    /// Whether it is distributed however small it is.
+    pub(crate) is_forced: bool,
+}
+
+impl Division {
+    /// Whether workers join and group the rows of a source, and not one of its edges. That pays if several of them can
+    /// read its files.
+    pub(crate) fn is_spread(&self, source: &SourceName, dialect: Dialect) -> bool {
+        let has_edges = |workers: &WorkerLayout| !workers.has_budget && workers.edges.get(source) > Some(&1);
+        dialect == Dialect::DataFusion && self.workers.as_ref().is_some_and(|all| self.is_forced || has_edges(all))
+    }
+
+    /// One for each core of the workers that read the source: those with an edge of it, or else all.
+    fn count_parts_max(&self, source: &SourceSchema) -> usize {
+        let readers = self.workers.as_ref().map_or(1, |workers| match workers.edges.get(&source.source) {
+            Some(edges @ 1..) if !self.is_forced => *edges,
+            _ => workers.count,
+        });
+        let most = if source.dialect == Dialect::DataFusion { FILE_PARTS_MAX } else { DATABASE_PARTS_MAX };
+        if self.has_parts { (self.cores * readers).min(most) } else { 1 }
+    }
+}
+
+/// The parts of a scan, beside `earlier` sub-queries of its plan. Only one if it is not worth it, or if the rows are more
+/// than those of a table.
+pub(super) fn of(remote_plan: RemotePlan, division: &Division, earlier: usize) -> Vec<RemotePlan> {
+    let most = division.count_parts_max(&remote_plan.source).min(PLAN_PARTS_MAX.saturating_sub(earlier));
     let rows = remote_plan.rows.unwrap_or_default();
+    // Several edges share the search too, unless it is for a few rows.
+    let is_searched =
+        division.is_spread(&remote_plan.source.source, remote_plan.source.dialect) && rows > SHARED_ROWS_MAX as f64;
+    let file_rows = remote_plan.rows_whole.filter(|_| is_searched).unwrap_or(rows);
     let pages = remote_plan.bytes.unwrap_or_default() / PAGE_BYTES;
     let worth = match remote_plan.row_groups {
         _ if !remote_plan.is_rows() || remote_plan.tables() > 1 => 1,
-        Some(groups) => groups.count.min((rows / FILE_PART_ROWS_MIN) as u64),
+        Some(groups) => groups.count.min((file_rows / FILE_PART_ROWS_MIN) as u64),
         // An index may serve a condition better than a range of pages.
         None if remote_plan.pushed.is_empty() && reads_pages(&remote_plan.source) => {
             pages.min((rows / PART_ROWS_MIN) as u64)

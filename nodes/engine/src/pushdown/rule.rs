@@ -19,7 +19,14 @@ use datafusion::{
 use greylag_actors::ports::planner::PlanRequest;
 use greylag_protocol::schema::Dialect;
 
-use super::{aggregate, hint, join, parts, remote_plan::RemotePlan, scan::EdgeScan, sub_plan::SubPlan, whole};
+use super::{
+    aggregate, hint, join,
+    parts::{self, Division},
+    remote_plan::RemotePlan,
+    scan::EdgeScan,
+    sub_plan::SubPlan,
+    whole,
+};
 use crate::{
     analyzer::{
         governed::passable,
@@ -62,10 +69,10 @@ impl EdgeWork {
     }
 }
 
-/// Splits an optimised plan. Large tables are read in at most `parts_max` parts at a time.
-pub(crate) fn cut(plan: LogicalPlan, work: EdgeWork, parts_max: usize) -> Result<Cut> {
-    let (plan, scans) = if work == EdgeWork::Join { whole::replace(plan)? } else { (plan, Vec::new()) };
-    let mut push_down = PushDown::new(scans, work, parts_max);
+/// Splits an optimised plan.
+pub(crate) fn cut(plan: LogicalPlan, work: EdgeWork, division: &Division) -> Result<Cut> {
+    let (plan, scans) = if work == EdgeWork::Join { whole::replace(plan, division)? } else { (plan, Vec::new()) };
+    let mut push_down = PushDown::new(scans, work, division);
     let plan = push_down.local(plan)?;
     Ok(Cut { plan, scans: push_down.scans })
 }
@@ -73,7 +80,7 @@ pub(crate) fn cut(plan: LogicalPlan, work: EdgeWork, parts_max: usize) -> Result
 /// The remote form of a plan, if one source can run all of it.
 pub(crate) fn of_one_source(plan: &LogicalPlan) -> Result<Option<RemotePlan>> {
     match SubPlan::of(plan) {
-        Some(_) => PushDown::new(Vec::new(), EdgeWork::Group, 1).attempt(plan, JoinMode::Always),
+        Some(_) => PushDown::new(Vec::new(), EdgeWork::Group, &Division::default()).attempt(plan, JoinMode::Always),
         None => Ok(None),
     }
 }
@@ -92,20 +99,20 @@ enum Piece {
     Local(LogicalPlan),
 }
 
-struct PushDown {
+struct PushDown<'a> {
     scans: Vec<Arc<EdgeScan>>,
     tables: u32,
     depth: usize,
     joins: JoinMode,
     work: EdgeWork,
-    parts_max: usize,
+    division: &'a Division,
     /// Whether a row filter above still has to remove rows of what is processed.
     hides_rows: bool,
 }
 
-impl PushDown {
-    fn new(scans: Vec<Arc<EdgeScan>>, work: EdgeWork, parts_max: usize) -> Self {
-        Self { scans, tables: 0, depth: 0, joins: JoinMode::IfItPays, hides_rows: false, work, parts_max }
+impl<'a> PushDown<'a> {
+    fn new(scans: Vec<Arc<EdgeScan>>, work: EdgeWork, division: &'a Division) -> Self {
+        Self { scans, tables: 0, depth: 0, joins: JoinMode::IfItPays, hides_rows: false, work, division }
     }
 
     /// The plan with all its remote parts as leaves.
@@ -120,7 +127,7 @@ impl PushDown {
             Piece::RemotePlan(mut remote_plan) => {
                 remote_plan.sends_hidden_rows |= self.hides_rows;
                 let schema = Arc::clone(&remote_plan.schema);
-                let parts = parts::of(*remote_plan, self.parts_max);
+                let parts = parts::of(*remote_plan, self.division, self.scans.len());
                 let leaves = parts.into_iter().map(|part| {
                     let ordinal = u32::try_from(self.scans.len()).unwrap_or(u32::MAX);
                     let (plan, scan) = part.into_plan(ordinal)?;
@@ -246,14 +253,14 @@ impl PushDown {
 
     fn aggregate(&mut self, mut aggregate: Aggregate) -> Result<Piece> {
         if let Some(remote_plan) = self.whole_sub_plan(&aggregate.input)?
-            && self.may_work(&remote_plan)
+            && self.may_group(&remote_plan, &aggregate)
             && let Some(remote_plan) = aggregate::absorb(&remote_plan, &aggregate)?
         {
             return Ok(Piece::RemotePlan(Box::new(remote_plan)));
         }
         let input = self.piece(Arc::unwrap_or_clone(std::mem::take(&mut aggregate.input)))?;
         if let Piece::RemotePlan(remote_plan) = &input
-            && self.may_work(remote_plan)
+            && self.may_group(remote_plan, &aggregate)
             && let Some(remote_plan) = aggregate::absorb(remote_plan, &aggregate)?
         {
             return Ok(Piece::RemotePlan(Box::new(remote_plan)));
@@ -266,6 +273,7 @@ impl PushDown {
         let left = self.piece(Arc::unwrap_or_clone(std::mem::take(&mut join.left)))?;
         let right = self.piece(Arc::unwrap_or_clone(std::mem::take(&mut join.right)))?;
         if let (Piece::RemotePlan(left), Piece::RemotePlan(right)) = (&left, &right)
+            && !self.is_spread(left)
             && let Some(remote_plan) = join::absorb(&join, left, right, self.joins)?
         {
             return Ok(Piece::RemotePlan(Box::new(remote_plan)));
@@ -332,6 +340,25 @@ impl PushDown {
     /// Whether the source may do more than filter rows.
     fn may_work(&self, remote_plan: &RemotePlan) -> bool {
         self.work != EdgeWork::Read || remote_plan.source.dialect != Dialect::DataFusion
+    }
+
+    fn is_spread(&self, remote_plan: &RemotePlan) -> bool {
+        self.division.is_spread(&remote_plan.source.source, remote_plan.source.dialect)
+    }
+
+    /// Workers leave to an edge only what the footers of its files may tell.
+    fn may_group(&self, remote_plan: &RemotePlan, aggregate: &Aggregate) -> bool {
+        let is_in_footers = |expr: &Expr| match expr.clone().unalias() {
+            Expr::AggregateFunction(call) => {
+                ["count", "min", "max"].contains(&call.func.name()) && !call.params.distinct
+            }
+            _ => false,
+        };
+        let reads_footers = || {
+            let is_whole = aggregate.group_expr.is_empty() && remote_plan.pushed.is_empty();
+            is_whole && aggregate.aggr_expr.iter().all(is_in_footers)
+        };
+        self.may_work(remote_plan) && (!self.is_spread(remote_plan) || reads_footers())
     }
 
     /// The remote form of a plan with joins within one source, if all of it can run there.

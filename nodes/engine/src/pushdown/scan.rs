@@ -12,13 +12,14 @@ use datafusion::{
     common::{DFSchemaRef, Result},
     logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore},
 };
-use greylag_actors::ports::planner::{Estimate, KeysetPlan, Openings, SubqueryPlan};
+use greylag_actors::ports::planner::{Estimate, KeysetPlan, Openings, SubqueryPlan, Undivided};
 use greylag_protocol::{SourceName, messages::edge::TablePart, schema::Dialect};
+use serde::{Deserialize, Serialize};
 
 use super::SourceQuery;
 
 /// One sub-query of a plan.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct EdgeScan {
     /// Position in plan order.
     pub(crate) ordinal: u32,
@@ -32,9 +33,11 @@ pub(crate) struct EdgeScan {
     pub(crate) key: Option<usize>,
     /// `TableSchema::definition` of each table that the sub-query reads.
     pub(crate) definitions: Vec<String>,
-    /// Set if the source can resume after a key.
+    /// Set if the source can resume after a key. Workers repeat such a sub-query like any other.
+    #[serde(skip)]
     pub(crate) keyset: Option<KeysetPlan>,
     /// Names and types that are requested from the edge. Has one placeholder column if the plan needs none.
+    #[serde(with = "crate::portable")]
     pub(crate) wire: SchemaRef,
     /// What `sql` was written from.
     pub(crate) query: SourceQuery,
@@ -45,8 +48,19 @@ pub(crate) struct EdgeScan {
 }
 
 impl EdgeScan {
-    pub(crate) fn subquery(&self, blocks_consumer: bool, in_snapshot: Option<Openings>) -> SubqueryPlan {
+    /// Estimated; 0 if nothing is known.
+    pub(crate) fn count_bytes(&self) -> usize {
+        self.rows.unwrap_or_default().saturating_mul(self.row_bytes)
+    }
+
+    pub(crate) fn subquery(
+        &self,
+        blocks_consumer: bool,
+        in_snapshot: Option<Openings>,
+        undivided: Undivided,
+    ) -> SubqueryPlan {
         SubqueryPlan {
+            undivided,
             ordinal: self.ordinal,
             source: self.source.clone(),
             sql: self.sql.clone(),
@@ -122,4 +136,24 @@ impl UserDefinedLogicalNodeCore for EdgeScanNode {
     fn with_exprs_and_inputs(&self, _: Vec<Expr>, _: Vec<LogicalPlan>) -> Result<Self> {
         Ok(self.clone())
     }
+}
+
+/// The sub-query of a leaf.
+pub(crate) fn find_scan(plan: &LogicalPlan) -> Option<&Arc<EdgeScan>> {
+    let LogicalPlan::Extension(extension) = plan else { return None };
+    extension.node.as_any().downcast_ref::<EdgeScanNode>().map(|node| &node.scan)
+}
+
+/// How each of a plan's sub-queries appears to those who may not know of parts.
+pub(crate) fn list_undivided(scans: &[Arc<EdgeScan>]) -> greylag_protocol::Result<Vec<Undivided>> {
+    let mut ordinals = 0..;
+    let describe = |scan: &Arc<EdgeScan>| {
+        let sql = match scan.part {
+            Some(part) if part.index > 0 => return Ok(Undivided::Hidden),
+            Some(_) => Some(scan.query.write_undivided()?),
+            None => None,
+        };
+        Ok(Undivided::Shown { ordinal: ordinals.next().unwrap_or(u32::MAX), sql })
+    };
+    scans.iter().map(describe).collect()
 }

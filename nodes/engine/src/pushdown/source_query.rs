@@ -9,6 +9,7 @@ use datafusion::{
 };
 use greylag_actors::ports::planner::{KeysetPlan, RestAfter, SubqueryPlan};
 use greylag_protocol::{Result, schema::Dialect};
+use serde::{Deserialize, Serialize};
 
 use super::{
     capability::{self, Kind},
@@ -22,7 +23,7 @@ use crate::{
     thresholds::{FILE_KEYS_MAX, KEYS_MAX, KEYS_PART_MAX, KEYS_PART_OF_ROWS_MAX},
 };
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SourceQuery {
     pub(super) dialect: Dialect,
     pub(super) select: Select,
@@ -45,6 +46,20 @@ struct Narrowed {
 impl SourceQuery {
     pub(super) fn sql(&self) -> Result<String> {
         dialects::sql(self.dialect, &self.select)
+    }
+
+    /// The SQL for all parts of its table.
+    pub(crate) fn write_undivided(&self) -> Result<String> {
+        let mut select = self.select.clone();
+        select.filters.retain(|filter| !bounds_part(filter));
+        dialects::sql(self.dialect, &select)
+    }
+
+    /// Whether another run over the same data may return other rows.
+    pub(crate) fn may_vary(&self) -> bool {
+        let is_computed = self.select.group.is_some() || self.select.from.derived.is_some();
+        let has_floats = self.columns.iter().any(|column| column.field.data_type().is_floating());
+        self.select.limit.is_some() || (is_computed && has_floats)
     }
 
     /// Equal for queries that may differ in their columns only.
@@ -73,9 +88,7 @@ impl SourceQuery {
     pub(crate) fn selects(&self) -> bool {
         let Select { joins, filters, having, limit, .. } = &self.select;
         // A part of a table is all that its reader wants.
-        let is_part =
-            |filter: &Scalar| matches!(filter, Scalar::Binary { right, .. } if matches!(**right, Scalar::Page(_)));
-        !filters.iter().all(is_part) || !having.is_empty() || !joins.is_empty() || limit.is_some()
+        !filters.iter().all(bounds_part) || !having.is_empty() || !joins.is_empty() || limit.is_some()
     }
 
     /// By position in the result.
@@ -167,6 +180,10 @@ impl SourceQuery {
         let of_rows = self.rows.filter(|_| distinct.is_none()).map(|rows| rows * KEYS_PART_OF_ROWS_MAX);
         [of_values, of_rows].into_iter().flatten().all(|most| keys as f64 <= most)
     }
+}
+
+fn bounds_part(filter: &Scalar) -> bool {
+    matches!(filter, Scalar::Binary { right, .. } if matches!(**right, Scalar::Page(_)))
 }
 
 /// Whether a range of keys says something about a column: its values have an order that every source shares.

@@ -6,10 +6,11 @@
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use greylag_protocol::schema::Dialect;
+use serde::{Deserialize, Serialize};
 
 use super::find_capabilities;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Storage {
     /// Unknown, or nothing is truncated.
     Any,

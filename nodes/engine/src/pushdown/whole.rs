@@ -24,6 +24,7 @@ use super::{
     dialects::ROW_MARK,
     estimate::{groups, width},
     ir::{BinaryOp, JoinItem, JoinKind, OrderKey, OutputColumn, Scalar, Select, TableRef},
+    parts::Division,
     remote_plan::{RemotePlan, leaf},
     rule::of_one_source,
     scan::EdgeScan,
@@ -41,8 +42,8 @@ use crate::{
 const TABLES_MAX: usize = 40;
 
 /// Replaces such parts of an optimised plan with leaves, and returns these by ordinal.
-pub(super) fn replace(plan: LogicalPlan) -> Result<(LogicalPlan, Vec<Arc<EdgeScan>>)> {
-    let mut whole = Whole { scans: Vec::new(), tables: 0, repeated: repeated(&plan)? };
+pub(super) fn replace(plan: LogicalPlan, division: &Division) -> Result<(LogicalPlan, Vec<Arc<EdgeScan>>)> {
+    let mut whole = Whole { scans: Vec::new(), tables: 0, repeated: repeated(&plan)?, division };
     let plan = whole.replaced(plan, false)?;
     Ok((plan, whole.scans))
 }
@@ -68,7 +69,8 @@ fn is_small(groups: &LogicalPlan) -> Result<bool> {
     Ok(bytes.is_some_and(|bytes| bytes <= SAME_BYTES_MAX as f64))
 }
 
-struct Whole {
+struct Whole<'a> {
+    division: &'a Division,
     scans: Vec<Arc<EdgeScan>>,
     repeated: Vec<LogicalPlan>,
     /// Number of the next table, also of derived ones.
@@ -89,7 +91,7 @@ struct Relation {
     rows: Option<f64>,
 }
 
-impl Whole {
+impl Whole<'_> {
     /// `is_sorted`: the plan above reads all rows before it uses one.
     fn replaced(&mut self, plan: LogicalPlan, is_sorted: bool) -> Result<LogicalPlan> {
         let first = self.tables;
@@ -172,7 +174,12 @@ impl Whole {
         let Some(table) = SourceTable::of(scan.source.as_ref()) else { return Ok(None) };
         let columns = scan.projection.clone().unwrap_or_else(|| (0..scan.source.schema().fields().len()).collect());
         let is_readable = columns.iter().all(|column| table.readable(*column).is_ok());
-        if table.source().dialect != Dialect::DataFusion || scan.fetch.is_some() || !is_readable {
+        let SourceSchema { source, dialect, .. } = table.source().as_ref();
+        if *dialect != Dialect::DataFusion
+            || self.division.is_spread(source, *dialect)
+            || scan.fetch.is_some()
+            || !is_readable
+        {
             return Ok(None);
         }
         let RemotePlan { source, from, base, schema, rows, .. } = RemotePlan::of_scan(scan, table, self.number());

@@ -174,6 +174,7 @@ impl World {
             grant,
             statement,
             parameters,
+            workers: Default::default(),
             fallback: Default::default(),
             catalog: Arc::clone(&self.catalog),
             options,

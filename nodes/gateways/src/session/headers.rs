@@ -3,18 +3,20 @@
 use greylag_client::{
     session_options::OptionValue,
     wire::{
-        BATCH_ROWS_HEADER, DELIVERY_HEADER, RESUMABLE_HEADER, SEARCH_PATH_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER,
+        BATCH_ROWS_HEADER, DELIVERY_HEADER, DISTRIBUTION_HEADER, RESUMABLE_HEADER, SEARCH_PATH_HEADER,
+        TIME_ZONE_HEADER, TIMEOUT_HEADER,
     },
 };
 use greylag_protocol::{ErrorCode, MeshError, Result, claims::Choice, statement::SessionOptions};
 use tonic::codegen::http::HeaderMap;
 
 /// Headers that set an option, and the option's name.
-const OPTIONS: [(&str, &str); 6] = [
+const OPTIONS: [(&str, &str); 7] = [
     (DELIVERY_HEADER, "greylag.delivery"),
     (TIMEOUT_HEADER, "greylag.timeout_ms"),
     (BATCH_ROWS_HEADER, "greylag.batch_rows"),
     (RESUMABLE_HEADER, "greylag.resumable"),
+    (DISTRIBUTION_HEADER, "greylag.distribution"),
     (SEARCH_PATH_HEADER, "greylag.search_path"),
     (TIME_ZONE_HEADER, "greylag.time_zone"),
 ];

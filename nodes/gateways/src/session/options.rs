@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use greylag_client::session_options::{OptionFault, OptionValue};
 use greylag_protocol::{
-    statement::{Delivery, SessionOptions},
+    statement::{Delivery, Distribution, SessionOptions},
     text::zone::Zone,
 };
 
@@ -42,6 +42,13 @@ pub(crate) fn set(options: &mut SessionOptions, name: &str, value: &OptionValue)
                 OptionValue::Unset => defaults.resumable,
                 OptionValue::Text(text) if text == "true" => true,
                 OptionValue::Text(text) if text == "false" => false,
+                _ => return Err(OptionFault::Value),
+            }
+        }
+        "greylag.distribution" => {
+            options.distribution = match value {
+                OptionValue::Unset => defaults.distribution,
+                OptionValue::Text(text) => Distribution::find(text).ok_or(OptionFault::Value)?,
                 _ => return Err(OptionFault::Value),
             }
         }
@@ -105,6 +112,7 @@ pub(crate) fn listed(options: &SessionOptions) -> BTreeMap<String, OptionValue> 
         ("greylag.timeout_ms".to_owned(), timeout),
         ("greylag.batch_rows".to_owned(), OptionValue::Whole(options.batch_rows.into())),
         ("greylag.resumable".to_owned(), OptionValue::Text(options.resumable.to_string())),
+        ("greylag.distribution".to_owned(), OptionValue::Text(options.distribution.name().to_owned())),
         ("greylag.search_path".to_owned(), OptionValue::Text(options.search_path.join(", "))),
         ("greylag.time_zone".to_owned(), OptionValue::Text(options.find_zone().write_setting())),
     ]

@@ -265,6 +265,7 @@ async fn session_options_are_kept_in_a_cookie() {
     let expected = [
         ("greylag.batch_rows".to_owned(), whole(100)),
         ("greylag.delivery".to_owned(), text("spooled")),
+        ("greylag.distribution".to_owned(), text("auto")),
         ("greylag.resumable".to_owned(), text("false")),
         ("greylag.search_path".to_owned(), text("")),
         ("greylag.time_zone".to_owned(), text("UTC")),

@@ -22,7 +22,7 @@ use greylag_protocol::{
     resume::ResumePoint,
     schema::{Dialect, ForeignKey, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
     state::{ResourceId, *},
-    statement::{AdminCall, AdminReply, Delivery, JobState, JoinTokenInfo, Progress, SessionOptions},
+    statement::{AdminCall, AdminReply, Delivery, Distribution, JobState, JoinTokenInfo, Progress, SessionOptions},
     step::{Step, StepTimes},
     versions::{FileRow, FileStatus, Pin, PinRequest},
 };
@@ -244,8 +244,9 @@ enums! {
     Compression { None, Lz4, Zstd }
     Dialect { DataFusion, Sqlite, Postgres, MySql }
     Delivery { Streamed, Spooled }
+    Distribution { Auto, Always, Never }
     MemberStatus { Up, Down, Draining }
-    Role { Coordinator, Planner, Policy, Edge(0) }
+    Role { Coordinator, Planner, Policy, Edge(0), Worker }
     Allowed { Coordinator, Policy, AnyEdge, Edge(0), Voter }
     RoleCount { All, AtMost(0) }
     ControlRequest {
@@ -436,7 +437,7 @@ structs! {
     Source { spec, version }
     Grant { id, public_key, uses_left, expires_unix_ms, allowed }
     JoinTokenInfo { id, uses_left, expires_unix_ms, allowed }
-    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, resume, described } + transaction + connection
+    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, resume, described } + transaction + connection
     MeshOverview { node, leader, members }
     MemberOverview { id, name, address, status, voter, roles, link_error }
     KeyInfo {

@@ -29,10 +29,12 @@ use crate::{
             check::Verified,
             core::{BufferedBatch, Buffering},
         },
-        subquery::{core::Rule, node_lost},
+        subquery::core::Rule,
         system_tables,
     },
     disclosure::is_kept_back,
+    exchange::node_lost,
+    ports::planner::Undivided,
 };
 
 /// A statement is moved once.
@@ -52,14 +54,15 @@ pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restar
     // The snapshots of a transaction stay here.
     let node = beside(query, source).filter(|_| query.pins.lock().transaction.is_none())?;
     let (owner, kept_back) = (Owner::from(&query.session.principal), is_kept_back(prepared.grant.obligations()));
-    let entry = query.coordinator.history.attempt(row_of(query, prepared, source, node), owner, kept_back);
+    let entry =
+        query.coordinator.history.attempt(row_of(query, prepared, source, node), owner, kept_back, Undivided::Hidden);
     let (buffer, rows) = ReplayBuffer::new(Buffering::Spool, &query.room, None, |_| ());
     let report = tokio::select! {
         biased;
         lost = node_lost(query.ctx(), node) => Err(lost),
         report = call(query, prepared, node, &buffer) => report,
     };
-    let error = match report.map(|report| account(query, report)) {
+    let error = match report.map(|report| account(query, node, report)) {
         Ok(Ok(())) => {
             entry.done();
             return Some(Ok(Box::pin(rows)));
@@ -100,8 +103,8 @@ fn is_final(error: &MeshError) -> bool {
 }
 
 /// Counts what the other coordinator has used as the statement's own. Returns how its run has ended.
-fn account(query: &Query, Report { error, usage, sources }: Report) -> Result<()> {
-    query.findings.lock().read_elsewhere = sources;
+fn account(query: &Query, node: NodeId, Report { error, usage, sources }: Report) -> Result<()> {
+    query.read_elsewhere.lock().insert(node, sources);
     query.meter.source_worked(Duration::from_millis(usage.source_ms));
     query.meter.computed(Duration::from_millis(usage.cpu_ms));
     let within_budget = query.meter.scanned(usage.rows_scanned, usage.bytes_scanned);

@@ -31,14 +31,14 @@ use crate::{
             audit::sources_read,
             cost, execute, pipeline,
             planning::{self, Planned},
-            restart::{Restarts, RunFailure},
+            restart::{Restarts, RunFailure, reject_unrepeatable},
             start,
             state::{Query, StatementRequest},
             tables,
         },
         service::{Statements, TIMEOUT_MAX},
-        subquery::compression,
     },
+    exchange::compression,
     task::computed,
 };
 
@@ -110,7 +110,9 @@ pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
     query.pins.lock().adopt_versions(agreed.versions.clone());
     let authorized = pipeline::authorize(&query, tables, &restarts, !agreed.versions.is_empty()).await?;
     let prepared = match planning::plan(&query, authorized, &restarts, Cores::All).await? {
-        Planned::Ready(prepared) if Agreed::of(&query, &prepared) == agreed => prepared,
+        Planned::Ready(prepared) if !prepared.plan.is_distributed() && Agreed::of(&query, &prepared) == agreed => {
+            prepared
+        }
         _ => return Err(MeshError::new(ErrorCode::StaleDecision, "this coordinator knows other policies or tables")),
     };
     cost::check(&query, &prepared).await?;
@@ -118,5 +120,6 @@ pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
     execute::run(&query, &prepared, None, &restarts).await.map_err(|failure| match failure {
         RunFailure::Lost { cause, .. } => MeshError { code: ErrorCode::SubqueryLost, ..cause },
         RunFailure::NoSnapshot(error) | RunFailure::OutOfMemory(error) | RunFailure::Failed(error) => error,
+        RunFailure::Unrepeatable => reject_unrepeatable(),
     })
 }

@@ -46,7 +46,7 @@ use crate::{
     limits::stop::check,
 };
 pub(crate) use references::has_subquery;
-pub(crate) use single::is_ours;
+pub(crate) use single::{is_ours, list_functions};
 pub(crate) use types::outer_types;
 
 /// The analyzer rule. It runs after type coercion.

@@ -69,3 +69,7 @@ impl ScalarUDFImpl for Single {
         Ok(value)
     }
 }
+
+pub(crate) fn list_functions() -> Vec<Arc<ScalarUDF>> {
+    [&SINGLE, &MAYBE_NULL].map(|function| Arc::clone(function)).into()
+}

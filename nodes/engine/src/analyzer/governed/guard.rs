@@ -278,7 +278,7 @@ impl ExtensionPlanner for GuardPlanner {
             return Ok(None);
         }
         match inputs {
-            [input] => Ok(Some(Arc::new(GuardExec { input: Arc::clone(input) }))),
+            [input] => Ok(Some(GuardExec::over(Arc::clone(input)))),
             _ => internal_err!("a guard has one input"),
         }
     }
@@ -286,8 +286,14 @@ impl ExtensionPlanner for GuardPlanner {
 
 /// Passes rows on unchanged. It keeps conditions from being pushed below it, which is the default for an operator.
 #[derive(Debug)]
-struct GuardExec {
+pub(crate) struct GuardExec {
     input: Arc<dyn ExecutionPlan>,
+}
+
+impl GuardExec {
+    pub(crate) fn over(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+        Arc::new(Self { input })
+    }
 }
 
 impl DisplayAs for GuardExec {

@@ -23,19 +23,22 @@ use datafusion::{
 };
 use greylag_governance::policy::mask;
 use greylag_protocol::{filter::FilterValue, obligation::Mask};
+use serde::{Deserialize, Serialize};
 
 const DAY_MS: i64 = 86_400_000;
 
 /// One mask for columns of one type.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct MaskFunction {
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct MaskFunction {
     mask: MaskKey,
+    #[serde(with = "crate::portable")]
     data_type: DataType,
+    #[serde(skip, default = "accept_one_value")]
     signature: Signature,
 }
 
 /// A mask and its salt. The salt is never printed.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct MaskKey {
     mask: Mask,
     salt: Arc<[u8]>,
@@ -56,7 +59,7 @@ impl fmt::Debug for MaskKey {
 impl MaskFunction {
     /// Applies the mask to `value`, which has this type.
     pub(super) fn call(mask: Mask, salt: &Arc<[u8]>, data_type: &DataType, value: Expr) -> Expr {
-        let signature = Signature::any(1, Volatility::Immutable);
+        let signature = accept_one_value();
         let mask = MaskKey { mask, salt: Arc::clone(salt) };
         let function = ScalarUDF::new_from_impl(Self { mask, data_type: data_type.clone(), signature });
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), vec![value]))
@@ -162,8 +165,11 @@ pub(super) struct InstantFunction {
 
 impl InstantFunction {
     pub(super) fn call(value: Expr) -> Expr {
-        let function = ScalarUDF::new_from_impl(Self { signature: Signature::any(1, Volatility::Immutable) });
-        Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function), vec![value]))
+        Expr::ScalarFunction(ScalarFunction::new_udf(Self::make(), vec![value]))
+    }
+
+    fn make() -> Arc<ScalarUDF> {
+        Arc::new(ScalarUDF::new_from_impl(Self { signature: accept_one_value() }))
     }
 }
 
@@ -226,4 +232,13 @@ fn ticks_of(unit: TimeUnit, ms: i64) -> Option<i64> {
 pub(crate) fn is_ours(function: &ScalarUDF) -> bool {
     let inner: &dyn Any = function.inner().as_ref();
     inner.is::<MaskFunction>() || inner.is::<InstantFunction>()
+}
+
+fn accept_one_value() -> Signature {
+    Signature::any(1, Volatility::Immutable)
+}
+
+/// Those without a state.
+pub(crate) fn list_functions() -> Vec<Arc<ScalarUDF>> {
+    vec![InstantFunction::make()]
 }

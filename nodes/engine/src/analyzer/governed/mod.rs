@@ -30,11 +30,11 @@ use greylag_protocol::{
     step::{Step, StepTimes},
 };
 
-use self::{condition::Row, guard::GuardNode, mask::MaskFunction};
+use self::{condition::Row, guard::GuardNode};
 use super::logical_types::exempt_condition;
 use crate::error::external;
-pub(crate) use guard::{GuardPlanner, lower, passable};
-pub(crate) use mask::is_ours;
+pub(crate) use guard::{GuardExec, GuardPlanner, lower, passable};
+pub(crate) use mask::{MaskFunction, is_ours, list_functions};
 
 /// A table as visible to a statement.
 pub(crate) struct GovernedTable {

@@ -22,6 +22,7 @@ use datafusion::{
     physical_expr_common::datum::apply_cmp,
 };
 use greylag_protocol::text::calendar::DAY_NANOS;
+use serde::{Deserialize, Serialize};
 
 use crate::catalog::logical_type::{LogicalType, Rules};
 
@@ -33,7 +34,7 @@ const MONTH_DAYS: i128 = 30;
 const SEPARATOR: char = '\0';
 
 /// Those with one argument apply to each element of a list.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) enum Operation {
     /// The canonical text of a text.
     Read,
@@ -46,15 +47,16 @@ pub(super) enum Operation {
     /// Undecorates a list, and keeps the first of equal elements.
     Deduplicate,
     /// Compares a value with a constant, or with any of several for `=`. Unlike sort keys, this can be pushed down.
-    Compare(Operator),
+    Compare(#[serde(with = "crate::portable")] Operator),
     NullIf,
 }
 
-#[derive(Debug, PartialEq, Eq, Hash)]
-pub(super) struct TypedFunction {
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct TypedFunction {
     pub(super) of: Arc<LogicalType>,
     pub(super) operation: Operation,
     name: String,
+    #[serde(skip, default = "crate::analyzer::recipes::accept_any_arguments")]
     signature: Signature,
 }
 

@@ -30,5 +30,5 @@ mod operands;
 mod plans;
 
 pub(crate) use casts::{exempt_condition, plan_type};
-pub(crate) use functions::{fold_constant, is_ours, is_total, may_reject_text, unwrap_comparison};
+pub(crate) use functions::{TypedFunction, fold_constant, is_ours, is_total, may_reject_text, unwrap_comparison};
 pub(crate) use plans::LogicalTypes;

@@ -40,7 +40,7 @@ const JOINING: [&str; 2] = ["concat", "concat_ws"];
 
 /// Wraps a function and charges what it allocates.
 #[derive(Debug)]
-pub(super) struct Charged {
+pub(crate) struct Charged {
     inner: Arc<ScalarUDF>,
     growth: Growth,
     account: Account,
@@ -71,7 +71,7 @@ impl Charged {
     }
 
     /// The wrapped function, if this is a wrapper.
-    pub(super) fn plain(function: &ScalarUDF) -> Option<&Arc<ScalarUDF>> {
+    pub(crate) fn plain(function: &ScalarUDF) -> Option<&Arc<ScalarUDF>> {
         function.inner().downcast_ref::<Self>().map(|charged| &charged.inner)
     }
 

@@ -11,6 +11,9 @@ mod charged;
 mod operation;
 mod window;
 
+pub(crate) use charged::Charged;
+pub(crate) use window::{ChargedAggregate, ChargedWindow};
+
 use std::sync::Arc;
 
 use arrow::datatypes::DataType;
@@ -21,13 +24,13 @@ use datafusion::{
     },
     config::ConfigOptions,
     logical_expr::{
-        Aggregate, Expr, LogicalPlan, Projection, Window,
+        Aggregate, Expr, LogicalPlan, Operator, Projection, ScalarUDF, Window,
         expr::{AggregateFunction, HigherOrderFunction, ScalarFunction, WindowFunction},
     },
     optimizer::AnalyzerRule,
 };
 
-use self::{charged::Charged, operation::Operation};
+use self::operation::Operation;
 use super::governed;
 use crate::{
     functions::{
@@ -174,6 +177,22 @@ fn call_charged(call: ScalarFunction, account: &Account) -> Result<Transformed<E
     });
     let func = Charged::function(&func, growth, account);
     Ok(Transformed::yes(Expr::ScalarFunction(ScalarFunction { func, args: args.collect() })))
+}
+
+/// Wraps again a function that was wrapped on another node.
+pub(super) fn charge_function(function: &Arc<ScalarUDF>, account: &Account) -> Result<Arc<ScalarUDF>> {
+    match Operation::behind(function).map(Operation::growth).or_else(|| Growth::find(function)) {
+        Some(growth) => Ok(Charged::function(function, growth, account)),
+        None => plan_err!("function `{}` is not supported: its memory usage is unknown", function.name()),
+    }
+}
+
+/// Those that stand for operators.
+pub(super) fn list_functions() -> Vec<Arc<ScalarUDF>> {
+    use Operator::{RegexIMatch, RegexMatch, RegexNotIMatch, RegexNotMatch, StringConcat};
+    let binary = [StringConcat, RegexMatch, RegexIMatch, RegexNotMatch, RegexNotIMatch].map(Operation::Binary);
+    let others = [Operation::WrittenOut, Operation::Whole, Operation::Captured];
+    binary.into_iter().chain(others).map(Operation::function).collect()
 }
 
 fn operate(operation: Operation, args: Vec<Expr>, account: &Account) -> Expr {

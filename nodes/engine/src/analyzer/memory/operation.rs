@@ -79,7 +79,7 @@ impl Operation {
         }
     }
 
-    fn behind(function: &ScalarUDF) -> Option<Self> {
+    pub(super) fn behind(function: &ScalarUDF) -> Option<Self> {
         let function = Charged::plain(function).map_or(function, |plain| plain);
         function.inner().downcast_ref::<OperationFunction>().map(|function| function.operation)
     }

@@ -68,13 +68,18 @@ impl Given {
 }
 
 #[derive(Debug)]
-struct ChargedAggregate {
+pub(crate) struct ChargedAggregate {
     inner: Arc<AggregateUDF>,
     account: Account,
 }
 
 impl ChargedAggregate {
-    fn over(inner: Arc<AggregateUDF>, account: &Account) -> Arc<AggregateUDF> {
+    /// The wrapped function, if this is a wrapper.
+    pub(crate) fn plain(function: &AggregateUDF) -> Option<&AggregateUDF> {
+        function.inner().downcast_ref::<Self>().map(|charged| charged.inner.as_ref())
+    }
+
+    pub(crate) fn over(inner: Arc<AggregateUDF>, account: &Account) -> Arc<AggregateUDF> {
         Arc::new(AggregateUDF::new_from_impl(Self { inner, account: account.clone() }))
     }
 
@@ -215,13 +220,18 @@ impl Accumulator for ChargedAccumulator {
 }
 
 #[derive(Debug)]
-struct ChargedWindow {
+pub(crate) struct ChargedWindow {
     inner: Arc<WindowUDF>,
     account: Account,
 }
 
 impl ChargedWindow {
-    fn over(inner: Arc<WindowUDF>, account: &Account) -> Arc<WindowUDF> {
+    /// The wrapped function, if this is a wrapper.
+    pub(crate) fn plain(function: &WindowUDF) -> Option<&WindowUDF> {
+        function.inner().downcast_ref::<Self>().map(|charged| charged.inner.as_ref())
+    }
+
+    pub(crate) fn over(inner: Arc<WindowUDF>, account: &Account) -> Arc<WindowUDF> {
         Arc::new(WindowUDF::new_from_impl(Self { inner, account: account.clone() }))
     }
 }

@@ -7,7 +7,7 @@ mod guards;
 pub(crate) mod numbers;
 pub(crate) mod operators;
 pub(crate) mod overflow;
-mod rounding;
+pub(super) mod rounding;
 pub(crate) mod texts;
 pub(crate) mod time_zone;
 pub(crate) mod truth;

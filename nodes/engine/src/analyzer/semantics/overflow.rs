@@ -314,3 +314,7 @@ fn divides_by_zero(dividend: &ColumnarValue, divisor: &ColumnarValue, rows: usiz
     let mut divisors = divisor.as_primitive::<Float64Type>().iter().enumerate();
     Ok(divisors.any(|(row, divisor)| divisor == Some(0.0) && dividend.is_valid(row)))
 }
+
+pub(crate) fn list_functions() -> Vec<Arc<ScalarUDF>> {
+    [&PLUS, &MINUS, &MULTIPLY, &DIVIDE, &MODULO].map(|function| Arc::clone(function)).into()
+}

@@ -51,3 +51,7 @@ fn whole(data_type: &DataType) -> DataType {
         other => other.clone(),
     }
 }
+
+pub(crate) fn list_functions() -> Vec<Arc<ScalarUDF>> {
+    vec![Arc::clone(&NEAREST)]
+}

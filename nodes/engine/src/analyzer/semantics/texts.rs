@@ -203,3 +203,8 @@ static ELEMENTS: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
         },
     )
 });
+
+pub(crate) fn list_functions() -> Vec<Arc<ScalarUDF>> {
+    let named = [&DATE, &TIMESTAMP, &TIME, &INTERVAL, &DECIMAL, &BYTES, &ELEMENTS];
+    named.into_iter().map(|function| Arc::clone(function)).chain([byte_length()]).collect()
+}

@@ -49,8 +49,7 @@ pub(crate) fn plan_wide_operation(name: &str, mut sides: [&mut Expr; 2], schema:
             return None;
         }
     };
-    let function = WideArithmetic { operation, signature: Signature::any(2, Volatility::Immutable) };
-    Some(ScalarUDF::new_from_impl(function).call(sides.map(std::mem::take).into()))
+    Some(make_function(operation).call(sides.map(std::mem::take).into()))
 }
 
 /// Casts decimals that meet a wide one. DataFusion has no common type for `numeric(76, 0)` and `1.5` otherwise.
@@ -174,3 +173,12 @@ pub(super) static DOUBLE: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
         },
     )
 });
+
+fn make_function(operation: Operation) -> ScalarUDF {
+    ScalarUDF::new_from_impl(WideArithmetic { operation, signature: Signature::any(2, Volatility::Immutable) })
+}
+
+pub(crate) fn list_functions() -> Vec<Arc<ScalarUDF>> {
+    let operations = [Operation::Multiply, Operation::Divide, Operation::Remainder, Operation::WholeQuotient];
+    operations.into_iter().map(make_function).map(Arc::new).chain([Arc::clone(&DOUBLE)]).collect()
+}

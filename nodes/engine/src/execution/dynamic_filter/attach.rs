@@ -22,17 +22,19 @@ use datafusion::{
         projection::ProjectionExec,
     },
 };
+use datafusion_distributed::NetworkBoundaryExt;
 
 use super::{
     JoinedColumn, KeyFilter,
     build_keys::{BuildKeysExec, is_integer},
 };
 use crate::{
-    execution::edge_scan::EdgeScanExec,
+    execution::{distributed::staged::StagedExec, edge_scan::EdgeScanExec, hidden::HiddenExec},
     pushdown::{keeps_value, scan::EdgeScan},
 };
 
-/// Operators that return rows of their only input unchanged.
+/// Operators that return rows of their only input unchanged. Never one between tasks: the keys of one task would drop rows
+/// that others need.
 const PASSING: [&str; 8] = [
     "CoalesceBatchesExec",
     "CoalescePartitionsExec",
@@ -44,7 +46,7 @@ const PASSING: [&str; 8] = [
     "SortExec",
 ];
 /// Operators that return the rows of several inputs.
-const UNITING: [&str; 2] = ["InterleaveExec", "UnionExec"];
+const UNITING: [&str; 3] = ["ChildrenIsolatorUnionExec", "InterleaveExec", "UnionExec"];
 
 /// Has each hash join pass its keys to the sub-queries that it reads second.
 pub(crate) fn attach(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
@@ -80,12 +82,20 @@ pub(crate) fn attach(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPl
     .data()
 }
 
+/// Ordinals of the sub-queries that the keys of a join would narrow.
+pub(crate) fn list_key_readers(join: &HashJoinExec) -> Vec<u32> {
+    let found = selects(join.left()).then(|| readers(join, &mut BuildKeysExec::new(join.left())));
+    found.into_iter().flat_map(BTreeMap::into_keys).collect()
+}
+
 /// Whether a plan leaves out rows of its tables by anything but their keys.
 fn selects(plan: &Arc<dyn ExecutionPlan>) -> bool {
     if let Some(scan) = plan.downcast_ref::<EdgeScanExec>() {
         return scan.scan().query.selects();
     }
-    plan.is::<FilterExec>() || plan.fetch().is_some() || plan.children().into_iter().any(selects)
+    // Nothing is known of rows that come from elsewhere.
+    let is_elsewhere = plan.is_network_boundary() || plan.is::<HiddenExec>() || plan.is::<StagedExec>();
+    is_elsewhere || plan.is::<FilterExec>() || plan.fetch().is_some() || plan.children().into_iter().any(selects)
 }
 
 /// By ordinal, the sub-queries below the probe side of a join, with the columns that must equal its keys. Has `left`

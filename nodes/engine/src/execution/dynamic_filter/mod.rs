@@ -18,7 +18,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use datafusion::{common::Result, physical_expr::expressions::DynamicFilterPhysicalExpr};
 
 use self::build_keys::BuildKeys;
-pub(crate) use attach::attach;
+pub(crate) use attach::{attach, list_key_readers};
 pub(crate) use required::Required;
 
 /// What a join will require of the rows of one sub-query.

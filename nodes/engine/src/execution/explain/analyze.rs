@@ -16,12 +16,12 @@ use greylag_protocol::{
     statement::{BatchStream, Delivery},
 };
 
-use super::{Line, choose_schema, lay_out, subquery_lines, tree};
+use super::{Line, choose_schema, lay_out, stages::describe_tasks, subquery_lines, tree};
 use crate::{
     error::mesh_error,
     execution::{
         edge_scan::EdgeScanExec,
-        plan::{Executable, QueryPlan},
+        plan::{Executable, QueryPlan, Started},
     },
     limits::Roomy,
     sql::statement::Layout,
@@ -71,23 +71,44 @@ impl ExecutablePlan for AnalyzePlan {
         self.plan.can_save_memory()
     }
 
+    fn is_distributed(&self) -> bool {
+        self.plan.is_distributed()
+    }
+
     fn execute(&self, opener: Arc<dyn SubqueryOpener>) -> Result<BatchStream> {
         let (plan, subqueries, layout) = (Arc::clone(&self.plan.0), self.subqueries.clone(), self.layout);
         let measured = stream::once(async move {
             let operators = plan.operators().await.map_err(mesh_error)?;
-            let (root, batches) = plan.start(&operators, Arc::clone(&opener)).map_err(mesh_error)?;
+            let Started { root, rows: batches, dispatch } =
+                plan.start(&operators, Arc::clone(&opener), true).map_err(mesh_error)?;
             let rows =
                 batches.try_fold(0, |rows, batch| future::ok(rows + batch.num_rows())).await.map_err(mesh_error)?;
+            let tasks = match dispatch {
+                Some(dispatch) => dispatch.dismiss_workers().await?,
+                None => Vec::new(),
+            };
             let attempts = opener.list_attempts();
             let operators = match layout.is_verbose {
                 true => DisplayableExecutionPlan::with_metrics(root.as_ref()).indent(true).to_string(),
-                false => tree::draw_operators(root.as_ref(), |node| write_figures(node, &attempts)),
+                false => draw_measured(root.as_ref(), &attempts),
             };
             let lines = [Line::of_plan("plan_with_metrics", operators), Line::of_plan("output_rows", rows.to_string())];
-            lay_out(lines.into_iter().chain(subqueries).chain(sum_sources(&attempts)).collect(), layout)
+            lay_out(
+                lines
+                    .into_iter()
+                    .chain(describe_tasks(tasks))
+                    .chain(subqueries)
+                    .chain(sum_sources(&attempts))
+                    .collect(),
+                layout,
+            )
         });
         Ok(Box::pin(Roomy::new(measured)))
     }
+}
+
+pub(crate) fn draw_measured(root: &dyn ExecutionPlan, attempts: &[AttemptFigures]) -> String {
+    tree::draw_operators(root, |node| write_figures(node, attempts))
 }
 
 /// What an operator has measured. For a sub-query, that is what has come from its edges.

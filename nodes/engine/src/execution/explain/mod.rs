@@ -3,6 +3,7 @@
 //! and the operators carry what they measured.
 
 pub(crate) mod analyze;
+mod stages;
 mod tree;
 
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use greylag_protocol::{
 
 use super::{
     edge_scan::EdgeScanExec,
+    operators::list_inputs,
     plan::{Executable, FixedPlan, QueryPlan},
     shared_scans, snapshots,
 };
@@ -83,13 +85,16 @@ pub(crate) async fn explain(
     layout: Layout,
 ) -> Result<FixedPlan> {
     let (edges, delivery) = (request.edges.as_ref(), request.options.delivery);
-    let physical = plan.operators().await.map_err(mesh_error)?.root;
+    let operators = plan.operators().await.map_err(mesh_error)?;
+    let stages = stages::describe_stages(&operators.root, &request.edges, &plan.make_context(&operators)).await;
+    let physical = operators.root;
     let (logical, operators) = if layout.is_verbose {
         (plan.logical().display_indent_schema().to_string(), displayable(physical.as_ref()).indent(true).to_string())
     } else {
         (tree::draw_logical(plan.logical()), tree::draw_operators(physical.as_ref(), |_| None))
     };
     let mut lines = vec![Line::of_plan("logical_plan", logical), Line::of_plan("physical_plan", operators)];
+    lines.extend(stages.map_err(mesh_error)?);
     let subqueries = Executable(Arc::clone(plan)).subqueries();
     lines.extend(subquery_lines(&plan.file_sources, &subqueries, edges, delivery));
     lines.extend(shared_scans::reported(plan.same_rows()).into_iter().map(|text| Line::of_plan("same rows", text)));
@@ -123,7 +128,7 @@ fn advice(plan: &Arc<dyn ExecutionPlan>) -> Vec<Line> {
             }
         }
         let is_joined = is_joined || node.name().contains("Join");
-        open.extend(node.children().into_iter().map(|child| (child, is_joined)));
+        open.extend(list_inputs(node).into_iter().map(|child| (child, is_joined)));
     }
     lines
 }

@@ -4,15 +4,29 @@ use std::fmt;
 
 use datafusion::{
     logical_expr::LogicalPlan,
-    physical_plan::{DisplayFormatType, ExecutionPlan},
+    physical_plan::{DisplayFormatType, ExecutionPlan, empty::EmptyExec},
 };
-use greylag_protocol::explain::{WIDTH_MAX, wrap_text};
+use greylag_protocol::{
+    explain::{WIDTH_MAX, wrap_text},
+    messages::edge::TablePart,
+};
+
+use crate::{
+    execution::{distributed::ISOLATING, operators::find_only_scan},
+    pushdown::scan::find_scan,
+};
 
 /// Levels that are indented. Deeper ones start at the left again, with their level as a number.
 const LEVELS_MAX: usize = 24;
+const PARTS_SHOWN_MAX: usize = 4;
 
 pub(super) fn draw_logical(plan: &LogicalPlan) -> String {
-    draw(plan, |node| (node.display().to_string(), node.inputs()))
+    draw(plan, |node| {
+        let first_leaf = std::iter::successors(Some(node), |node| node.inputs().first().copied()).last();
+        let parts =
+            first_leaf.filter(|_| matches!(node, LogicalPlan::Union(_))).and_then(find_scan).and_then(|scan| scan.part);
+        fold_parts(node.display().to_string(), node.inputs(), parts)
+    })
 }
 
 /// `measure` gives a line to show below an operator.
@@ -23,8 +37,26 @@ pub(super) fn draw_operators(
     draw(skip_plumbing(plan), |node| {
         let label = fmt::from_fn(|f| node.fmt_as(DisplayFormatType::Default, f)).to_string();
         let label = measure(node).map_or(label.clone(), |figures| format!("{label}\n{figures}"));
-        (label, node.children().into_iter().map(|child| skip_plumbing(child.as_ref())).collect())
+        let mut inputs: Vec<_> = node.children().into_iter().map(|child| skip_plumbing(child.as_ref())).collect();
+        // They stand for the inputs of other tasks.
+        inputs.retain(|input| node.name() != ISOLATING || !input.is::<EmptyExec>());
+        let parts = node
+            .children()
+            .first()
+            .filter(|_| node.name().ends_with("UnionExec"))
+            .and_then(|input| find_only_scan(input)?.part);
+        fold_parts(label, inputs, parts)
     })
+}
+
+/// Leaves out most inputs of a union that has nothing but many parts of one table.
+fn fold_parts<Node>(label: String, mut inputs: Vec<Node>, first: Option<TablePart>) -> (String, Vec<Node>) {
+    if inputs.len() <= PARTS_SHOWN_MAX || first.is_none_or(|part| part.count as usize != inputs.len()) {
+        return (label, inputs);
+    }
+    let label = format!("{label} (the first of {} parts is shown)", inputs.len());
+    inputs.truncate(1);
+    (label, inputs)
 }
 
 /// Skips operators that only yield to the scheduler.

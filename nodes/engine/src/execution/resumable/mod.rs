@@ -27,13 +27,17 @@ use datafusion::{
 
 use self::{
     deterministic::{is_deterministic, is_exact},
-    part::{Part, joined},
+    part::Part,
 };
 use super::{
+    hidden::reveal,
     plan,
     session::{Sessions, StatementState},
 };
-use crate::limits::memory::QueryMemory;
+use crate::{
+    limits::memory::QueryMemory,
+    pushdown::scan::{EdgeScan, find_scan},
+};
 
 /// Most rows of a sorted result without aggregates that is still small.
 const SORTED_ROWS_MAX: usize = 4096;
@@ -55,7 +59,31 @@ pub(crate) async fn operators(
         parts += 1;
         Ok(Transformed::yes(Part::new(plan, state, memory.clone()).scan(parts)))
     })?;
-    joined(plan::operators(state, memory, &above.data).await?)
+    reveal(plan::operators(state, memory, &above.data).await?)
+}
+
+/// Whether all these sub-queries lie within parallel parts. Only there may their rows arrive in any order.
+pub(crate) fn covers_scans(plan: &LogicalPlan, is_meant: impl Fn(&EdgeScan) -> bool) -> Result<bool> {
+    let has_scan = |plan: &LogicalPlan| {
+        let stop_at = |node: &LogicalPlan| match find_scan(node) {
+            Some(scan) if is_meant(scan) => Ok(TreeNodeRecursion::Stop),
+            _ => Ok(TreeNodeRecursion::Continue),
+        };
+        plan.apply_with_subqueries(stop_at).map(|walk| walk == TreeNodeRecursion::Stop)
+    };
+    if !has_scan(plan)? {
+        return Ok(true);
+    }
+    let walk = plan.apply_with_subqueries(|node| {
+        Ok(if must_stay_whole(node) || find_scan(node).is_some() {
+            if has_scan(node)? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Jump }
+        } else if part(node)?.is_some() {
+            TreeNodeRecursion::Jump
+        } else {
+            TreeNodeRecursion::Continue
+        })
+    })?;
+    Ok(walk != TreeNodeRecursion::Stop)
 }
 
 /// Whether a node needs everything below it in one plan: DISTINCT with a LIMIT ends once it has found enough rows, and

@@ -11,24 +11,27 @@ use std::{ops::Deref, path::PathBuf, sync::Arc};
 use datafusion::{
     execution::{
         SessionState, SessionStateBuilder, TaskContext,
+        context::QueryPlanner,
         disk_manager::{DiskManagerBuilder, DiskManagerMode},
         runtime_env::{RuntimeEnv, RuntimeEnvBuilder},
     },
     logical_expr::registry::FunctionRegistry,
     prelude::{SessionConfig, SessionContext},
 };
+use datafusion_distributed::SessionStateBuilderExt;
 use greylag_actors::ports::planner::PlanRequest;
 use greylag_protocol::{MeshError, Result};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
-use super::{planner::EdgePlanner, session};
+use super::{distributed::Spread, planner::EdgePlanner, session};
 use crate::{
     analyzer::memory::ChargeConstants,
     error::mesh_error,
     functions::{WithFunctions, sum_avg},
     limits::memory::{NodeMemory, QueryMemory},
     optimizer::rules::with_stoppable_rules,
-    thresholds::{KEYS_BYTES_MAX, KEYS_MAX},
+    thresholds::{BROADCAST_BYTES_MAX, BROADCAST_ROWS_MAX, KEYS_BYTES_MAX, KEYS_MAX},
 };
 
 /// Most bytes that all queries of a node spill to disk at a time.
@@ -37,6 +40,9 @@ pub const SPILL_BYTES_MAX: u64 = 64 << 30;
 /// Most rows of a batch where joins sort their inputs. Each of these sorts needs memory for several batches, and a
 /// statement with five joins has twenty sorts.
 const SORTED_BATCH_ROWS_MAX: usize = 1024;
+
+/// The side of a join that is broadcast is estimated to take at most this part of a query's memory.
+const BROADCAST_PART: usize = 32;
 
 /// Copies of the session state kept for the next statements.
 const IDLE_MAX: usize = 32;
@@ -90,6 +96,36 @@ impl StatementState {
     /// Whether each run has to return the same rows in the same order.
     pub(crate) fn is_resumable(&self) -> bool {
         self.resumable
+    }
+
+    /// Has the statement planned for workers. Unless it `is_repeatable`, all of it gets several partitions.
+    pub(crate) fn distribute(&mut self, spread: Spread, is_repeatable: bool) {
+        self.resumable &= is_repeatable;
+        let Some(state) = &mut self.state else { return };
+        let config = state.config_mut();
+        config.set_extension(Arc::new(spread));
+        let partitions = if self.resumable { 1 } else { self.sessions.count_partitions(config) };
+        let options = config.options_mut();
+        options.execution.target_partitions = partitions;
+        // A broadcast must leave room for the rest of the query.
+        let bytes_max = BROADCAST_BYTES_MAX.min(self.sessions.memory.query().limit() / BROADCAST_PART);
+        options.optimizer.hash_join_single_partition_threshold = bytes_max;
+        options.optimizer.hash_join_single_partition_threshold_rows = BROADCAST_ROWS_MAX;
+    }
+}
+
+/// What the operators of a task read from the configuration of their statement.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TaskSettings {
+    batch_rows: usize,
+    partitions: usize,
+    time_zone: Option<String>,
+}
+
+impl TaskSettings {
+    pub(crate) fn of(config: &SessionConfig) -> Self {
+        let time_zone = config.options().execution.time_zone.clone();
+        Self { batch_rows: config.batch_size(), partitions: config.target_partitions(), time_zone }
     }
 }
 
@@ -163,10 +199,26 @@ impl Sessions {
     /// The state for the parts of a resumable statement that may run in parallel.
     pub(crate) fn parallel(self: &Arc<Self>, statement: &StatementState) -> StatementState {
         let mut state = self.copy();
-        let partitions = self.state.config().target_partitions();
+        let partitions = self.count_partitions(statement.config());
         *state.config_mut() = statement.config().clone().with_target_partitions(partitions);
         *state.execution_props_mut() = statement.execution_props().clone();
         StatementState { state: Some(state), sessions: Arc::clone(self), resumable: true }
+    }
+
+    pub(crate) fn count_cores(&self) -> usize {
+        self.state.config().target_partitions()
+    }
+
+    /// DataFusion divides rows by their hashes only among several partitions, and only there does a plan get stages.
+    fn count_partitions(&self, config: &SessionConfig) -> usize {
+        self.count_cores().max(if config.get_extension::<Spread>().is_some() { 2 } else { 1 })
+    }
+
+    pub(crate) fn configure_task(&self, settings: &TaskSettings) -> SessionConfig {
+        let config = self.state.config().clone().with_batch_size(settings.batch_rows.max(1));
+        let mut config = config.with_target_partitions(settings.partitions);
+        config.options_mut().execution.time_zone.clone_from(&settings.time_zone);
+        config
     }
 
     fn copy(&self) -> SessionState {
@@ -183,21 +235,26 @@ impl Sessions {
         &self.memory
     }
 
-    /// What one run of a plan gets: its query's memory, and `extension` for its leaves.
-    pub(crate) fn task<T: Send + Sync + 'static>(
-        &self,
-        state: &SessionState,
-        memory: &QueryMemory,
-        extension: Arc<T>,
-    ) -> Arc<TaskContext> {
+    /// What operators run with: this configuration, and their query's memory.
+    pub(crate) fn make_context(&self, config: SessionConfig, memory: &QueryMemory) -> Arc<TaskContext> {
         let runtime = RuntimeEnv { memory_pool: Arc::clone(memory.operators()), ..RuntimeEnv::clone(&self.runtime) };
-        let config = state.config().clone().with_extension(extension);
         // Operators have their functions already, so none is found by name.
         let (scalar, higher, aggregate, window) = Default::default();
         let context =
             TaskContext::new(None, String::new(), config, scalar, higher, aggregate, window, Arc::new(runtime));
         Arc::new(context)
     }
+}
+
+/// The session in which `datafusion-distributed` cuts what `planner` returns. It has no functions and no rules.
+pub(crate) fn for_stages(
+    config: SessionConfig,
+    runtime: Arc<RuntimeEnv>,
+    planner: Arc<dyn QueryPlanner + Send + Sync>,
+) -> SessionState {
+    // In this order: the library wraps the planner that it finds.
+    let builder = SessionStateBuilder::new().with_config(config).with_runtime_env(runtime).with_query_planner(planner);
+    builder.with_distributed_planner().build()
 }
 
 /// DataFusion as it comes: the yardstick of benchmarks.

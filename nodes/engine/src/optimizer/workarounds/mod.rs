@@ -7,7 +7,7 @@ mod joins;
 mod nested_casts;
 pub(crate) mod nested_loops;
 mod projections;
-mod properties;
+pub(crate) mod properties;
 pub(crate) mod sorts;
 mod timestamp_casts;
 

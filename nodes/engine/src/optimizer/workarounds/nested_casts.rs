@@ -2,21 +2,18 @@
 //! nullable, so `x / 1.5 / 1.5 / ...`, with casts around each quotient, triples the work with each division. The
 //! operator for a function remembers its field, so one that returns its argument is put below every few casts.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, LazyLock},
-};
+use std::collections::BTreeMap;
 
 use datafusion::{
     common::{
         Result,
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
-    logical_expr::{Expr, LogicalPlan, ScalarUDF},
+    logical_expr::{Expr, LogicalPlan},
 };
 
 use crate::{
-    functions::unary::Unary,
+    functions::identity::BARRIER,
     limits::with_room,
     trees::{rewrite_keeping_names, rewriter},
 };
@@ -25,9 +22,6 @@ use crate::{
 pub(super) const SIMPLIFIES: &str = "simplify_expressions";
 /// Most visits of one node for one question about an expression.
 const VISITS_MAX: usize = 32;
-
-static BARRIER: LazyLock<Arc<ScalarUDF>> =
-    LazyLock::new(|| Unary::function("identity", Clone::clone, |values| Ok(Arc::clone(values))));
 
 /// Visits for the computed columns of a plan, by name.
 type Columns = BTreeMap<String, usize>;

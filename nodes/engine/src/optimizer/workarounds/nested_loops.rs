@@ -46,6 +46,11 @@ fn can_spill(join: &NestedLoopJoinExec) -> Result<bool> {
     Ok(!(tracks_matches && is_partitioned || has_stale_filter))
 }
 
+/// Tasks on workers run once.
+fn is_from_tasks(operator: &str) -> bool {
+    operator.starts_with("Network") || operator == "StagedExec"
+}
+
 #[derive(Debug)]
 struct BuildSideExec {
     input: Arc<dyn ExecutionPlan>,
@@ -103,8 +108,10 @@ impl ExecutionPlan for BuildSideExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         match (self.has_run.swap(true, Ordering::Relaxed), self.can_spill) {
             (false, _) => self.input.execute(partition, context),
-            (true, true) => reset_plan_states(Arc::clone(&self.input))?.execute(partition, context),
-            (true, false) => resources_err!("one side of a join without an equality does not fit into memory"),
+            (true, true) if !self.input.exists(|node| Ok(is_from_tasks(node.name())))? => {
+                reset_plan_states(Arc::clone(&self.input))?.execute(partition, context)
+            }
+            (true, _) => resources_err!("one side of a join without an equality does not fit into memory"),
         }
     }
 }

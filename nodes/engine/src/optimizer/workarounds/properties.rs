@@ -90,9 +90,16 @@ fn join_type(node: &Arc<dyn ExecutionPlan>) -> Option<JoinType> {
 
 /// Passes its rows on with fewer known properties.
 #[derive(Debug)]
-struct Forget(Arc<dyn ExecutionPlan>, Arc<PlanProperties>);
+pub(crate) struct Forget(Arc<dyn ExecutionPlan>, Arc<PlanProperties>);
 
 impl Forget {
+    pub(crate) fn over(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
+        match order_below(&input) {
+            Some(known) => Self::but(input, known),
+            None => Self::all(input),
+        }
+    }
+
     fn all(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
         let nothing = EquivalenceProperties::new(input.schema());
         Self::but(input, nothing)
@@ -136,10 +143,7 @@ impl ExecutionPlan for Forget {
 
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         match <[_; 1]>::try_from(children) {
-            Ok([input]) => Ok(match order_below(&input) {
-                Some(known) => Self::but(input, known),
-                None => Self::all(input),
-            }),
+            Ok([input]) => Ok(Self::over(input)),
             Err(_) => internal_err!("{} has one input", self.name()),
         }
     }

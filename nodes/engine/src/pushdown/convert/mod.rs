@@ -17,6 +17,7 @@ use std::sync::Arc;
 use arrow::datatypes::FieldRef;
 use datafusion::{common::Column, logical_expr::Expr};
 use greylag_protocol::schema::Dialect;
+use serde::{Deserialize, Serialize};
 
 use super::{capability::Traits, ir::Scalar};
 use crate::catalog::logical_type::LogicalType;
@@ -31,10 +32,12 @@ pub(crate) const DEPTH_MAX: usize = 16;
 pub(crate) const PARTS_MAX: usize = 500;
 
 /// A column that a `SELECT` under construction can use.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct BaseColumn {
     /// The name that expressions use while the `SELECT` is built.
+    #[serde(with = "crate::portable")]
     pub(crate) column: Column,
+    #[serde(with = "crate::portable")]
     pub(crate) field: FieldRef,
     pub(crate) scalar: Scalar,
     pub(crate) traits: Traits,

@@ -6,9 +6,10 @@ mod description;
 use std::collections::BTreeMap;
 
 use greylag_client::wire::{
-    BATCH_ROWS_HEADER, DELIVERY_HEADER, RESUMABLE_HEADER, SEARCH_PATH_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER,
+    BATCH_ROWS_HEADER, DELIVERY_HEADER, DISTRIBUTION_HEADER, RESUMABLE_HEADER, SEARCH_PATH_HEADER, TIME_ZONE_HEADER,
+    TIMEOUT_HEADER,
 };
-use greylag_protocol::{ErrorCode, MeshError, Result, principal::Priority};
+use greylag_protocol::{ErrorCode, MeshError, Result, principal::Priority, statement::Distribution};
 use hyper::{Method, StatusCode};
 use serde::Serialize;
 use utoipa::{
@@ -132,6 +133,10 @@ fn describe_header(name: &str) -> Parameter {
         RESUMABLE_HEADER => {
             (of(Type::Boolean).into(), "Makes the order of the rows depend only on the statement and the data.")
         }
+        DISTRIBUTION_HEADER => (
+            of(Type::String).enum_values(Some(Distribution::ALL.map(Distribution::name))).into(),
+            "When the statement runs on all workers.",
+        ),
         SEARCH_PATH_HEADER => (of(Type::String).into(), "Schemas in which tables are looked for first, with commas."),
         TIME_ZONE_HEADER => (of(Type::String).into(), "The session's time zone, such as `Europe/Madrid`."),
         "greylag-acts-for" => (claim(), "The person for whom an agent or service acts, if its credential allows that."),

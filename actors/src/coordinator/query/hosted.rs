@@ -1,0 +1,69 @@
+//! Opens the sub-queries of tasks that this node's worker runs for another coordinator. They restart like those of this
+//! coordinator's own statements; what they use and lose is reported to the other one.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures::{FutureExt, StreamExt, future};
+use greylag_protocol::{Result, SourceName, state::Role, statement::BatchStream};
+
+use super::{
+    audit::sources_read,
+    run::{Opener, Run},
+};
+use crate::{
+    coordinator::Coordinator,
+    ports::{
+        coordinator::{HostedRun, Loss, Reading, RunBrief, SubqueryHost},
+        planner::{AttemptFigures, SubqueryOpener, SubqueryPlan},
+        worker::RunId,
+    },
+    roles::drain::Busy,
+};
+
+struct Hosted {
+    opener: Opener,
+    /// Edges would reject the sub-queries of a node that has handed the role over.
+    _busy: Busy,
+}
+
+impl SubqueryHost for Coordinator {
+    fn host_run(&self, run: RunId, brief: RunBrief) -> Result<Arc<dyn HostedRun>> {
+        let busy = self.ctx.work.begin(Role::Coordinator)?;
+        Ok(Arc::new(Hosted { opener: Opener(Run::from_brief(self, run, brief)), _busy: busy }))
+    }
+}
+
+#[async_trait]
+impl SubqueryOpener for Hosted {
+    async fn open(&self, subquery: &SubqueryPlan) -> Result<BatchStream> {
+        let run = self.opener.0.clone();
+        // The error of a run that is to be repeated must not overtake the report of its loss.
+        let hold_error = move |batch: Result<_>| match batch {
+            Err(_) if run.is_lost() => future::pending().left_future(),
+            batch => future::ready(batch).right_future(),
+        };
+        Ok(Box::pin(self.opener.open(subquery).await?.then(hold_error)))
+    }
+
+    fn accepts_join_keys(&self, source: &SourceName) -> bool {
+        self.opener.accepts_join_keys(source)
+    }
+
+    fn list_attempts(&self) -> Vec<AttemptFigures> {
+        self.opener.list_attempts()
+    }
+}
+
+#[async_trait]
+impl HostedRun for Hosted {
+    async fn await_loss(&self) -> Loss {
+        self.opener.0.lost().await
+    }
+
+    fn measure_reading(&self) -> Reading {
+        let Opener(run) = &self.opener;
+        let sources = sources_read(&run.facts.history, run.facts.query, &[]);
+        Reading { usage: run.facts.meter.usage(), sources, ended: run.list_ended() }
+    }
+}

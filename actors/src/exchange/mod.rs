@@ -1,0 +1,166 @@
+//! What coordinators and workers send each other on stage streams, and the streams of rows between tasks. It knows no
+//! plans: which rows go to which task is the engine's business.
+//!
+//! | stream | from its opener | back |
+//! |---|---|---|
+//! | a run at a worker | signed [`Order`]s: one that begins the run, then one for each task | a [`Report`] for the first, at intervals, and for the end of the orders |
+//! | rows of a task | a [`Fetch`], then [`Demand`]s | [`Piece`]s |
+//!
+//! INVARIANT: a partition is computed only as far as its reader has granted credit, and a receiver always reads its
+//! stream. So a partition that nobody reads holds up no other, exactly as within one process: the operator that divides
+//! the rows keeps those that wait, and spills them.
+
+mod fetch;
+mod links;
+mod send;
+
+use std::{any::Any, ops::Range};
+
+use greylag_cluster::{
+    Mesh,
+    transport::{FrameReader, FrameWriter},
+};
+use greylag_protocol::{
+    ErrorCode, MeshError, NodeId, Result,
+    frame::{FrameKind, REQUEST_BYTES_MAX},
+    request::Request,
+};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+
+pub use self::{
+    fetch::Fetcher,
+    links::{compression, node_lost},
+    send::serve_fetches,
+};
+use crate::ports::{
+    coordinator::{Loss, Reading, RunBrief},
+    planner::AttemptFigures,
+    worker::{RunId, TaskFigures, TaskId},
+};
+
+/// Of Ed25519.
+const SIGNATURE_BYTES: usize = 64;
+
+/// What a coordinator asks of one worker.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Order {
+    pub run: RunId,
+    pub worker: NodeId,
+    /// See `QueryEngine::get_build`.
+    pub build: String,
+    pub content: Content,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Content {
+    /// Only `nodes` may fetch the run's rows.
+    Begin { brief: Box<RunBrief>, nodes: Vec<NodeId> },
+    /// Its plan follows the order.
+    Task(TaskId),
+}
+
+impl Request for Order {
+    type Reply = Report;
+    const VERSION: u16 = 1;
+    const FRAME: FrameKind = FrameKind::Request;
+}
+
+impl Order {
+    /// The payload of its frame: the node's signature of the rest, the length of the order, the order, and `plan`.
+    pub fn sign(&self, mesh: &Mesh, plan: &[u8]) -> Result<Vec<u8>> {
+        let order = self.encode()?;
+        let signed = [&(order.len() as u32).to_le_bytes()[..], &order, plan].concat();
+        if SIGNATURE_BYTES + signed.len() > REQUEST_BYTES_MAX {
+            return Err(MeshError::new(ErrorCode::FrameTooLarge, "the plan of a task is too large to be sent"));
+        }
+        Ok([mesh.sign(&signed), signed].concat())
+    }
+
+    /// The order and its plan. Nothing is decoded unless `signer` has signed it.
+    pub fn verify<'a>(mesh: &Mesh, signer: NodeId, payload: &'a [u8]) -> Result<(Self, &'a [u8])> {
+        let short = || MeshError::new(ErrorCode::MalformedFrame, "an order for a worker is cut short");
+        let (signature, signed) = payload.split_at_checked(SIGNATURE_BYTES).ok_or_else(short)?;
+        let forged = |_| MeshError::new(ErrorCode::BadSignature, format!("a stage is not signed by {signer}"));
+        mesh.verify(signer, signed, signature).map_err(forged)?;
+        let (length, rest) = signed.split_first_chunk().ok_or_else(short)?;
+        let (order, plan) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(short)?;
+        Ok((Self::decode(order)?, plan))
+    }
+}
+
+/// All that a run has done at a worker so far.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Report {
+    pub reading: Reading,
+    pub loss: Option<Loss>,
+    /// Set in the last report.
+    pub figures: Option<Figures>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Figures {
+    pub tasks: Vec<TaskFigures>,
+    pub attempts: Vec<AttemptFigures>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Fetch {
+    pub run: RunId,
+    pub task: TaskId,
+    pub partitions: Range<u32>,
+}
+
+/// Partitions are counted from the first that was requested.
+#[derive(Debug, Serialize, Deserialize)]
+enum Demand {
+    /// So many more bytes may be sent. A batch is sent while any credit is left.
+    Credit { partition: u32, bytes: u64 },
+    /// Nobody reads it any more.
+    Close { partition: u32 },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Piece {
+    /// A `Schema` frame follows, for the partition's next batches.
+    Schema {
+        partition: u32,
+    },
+    /// A `Batch` frame follows.
+    Batch {
+        partition: u32,
+    },
+    End {
+        partition: u32,
+        error: Option<MeshError>,
+    },
+}
+
+/// A request for rows whose sender may have them.
+pub struct FetchCall {
+    pub peer: NodeId,
+    pub fetch: Fetch,
+    pub reader: FrameReader,
+    pub writer: FrameWriter,
+}
+
+/// A run's place at the worker of this node, until it is dropped.
+pub struct Admitted {
+    pub calls: mpsc::Receiver<FetchCall>,
+    /// Fires when the worker's actor stops.
+    pub stopped: CancellationToken,
+    pub _held: Box<dyn Any + Send>,
+}
+
+/// A handle of `Role::Worker`.
+pub trait LocalWorker: Send + Sync + 'static {
+    /// GL5001 if the worker is full, GL5005 if it is being handed over.
+    fn admit_run(&self, run: RunId, nodes: Vec<NodeId>) -> Result<Admitted>;
+}
+
+/// GL4019.
+pub fn lose_worker(node: NodeId, cause: &MeshError) -> MeshError {
+    let message = format!("the worker of {node} was lost: {} {}", cause.code, cause.message);
+    MeshError::new(ErrorCode::WorkerLost, message).at_node(node)
+}

@@ -1,0 +1,97 @@
+//! The port between a plan in stages and the nodes that run them. The engine cuts a plan into stages, encodes their
+//! tasks and runs them ([`TaskSet`]); the actors choose the workers, and carry tasks and rows between them ([`Workers`],
+//! [`Exchange`]).
+
+use std::{collections::BTreeMap, fmt, ops::Range, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use greylag_protocol::{NodeId, QueryId, Result, SourceName, statement::BatchStream};
+use serde::{Deserialize, Serialize};
+
+use super::planner::EdgeDirectory;
+
+/// The workers that a plan may count on. Those that are down count too, so that a loss changes no plan: another
+/// coordinator may have to reproduce its rows.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct WorkerLayout {
+    pub count: usize,
+    /// How many of them have an edge of each of the statement's sources.
+    pub edges: BTreeMap<SourceName, usize>,
+    /// Whether the principal may read only so much from edges. Work that an edge can do then stays there.
+    pub has_budget: bool,
+}
+
+/// One run of a statement's plan.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RunId {
+    pub query: QueryId,
+    pub run: u32,
+}
+
+/// One of the copies of a stage, each with a share of its rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TaskId {
+    /// From 1.
+    pub stage: u32,
+    /// From 0.
+    pub task: u32,
+}
+
+impl fmt::Display for TaskId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "stage {} task {}", self.stage, self.task)
+    }
+}
+
+/// What a task has done so far.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskFigures {
+    pub id: TaskId,
+    pub node: NodeId,
+    /// Of its output.
+    pub rows: u64,
+    pub bytes: u64,
+    pub compute: Duration,
+    pub spilled_bytes: u64,
+    /// Its operators with their figures, for `EXPLAIN ANALYZE`.
+    pub operators: Option<String>,
+}
+
+/// The tasks of one run on one node. They share the memory of one query.
+#[async_trait]
+pub trait TaskSet: Send + Sync {
+    /// If the plan is not accepted, whoever asks for the task's rows gets the reason.
+    fn add_task(&self, id: TaskId, plan: &[u8]) -> Result<()>;
+
+    /// The rows of these partitions of a task, once it has been added. Each can be requested once.
+    async fn execute_task(&self, id: TaskId, partitions: Range<u32>) -> Result<Vec<BatchStream>>;
+
+    /// Time that all tasks have computed.
+    fn measure_compute(&self) -> Duration;
+
+    fn measure_tasks(&self) -> Vec<TaskFigures>;
+}
+
+/// Brings rows from the tasks of other nodes.
+pub trait Exchange: Send + Sync {
+    /// A stream for each partition. They do not wait for each other, and fail with GL4019 if the node is lost.
+    fn fetch_rows(&self, node: NodeId, task: TaskId, partitions: Range<u32>) -> Vec<BatchStream>;
+}
+
+/// The workers of one run, as its coordinator sees them.
+#[async_trait]
+pub trait Workers: EdgeDirectory {
+    /// The coordinator's node.
+    fn get_node(&self) -> NodeId;
+
+    fn get_exchange(&self) -> Arc<dyn Exchange>;
+
+    /// Lets the others fetch rows from the tasks of this node.
+    fn offer_tasks(&self, tasks: Arc<dyn TaskSet>);
+
+    /// Sends a task to another node.
+    fn assign_task(&self, node: NodeId, id: TaskId, plan: &[u8]) -> Result<()>;
+
+    /// Ends all tasks, and returns their figures. GL2010 if they have read more than the principal's budget.
+    async fn dismiss(&self) -> Result<Vec<TaskFigures>>;
+}

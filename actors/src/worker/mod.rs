@@ -1,0 +1,34 @@
+//! The worker role: runs stages of large statements for all coordinators.
+//!
+//! Owns: the tasks of running statements, with the memory of one query for each.
+//! Calls: the query engine, a library in the same process; the coordinator of its node, which opens the sub-queries of
+//! tasks; other workers, for the rows of theirs.
+//! Called by: coordinators, with signed stages; the nodes of a run, for the rows of its tasks.
+//! Lost on restart: all tasks. Their statements run again without this worker.
+//! Recovered on restart: nothing.
+
+mod accept;
+mod actor;
+mod core;
+mod run;
+
+use std::sync::Arc;
+
+use greylag_cluster::Incoming;
+use greylag_protocol::state::Role;
+use tokio::sync::{Mutex, mpsc};
+
+use crate::{ChildSpec, NodeCtx};
+
+/// The role's actor, for the supervisor of roles. One on a node.
+pub fn child_spec(ctx: &Arc<NodeCtx>) -> ChildSpec {
+    let name = Role::Worker.to_string();
+    let (full, ctx) = (ctx.name(&name), ctx.clone());
+    ChildSpec::of(name, full, move || (actor::WorkerActor, ctx.clone()))
+}
+
+/// The task that accepts stage streams. Every node runs it; one without the role declines them.
+pub fn accept_spec(ctx: &Arc<NodeCtx>, streams: mpsc::Receiver<Incoming>) -> ChildSpec {
+    let (node, streams) = (ctx.clone(), Arc::new(Mutex::new(streams)));
+    ChildSpec::task(&ctx.home, "stage-accept", move || accept::accept_streams(node.clone(), streams.clone()))
+}

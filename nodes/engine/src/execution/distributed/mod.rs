@@ -1,0 +1,41 @@
+//! Runs a plan on several workers. `datafusion-distributed` cuts it into stages, and its operators shuffle, broadcast and
+//! gather rows between their tasks. The rest is here:
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `choice` | decides whether a statement is distributed, before its operators exist |
+//! | `staged` | the operator that stands for a part of the plan that workers can run |
+//! | `stages`, `placement` | have the library cut such a part for the workers of one run, and place its tasks |
+//! | `codec`, `fields`, `trial` | encode a task, and prove that it decodes to the same operators |
+//! | `channel`, `tasks` | connect the library with our streams, and run tasks on a node |
+//!
+//! Join keys, memory bounds and stop checks are added to each task after it is decoded. So keys never pass from one
+//! task to another, where they would drop rows that others need.
+//!
+//! INVARIANT: what cannot be encoded faithfully runs on the coordinator.
+
+mod channel;
+pub(super) mod choice;
+mod codec;
+mod fields;
+mod placement;
+pub(super) mod staged;
+mod stages;
+pub(crate) mod tasks;
+mod trial;
+
+use std::collections::BTreeSet;
+
+pub(super) use codec::ISOLATING;
+
+/// See `QueryEngine::get_build`.
+pub(crate) const BUILD: &str = env!("GREYLAG_ENGINE_BUILD");
+
+/// Marks the session of a distributed statement, as an extension of its configuration.
+#[derive(Debug)]
+pub(crate) struct Spread {
+    /// Whether stages are made however little they read.
+    pub(super) is_forced: bool,
+    /// Ordinals of the sub-queries that only the coordinator may open.
+    pub(super) local_scans: BTreeSet<u32>,
+}

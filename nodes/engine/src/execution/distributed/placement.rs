@@ -1,0 +1,135 @@
+//! How many tasks a stage has, and which worker gets each. A stage that reads a table in parts runs where the table's
+//! edges are, so that only what it leaves crosses the network. Stages after a shuffle run on all workers.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use datafusion::{
+    common::{
+        Result,
+        tree_node::{TreeNode, TreeNodeRecursion},
+    },
+    logical_expr::JoinType,
+    physical_plan::{
+        ExecutionPlan,
+        aggregates::{AggregateExec, AggregateMode},
+        joins::{HashJoinExec, PartitionMode, SortMergeJoinExec},
+        statistics::{StatisticsArgs, StatisticsContext},
+        windows::{BoundedWindowAggExec, WindowAggExec},
+    },
+};
+use datafusion_distributed::{DesiredTaskCountEventResponse as TaskCount, NetworkBoundaryExt};
+use greylag_actors::ports::planner::EdgeDirectory;
+use greylag_protocol::{NodeId, SourceName};
+
+use super::ISOLATING;
+use crate::{
+    execution::{dynamic_filter::list_key_readers, edge_scan::EdgeScanExec, operators::find_only_scan},
+    pushdown::scan::EdgeScan,
+    thresholds::KEYED_ROWS_MAX,
+};
+
+pub(super) struct Placement {
+    /// At least one.
+    workers: Vec<NodeId>,
+    edges: Arc<dyn EdgeDirectory>,
+    is_forced: bool,
+    /// Ordinals of the sub-queries that get the keys of a join only if they are in one task with all of it.
+    keyed: BTreeSet<u32>,
+}
+
+impl Placement {
+    /// `None` if there are too few workers.
+    pub(super) fn new(
+        plan: &Arc<dyn ExecutionPlan>,
+        edges: Arc<dyn EdgeDirectory>,
+        is_forced: bool,
+    ) -> Result<Option<Self>> {
+        let workers = edges.list_workers();
+        if workers.len() < if is_forced { 1 } else { 2 } {
+            return Ok(None);
+        }
+        let keyed = if is_forced { BTreeSet::new() } else { find_keyed_scans(plan)? };
+        Ok(Some(Self { workers, edges, is_forced, keyed }))
+    }
+
+    pub(super) fn list_workers(&self) -> &[NodeId] {
+        &self.workers
+    }
+
+    pub(super) fn count_tasks_max(&self) -> usize {
+        self.workers.len().max(2)
+    }
+
+    /// What this operator asks of its stage, if anything.
+    pub(super) fn count_tasks(&self, node: &Arc<dyn ExecutionPlan>) -> Option<TaskCount> {
+        if let Some(scan) = node.children().into_iter().find_map(find_first_part) {
+            let near = if self.keyed.contains(&scan.ordinal) { 1 } else { self.list_near(&scan.source).len() };
+            let parts = scan.part.map_or(1, |part| part.count as usize);
+            return (near > 0).then(|| TaskCount::maximum(near.min(parts)));
+        }
+        let is_keyed = |join: &HashJoinExec| list_key_readers(join).iter().any(|scan| self.keyed.contains(scan));
+        match node.downcast_ref::<HashJoinExec>() {
+            Some(join) if !is_broadcast(join) && is_keyed(join) => Some(TaskCount::maximum(1)),
+            _ => follows_shuffle(node).then(|| TaskCount::desired(self.count_tasks_max())),
+        }
+    }
+
+    /// The worker of each task of a stage.
+    pub(super) fn place_tasks(&self, stage: &Arc<dyn ExecutionPlan>, tasks: usize) -> Vec<NodeId> {
+        let (mut scans, mut open) = (Vec::new(), vec![stage]);
+        while let Some(node) = open.pop() {
+            scans.extend(node.downcast_ref::<EdgeScanExec>().map(EdgeScanExec::scan));
+            open.extend(node.children().into_iter().filter(|input| !input.is_network_boundary()));
+        }
+        let largest = scans.into_iter().max_by_key(|scan| (scan.part.is_some(), scan.count_bytes()));
+        let near = largest.map(|scan| self.list_near(&scan.source)).filter(|near| !near.is_empty());
+        near.as_ref().unwrap_or(&self.workers).iter().copied().cycle().take(tasks).collect()
+    }
+
+    /// The workers that have an edge of a source.
+    fn list_near(&self, source: &SourceName) -> Vec<NodeId> {
+        let edges = if self.is_forced { Vec::new() } else { self.edges.edges(source) };
+        self.workers.iter().copied().filter(|worker| edges.contains(worker)).collect()
+    }
+}
+
+/// The first sub-query of a union of parts.
+fn find_first_part(union: &Arc<dyn ExecutionPlan>) -> Option<&EdgeScan> {
+    let first = *union.children().first().filter(|_| union.name() == ISOLATING)?;
+    find_only_scan(first).filter(|scan| scan.part.is_some())
+}
+
+fn follows_shuffle(node: &Arc<dyn ExecutionPlan>) -> bool {
+    if let Some(join) = node.downcast_ref::<HashJoinExec>() {
+        return join.mode == PartitionMode::Partitioned;
+    }
+    if let Some(groups) = node.downcast_ref::<AggregateExec>() {
+        return matches!(groups.mode(), AggregateMode::FinalPartitioned | AggregateMode::SinglePartitioned);
+    }
+    let is_partitioned = node.properties().partitioning.partition_count() > 1;
+    is_partitioned
+        && (node.is::<SortMergeJoinExec>() || node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>())
+}
+
+/// Whether each task of a join gets all of its build side, and so all keys. A join that returns rows of that side
+/// cannot be broadcast: each task would return them.
+fn is_broadcast(join: &HashJoinExec) -> bool {
+    use JoinType::{Inner, Right, RightAnti, RightMark, RightSemi};
+    join.mode == PartitionMode::CollectLeft
+        && matches!(join.join_type(), Inner | Right | RightSemi | RightAnti | RightMark)
+}
+
+/// A shuffle would read all rows of these, where a few keys leave most of them at the source.
+fn find_keyed_scans(plan: &Arc<dyn ExecutionPlan>) -> Result<BTreeSet<u32>> {
+    let mut keyed = BTreeSet::new();
+    plan.apply(|node| {
+        if let Some(join) = node.downcast_ref::<HashJoinExec>().filter(|join| !is_broadcast(join)) {
+            let build_side = StatisticsContext::new().compute(join.left().as_ref(), &StatisticsArgs::new())?;
+            if build_side.num_rows.get_value().is_some_and(|rows| *rows <= KEYED_ROWS_MAX) {
+                keyed.extend(list_key_readers(join));
+            }
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(keyed)
+}

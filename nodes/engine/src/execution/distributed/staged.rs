@@ -1,0 +1,334 @@
+//! The operator for a part of a plan that workers can run. It is cut into stages only when it is executed, so a cached
+//! plan uses the workers that are there, and the values of scalar sub-queries above it are known. With too few workers,
+//! the coordinator runs it.
+
+use std::{
+    collections::HashSet,
+    fmt,
+    sync::{Arc, OnceLock, atomic::AtomicUsize},
+};
+
+use datafusion::{
+    common::{Result, Statistics, internal_err, tree_node::TreeNodeRecursion},
+    execution::{SendableRecordBatchStream, TaskContext},
+    physical_expr::PhysicalExpr,
+    physical_plan::{
+        ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+        ReplaceChildrenOptions,
+        coalesce_partitions::CoalescePartitionsExec,
+        scalar_subquery::ScalarSubqueryExec,
+        sorts::sort_preserving_merge::SortPreservingMergeExec,
+        statistics::{StatisticsArgs, StatisticsContext},
+        stream::RecordBatchStreamAdapter,
+    },
+};
+use datafusion_distributed::{DistributedExec, DistributedExt};
+use futures::{StreamExt, TryStreamExt, stream};
+use greylag_actors::{
+    ports::{
+        planner::EdgeDirectory,
+        worker::{TaskFigures, Workers},
+    },
+    stop::Stop,
+};
+use tokio::sync::{OnceCell, SetOnce};
+
+pub(crate) use super::stages::StageOutline;
+use super::{
+    Spread,
+    channel::{Channels, Dispatcher},
+    codec::encode_operator,
+    placement::Placement,
+    stages::{Stages, cut_stages, hide_stages, outline_stages},
+    tasks::Tasks,
+};
+use crate::{
+    error::{external, mesh_error},
+    execution::{
+        edge_scan::{EdgeScanExec, Run},
+        hidden::reveal,
+        operators::{equip, is_parallel, list_operators},
+        session::Sessions,
+    },
+    limits::{memory::QueryMemory, stop::stoppable},
+};
+
+/// Operators whose work repays stages.
+const WORKING: [&str; 3] = ["Aggregate", "Join", "Window"];
+
+/// Replaces the largest parts of a plan that workers can run.
+pub(crate) fn mark_staged(plan: Arc<dyn ExecutionPlan>, spread: &Spread) -> Result<Arc<dyn ExecutionPlan>> {
+    let (mut portable, nodes) = (HashSet::new(), list_operators(&plan).collect::<Vec<_>>());
+    for node in nodes.into_iter().rev() {
+        let is_local =
+            node.downcast_ref::<EdgeScanExec>().is_some_and(|leaf| spread.local_scans.contains(&leaf.scan().ordinal));
+        if !is_local
+            && node.children().into_iter().all(|input| portable.contains(&identify(input)))
+            && encode_operator(node).inspect_err(|error| tracing::debug!(%error, "an operator is not sent")).is_ok()
+        {
+            portable.insert(identify(node));
+        }
+    }
+    replace_portable(&plan, true, &portable, spread.is_forced)
+}
+
+fn identify(node: &Arc<dyn ExecutionPlan>) -> usize {
+    Arc::as_ptr(node).cast::<()>() as usize
+}
+
+/// Stages end in one partition. `may_merge`: the operators above work with any number.
+fn replace_portable(
+    node: &Arc<dyn ExecutionPlan>,
+    may_merge: bool,
+    portable: &HashSet<usize>,
+    is_forced: bool,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let may_merge = may_merge || node.output_partitioning().partition_count() == 1;
+    if may_merge && portable.contains(&identify(node)) {
+        let works = list_operators(node).any(|node| WORKING.iter().any(|work| node.name().contains(work)));
+        let is_worth = is_parallel(node) && (works || is_forced);
+        return Ok(if is_worth { StagedExec::over(node, is_forced) } else { Arc::clone(node) });
+    }
+    let inputs = node.children();
+    // Each step of a recursion runs its operators again.
+    if inputs.is_empty() || node.name() == "RecursiveQueryExec" {
+        return Ok(Arc::clone(node));
+    }
+    let may_merge =
+        |at| if node.is::<ScalarSubqueryExec>() { at > 0 || may_merge } else { inputs.len() == 1 && may_merge };
+    let replace =
+        |(at, input): (usize, &&Arc<dyn ExecutionPlan>)| replace_portable(input, may_merge(at), portable, is_forced);
+    let replaced = inputs.iter().enumerate().map(replace).collect::<Result<Vec<_>>>()?;
+    if inputs.iter().zip(&replaced).all(|(input, replaced)| Arc::ptr_eq(input, replaced)) {
+        return Ok(Arc::clone(node));
+    }
+    Arc::clone(node).replace_children(replaced, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
+}
+
+/// What the staged operators of one run share.
+pub(crate) struct Dispatch {
+    sessions: Arc<Sessions>,
+    memory: QueryMemory,
+    is_analyzed: bool,
+    /// Stages so far.
+    numbered: AtomicUsize,
+    enlisted: OnceCell<Option<(Arc<Dispatcher>, Arc<Tasks>)>>,
+}
+
+impl Dispatch {
+    pub(crate) fn new(sessions: Arc<Sessions>, memory: QueryMemory, is_analyzed: bool) -> Self {
+        Self { sessions, memory, is_analyzed, numbered: AtomicUsize::new(0), enlisted: OnceCell::new() }
+    }
+
+    async fn enlist_workers(&self, run: &Run) -> Result<Option<&(Arc<Dispatcher>, Arc<Tasks>)>> {
+        let connect = |workers: Arc<dyn Workers>| {
+            let (sessions, opener) = (Arc::clone(&self.sessions), Arc::clone(&run.opener));
+            let tasks = Tasks::new(workers.get_node(), sessions, self.memory.clone(), opener, workers.get_exchange());
+            workers.offer_tasks(Arc::<Tasks>::clone(&tasks));
+            let (subqueries, is_analyzed) = (Arc::clone(&run.subqueries), self.is_analyzed);
+            (Arc::new(Dispatcher { workers, subqueries, is_analyzed, failure: SetOnce::new() }), tasks)
+        };
+        let enlisting = || async { run.opener.enlist_workers().await.map(|workers| workers.map(connect)) };
+        Ok(self.enlisted.get_or_try_init(enlisting).await.map_err(external)?.as_ref())
+    }
+
+    /// Ends all tasks, and returns their figures.
+    pub(crate) async fn dismiss_workers(&self) -> greylag_protocol::Result<Vec<TaskFigures>> {
+        match self.enlisted.get().and_then(Option::as_ref) {
+            Some((dispatcher, _)) => dispatcher.workers.dismiss().await,
+            None => Ok(Vec::new()),
+        }
+    }
+}
+
+/// It is a leaf until it is cut, so that rules for the plan above leave its operators alone.
+#[derive(Debug, Clone)]
+pub(crate) struct StagedExec {
+    plan: Arc<dyn ExecutionPlan>,
+    is_forced: bool,
+    outcome: Arc<Outcome>,
+}
+
+/// What has become of it, for `EXPLAIN`.
+#[derive(Debug, Default)]
+struct Outcome {
+    /// The operators that the coordinator runs.
+    head: OnceLock<Arc<dyn ExecutionPlan>>,
+    /// Why these are all.
+    obstacle: OnceLock<String>,
+}
+
+impl StagedExec {
+    fn over(plan: &Arc<dyn ExecutionPlan>, is_forced: bool) -> Arc<dyn ExecutionPlan> {
+        let plan: Arc<dyn ExecutionPlan> = match (plan.output_partitioning().partition_count(), plan.output_ordering())
+        {
+            (1, _) => Arc::clone(plan),
+            (_, Some(order)) => Arc::new(SortPreservingMergeExec::new(order.clone(), Arc::clone(plan))),
+            (_, None) => Arc::new(CoalescePartitionsExec::new(Arc::clone(plan))),
+        };
+        Arc::new(Self { plan, is_forced, outcome: Arc::default() })
+    }
+
+    /// Its operators as they would run on one node.
+    pub(crate) fn get_plan(&self) -> &Arc<dyn ExecutionPlan> {
+        &self.plan
+    }
+
+    /// The stages that a run would have now. Afterwards it only shows its head, and is not executed.
+    pub(crate) async fn outline(
+        &self,
+        edges: Arc<dyn EdgeDirectory>,
+        context: &TaskContext,
+        numbered: &AtomicUsize,
+    ) -> Result<Vec<StageOutline>> {
+        let Some((stages, placement)) = self.cut(edges, context, numbered).await? else {
+            let _ = self.outcome.head.set(Arc::clone(&self.plan));
+            return Ok(Vec::new());
+        };
+        let _ = self.outcome.head.set(hide_stages(&stages.head)?);
+        outline_stages(&stages.head, &placement)
+    }
+
+    async fn cut(
+        &self,
+        edges: Arc<dyn EdgeDirectory>,
+        context: &TaskContext,
+        numbered: &AtomicUsize,
+    ) -> Result<Option<(Stages, Arc<Placement>)>> {
+        let obstacle = match Placement::new(&self.plan, edges, self.is_forced)?.map(Arc::new) {
+            Some(placement) => match cut_stages(&self.plan, &placement, context, numbered).await {
+                Ok(Some(stages)) => return Ok(Some((stages, placement))),
+                Ok(None) => "no stage would have several tasks".to_owned(),
+                Err(error) => mesh_error(error).message,
+            },
+            None => "too few workers are available".to_owned(),
+        };
+        tracing::debug!(obstacle, "a plan runs on its coordinator");
+        let _ = self.outcome.obstacle.set(obstacle);
+        Ok(None)
+    }
+
+    async fn start(self, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let run = context.session_config().get_extension::<Run>();
+        let Some((run, dispatch)) = run.as_ref().and_then(|run| Some((run, run.dispatch.as_ref()?))) else {
+            return internal_err!("a plan with stages was run without a dispatch");
+        };
+        let prepare = |plan| -> Result<Arc<dyn ExecutionPlan>> {
+            let input = reveal(stoppable(equip(plan, &dispatch.memory)?, &Stop::current())?)?;
+            Ok(Arc::new(HeadExec { input, outcome: Arc::clone(&self.outcome) }))
+        };
+        if let Some((dispatcher, tasks)) = dispatch.enlist_workers(run).await?
+            && let workers = Arc::clone(&dispatcher.workers)
+            && let Some((Stages { head, config }, _)) = self.cut(workers, &context, &dispatch.numbered).await?
+        {
+            let channels = Channels { tasks: Arc::downgrade(tasks), dispatcher: Some(Arc::clone(dispatcher)) };
+            let context =
+                dispatch.sessions.make_context(config.with_distributed_channel_resolver(channels), &dispatch.memory);
+            let batches = DistributedExec::new(prepare(hide_stages(&head)?)?).execute(0, context)?;
+            return Ok(fail_with_dispatcher(batches, Arc::clone(dispatcher)));
+        }
+        prepare(Arc::clone(&self.plan))?.execute(0, Arc::clone(&context))
+    }
+}
+
+fn fail_with_dispatcher(batches: SendableRecordBatchStream, dispatcher: Arc<Dispatcher>) -> SendableRecordBatchStream {
+    let schema = batches.schema();
+    let watched = stream::unfold((batches, dispatcher), |(mut batches, dispatcher)| async move {
+        let item = tokio::select! {
+            biased;
+            error = dispatcher.failure.wait() => Err(external(error.clone())),
+            batch = batches.next() => batch?,
+        };
+        Some((item, (batches, dispatcher)))
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, watched.fuse()))
+}
+
+impl DisplayAs for StagedExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.outcome.obstacle.get() {
+            Some(obstacle) => write!(f, "StagedExec: runs on the coordinator: {obstacle}"),
+            None => f.write_str("StagedExec"),
+        }
+    }
+}
+
+impl ExecutionPlan for StagedExec {
+    fn name(&self) -> &str {
+        "StagedExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.plan.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        self.outcome.head.get().into_iter().collect()
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(&self, _: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let batches = stream::once(self.clone().start(context)).try_flatten();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
+    }
+
+    fn statistics_from_inputs(&self, _: &[Arc<Statistics>], args: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        StatisticsContext::new().compute(self.plan.as_ref(), args)
+    }
+}
+
+/// Notes which operators run: the library makes new ones, and only these have figures.
+#[derive(Debug)]
+struct HeadExec {
+    input: Arc<dyn ExecutionPlan>,
+    outcome: Arc<Outcome>,
+}
+
+impl DisplayAs for HeadExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for HeadExec {
+    fn name(&self) -> &str {
+        "HeadExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.input.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        match <[_; 1]>::try_from(children) {
+            Ok([input]) => Ok(Arc::new(Self { input, outcome: Arc::clone(&self.outcome) })),
+            Err(_) => internal_err!("{} has one input", self.name()),
+        }
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let _ = self.outcome.head.set(Arc::clone(&self.input));
+        self.input.execute(partition, context)
+    }
+}
