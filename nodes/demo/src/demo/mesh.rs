@@ -15,7 +15,7 @@ use greylag_client::Connection;
 use greylag_config::NodeConfig;
 use greylag_protocol::{
     state::Resource,
-    statement::{AdminCall, AdminReply, SessionOptions},
+    statement::{AdminCall, AdminReply, Distribution, SessionOptions},
 };
 use greylag_server::{admin_token::ADMIN_TOKEN_FILE, connect::connect_commands};
 
@@ -81,7 +81,12 @@ impl DemoMesh {
 
     /// An authenticated connection to one node's server only.
     pub async fn connection(&self, index: usize) -> anyhow::Result<Connection> {
-        Ok(Connection::with_options(&self.gateway(index)?, &self.token()?, SessionOptions::default()).await?)
+        self.connect_distributing(index, Distribution::Auto).await
+    }
+
+    pub async fn connect_distributing(&self, index: usize, distribution: Distribution) -> anyhow::Result<Connection> {
+        let options = SessionOptions { distribution, ..SessionOptions::default() };
+        Ok(Connection::with_options(&self.gateway(index)?, &self.token()?, options).await?)
     }
 
     /// A connection to a node's server that fails over to any other.
@@ -186,6 +191,16 @@ impl DemoMesh {
         Ok(())
     }
 
+    /// Waits until the first node sees the workers of all.
+    pub async fn wait_workers(&mut self) -> anyhow::Result<()> {
+        let count = self.processes.len();
+        let sql = format!(
+            "SELECT 1 FROM system.actors a JOIN system.roles r ON r.node = a.node AND r.role = a.name \
+             WHERE a.name = 'worker' AND a.state = 'running' AND r.held HAVING count(*) = {count}"
+        );
+        self.wait_rows_at(0, &sql).await.map(drop)
+    }
+
     /// Restarts killed nodes with their data directories, and waits until they are back.
     pub async fn restart_killed(&mut self) -> anyhow::Result<()> {
         for process in self.processes.iter_mut().filter(|p| !p.running()) {
@@ -202,6 +217,21 @@ pub fn first_integer(batches: &[RecordBatch]) -> Option<i64> {
     let column = arrow::compute::cast(&column, &arrow::datatypes::DataType::Int64).ok()?;
     let values = column.as_primitive_opt::<Int64Type>()?;
     values.is_valid(0).then(|| values.value(0))
+}
+
+/// The `plan` and the `node` of each line of an `EXPLAIN` whose `plan_type` begins with `kind`.
+pub async fn list_explained(
+    connection: &Connection,
+    explain: &str,
+    kind: &str,
+) -> anyhow::Result<Vec<(String, String)>> {
+    let mut lines = Vec::new();
+    for batch in connection.query(explain).await? {
+        let column = |at: usize| batch.column(at).as_string::<i32>().iter().map(Option::unwrap_or_default);
+        let all = column(0).zip(column(1).zip(column(3))).filter(|(found, _)| found.starts_with(kind));
+        lines.extend(all.map(|(_, (plan, node))| (plan.to_owned(), node.to_owned())));
+    }
+    Ok(lines)
 }
 
 fn random_hex() -> anyhow::Result<String> {

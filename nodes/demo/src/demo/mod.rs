@@ -11,12 +11,13 @@ mod mesh;
 mod postgres;
 mod processes;
 mod report;
+mod scale;
 mod split;
 mod tour;
 
 pub use edge::configure_edge;
 pub use greylag_server::rows::texts;
-pub use mesh::{DemoMesh, PATIENCE, first_integer};
+pub use mesh::{DemoMesh, PATIENCE, first_integer, list_explained};
 pub use processes::{NodeProcess, configurations, free_port};
 pub use split::{Databases, Placed, generate, split};
 
@@ -39,7 +40,7 @@ pub struct DemoArgs {
     /// Run everything, print one line of JSON and exit; without it the mesh keeps running, with a prompt
     #[arg(long)]
     headless: bool,
-    /// Scale of the data: 1.0 is 6 million line items. The default is 0.01, or 0.05 for a tour
+    /// Scale of the data: 1.0 is 6 million line items. The default is 0.01, or 0.05 to 0.2 for a tour
     #[arg(long)]
     scale: Option<f64>,
     /// Run another scenario
@@ -64,11 +65,14 @@ enum Tour {
     Governance,
     /// Attack the mesh with hostile clients and a hostile node; one line of JSON for each attack
     Hostile,
+    /// Run a join on three workers, and kill one of them in the middle; one line of JSON for each run
+    Scale,
 }
 
 /// Default scale of the data.
 const SCALE: f64 = 0.01;
 const SCALE_TOUR: f64 = 0.05;
+const SCALE_WORKERS: f64 = 0.2;
 
 /// The demo's results, printed as its last line.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -100,7 +104,11 @@ pub async fn run_with_prompt(
     args: DemoArgs,
     prompt: impl AsyncFnOnce(Connection) -> anyhow::Result<()>,
 ) -> anyhow::Result<ExitCode> {
-    let scale = args.scale.unwrap_or(if args.tour.is_some() { SCALE_TOUR } else { SCALE });
+    let scale = args.scale.unwrap_or(match args.tour {
+        Some(Tour::Scale) => SCALE_WORKERS,
+        Some(_) => SCALE_TOUR,
+        None => SCALE,
+    });
     anyhow::ensure!(scale > 0.0 && scale <= 100.0, "`--scale {scale}` must be greater than 0 and at most 100");
     let mut report = Report::new();
     let temporary = tempfile::tempdir()?;
@@ -113,6 +121,7 @@ pub async fn run_with_prompt(
                 Some(Tour::Governance) => governance::run(&dir, &mut report).await.map(|code| (None, code)),
                 Some(Tour::Hostile) => hostile::run(&dir, scale, &mut report).await.map(|code| (None, code)),
                 Some(Tour::Chaos) => tour::run(&dir, scale, &mut report).await.map(|code| (None, code)),
+                Some(Tour::Scale) => scale::run(&dir, scale, &mut report).await.map(|code| (None, code)),
                 None => play(scale, &dir, &databases, &mut report).await.map(|(mesh, edge, code)| (Some((mesh, edge)), code)),
             }
         } => played,
