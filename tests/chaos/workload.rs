@@ -19,7 +19,10 @@ use greylag_node::{
     cli::Connection,
     tpch::{Reference, difference, queries},
 };
-use greylag_protocol::{ErrorCode, MeshError, statement::SessionOptions};
+use greylag_protocol::{
+    ErrorCode, MeshError,
+    statement::{Distribution, SessionOptions},
+};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::task::JoinSet;
@@ -91,15 +94,15 @@ enum Habit {
     Reader,
 }
 
-/// The clients of a run.
-const HABITS: [Habit; 7] = [
-    Habit::OneGateway,
-    Habit::OneGateway,
-    Habit::OneGateway,
-    Habit::Failover,
-    Habit::Failover,
-    Habit::Reader,
-    Habit::Reader,
+/// The clients of a run. The statements of two have tasks on every node, so each kill is that of a worker too.
+const HABITS: [(Habit, Distribution); 7] = [
+    (Habit::OneGateway, Distribution::Auto),
+    (Habit::OneGateway, Distribution::Auto),
+    (Habit::OneGateway, Distribution::Always),
+    (Habit::Failover, Distribution::Auto),
+    (Habit::Failover, Distribution::Always),
+    (Habit::Reader, Distribution::Auto),
+    (Habit::Reader, Distribution::Auto),
 ];
 
 pub struct Clients {
@@ -111,9 +114,10 @@ impl Clients {
     pub fn start(questions: &Arc<Questions>, ledger: &Arc<Ledger>, token: &str, seed: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
-        for (index, habit) in HABITS.into_iter().enumerate() {
+        for (index, (habit, distribution)) in HABITS.into_iter().enumerate() {
             let client = Client {
                 habit,
+                distribution,
                 gateway: index % NODES,
                 token: token.to_owned(),
                 connection: None,
@@ -135,6 +139,7 @@ impl Clients {
 
 struct Client {
     habit: Habit,
+    distribution: Distribution,
     /// The gateway in use, or the first of several.
     gateway: usize,
     token: String,
@@ -177,7 +182,8 @@ impl Client {
     }
 
     async fn connect(&self, deadline: Duration) -> Result<Connection, MeshError> {
-        let mut options = SessionOptions { timeout: Some(deadline), ..SessionOptions::default() };
+        let mut options =
+            SessionOptions { timeout: Some(deadline), distribution: self.distribution, ..SessionOptions::default() };
         if self.habit == Habit::OneGateway {
             return Connection::with_options(&gateway(self.gateway).to_string(), &self.token, options).await;
         }
@@ -190,7 +196,8 @@ impl Client {
     }
 
     fn judge(&mut self, question: &Question, began: Instant, answer: Option<Result<Vec<RecordBatch>, MeshError>>) {
-        let who = format!("{} of {:?} at node{}", question.name, self.habit, self.gateway + 1);
+        let who =
+            format!("{} of {:?} ({:?}) at node{}", question.name, self.habit, self.distribution, self.gateway + 1);
         let took = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let rolling = self.habit != Habit::OneGateway && self.ledger.was_rolling(began);
         self.ledger.count(|counts| {

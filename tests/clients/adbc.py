@@ -10,10 +10,11 @@ from adbc_driver_flightsql import DatabaseOptions
 
 import node
 
-def connect(port, token):
+def connect(port, token, headers=None):
+    headers = {DatabaseOptions.RPC_CALL_HEADER_PREFIX.value + name: value for name, value in (headers or {}).items()}
     return flightsql.connect(
         f"grpc://127.0.0.1:{port}",
-        db_kwargs={DatabaseOptions.AUTHORIZATION_HEADER.value: f"Bearer {token}"},
+        db_kwargs={DatabaseOptions.AUTHORIZATION_HEADER.value: f"Bearer {token}", **headers},
         autocommit=True,
     )
 

@@ -1,5 +1,5 @@
-"""Runs the 99 queries of TPC-DS over Parquet files, and compares their rows with DuckDB's. The data and the queries
-come from DuckDB's extension. This is a test of results, not a benchmark.
+"""Runs the 99 queries of TPC-DS over Parquet files, and compares their rows with DuckDB's: on one node, and in
+stages. The data and the queries come from DuckDB's extension. This is a test of results, not a benchmark.
 
 Usage: tpcds.py PATH_TO_GREYLAG [NUMBER ...]
 """
@@ -45,9 +45,10 @@ def declare(started: node.Node) -> list[Query]:
     return queries
 
 
-def ask(started: node.Node, sql: str) -> judge.Answer:
+def ask(started: node.Node, sql: str, distribution: str = "auto") -> judge.Answer:
     url = Server(started.ports["postgres"], "greylag", "admin", started.token, "tpcds").url()
-    with psycopg.connect(url, autocommit=True, options="-c search_path=tpcds") as connection:
+    options = f"-c search_path=tpcds -c greylag.distribution={distribution}"
+    with psycopg.connect(url, autocommit=True, options=options) as connection:
         return judge.ask_postgres(connection, sql) or judge.Answer(message="the connection or a value was unusable")
 
 
@@ -73,8 +74,9 @@ def compare(started: node.Node, *numbers: int) -> None:
     for query in declare(started):
         if numbers and query.number not in numbers:
             continue
-        if difference := find_difference(query, ask(started, query.sql)):
-            differences.append(f"query {query.number}: {difference[:600]}")
+        for distribution in ("never", "always"):
+            if difference := find_difference(query, ask(started, query.sql, distribution)):
+                differences.append(f"query {query.number}, distributed {distribution}: {difference[:600]}")
     assert not differences, "\n" + "\n".join(differences)
 
 

@@ -16,3 +16,4 @@ mod membership;
 mod operations;
 mod ports;
 mod stolen;
+mod workers;

@@ -189,10 +189,12 @@ def load_datafusion(tables):
 
 
 class Node:
-    """A private node with all sources, as a context manager."""
+    """A private node with all sources, as a context manager. With `workers`, so many more nodes join it, and every
+    statement is distributed."""
 
-    def __init__(self, binary, folder, tables):
+    def __init__(self, binary, folder, tables, workers=0):
         self.binary, self.folder, self.tables = str(binary), pathlib.Path(folder), tables
+        self.workers, self.joined = workers, []
 
     def __enter__(self):
         self.port, mesh = free_port(), free_port()
@@ -212,6 +214,10 @@ class Node:
             except AssertionError as error:
                 seen = rows(connection, "SELECT source, count(*), max(error) FROM system.tables GROUP BY 1")
                 raise AssertionError(f"{error}: {wanted} wanted, {seen}") from error
+            if self.workers:
+                self.add_workers(mesh)
+                running = "SELECT node FROM system.actors WHERE name = 'worker' AND state = 'running'"
+                wait_for("workers", lambda: len(rows(connection, running)) > self.workers)
             connection.close()
         except BaseException:
             self.__exit__()
@@ -219,7 +225,23 @@ class Node:
             raise
         return self
 
+    def add_workers(self, seed):
+        create = [self.binary, "token", "create", "--uses", str(self.workers), "--role", "coordinator"]
+        create += ["--server", f"127.0.0.1:{self.port}", "--token", self.token]
+        token = subprocess.run(create, check=True, capture_output=True, text=True).stdout.split()[0]
+        for number in range(self.workers):
+            folder = self.folder / f"worker{number}"
+            settings = {"name": folder.name, "listen": f"127.0.0.1:{free_port()}", "join_token": token}
+            settings |= {"seeds": [f"127.0.0.1:{seed}"], "data_dir": str(folder)}
+            file = folder.with_suffix(".toml")
+            file.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
+            command = [self.binary, "node", "--config", str(file)]
+            self.joined.append(subprocess.Popen(command, stdout=open(self.log, "a"), stderr=subprocess.STDOUT))
+
     def __exit__(self, *_):
+        for process in self.joined:
+            process.kill()
+            process.wait()
         self.process.terminate()
         try:
             self.process.wait(20)
@@ -227,7 +249,7 @@ class Node:
             self.process.kill()
 
     def connect(self):
-        return connect(self.port, self.token)
+        return connect(self.port, self.token, {"greylag-distribution": "always"} if self.workers else {})
 
     def declare(self):
         fitting = {source: [t for t in self.tables.values() if t.fits(source)] for source in SOURCES}

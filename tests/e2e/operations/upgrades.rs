@@ -149,6 +149,7 @@ fn upgrade_mesh(rack: &mut [Machine; 3], edge: &mut Machine, load: &Load) {
     assert_contains(&stdout_of(&rack[0].run("greylag status")), "`greylag upgrade finalize` raises it");
     rack[0].wait_for_value("SELECT max(mesh_level) FROM system.nodes", &FORMER.to_string());
     assert_contains(&stdout_of(&rack[1].run(finalize)), &format!("is at protocol level {},", Level::NEWEST));
+    rack[0].wait_for_value("SELECT count(*) FROM system.roles WHERE role = 'worker' AND held", "3");
     // The edge is now a level behind. It is the only one of its source, and stays away longer than a lost one may.
     for (install, away) in [(install_former as fn(_) -> _, Duration::ZERO), (install_newest, Duration::from_secs(5))] {
         load.check_statements();

@@ -1,0 +1,214 @@
+//! Statements whose stages run on the workers of real processes.
+
+use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
+
+use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
+use greylag_client::Connection;
+use greylag_config::NodeConfig;
+use greylag_node::{
+    demo::{Databases, DemoMesh, PATIENCE, Placed, first_integer, generate, list_explained, split, texts},
+    tpch::{Reference, difference, queries, write_parquet},
+};
+use greylag_protocol::{
+    ErrorCode, SourceName,
+    principal::{Principal, PrincipalKind},
+    state::{Budget, GovernanceSettings, Resource, SourceSpec},
+    statement::{AdminCall, AdminReply, Distribution, SessionOptions},
+};
+use greylag_tests::{SCALE, binary};
+
+/// Of the table `facts`: enough to be distributed without being asked.
+const ROWS: i64 = 1_500_000;
+const FILES: i64 = 6;
+const GROUPS: &str = "SELECT kind, count(*), sum(id), max(secret) FROM facts GROUP BY kind";
+/// Compares 20 billion pairs.
+const ENDLESS: &str = "SELECT count(*) FROM facts a JOIN facts b ON a.kind = b.kind AND a.id + b.id < 0";
+const BUSY: &str = "SELECT count(*) FROM system.bounds WHERE name = 'limits.worker_statements_max' AND used > 0";
+
+/// Nodes that all have an edge of `lake`, with `facts(id, kind, secret)`.
+async fn start_mesh(dir: &Path, nodes: usize, configure: impl Fn(&mut NodeConfig)) -> anyhow::Result<DemoMesh> {
+    let lake = dir.join("lake");
+    std::fs::create_dir(&lake)?;
+    for file in 0..FILES {
+        let ids = file * ROWS / FILES..(file + 1) * ROWS / FILES;
+        let kind: ArrayRef = Arc::new(Int64Array::from_iter_values(ids.clone().map(|id| id % 100)));
+        let secret: ArrayRef = Arc::new(StringArray::from_iter_values(ids.clone().map(|id| format!("secret{id:074}"))));
+        let id: ArrayRef = Arc::new(Int64Array::from_iter_values(ids));
+        let batch = RecordBatch::try_from_iter([("id", id), ("kind", kind), ("secret", secret)])?;
+        write_parquet(&lake, &file.to_string(), &[batch])?;
+    }
+    let (mut mesh, _) = DemoMesh::start_configured(dir, nodes, &Databases::default(), &binary(), configure).await?;
+    let (name, options) = (
+        SourceName::new("lake")?,
+        [("path".into(), lake.to_string_lossy().into()), ("table".into(), "facts".into())].into(),
+    );
+    let spec = SourceSpec { name, kind: "files".into(), options, labels: [].into(), replicas: nodes as u32 };
+    mesh.apply(&[Placed { spec, tables: vec!["facts"] }]).await?;
+    mesh.wait_workers().await?;
+    Ok(mesh)
+}
+
+/// The nodes that have run tasks of a statement.
+async fn list_workers(connection: &Connection, sql: &str) -> anyhow::Result<BTreeSet<String>> {
+    let lines = list_explained(connection, &format!("EXPLAIN ANALYZE {sql}"), "worker").await?;
+    Ok(lines.into_iter().map(|(_, node)| node).collect())
+}
+
+async fn await_count(connection: &Connection, sql: &str, count: i64) -> anyhow::Result<()> {
+    let waiting = async {
+        while first_integer(&connection.query(sql).await?) != Some(count) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        Ok(())
+    };
+    tokio::time::timeout(PATIENCE, waiting).await.map_err(|_| anyhow::anyhow!("`{sql}` did not return {count}"))?
+}
+
+async fn connect_analyst(mesh: &DemoMesh, policies: &[&str]) -> anyhow::Result<Connection> {
+    let admin = mesh.connection(0).await?;
+    for (at, text) in policies.iter().enumerate() {
+        admin.admin(&AdminCall::put(Resource::Policy { id: format!("p{at}"), text: (*text).into() })).await?;
+    }
+    let roles = vec!["analyst".into()];
+    let principal = Principal { id: "analyst".into(), kind: PrincipalKind::Service, roles, attributes: [].into() };
+    let AdminReply::Token { token } = admin.admin(&AdminCall::IssueBearer { principal, ttl_secs: 600 }).await? else {
+        anyhow::bail!("the server returned no token");
+    };
+    Ok(Connection::open(&mesh.gateway(0)?, &token).await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tpch_returns_the_same_rows_in_stages_also_through_a_restricted_edge() -> anyhow::Result<()> {
+    let (dir, databases) = (tempfile::tempdir()?, Databases::default());
+    let mut placed = split(dir.path(), &databases)?;
+    generate(dir.path(), &placed, &databases, SCALE, |_, _| ()).await?;
+    let (mut mesh, _) = DemoMesh::start_of(dir.path(), 3, &databases, &binary()).await?;
+    let _edge = mesh.start_edge(&mut placed, "shop").await?;
+    mesh.apply(&placed).await?;
+    mesh.wait_workers().await?;
+    let (reference, plain) = (Reference::new(SCALE)?, mesh.connect_distributing(0, Distribution::Always).await?);
+    let options = SessionOptions { resumable: true, distribution: Distribution::Always, ..SessionOptions::default() };
+    let resumable = Connection::with_options(&mesh.gateway(1)?, &mesh.token()?, options).await?;
+    for query in queries() {
+        let expected = reference.answer(query.sql).await?;
+        for connection in [&plain, &resumable] {
+            assert!(difference(&expected, &connection.query(query.sql).await?)?.is_none(), "query {}", query.number);
+        }
+        let lines = list_explained(&plain, &format!("EXPLAIN {}", query.sql), "").await?;
+        assert!(lines.iter().all(|(plan, _)| !plan.contains("would differ")), "query {}: {lines:?}", query.number);
+    }
+    let join = "SELECT count(*) FROM lineitem JOIN orders ON l_orderkey = o_orderkey GROUP BY o_custkey";
+    assert_eq!(list_workers(&plain, join).await?.len(), 3);
+    assert!(list_workers(&mesh.connection(0).await?, join).await?.is_empty(), "a small statement has stages");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_statement_uses_the_workers_that_are_there() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mut mesh = start_mesh(dir.path(), 3, |_| ()).await?;
+    let (wide, alone) = (mesh.failover(0).await?, mesh.connect_distributing(0, Distribution::Never).await?);
+    assert_eq!(list_workers(&wide, GROUPS).await?.len(), 3);
+    assert!(list_workers(&alone, GROUPS).await?.is_empty());
+    let expected = alone.query(GROUPS).await?;
+    assert!(difference(&expected, &wide.query(GROUPS).await?)?.is_none());
+
+    let keyed =
+        "EXPLAIN ANALYZE SELECT count(*), max(b.secret) FROM facts a JOIN facts b ON b.id = a.id + 1 WHERE a.id < 10";
+    let lines = list_explained(&wide, keyed, "").await?;
+    assert!(lines.iter().any(|(plan, _)| plan.replace('\n', " ").contains(" 10 keys")), "{lines:?}");
+
+    // Sums of floats differ between runs, so a resumable result of several batches comes from one node.
+    for (groups, restarts) in [(100, 0), (20_000, 1)] {
+        let floats =
+            format!("SELECT id % {groups}, sum(CAST(kind AS double precision)), max(secret) FROM facts GROUP BY 1");
+        assert!(difference(&alone.query(&floats).await?, &wide.query(&floats).await?)?.is_none());
+        let sql = format!("SELECT max(restarts) FROM system.queries WHERE sql LIKE 'SELECT id \\% {groups},%'");
+        assert_eq!(first_integer(&wide.query(&sql).await?), Some(restarts), "{groups} groups");
+    }
+
+    let token = mesh.token()?;
+    let target = ["--server", &mesh.gateway(0)?, "--token", &token];
+    greylag_tests::stdout_of(&greylag_tests::greylag(&[&["node", "drain", "node3"], &target[..]].concat()));
+    assert_eq!(list_workers(&wide, GROUPS).await?.len(), 2);
+    greylag_tests::stdout_of(&greylag_tests::greylag(&[&["node", "undrain", "node3"], &target[..]].concat()));
+    mesh.wait_workers().await?;
+    assert_eq!(list_workers(&wide, GROUPS).await?.len(), 3);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cancellation_and_budgets_reach_every_worker() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mesh =
+        start_mesh(dir.path(), 3, |config| config.limits.worker_statements_max = u32::from(config.name != "node3"))
+            .await?;
+    let admin = mesh.connection(0).await?;
+    assert_eq!(list_workers(&admin, GROUPS).await?.len(), 2);
+    await_count(&admin, BUSY, 0).await?;
+    let endless = admin.stream(ENDLESS).await?;
+    await_count(&admin, BUSY, 2).await?;
+    // Full workers are left out, and nobody waits for them.
+    assert_eq!(admin.query(GROUPS).await?.iter().map(RecordBatch::num_rows).sum::<usize>(), 100);
+    drop(endless);
+    await_count(&admin, BUSY, 0).await?;
+    await_count(&admin, "SELECT count(*) FROM system.bounds WHERE name = 'query.ending_lanes_max' AND used > 0", 0)
+        .await?;
+
+    let reads = r#"permit (principal in Role::"analyst", action, resource);"#;
+    let analyst = connect_analyst(&mesh, &[reads]).await?;
+    analyst.query("SET greylag.distribution = 'always'").await?;
+    // The estimate takes the condition for selective, and each worker reads less than the budget.
+    let unselective =
+        "SELECT count(DISTINCT kind) FROM facts WHERE id % 1000 <> 1 AND id % 1001 <> 1 AND secret LIKE '%0%'";
+    for (rows_max, refusal) in [(ROWS, None), (ROWS * 9 / 10, Some(ErrorCode::BudgetExceeded))] {
+        let budget = Budget { role: Some("analyst".into()), rows_max: Some(rows_max as u64), ..Budget::default() };
+        let settings = GovernanceSettings { budgets: vec![budget], ..GovernanceSettings::default() };
+        admin.admin(&AdminCall::put(Resource::Governance(Box::new(settings)))).await?;
+        let error = analyst.query(unselective).await.err();
+        assert_eq!(error.as_ref().map(|error| error.code), refusal, "{error:?}");
+        assert!(error.is_none_or(|error| error.message.contains("it has read")));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_principal_with_a_row_filter_gets_the_workers_and_learns_nothing_of_them() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mesh = start_mesh(dir.path(), 3, |_| ()).await?;
+    let policies = [
+        r#"@tables("lake.main.facts") permit (principal in Role::"analyst", action == Action::"select", resource is Row) when { resource has kind && resource.kind < 90 };"#,
+        r#"@tables("lake.main.facts") @mask("partial:2*2") forbid (principal in Role::"analyst", action == Action::"select", resource == Column::"lake.main.facts.secret");"#,
+        r#"permit (principal in Role::"analyst", action, resource in Source::"greylag");"#,
+        r#"permit (principal in Role::"analyst", action == Action::"explain", resource);"#,
+    ];
+    let (admin, analyst) = (mesh.connection(0).await?, connect_analyst(&mesh, &policies).await?);
+    let rows = analyst.query(GROUPS).await?;
+    assert_eq!(texts(&rows, 0)?.len(), 90);
+    assert!(texts(&rows, 3)?.iter().all(|secret| secret.starts_with("se*")), "{:?}", texts(&rows, 3));
+
+    let attempts =
+        "SELECT count(*), count(DISTINCT edge), max(ordinal), max(sql) FROM system.subqueries WHERE source = 'lake'";
+    assert_eq!(texts(&admin.query(attempts).await?, 1)?, ["3"]);
+    let shown = analyst.query(attempts).await?;
+    assert_eq!([texts(&shown, 0)?, texts(&shown, 2)?], [["1"], ["0"]]);
+    assert!(!texts(&shown, 3)?[0].contains("part"));
+    let lines = list_explained(&analyst, &format!("EXPLAIN {GROUPS}"), "").await?;
+    assert!(lines.iter().all(|(plan, _)| !plan.contains("Stage") && !plan.contains("part ")), "{lines:?}");
+
+    analyst.query("SET greylag.distribution = 'never'").await?;
+    assert!(difference(&analyst.query(GROUPS).await?, &rows)?.is_none());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_of_four_times_the_memory_of_a_query_runs_on_four_workers() -> anyhow::Result<()> {
+    // Each side has 88 bytes in a row.
+    const MEMORY: u64 = 2 * 88 * ROWS as u64 / 4;
+    let dir = tempfile::tempdir()?;
+    let mesh = start_mesh(dir.path(), 4, |config| config.limits.query_memory_bytes_max = MEMORY).await?;
+    let join = "SELECT count(*), sum(a.id - b.id) FROM facts a JOIN facts b ON a.secret = b.secret";
+    let rows = mesh.connection(0).await?.query(join).await?;
+    assert_eq!([texts(&rows, 0)?, texts(&rows, 1)?], [[ROWS.to_string()], ["0".to_owned()]]);
+    Ok(())
+}
