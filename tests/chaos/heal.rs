@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures::{StreamExt, TryStreamExt, stream};
 use greylag_node::tpch::difference;
 
 use crate::{
@@ -14,6 +15,8 @@ use crate::{
 
 /// Longest time from the end of the last fault until all nodes are up, all roles are held, and each gateway answers.
 pub const HEALED_MAX: Duration = Duration::from_secs(60);
+/// Asked in turn, the gateways of a busy machine use up half of that. All at once, their statements would time out.
+const GATEWAYS_AT_ONCE: usize = 3;
 /// Returns a row if every source is ready.
 const ALL_READY: &str = "SELECT count(*) FROM system.sources HAVING bool_and(status = 'ready')";
 /// A statement that reads from every source.
@@ -26,12 +29,14 @@ pub const ALL_SOURCES: &str = "SELECT n_name, count(*) AS n, sum(ps_availqty) AS
 /// missing.
 pub async fn whole(stage: &Stage) -> anyhow::Result<Duration> {
     let began = Instant::now();
-    for index in 0..NODES {
+    let await_gateway = |index| async move {
         for sql in [everybody(), placed_roles(), ALL_READY.to_owned(), format!("SELECT 1 FROM ({ALL_SOURCES}) t")] {
             let left = HEALED_MAX.saturating_sub(began.elapsed());
             stage.wait_rows(index, &sql, left).await?;
         }
-    }
+        anyhow::Ok(())
+    };
+    stream::iter(0..NODES).map(Ok).try_for_each_concurrent(GATEWAYS_AT_ONCE, await_gateway).await?;
     Ok(began.elapsed())
 }
 
