@@ -249,14 +249,16 @@ impl Whole<'_> {
         if left.source.source != right.source.source {
             return Ok(None);
         }
-        let mut left = if left.select.is_rows() { left } else { left.derived(self.number()) };
+        let mut left =
+            if left.select.is_rows() && left.has_plain_columns() { left } else { left.derived(self.number()) };
         let pairs = join.on.iter().map(|(l, r)| if swapped { (r, l) } else { (l, r) });
         if join.null_aware {
             return self.not_in(left, right, pairs.collect(), join);
         }
         let is_table = right.select.joins.is_empty() && right.select.is_rows() && right.select.from.derived.is_none();
         let is_open = kind == JoinKind::Inner || right.select.filters.is_empty();
-        let mut right = if is_table && is_open { right } else { right.derived(self.number()) };
+        let mut right =
+            if is_table && is_open && right.has_plain_columns() { right } else { right.derived(self.number()) };
         let op = match join.null_equality {
             NullEquality::NullEqualsNothing => BinaryOp::Eq,
             NullEquality::NullEqualsNull => BinaryOp::IsNotDistinct,
@@ -449,6 +451,11 @@ impl Relation {
             BaseColumn { scalar, ..base }
         });
         Self { columns: columns.collect(), select, ..self }
+    }
+
+    /// Others would be computed after a join: for each match, and also for rows without one.
+    fn has_plain_columns(&self) -> bool {
+        self.columns.iter().all(|base| matches!(base.scalar, Scalar::Column { .. }))
     }
 
     /// Whether writing these expressions would repeat a computed column.
