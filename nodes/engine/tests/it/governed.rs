@@ -357,6 +357,22 @@ async fn what_cannot_fail_goes_to_the_source_and_the_rest_stays_above_the_filter
     }
 }
 
+#[tokio::test]
+async fn the_keys_of_a_join_pass_a_row_filter_beside_a_condition_that_could_fail() {
+    let count_from = |first: i64| Arc::new(arrow::array::Int64Array::from_iter_values(first..first + 3000)) as _;
+    let truths = Arc::new(arrow::array::BooleanArray::from(vec![true; 3000]));
+    let table =
+        || Table::of("odd", &["id"], vec![("id", count_from(0)), ("n", count_from(100)), ("b", truths.clone())]);
+    let sql = "select a.id from odd a join odd b on a.n = b.id where a.id in (3, 4) and 1000 / a.id > b.n";
+    // SQLite cannot check the second filter, so keys would select among hidden rows.
+    for (filter, gets_keys) in [(less("id", 2000), true), (equal("b", FilterValue::Bool(true)), false)] {
+        let world = governed_table(Sqlite, table(), obligation(Sqlite, Some(filter), vec![]));
+        same_rows(&world, sql).await;
+        let opened = world.take_opened();
+        assert_eq!(opened.iter().any(|sql| sql.contains("103")), gets_keys, "{opened:?}");
+    }
+}
+
 fn equal(column: &str, value: FilterValue) -> RowFilter {
     let (left, right) = (Term::Column(column.into()), Term::Value(value));
     RowFilter::try_from(vec![FilterNode::Compare { op: Comparison::Equal, left, right }]).unwrap()
@@ -373,6 +389,8 @@ async fn a_source_never_picks_among_hidden_rows_by_what_the_statement_asks() {
         "select id from odd where n > 0 order by id limit 2",
         "select a.id from odd a join odd b on a.id = b.n where a.s > 0",
         "select id from odd where n = 7 and 10 / s > 1",
+        "select a.id from odd a join odd b on a.id = b.n where a.id = 1 and 10 / a.id > b.s",
+        "select a.id from odd a join odd b on a.id = b.id where a.id = 1 and 10 / a.id > b.s",
     ] {
         for pushed in world.pushed(sql).await {
             let asks =

@@ -5,7 +5,7 @@
 //! Each row filter has a guard above it, which no condition passes while the plan is optimised. If then nothing in the
 //! whole plan could fail where it may be moved, the guards become passable, and everything that the sources support is
 //! pushed down. Otherwise the guards stay, also in the physical plan, and only conditions that cannot fail go below
-//! them.
+//! them, among them the keys of joins.
 //!
 //! A condition that passes is sent to a source only together with the whole row filter (`pushdown::rule`). Otherwise a
 //! source that cannot check the filter would send the hidden rows that match the statement's condition, and their
@@ -21,7 +21,7 @@ use async_trait::async_trait;
 use datafusion::{
     catalog::Session,
     common::{
-        DFSchema, DFSchemaRef, Result, internal_err,
+        DFSchema, DFSchemaRef, Result, Statistics, internal_err,
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
     execution::{SendableRecordBatchStream, TaskContext},
@@ -32,7 +32,10 @@ use datafusion::{
         utils::{conjunction, split_conjunction_owned},
     },
     physical_expr::PhysicalExpr,
-    physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties},
+    physical_plan::{
+        DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
+        statistics::{ChildStats, StatisticsArgs},
+    },
     physical_planner::{ExtensionPlanner, PhysicalPlanner},
 };
 
@@ -123,14 +126,13 @@ pub(crate) fn lower(plan: LogicalPlan) -> Result<LogicalPlan> {
         return Ok(plan);
     }
     let lowered = plan.transform_up_with_subqueries(|node| {
-        if !fallible {
-            return Ok(match GuardNode::of(&node) {
-                Some(guard) => Transformed::yes(GuardNode::passable_over(guard.input.clone())),
-                None => Transformed::no(node),
-            });
+        if let Some(guard) = GuardNode::of(&node) {
+            // Also below a guard that stays, the push-down must learn whether the source checks the row filter.
+            let inner = GuardNode::passable_over(guard.input.clone());
+            return Ok(Transformed::yes(if fallible { GuardNode::over(inner) } else { inner }));
         }
         match node {
-            LogicalPlan::Filter(filter) => through(filter),
+            LogicalPlan::Filter(filter) if fallible => through(filter),
             other => Ok(Transformed::no(other)),
         }
     })?;
@@ -156,7 +158,7 @@ fn through(filter: Filter) -> Result<Transformed<LogicalPlan>> {
         if is_total(&condition, guard.input.schema()) { below.push(condition) } else { above.push(part) }
     }
     let Some(below) = conjunction(below) else { return Ok(Transformed::no(LogicalPlan::Filter(filter))) };
-    let inner = LogicalPlan::Filter(Filter::try_new(below, Arc::new(GuardNode::passable_over(guard.input.clone())))?);
+    let inner = LogicalPlan::Filter(Filter::try_new(below, Arc::new(guard.input.clone()))?);
     let guarded = GuardNode::over(inner);
     let rows = match projection {
         Some(Projection { expr, schema, .. }) => LogicalPlan::Projection(Projection::try_new_with_schema(
@@ -335,6 +337,15 @@ impl ExecutionPlan for GuardExec {
 
     fn benefits_from_input_partitioning(&self) -> Vec<bool> {
         vec![false]
+    }
+
+    fn child_stats_requests(&self, partition: Option<usize>) -> Vec<ChildStats> {
+        vec![ChildStats::At(partition)]
+    }
+
+    /// They decide which side of a join is kept in memory.
+    fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        inputs.first().cloned().map_or_else(|| internal_err!("a guard has one input"), Ok)
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
