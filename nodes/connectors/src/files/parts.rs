@@ -17,3 +17,18 @@ pub(super) fn part(files: &[PartitionedFile], index: u64, count: u64) -> Vec<Par
     };
     files.iter().filter_map(within).collect()
 }
+
+/// Ranges that each reader gets on average, and their least size. Each costs the opening of its file.
+const MORSELS: u64 = 8;
+const MORSEL_BYTES_MIN: u64 = 4 << 20;
+
+/// The same files in small ranges, of which readers take the next when they are free. With one large range for each, a
+/// single reader would have all row groups that a condition leaves of a sorted table.
+pub(super) fn cut_morsels(files: Vec<PartitionedFile>, readers: usize) -> Vec<PartitionedFile> {
+    let bytes: u64 = files.iter().map(PartitionedFile::effective_size).sum();
+    let count = (readers as u64 * MORSELS).min(bytes / MORSEL_BYTES_MIN);
+    if readers < 2 || count <= files.len() as u64 {
+        return files;
+    }
+    (0..count).flat_map(|index| part(&files, index, count)).collect()
+}

@@ -183,6 +183,9 @@ impl TableProvider for ParquetTable {
             let (table, condition) = (self.schema.clone(), self.join_conditions(state, filters)?);
             return ChainedScan { readers, table, columns: desired, condition, filters_first }.plan(&files, partitions);
         }
+        if state.config().options().execution.enable_file_stream_work_stealing && !is_count {
+            files = parts::cut_morsels(files, partitions);
+        }
         let config = readers
             .configure_scan(&self.schema, filters_first, None)
             .with_file_groups(FileGroup::new(files).split_files(partitions))

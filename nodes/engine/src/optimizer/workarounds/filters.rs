@@ -1,10 +1,19 @@
 //! DataFusion matches conditions that operators push down to each other with columns by name alone: with two columns of
 //! the same name, rows are lost (apache/datafusion #25259, merged after 55). Conditions are pushed down only in plans
-//! without duplicate column names.
+//! without duplicate column names, and the keys of joins in such parts of a plan.
 
 use std::{collections::HashSet, sync::Arc};
 
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::{
+    common::{
+        Result,
+        tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion},
+    },
+    physical_plan::ExecutionPlan,
+};
+
+/// The rule with which joins have scans of files skip row groups and pages.
+pub(super) const PASSES_KEYS: &str = "FilterPushdown(Post)";
 
 /// Whether a rule pushes conditions down by column name.
 pub(super) fn matches_by_name(rule: &str) -> bool {
@@ -22,4 +31,19 @@ pub(super) fn names_are_clear(plan: &Arc<dyn ExecutionPlan>) -> bool {
             .all(|field| names.insert(field.name().clone())),
     };
     clear && plan.children().into_iter().all(names_are_clear)
+}
+
+/// Applies a rule to each largest part that reads files and has clear names.
+pub(super) fn apply_where_clear(
+    plan: Arc<dyn ExecutionPlan>,
+    apply: impl Fn(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    if !plan.exists(|node| Ok(node.name() == "DataSourceExec"))? {
+        return Ok(plan);
+    }
+    plan.transform_down(|node| match names_are_clear(&node) {
+        true => Ok(Transformed::new(apply(node)?, true, TreeNodeRecursion::Jump)),
+        false => Ok(Transformed::no(node)),
+    })
+    .data()
 }

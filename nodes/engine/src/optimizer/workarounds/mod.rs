@@ -62,7 +62,7 @@ fn is_bare_scan(plan: &Arc<dyn ExecutionPlan>) -> bool {
 pub(crate) fn optimize_operators(
     rule: &dyn PhysicalOptimizerRule,
     plan: Arc<dyn ExecutionPlan>,
-    apply: impl FnOnce(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
+    apply: impl Fn(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
     match rule.name() {
         name if name != COOPERATES && is_bare_scan(&plan) => Ok(plan),
@@ -70,6 +70,7 @@ pub(crate) fn optimize_operators(
         sorts::MOVES_SORTS => apply(properties::true_ones(sorts::limits_apart(plan)?)?),
         sorts::CHECKS_ORDER => apply(sorts::complete(plan)?),
         AGGREGATES_STATISTICS => apply(Arc::clone(&plan)).or(Ok(plan)),
+        filters::PASSES_KEYS if !filters::names_are_clear(&plan) => filters::apply_where_clear(plan, apply),
         name if filters::matches_by_name(name) && !filters::names_are_clear(&plan) => Ok(plan),
         _ => apply(plan),
     }
