@@ -16,6 +16,7 @@ const STATEMENTS: &str = "greylag_statements_total";
 const STEP: &str = "greylag_step_seconds";
 const ROWS: &str = "greylag_returned_rows_total";
 const BYTES: &str = "greylag_returned_bytes_total";
+const STAGE_BYTES: &str = "greylag_stage_bytes_total";
 const ATTEMPTS: &str = "greylag_subquery_attempts_total";
 const RESTARTS: &str = "greylag_restarts_total";
 const WAITING: &str = "greylag_waiting_statements";
@@ -50,11 +51,12 @@ const fn metric(name: &'static str, kind: Kind, labels: &'static [&'static str],
 use Kind::{Counter as Sum, Gauge, Histogram};
 
 /// All metrics.
-pub const METRICS: [Metric; 14] = [
+pub const METRICS: [Metric; 15] = [
     metric(STATEMENTS, Sum, &["gateway", "outcome", "code", "door"], "finished statements; `door` is deprecated"),
     metric(STEP, Histogram, &["step"], "time a statement spent in each step"),
     metric(ROWS, Sum, &[], "rows returned to clients"),
     metric(BYTES, Sum, &[], "bytes of the rows returned to clients, as batches in memory"),
+    metric(STAGE_BYTES, Sum, &["direction"], "bytes of rows between stages, `sent` to or `received` from other nodes"),
     metric(ATTEMPTS, Sum, &["source", "rule", "outcome"], "finished sub-query attempts"),
     metric(RESTARTS, Sum, &["of"], "restarts of actors and of whole queries"),
     metric(WAITING, Gauge, &[], "statements waiting in the admission queue"),
@@ -131,6 +133,10 @@ pub fn step(name: &'static str, time: Duration) {
 pub fn returned(rows: u64, bytes: u64) {
     counter!(ROWS).increment(rows);
     counter!(BYTES).increment(bytes);
+}
+
+pub fn count_stage_bytes(direction: &'static str, bytes: usize) {
+    counter!(STAGE_BYTES, "direction" => direction).increment(bytes as u64);
 }
 
 /// Counts a finished sub-query attempt. `rule` is the one under which it was started.
@@ -293,6 +299,7 @@ mod tests {
             statement("flight", Outcome::Failed, Some(ErrorCode::QuotaExceeded));
             step("planning", Duration::from_millis(3));
             returned(7, 4_096);
+            count_stage_bytes("sent", 9);
             attempt("orders", "R3", Outcome::Done);
             [actor_restarted, query_restarted, quota_refused, audit_written, audit_refused]
                 .iter()

@@ -22,6 +22,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use super::{Demand, Fetch, Piece, lose_worker, node_lost};
 use crate::{
     NodeCtx,
+    metrics::count_stage_bytes,
     ports::worker::{Exchange, RunId, TaskId},
 };
 
@@ -79,7 +80,7 @@ async fn receive(
         writer.send(FrameKind::Control, &fetch).await?;
         tokio::select! {
             biased;
-            read = read_pieces(FrameReader::new(recv), &mut queues) => read,
+            read = read_pieces(FrameReader::new(recv), &mut queues, node != ctx.node) => read,
             () = write_demands(&mut writer, demands) => writer.finish(),
         }
     };
@@ -103,7 +104,7 @@ async fn write_demands(writer: &mut FrameWriter, mut demands: UnboundedReceiver<
     }
 }
 
-async fn read_pieces(mut reader: FrameReader, queues: &mut Queues) -> Result<()> {
+async fn read_pieces(mut reader: FrameReader, queues: &mut Queues, is_remote: bool) -> Result<()> {
     let mut open = queues.len();
     while open > 0 {
         let (partition, arrival) = match reader.recv(FrameKind::Control).await? {
@@ -111,6 +112,9 @@ async fn read_pieces(mut reader: FrameReader, queues: &mut Queues) -> Result<()>
             Piece::Batch { partition } => (partition, Arrival::Batch(reader.expect(FrameKind::Batch).await?)),
             Piece::End { partition, error } => (partition, Arrival::End(error)),
         };
+        if let (true, Arrival::Schema(payload) | Arrival::Batch(payload)) = (is_remote, &arrival) {
+            count_stage_bytes("received", payload.len());
+        }
         let unknown = || MeshError::new(ErrorCode::MalformedFrame, "rows came for a partition that is not open");
         let slot = queues.get_mut(partition as usize).ok_or_else(unknown)?;
         let is_last = matches!(arrival, Arrival::End(_));

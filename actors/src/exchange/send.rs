@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::{Admitted, Demand, FetchCall, Piece, compression, lose_worker};
-use crate::{NodeCtx, ports::worker::TaskSet, task::caught};
+use crate::{NodeCtx, metrics::count_stage_bytes, ports::worker::TaskSet, task::caught};
 
 /// Larger batches are sent in slices, bytes.
 const SLICE_BYTES_MAX: u64 = 8 << 20;
@@ -58,7 +58,7 @@ async fn serve_fetch(ctx: Arc<NodeCtx>, tasks: Arc<dyn TaskSet>, call: FetchCall
     tokio::select! {
         biased;
         read = read_demands(reader, &controls) => read,
-        written = write_pieces(&mut writer, outgoing) => written,
+        written = write_pieces(&mut writer, outgoing, peer != ctx.node) => written,
     }
 }
 
@@ -78,10 +78,13 @@ async fn read_demands(mut reader: FrameReader, controls: &[(watch::Sender<u64>, 
 }
 
 /// The stream stays open after the last piece, until its reader ends it: closed partitions send no end.
-async fn write_pieces(writer: &mut FrameWriter, mut outgoing: mpsc::Receiver<Outgoing>) -> Result<()> {
+async fn write_pieces(writer: &mut FrameWriter, mut outgoing: mpsc::Receiver<Outgoing>, is_remote: bool) -> Result<()> {
     while let Some((piece, frame)) = outgoing.recv().await {
         writer.send(FrameKind::Control, &piece).await?;
         if let Some((kind, payload)) = frame {
+            if is_remote {
+                count_stage_bytes("sent", payload.len());
+            }
             writer.write_frame(kind, payload).await?;
         }
     }

@@ -95,14 +95,21 @@ fn classify(error: &DataFusionError) -> (ErrorCode, String) {
         DataFusionError::ResourcesExhausted(message) => (ErrorCode::Memory, message.clone()),
         DataFusionError::Execution(message) => (ErrorCode::Execution, without_values(message)),
         DataFusionError::ArrowError(arrow, _) => arrow_error(arrow),
-        DataFusionError::IoError(io) if io.kind() == std::io::ErrorKind::StorageFull => {
-            (ErrorCode::DiskFull, "no space is left for spilling".into())
-        }
+        DataFusionError::IoError(io) => describe_spill_error(io),
         DataFusionError::Internal(message) if message.contains("failed to match any signature") => {
             (ErrorCode::InvalidStatement, message.split(", errors:").next().unwrap_or(message).to_owned())
         }
         other => (ErrorCode::Internal, other.strip_backtrace()),
     }
+}
+
+/// Coordinators and workers open no other files.
+fn describe_spill_error(error: &std::io::Error) -> (ErrorCode, String) {
+    let message = match error.kind() {
+        std::io::ErrorKind::StorageFull => "no space is left for spilling".into(),
+        kind => format!("rows cannot be spilled to the folder `spill` of the node's data directory: {kind}"),
+    };
+    (ErrorCode::DiskFull, message)
 }
 
 /// DataFusion prints the syntax tree of unsupported syntax. The name of its topmost node is the SQL keyword.
@@ -176,12 +183,8 @@ fn arrow_error(error: &ArrowError) -> (ErrorCode, String) {
             );
         }
         ArrowError::NotYetImplemented(message) => return (ErrorCode::Unsupported, message.clone()),
-        ArrowError::IoError(_, io) if io.kind() == std::io::ErrorKind::StorageFull => {
-            return (ErrorCode::DiskFull, "no space is left for spilling".into());
-        }
-        ArrowError::IoError(message, _) | ArrowError::IpcError(message) => {
-            return (ErrorCode::Internal, message.clone());
-        }
+        ArrowError::IoError(_, io) => return describe_spill_error(io),
+        ArrowError::IpcError(message) => return (ErrorCode::Internal, message.clone()),
         other => return (ErrorCode::Internal, other.to_string()),
     };
     (ErrorCode::Execution, message)
