@@ -23,7 +23,11 @@ use greylag_protocol::{NodeId, SourceName};
 
 use super::ISOLATING;
 use crate::{
-    execution::{dynamic_filter::list_key_readers, edge_scan::EdgeScanExec, operators::find_only_scan},
+    execution::{
+        dynamic_filter::list_key_readers,
+        edge_scan::EdgeScanExec,
+        operators::{find_only_scan, list_operators},
+    },
     pushdown::scan::EdgeScan,
     thresholds::KEYED_ROWS_MAX,
 };
@@ -70,8 +74,17 @@ impl Placement {
         let is_keyed = |join: &HashJoinExec| list_key_readers(join).iter().any(|scan| self.keyed.contains(scan));
         match node.downcast_ref::<HashJoinExec>() {
             Some(join) if !is_broadcast(join) && is_keyed(join) => Some(TaskCount::maximum(1)),
+            _ if self.groups_keyed_scan(node) => Some(TaskCount::maximum(1)),
             _ => follows_shuffle(node).then(|| TaskCount::desired(self.count_tasks_max())),
         }
+    }
+
+    /// Keys pass the groups of one table, but no shuffle before them.
+    fn groups_keyed_scan(&self, node: &Arc<dyn ExecutionPlan>) -> bool {
+        let is_keyed = |leaf: &EdgeScanExec| self.keyed.contains(&leaf.scan().ordinal);
+        node.is::<AggregateExec>()
+            && !list_operators(node).any(|below| below.is::<HashJoinExec>())
+            && list_operators(node).filter_map(|below| below.downcast_ref()).any(is_keyed)
     }
 
     /// The worker of each task of a stage.
