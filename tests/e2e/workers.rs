@@ -212,3 +212,34 @@ async fn a_join_of_four_times_the_memory_of_a_query_runs_on_four_workers() -> an
     assert_eq!([texts(&rows, 0)?, texts(&rows, 1)?], [[ROWS.to_string()], ["0".to_owned()]]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_that_cannot_spill_says_so() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mesh = start_mesh(dir.path(), 2, |config| config.limits.query_memory_bytes_max = 64 << 20).await?;
+    let (connection, spill) = (mesh.connection(0).await?, mesh.processes[1].config.data_dir.join("spill"));
+    let groups = "SELECT count(*) FROM (SELECT secret, max(id) AS m FROM facts GROUP BY secret) WHERE m >= 0";
+    assert_eq!(first_integer(&connection.query(groups).await?), Some(ROWS));
+    std::fs::remove_dir_all(&spill)?;
+    std::fs::write(&spill, "")?;
+    let error = connection.query(groups).await.unwrap_err();
+    assert_eq!(error.code, ErrorCode::DiskFull, "{error}");
+    assert!(error.message.contains("`spill`"), "{error}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_common_table_fails_no_statement_that_its_copies_would_answer() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mesh = start_mesh(dir.path(), 2, |_| {}).await?;
+    let connection = mesh.connection(0).await?;
+    // No use needs the quotient of kind 3.
+    let table = "WITH t AS (SELECT kind, 100 / (kind - 3) AS r FROM facts GROUP BY kind) SELECT 0 UNION ALL";
+    let sql = format!("{table} SELECT count(*) FROM t UNION ALL SELECT max(r) FROM t WHERE kind > 50");
+    let mut values = texts(&connection.query(&sql).await?, 0)?;
+    values.sort();
+    assert_eq!(values, ["0", "100", "2"]);
+    let error = connection.query(&sql.replace("kind > 50", "kind < 50")).await.unwrap_err();
+    assert!(error.message.contains("division by zero"), "{error}");
+    Ok(())
+}

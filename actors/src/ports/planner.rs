@@ -187,6 +187,8 @@ pub struct Fallback {
     pub whole_tables: bool,
     /// A resumable statement returns the same rows in each run, even if that keeps it from the workers.
     pub repeats_rows: bool,
+    /// Each use of a common table computes only what it needs of it.
+    pub copies_common_tables: bool,
 }
 
 /// What a sub-query will probably send.
@@ -372,6 +374,12 @@ pub trait ExecutablePlan: Any + Send + Sync {
     fn largest_source(&self) -> Option<&SourceName> {
         None
     }
+    /// Whether it computes common tables once for all their uses. That takes memory, and may compute a column for rows
+    /// that only another use needs, and fail on them: see [`Fallback::copies_common_tables`].
+    fn keeps_common_tables(&self) -> bool {
+        false
+    }
+
     /// Whether it has stages for workers. They return their rows in another order each time.
     fn is_distributed(&self) -> bool {
         false

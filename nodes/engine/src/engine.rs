@@ -120,7 +120,7 @@ impl Engine {
             (Some(values), true) if values.num_columns() == 0 => logical,
             (Some(values), _) => parameters.bind(logical, values, find_session_zone(state.config_options()))?,
         };
-        let optimized = Optimized::of(&state, &logical, query)?;
+        let optimized = Optimized::of(&state, &logical, query, request.fallback)?;
         let plan = QueryPlan::of(&self.sessions, state, optimized, request, parameters.schema(), times).await?;
         Ok(Planned::Bound(Arc::new(plan)))
     }
@@ -134,7 +134,7 @@ impl Engine {
         let state = self.sessions.statement(request);
         let (logical, _) = logical(&state, request, &query.statement)?;
         let parameters = Parameters::of(&logical)?;
-        let optimized = Optimized::of(&state, &logical, &query.statement)?;
+        let optimized = Optimized::of(&state, &logical, &query.statement, request.fallback)?;
         let generic = Generic::new(Arc::clone(&self.sessions), optimized, parameters, query.own, plan.cores());
         let bound = generic.bind(request).await?;
         Ok(bound.is_some_and(|bound| bound.logical() == plan.logical()).then_some(generic))

@@ -93,3 +93,10 @@ pub const BLOOM_KEYS_MAX: usize = 200;
 /// Columns of a row group are cached only for scans that need at least this part of its pages. The others read little
 /// anyway, and would have to read all pages first.
 pub const CACHED_PAGES_PART_MIN: f64 = 0.25;
+
+/// Most bytes that a common table is estimated to have if it is computed once and kept in memory. If it does not fit after
+/// all, the statement is planned again with a copy for each use.
+pub(crate) const COMMON_BYTES_MAX: usize = 256 << 20;
+
+/// A common table that only joins is kept if it is estimated at this part of the rows of its largest table.
+pub(crate) const COMMON_JOIN_PART_MAX: f64 = 0.1;

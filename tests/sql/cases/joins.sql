@@ -80,3 +80,13 @@ SELECT * FROM (SELECT id AS k, -id AS v FROM users) z LEFT JOIN (SELECT 1 AS k) 
 SELECT k FROM (SELECT id::bigint AS k FROM users) a {kind} JOIN (SELECT 99 AS k) b USING (k);
 -- each kind: RIGHT | FULL
 SELECT k FROM (SELECT 1 AS k) a {kind} JOIN (SELECT id + 3000000000 AS k FROM users) b USING (k);
+
+-- # Computed columns of the outer side are NULL without a match
+SELECT count(*), count(x.one), sum(x.c) FROM tickets k
+LEFT JOIN (SELECT id, 1 AS one, coalesce(team, 7) AS c FROM users) x ON x.id = k.id;
+
+-- # Joins by a sum or a difference
+-- each key: a.id = b.id + 1 | a.id - 2 = b.owner | a.id + 1 = b.id - 1 | a.id = b.id + b.owner | a.id::bigint = 9 - b.id
+SELECT a.id, b.id FROM tickets a, tickets b WHERE a.team = b.team AND {key};
+-- each column: s | i | b
+SELECT a.id, e.id FROM numbers a, extremes e WHERE e.{column} BETWEEN -9 AND 9 AND a.{column} = e.{column} + 1;

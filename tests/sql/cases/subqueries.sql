@@ -128,3 +128,28 @@ SELECT id, CASE WHEN i > 5 THEN i WHEN d > 0 THEN d END, CASE WHEN i > 5 THEN n 
 SELECT id, CASE WHEN i > 5 THEN 1 WHEN i > 2 THEN 2.5 ELSE NULL END FROM numbers;
 SELECT id, CASE WHEN false THEN 1 / 0 ELSE 0 END FROM numbers;
 SELECT CASE WHEN true THEN 'a' END, CASE WHEN NULL THEN 'a' END, CASE 1 WHEN 1.0 THEN 'same' END;
+
+-- # Common tables that are named several times
+WITH t AS (SELECT owner, team, sum(hours) AS h FROM tickets GROUP BY 1, 2)
+SELECT a.owner, a.h, b.h FROM t a JOIN t b ON a.owner = b.owner WHERE a.team = 1 AND b.team = 2;
+-- each other: true | team IS NULL | owner = 2 | team = 2 AND h > 3 | false
+WITH t AS (SELECT owner, team, sum(hours) AS h FROM tickets GROUP BY 1, 2)
+SELECT owner FROM t WHERE team = 1 UNION ALL SELECT team FROM t WHERE {other};
+-- each kind: LEFT | RIGHT | FULL
+WITH t AS (SELECT u.name, count(*) AS n FROM users u JOIN tickets k ON k.owner = u.id GROUP BY 1)
+SELECT a.name, b.n FROM t a {kind} JOIN t b ON a.name = b.name AND a.n > 4 AND b.name <> 'ann';
+WITH t AS (SELECT owner, count(*) AS n FROM tickets GROUP BY 1)
+SELECT (SELECT count(*) FROM t), (SELECT max(n) FROM t WHERE owner > 2), owner FROM t WHERE n > (SELECT avg(n) FROM t);
+WITH t AS (SELECT owner, count(*) AS n FROM tickets GROUP BY 1)
+SELECT id, (SELECT n FROM t WHERE owner = u.id) FROM users u WHERE EXISTS (SELECT 1 FROM t WHERE t.owner = u.team);
+WITH t AS (SELECT owner, team, count(*) AS n FROM tickets GROUP BY 1, 2),
+    s AS (SELECT owner, max(n) AS m FROM t GROUP BY 1)
+SELECT t.owner, t.team, b.m FROM t JOIN s a ON a.owner = t.owner AND a.m = t.n JOIN s b ON b.owner = t.team;
+WITH t AS (SELECT id, rank() OVER (PARTITION BY team ORDER BY id) AS r FROM tickets)
+SELECT a.id, b.r FROM t a JOIN t b ON a.r = b.r WHERE a.id = 9 AND b.id > 9 ORDER BY b.id LIMIT 2;
+WITH t(a, b) AS (SELECT team, count(*) FROM tickets WHERE id < 0 GROUP BY 1) SELECT count(*) FROM t x, t y;
+WITH t AS (SELECT DISTINCT team FROM tickets ORDER BY team LIMIT 2)
+SELECT * FROM t WHERE team = 2 UNION ALL SELECT * FROM t WHERE team > 0;
+WITH RECURSIVE t AS (SELECT owner, count(*) AS n FROM tickets GROUP BY 1),
+    r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r JOIN t ON t.owner = r.i)
+SELECT i, a.n, b.n FROM r JOIN t a ON a.owner = i JOIN t b ON b.owner = i;

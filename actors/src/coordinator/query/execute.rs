@@ -80,6 +80,9 @@ async fn run_plan(output: &Output<'_>, prepared: &Prepared, restarts: &Restarts)
         Err(RunFailure::Failed(cause) | RunFailure::Lost { cause, .. }) if cause.code == ErrorCode::WorkerLost => {
             Err(blame_worker(output.query, cause).await)
         }
+        Err(RunFailure::Failed(error)) if prepared.plan.keeps_common_tables() && is_about_rows(error.code) => {
+            Err(RunFailure::CommonTables(error))
+        }
         Err(RunFailure::Failed(error)) => Err(match run.cause() {
             Some(cause) => RunFailure::Failed(cause),
             None if error.code == ErrorCode::Memory && prepared.plan.can_save_memory() => {
@@ -89,6 +92,11 @@ async fn run_plan(output: &Output<'_>, prepared: &Prepared, restarts: &Restarts)
         }),
         other => other,
     }
+}
+
+/// Whether fewer rows, or other ones, might not cause this.
+fn is_about_rows(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::Memory | ErrorCode::Execution | ErrorCode::SourceRefused | ErrorCode::ValueOutOfRange)
 }
 
 /// Runs a plan on workers, and holds its result back until it is complete or there is no room for it. Another run would

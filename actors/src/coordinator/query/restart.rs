@@ -31,6 +31,8 @@ pub enum RunFailure {
     NoSnapshot(MeshError),
     /// The result of a resumable statement is too large to leave at once, and another run might not reproduce it.
     Unrepeatable,
+    /// The plan has failed in a way that the common tables it keeps may have caused.
+    CommonTables(MeshError),
     Failed(MeshError),
 }
 
@@ -161,7 +163,14 @@ impl Restarts {
                 self.run += 1;
                 return Next::Again { again: Again::Plan, pause_ms: 0, else_fails: error };
             }
-            RunFailure::OutOfMemory(error) | RunFailure::Failed(error) => return Next::Fail(self.reason(error)),
+            RunFailure::CommonTables(error) if found.taken.is_empty() => {
+                self.fallback.copies_common_tables = true;
+                self.run += 1;
+                return Next::Again { again: Again::Plan, pause_ms: 0, else_fails: error };
+            }
+            RunFailure::CommonTables(error) | RunFailure::OutOfMemory(error) | RunFailure::Failed(error) => {
+                return Next::Fail(self.reason(error));
+            }
         };
         if found.ended {
             return Next::End;

@@ -1,9 +1,10 @@
 //! The tables that one statement can name: those of the sources, as their edges describe them, and `system.*`.
 //! `resolve` maps names to tables; `table` (sources) and `system` present tables to DataFusion; `conform` gives batches
-//! their types; `logical_type` describes the types that Arrow lacks.
+//! their types; `logical_type` describes the types that Arrow lacks; `origins` tells which sources a plan reads.
 
 pub(crate) mod conform;
 pub(crate) mod logical_type;
+pub(crate) mod origins;
 mod resolve;
 mod system;
 mod table;

@@ -10,6 +10,7 @@ use datafusion::{
 use greylag_protocol::SourceName;
 
 use crate::{
+    optimizer::common_tables::nodes::CommonTables,
     pushdown::Cut,
     thresholds::{MOVED_BYTES_MIN, TOP_ROWS_MAX},
 };
@@ -30,6 +31,7 @@ pub(crate) fn largest_source(cut: &Cut) -> Result<Option<SourceName>> {
 
 /// Whether a plan ends with groups, or with a small limit.
 pub(super) fn returns_little(mut plan: &LogicalPlan) -> Result<bool> {
+    plan = CommonTables::find(plan).map_or(plan, |tables| &tables.main);
     loop {
         plan = match plan {
             LogicalPlan::Aggregate(_) => return Ok(true),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `session` | makes DataFusion's sessions, with the functions and rules of the other stages |
 //! | `plan`, `generic`, `resumable`, `operators` | finished plans, and how their operators are made and started |
+//! | `common_tables` | keeps the rows of parts that are used several times |
 //! | `distributed` | runs parts of a plan on workers |
 //! | `hidden` | keeps rules away from operators that are finished |
 //! | `planner`, `edge_scan` | the leaf that reads one sub-query |
@@ -13,6 +14,7 @@
 
 mod blocking;
 mod bounded;
+mod common_tables;
 pub(crate) mod describe;
 pub(crate) mod distributed;
 mod dynamic_filter;

@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 
 use super::{
     blocking::blocking,
+    common_tables::CommonTablesExec,
     distributed::{
         Spread,
         choice::{Choice, choose_cut},
@@ -55,7 +56,9 @@ use crate::{
         stop::stoppable,
         with_room,
     },
-    optimizer::{join_reorder, optimized::Optimized, workarounds::sorts::large_limits_apart},
+    optimizer::{
+        common_tables::nodes::CommonTables, join_reorder, optimized::Optimized, workarounds::sorts::large_limits_apart,
+    },
     pushdown::{
         Cut,
         scan::{EdgeScan, list_undivided},
@@ -265,9 +268,20 @@ impl Drop for QueryPlan {
 impl Operators {
     async fn plan(sessions: &Arc<Sessions>, state: &StatementState, plan: &LogicalPlan) -> DataFusionResult<Self> {
         let memory = sessions.memory().query();
-        let root = match state.is_resumable() {
-            true => resumable::operators(sessions, state, &memory, plan).await?,
-            false => operators(state, &memory, plan).await?,
+        let plan_part = async |plan: &LogicalPlan| match state.is_resumable() {
+            true => resumable::operators(sessions, state, &memory, plan).await,
+            false => operators(state, &memory, plan).await,
+        };
+        // Each is planned alone: DataFusion keeps the order of a result only below operators that it knows.
+        let root = match CommonTables::find(plan) {
+            Some(CommonTables { main, definitions }) => {
+                let mut tables = Vec::new();
+                for definition in definitions {
+                    tables.push(plan_part(definition).await?);
+                }
+                CommonTablesExec::over(plan_part(main).await?, tables)
+            }
+            None => plan_part(plan).await?,
         };
         Ok(Self { root, memory })
     }
@@ -374,6 +388,10 @@ impl ExecutablePlan for Executable {
 
     fn can_save_memory(&self) -> bool {
         self.0.hashes
+    }
+
+    fn keeps_common_tables(&self) -> bool {
+        CommonTables::find(&self.0.plan).is_some()
     }
 
     fn is_distributed(&self) -> bool {

@@ -12,8 +12,10 @@ use datafusion::{
     physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner},
 };
 
-use super::edge_scan::EdgeScanExec;
-use crate::{analyzer::governed::GuardPlanner, pushdown::scan::EdgeScanNode};
+use super::{common_tables::CommonScanExec, edge_scan::EdgeScanExec};
+use crate::{
+    analyzer::governed::GuardPlanner, optimizer::common_tables::nodes::CommonScan, pushdown::scan::EdgeScanNode,
+};
 
 /// The operator of a plan that is nothing but one sub-query.
 pub(crate) fn leaf(plan: &LogicalPlan) -> Option<Arc<dyn ExecutionPlan>> {
@@ -44,9 +46,12 @@ impl ExtensionPlanner for EdgeScanPlanner {
         node: &dyn UserDefinedLogicalNode,
         _: &[&LogicalPlan],
         _: &[Arc<dyn ExecutionPlan>],
-        _: &dyn Session,
+        session: &dyn Session,
         _: &PhysicalPlanningContext,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+        if let Some(scan) = node.as_any().downcast_ref::<CommonScan>() {
+            return Ok(Some(Arc::new(CommonScanExec::new(scan, session.config().target_partitions()))));
+        }
         Ok(node.as_any().downcast_ref::<EdgeScanNode>().map(make_operator))
     }
 }

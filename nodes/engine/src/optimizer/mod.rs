@@ -1,6 +1,8 @@
 //! From an analyzed plan to a faster one with the same result: DataFusion's rules (`rules`), kept from changing results
-//! by `workarounds`, and `join_reorder`, which uses the estimates of the push-down.
+//! by `workarounds`; `common_tables`, which computes repeated parts once; and `join_reorder`, which uses the estimates of
+//! the push-down.
 
+pub(crate) mod common_tables;
 pub(crate) mod join_reorder;
 pub(crate) mod optimized;
 mod reads;

@@ -1,14 +1,14 @@
 //! Optimised plans before the push-down, and what is known of them.
 
 use datafusion::{execution::SessionState, logical_expr::LogicalPlan, sql::sqlparser::ast::Statement};
-use greylag_actors::ports::planner::ColumnsRead;
+use greylag_actors::ports::planner::{ColumnsRead, Fallback};
 use greylag_protocol::Result;
 
-use super::reads;
+use super::{common_tables::optimize_shared, reads};
 use crate::{
     analyzer::{governed, limits::plan::check_optimized, memory},
     catalog::MESH_CATALOG,
-    error::mesh_error,
+    error::{external, mesh_error},
     sql::clock,
 };
 
@@ -20,10 +20,23 @@ pub(crate) struct Optimized {
 }
 
 impl Optimized {
-    pub(crate) fn of(state: &SessionState, logical: &LogicalPlan, query: &Statement) -> Result<Self> {
-        let optimized = state.optimize(logical).and_then(memory::plain).map_err(mesh_error)?;
-        check_optimized(&optimized)?;
-        let plan = governed::lower(optimized).map_err(mesh_error)?;
+    pub(crate) fn of(
+        state: &SessionState,
+        logical: &LogicalPlan,
+        query: &Statement,
+        fallback: Fallback,
+    ) -> Result<Self> {
+        let analyzed = state.analyzer().execute_and_check(logical.clone(), state.config_options(), |_, _| {});
+        let optimize = |plan| {
+            let optimized = memory::plain(state.optimizer().optimize(plan, state, |_, _| {})?)?;
+            check_optimized(&optimized).map_err(external)?;
+            governed::lower(optimized)
+        };
+        let plan = match fallback.copies_common_tables {
+            true => analyzed.and_then(optimize),
+            false => analyzed.and_then(|plan| optimize_shared(plan, &optimize)),
+        };
+        let plan = plan.map_err(mesh_error)?;
         let reads = reads::of(&plan).map_err(mesh_error)?;
         // Tables of the mesh are read as one principal sees them.
         let reusable = !reads.iter().any(|read| read.table.source == MESH_CATALOG) && !clock::is_read(query, state);

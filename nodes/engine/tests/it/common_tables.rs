@@ -76,3 +76,37 @@ async fn what_would_differ_at_each_place_is_rejected() {
         assert_eq!(rows(&world.answer(sql).await.unwrap()), [["`1`"]], "{sql}");
     }
 }
+
+const RANKED: &str = "with t as (select shop, id / 100 as month, count(*) as n, \
+    rank() over (partition by shop order by id / 100) as place from sales group by 1, 2) \
+    select a.shop, a.n, b.n as before from t a, t b where a.shop = b.shop and a.place = b.place + 1";
+
+#[tokio::test]
+async fn groups_of_files_are_computed_once_and_those_of_a_database_there() {
+    for (dialect, is_kept) in [(DataFusion, true), (Sqlite, false)] {
+        let world = sales(dialect);
+        same_rows(&world, RANKED).await;
+        assert_eq!(world.plan(RANKED).await.unwrap().keeps_common_tables(), is_kept);
+    }
+    assert_eq!(sales(DataFusion).pushed(RANKED).await.len(), 1);
+}
+
+#[tokio::test]
+async fn the_source_leaves_out_only_rows_that_no_use_keeps() {
+    let world = sales(DataFusion);
+    let groups = "with t as (select shop, id, count(*) as n from sales group by 1, 2)";
+    for (other, is_narrowed) in [("b.shop = 5", true), ("b.n > 0", false)] {
+        let sql = format!("{groups} select count(*) from t a, t b where a.n = b.n and a.shop = 3 and {other}");
+        same_rows(&world, &sql).await;
+        let pushed = world.pushed(&sql).await;
+        assert!(matches!(&pushed[..], [one] if one.contains(r#""shop" = 3"#) == is_narrowed), "{pushed:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_sum_is_a_key_of_a_join_also_after_other_conditions() {
+    let plan = sales(DataFusion).answer(&format!("explain {RANKED}")).await.unwrap();
+    let plan = rows(&plan).concat().concat();
+    let keys = plan.split_once("on=[").and_then(|(_, rest)| rest.split_once(']'));
+    assert!(keys.is_some_and(|(keys, _)| keys.contains("place")), "{plan}");
+}

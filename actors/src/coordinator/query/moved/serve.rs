@@ -120,6 +120,8 @@ pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
     execute::run(&query, &prepared, None, &restarts).await.map_err(|failure| match failure {
         RunFailure::Lost { cause, .. } => MeshError { code: ErrorCode::SubqueryLost, ..cause },
         RunFailure::NoSnapshot(error) | RunFailure::OutOfMemory(error) | RunFailure::Failed(error) => error,
+        // The client's coordinator repeats it.
+        RunFailure::CommonTables(error) => MeshError { code: ErrorCode::SubqueryLost, ..error },
         RunFailure::Unrepeatable => reject_unrepeatable(),
     })
 }

@@ -15,13 +15,14 @@ use datafusion::{
         Expr, ExprSchemable, Filter, LogicalPlan, Operator,
         expr::Case,
         lit,
-        utils::{conjunction, split_binary, split_conjunction_owned},
+        utils::{conjunction, split_binary, split_conjunction, split_conjunction_owned},
     },
 };
 
-use super::{overflow::checked_operator, wide::is_wide_arithmetic};
+use super::{implied_keys::imply_key, overflow::checked_operator, wide::is_wide_arithmetic};
 use crate::{
     analyzer::logical_types::may_reject_text,
+    catalog::origins::is_joined_in_mesh,
     error::external,
     limits::{stop::check, too_much},
     trees::rewriter,
@@ -61,7 +62,14 @@ pub(super) fn conditions(node: LogicalPlan, schema: &DFSchema) -> Result<Transfo
     if !may_fail(&filter.predicate, schema) {
         return Ok(Transformed::no(node));
     }
-    let predicate = in_turn(filter.predicate.clone(), schema)?;
+    let mut predicate = in_turn(filter.predicate.clone(), schema)?;
+    let waiting = split_conjunction(&predicate).into_iter().filter_map(find_waiting);
+    // A database is asked to join only by columns.
+    if let Some(keys) = conjunction(waiting.filter_map(|condition| imply_key(condition, schema)))
+        && is_joined_in_mesh(&filter.input)?
+    {
+        predicate = predicate.and(keys);
+    }
     Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(predicate, Arc::clone(&filter.input))?)))
 }
 
@@ -98,6 +106,13 @@ fn in_turn(condition: Expr, schema: &DFSchema) -> Result<Expr> {
         }
     }
     Ok(conjunction(all).unwrap_or_else(|| lit(true)))
+}
+
+/// The condition that [`in_turn`] has put behind others.
+fn find_waiting(part: &Expr) -> Option<&Expr> {
+    let Expr::Case(Case { when_then_expr, else_expr: Some(otherwise), .. }) = part else { return None };
+    let [(_, condition)] = &when_then_expr[..] else { return None };
+    (**otherwise == lit(false)).then_some(condition)
 }
 
 /// Evaluates a part of an OR that may fail only after those before it. For filters only, where NULL counts as false.

@@ -4,6 +4,7 @@
 pub(crate) mod dates;
 mod exact;
 mod guards;
+mod implied_keys;
 pub(crate) mod numbers;
 pub(crate) mod operators;
 pub(crate) mod overflow;

@@ -29,13 +29,15 @@ use super::{
     build_keys::{BuildKeysExec, is_integer},
 };
 use crate::{
-    execution::{distributed::staged::StagedExec, edge_scan::EdgeScanExec, hidden::HiddenExec},
+    execution::{
+        common_tables::CommonScanExec, distributed::staged::StagedExec, edge_scan::EdgeScanExec, hidden::HiddenExec,
+    },
     pushdown::{keeps_value, scan::EdgeScan},
 };
 
 /// Operators that return rows of their only input unchanged. Never one between tasks: the keys of one task would drop rows
 /// that others need.
-const PASSING: [&str; 8] = [
+const PASSING: [&str; 9] = [
     "CoalesceBatchesExec",
     "CoalescePartitionsExec",
     "CooperativeExec",
@@ -43,6 +45,7 @@ const PASSING: [&str; 8] = [
     "SortPreservingMergeExec",
     "ForgetPropertiesExec",
     "BuildKeysExec",
+    "GuardExec",
     "SortExec",
 ];
 /// Operators that return the rows of several inputs.
@@ -94,7 +97,8 @@ fn selects(plan: &Arc<dyn ExecutionPlan>) -> bool {
         return scan.scan().query.selects();
     }
     // Nothing is known of rows that come from elsewhere.
-    let is_elsewhere = plan.is_network_boundary() || plan.is::<HiddenExec>() || plan.is::<StagedExec>();
+    let is_elsewhere =
+        plan.is_network_boundary() || plan.is::<HiddenExec>() || plan.is::<StagedExec>() || plan.is::<CommonScanExec>();
     is_elsewhere || plan.is::<FilterExec>() || plan.fetch().is_some() || plan.children().into_iter().any(selects)
 }
 

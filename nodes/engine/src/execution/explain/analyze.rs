@@ -71,6 +71,10 @@ impl ExecutablePlan for AnalyzePlan {
         self.plan.can_save_memory()
     }
 
+    fn keeps_common_tables(&self) -> bool {
+        self.plan.keeps_common_tables()
+    }
+
     fn is_distributed(&self) -> bool {
         self.plan.is_distributed()
     }

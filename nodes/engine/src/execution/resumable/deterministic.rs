@@ -34,7 +34,7 @@ fn is_known(node: &LogicalPlan) -> bool {
         | LogicalPlan::SubqueryAlias(_)
         | LogicalPlan::Union(_)
         | LogicalPlan::Values(_) => true,
-        LogicalPlan::Extension(extension) => matches!(extension.node.name(), "EdgeScan" | "Guard"),
+        LogicalPlan::Extension(extension) => matches!(extension.node.name(), "CommonScan" | "EdgeScan" | "Guard"),
         // With a limit, the order decides which of several equal rows remain.
         LogicalPlan::Sort(sort) => sort.fetch.is_none(),
         LogicalPlan::Aggregate(aggregate) => is_exact_aggregate(aggregate),

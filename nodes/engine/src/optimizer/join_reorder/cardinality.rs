@@ -9,12 +9,15 @@ use datafusion::{
 use greylag_protocol::schema::{Dialect, SourceSchema};
 
 use super::{CONDITION, Joins};
-use crate::pushdown::{self, RemotePlan, SEMI_SELECTIVITY, groups};
+use crate::{
+    optimizer::common_tables::nodes::CommonScan,
+    pushdown::{self, RemotePlan, SEMI_SELECTIVITY, groups},
+};
 
 /// Estimated rows of a plan, and what is known of its columns.
 #[derive(Debug, Clone)]
-pub(super) struct Cardinality {
-    pub(super) rows: f64,
+pub(crate) struct Cardinality {
+    pub(crate) rows: f64,
     /// Rows before any condition.
     pub(super) whole: f64,
     /// By the column's position.
@@ -33,8 +36,11 @@ struct Distinct {
 
 impl Cardinality {
     /// `None` if a source does not say how many rows it has.
-    pub(super) fn of(plan: &LogicalPlan) -> Result<Option<Self>> {
+    pub(crate) fn of(plan: &LogicalPlan) -> Result<Option<Self>> {
         crate::limits::stop::check()?;
+        if let Some(scan) = CommonScan::find(plan) {
+            return Ok(scan.size.clone());
+        }
         if let Some(remote) = pushdown::of_one_source(plan)? {
             return Ok(Self::of_remote(&remote));
         }
@@ -65,6 +71,14 @@ impl Cardinality {
                 },
                 _ => None,
             },
+            LogicalPlan::Union(union) => {
+                let sizes = union.inputs.iter().map(|input| Self::of(input)).collect::<Result<Option<Vec<_>>>>()?;
+                sizes.and_then(|sizes| sizes.into_iter().reduce(Self::unite))
+            }
+            LogicalPlan::Window(window) => Self::of(&window.input)?.map(|mut size| {
+                size.distinct.resize(window.schema.fields().len(), None);
+                Self { source: None, ..size }
+            }),
             LogicalPlan::Filter(filter) => Self::of(&filter.input)?.map(|size| size.keeping(CONDITION)),
             LogicalPlan::Limit(limit) => Self::of(&limit.input)?.map(|size| match limit.get_fetch_type() {
                 Ok(FetchType::Literal(Some(fetch))) => Self { rows: size.rows.min(fetch as f64), ..size },
@@ -100,6 +114,21 @@ impl Cardinality {
     pub(super) fn joined<'a>(rows: f64, columns: impl Iterator<Item = Option<(&'a Self, usize)>>) -> Self {
         let distinct = columns.map(|column| column.and_then(|(size, at)| size.distinct[at]));
         Self { rows, whole: rows, distinct: distinct.collect(), source: None }
+    }
+
+    /// With only these columns.
+    pub(crate) fn select(&self, columns: &[usize]) -> Self {
+        let distinct = columns.iter().map(|at| self.distinct.get(*at).copied().flatten()).collect();
+        Self { rows: self.rows, whole: self.whole, distinct, source: None }
+    }
+
+    /// The inputs of a union mostly have the same values.
+    fn unite(self, other: Self) -> Self {
+        let larger = |(one, other): (Option<Distinct>, Option<Distinct>)| {
+            Some(Distinct { values: one?.values.max(other?.values), is_counted: false })
+        };
+        let distinct = self.distinct.into_iter().zip(other.distinct).map(larger).collect();
+        Self { rows: self.rows + other.rows, whole: self.whole + other.whole, distinct, source: None }
     }
 
     fn keeping(self, part: f64) -> Self {

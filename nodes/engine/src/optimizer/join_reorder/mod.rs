@@ -5,7 +5,7 @@
 //! A database chooses the order of its own joins, so this module leaves statements over one database as they are.
 //! `cardinality` estimates rows from the sources' statistics. Without them, the statement's order stays.
 
-mod cardinality;
+pub(crate) mod cardinality;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
