@@ -176,6 +176,11 @@ async fn analyst(mesh: &DemoMesh) -> anyhow::Result<Connection> {
     let key = QuotaKey { organisation: "bench".into(), agent: None, period: Period::Month };
     let resource = Resource::Quota { key, limit: u64::MAX / 4 };
     admin.admin(&AdminCall::put(resource)).await?;
+    connect_analyst(mesh).await
+}
+
+pub(super) async fn connect_analyst(mesh: &DemoMesh) -> anyhow::Result<Connection> {
+    let admin = mesh.connection(0).await?;
     let principal = Principal {
         id: "ines".into(),
         kind: PrincipalKind::Person,

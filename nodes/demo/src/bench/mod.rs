@@ -2,13 +2,16 @@
 //! ratios are meaningful on a noisy machine.
 
 mod bare_flight;
-mod duckdb;
+mod contestant;
 mod first_runs;
 mod gateways;
 mod governance;
 mod look_ups;
 mod peers;
+mod ratios;
 mod smoke;
+mod tpcds;
+mod workers;
 
 use std::process::ExitCode;
 
@@ -30,7 +33,7 @@ enum BenchCommand {
     /// Results of three sizes through each gateway, beside PostgreSQL and a bare Flight server, as ratios; memory of
     /// idle connections
     Gateways(gateways::GatewaysArgs),
-    /// The same statements in Greylag, DataFusion and DuckDB, over the same databases and files, as a Markdown table of
+    /// The same statements in Greylag, DataFusion, DuckDB and Trino, over the same databases and files, as a Markdown table of
     /// ratios
     Peers(peers::PeersArgs),
 }

@@ -15,9 +15,11 @@ use greylag_engine::session;
 use greylag_protocol::{SourceName, state::SourceSpec};
 
 use super::{
-    duckdb::DuckDb,
+    contestant::Contestant,
     first_runs::{Bucket, FirstRuns, Layout},
     look_ups::{self, CLIENTS, Protocol},
+    tpcds::Tpcds,
+    workers::Workers,
 };
 use crate::{
     demo::{Databases, DemoMesh, Placed},
@@ -28,7 +30,7 @@ use crate::{
 pub struct PeersArgs {
     /// An empty PostgreSQL database, as `postgres://user:password@host:port/database`
     #[arg(long)]
-    postgres: Option<String>,
+    pub(super) postgres: Option<String>,
     /// An empty MariaDB or MySQL database, as `mysql://user:password@host:port/database`
     #[arg(long)]
     mysql: Option<String>,
@@ -36,15 +38,18 @@ pub struct PeersArgs {
     /// `AWS_SECRET_ACCESS_KEY`
     #[arg(long, value_name = "URL")]
     s3: Option<String>,
-    /// A Python that has the packages of DuckDB and its scanners
+    /// A Python that has the packages of DuckDB, its extensions, and DataFusion
     #[arg(long, default_value = "python3")]
-    python: PathBuf,
+    pub(super) python: PathBuf,
+    /// The program `trino-server`, to compare `tpcds-sources` with Trino too
+    #[arg(long, value_name = "PATH")]
+    pub(super) trino: Option<PathBuf>,
     /// Scale of the data
     #[arg(long, default_value_t = 0.1)]
     scale: f64,
-    /// Runs of each statement, after an unmeasured one; the median counts
+    /// Runs of each statement, of which the median counts. First runs have new processes each time
     #[arg(long, default_value_t = 5)]
-    rounds: usize,
+    pub(super) rounds: usize,
     /// Measures only these
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Workload::value_variants().to_vec())]
     only: Vec<Workload>,
@@ -52,6 +57,16 @@ pub struct PeersArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Workload {
+    /// First runs of TPC-DS on Parquet files
+    TpcdsFiles,
+    /// First runs of TPC-DS with its dimensions in PostgreSQL, also behind a row filter
+    TpcdsSources,
+    /// First runs of TPC-H on two workers and on one
+    Workers,
+    /// A join of four times a node's memory, on four workers
+    LargeJoin,
+    /// The busiest of 2, 4 and 8 workers
+    Shares,
     /// TPC-H on Parquet files
     Files,
     /// TPC-H across three sources
@@ -114,9 +129,12 @@ pub async fn run(args: PeersArgs) -> anyhow::Result<ExitCode> {
     let layouts: Vec<Layout> = args.only.iter().filter_map(|workload| workload.get_layout()).collect();
     let bucket = args.s3.as_deref().map(Bucket::parse).transpose()?;
     let (mut rows, mut tally) = (Vec::new(), Tally::default());
-    if layouts.len() < args.only.len() {
+    let repeated = [Workload::Files, Workload::Sources, Workload::Joins, Workload::Extract, Workload::LookUps];
+    if repeated.iter().any(|workload| args.only.contains(workload)) {
         (rows, tally) = measure_repeated_runs(dir.path(), &args).await?;
     }
+    rows.splice(..0, measure_tpcds(dir.path(), &args, &mut tally).await?);
+    rows.extend(measure_workers(dir.path(), &args, &mut tally).await?);
     if !layouts.is_empty() {
         let mut runs = FirstRuns::prepare(dir.path(), args.scale, args.rounds, &args.python, bucket)?;
         for layout in layouts {
@@ -129,9 +147,45 @@ pub async fn run(args: PeersArgs) -> anyhow::Result<ExitCode> {
     Ok(if tally.right == tally.compared { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
+async fn measure_tpcds(dir: &Path, args: &PeersArgs, tally: &mut Tally) -> anyhow::Result<Vec<Row>> {
+    let [files, sources] = [Workload::TpcdsFiles, Workload::TpcdsSources].map(|workload| args.only.contains(&workload));
+    let tpcds = match (files || sources).then(|| Tpcds::generate(dir, args.scale, &args.python)) {
+        None => return Ok(Vec::new()),
+        Some(Err(error)) => return Ok(vec![("TPC-DS".to_owned(), format!("not measured: {error:#}"), "")]),
+        Some(Ok(tpcds)) => tpcds,
+    };
+    let mut rows = Vec::new();
+    if files {
+        rows.extend(tpcds.measure_files(args, tally).await?);
+    }
+    if sources {
+        rows.extend(tpcds.measure_sources(args, tally).await?);
+    }
+    Ok(rows)
+}
+
+async fn measure_workers(dir: &Path, args: &PeersArgs, tally: &mut Tally) -> anyhow::Result<Vec<Row>> {
+    let wanted =
+        [Workload::Workers, Workload::LargeJoin, Workload::Shares].map(|workload| args.only.contains(&workload));
+    if !wanted.contains(&true) {
+        return Ok(Vec::new());
+    }
+    let (workers, mut rows, [speedup, large_join, shares]) = (Workers::generate(dir, args.scale)?, Vec::new(), wanted);
+    if speedup {
+        rows.push(workers.measure_speedup(args.rounds, tally).await?);
+    }
+    if large_join {
+        rows.push(workers.measure_large_join(tally).await?);
+    }
+    for nodes in [2, 4, 8].into_iter().filter(|_| shares) {
+        rows.push(workers.measure_shares(nodes).await?);
+    }
+    Ok(rows)
+}
+
 async fn measure_repeated_runs(dir: &Path, args: &PeersArgs) -> anyhow::Result<(Vec<Row>, Tally)> {
     let urls = args.postgres.as_deref().zip(args.mysql.as_deref());
-    let (postgres, mysql) = urls.context("give `--postgres` and `--mysql`, or `--only csv,many-files,s3`")?;
+    let (postgres, mysql) = urls.context("give `--postgres` and `--mysql`, or choose other workloads with `--only`")?;
     let is_wanted = |workload| args.only.contains(&workload);
     let databases = Databases { postgres: args.postgres.clone(), mysql: args.mysql.clone() };
     eprintln!("writing TPC-H at scale {} to Parquet, PostgreSQL and MySQL", args.scale);
@@ -146,10 +200,8 @@ async fn measure_repeated_runs(dir: &Path, args: &PeersArgs) -> anyhow::Result<(
     }
     if [Workload::Sources, Workload::Joins, Workload::Extract, Workload::LookUps].into_iter().any(is_wanted) {
         let arguments = [lake.as_os_str(), postgres.as_ref(), mysql.as_ref()];
-        let mut duckdb = DuckDb::start(&args.python, include_str!("duckdb.py"), &arguments)
-            .inspect_err(|error| eprintln!("DuckDB is not measured: {error:#}"))
-            .map(|duckdb| Peer::DuckDb(Box::new(duckdb)))
-            .ok();
+        let mut duckdb = Contestant::start("DuckDB", &args.python, include_str!("duckdb.py"), &arguments)
+            .map(|duckdb| Peer::DuckDb(Box::new(duckdb)));
         let one = started(dir, "split", 1, &databases, &split(&lake)?).await?;
         rows.extend(results.sources(&one, args, duckdb.as_mut()).await?);
         drop(one);
@@ -176,13 +228,16 @@ impl Tally {
         expected: &[RecordBatch],
         rows: &[RecordBatch],
     ) -> anyhow::Result<()> {
-        let is_right = difference(expected, rows)?.is_none();
+        self.count(sql, difference(expected, rows)?.is_none());
+        Ok(())
+    }
+
+    pub(super) fn count(&mut self, sql: &str, is_right: bool) {
         self.compared += 1;
         self.right += usize::from(is_right);
         if !is_right {
-            eprintln!("other rows than in one process: {sql}");
+            eprintln!("not the expected rows: {sql}");
         }
-        Ok(())
     }
 }
 
@@ -228,7 +283,7 @@ async fn started(
 }
 
 fn files(lake: &Path, tables: impl Iterator<Item = &'static str>) -> anyhow::Result<Placed> {
-    source("lake", "files", "path", &lake.to_string_lossy(), tables.collect())
+    describe_source("lake", "files", "path", &lake.to_string_lossy(), tables.collect())
 }
 
 /// lineitem in a file, the other tables in two databases.
@@ -236,13 +291,19 @@ fn split(lake: &Path) -> anyhow::Result<[Placed; 3]> {
     let lineitem = lake.join("lineitem.parquet");
     let extracted = POSTGRES.into_iter().chain(["extracted"]).collect();
     Ok([
-        source("lake", "files", "path", &lineitem.to_string_lossy(), vec!["lineitem"])?,
-        source("pg", "postgres", "url", "env:DEMO_POSTGRES_URL", extracted)?,
-        source("my", "mysql", "url", "env:DEMO_MYSQL_URL", MYSQL.to_vec())?,
+        describe_source("lake", "files", "path", &lineitem.to_string_lossy(), vec!["lineitem"])?,
+        describe_source("pg", "postgres", "url", "env:DEMO_POSTGRES_URL", extracted)?,
+        describe_source("my", "mysql", "url", "env:DEMO_MYSQL_URL", MYSQL.to_vec())?,
     ])
 }
 
-fn source(name: &str, kind: &str, option: &str, value: &str, tables: Vec<&'static str>) -> anyhow::Result<Placed> {
+pub(super) fn describe_source(
+    name: &str,
+    kind: &str,
+    option: &str,
+    value: &str,
+    tables: Vec<&'static str>,
+) -> anyhow::Result<Placed> {
     let spec = SourceSpec {
         name: SourceName::new(name)?,
         kind: kind.to_owned(),
@@ -256,7 +317,7 @@ fn source(name: &str, kind: &str, option: &str, value: &str, tables: Vec<&'stati
 enum Peer {
     Mesh(Box<Connection>),
     DataFusion(ReferenceFiles),
-    DuckDb(Box<DuckDb>),
+    DuckDb(Box<Contestant>),
 }
 
 impl Peer {
@@ -266,7 +327,7 @@ impl Peer {
         let rows = match self {
             Self::Mesh(connection) => connection.query(sql).await?,
             Self::DataFusion(files) => files.answer(sql).await?,
-            Self::DuckDb(duckdb) => return Ok((duckdb.run(sql)?, None)),
+            Self::DuckDb(duckdb) => return Ok((duckdb.run(sql)?.took, None)),
         };
         Ok((started.elapsed(), Some(rows)))
     }

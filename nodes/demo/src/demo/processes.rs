@@ -20,6 +20,7 @@ pub struct NodeProcess {
     config_file: PathBuf,
     binary: PathBuf,
     environment: Vec<(String, String)>,
+    core: Option<usize>,
     child: Option<Child>,
 }
 
@@ -29,7 +30,7 @@ impl NodeProcess {
         let config_file = config.data_dir.with_extension("toml");
         std::fs::create_dir_all(&config.data_dir)?;
         std::fs::write(&config_file, toml::to_string(&config)?)?;
-        Ok(Self { config, config_file, binary: binary.to_owned(), environment: Vec::new(), child: None })
+        Ok(Self { config, config_file, binary: binary.to_owned(), environment: Vec::new(), core: None, child: None })
     }
 
     /// Sets environment variables in addition to those of this process.
@@ -44,6 +45,11 @@ impl NodeProcess {
         Ok(Self::prepare(config, &self.binary)?.with_environment(self.environment.clone()))
     }
 
+    /// From its next start, it runs only on this core. That needs the program `taskset`.
+    pub fn pin_to(&mut self, core: usize) {
+        self.core = Some(core);
+    }
+
     pub fn running(&self) -> bool {
         self.child.is_some()
     }
@@ -51,7 +57,12 @@ impl NodeProcess {
     /// Starts the node; its log goes to a file beside its configuration.
     pub fn start(&mut self) -> anyhow::Result<()> {
         let log = File::options().create(true).append(true).open(self.log_file())?;
-        let child = Command::new(&self.binary)
+        let mut command = Command::new(&self.binary);
+        if let Some(core) = self.core {
+            command = Command::new("taskset");
+            command.args(["--cpu-list", &core.to_string()]).arg(&self.binary);
+        }
+        let child = command
             .args(["node", "--until-stdin-closes", "--config"])
             .arg(&self.config_file)
             .envs(self.environment.iter().map(|(k, v)| (k, v)))
@@ -92,6 +103,13 @@ impl NodeProcess {
     /// The most that has been resident since the start.
     pub fn read_peak_bytes(&self) -> Option<u64> {
         read_memory(self.pid()?, "VmHWM:")
+    }
+
+    /// Processor time since the start, in hundredths of a second.
+    pub fn read_processor_ticks(&self) -> Option<u64> {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid()?)).ok()?;
+        // `utime` and `stime`, counted from after the program's name.
+        stat.rsplit_once(") ")?.1.split(' ').skip(11).take(2).map(|ticks| ticks.parse::<u64>().ok()).sum()
     }
 
     /// Sends SIGKILL, so that the node cannot flush anything or say goodbye.

@@ -8,7 +8,7 @@ mod reference;
 mod tables;
 
 pub use databases::{load_mysql, load_postgres, write_sqlite};
-pub use files::{write_csv, write_parquet};
+pub use files::{write_csv, write_parquet, write_row_groups};
 pub use queries::{Query, queries};
 pub use reference::{Difference, Reference, ReferenceFiles, difference};
 pub use tables::{TABLES, Table, table};

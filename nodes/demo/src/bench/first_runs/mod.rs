@@ -22,7 +22,7 @@ use greylag_protocol::{
 pub(super) use self::data::Bucket;
 use self::data::{KEY_VARIABLE, SECRET_VARIABLE, write_many_files};
 use super::{
-    duckdb::DuckDb,
+    contestant::Contestant,
     peers::{Row, Tally, median, times},
 };
 use crate::{
@@ -69,7 +69,7 @@ pub(super) struct FirstRuns {
     rounds: usize,
     batches: Vec<RecordBatch>,
     bucket: Option<Bucket>,
-    duckdb: Option<DuckDb>,
+    duckdb: Option<Contestant>,
 }
 
 fn write_summary(table: &str, condition: &str) -> String {
@@ -87,9 +87,7 @@ impl FirstRuns {
         eprintln!("generating rows for first runs");
         let batches = tpch::table("lineitem").context("no lineitem")?.batches(scale * SCALE_FACTOR)?;
         let endpoint: Vec<_> = bucket.iter().map(|bucket| bucket.endpoint.as_ref()).collect();
-        let duckdb = DuckDb::start(python, include_str!("duckdb_files.py"), &endpoint)
-            .inspect_err(|error| eprintln!("DuckDB is not measured: {error:#}"))
-            .ok();
+        let duckdb = Contestant::start("DuckDB", python, include_str!("duckdb_files.py"), &endpoint);
         Ok(Self { dir: dir.to_owned(), rounds: rounds.max(1), batches, bucket, duckdb })
     }
 
@@ -153,7 +151,7 @@ impl FirstRuns {
         for _ in 0..self.rounds {
             let run = self.run_on_new_node(placed, &sql).await?;
             tally.check_rows(&sql, &expected, &run.rows)?;
-            let their_time = self.duckdb.as_mut().map(|duckdb| duckdb.run(&their_sql));
+            let their_time = self.duckdb.as_mut().map(|duckdb| duckdb.run(&their_sql).map(|timed| timed.took));
             let their_time = their_time.and_then(|time| time.inspect_err(|error| eprintln!("{error:#}")).ok());
             let [first, second, their] =
                 [run.first, run.second, their_time.unwrap_or_default()].map(|time| time.as_millis());

@@ -1,0 +1,172 @@
+//! What more workers gain, over TPC-H in Parquet files that every node reads.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Instant,
+};
+
+use anyhow::Context;
+use arrow::array::RecordBatch;
+use greylag_config::NodeConfig;
+use greylag_protocol::row_bytes::batch_bytes;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::{
+    peers::{Row, Tally, describe_source},
+    ratios::Times,
+};
+use crate::{
+    demo::{Databases, DemoMesh, first_integer},
+    tpch::{self, TABLES},
+};
+
+/// As DuckDB writes them. No table has more parts than row groups.
+const ROW_GROUP_ROWS: usize = 122_880;
+/// Each line finds only itself.
+const LARGE_JOIN: &str = "SELECT count(*) FROM lineitem a JOIN lineitem b \
+    ON a.l_orderkey = b.l_orderkey AND a.l_linenumber = b.l_linenumber AND a.l_comment = b.l_comment";
+const JOINED_COLUMNS: [&str; 3] = ["l_orderkey", "l_linenumber", "l_comment"];
+/// Less is too little to read Parquet files.
+const MEMORY_BYTES_MIN: u64 = 64 << 20;
+
+pub(super) struct Workers {
+    lake: PathBuf,
+    lines: usize,
+    /// Of each side of the large join.
+    joined_bytes: u64,
+}
+
+impl Workers {
+    pub(super) fn generate(dir: &Path, scale: f64) -> anyhow::Result<Self> {
+        eprintln!("writing TPC-H at scale {scale} for workers");
+        let mut workers = Self { lake: dir.join("workers"), lines: 0, joined_bytes: 0 };
+        std::fs::create_dir(&workers.lake)?;
+        for table in TABLES {
+            let batches = table.batches(scale)?;
+            tpch::write_row_groups(&workers.lake, table.name, &batches, ROW_GROUP_ROWS)?;
+            for batch in batches.iter().filter(|_| table.name == "lineitem") {
+                let columns = JOINED_COLUMNS.map(|name| batch.schema_ref().index_of(name));
+                workers.joined_bytes +=
+                    batch_bytes(&batch.project(&columns.into_iter().collect::<Result<Vec<_>, _>>()?)?);
+                workers.lines += batch.num_rows();
+            }
+        }
+        Ok(workers)
+    }
+
+    /// The mesh, and the folder of its nodes.
+    async fn start_mesh(
+        &self,
+        nodes: usize,
+        configure: impl Fn(&mut NodeConfig),
+    ) -> anyhow::Result<(DemoMesh, tempfile::TempDir)> {
+        let (dir, binary) = (tempfile::tempdir()?, std::env::current_exe()?);
+        let (mut mesh, _) = DemoMesh::start_configured(dir.path(), nodes, &Databases::default(), &binary, |config| {
+            config.limits.column_cache_bytes_max = 0;
+            configure(config);
+        })
+        .await?;
+        let tables = TABLES.iter().map(|table| table.name).collect();
+        let mut lake = describe_source("lake", "files", "path", &self.lake.to_string_lossy(), tables)?;
+        lake.spec.replicas = nodes as u32;
+        mesh.apply(&[lake]).await?;
+        mesh.wait_workers().await?;
+        Ok((mesh, dir))
+    }
+
+    /// A node counts its cores when it starts.
+    async fn start_pinned(&self, nodes: usize) -> anyhow::Result<(DemoMesh, tempfile::TempDir)> {
+        let (mut mesh, dir) = self.start_mesh(nodes, |_| {}).await?;
+        for (core, process) in mesh.processes.iter_mut().enumerate() {
+            process.kill()?;
+            process.pin_to(core);
+        }
+        mesh.restart_killed().await?;
+        mesh.wait_workers().await?;
+        let edges = "SELECT 1 FROM system.actors WHERE name LIKE 'edge/%' AND state = 'running' HAVING count(*)";
+        mesh.wait_rows(&format!("{edges} = {nodes}")).await?;
+        mesh.wait_rows("SELECT 1 FROM region").await?;
+        Ok((mesh, dir))
+    }
+
+    pub(super) async fn measure_speedup(&self, rounds: usize, tally: &mut Tally) -> anyhow::Result<Row> {
+        let mut times = Times::default();
+        for _ in 0..rounds.max(1) {
+            eprintln!("22 queries on one worker and on two");
+            let meshes = [self.start_pinned(1).await?, self.start_pinned(2).await?];
+            let clients = [meshes[0].0.connection(0).await?, meshes[1].0.connection(0).await?];
+            for (number, query) in (1..).zip(tpch::queries()) {
+                let mut results: Vec<(Vec<RecordBatch>, u128)> = Vec::new();
+                for (name, client) in ["one", "two"].into_iter().zip(&clients) {
+                    let started = Instant::now();
+                    results.push((client.query(query.sql).await?, started.elapsed().as_millis()));
+                    times.add(name, number, started.elapsed());
+                }
+                eprintln!("query {number}: {} ms on one, {} ms on two", results[0].1, results[1].1);
+                tally.check_rows(query.sql, &results[0].0, &results[1].0)?;
+            }
+        }
+        Ok(times.compare("first runs of TPC-H, two workers with one core each", "two", "one", "<= 0.7x"))
+    }
+
+    pub(super) async fn measure_large_join(&self, tally: &mut Tally) -> anyhow::Result<Row> {
+        eprintln!("a large join on four workers");
+        let limit = (self.joined_bytes / 4).max(MEMORY_BYTES_MIN);
+        let (mesh, _dir) = self
+            .start_mesh(4, |config| {
+                // The rest is for the sub-queries of the node's edge.
+                (config.limits.query_memory_bytes_max, config.limits.node_memory_bytes_max) = (limit / 2, limit);
+            })
+            .await?;
+        let (connection, started) = (mesh.connection(0).await?, Instant::now());
+        let rows = connection.query(LARGE_JOIN).await.inspect_err(|error| eprintln!("{error}"));
+        let is_right = rows.is_ok_and(|rows| first_integer(&rows) == Some(self.lines as i64));
+        tally.count(LARGE_JOIN, is_right);
+        let peak = mesh.processes.iter().filter_map(|node| node.read_peak_bytes()).max().unwrap_or_default();
+        // As in `docs/memory.md`.
+        let reserved = (limit + limit / 2).max(limit + (256 << 20));
+        let times = self.joined_bytes as f64 / limit as f64;
+        let workload =
+            format!("a join with {times:.1} times a node's {} MiB on each side, on four workers", limit >> 20);
+        let (outcome, took) = (if is_right { "right" } else { "failed" }, started.elapsed().as_secs_f64());
+        let measured = format!("{outcome} in {took:.1} s; at most {} of {} MiB resident", peak >> 20, reserved >> 20);
+        Ok((workload, measured, "right; each within its documented memory"))
+    }
+
+    /// The nodes share the machine's cores, so only their shares of the work are meaningful.
+    pub(super) async fn measure_shares(&self, nodes: usize) -> anyhow::Result<Row> {
+        eprintln!("22 queries on {nodes} workers");
+        let (mesh, _dir) = self.start_mesh(nodes, |_| {}).await?;
+        let read_ticks = || mesh.processes.iter().map(|node| node.read_processor_ticks().unwrap_or_default());
+        let (connection, before) = (mesh.connection(0).await?, Vec::from_iter(read_ticks()));
+        for query in tpch::queries() {
+            connection.query(query.sql).await?;
+        }
+        let ticks: Vec<u64> = read_ticks().zip(before).map(|(after, before)| after - before).collect();
+        let mut bytes = Vec::new();
+        for node in 0..nodes {
+            bytes.push(read_stage_bytes(&mesh, node).await?);
+        }
+        let [(time_share, ticks), (bytes_share, bytes)] = [ticks, bytes].map(|all| {
+            let sum: u64 = all.iter().sum();
+            (all.into_iter().max().unwrap_or_default() as f64 * 100.0 / sum.max(1) as f64, sum as f64)
+        });
+        // Each byte counts at its sender and at its receiver.
+        let (seconds, megabytes) = (ticks / 100.0, bytes / 2e6);
+        let measured = format!("{time_share:.0} % of {seconds:.1} s, {bytes_share:.0} % of {megabytes:.0} MB");
+        Ok((format!("TPC-H on {nodes} workers: the busiest one's processor time and bytes"), measured, ""))
+    }
+}
+
+/// What a node's tasks have sent to other nodes, and received from them.
+async fn read_stage_bytes(mesh: &DemoMesh, node: usize) -> anyhow::Result<u64> {
+    let address = mesh.processes[node].config.http.listen.context("the node does not speak HTTP")?;
+    let (mut stream, mut page) = (tokio::net::TcpStream::connect(address).await?, String::new());
+    let request =
+        format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\nAuthorization: Bearer {}\r\n\r\n", mesh.token()?);
+    stream.write_all(request.as_bytes()).await?;
+    stream.read_to_string(&mut page).await?;
+    anyhow::ensure!(page.contains("greylag_"), "the node shows no metrics: {page}");
+    let counters = page.lines().filter(|line| line.starts_with("greylag_stage_bytes_total"));
+    Ok(counters.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum())
+}
