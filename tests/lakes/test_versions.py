@@ -78,6 +78,11 @@ class TestPast:
         sql = f"SELECT old.id FROM {past} AS old LEFT JOIN {table} new USING (id) WHERE new.id IS NULL"
         assert mesh.column(sql) == [0]
 
+    def test_parts_that_differ_only_in_the_version_are_both_computed(self, mesh, history, table):
+        uses = [f"{table} FOR VERSION AS OF {history.first[table]}", table] * 2
+        parts = [f"SELECT {at}, low FROM (SELECT min(id) AS low FROM {use} AS t) g" for at, use in enumerate(uses)]
+        assert mesh.rows(" UNION ALL ".join(parts) + " ORDER BY 1") == [(0, 0), (1, 1), (2, 0), (3, 1)]
+
     def test_what_never_was_is_an_error(self, mesh, history, table):
         assert "99" in mesh.error(f"SELECT * FROM {table} FOR VERSION AS OF 99")
         for moment, cause in ((history.before, "of that time or earlier"), ("2999-01-01", "future")):
