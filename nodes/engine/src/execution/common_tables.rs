@@ -33,8 +33,8 @@ use futures::{
 use greylag_protocol::row_bytes::batch_bytes;
 
 use crate::{
-    catalog::conform::conform, error::external, optimizer::common_tables::nodes::CommonScan, pushdown::width,
-    thresholds::SHARED_ROWS_MAX,
+    catalog::conform::conform, error::external, optimizer::common_tables::nodes::CommonScan,
+    pushdown::estimate_row_bytes, thresholds::SHARED_ROWS_MAX,
 };
 
 /// The root of a plan with common tables: its inputs are their definitions, and last the operators that use them.
@@ -215,7 +215,7 @@ impl ExecutionPlan for CommonScanExec {
     fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
         let mut statistics = Statistics::new_unknown(&self.schema());
         if let Some(rows) = self.scan.size.as_ref().map(|size| size.rows as usize) {
-            let row_bytes: usize = self.schema().fields().iter().map(|field| width(field.data_type())).sum();
+            let row_bytes = estimate_row_bytes(self.schema().fields());
             statistics.num_rows = Precision::Inexact(rows);
             statistics.total_byte_size = Precision::Inexact(rows.saturating_mul(row_bytes));
         }

@@ -1,6 +1,6 @@
 //! Size estimates for choosing between equivalent plans. They never affect results.
 
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, Fields};
 
 use super::remote_plan::RemotePlan;
 
@@ -19,6 +19,11 @@ pub(crate) fn width(data_type: &DataType) -> usize {
         DataType::Boolean => 1,
         other => other.primitive_width().unwrap_or(VARIABLE_BYTES),
     }
+}
+
+/// Bytes of a row with these columns.
+pub(crate) fn estimate_row_bytes(fields: &Fields) -> usize {
+    fields.iter().map(|field| width(field.data_type())).sum()
 }
 
 /// Rows of an inner join in which each row of `many` matches at most one of `one`.

@@ -30,7 +30,7 @@ mod whole;
 
 pub(crate) use convert::keeps_value;
 pub(crate) use dialects::find_capabilities;
-pub(crate) use estimate::{SEMI_SELECTIVITY, groups, width};
+pub(crate) use estimate::{SEMI_SELECTIVITY, estimate_row_bytes, groups};
 pub(crate) use parts::Division;
 pub(crate) use remote_plan::RemotePlan;
 pub(crate) use rule::{Cut, EdgeWork, cut, is_movable, of_one_source};

@@ -29,7 +29,7 @@ use self::{
 use super::join_reorder::cardinality::Cardinality;
 use crate::{
     catalog::SourceTable,
-    pushdown::width,
+    pushdown::estimate_row_bytes,
     thresholds::{COMMON_BYTES_MAX, COMMON_JOIN_PART_MAX},
 };
 
@@ -82,7 +82,7 @@ fn replace_placeholders(plan: LogicalPlan, needs: &[Needs], sizes: &[Option<Card
 /// most rows. Copies of groups would each read everything anyway.
 fn is_worth_keeping(definition: &LogicalPlan, size: Option<&Cardinality>, is_blocking: bool) -> Result<bool> {
     let Some(size) = size else { return Ok(is_blocking) };
-    let row_bytes: usize = definition.schema().fields().iter().map(|field| width(field.data_type())).sum();
+    let row_bytes = estimate_row_bytes(definition.schema().fields());
     let mut read = BTreeSet::new();
     definition.apply_with_subqueries(|node| {
         if let LogicalPlan::TableScan(scan) = node {
