@@ -64,6 +64,16 @@ async fn await_count(connection: &Connection, sql: &str, count: i64) -> anyhow::
     tokio::time::timeout(PATIENCE, waiting).await.map_err(|_| anyhow::anyhow!("`{sql}` did not return {count}"))?
 }
 
+/// Of the statement that begins like this.
+async fn count_restarts(connection: &Connection, beginning: &str) -> anyhow::Result<i64> {
+    let sql = format!("SELECT max(restarts) FROM system.queries WHERE starts_with(sql, '{beginning}')");
+    first_integer(&connection.query(&sql).await?).ok_or_else(|| anyhow::anyhow!("`{sql}` finds no statement"))
+}
+
+fn set_memory(config: &mut NodeConfig, bytes: u64) {
+    (config.limits.query_memory_bytes_max, config.limits.node_memory_bytes_max) = (bytes, bytes);
+}
+
 async fn connect_analyst(mesh: &DemoMesh, policies: &[&str]) -> anyhow::Result<Connection> {
     let admin = mesh.connection(0).await?;
     for (at, text) in policies.iter().enumerate() {
@@ -123,8 +133,7 @@ async fn a_large_statement_uses_the_workers_that_are_there() -> anyhow::Result<(
         let floats =
             format!("SELECT id % {groups}, sum(CAST(kind AS double precision)), max(secret) FROM facts GROUP BY 1");
         assert!(difference(&alone.query(&floats).await?, &wide.query(&floats).await?)?.is_none());
-        let sql = format!("SELECT max(restarts) FROM system.queries WHERE sql LIKE 'SELECT id \\% {groups},%'");
-        assert_eq!(first_integer(&wide.query(&sql).await?), Some(restarts), "{groups} groups");
+        assert_eq!(count_restarts(&wide, &format!("SELECT id % {groups},")).await?, restarts, "{groups} groups");
     }
 
     let token = mesh.token()?;
@@ -202,14 +211,34 @@ async fn a_principal_with_a_row_filter_gets_the_workers_and_learns_nothing_of_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_join_of_four_times_the_memory_of_a_query_runs_on_four_workers() -> anyhow::Result<()> {
+async fn a_join_that_is_larger_than_a_node_runs_on_four_workers_beside_their_edges() -> anyhow::Result<()> {
     // Each side has 88 bytes in a row.
-    const MEMORY: u64 = 2 * 88 * ROWS as u64 / 4;
+    const MEMORY: u64 = 2 * 88 * ROWS as u64 * 3 / 4;
     let dir = tempfile::tempdir()?;
-    let mesh = start_mesh(dir.path(), 4, |config| config.limits.query_memory_bytes_max = MEMORY).await?;
-    let join = "SELECT count(*), sum(a.id - b.id) FROM facts a JOIN facts b ON a.secret = b.secret";
-    let rows = mesh.connection(0).await?.query(join).await?;
+    let mesh = start_mesh(dir.path(), 4, |config| set_memory(config, MEMORY)).await?;
+    let connection = mesh.connection(0).await?;
+    let rows =
+        connection.query("SELECT count(*), sum(a.id - b.id) FROM facts a JOIN facts b ON a.secret = b.secret").await?;
     assert_eq!([texts(&rows, 0)?, texts(&rows, 1)?], [[ROWS.to_string()], ["0".to_owned()]]);
+    // The second run sorts. A third would be on one node.
+    assert!(count_restarts(&connection, "SELECT count(*), sum(a.id").await? <= 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_fits_on_one_node_but_not_into_a_task_runs_on_one_node() -> anyhow::Result<()> {
+    const MEMORY: u64 = 256 << 20;
+    let dir = tempfile::tempdir()?;
+    let mesh = start_mesh(dir.path(), 2, |config| set_memory(config, MEMORY)).await?;
+    let connection = mesh.connection(0).await?;
+    let repeat = |bytes: u64| {
+        let sizes = format!("SELECT CASE WHEN min(id) = 7 THEN {bytes} ELSE 0 END AS n FROM facts GROUP BY kind");
+        format!("SELECT max(length(repeat('x', n))) FROM ({sizes}) t")
+    };
+    // `repeat` is charged twice its result.
+    assert_eq!(first_integer(&connection.query(&repeat(MEMORY / 4)).await?), Some(MEMORY as i64 / 4));
+    assert_eq!(count_restarts(&connection, "SELECT max(length").await?, 1);
+    assert_eq!(connection.query(&repeat(MEMORY)).await.unwrap_err().code, ErrorCode::Memory);
     Ok(())
 }
 

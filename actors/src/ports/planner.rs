@@ -189,6 +189,8 @@ pub struct Fallback {
     pub repeats_rows: bool,
     /// Each use of a common table computes only what it needs of it.
     pub copies_common_tables: bool,
+    /// No stages run on workers.
+    pub one_node: bool,
 }
 
 /// What a sub-query will probably send.

@@ -218,7 +218,7 @@ impl QueryEngine for Engine {
         opener: Arc<dyn SubqueryOpener>,
         exchange: Arc<dyn Exchange>,
     ) -> Result<Arc<dyn TaskSet>> {
-        Ok(Tasks::new(node, Arc::clone(&self.sessions), self.memory().query(), opener, exchange))
+        Ok(Tasks::new(node, Arc::clone(&self.sessions), self.memory().limit_tasks(), opener, exchange))
     }
 
     async fn generic(&self, request: &PlanRequest, plan: &dyn ExecutablePlan) -> Option<Arc<dyn GenericPlan>> {

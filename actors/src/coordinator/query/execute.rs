@@ -80,16 +80,15 @@ async fn run_plan(output: &Output<'_>, prepared: &Prepared, restarts: &Restarts)
         Err(RunFailure::Failed(cause) | RunFailure::Lost { cause, .. }) if cause.code == ErrorCode::WorkerLost => {
             Err(blame_worker(output.query, cause).await)
         }
-        Err(RunFailure::Failed(error)) if prepared.plan.keeps_common_tables() && is_about_rows(error.code) => {
-            Err(RunFailure::CommonTables(error))
+        Err(RunFailure::Failed(error)) => {
+            let (is_own, cause) = run.cause().map_or((true, error), |cause| (false, cause));
+            Err(match cause.code {
+                code if is_about_rows(code) && prepared.plan.keeps_common_tables() => RunFailure::CommonTables(cause),
+                ErrorCode::Memory if is_own && prepared.plan.can_save_memory() => RunFailure::OutOfMemory(cause),
+                ErrorCode::Memory if is_own && prepared.plan.is_distributed() => RunFailure::StagesOutOfMemory(cause),
+                _ => RunFailure::Failed(cause),
+            })
         }
-        Err(RunFailure::Failed(error)) => Err(match run.cause() {
-            Some(cause) => RunFailure::Failed(cause),
-            None if error.code == ErrorCode::Memory && prepared.plan.can_save_memory() => {
-                RunFailure::OutOfMemory(error)
-            }
-            None => RunFailure::Failed(error),
-        }),
         other => other,
     }
 }

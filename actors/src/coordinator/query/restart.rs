@@ -27,6 +27,8 @@ pub enum RunFailure {
     },
     /// The plan itself needed too much memory, and the statement has another that can spill.
     OutOfMemory(MeshError),
+    /// Stages needed too much memory. One node has no copies of broadcast rows, and may have a higher limit than tasks.
+    StagesOutOfMemory(MeshError),
     /// The plan reads a table in parts, and has no snapshot of it: a row that moves could be missed or read twice.
     NoSnapshot(MeshError),
     /// The result of a resumable statement is too large to leave at once, and another run might not reproduce it.
@@ -148,27 +150,30 @@ impl Restarts {
             RunFailure::Lost { cause, edge } => (cause, edge),
             RunFailure::NoSnapshot(cause) => {
                 self.fallback.whole_tables = true;
-                (self.run, self.resume) = (self.run + 1, found.taken);
-                self.lost = Some(cause.clone());
-                return Next::Again { again: Again::Plan, pause_ms: 0, else_fails: cause };
+                (self.resume, self.lost) = (found.taken, Some(cause.clone()));
+                return self.plan_again(cause);
             }
             RunFailure::Unrepeatable => {
                 self.fallback.repeats_rows = true;
-                self.run += 1;
-                return Next::Again { again: Again::Plan, pause_ms: 0, else_fails: reject_unrepeatable() };
+                return self.plan_again(reject_unrepeatable());
             }
             // Rows that have left would come in another order.
             RunFailure::OutOfMemory(error) if found.taken.is_empty() && !self.fallback.joins_spill => {
                 (self.fallback.joins_spill, self.fallback.whole_tables) = (true, true);
-                self.run += 1;
-                return Next::Again { again: Again::Plan, pause_ms: 0, else_fails: error };
+                return self.plan_again(error);
+            }
+            RunFailure::StagesOutOfMemory(error) if found.taken.is_empty() => {
+                self.fallback.one_node = true;
+                return self.plan_again(error);
             }
             RunFailure::CommonTables(error) if found.taken.is_empty() => {
                 self.fallback.copies_common_tables = true;
-                self.run += 1;
-                return Next::Again { again: Again::Plan, pause_ms: 0, else_fails: error };
+                return self.plan_again(error);
             }
-            RunFailure::CommonTables(error) | RunFailure::OutOfMemory(error) | RunFailure::Failed(error) => {
+            RunFailure::CommonTables(error)
+            | RunFailure::OutOfMemory(error)
+            | RunFailure::StagesOutOfMemory(error)
+            | RunFailure::Failed(error) => {
                 return Next::Fail(self.reason(error));
             }
         };
@@ -177,7 +182,8 @@ impl Restarts {
         }
         let lacks_memory = cause.code == ErrorCode::Memory;
         if lacks_memory && self.fallback.edges_only_read {
-            return Next::Fail(cause);
+            // Reading takes little, so a join on the edge's node may have taken the rest.
+            return self.failed(RunFailure::OutOfMemory(cause), found, jitter);
         }
         self.fallback.edges_only_read |= lacks_memory;
         self.fallback.whole_tables |= lacks_memory && found.taken.is_empty();
@@ -203,6 +209,11 @@ impl Restarts {
         let else_fails = lost(&cause, "the query's restarts are used up");
         self.lost = Some(cause);
         Next::Again { again, pause_ms, else_fails }
+    }
+
+    fn plan_again(&mut self, else_fails: MeshError) -> Next {
+        self.run += 1;
+        Next::Again { again: Again::Plan, pause_ms: 0, else_fails }
     }
 
     /// Rows that could not be reproduced were lost for the reason for which the run before ended.

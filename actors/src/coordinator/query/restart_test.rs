@@ -130,13 +130,26 @@ fn lost_snapshots_are_counted_and_no_edge_is_to_blame() {
 }
 
 #[test]
-fn an_edge_says_once_that_it_lacks_memory_and_then_only_reads() {
+fn an_edge_that_lacks_memory_first_only_reads_and_then_has_joins_spill() {
     let mut restarts = Restarts::after(ResumePoint::default());
     let too_much = MeshError::new(ErrorCode::Memory, "too much");
     assert_eq!(lose(&mut restarts, too_much.clone(), Fenced::default()), (Again::Plan, 0));
     assert!(restarts.fallback().edges_only_read && restarts.excluded().is_empty());
+    assert!(!restarts.fallback().joins_spill);
+    assert_eq!(lose(&mut restarts, too_much.clone(), Fenced::default()), (Again::Plan, 0));
+    assert!(restarts.fallback().joins_spill);
     let failure = RunFailure::Lost { cause: too_much.clone(), edge: Some(NodeId(2)) };
     assert_eq!(restarts.failed(failure, Fenced::default(), 0), Next::Fail(too_much));
+}
+
+#[test]
+fn stages_that_lack_memory_run_on_one_node_unless_rows_have_left() {
+    let too_much = || RunFailure::StagesOutOfMemory(MeshError::new(ErrorCode::Memory, "too much"));
+    let mut restarts = Restarts::after(ResumePoint::default());
+    assert!(matches!(restarts.failed(too_much(), Fenced::default(), 0), Next::Again { again: Again::Plan, .. }));
+    assert!(restarts.fallback().one_node && !restarts.fallback().joins_spill);
+    let left = Fenced { taken: taken(1), ..Fenced::default() };
+    assert!(matches!(Restarts::after(ResumePoint::default()).failed(too_much(), left, 0), Next::Fail(_)));
 }
 
 #[test]

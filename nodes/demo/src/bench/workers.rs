@@ -114,8 +114,7 @@ impl Workers {
         let limit = (self.joined_bytes / 4).max(MEMORY_BYTES_MIN);
         let (mesh, _dir) = self
             .start_mesh(4, |config| {
-                // The rest is for the sub-queries of the node's edge.
-                (config.limits.query_memory_bytes_max, config.limits.node_memory_bytes_max) = (limit / 2, limit);
+                (config.limits.query_memory_bytes_max, config.limits.node_memory_bytes_max) = (limit, limit);
             })
             .await?;
         let (connection, started) = (mesh.connection(0).await?, Instant::now());

@@ -337,9 +337,10 @@ impl BoundedStream {
         }
         if bytes > BATCH_BYTES_MAX {
             let charged = self.memory.reserve(self.what(), bytes).ok_or_else(|| {
-                let (what, left, limit) = (self.what(), self.memory.left(), self.memory.limit());
                 resources_datafusion_err!(
-                    "a row takes {bytes} bytes in {what}, but the query has only {left} of its {limit} left"
+                    "a row takes {bytes} bytes in {}, but {}",
+                    self.what(),
+                    self.memory.describe_room()
                 )
             })?;
             self.charged = Some(charged);

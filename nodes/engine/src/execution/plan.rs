@@ -267,7 +267,9 @@ impl Drop for QueryPlan {
 
 impl Operators {
     async fn plan(sessions: &Arc<Sessions>, state: &StatementState, plan: &LogicalPlan) -> DataFusionResult<Self> {
-        let memory = sessions.memory().query();
+        // The coordinator's own tasks take from the same memory.
+        let has_tasks = state.config().get_extension::<Spread>().is_some();
+        let memory = if has_tasks { sessions.memory().limit_tasks() } else { sessions.memory().query() };
         let plan_part = async |plan: &LogicalPlan| match state.is_resumable() {
             true => resumable::operators(sessions, state, &memory, plan).await,
             false => operators(state, &memory, plan).await,

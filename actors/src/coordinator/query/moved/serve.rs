@@ -119,7 +119,10 @@ pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
     query.announce(&prepared)?;
     execute::run(&query, &prepared, None, &restarts).await.map_err(|failure| match failure {
         RunFailure::Lost { cause, .. } => MeshError { code: ErrorCode::SubqueryLost, ..cause },
-        RunFailure::NoSnapshot(error) | RunFailure::OutOfMemory(error) | RunFailure::Failed(error) => error,
+        RunFailure::NoSnapshot(error)
+        | RunFailure::OutOfMemory(error)
+        | RunFailure::StagesOutOfMemory(error)
+        | RunFailure::Failed(error) => error,
         // The client's coordinator repeats it.
         RunFailure::CommonTables(error) => MeshError { code: ErrorCode::SubqueryLost, ..error },
         RunFailure::Unrepeatable => reject_unrepeatable(),

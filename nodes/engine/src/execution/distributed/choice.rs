@@ -36,8 +36,8 @@ pub(crate) fn choose_cut(plan: LogicalPlan, request: &PlanRequest, cores: usize)
     let cut = |plan, division: &Division| pushdown::cut(plan, EdgeWork::of(request), division).and_then(protect_cut);
     let near = Division { cores, has_parts: !request.fallback.whole_tables, ..Division::default() };
     let is_forced = request.options.distribution == Distribution::Always;
-    let workers_min = if is_forced { 1 } else { 2 };
-    let may_distribute = request.options.distribution != Distribution::Never && request.workers.count >= workers_min;
+    let is_allowed = request.options.distribution != Distribution::Never && !request.fallback.one_node;
+    let may_distribute = is_allowed && has_enough_workers(request.workers.count, is_forced);
     if !may_distribute && !request.options.resumable {
         return Ok(Choice { cut: cut(plan, &near)?, is_distributed: false, is_repeatable: true });
     }
@@ -54,6 +54,10 @@ pub(crate) fn choose_cut(plan: LogicalPlan, request: &PlanRequest, cores: usize)
         usual = cut(plan, &Division::default())?;
     }
     Ok(Choice { cut: usual, is_distributed: false, is_repeatable: true })
+}
+
+pub(super) fn has_enough_workers(count: usize, is_forced: bool) -> bool {
+    count >= if is_forced { 1 } else { 2 }
 }
 
 fn accept_wide_cut(mut cut: Cut, request: &PlanRequest, division: &Division) -> Result<Option<Choice>> {

@@ -21,7 +21,7 @@ use datafusion_distributed::{DesiredTaskCountEventResponse as TaskCount, Network
 use greylag_actors::ports::planner::EdgeDirectory;
 use greylag_protocol::{NodeId, SourceName};
 
-use super::ISOLATING;
+use super::{ISOLATING, choice::has_enough_workers};
 use crate::{
     execution::{
         dynamic_filter::list_key_readers,
@@ -49,7 +49,7 @@ impl Placement {
         is_forced: bool,
     ) -> Result<Option<Self>> {
         let workers = edges.list_workers();
-        if workers.len() < if is_forced { 1 } else { 2 } {
+        if !has_enough_workers(workers.len(), is_forced) {
             return Ok(None);
         }
         let keyed = if is_forced { BTreeSet::new() } else { find_keyed_scans(plan)? };

@@ -108,7 +108,7 @@ impl StatementState {
         let options = config.options_mut();
         options.execution.target_partitions = partitions;
         // A broadcast must leave room for the rest of the query.
-        let bytes_max = BROADCAST_BYTES_MAX.min(self.sessions.memory.query().limit() / BROADCAST_PART);
+        let bytes_max = BROADCAST_BYTES_MAX.min(self.sessions.memory.limit_tasks().limit() / BROADCAST_PART);
         options.optimizer.hash_join_single_partition_threshold = bytes_max;
         options.optimizer.hash_join_single_partition_threshold_rows = BROADCAST_ROWS_MAX;
     }

@@ -94,9 +94,8 @@ impl Account {
             }
             Kind::Run { memory, .. } => Some(memory.reserve(function, bytes).ok_or_else(|| {
                 resources_datafusion_err!(
-                    "`{function}` needs {bytes} bytes for {rows} rows, but the query has only {} of its {} left",
-                    memory.left(),
-                    memory.limit()
+                    "`{function}` needs {bytes} bytes for {rows} rows, but {}",
+                    memory.describe_room()
                 )
             })?),
         };

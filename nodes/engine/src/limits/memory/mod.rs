@@ -38,6 +38,9 @@ const BATCHES_PART: usize = 8;
 const BATCHES_BYTES_MAX: usize = 64 << 20;
 /// The cache is at most `1 / CACHE_PART` of a query's memory, so that lowering that limit makes the whole node smaller.
 const CACHE_PART: usize = 4;
+/// The tasks of a query get at most `1 / TASKS_PART` of the node's memory. They can spill, but the edge that reads their
+/// rows on the same node cannot, and the rows that are held back from it take another quarter.
+const TASKS_PART: usize = 3;
 
 /// The memory limit for all queries of a node together.
 #[derive(Debug)]
@@ -127,6 +130,11 @@ impl NodeMemory {
         QueryMemory::new(self.query_bytes_max, &self.budget)
     }
 
+    /// Memory for the tasks that one distributed statement has on this node.
+    pub(crate) fn limit_tasks(&self) -> QueryMemory {
+        QueryMemory::new(self.query_bytes_max.min(self.budget.limit / TASKS_PART), &self.budget)
+    }
+
     /// Bytes in use.
     pub fn used(&self) -> usize {
         self.budget.used()
@@ -139,6 +147,7 @@ pub struct QueryMemory {
     operators: Arc<dyn MemoryPool>,
     batches: Arc<dyn MemoryPool>,
     limit: usize,
+    node: Arc<NodeBudget>,
 }
 
 impl QueryMemory {
@@ -150,6 +159,7 @@ impl QueryMemory {
             operators: pool(Box::new(FairSpillPool::new(operators)), Some(Sorts::new(operators))),
             batches: pool(Box::new(GreedyMemoryPool::new(batches)), None),
             limit,
+            node: Arc::clone(node),
         }
     }
 
@@ -181,9 +191,7 @@ impl QueryMemory {
         // Batches that are kept for long use the functions' pool only if the operators' is full.
         let pools = [&self.operators, &self.batches];
         let reservation = pools.into_iter().find_map(|pool| reserved(pool, "batch", bytes)).ok_or_else(|| {
-            let (left, limit) = (self.left(), self.limit);
-            let message = format!("a batch needs {bytes} bytes, but the query has only {left} of its {limit} left");
-            MeshError::new(ErrorCode::Memory, message)
+            MeshError::new(ErrorCode::Memory, format!("a batch needs {bytes} bytes, but {}", self.describe_room()))
         })?;
         let reservation = Arc::new(reservation);
         let columns = batch.columns().iter().map(|column| account::held(column, &reservation)).collect();
@@ -196,8 +204,15 @@ impl QueryMemory {
         self.limit
     }
 
-    pub(crate) fn left(&self) -> usize {
-        self.limit.saturating_sub(self.operators.reserved() + self.batches.reserved())
+    /// What is left of the limit that is nearer, for an error.
+    pub(crate) fn describe_room(&self) -> String {
+        let (own, shared) = (self.limit.saturating_sub(self.reserved()), self.node.left());
+        match own <= shared {
+            true => format!("the query has only {own} of its {} left", self.limit),
+            false => {
+                format!("the node has only {shared} of its {} left (`limits.node_memory_bytes_max`)", self.node.limit)
+            }
+        }
     }
 
     /// Reserves memory for the result of a function, if available.
@@ -317,6 +332,19 @@ mod tests {
         assert_eq!(node.used(), 400);
         drop(second);
         assert_eq!(node.used(), 0);
+    }
+
+    #[test]
+    fn tasks_leave_memory_for_the_edge_beside_them() {
+        let memory = NodeMemory::new(1200, 1200);
+        let (tasks, edge) = (memory.limit_tasks(), memory.query());
+        let join = MemoryConsumer::new("join").register(tasks.operators());
+        join.try_grow(350).unwrap();
+        assert!(join.try_grow(1).is_err());
+        assert_eq!(tasks.describe_room(), "the query has only 50 of its 400 left");
+        let _read = edge.reserve("read", 820).unwrap();
+        assert!(edge.describe_room().starts_with("the node has only 30 of its 1200 left"));
+        assert_eq!(NodeMemory::new(800, 100).limit_tasks().limit(), 100);
     }
 
     #[test]
