@@ -67,11 +67,17 @@ pub fn write_lines(explanation: &RecordBatch) -> Vec<String> {
     let mut lines = Vec::new();
     for row in 0..explanation.num_rows() {
         let (kind, plan) = (kinds.value(row), plans.value(row));
+        let mut operators = None;
         let text = match kind {
             "logical_plan" => continue,
             "physical_plan" | "plan_with_metrics" => {
                 lines.extend(plan.lines().chain([""]).map(str::to_owned));
                 continue;
+            }
+            _ if (kind.starts_with("stage ") || kind == "worker") && nodes.is_valid(row) => {
+                let (totals, tree) = plan.split_once('\n').unzip();
+                operators = tree;
+                format!("at {}: {}", nodes.value(row), totals.unwrap_or(plan))
             }
             _ if rules.is_valid(row) => {
                 let edges = if nodes.is_valid(row) { nodes.value(row) } else { "no node" };
@@ -83,13 +89,36 @@ pub fn write_lines(explanation: &RecordBatch) -> Vec<String> {
         for (at, line) in wrap_text(&text, WIDTH_MAX - LABEL_WIDTH).iter().enumerate() {
             lines.push(format!("{:LABEL_WIDTH$}{line}", if at == 0 { kind } else { "" }));
         }
+        lines.extend(operators.into_iter().flat_map(|tree| tree.lines().chain([""])).map(str::to_owned));
     }
     lines
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use arrow::array::ArrayRef;
+
     use super::*;
+
+    #[test]
+    fn a_stage_keeps_its_tree_and_names_its_nodes() -> Result<(), arrow::error::ArrowError> {
+        let columns = [
+            [Some("stage 1"), Some("worker")],
+            [Some("tasks=2\nSortExec\n└ EdgeScanExec"), Some("tasks=1")],
+            [None, None],
+            [Some("n1, n2"), Some("n2")],
+            [None, None],
+        ];
+        let columns = columns.map(|values| ("", Arc::new(StringArray::from_iter(values)) as ArrayRef));
+        let (stage, worker) = ("stage 1               at n1, n2: tasks=2", "worker                at n2: tasks=1");
+        assert_eq!(
+            write_lines(&RecordBatch::try_from_iter(columns)?),
+            [stage, "SortExec", "└ EdgeScanExec", "", worker]
+        );
+        Ok(())
+    }
 
     #[test]
     fn sql_is_broken_before_clauses_and_never_within_quotes() {
