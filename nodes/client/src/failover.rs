@@ -347,6 +347,8 @@ struct Reading {
     ended: bool,
     /// Servers lost with this statement.
     lost: u32,
+    /// Since when, and how often, gateways have begun the statement and ended it without a further row.
+    stalled: Option<(Instant, usize)>,
 }
 
 impl Reading {
@@ -363,6 +365,7 @@ impl Reading {
             ready: Default::default(),
             ended: false,
             lost: 0,
+            stalled: None,
         }
     }
 
@@ -435,6 +438,7 @@ impl Reading {
             self.has = Some(point.ok_or_else(wrong)?);
         }
         if !self.reported || !progress.is_empty() {
+            self.stalled = self.stalled.filter(|_| self.parts.is_empty());
             self.ready.extend(self.parts.drain(..));
         }
         Ok(())
@@ -447,8 +451,18 @@ impl Reading {
         }
         self.messages = None;
         self.parts.clear();
+        let (since, stalls) = self.stalled.get_or_insert((Instant::now(), 0));
+        *stalls += 1;
+        let rounds = *stalls / self.shared.gateways.lock().len().max(1);
+        // Restarts and elections pass, but nobody frees a disk meanwhile.
+        if rounds > 1 && since.elapsed() >= FAILOVER_MAX || rounds > 0 && error.code == ErrorCode::DiskFull {
+            return Err(error);
+        }
         let mut search = Search::after(self.lost);
         search.next(&self.shared, error).await?;
+        if rounds > 1 {
+            tokio::time::sleep(PAUSE.delay(rounds as u32)).await;
+        }
         self.open(search).await.map(|_| ())
     }
 }
