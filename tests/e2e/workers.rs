@@ -243,17 +243,25 @@ async fn what_fits_on_one_node_but_not_into_a_task_runs_on_one_node() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_that_cannot_spill_says_so() -> anyhow::Result<()> {
+async fn a_worker_that_cannot_spill_is_left_out_and_a_mesh_that_cannot_says_so() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let mesh = start_mesh(dir.path(), 2, |config| config.limits.query_memory_bytes_max = 64 << 20).await?;
-    let (connection, spill) = (mesh.connection(0).await?, mesh.processes[1].config.data_dir.join("spill"));
+    let break_spill = |node: usize| {
+        let spill = mesh.processes[node].config.data_dir.join("spill");
+        std::fs::remove_dir_all(&spill).and_then(|()| std::fs::write(&spill, ""))
+    };
+    let connection = mesh.connection(0).await?;
     let groups = "SELECT count(*) FROM (SELECT secret, max(id) AS m FROM facts GROUP BY secret) WHERE m >= 0";
+    break_spill(1)?;
     assert_eq!(first_integer(&connection.query(groups).await?), Some(ROWS));
-    std::fs::remove_dir_all(&spill)?;
-    std::fs::write(&spill, "")?;
-    let error = connection.query(groups).await.unwrap_err();
-    assert_eq!(error.code, ErrorCode::DiskFull, "{error}");
-    assert!(error.message.contains("`spill`"), "{error}");
+    assert_eq!(count_restarts(&connection, "SELECT count(*) FROM (SELECT secret").await?, 1);
+    break_spill(0)?;
+    // The second asks each gateway once.
+    for connection in [connection, mesh.failover(0).await?] {
+        let error = connection.query(groups).await.unwrap_err();
+        assert_eq!(error.code, ErrorCode::DiskFull, "{error}");
+        assert!(error.message.contains("`spill`"), "{error}");
+    }
     Ok(())
 }
 

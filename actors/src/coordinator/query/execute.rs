@@ -82,10 +82,12 @@ async fn run_plan(output: &Output<'_>, prepared: &Prepared, restarts: &Restarts)
         }
         Err(RunFailure::Failed(error)) => {
             let (is_own, cause) = run.cause().map_or((true, error), |cause| (false, cause));
+            let is_dispensable = |node| prepared.plan.is_distributed() && !restarts.excluded().contains(&node);
             Err(match cause.code {
                 code if is_about_rows(code) && prepared.plan.keeps_common_tables() => RunFailure::CommonTables(cause),
                 ErrorCode::Memory if is_own && prepared.plan.can_save_memory() => RunFailure::OutOfMemory(cause),
                 ErrorCode::Memory if is_own && prepared.plan.is_distributed() => RunFailure::StagesOutOfMemory(cause),
+                ErrorCode::DiskFull if is_own && cause.node.is_some_and(is_dispensable) => RunFailure::NoDisk(cause),
                 _ => RunFailure::Failed(cause),
             })
         }

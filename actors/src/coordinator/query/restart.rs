@@ -29,6 +29,8 @@ pub enum RunFailure {
     OutOfMemory(MeshError),
     /// Stages needed too much memory. One node has no copies of broadcast rows, and may have a higher limit than tasks.
     StagesOutOfMemory(MeshError),
+    /// The worker that the error names cannot spill.
+    NoDisk(MeshError),
     /// The plan reads a table in parts, and has no snapshot of it: a row that moves could be missed or read twice.
     NoSnapshot(MeshError),
     /// The result of a resumable statement is too large to leave at once, and another run might not reproduce it.
@@ -166,6 +168,11 @@ impl Restarts {
                 self.fallback.one_node = true;
                 return self.plan_again(error);
             }
+            RunFailure::NoDisk(error) if found.taken.is_empty() => {
+                self.excluded.extend(error.node);
+                self.run += 1;
+                return Next::Again { again: Again::Run, pause_ms: 0, else_fails: error };
+            }
             RunFailure::CommonTables(error) if found.taken.is_empty() => {
                 self.fallback.copies_common_tables = true;
                 return self.plan_again(error);
@@ -173,13 +180,15 @@ impl Restarts {
             RunFailure::CommonTables(error)
             | RunFailure::OutOfMemory(error)
             | RunFailure::StagesOutOfMemory(error)
+            | RunFailure::NoDisk(error)
             | RunFailure::Failed(error) => {
                 return Next::Fail(self.reason(error));
             }
         };
-        if found.ended {
-            return Next::End;
-        }
+        if found.ended { Next::End } else { self.recover_loss(cause, edge, found, jitter) }
+    }
+
+    fn recover_loss(&mut self, cause: MeshError, edge: Option<NodeId>, found: Fenced, jitter: u64) -> Next {
         let lacks_memory = cause.code == ErrorCode::Memory;
         if lacks_memory && self.fallback.edges_only_read {
             // Reading takes little, so a join on the edge's node may have taken the rest.

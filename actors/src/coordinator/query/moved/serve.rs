@@ -122,6 +122,7 @@ pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
         RunFailure::NoSnapshot(error)
         | RunFailure::OutOfMemory(error)
         | RunFailure::StagesOutOfMemory(error)
+        | RunFailure::NoDisk(error)
         | RunFailure::Failed(error) => error,
         // The client's coordinator repeats it.
         RunFailure::CommonTables(error) => MeshError { code: ErrorCode::SubqueryLost, ..error },

@@ -192,13 +192,16 @@ impl Drop for Tasks {
 }
 
 impl Task {
-    fn execute_partition(&self, partition: u32) -> Result<BatchStream> {
+    fn execute_partition(&self, partition: u32, node: NodeId) -> Result<BatchStream> {
         if partition as usize >= self.root.output_partitioning().partition_count() {
             return Err(MeshError::internal(format!("a task has no partition {partition}")));
         }
         let batches = with_room(|| self.root.execute(partition as usize, Arc::clone(&self.context)));
         let output = Arc::clone(&self.output);
-        let counted = batches.map_err(mesh_error)?.map_err(mesh_error).inspect_ok(move |batch| {
+        // The next run does without this node.
+        let locate =
+            move |error: MeshError| if error.code == ErrorCode::DiskFull { error.at_node(node) } else { error };
+        let counted = batches.map_err(mesh_error)?.map_err(mesh_error).map_err(locate).inspect_ok(move |batch| {
             output[0].fetch_add(batch.num_rows() as u64, Ordering::Relaxed);
             output[1].fetch_add(batch_bytes(batch), Ordering::Relaxed);
         });
@@ -224,7 +227,7 @@ impl TaskSet for Tasks {
     async fn execute_task(&self, id: TaskId, partitions: Range<u32>) -> Result<Vec<BatchStream>> {
         let slot = self.find_slot(id)?;
         let task = slot.wait().await.as_ref().map_err(Clone::clone)?;
-        partitions.map(|partition| task.execute_partition(partition)).collect()
+        partitions.map(|partition| task.execute_partition(partition, self.node)).collect()
     }
 
     fn measure_compute(&self) -> Duration {
