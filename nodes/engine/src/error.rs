@@ -105,11 +105,15 @@ fn classify(error: &DataFusionError) -> (ErrorCode, String) {
 
 /// Coordinators and workers open no other files.
 fn describe_spill_error(error: &std::io::Error) -> (ErrorCode, String) {
-    let message = match error.kind() {
-        std::io::ErrorKind::StorageFull => "no space is left for spilling".into(),
-        kind => format!("rows cannot be spilled to the folder `spill` of the node's data directory: {kind}"),
+    // DataFusion wraps the system's error, whose text may have a path, in others.
+    let outer = error.get_ref().map(|wrapped| wrapped as &dyn std::error::Error);
+    let system = std::iter::successors(outer, |&error| error.source()).find_map(|error| error.downcast_ref());
+    let cause = match system.unwrap_or(error).kind() {
+        std::io::ErrorKind::StorageFull => "no space is left".into(),
+        _ if error.to_string().contains("allowable limit") => "the node's queries use all that they may".into(),
+        kind => kind.to_string(),
     };
-    (ErrorCode::DiskFull, message)
+    (ErrorCode::DiskFull, format!("rows cannot be spilled to the folder `spill` of the node's data directory: {cause}"))
 }
 
 /// DataFusion prints the syntax tree of unsupported syntax. The name of its topmost node is the SQL keyword.
@@ -269,6 +273,15 @@ mod tests {
             function("Invalid function 'lenght'.\nDid you mean 'length'?"),
             "function `lenght` is not known; did you mean `length`?"
         );
+    }
+
+    #[test]
+    fn a_full_disk_is_named_however_its_error_is_wrapped() {
+        let full = || std::io::Error::from(std::io::ErrorKind::StorageFull);
+        for io in [full(), std::io::Error::other(full()), DataFusionError::IoError(full()).into()] {
+            let error = mesh_error(DataFusionError::IoError(io));
+            assert!(error.code == ErrorCode::DiskFull && error.message.ends_with("no space is left"), "{error}");
+        }
     }
 
     #[test]
