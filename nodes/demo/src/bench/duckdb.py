@@ -21,11 +21,11 @@ def load(connection, extension):
         for file in glob.glob(f"{folder}/duckdb_extension_{extension}/**/*.duckdb_extension", recursive=True):
             connection.execute(f"load '{file}'")
             return
-    connection.execute(f"install {extension}; load {extension}")
+    connection.execute(f"load {extension}")
 
 
 def connected():
-    connection = duckdb.connect(config={"allow_unsigned_extensions": True})
+    connection = duckdb.connect(config={"allow_unsigned_extensions": True, "autoinstall_known_extensions": False})
     load(connection, "postgres_scanner")
     load(connection, "mysql_scanner")
     connection.execute(f"attach '{POSTGRES}' as pg (type postgres, read_only)")
