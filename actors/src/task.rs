@@ -128,12 +128,12 @@ pub async fn computed<T: Send + 'static>(
 
 /// The outcome of `work`; GL9001 naming `what` if it panics. (The panic's own text may hold values and stays in the
 /// panic hook's output.)
-pub async fn caught<T>(what: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
-    match AssertUnwindSafe(work).catch_unwind().await {
-        Ok(outcome) => outcome,
-        Err(_) => {
+pub fn caught<T>(what: &str, work: impl Future<Output = Result<T>>) -> impl Future<Output = Result<T>> {
+    // The future of an `async fn` would have room for `work` twice.
+    AssertUnwindSafe(work).catch_unwind().map(move |outcome| {
+        outcome.unwrap_or_else(|_| {
             tracing::error!(what, "query work panicked");
             Err(MeshError::internal(format!("{what} panicked")))
-        }
-    }
+        })
+    })
 }

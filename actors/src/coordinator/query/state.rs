@@ -10,7 +10,7 @@ use std::{
 };
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     ipc::BATCH_ROWS_MAX,
@@ -240,11 +240,13 @@ impl Query {
 
     /// Does the work of one step, which `system.queries` shows and whose time is counted. A panic is an error of this
     /// statement.
-    pub async fn step<T, E: From<MeshError>>(
+    ///
+    /// The future of an `async fn` would contain `work`, and so would those of its callers, which each spawn copies.
+    pub fn step<'a, T: 'a, E: From<MeshError> + 'a>(
         &self,
         step: Step,
-        work: impl Future<Output = Result<T, E>> + Send,
-    ) -> Result<T, E> {
+        work: impl Future<Output = Result<T, E>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<T, E>> {
         self.history.stage(Stage::At(step));
         let claims = &self.session.claims;
         let span = tracing::debug_span!(
@@ -255,7 +257,7 @@ impl Query {
             claimed.agent_id = claims.agent_id.as_deref(),
             claimed.framework = claims.framework.as_deref(),
         );
-        caught(step.name(), async { Ok(work.await) }.instrument(span).boxed()).await?
+        caught(step.name(), work.map(Ok).instrument(span)).map(|outcome| outcome?).boxed()
     }
 
     /// Tells the caller that the plan is ready. One that was planned anew must have the columns that were announced.
