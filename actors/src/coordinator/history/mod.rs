@@ -191,17 +191,20 @@ impl QueryHistory {
         row.sql = cut(&row.sql);
         let stage = Stage::At(Step::Admission);
         row.state = stage.name().into();
-        QueryEntry(self.queries.open(QueryProgress {
-            row,
-            owner,
-            redacted: None,
-            kept_back: false,
-            totals: Totals::default(),
-            error: None,
-            stage,
-            since: Instant::now(),
-            position: None,
-        }))
+        QueryEntry(self.queries.open(
+            row.query,
+            QueryProgress {
+                row,
+                owner,
+                redacted: None,
+                kept_back: false,
+                totals: Totals::default(),
+                error: None,
+                stage,
+                since: Instant::now(),
+                position: None,
+            },
+        ))
     }
 
     /// The entry of a statement that another coordinator lists. It keeps and counts nothing.
@@ -214,7 +217,9 @@ impl QueryHistory {
         row.sql = cut(&row.sql);
         row.state = "running".into();
         let attempt = Attempt { row, owner, kept_back, undivided, rows: 0, bytes: 0, elapsed_us: 0, error: None };
-        AttemptEntry(self.attempts.open(AttemptProgress { attempt, started: Instant::now(), over: false }))
+        AttemptEntry(
+            self.attempts.open(attempt.row.query, AttemptProgress { attempt, started: Instant::now(), over: false }),
+        )
     }
 
     /// Running statements first, then the most recent, as this reader may see them.
@@ -229,21 +234,15 @@ impl QueryHistory {
 
     /// Visits the attempts of one statement that are still in the history.
     pub fn attempts_of(&self, query: QueryId, mut look: impl FnMut(&Attempt)) {
-        self.attempts.visit(|progress| {
-            if progress.attempt.row.query == query {
-                look(&progress.attempt);
-            }
-        });
+        self.attempts.visit(query, |progress| look(&progress.attempt));
     }
 
     pub fn measure_attempts(&self, query: QueryId) -> Vec<AttemptFigures> {
         let mut figures = Vec::new();
-        self.attempts.visit(|AttemptProgress { attempt, started, over }| {
-            if attempt.row.query == query {
-                let (source, ordinal) = (attempt.row.source.clone(), attempt.row.ordinal);
-                let elapsed = if *over { Duration::from_micros(attempt.elapsed_us) } else { started.elapsed() };
-                figures.push(AttemptFigures { source, ordinal, rows: attempt.rows, bytes: attempt.bytes, elapsed });
-            }
+        self.attempts.visit(query, |AttemptProgress { attempt, started, over }| {
+            let (source, ordinal) = (attempt.row.source.clone(), attempt.row.ordinal);
+            let elapsed = if *over { Duration::from_micros(attempt.elapsed_us) } else { started.elapsed() };
+            figures.push(AttemptFigures { source, ordinal, rows: attempt.rows, bytes: attempt.bytes, elapsed });
         });
         figures
     }

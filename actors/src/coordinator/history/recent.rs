@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use greylag_protocol::QueryId;
 use parking_lot::Mutex;
 
 /// Cheap to clone; all clones share the same rows.
@@ -23,10 +24,13 @@ struct Shared<R> {
 #[derive(Debug)]
 struct Rows<R> {
     next: u64,
-    open: BTreeMap<u64, R>,
+    open: BTreeMap<u64, Keyed<R>>,
     /// Oldest first.
-    past: VecDeque<R>,
+    past: VecDeque<Keyed<R>>,
 }
+
+/// Each statement searches all rows for its own, so their keys lie close together.
+type Keyed<R> = (QueryId, Box<R>);
 
 impl<R> Clone for Recent<R> {
     fn clone(&self) -> Self {
@@ -42,11 +46,11 @@ impl<R: Clone> Recent<R> {
     }
 
     /// Opens a row. It moves to the finished rows when the entry is dropped.
-    pub fn open(&self, row: R) -> Entry<R> {
+    pub fn open(&self, query: QueryId, row: R) -> Entry<R> {
         let mut rows = self.shared.rows.lock();
         rows.next += 1;
         let id = rows.next;
-        rows.open.insert(id, row);
+        rows.open.insert(id, (query, Box::new(row)));
         Entry { recent: self.clone(), id }
     }
 
@@ -58,13 +62,13 @@ impl<R: Clone> Recent<R> {
     /// Open rows, then finished ones, each newest first.
     pub fn rows(&self) -> Vec<R> {
         let rows = self.shared.rows.lock();
-        rows.open.values().rev().chain(rows.past.iter().rev()).cloned().collect()
+        rows.open.values().rev().chain(rows.past.iter().rev()).map(|(_, row)| R::clone(row)).collect()
     }
 
-    /// Visits every row, in no particular order.
-    pub fn visit(&self, mut look: impl FnMut(&R)) {
+    /// Visits the rows of a statement, in no particular order.
+    pub fn visit(&self, query: QueryId, mut look: impl FnMut(&R)) {
         let rows = self.shared.rows.lock();
-        rows.open.values().chain(&rows.past).for_each(&mut look);
+        rows.open.values().chain(&rows.past).filter(|(of, _)| *of == query).for_each(|(_, row)| look(row));
     }
 }
 
@@ -77,7 +81,7 @@ pub struct Entry<R: Clone> {
 
 impl<R: Clone> Entry<R> {
     pub fn change<T>(&self, change: impl FnOnce(&mut R) -> T) -> Option<T> {
-        self.recent.shared.rows.lock().open.get_mut(&self.id).map(change)
+        self.recent.shared.rows.lock().open.get_mut(&self.id).map(|(_, row)| change(row))
     }
 }
 
@@ -99,12 +103,15 @@ mod tests {
 
     #[test]
     fn keeps_what_is_open_and_a_bounded_past() {
-        let recent = Recent::new(2);
-        let first = recent.open(1);
-        let rest: Vec<_> = (2..=4).map(|n| recent.open(n)).collect();
+        let (recent, query) = (Recent::new(2), |n| QueryId(uuid::Uuid::from_u128(n)));
+        let first = recent.open(query(1), 1);
+        let rest: Vec<_> = (2..=4).map(|n| recent.open(query(n % 2), n)).collect();
         first.change(|row| *row = 10);
         drop(rest);
         assert_eq!(recent.rows(), [10, 4, 3]);
+        let mut odd = Vec::new();
+        recent.visit(query(1), |row| odd.push(*row));
+        assert_eq!(odd, [10, 3]);
         drop(first);
         assert_eq!(recent.rows(), [10, 4]);
     }
