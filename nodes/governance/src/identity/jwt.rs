@@ -12,6 +12,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 pub use greylag_protocol::issuer::{LEEWAY_SECS_MAX, SigningAlgorithm};
 use greylag_protocol::{ErrorCode, MeshError, Result, issuer::LEEWAY_SECS, principal::Principal};
 use jsonwebtoken::{Algorithm, Validation, errors::ErrorKind};
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
 use super::{
@@ -187,12 +188,17 @@ fn header(token: &str) -> Result<Map<String, Value>> {
 
 /// The issuer that an unverified token claims.
 pub(super) fn claimed_issuer(token: &str) -> Result<String> {
-    let claims = part(token, 1)?;
-    let issuer = claims.get("iss").and_then(Value::as_str);
-    issuer.map(str::to_owned).ok_or_else(|| refused("it does not name its issuer"))
+    #[derive(Deserialize)]
+    struct Claims {
+        iss: Option<Value>,
+    }
+    match part::<Claims>(token, 1)?.iss {
+        Some(Value::String(issuer)) => Ok(issuer),
+        _ => Err(refused("it does not name its issuer")),
+    }
 }
 
-fn part(token: &str, index: usize) -> Result<Map<String, Value>> {
+fn part<T: DeserializeOwned>(token: &str, index: usize) -> Result<T> {
     let unreadable = || refused("it is neither a token nor an API key");
     let parts: Vec<&str> = token.split('.').collect();
     let [_, _, _] = parts[..] else { return Err(unreadable()) };
