@@ -225,14 +225,13 @@ impl<'a> PushDown<'a> {
 
     fn projection(&mut self, projection: Projection) -> Result<Piece> {
         let input = hint::narrowed(Arc::unwrap_or_clone(projection.input), &projection.expr)?;
-        let input = self.piece(input)?;
-        if let Piece::RemotePlan(remote_plan) = &input
+        let mut input = self.piece(input)?;
+        if let Piece::RemotePlan(remote_plan) = &mut input
             && let Some(output) = carried(remote_plan, &projection.expr)?
         {
-            let mut remote_plan = remote_plan.clone();
             remote_plan.output = output;
             remote_plan.schema = projection.schema;
-            return Ok(Piece::RemotePlan(remote_plan));
+            return Ok(input);
         }
         let input = Arc::new(self.finish(input)?);
         let projection = Projection::try_new_with_schema(projection.expr, input, projection.schema)?;
