@@ -239,7 +239,8 @@ fn leaves_nothing(scenario: impl Future<Output = Weak<NodeCtx>>) {
 async fn end(node: Node) -> Weak<NodeCtx> {
     node.shutdown().await;
     let ctx = node.ctx().clone();
-    assert!(ctx.tree().snapshot().is_empty(), "{:?}", ctx.tree().snapshot());
+    // ractor kills the children of a role's actor, and does not wait for them.
+    until("no actor is left", || ctx.tree().snapshot().is_empty()).await;
     assert!(ctx.directory.roles().is_empty());
     ctx.mesh.shutdown().await;
     Arc::downgrade(&ctx)
