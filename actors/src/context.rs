@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     audit::Audit,
     events::Events,
+    history::History,
     limits::bounds::{Bound, Bounds},
     ports::{
         coordinator::BearerIssuer,
@@ -53,6 +54,8 @@ pub struct NodeCtx {
     pub quota: Arc<Quotas>,
     /// What has happened lately.
     pub events: Events,
+    /// Statements, events, usage and load, now and in the past.
+    pub history: History,
     /// What runs in the roles of this node.
     pub work: Work,
     /// Fires when the node shuts down. Tasks that are no actors end on it.

@@ -1,7 +1,10 @@
 //! The latest events of the mesh as this node has seen them, for `system.events`: what an operator asks for first when
-//! something was slow or failed. They are not stored; the audit log is the lasting record.
+//! something was slow or failed. They also go to the journal.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use greylag_protocol::{
     NodeId,
@@ -10,18 +13,27 @@ use greylag_protocol::{
 };
 use parking_lot::Mutex;
 
-/// Events that are kept.
-const EVENTS_MAX: usize = 1_000;
+use crate::history::{History, Journal};
 
-#[derive(Debug)]
+/// Events that are kept in memory.
+pub(crate) const EVENTS_MAX: usize = 1_000;
+
 pub struct Events {
+    journal: Arc<Journal>,
     node: NodeId,
     latest: Mutex<VecDeque<EventRow>>,
 }
 
 impl Events {
-    pub fn new(node: NodeId) -> Self {
-        Self { node, latest: Mutex::default() }
+    pub fn new(node: NodeId, history: &History) -> Self {
+        Self { journal: history.journal.clone(), node, latest: Mutex::default() }
+    }
+
+    /// Puts those of earlier processes before the others. They begin with the oldest.
+    pub(crate) fn restore(&self, earlier: Vec<EventRow>) {
+        let mut latest = self.latest.lock();
+        let room = EVENTS_MAX.saturating_sub(latest.len());
+        earlier.into_iter().rev().take(room).for_each(|row| latest.push_front(row));
     }
 
     pub fn note(&self, at_unix_ms: u64, event: &str, subject: impl ToString, detail: impl Into<String>) {
@@ -29,13 +41,10 @@ impl Events {
         if latest.len() >= EVENTS_MAX {
             latest.pop_front();
         }
-        latest.push_back(EventRow {
-            at_unix_ms,
-            event: event.to_owned(),
-            subject: subject.to_string(),
-            detail: detail.into(),
-            seen_by: self.node,
-        });
+        let (event, subject, detail) = (event.to_owned(), subject.to_string(), detail.into());
+        let row = EventRow { at_unix_ms, event, subject, detail, seen_by: self.node };
+        self.journal.add(Arc::new(row.clone()));
+        latest.push_back(row);
     }
 
     /// The latest first.
@@ -85,10 +94,11 @@ mod tests {
     use greylag_protocol::Epoch;
 
     use super::*;
+    use crate::history::HistoryParts;
 
     #[test]
     fn the_latest_are_kept() {
-        let events = Events::new(NodeId(1));
+        let events = Events::new(NodeId(1), &History::new(&HistoryParts::off(), NodeId(1), 0));
         for at in 0..EVENTS_MAX as u64 + 5 {
             events.note(at, "node lost", NodeId(at), "");
         }
@@ -101,7 +111,7 @@ mod tests {
         let (before, mut after) =
             (ControlState::default(), ControlState { epoch: Epoch(1), ..ControlState::default() });
         after.held.insert(Role::Policy, [NodeId(2)].into());
-        let events = Events::new(NodeId(1));
+        let events = Events::new(NodeId(1), &History::new(&HistoryParts::off(), NodeId(1), 0));
         events.compare(&before, &after, 7);
         events.compare(&after, &after, 8);
         let expected = EventRow {

@@ -123,6 +123,7 @@ pub(crate) fn parts(mesh: Mesh, peers: PeersKind) -> NodeParts {
         timing: Default::default(),
         peers,
         audit: AuditParts::in_memory(MemoryPlace::default()),
+        history: crate::history::HistoryParts::in_memory(MemoryPlace::default()),
     }
 }
 

@@ -13,6 +13,7 @@ pub mod events;
 mod exchange;
 #[cfg(test)]
 mod fixture;
+pub mod history;
 pub mod limits;
 pub mod metrics;
 pub mod node;
@@ -24,6 +25,7 @@ pub mod policy;
 pub mod ports;
 pub mod quota;
 mod rebatch;
+mod recorder;
 pub mod roles;
 pub mod rpc;
 pub mod spill;

@@ -7,12 +7,14 @@
 //! ├── edge-accept    edge calls of other nodes
 //! ├── moved-accept   statements that other coordinators move here
 //! ├── stage-accept   stages of other coordinators, and requests for their rows
+//! ├── history-accept requests of coordinators for this node's history and audit chain
 //! ├── roles          coordinator, planner, policy, edge/…, worker: restarts without limit, with back-off
 //! ├── placement      starts and stops the children of `roles`
 //! ├── source-health  reports whether this node reaches the sources of its edges
 //! ├── drain          reports the idle roles of a draining node
 //! ├── quota          obtains this node's share of the mesh's quotas
-//! └── audit          writes the audit chain and commits its head
+//! ├── audit          writes the audit chain and commits its head
+//! └── history        writes statements, events, usage and load to disk, and copies them to an object store
 //! ```
 //!
 //! INVARIANT: after `shutdown` nothing of the node runs or holds its context.
@@ -30,6 +32,7 @@ use crate::{
     context::NodeCtx,
     coordinator, edge,
     events::Events,
+    history::{History, HistoryParts},
     limits::bounds::Bounds,
     planner, policy,
     ports::{
@@ -38,6 +41,7 @@ use crate::{
         planner::QueryEngine,
     },
     quota::{self, MeshLog, Quotas},
+    recorder,
     roles::{
         drain::{self, Work},
         reconciler::{ROLES, Reconciler, RoleSpecs},
@@ -70,6 +74,7 @@ pub struct NodeParts {
     pub timing: Timing,
     pub peers: PeersKind,
     pub audit: AuditParts,
+    pub history: HistoryParts,
 }
 
 /// A running node.
@@ -87,7 +92,8 @@ impl Node {
         let streams = Arc::new(Mutex::new(ctx.mesh.serve(StreamTag::Data)?));
         let moved = coordinator::moved_spec(&ctx, ctx.mesh.serve(StreamTag::Statement)?);
         let stages = worker::accept_spec(&ctx, ctx.mesh.serve(StreamTag::Stage)?);
-        let services = vec![edge::gateway_spec(&ctx, streams), moved, stages];
+        let history = recorder::accept_spec(&ctx, ctx.mesh.serve(StreamTag::History)?);
+        let services = vec![edge::gateway_spec(&ctx, streams), moved, stages, history];
         Self::assemble(ctx, parts.peers, services, specs).await
     }
 
@@ -127,7 +133,8 @@ impl Node {
         ctx.audit.open().await;
         let recording = ctx.audit.clone();
         let audit = ChildSpec::task(&ctx.home, "audit", move || audit::drive(recording.clone()));
-        let children = [vec![peers_spec], services, vec![roles, placement, health, draining, quota, audit]].concat();
+        let last = vec![roles, placement, health, draining, quota, audit, recorder::child_spec(&ctx)];
+        let children = [vec![peers_spec], services, last].concat();
         let root =
             Supervisor::spawn(&ctx.home, "node", Strategy::RestForOne, Budget::endless(), children, None).await?;
         Ok(Self { ctx, root })
@@ -182,6 +189,7 @@ impl Node {
         // Only after the last statement has ended.
         self.ctx.quota.give_back().await;
         self.ctx.audit.close().await;
+        recorder::close(&self.ctx).await;
     }
 }
 
@@ -215,6 +223,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
     let quota = Arc::new(Quotas::new(Arc::new(MeshLog(mesh.clone())), patience));
     let heads = Arc::new(MeshHeads(mesh.clone()));
     let audit = Audit::new(&parts.audit, heads, bounds.open("audit.waiting_records_max", "", WAITING_RECORDS_MAX));
+    let history = History::new(&parts.history, node, environment.clock.unix_ms());
     Arc::new(NodeCtx {
         audit: Arc::new(audit),
         node,
@@ -233,7 +242,8 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
         bearer: parts.bearer.clone(),
         directory: RoleDirectory::new(),
         quota,
-        events: Events::new(node),
+        events: Events::new(node, &history),
+        history,
         work: Work::default(),
         stopping: CancellationToken::new(),
         peers: std::sync::OnceLock::new(),

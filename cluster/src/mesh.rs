@@ -186,6 +186,11 @@ impl Mesh {
         self.inner.gatherer.gather().await
     }
 
+    /// What this node and the members that it reaches say about their connections.
+    pub async fn collect_reports(&self) -> BTreeMap<NodeId, greylag_protocol::messages::health::HealthReport> {
+        self.inner.gatherer.collect_reports().await
+    }
+
     /// Whether a member seems to be cut off by the network: neither its process nor its machine replies to a probe of
     /// about half a second.
     pub async fn is_cut_off(&self, node: NodeId) -> bool {

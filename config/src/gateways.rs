@@ -31,6 +31,8 @@ pub struct HttpServer {
     pub listen: Option<SocketAddr>,
     /// Names under which browsers reach a server that listens on loopback, behind a proxy for example.
     pub hosts: Vec<String>,
+    /// Other sites whose pages may make calls with a credential of their own, such as `https://app.example`.
+    pub origins: Vec<String>,
 }
 
 impl From<SocketAddr> for FlightServer {
@@ -47,7 +49,20 @@ impl From<SocketAddr> for PostgresServer {
 
 impl From<SocketAddr> for HttpServer {
     fn from(listen: SocketAddr) -> Self {
-        Self { listen: Some(listen), hosts: Vec::new() }
+        Self { listen: Some(listen), ..Self::default() }
+    }
+}
+
+impl HttpServer {
+    /// An origin in another spelling than that of browsers would never match.
+    pub(crate) fn validate(&self) -> Result<()> {
+        let is_origin = |text: &str| {
+            let host = text.strip_prefix("https://").or(text.strip_prefix("http://")).unwrap_or_default();
+            !host.is_empty() && host.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '.' | '-' | ':' | '[' | ']'))
+        };
+        let Some(wrong) = self.origins.iter().find(|origin| !is_origin(origin)) else { return Ok(()) };
+        let message = format!("`http.origins`: `{wrong}` must be `https://host` or `https://host:port`, in lower case");
+        Err(MeshError::new(ErrorCode::InvalidConfig, message))
     }
 }
 

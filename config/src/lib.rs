@@ -9,6 +9,7 @@ mod deprecated;
 #[cfg(test)]
 mod examples_test;
 mod gateways;
+mod history;
 pub mod identity;
 mod load;
 mod nearest;
@@ -19,7 +20,10 @@ pub mod yaml;
 
 pub use audit::{Audit, AuditMode};
 pub use gateways::{FlightServer, HttpServer, PostgresServer};
+pub use history::History;
 pub use load::{Loaded, Origin, load, parse_value};
 pub use nearest::{nearest, with_suggestion};
 pub use node::{Limits, NodeConfig, Sources, Timing};
-pub use resource::{parse_declarations, parse_resources, parse_utc_offset, resource_json, resource_yaml};
+pub use resource::{
+    parse_declarations, parse_resources, parse_utc_offset, read_mesh_dashboard, resource_json, resource_yaml,
+};

@@ -156,7 +156,7 @@ pub fn parse_value(key: &str, text: &str) -> Value {
 }
 
 /// Maps with user-defined keys. They are not flattened.
-const MAPS: [&str; 3] = ["labels", "identity.certificates.roles", "identity.certificates.may"];
+const MAPS: [&str; 4] = ["labels", "history.store", "identity.certificates.roles", "identity.certificates.may"];
 
 /// The leaves of a table, with dotted keys.
 pub(crate) fn flatten(prefix: &str, table: &Table) -> Vec<(String, Value)> {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     audit::Audit,
     gateways::{FlightServer, HttpServer, PostgresServer},
+    history::History,
     identity::{Gateway, Identity},
 };
 
@@ -67,6 +68,7 @@ pub struct NodeConfig {
     pub limits: Limits,
     pub timing: Timing,
     pub audit: Audit,
+    pub history: History,
 }
 
 /// How a node finds others, besides its seeds.
@@ -192,6 +194,7 @@ impl Default for NodeConfig {
             limits: Limits::default(),
             timing: Timing::default(),
             audit: Audit::default(),
+            history: History::default(),
         }
     }
 }
@@ -292,6 +295,8 @@ impl NodeConfig {
         self.identity.validate(&self.gateway)?;
         self.timing.validate()?;
         self.audit.validate()?;
+        self.history.validate()?;
+        self.http.validate()?;
         self.limits.validate()
     }
 

@@ -9,6 +9,9 @@
 //! | `Governance` | `environment`, `utc_offset` such as `"+02:00"`, `prices`, `budgets`, `weights` |
 //! | `Quota` | `organisation`, `agent`, `period`: `hour`, `day`, `month`; `credits` |
 //! | `View` | `name`, `description`, `sql`, `measures`: names with aggregates over the columns |
+//! | `Term` | `name`, `definition`, `owner` |
+//! | `Description` | `name` of a source, table or column; `text`, `owner`, `terms` |
+//! | `Dashboard` | `name`, `title`, `description`, `panels`: a list of `{title, sql, chart, width}` |
 //!
 //! The fields are explained at the types they are converted to, in `protocol::state`. A document replaces the whole
 //! resource: fields that it omits get their defaults.
@@ -18,7 +21,8 @@ use std::collections::BTreeMap;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
     state::{
-        AttributeKind, Budget, GovernanceSettings, Period, Prices, QuotaKey, Resource, SourceSpec, TagPlace, View,
+        AttributeKind, Budget, Chart, Dashboard, Description, GlossaryTerm, GovernanceSettings, Panel, Period, Prices,
+        QuotaKey, Resource, SourceSpec, TagPlace, View,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -101,6 +105,56 @@ define_documents! {
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         measures: BTreeMap<String, String>,
     },
+    Term {
+        name: String,
+        definition: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<String>,
+    },
+    Description {
+        name: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        text: Option<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<String>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        terms: Vec<String>,
+    },
+    Dashboard {
+        name: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        title: Option<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        description: Option<String>,
+        panels: Vec<PanelDocument>,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PanelDocument {
+    title: String,
+    sql: String,
+    #[serde(default)]
+    chart: Chart,
+    #[serde(default = "get_half_width")]
+    width: u32,
+}
+
+fn get_half_width() -> u32 {
+    6
+}
+
+impl From<PanelDocument> for Panel {
+    fn from(PanelDocument { title, sql, chart, width }: PanelDocument) -> Self {
+        Self { title, sql: sql.trim().trim_end_matches(';').to_owned(), chart, width, tables: Vec::new() }
+    }
+}
+
+impl From<Panel> for PanelDocument {
+    fn from(Panel { title, sql, chart, width, tables: _ }: Panel) -> Self {
+        Self { title, sql, chart, width }
+    }
 }
 
 fn one() -> u32 {
@@ -195,6 +249,16 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
             let sql = sql.trim().trim_end_matches(';').to_owned();
             Resource::View(Box::new(View { name: named("name", name)?, sql, description, measures, query: None }))
         }
+        Document::Term { name, definition, owner } => {
+            Resource::Term(GlossaryTerm { name: named("name", name)?, definition, owner })
+        }
+        Document::Description { name, text, owner, terms } => {
+            Resource::Description(Description { name: named("name", name)?, text, owner, terms })
+        }
+        Document::Dashboard { name, title, description, panels } => {
+            let panels = panels.into_iter().map(Panel::from).collect();
+            Resource::Dashboard(Dashboard { name: named("name", name)?, title, description, panels })
+        }
     })
 }
 
@@ -221,7 +285,26 @@ impl From<&Resource> for WrittenDocument {
                 let View { name, sql, description, measures, query: _ } = *view;
                 Self::View { name, description, sql, measures }
             }
+            Resource::Term(GlossaryTerm { name, definition, owner }) => Self::Term { name, definition, owner },
+            Resource::Description(Description { name, text, owner, terms }) => {
+                Self::Description { name, text, owner, terms }
+            }
+            Resource::Dashboard(Dashboard { name, title, description, panels }) => Self::Dashboard {
+                name,
+                title,
+                description,
+                panels: panels.into_iter().map(PanelDocument::from).collect(),
+            },
         }
+    }
+}
+
+/// The dashboard that every mesh has, unless another of its name is declared.
+pub fn read_mesh_dashboard() -> Result<Dashboard> {
+    let no_file = |name: &str| Err(invalid(format!("there is no file `{name}`")));
+    match parse_resources(include_str!("../dashboards/mesh.yaml"), &no_file)?.pop() {
+        Some(Resource::Dashboard(dashboard)) => Ok(dashboard),
+        _ => Err(MeshError::internal("the dashboard of the mesh is missing")),
     }
 }
 

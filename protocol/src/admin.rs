@@ -12,12 +12,12 @@ use crate::{
     ErrorCode, MeshError, Result,
     claims::Claims,
     filter::RowFilter,
-    ids::{Epoch, NodeId},
+    ids::{Epoch, NodeId, QueryId},
     level::{Level, Release},
     messages::control::{Action, TableName, Verdict},
     obligation::{ColumnMask, HiddenColumn, Notice},
     principal::Principal,
-    state::{ApiKey, MemberStatus, Network, Scope},
+    state::{ApiKey, MemberStatus, Network, Resource, Scope},
 };
 
 #[expect(deprecated, reason = "their former paths")]
@@ -194,4 +194,51 @@ pub enum WordOutcome {
     },
     /// It does not fit the table, for the reason given. Everything in its scope is denied.
     Unusable(String),
+}
+
+/// Changes of declared resources whose effect on recent statements is asked for. Nothing is stored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrialRequest {
+    pub put: Vec<Resource>,
+    pub delete: Vec<crate::state::ResourceId>,
+    /// How far to look back.
+    pub hours: u32,
+}
+
+/// Statements of one principal on the same tables get the same decision, and count as one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Trial {
+    pub tried: u64,
+    pub changed: u64,
+    /// False if there were too many to try all.
+    pub complete: bool,
+    /// The latest first; at most 200.
+    pub changes: Vec<TrialChange>,
+}
+
+/// A statement that would be decided otherwise.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TrialChange {
+    #[schema(value_type = uuid::Uuid)]
+    pub query: QueryId,
+    pub at_unix_ms: u64,
+    pub principal: String,
+    /// Without its values.
+    pub statement: String,
+    pub before: AccessSummary,
+    pub after: AccessSummary,
+}
+
+/// A decision in words.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AccessSummary {
+    /// Why it is denied; `None` if it is permitted.
+    pub denial: Option<String>,
+    /// `table: condition`.
+    pub row_filters: Vec<String>,
+    /// `table.column: mask`.
+    pub masks: Vec<String>,
+    /// `table.column`.
+    pub hidden: Vec<String>,
+    pub policies: Vec<String>,
 }

@@ -13,9 +13,9 @@ use crate::{
 };
 
 /// ALPN for members at the newest protocol level, which follows the dot. Requires a client certificate.
-pub const ALPN_MESH: &[u8] = b"greylag/2.5";
+pub const ALPN_MESH: &[u8] = b"greylag/2.6";
 /// The same for nodes that are not members yet.
-pub const ALPN_JOIN: &[u8] = b"greylag-join/2.5";
+pub const ALPN_JOIN: &[u8] = b"greylag-join/2.6";
 
 /// First byte of a bi-stream on [`ALPN_MESH`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,6 +41,8 @@ pub enum StreamTag {
     Statement = 9,
     /// The tasks of one run at a worker, or one request for their rows.
     Stage = 10,
+    /// One request for what a node has recorded.
+    History = 11,
 }
 
 impl TryFrom<u8> for StreamTag {
@@ -57,6 +59,7 @@ impl TryFrom<u8> for StreamTag {
             8 => Self::Health,
             9 => Self::Statement,
             10 => Self::Stage,
+            11 => Self::History,
             _ => return Err(MeshError::new(ErrorCode::MalformedFrame, format!("unknown stream tag {tag}"))),
         })
     }

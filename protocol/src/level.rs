@@ -21,7 +21,9 @@ impl Level {
     pub const TIME_ZONES: Self = Self(4);
     /// Workers run stages of plans.
     pub const WORKERS: Self = Self(5);
-    pub const NEWEST: Self = Self::WORKERS;
+    /// Nodes serve their history and audit chain to coordinators; descriptions, terms and dashboards can be declared.
+    pub const CONSOLE: Self = Self(6);
+    pub const NEWEST: Self = Self::CONSOLE;
 }
 
 /// The level of a mesh whose log states none.

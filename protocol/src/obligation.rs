@@ -40,6 +40,17 @@ pub struct ColumnMask {
     pub rules: Vec<MaskRule>,
 }
 
+/// Its rules, without the column: `full where ward = 'north', else hash`.
+impl fmt::Display for ColumnMask {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rules = self.rules.iter().map(|rule| match &rule.when {
+            Some(when) => format!("{} where {when}", rule.mask),
+            None => rule.mask.to_string(),
+        });
+        f.write_str(&rules.collect::<Vec<_>>().join(", else "))
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MaskRule {
     pub mask: Mask,

@@ -11,6 +11,7 @@ use crate::{
         control::{ControlCall, ControlReply},
         forward::{ForwardReply, ForwardRequest},
         health::{HealthReply, HealthRequest},
+        history::{HistoryReply, HistoryRequest},
         join::{JoinReply, JoinRequest},
     },
     wire,
@@ -71,6 +72,12 @@ impl Request for HealthRequest {
     type Reply = HealthReply;
     const VERSION: u16 = 2;
     const FRAME: FrameKind = FrameKind::Control;
+}
+
+impl Request for HistoryRequest {
+    type Reply = Result<HistoryReply>;
+    const VERSION: u16 = 1;
+    const FRAME: FrameKind = FrameKind::Request;
 }
 
 impl Request for JoinRequest {

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
-    Result,
-    admin::{Explanation, KeyInfo, LevelOverview, MeshOverview, WhyRequest},
+    ErrorCode, MeshError, Result,
+    admin::{Explanation, KeyInfo, LevelOverview, MeshOverview, Trial, TrialRequest, WhyRequest},
     claims::Claims,
     ids::{JobId, NodeId, QueryId, SourceName},
     level::Level,
@@ -220,6 +220,8 @@ pub enum AdminCall {
     RaiseLevel {
         to: Option<Level>,
     },
+    /// Decides recent statements again, as if resources had been changed.
+    TryPolicies(Box<TrialRequest>),
     #[deprecated(note = "use `PutResource`")]
     ApplySource {
         spec: SourceSpec,
@@ -366,6 +368,7 @@ pub enum AdminReply {
     Roles(Vec<String>),
     Mesh(MeshOverview),
     Levels(LevelOverview),
+    Trial(Trial),
 }
 
 /// The coordinator's service for gateways.
@@ -403,6 +406,10 @@ pub trait StatementService: Send + Sync + 'static {
     async fn sign_out(&self, session: &Session) -> Result<()>;
     /// Copies the audit chain of this node. For administrators only.
     async fn copy_audit(&self, session: &Session) -> Result<AuditCopy>;
+    /// The same for any member.
+    async fn copy_audit_of(&self, _session: &Session, _node: NodeId) -> Result<AuditCopy> {
+        Err(MeshError::new(ErrorCode::Unsupported, "this service copies only its own audit log"))
+    }
     /// For administrators only.
     async fn admin(&self, session: &Session, call: AdminCall) -> Result<AdminReply>;
 }

@@ -20,7 +20,7 @@ import node
 import requests
 
 DATA = pathlib.Path(__file__).resolve().parents[2] / "config" / "clinic" / "data"
-FORMATS = ["json", "ndjson", "csv", "spreadsheet", "arrow", "parquet"]
+FORMATS = ["json", "ndjson", "csv", "spreadsheet", "arrow", "parquet", "frames"]
 # They succeed only with an issuer, or with a second node.
 ONLY_REFUSED = {"beginSignIn", "finishSignIn", "drainNode", "removeNode"}
 # Generated requests could declare a source at any host, take away the test's own access, or never end.
@@ -44,6 +44,20 @@ RESOURCES = [
     {"kind": "Tag", "name": "a", "on": [{"tables": "clinic.main.patients", "columns": "phone"}]},
     {"kind": "Quota", "organisation": "clinic", "agent": "scribe", "period": "day", "credits": 1.5},
     {"kind": "View", "name": "one", "description": "1", "sql": "SELECT 1 AS n", "measures": {"all": "sum(n)"}},
+    {"kind": "Term", "name": "ward", "definition": "A part of the clinic.", "owner": "office"},
+    {
+        "kind": "Description",
+        "name": "clinic.main.staff",
+        "text": "Who works here.",
+        "owner": "office",
+        "terms": ["ward"],
+    },
+    {
+        "kind": "Dashboard",
+        "name": "one",
+        "title": "One",
+        "panels": [{"title": "n", "sql": "SELECT 1", "chart": "number", "width": 3}],
+    },
     {
         "kind": "Policy",
         "name": "north",
@@ -187,6 +201,7 @@ def call_resources(api: Api) -> None:
     assert "Deny" in api.call("explainDecision", question | {"principal": {"id": "otto"}})["verdict"]
     api.call("explainDecision", api.get_example("explainDecision"))
     assert api.call("testPolicies", POLICY_TEST)["failed"] == 1
+    assert api.call("tryPolicies", {"delete": [{"kind": "policy", "name": "north"}]})["complete"]
     quota = {"kind": "quota", "name": "clinic/scribe/day"}
     assert api.call("getResource", **quota)["credits"] == 1.5
     api.call("deleteResource", **quota)
@@ -196,6 +211,7 @@ def call_resources(api: Api) -> None:
 def call_credentials(api: Api) -> None:
     assert api.call("signIn", {})["principal"] == api.call("getSession")["principal"]
     api.call("signOut")
+    assert api.call("listIssuers") == []
     api.call("beginSignIn", to="/", status=400)
     api.call("finishSignIn", state="a", code="b", status=400)
     api.call("revokeKey", key=api.call("createKey", api.get_example("createKey"))["id"])

@@ -94,7 +94,7 @@ async fn a_stolen_edge_is_worth_no_more_than_its_source() -> anyhow::Result<()> 
 
     let others: Vec<NodeId> = stolen.links().borrow().keys().copied().collect();
     for other in others {
-        for tag in [StreamTag::Actor, StreamTag::Health, StreamTag::Statement, StreamTag::Stage] {
+        for tag in [StreamTag::Actor, StreamTag::Health, StreamTag::Statement, StreamTag::Stage, StreamTag::History] {
             let refused = hears(&stolen, other, tag).await.err().context("it received an answer")?;
             assert_eq!(refused.code, ErrorCode::NotAllowed, "{refused}");
         }

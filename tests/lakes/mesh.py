@@ -51,8 +51,9 @@ class Source:
 
 
 class Mesh:
-    def __init__(self, binary: Path, folder: Path) -> None:
-        self._binary, self._folder = str(binary), folder
+    def __init__(self, binary: Path, folder: Path, tables: str = "") -> None:
+        """`tables` is TOML for the three founders."""
+        self._binary, self._folder, self._tables = str(binary), folder, tables
         self._seeds = [f"{HOST}:{find_free_port()}" for _ in range(3)]
         self._http_port, self._flight_port = find_free_port(), find_free_port()
         self._postgres_ports = {"node-1": find_free_port(), "node-3": find_free_port()}
@@ -62,9 +63,9 @@ class Mesh:
     def start(self) -> None:
         founding = f'expect = 3\njoin_token = "gl1.-.lakes.{secrets.token_hex(16)}"\n'
         gateways = f'flight = "{HOST}:{self._flight_port}"\nhttp = "{HOST}:{self._http_port}"\n'
-        self._start_node("node-1", "gateway", self._seeds[0], founding + gateways)
-        self._start_node("node-2", "disk", self._seeds[1], founding)
-        self._start_node("node-3", "spare", self._seeds[2], founding)
+        self._start_node("node-1", "gateway", self._seeds[0], founding + gateways + self._tables)
+        self._start_node("node-2", "disk", self._seeds[1], founding + self._tables)
+        self._start_node("node-3", "spare", self._seeds[2], founding + self._tables)
         first = self.nodes["node-1"]
         self._token = first.wait_for("the token", (self._folder / "node-1/admin.token").read_text).strip()
         first.wait_for("the mesh", lambda: self._send("GET", "/health/ready", "", None)[0] == 200)

@@ -13,7 +13,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-use futures::TryStreamExt;
 use greylag_cluster::environment::Blocking;
 use greylag_governance::audit::{
     Began, Chain, ChangeRecord, DiskFaults, MemoryStorage, Outcome, Running, StatementFacts, Who,
@@ -345,16 +344,19 @@ async fn a_copy_has_all_files_as_they_were_when_it_began() {
         node.audit.record_durably(change(&what.to_string())).await.unwrap();
     }
     let head = node.audit.head().unwrap();
-    let copy = node.audit.copy().await.unwrap();
+    let files = node.audit.list_files().await.unwrap();
     for _ in 0..20 {
         node.audit.record_durably(change("later")).await.unwrap();
     }
-    let pieces: Vec<_> = copy.pieces.try_collect().await.unwrap();
-    assert!(pieces.len() > 3, "only {} files", pieces.len());
-    let content = pieces.concat();
-    assert_eq!(content.len() as u64, copy.length);
+    assert!(files.len() > 3, "only {} files", files.len());
+    let start_at = |file: &str| greylag_protocol::messages::history::Cursor { file: file.to_owned(), offset: 0 };
+    let mut content = Vec::new();
+    for (file, bytes) in &files {
+        content.extend(node.audit.read_piece(start_at(file), *bytes).await.unwrap());
+    }
+    assert!(node.audit.read_piece(start_at("../identity"), 1).await.is_err());
     let folder = MemoryStorage::default();
-    folder.put(&copy.name, Some(content));
+    folder.put(&files[0].0, Some(content));
     assert_eq!(proven(&[&folder]).chains[0].last, head.sequence);
     node.stop().await;
 }

@@ -39,7 +39,7 @@ use crate::{
     metrics,
 };
 
-pub(crate) use self::{drive::drive, port::HeadLog, port::MeshHeads};
+pub(crate) use self::{copy::PIECE_BYTES_MAX, drive::drive, port::HeadLog, port::MeshHeads, rows::describe_record};
 use self::{
     heads::Told,
     queue::{Queue, Waiting},

@@ -7,17 +7,22 @@ use greylag_protocol::{
     name::part,
 };
 
-use super::{Audit, Recorded};
+use super::Audit;
 
 impl Audit {
     /// Recent records about statements and changes, newest first. `node` is this node.
     pub fn rows(&self, node: NodeId) -> Vec<AuditRow> {
-        self.recent().iter().rev().filter_map(|recorded| row(node, recorded)).collect()
+        self.recent()
+            .iter()
+            .rev()
+            .filter_map(|recorded| describe_record(node, recorded.sequence, &recorded.record))
+            .collect()
     }
 }
 
-fn row(node: NodeId, recorded: &Recorded) -> Option<AuditRow> {
-    let mut row = match &*recorded.record {
+/// `None` for a record that is about neither a statement nor a change.
+pub(crate) fn describe_record(node: NodeId, sequence: u64, record: &AuditRecord) -> Option<AuditRow> {
+    let mut row = match record {
         AuditRecord::Statement(statement) => AuditRow {
             rows: statement.rows,
             bytes: statement.bytes,
@@ -46,9 +51,9 @@ fn row(node: NodeId, recorded: &Recorded) -> Option<AuditRow> {
         | AuditRecord::Closed(_) => return None,
     };
     row.node = node;
-    row.sequence = recorded.sequence;
-    row.at_unix_ms = recorded.record.at_unix_ms();
-    recorded.record.kind().clone_into(&mut row.kind);
+    row.sequence = sequence;
+    row.at_unix_ms = record.at_unix_ms();
+    record.kind().clone_into(&mut row.kind);
     Some(row)
 }
 

@@ -139,6 +139,7 @@ impl World {
                 limits: limits.clone(),
                 timing: timing.clone(),
                 peers,
+                history: crate::history::HistoryParts::in_memory(Default::default()),
                 audit: AuditParts {
                     config: AuditConfig { mode: audit, ..AuditConfig::default() },
                     place: Arc::new(MemoryPlace(world.disks[which].clone())),

@@ -1,5 +1,5 @@
-//! Runs the statements that do something instead of reading: `CREATE VIEW`, `CREATE SOURCE` and `DROP ...` are other ways
-//! to declare resources, `KILL QUERY 'id'` cancels a statement, and some forms of `SHOW` list what exists.
+//! Runs the statements that do something instead of reading: `CREATE VIEW`, `CREATE SOURCE`, `COMMENT ON` and `DROP ...`
+//! are other ways to declare resources, `KILL QUERY 'id'` cancels a statement, and some forms of `SHOW` list what exists.
 
 use std::sync::Arc;
 
@@ -12,10 +12,12 @@ use greylag_governance::identity::key::require;
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     sql::{AdminCommand, Listing},
-    state::{ResourceId, Scope},
+    state::{Description, Resource, ResourceId, Scope},
     statement::{AdminCall, AdminReply, RunningStatement, Session, StatementInfo, StatementService},
 };
 use uuid::Uuid;
+
+use super::{admin::resolve_commented, service::Statements};
 
 /// The query that `SHOW` stands for.
 pub(super) fn get_listing_query(listing: Listing) -> &'static str {
@@ -37,11 +39,7 @@ pub(super) fn described() -> StatementInfo {
 }
 
 /// Does what the statement asks for, and returns one row that says what has happened.
-pub(super) async fn run(
-    service: &impl StatementService,
-    session: &Session,
-    command: AdminCommand,
-) -> Result<RunningStatement> {
+pub(super) async fn run(service: &Statements, session: &Session, command: AdminCommand) -> Result<RunningStatement> {
     let result = match command {
         AdminCommand::Kill(query) => {
             if !service.cancel(session, query).await? {
@@ -64,6 +62,11 @@ pub(super) async fn run(
                 _ => format!("{id} created"),
             }
         }
+        AdminCommand::Comment { on, name, text } => {
+            require(&session.principal, Scope::Manage)?;
+            let name = resolve_commented(&service.coordinator().await?, session, on, name).await?;
+            set_comment(service, session, name, text).await?
+        }
         AdminCommand::Drop { id, if_exists } => {
             require(&session.principal, Scope::Manage)?;
             if !exists(service, session, &id).await? {
@@ -81,6 +84,20 @@ pub(super) async fn run(
     let row = RecordBatch::try_new(schema(), vec![result]).map_err(|e| MeshError::internal(e.to_string()))?;
     let batches = Box::pin(stream::iter([Ok(row)]));
     Ok(RunningStatement::new(QueryId(Uuid::new_v4()), schema(), batches))
+}
+
+/// Keeps the owner and the terms. A description that would say nothing is deleted.
+async fn set_comment(service: &Statements, session: &Session, name: String, text: Option<String>) -> Result<String> {
+    let (id, is_set) = (ResourceId::Description(name.clone()), text.is_some());
+    let description = match service.admin(session, AdminCall::ShowResource { of: id.clone() }).await? {
+        AdminReply::Resource(Some(Resource::Description(known))) => Description { text, ..known },
+        _ => Description { name: name.clone(), text, ..Description::default() },
+    };
+    let is_empty = !is_set && description.owner.is_none() && description.terms.is_empty();
+    let call =
+        if is_empty { AdminCall::DeleteResource { id } } else { AdminCall::put(Resource::Description(description)) };
+    service.admin(session, call).await?;
+    Ok(format!("comment on {name} {}", if is_set { "set" } else { "removed" }))
 }
 
 async fn exists(service: &impl StatementService, session: &Session, id: &ResourceId) -> Result<bool> {

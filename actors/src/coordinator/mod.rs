@@ -1,13 +1,13 @@
 //! The coordinator role: runs statements for the gateways of its node.
 //!
 //! Owns: the admission queue, the actors of running statements (linked to its own), results of background statements,
-//! the catalog of schemas, the health and circuits of sources, and the recent history.
+//! the catalog of schemas, and the health and circuits of sources.
 //! Calls: policy actors and other coordinators, through `Peers`; the planner of its node; edges, over data streams or
 //! directly on its node; workers, over stage streams.
 //! Called by: the gateways of its node, through `StatementService`; the worker of its node, for the sub-queries of
 //! stages; other coordinators, to cancel and to observe statements, and to run those whose largest source is here.
 //! Lost on restart: running statements, whose readers get GL9001 or GL5005; results of background statements, which run
-//! again at the next poll; circuits and history.
+//! again at the next poll; circuits.
 //! Recovered on restart: the catalog, from the replicated state and the edges.
 
 mod actor;
@@ -18,7 +18,6 @@ mod circuits;
 mod commands;
 mod edges;
 mod health;
-mod history;
 mod jobs;
 pub mod query;
 pub mod replay_buffer;
@@ -56,12 +55,12 @@ use self::{
     catalog::CatalogHandle,
     circuits::Circuits,
     health::SourceHealth,
-    history::QueryHistory,
     jobs::{Jobs, notes::JobNotes},
     query::{DescribedQueries, Ending, Query, SnapshotPermits},
 };
 use crate::{
     ChildSpec, NodeCtx,
+    history::QueryHistory,
     limits::{admission_queue::AdmissionQueue, bounds::Bound},
 };
 
@@ -131,7 +130,7 @@ impl Coordinator {
             statements,
             watched,
             cell,
-            history: QueryHistory::default(),
+            history: ctx.history.live.clone(),
             circuits,
             health,
             jobs: Jobs::new(&ctx),

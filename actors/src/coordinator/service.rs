@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
 use greylag_protocol::{
-    ErrorCode, JobId, MeshError, QueryId, Result,
+    ErrorCode, JobId, MeshError, NodeId, QueryId, Result,
     level::Level,
     messages::control::{ControlReply, ControlRequest, JobNote},
     resume::ResumePoint,
@@ -45,7 +45,7 @@ impl Statements {
         Self { ctx }
     }
 
-    async fn coordinator(&self) -> Result<Arc<Coordinator>> {
+    pub(super) async fn coordinator(&self) -> Result<Arc<Coordinator>> {
         handle_within::<Coordinator>(&self.ctx, &Role::Coordinator, HANDLE_WAIT_MAX).await.ok_or_else(|| {
             MeshError::new(ErrorCode::ShuttingDown, "no coordinator runs on this node").at_node(self.ctx.node)
         })
@@ -276,7 +276,11 @@ impl StatementService for Statements {
     }
 
     async fn copy_audit(&self, session: &Session) -> Result<AuditCopy> {
-        admin::copy_audit(&self.ctx, session).await
+        self.copy_audit_of(session, self.ctx.node).await
+    }
+
+    async fn copy_audit_of(&self, session: &Session, node: NodeId) -> Result<AuditCopy> {
+        admin::copy_audit(&self.ctx, session, node).await
     }
 
     async fn admin(&self, session: &Session, call: AdminCall) -> Result<AdminReply> {

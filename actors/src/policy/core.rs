@@ -11,8 +11,8 @@ use greylag_governance::policy::{
 use greylag_protocol::{
     Epoch, MeshError, Result,
     claims::Claims,
-    messages::control::{Action, DecideRequest, RequestedTable, TableName, Verdict, Visibility},
-    obligation::TableObligation,
+    messages::control::{Action, DecideRequest, MaskReason, RequestedTable, TableName, Verdict, Visibility},
+    obligation::{MaskRule, TableObligation},
     principal::Principal,
     state::Governance,
 };
@@ -149,8 +149,19 @@ impl Evaluation {
         let whole = all(|o| o.filter.is_none());
         let plain = whole && all(|o| o.masks.is_empty() && o.hidden.is_empty());
         let masks = selected.obligations.iter().flat_map(|o| &o.masks);
-        let masked = masks.map(|mask| mask.column.clone()).collect();
-        Visibility { described: true, hidden, whole, readable, plain, masked }
+        let masked = masks.clone().map(|mask| mask.column.clone()).collect();
+        let rules = masks.filter(|mask| !hidden.contains(&mask.column)).flat_map(|mask| {
+            let describe = |rule: &MaskRule| MaskReason {
+                column: mask.column.clone(),
+                mask: rule.mask.to_string(),
+                policies: rule.policies.clone(),
+            };
+            mask.rules.iter().map(describe).collect::<Vec<_>>()
+        });
+        let masks = rules.collect();
+        let filtered = selected.obligations.iter().filter(|obligation| obligation.filter.is_some());
+        let filtered_by = filtered.flat_map(|obligation| obligation.policies.clone()).collect();
+        Visibility { described: true, hidden, whole, readable, plain, masked, masks, filtered_by }
     }
 
     fn rule(&self, principal: &Principal, action: Action, referenced: &[ReferencedTable]) -> PolicyDecision {

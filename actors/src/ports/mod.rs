@@ -3,5 +3,6 @@
 
 pub mod coordinator;
 pub mod edge;
+pub mod history;
 pub mod planner;
 pub mod worker;

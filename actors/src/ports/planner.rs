@@ -11,6 +11,7 @@ use greylag_protocol::{
     messages::{
         control::{Action, Decision, TableName},
         edge::TablePart,
+        history::Span,
     },
     obligation::{Notice, TableObligation},
     schema::SourceSchema,
@@ -323,6 +324,21 @@ pub trait SystemTables: Send + Sync {
         None
     }
     async fn rows(&self, table: &str) -> Result<RecordBatch>;
+    /// Whether [`Self::scan`] reads less of this table if it knows the statement's conditions.
+    fn uses_conditions(&self, _table: &str) -> bool {
+        false
+    }
+    /// At least the rows that meet the conditions.
+    async fn scan(&self, table: &str, _conditions: &ScanConditions) -> Result<BatchStream> {
+        Ok(Box::pin(futures::stream::iter([self.rows(table).await])))
+    }
+}
+
+/// What all rows that a statement uses of a system table have in common, by column.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ScanConditions {
+    pub texts: BTreeMap<String, String>,
+    pub times: BTreeMap<String, Span>,
 }
 
 /// Who would serve a source now, and who would run stages.
@@ -350,6 +366,10 @@ pub trait ExecutablePlan: Any + Send + Sync {
     fn subqueries(&self) -> Vec<SubqueryPlan>;
     /// About how much memory it takes with its operators, bytes.
     fn bytes(&self) -> usize;
+    /// Its operators, as `plan` of `system.queries` shows them. It contains no value of the statement.
+    fn get_outline(&self) -> Option<Arc<str>> {
+        None
+    }
     /// Time that row filters and masks took to put into it, once: the next statement that runs it has not taken it.
     fn times(&self) -> StepTimes {
         StepTimes::default()

@@ -1,5 +1,5 @@
-//! Resource use of each organisation and agent on this node since it started, with or without a quota. It limits
-//! nothing and is lost when the process ends.
+//! Resource use of each organisation and agent on this node, with or without a quota. It limits nothing. After a
+//! restart it continues from the node's history.
 //!
 //! INVARIANT: all use is counted exactly once. After [`METERED_MAX`] pairs of names, further ones are counted together,
 //! so that names invented by callers cannot fill the memory.
@@ -23,7 +23,9 @@ const NAMES_BYTES_MAX: usize = 160;
 
 #[derive(Debug)]
 pub(super) struct Meter {
-    since_unix_ms: u64,
+    since_unix_ms: AtomicU64,
+    /// The rows as they were when the history last got their growth. `None` until that has been restored.
+    recorded: Mutex<Option<Vec<UsageRow>>>,
     accounts: Mutex<Accounts>,
     rest: Arc<Account>,
 }
@@ -74,6 +76,14 @@ impl Account {
         self.exported.add(microcredits);
     }
 
+    /// Metrics count only what this process has done.
+    fn add_row(&self, row: &UsageRow) {
+        let counters = self.sums.iter().chain([&self.refused, &self.microcredits]);
+        for (counter, more) in counters.zip(row.get_sums()) {
+            counter.fetch_add(more, Ordering::Relaxed);
+        }
+    }
+
     /// Counts a statement that a quota rejected or stopped.
     pub fn refused(&self) {
         self.refused.fetch_add(1, Ordering::Relaxed);
@@ -83,7 +93,44 @@ impl Account {
 
 impl Meter {
     pub fn new(since_unix_ms: u64) -> Self {
-        Self { since_unix_ms, accounts: Mutex::default(), rest: Account::new(metrics::Credits::of_the_rest()) }
+        let (since_unix_ms, rest) = (since_unix_ms.into(), Account::new(metrics::Credits::of_the_rest()));
+        Self { since_unix_ms, recorded: Mutex::default(), accounts: Mutex::default(), rest }
+    }
+
+    /// Adds what earlier processes have recorded, unless that has been done. It does not count as growth.
+    pub fn restore(&self, coordinator: NodeId, earlier: &[UsageRow]) {
+        let mut recorded = self.recorded.lock();
+        if recorded.is_some() {
+            return;
+        }
+        let restored = Self::new(0);
+        for row in earlier {
+            self.since_unix_ms.fetch_min(row.since_unix_ms, Ordering::Relaxed);
+            let (own, apart) = (self.find_account(row), restored.find_account(row));
+            own.add_row(row);
+            // With all accounts taken, a pair is counted with the others.
+            if Arc::ptr_eq(&own, &self.rest) { &restored.rest } else { &apart }.add_row(row);
+        }
+        *recorded = Some(restored.rows(coordinator));
+    }
+
+    /// What was used since the last call, for each pair that has used anything.
+    pub fn take_growth(&self, coordinator: NodeId, since_unix_ms: u64) -> Vec<UsageRow> {
+        let (mut recorded, now) = (self.recorded.lock(), self.rows(coordinator));
+        let Some(recorded) = recorded.as_mut() else { return Vec::new() };
+        let before = std::mem::replace(recorded, now.clone());
+        let grown = now.into_iter().filter_map(|mut row| {
+            let is_same = |other: &&UsageRow| (&other.organisation, &other.agent) == (&row.organisation, &row.agent);
+            if let Some(earlier) = before.iter().find(is_same) {
+                row.subtract(earlier);
+            }
+            row.get_sums().iter().any(|sum| *sum > 0).then_some(UsageRow { since_unix_ms, ..row })
+        });
+        grown.collect()
+    }
+
+    fn find_account(&self, row: &UsageRow) -> Arc<Account> {
+        row.organisation.as_ref().map_or_else(|| self.rest.clone(), |name| self.account(name, row.agent.as_deref()))
     }
 
     /// Returns the counters for a principal.
@@ -140,7 +187,7 @@ impl Meter {
             std::array::from_fn(|n| account.sums[n].load(Ordering::Relaxed));
         UsageRow {
             coordinator,
-            since_unix_ms: self.since_unix_ms,
+            since_unix_ms: self.since_unix_ms.load(Ordering::Relaxed),
             organisation,
             agent,
             statements,
@@ -163,6 +210,23 @@ mod tests {
 
     fn used(rows_returned: u64) -> Usage {
         Usage { statements: 1, rows_returned, ..Usage::default() }
+    }
+
+    #[test]
+    fn restored_use_is_shown_and_not_recorded_again() {
+        let (node, earlier) = (NodeId(1), Meter::new(5));
+        earlier.restore(node, &[]);
+        earlier.account("lab", None).add(&used(7), 70);
+        let recorded = earlier.take_growth(node, 6);
+        assert!(earlier.take_growth(node, 7).is_empty());
+        let meter = Meter::new(9);
+        meter.account("lab", None).add(&used(1), 10);
+        meter.restore(node, &recorded);
+        meter.restore(node, &recorded);
+        let describe =
+            |rows: Vec<UsageRow>| (rows.len(), rows[0].since_unix_ms, rows[0].rows_returned, rows[0].microcredits);
+        assert_eq!(describe(meter.rows(node)), (1, 6, 8, 80));
+        assert_eq!(describe(meter.take_growth(node, 9)), (1, 9, 1, 10));
     }
 
     #[test]

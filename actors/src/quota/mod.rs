@@ -4,9 +4,9 @@
 //! Owns: this node's leases of credits, what running statements have reserved of them, and the counters of use.
 //! Calls: the replicated log, from a supervised task ([`drive`]).
 //! Called by: statements that run on this node, through [`Quotas::reserve`] and [`Charge`].
-//! Lost on restart: nothing if only the task restarts. With the process, the counters, and the rest of the leases: it
+//! Lost on restart: nothing if only the task restarts. With the process, the rest of the leases: it
 //! counts as spent until the period ends.
-//! Recovered on restart: quotas, prices and what was spent, from the replicated state.
+//! Recovered on restart: quotas, prices and what was spent, from the replicated state; the counters, from the history.
 //!
 //! Statements without a quota neither wait nor lock anything. Amounts are decided by the node's quota state and the
 //! ledger, and prices are part of the replicated settings. A new quota applies to statements that start after it was
@@ -127,7 +127,16 @@ impl Quotas {
         Ok(charge)
     }
 
-    /// Use on this node since it started, for `system.usage`.
+    pub(crate) fn restore_usage(&self, earlier: &[UsageRow]) {
+        self.meter.restore(self.log.node(), earlier);
+    }
+
+    /// Use since the last call, which was at this time.
+    pub(crate) fn take_usage(&self, since_unix_ms: u64) -> Vec<UsageRow> {
+        self.meter.take_growth(self.log.node(), since_unix_ms)
+    }
+
+    /// Use on this node, for `system.usage`.
     pub fn usage(&self) -> Vec<UsageRow> {
         self.meter.rows(self.log.node())
     }

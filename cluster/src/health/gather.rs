@@ -45,14 +45,8 @@ impl Gatherer {
         let state = self.raft.state();
         let too_old: Vec<_> =
             state.members.keys().filter_map(|node| Some((*node, self.judge_too_old(*node)?))).collect();
-        let own = self.own_report();
-        let me = own.node;
-        let mut reports = BTreeMap::from([(me, own)]);
-        let others: Vec<NodeId> = state.members.keys().copied().filter(|node| *node != me).collect();
-        let direct = others.iter().map(|node| self.ask(*node, *node));
-        reports.extend(futures::future::join_all(direct).await.into_iter().flatten().map(|r| (r.node, r)));
-
-        let missing: Vec<NodeId> = others.into_iter().filter(|node| !reports.contains_key(node)).collect();
+        let (me, mut reports) = (self.raft.id(), self.collect_reports().await);
+        let missing: Vec<NodeId> = state.members.keys().copied().filter(|node| !reports.contains_key(node)).collect();
         let relays = |node| relays(&reports, &state, node, me);
         let relayed = missing.iter().map(|node| self.ask_through(relays(*node), *node));
         let probed = missing.iter().map(|node| self.probe(*node));
@@ -62,6 +56,14 @@ impl Gatherer {
         let mut judged = judge(&Signs { state: &state, reports: &reports, probes: &probes });
         judged.extend(too_old);
         judged
+    }
+
+    /// Those of this node and of the members that answer it directly.
+    pub(crate) async fn collect_reports(&self) -> BTreeMap<NodeId, HealthReport> {
+        let (state, own) = (self.raft.state(), self.own_report());
+        let direct = state.members.keys().filter(|node| **node != own.node).map(|node| self.ask(*node, *node));
+        let others = futures::future::join_all(direct).await;
+        others.into_iter().flatten().chain([own]).map(|report| (report.node, report)).collect()
     }
 
     fn judge_too_old(&self, node: NodeId) -> Option<Health> {
@@ -91,8 +93,14 @@ impl Gatherer {
 
     fn own_report(&self) -> HealthReport {
         let now = Instant::now();
-        let peers = self.board.links().sights(now);
-        HealthReport { node: self.raft.id(), peers, stall: self.stalls.report(now), disk: self.disk.report(now) }
+        let (peers, round_trips_us) = (self.board.links().sights(now), self.board.links().measure_round_trips());
+        HealthReport {
+            node: self.raft.id(),
+            peers,
+            stall: self.stalls.report(now),
+            disk: self.disk.report(now),
+            round_trips_us,
+        }
     }
 
     async fn ask_through(&self, relays: Vec<NodeId>, of: NodeId) -> Option<HealthReport> {

@@ -145,6 +145,9 @@ fn form(
     state.grants = grants.iter().map(|g| (g.id.clone(), g.clone())).collect();
     state.governance = governance::founding();
     state.level = level;
+    if level >= Level::CONSOLE {
+        governance::extend_founding_policy(state);
+    }
     state.mesh = Some(facts.clone());
     Ok(Change::Made)
 }

@@ -29,6 +29,18 @@ pub(super) fn founding() -> Governance {
     Governance { policies: policies.collect(), ..Governance::default() }
 }
 
+/// For a mesh that reaches [`Level::CONSOLE`](greylag_protocol::level::Level::CONSOLE): the policy that lets everybody
+/// list tables covers the rest of the catalog too, unless it has been edited.
+pub(super) fn extend_founding_policy(state: &mut ControlState) {
+    const FORMER: &str = "greylag.system.views, ";
+    const ADDED: &str = "greylag.system.relations, greylag.system.terms, greylag.system.dashboards, ";
+    let (id, text) = FOUNDING_POLICIES[1];
+    if let Some(policy) = state.governance.policies.get_mut(id).filter(|policy| policy.text == text) {
+        policy.text = text.replace(FORMER, &format!("{FORMER}{ADDED}"));
+        note_decisive(state, Change::Made);
+    }
+}
+
 pub(super) fn govern(state: &mut ControlState, command: &GovernCommand) -> Result<Change> {
     let governance = &mut state.governance;
     let revoked = match command {

@@ -11,7 +11,7 @@ use greylag_protocol::{
 
 use super::{
     apply::{Change, refused},
-    members,
+    governance, members,
 };
 
 /// Most members that an error names.
@@ -31,6 +31,9 @@ pub(super) fn raise_level(state: &mut ControlState, to: Level) -> Result<Change>
     }
     let behind: Vec<&Member> = state.members.values().filter(|member| state.find_ceiling(member) < to).collect();
     if behind.is_empty() {
+        if state.level < Level::CONSOLE && to >= Level::CONSOLE {
+            governance::extend_founding_policy(state);
+        }
         return Ok(Change::made_if(std::mem::replace(&mut state.level, to) != to));
     }
     let describe = |Member { id, name, .. }: &&Member| match state.releases.get(id) {
@@ -63,6 +66,20 @@ mod tests {
             apply(&mut state, &Command::ReportRelease { node, release });
         }
         state
+    }
+
+    #[test]
+    fn the_catalog_of_the_console_opens_to_everybody_unless_the_founding_policy_was_edited() {
+        const ID: &str = "everyone-lists-tables";
+        for is_edited in [false, true] {
+            let mut state = form_mesh([9, 9, 9]);
+            state.governance.policies.get_mut(ID).unwrap().text.extend(is_edited.then_some(' '));
+            let mut raise = |to| {
+                apply(&mut state, &Command::RaiseLevel { to });
+                state.governance.policies[ID].text.contains("system.relations")
+            };
+            assert_eq!([raise(Level::WORKERS), raise(Level::CONSOLE)], [false, !is_edited]);
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ mod grants;
 mod history;
 mod levels;
 mod members;
+mod metadata;
 mod part;
 mod registers;
 mod resources;

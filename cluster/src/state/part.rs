@@ -36,6 +36,7 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
         history: _,
         level,
         releases,
+        metadata: _,
     } = state;
     let understood = state.find_level_of(node);
     let mut part = ControlState {

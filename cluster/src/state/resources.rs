@@ -15,7 +15,7 @@ use super::{
     GOVERNANCE_NAME_BYTES_MAX,
     apply::{Change, refused},
     governance::{check_name, note_decisive},
-    history, sources, views,
+    history, metadata, sources, views,
 };
 
 /// Policies at a time.
@@ -63,6 +63,9 @@ fn store(
     let change = match resource {
         Resource::Source(spec) => return sources::apply_source(state, spec, expect_version),
         Resource::View(view) => return views::put(&mut state.views, view, expect_version),
+        Resource::Term(term) => return metadata::put_term(&mut state.metadata, term, expect_version),
+        Resource::Description(value) => return metadata::put_description(&mut state.metadata, value, expect_version),
+        Resource::Dashboard(value) => return metadata::put_dashboard(&mut state.metadata, value, expect_version),
         Resource::Quota { key, limit } => return put_quota(&mut governance.quotas, key, *limit, now_unix_ms),
         Resource::Policy { id, text } => {
             let (text, changed_by) = (text.clone(), by.to_owned());
@@ -89,6 +92,9 @@ fn remove(state: &mut ControlState, id: &ResourceId, now_unix_ms: u64) -> Result
     let change = match id {
         ResourceId::Source(name) => return sources::drop_source(state, name),
         ResourceId::View(name) => return views::delete(&mut state.views, name),
+        ResourceId::Term(name) => return metadata::delete_term(&mut state.metadata, name),
+        ResourceId::Description(name) => return Ok(metadata::delete_named(&mut state.metadata.descriptions, name)),
+        ResourceId::Dashboard(name) => return Ok(metadata::delete_named(&mut state.metadata.dashboards, name)),
         ResourceId::Quota(key) => {
             return Ok(Change::QuotaLimit { changed: governance.quotas.set_limit(key, None, now_unix_ms) });
         }

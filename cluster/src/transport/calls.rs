@@ -34,7 +34,7 @@ pub(super) async fn open(connection: &Connection, tag: StreamTag) -> Result<(Sen
 
 /// Sets the priority of what is sent on a stream with this tag.
 pub(super) fn prioritise(send: &SendStream, tag: StreamTag) {
-    if !matches!(tag, StreamTag::Data | StreamTag::Statement | StreamTag::Stage) {
+    if !matches!(tag, StreamTag::Data | StreamTag::Statement | StreamTag::Stage | StreamTag::History) {
         // An error means that the stream has already ended.
         let _ = send.set_priority(CONTROL_PRIORITY);
     }

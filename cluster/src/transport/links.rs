@@ -163,6 +163,13 @@ impl Links {
         table.peers.iter().map(|peer| (*peer, health(peer))).collect()
     }
 
+    /// Microseconds, for each connected peer.
+    pub(crate) fn measure_round_trips(&self) -> BTreeMap<NodeId, u64> {
+        let table = self.inner.table.lock();
+        let connected = table.links.iter().filter(|(peer, _)| table.is_connected(peer));
+        connected.map(|(peer, link)| (*peer, link.connection.rtt().as_micros() as u64)).collect()
+    }
+
     /// Why there is no link to a peer.
     pub(crate) fn error(&self, peer: NodeId) -> Option<MeshError> {
         self.inner.table.lock().errors.get(&peer).cloned()

@@ -22,7 +22,7 @@ use crate::raft::{ProposeError, RAFT_CALL_BYTES_MAX};
 /// Queued streams per tag; beyond that, peers wait.
 const STREAMS_WAITING_MAX: usize = 256;
 /// Tags served by other components.
-const SERVED_ABOVE: [StreamTag; 7] = [
+const SERVED_ABOVE: [StreamTag; 8] = [
     StreamTag::Actor,
     StreamTag::Data,
     StreamTag::Control,
@@ -30,6 +30,7 @@ const SERVED_ABOVE: [StreamTag; 7] = [
     StreamTag::Health,
     StreamTag::Statement,
     StreamTag::Stage,
+    StreamTag::History,
 ];
 
 /// A stream opened by a peer. Its tag was read and the peer was checked against the membership.

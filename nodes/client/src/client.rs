@@ -32,9 +32,9 @@ use crate::{
     status::{CODE, from_status},
     tls::{ClientTls, with_causes},
     wire::{
-        ADMIN_ACTION, BATCH_ROWS_HEADER, CANCEL_ACTION, CLIENT_HEADER, DELIVERY_HEADER, DISTRIBUTION_HEADER,
-        GATEWAYS_HEADER, MESSAGE_BYTES_MAX, QUERY_HEADER, REQUEST_BYTES_MAX, RESUMABLE_HEADER, RESUME_HEADER,
-        TIME_ZONE_HEADER, TIMEOUT_HEADER,
+        ADMIN_ACTION, BATCH_ROWS_HEADER, CANCEL_ACTION, CLIENT_HEADER, CONSOLE_ACTION, ConsoleLink, DELIVERY_HEADER,
+        DISTRIBUTION_HEADER, GATEWAYS_HEADER, MESSAGE_BYTES_MAX, QUERY_HEADER, REQUEST_BYTES_MAX, RESUMABLE_HEADER,
+        RESUME_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER,
     },
 };
 
@@ -326,6 +326,10 @@ impl Client {
     /// Cancels a query of this principal. False if no such query runs at this gateway's node.
     pub async fn cancel(&self, query: QueryId) -> Result<bool> {
         self.json_action(CANCEL_ACTION, query.to_string().into_bytes()).await
+    }
+
+    pub async fn link_console(&self) -> Result<ConsoleLink> {
+        self.json_action(CONSOLE_ACTION, Vec::new()).await
     }
 
     async fn json_action<T: serde::de::DeserializeOwned>(&self, name: &str, body: Vec<u8>) -> Result<T> {

@@ -57,6 +57,11 @@ impl Connection {
         self.client.cancel(query).await
     }
 
+    /// A link that signs one browser in at the server's console.
+    pub async fn link_console(&self) -> Result<crate::wire::ConsoleLink> {
+        self.client.link_console().await
+    }
+
     /// The members as the server sees them. For administrators only.
     pub async fn describe_mesh(&self) -> Result<MeshOverview> {
         match self.admin(&AdminCall::DescribeMesh).await? {

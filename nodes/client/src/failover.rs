@@ -183,6 +183,10 @@ impl FailoverClient {
     pub async fn cancel(&self, query: QueryId) -> Result<bool> {
         self.shared.client().await?.cancel(query).await
     }
+
+    pub async fn link_console(&self) -> Result<crate::wire::ConsoleLink> {
+        self.shared.client().await?.link_console().await
+    }
 }
 
 impl Shared {

@@ -25,6 +25,22 @@ pub const TIME_ZONE_HEADER: &str = "greylag-time-zone";
 pub const ADMIN_ACTION: &str = "greylag.admin";
 /// Action with a `QueryId` as text; the result is `true` or `false` as JSON: whether such a query was running.
 pub const CANCEL_ACTION: &str = "greylag.cancel";
+/// Action without a body; the result is a [`ConsoleLink`] as JSON.
+pub const CONSOLE_ACTION: &str = "greylag.console";
+
+/// A node's console, and a code that signs one browser in there with the caller's credential.
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+pub struct ConsoleLink {
+    pub url: String,
+    pub code: String,
+}
+
+impl std::fmt::Display for ConsoleLink {
+    /// Browsers send no fragment to servers or proxies.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/#/sign-in?code={}", self.url.trim_end_matches('/'), self.code)
+    }
+}
 
 /// Largest message that a client may send, bytes: a statement, its parameters, or a ticket.
 pub const REQUEST_BYTES_MAX: usize = 8 << 20;

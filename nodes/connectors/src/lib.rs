@@ -27,4 +27,5 @@ mod sqlite;
 mod conformance;
 
 pub use factory::Connectors;
+pub use files::open_history_store;
 pub use secrets::NodeSecrets;

@@ -5,7 +5,6 @@
 pub mod bearer;
 mod client_types;
 mod clock;
-pub mod csv;
 pub mod embedded;
 pub mod flight;
 pub mod front;
@@ -17,3 +16,5 @@ mod parameters;
 pub mod postgres;
 mod session;
 pub mod tls;
+
+pub use greylag_protocol::text::csv;

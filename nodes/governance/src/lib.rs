@@ -5,7 +5,8 @@
 //!
 //! INVARIANT: what cannot be decided is denied.
 
-pub mod audit;
 pub mod identity;
 pub mod policy;
 pub mod quota;
+
+pub use greylag_audit as audit;

@@ -10,12 +10,13 @@ use std::{
 use futures::future::join_all;
 use greylag_actors::{
     audit::{AuditParts, AuditPlace, FolderPlace},
+    history::HistoryParts,
     node::{Node, NodeParts, PeersKind},
     ports::{coordinator::BearerIssuer, edge::Secrets},
 };
 use greylag_cluster::{Environment, Mesh, MeshStart};
 use greylag_config::NodeConfig;
-use greylag_connectors::{Connectors, NodeSecrets};
+use greylag_connectors::{Connectors, NodeSecrets, open_history_store};
 use greylag_engine::{Engine, EngineConfig};
 use greylag_gateways::bearer;
 use greylag_protocol::{
@@ -30,6 +31,7 @@ use crate::{
     gateways::{Gateways, Servers},
     identity::GatewayIdentity,
     metrics::{self, MetricsEndpoint},
+    process::measure_process,
 };
 
 /// Longest wait for open calls at the gateways when the node stops.
@@ -86,6 +88,7 @@ impl Greylag {
         let gateways = Gateways::of(&config);
         let identity = GatewayIdentity::open(&config.gateway, &config.identity)?;
         let audit = AuditParts { config: config.audit.clone(), place: audit };
+        let history = if is_durable { open_history(&config, &secrets)? } else { HistoryParts::off() };
         let mesh = Mesh::start(MeshStart { config: config.clone(), environment }).await?;
         if is_durable && let Err(error) = set_former_chain_aside(&mesh, &config.data_dir, &config.audit_dir()) {
             tracing::warn!(%error, "the audit folder cannot be checked for the chain of a former id");
@@ -116,6 +119,7 @@ impl Greylag {
             peers: PeersKind::Cluster,
             bearer: Some(Arc::new(issuer)),
             audit,
+            history,
         })
         .await?;
         let node = Arc::new(node);
@@ -158,6 +162,15 @@ async fn drain_sources(connectors: &Connectors) {
     if timeout(SOURCE_DRAIN - SOURCE_DRAIN_QUIET, connectors.await_idle_connections()).await.is_err() {
         tracing::warn!("a source has not stopped a statement within {} s; it may still run", SOURCE_DRAIN.as_secs());
     }
+}
+
+fn open_history(config: &NodeConfig, secrets: &Arc<dyn Secrets>) -> Result<HistoryParts> {
+    Ok(HistoryParts {
+        config: config.history.clone(),
+        place: Arc::new(FolderPlace(config.data_dir.join("history"))),
+        store: open_history_store(&config.history.store, secrets.clone(), config.sources)?,
+        measure_process,
+    })
 }
 
 fn opening(dir: &Path, error: &std::io::Error) -> MeshError {

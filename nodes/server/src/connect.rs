@@ -50,6 +50,13 @@ pub fn connect_commands(config: &NodeConfig, token_file: &Path) -> Vec<(&'static
     commands
 }
 
+/// The console's address, and the shell command that opens it from this machine and the same folder.
+pub fn describe_console(config: &NodeConfig) -> Option<(String, Option<String>)> {
+    let url = format!("{}://{}/", if config.gateway.is_tls() { "https" } else { "http" }, config.http.listen?);
+    let data_dir = quoted(&config.data_dir.to_string_lossy());
+    Some((url, format_server(config).map(|server| format!("greylag console --server {server} --data-dir {data_dir}"))))
+}
+
 /// Quotes a word for the shell.
 fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:,@%".contains(c);

@@ -7,7 +7,7 @@ use greylag_config::{FlightServer, HttpServer, NodeConfig, PostgresServer, parse
 use greylag_gateways::{
     flight,
     front::Front,
-    http::{self, Documents, HttpParts},
+    http::{self, Asset, Documents, HttpParts},
     listener::{Connections, Limit, ListenerLimits},
     metrics::Render,
     postgres,
@@ -38,13 +38,14 @@ pub struct Gateways {
     flight: FlightServer,
     postgres: PostgresServer,
     http: HttpServer,
+    mesh: String,
     dev: bool,
 }
 
 impl Gateways {
     pub fn of(config: &NodeConfig) -> Self {
         let (flight, postgres, http) = (config.flight.clone(), config.postgres.clone(), config.http.clone());
-        Self { flight, postgres, http, dev: config.dev }
+        Self { flight, postgres, http, mesh: config.mesh.clone(), dev: config.dev }
     }
 
     /// Returns the running servers by their sections of the configuration. GL6001 if an address cannot be used.
@@ -85,7 +86,8 @@ impl Gateways {
             let asked = node.clone();
             let obstacles = Arc::new(move || asked.obstacles());
             let documents = Documents { test: run_declared, read: documents, write: resource_json };
-            let parts = HttpParts { front, hosts: self.http.hosts, obstacles, metrics, documents, providers };
+            let (hosts, origins, mesh) = (self.http.hosts, self.http.origins, self.mesh);
+            let parts = HttpParts { front, hosts, origins, mesh, obstacles, metrics, documents, providers, find_asset };
             servers.insert("http", tokio::spawn(http::serve(listener, parts, closing.clone())));
         }
         Ok(servers)
@@ -102,6 +104,11 @@ impl Gateways {
             listener => listener.map(Some),
         }
     }
+}
+
+fn find_asset(name: &str) -> Option<Asset> {
+    let file = greylag_console::find_file(name)?;
+    Some(Asset { media_type: file.media_type, plain: file.plain, gzip: file.gzip, brotli: file.brotli })
 }
 
 /// Declared resources as `greylag apply` reads them, without files beside them.

@@ -11,6 +11,7 @@ mod former_audit;
 mod gateways;
 mod identity;
 mod metrics;
+mod process;
 pub mod rows;
 mod sealer;
 

@@ -59,6 +59,8 @@ pub const fn of_stream(tag: StreamTag) -> Requirement {
         StreamTag::Statement => Requirement::Coordinator,
         // Plans to run, and rows to which no row filter or mask has been applied yet.
         StreamTag::Stage => Requirement::Coordinator,
+        // Statements of all principals, with their values.
+        StreamTag::History => Requirement::Coordinator,
         // These reveal which actors run and the health of other members.
         StreamTag::Actor | StreamTag::Health => Requirement::MoreThanEdges,
         StreamTag::Control | StreamTag::Forward | StreamTag::Authority | StreamTag::Beat => Requirement::Member,

@@ -85,7 +85,7 @@ pub(super) struct Buffers<'a> {
     body: Buffer,
     pieces: flatbuffers::VectorIter<'a, arrow_ipc::Buffer>,
     codec: Option<Codec>,
-    zstd: Option<zstd::bulk::Decompressor<'static>>,
+    zstd: Option<ZstdContext>,
 }
 
 impl<'a> Buffers<'a> {
@@ -131,8 +131,20 @@ fn inflate_lz4(bytes: &[u8], out: &mut [u8]) -> bool {
     decoder.read_exact(out).is_ok() && matches!(decoder.read(&mut [0]), Ok(0)) && decoder.get_ref().is_empty()
 }
 
+#[cfg(not(target_family = "wasm"))]
+type ZstdContext = zstd::bulk::Decompressor<'static>;
+#[cfg(target_family = "wasm")]
+type ZstdContext = ();
+
+/// Browsers are sent LZ4.
+#[cfg(target_family = "wasm")]
+fn inflate_zstd(_: &mut Option<ZstdContext>, _: &[u8], _: &mut [u8]) -> bool {
+    false
+}
+
 /// Inflates the input into `out`. True if it inflates to exactly `out.len()` bytes.
-fn inflate_zstd(context: &mut Option<zstd::bulk::Decompressor<'static>>, bytes: &[u8], out: &mut [u8]) -> bool {
+#[cfg(not(target_family = "wasm"))]
+fn inflate_zstd(context: &mut Option<ZstdContext>, bytes: &[u8], out: &mut [u8]) -> bool {
     let decompressor = match context {
         Some(decompressor) => decompressor,
         None => match zstd::bulk::Decompressor::new() {

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use super::observed::{
-    ActorRow, AuditRow, BoundRow, CircuitRow, DecisionRow, EventRow, QueryRow, SubqueryRow, UsageRow,
+    ActorRow, AuditRow, BoundRow, CircuitRow, DecisionRow, EventRow, LoadRow, QueryRow, SubqueryRow, UsageRow,
+    WorkerProgress,
 };
 pub use crate::name::TableName;
 use crate::{
@@ -235,6 +236,21 @@ pub struct Visibility {
     pub plain: bool,
     /// Columns whose values it sees masked, in some rows at least; sorted.
     pub masked: Vec<String>,
+    /// How they are masked, and why. Older releases leave out this and the rest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub masks: Vec<MaskReason>,
+    /// Ids of the policies that determine its rows, if it does not see all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub filtered_by: Vec<String>,
+}
+
+/// One mask of a column, without the condition under which it applies.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MaskReason {
+    pub column: String,
+    /// As written in a policy: `partial:1*2`.
+    pub mask: String,
+    pub policies: Vec<String>,
 }
 
 impl Visibility {

@@ -28,6 +28,9 @@ pub struct HealthReport {
     /// The last time that the whole process was suspended for longer than a connection's idle timeout, if any.
     pub stall: Option<Stall>,
     pub disk: DiskReport,
+    /// The smoothed round-trip time of each connection, microseconds.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub round_trips_us: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,5 +5,6 @@ pub mod control;
 pub mod edge;
 pub mod forward;
 pub mod health;
+pub mod history;
 pub mod join;
 pub mod observed;

@@ -38,6 +38,22 @@ pub struct QueryRow {
     pub error: Option<String>,
     /// The statement belongs to the reader.
     pub own: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_unix_ms: Option<u64>,
+    /// Its operators without their expressions, one on each line, indented by two blanks for each level.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// Those of its latest run; empty if it has no stages.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub workers: Vec<WorkerProgress>,
+}
+
+/// What one worker has done for a statement so far.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerProgress {
+    pub node: NodeId,
+    pub tasks: u32,
+    pub cpu_ms: u64,
 }
 
 /// A row of `system.subqueries`: one attempt.
@@ -61,6 +77,14 @@ pub struct SubqueryRow {
     pub error: Option<String>,
     /// The statement belongs to the reader.
     pub own: bool,
+    /// The node that receives the rows: the coordinator, or a worker. Older releases leave out this and the rest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_unix_ms: Option<u64>,
+    /// The plan's estimate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rows_expected: Option<u64>,
 }
 
 /// A row of `system.actors`.
@@ -129,7 +153,7 @@ pub struct EventRow {
     pub seen_by: NodeId,
 }
 
-/// A row of `system.usage`: usage by one organisation and agent at one coordinator since its node started.
+/// A row of `system.usage`: usage by one organisation and agent at one coordinator since a point in time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageRow {
     pub coordinator: NodeId,
@@ -148,6 +172,56 @@ pub struct UsageRow {
     pub cpu_ms: u64,
     /// Price of all usage.
     pub microcredits: u64,
+}
+
+impl UsageRow {
+    /// Statements, rows and bytes returned, rows and bytes scanned, times of sources and CPU, refusals, and the price.
+    pub fn get_sums(&self) -> [u64; 9] {
+        self.clone().list_sums().map(|sum| *sum)
+    }
+
+    /// The sum covers the time of both.
+    pub fn add(&mut self, other: &Self) {
+        self.since_unix_ms = self.since_unix_ms.min(other.since_unix_ms);
+        self.list_sums().into_iter().zip(other.get_sums()).for_each(|(sum, more)| *sum = sum.saturating_add(more));
+    }
+
+    pub fn subtract(&mut self, other: &Self) {
+        self.list_sums().into_iter().zip(other.get_sums()).for_each(|(sum, less)| *sum = sum.saturating_sub(less));
+    }
+
+    fn list_sums(&mut self) -> [&mut u64; 9] {
+        [
+            &mut self.statements,
+            &mut self.rows_returned,
+            &mut self.bytes_returned,
+            &mut self.rows_scanned,
+            &mut self.bytes_scanned,
+            &mut self.source_ms,
+            &mut self.cpu_ms,
+            &mut self.refused,
+            &mut self.microcredits,
+        ]
+    }
+}
+
+/// A row of `system.load_history`: a node at one moment, and what it has done since the row before.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadRow {
+    pub node: NodeId,
+    pub at_unix_ms: u64,
+    pub interval_ms: u64,
+    /// `None`, here and below: the system does not tell.
+    pub cpu_ms: Option<u64>,
+    pub memory_bytes: Option<u64>,
+    pub spill_bytes: u64,
+    pub running: u64,
+    pub queued: u64,
+    /// Running at its edges.
+    pub subqueries: u64,
+    /// Ended in the interval.
+    pub statements: u64,
+    pub failed: u64,
 }
 
 /// A row of `system.audit`: a record of a statement or of an administrator's call.

@@ -1,4 +1,4 @@
-//! Parses the coordinator's commands: `CREATE` and `DROP` of resources, `KILL QUERY`, and listings.
+//! Parses the coordinator's commands: `CREATE` and `DROP` of resources, `COMMENT ON`, `KILL QUERY`, and listings.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use super::{tokens::Token, words::Words};
 use crate::{
     error::{ErrorCode, MeshError, Result},
     ids::{QueryId, SourceName},
+    name::dotted,
     state::{Resource, ResourceId, SourceSpec, View},
 };
 
@@ -22,6 +23,21 @@ pub enum AdminCommand {
         id: ResourceId,
         if_exists: bool,
     },
+    /// `name` has the parts that were written. `text` `None` removes the comment.
+    Comment {
+        on: Commented,
+        name: Vec<String>,
+        text: Option<String>,
+    },
+}
+
+/// What `COMMENT ON` is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Commented {
+    Source,
+    /// A table or view.
+    Table,
+    Column,
 }
 
 /// What `SHOW` lists from the `system` tables.
@@ -75,7 +91,11 @@ pub(super) fn parse_drop(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
         return Ok(None);
     };
     let if_exists = words.take_keyword("if") && words.take_keyword("exists");
-    let id = ResourceId::named(kind, &read_resource_name(&mut words, kind)?)?;
+    let name = match kind {
+        "description" => dotted(read_parts(&mut words)?.iter().map(String::as_str)),
+        _ => read_resource_name(&mut words, kind)?,
+    };
+    let id = ResourceId::named(kind, &name)?;
     check_end(words)?;
     Ok(Some(AdminCommand::Drop { id, if_exists }))
 }
@@ -91,6 +111,48 @@ pub(super) fn parse_create(mut words: Words<'_>) -> Result<Option<AdminCommand>>
         return Ok(None);
     };
     Ok(Some(AdminCommand::Create { resource, replace }))
+}
+
+/// `COMMENT ON SOURCE | TABLE | VIEW | COLUMN name IS 'text' | NULL`. `None` for any other object.
+pub(super) fn parse_comment(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
+    let kinds = [
+        ("source", Commented::Source),
+        ("table", Commented::Table),
+        ("view", Commented::Table),
+        ("column", Commented::Column),
+    ];
+    if !words.take_keyword("on") {
+        return Ok(None);
+    }
+    let Some((_, on)) = kinds.into_iter().find(|(kind, _)| words.take_keyword(kind)) else { return Ok(None) };
+    let name = read_parts(&mut words)?;
+    if !words.take_keyword("is") {
+        return Err(words.report_expected("IS"));
+    }
+    let text = if words.take_keyword("null") { None } else { Some(words.read_text("NULL, or the comment")?) };
+    check_end(words)?;
+    // As in PostgreSQL, an empty text removes the comment too.
+    Ok(Some(AdminCommand::Comment { on, name, text: text.filter(|text| !text.is_empty()) }))
+}
+
+/// The parts of `a."B".c`. A word includes the dots beside it.
+fn read_parts(words: &mut Words<'_>) -> Result<Vec<String>> {
+    let (mut parts, mut wants_part) = (Vec::new(), true);
+    loop {
+        match words.peek() {
+            Some(Token::Name(name)) if wants_part => {
+                parts.push(name.clone());
+                wants_part = false;
+            }
+            Some(Token::Word(word)) if wants_part != word.starts_with('.') && !word.contains("..") => {
+                parts.extend(word.split('.').filter(|part| !part.is_empty()).map(str::to_owned));
+                wants_part = word.ends_with('.');
+            }
+            _ if wants_part => return Err(words.report_expected("a name")),
+            _ => return Ok(parts),
+        }
+        words.next();
+    }
 }
 
 /// `views.name` is the view `name`.

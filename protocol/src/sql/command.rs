@@ -91,7 +91,7 @@ pub enum Handler {
     Session,
     /// A gateway that keeps a connection: all settings, transactions, prepared statements, cursors and `COPY`.
     Connection,
-    /// `CREATE` and `DROP` of resources, `KILL QUERY`, and listings.
+    /// `CREATE` and `DROP` of resources, `COMMENT ON`, `KILL QUERY`, and listings.
     Coordinator,
 }
 
@@ -157,6 +157,7 @@ fn parse_for_coordinator(first: &str, words: Words<'_>) -> Result<Option<Command
     Ok(match first {
         "create" => admin::parse_create(words)?.map(Command::Admin),
         "drop" => admin::parse_drop(words)?.map(Command::Admin),
+        "comment" => admin::parse_comment(words)?.map(Command::Admin),
         "kill" => admin::parse_kill(words)?.map(Command::Admin),
         "show" => admin::parse_listing(words).map(Command::List),
         _ => None,

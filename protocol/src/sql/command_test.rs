@@ -248,10 +248,33 @@ fn drop_takes_every_kind_of_named_resource() {
             ResourceId::Attribute(_) => "attribute",
             ResourceId::Quota(_) => "quota",
             ResourceId::View(_) => "view",
+            ResourceId::Term(_) => "term",
+            ResourceId::Description(_) => "description",
+            ResourceId::Dashboard(_) => "dashboard",
             ResourceId::Governance => "governance",
         });
     }
-    assert_eq!(kinds, ["source", "policy", "tag", "attribute", "quota", "view"]);
+    assert_eq!(kinds, ResourceId::NAMED_KINDS);
+}
+
+#[test]
+fn comments_name_their_object_in_parts() {
+    use crate::sql::Commented::{Column, Source, Table};
+    for (sql, on, name, text) in [
+        ("COMMENT ON SOURCE Shop IS 'it''s ours'", Source, &["shop"][..], Some("it's ours")),
+        ("comment on view views.busy is NULL;", Table, &["views", "busy"], None),
+        ("COMMENT ON TABLE pg.\"shop.eu\".\"Prices\" IS ''", Table, &["pg", "shop.eu", "Prices"], None),
+        ("COMMENT ON COLUMN \"A\" . b.is IS $$x$$", Column, &["A", "b", "is"], Some("x")),
+    ] {
+        let (name, text) = (name.iter().map(|part| (*part).to_owned()).collect(), text.map(str::to_owned));
+        assert_eq!(parse(sql, Coordinator), Command::Admin(AdminCommand::Comment { on, name, text }), "{sql}");
+    }
+    for rest in ["IS 'a'", "a. IS 'a'", "a..b IS 'a'", ".a IS 'a'", "a", "a IS 1", "a IS 'a' b", "\"a\"\t\"b\" IS NULL"]
+    {
+        let error = Command::parse(&format!("COMMENT ON TABLE {rest}"), Coordinator).err();
+        assert_eq!(error.map(|error| error.code), Some(ErrorCode::Syntax), "{rest}");
+    }
+    assert_eq!(Command::parse("COMMENT ON INDEX a IS 'a'", Coordinator), Ok(None));
 }
 
 #[test]

@@ -12,7 +12,7 @@ mod setting;
 mod tokens;
 mod words;
 
-pub use admin::{AdminCommand, Listing};
+pub use admin::{AdminCommand, Commented, Listing};
 pub use command::{Command, Handler};
 pub use copy::CopyFormat;
 pub use setting::{DEFAULT_ISOLATION, Isolation};

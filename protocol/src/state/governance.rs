@@ -10,7 +10,10 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{ApiKey, AuditHead, BearerToken, ControlState, CredentialStatus, QuotaKey, QuotaLedger, SourceSpec, View};
+use super::{
+    ApiKey, AuditHead, BearerToken, ControlState, CredentialStatus, Dashboard, Description, GlossaryTerm, QuotaKey,
+    QuotaLedger, SourceSpec, View,
+};
 use crate::{
     error::{ErrorCode, MeshError, Result},
     ids::{Epoch, NodeId, SourceName},
@@ -44,6 +47,9 @@ pub enum Resource {
         limit: u64,
     },
     View(Box<View>),
+    Term(GlossaryTerm),
+    Description(Description),
+    Dashboard(Dashboard),
 }
 
 /// Identifies a declared resource.
@@ -57,6 +63,9 @@ pub enum ResourceId {
     Governance,
     Quota(QuotaKey),
     View(String),
+    Term(String),
+    Description(String),
+    Dashboard(String),
 }
 
 impl Resource {
@@ -69,6 +78,9 @@ impl Resource {
             Self::Governance(_) => ResourceId::Governance,
             Self::Quota { key, .. } => ResourceId::Quota(key.clone()),
             Self::View(view) => ResourceId::View(view.name.clone()),
+            Self::Term(term) => ResourceId::Term(term.name.clone()),
+            Self::Description(description) => ResourceId::Description(description.name.clone()),
+            Self::Dashboard(dashboard) => ResourceId::Dashboard(dashboard.name.clone()),
         }
     }
 
@@ -82,6 +94,9 @@ impl Resource {
             Self::Policy { .. } => 4,
             Self::Quota { .. } => 5,
             Self::View(_) => 6,
+            Self::Term(_) => 7,
+            Self::Description(_) => 8,
+            Self::Dashboard(_) => 9,
         }
     }
 }
@@ -97,15 +112,20 @@ impl fmt::Display for ResourceId {
             Self::Governance => f.write_str("governance"),
             Self::Quota(key) => write!(f, "quota {key}"),
             Self::View(name) => write!(f, "view {name}"),
+            Self::Term(name) => write!(f, "term {name}"),
+            Self::Description(name) => write!(f, "description {name}"),
+            Self::Dashboard(name) => write!(f, "dashboard {name}"),
         }
     }
 }
 
 impl ResourceId {
     /// The kinds whose resources have a name and can be dropped: all but `governance`.
-    pub const NAMED_KINDS: [&str; 6] = ["source", "policy", "tag", "attribute", "quota", "view"];
+    pub const NAMED_KINDS: [&str; 9] =
+        ["source", "policy", "tag", "attribute", "quota", "view", "term", "description", "dashboard"];
 
-    pub const KINDS: [&str; 7] = ["source", "policy", "tag", "attribute", "governance", "quota", "view"];
+    pub const KINDS: [&str; 10] =
+        ["source", "policy", "tag", "attribute", "governance", "quota", "view", "term", "description", "dashboard"];
 
     /// `kind` is one of [`Self::KINDS`]. A quota is named `ORGANISATION/PERIOD` or `ORGANISATION/AGENT/PERIOD`. GL6002
     /// for anything else.
@@ -118,6 +138,9 @@ impl ResourceId {
             "attribute" => Self::Attribute(name.to_owned()),
             "governance" => Self::Governance,
             "view" => Self::View(name.to_owned()),
+            "term" => Self::Term(name.to_owned()),
+            "description" => Self::Description(name.to_owned()),
+            "dashboard" => Self::Dashboard(name.to_owned()),
             "quota" => Self::Quota(QuotaKey::named(name).ok_or_else(|| {
                 invalid(format!("`{name}` is not `ORGANISATION/PERIOD`; periods are hour, day and month"))
             })?),
@@ -140,6 +163,10 @@ impl ControlState {
         let mut views: Vec<&View> = self.views.values().map(|view| &view.value).collect();
         views.sort_by_key(|view| view.query.as_ref().map_or(0, |query| query.depth));
         let ids = ids.chain(views.into_iter().map(|view| ResourceId::View(view.name.clone())));
+        let ids = ids
+            .chain(self.metadata.terms.keys().cloned().map(ResourceId::Term))
+            .chain(self.metadata.descriptions.keys().cloned().map(ResourceId::Description))
+            .chain(self.metadata.dashboards.keys().cloned().map(ResourceId::Dashboard));
         ids.filter_map(|id| self.resource(&id)).collect()
     }
 
@@ -154,6 +181,11 @@ impl ControlState {
             ResourceId::Governance => Resource::Governance(Box::new(settings.value.clone())),
             ResourceId::Quota(key) => Resource::Quota { limit: quotas.quotas.get(&key)?.limit?, key },
             ResourceId::View(name) => Resource::View(Box::new(self.views.get(&name)?.value.clone())),
+            ResourceId::Term(name) => Resource::Term(self.metadata.terms.get(&name)?.value.clone()),
+            ResourceId::Description(name) => {
+                Resource::Description(self.metadata.descriptions.get(&name)?.value.clone())
+            }
+            ResourceId::Dashboard(name) => Resource::Dashboard(self.metadata.dashboards.get(&name)?.value.clone()),
         })
     }
 }

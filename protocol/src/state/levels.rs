@@ -56,6 +56,7 @@ impl ResourceId {
             | Self::Governance
             | Self::Quota(_)
             | Self::View(_) => Level::OLDEST,
+            Self::Term(_) | Self::Description(_) | Self::Dashboard(_) => Level::CONSOLE,
         }
     }
 }

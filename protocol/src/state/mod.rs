@@ -8,6 +8,7 @@ mod command;
 mod governance;
 mod history;
 mod levels;
+mod metadata;
 mod quota;
 mod register;
 mod view;
@@ -32,6 +33,7 @@ pub use governance::{
 };
 pub use history::{History, ResourceChange};
 pub use levels::list_standard_roles;
+pub use metadata::{Chart, Dashboard, Description, GlossaryTerm, Metadata, Panel};
 pub use quota::{Lease, LeaseId, PeriodUse, Quota, QuotaCommand, QuotaKey, QuotaLedger, QuotaOutcome};
 pub use register::{RecentChange, Register, RegisterExpect, RegisterOp, RegisterRequest, Registers};
 pub use view::{VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views};
@@ -77,6 +79,8 @@ pub struct ControlState {
     /// What the members run, as last reported by themselves.
     #[serde(default)]
     pub releases: BTreeMap<NodeId, Release>,
+    #[serde(default, skip_serializing_if = "Metadata::is_empty")]
+    pub metadata: Metadata,
 }
 
 /// Facts about the mesh, set when it is founded.

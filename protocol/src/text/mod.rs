@@ -1,6 +1,7 @@
 //! Writes values as PostgreSQL does: for SQL functions, for JSON, and for clients that read text.
 
 pub mod calendar;
+pub mod csv;
 pub mod json;
 pub mod list;
 pub mod zone;
@@ -9,14 +10,14 @@ use std::fmt::{Display, Write};
 
 use arrow::{
     array::{Array, ArrayRef, AsArray},
-    compute::cast,
     datatypes::{
-        DataType, Date32Type, Decimal128Type, Decimal256Type, DurationMicrosecondType, Float32Type, Float64Type,
-        Int8Type, Int16Type, Int32Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit,
+        DataType, Date32Type, Decimal32Type, Decimal64Type, Decimal128Type, Decimal256Type, DurationMicrosecondType,
+        DurationMillisecondType, DurationNanosecondType, DurationSecondType, Float16Type, Float32Type, Float64Type,
+        Int8Type, Int16Type, Int32Type, Int64Type, IntervalDayTimeType, IntervalMonthDayNano, IntervalMonthDayNanoType,
+        IntervalUnit, IntervalYearMonthType, Time32MillisecondType, Time32SecondType, Time64MicrosecondType,
         Time64NanosecondType, TimeUnit, TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType,
         TimestampSecondType, UInt8Type, UInt16Type, UInt32Type, UInt64Type,
     },
-    util::display::{ArrayFormatter, FormatOptions},
 };
 
 use self::{
@@ -64,29 +65,22 @@ pub fn write(out: &mut impl Write, array: &ArrayRef, row: usize) -> Result<()> {
             (None, Some(moment)) => put(out, point(moment, array.data_type(), ' ')),
             (None, None) => unsupported("a date or time that is out of range"),
         },
-        DataType::Time32(_) | DataType::Time64(_) => {
-            let times = converted(array, row, &DataType::Time64(TimeUnit::Nanosecond))?;
-            put(out, time(times.as_primitive::<Time64NanosecondType>().value(0)))
+        DataType::Time32(unit) | DataType::Time64(unit) => put(out, time(count_nanos(array, row, *unit))),
+        DataType::Duration(unit) => {
+            let nanos = count_nanos(array, row, *unit);
+            put(out, interval(IntervalMonthDayNano::new(0, 0, nanos)))
         }
-        DataType::Interval(_) => {
-            let intervals = converted(array, row, &DataType::Interval(IntervalUnit::MonthDayNano))?;
-            put(out, interval(intervals.as_primitive::<IntervalMonthDayNanoType>().value(0)))
-        }
-        DataType::Duration(_) => {
-            let durations = converted(array, row, &DataType::Duration(TimeUnit::Microsecond))?;
-            let micros = durations.as_primitive::<DurationMicrosecondType>().value(0);
-            put(out, interval(IntervalMonthDayNano::new(0, 0, micros.saturating_mul(1_000))))
-        }
-        DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => {
-            let bytes = converted(array, row, &DataType::Binary)?;
-            put(out, "\\x")?;
-            put(out, hex::encode(bytes.as_binary::<i32>().value(0)))
-        }
+        DataType::Interval(unit) => put(out, interval(read_interval(array, row, *unit))),
+        DataType::Binary => write_bytes(out, array.as_binary::<i32>().value(row)),
+        DataType::LargeBinary => write_bytes(out, array.as_binary::<i64>().value(row)),
+        DataType::BinaryView => write_bytes(out, array.as_binary_view().value(row)),
+        DataType::FixedSizeBinary(_) => write_bytes(out, array.as_fixed_size_binary().value(row)),
         DataType::List(_) | DataType::LargeList(_) | DataType::FixedSizeList(..) => list(out, &elements(array, row)?),
-        other if other.is_numeric() => {
-            let formatter = ArrayFormatter::try_new(array.as_ref(), &FormatOptions::default());
-            put(out, formatter.map_err(|e| MeshError::internal(format!("a number cannot be written: {e}")))?.value(row))
-        }
+        DataType::Float16 => number!(Float16Type),
+        DataType::Decimal32(..) => put(out, array.as_primitive::<Decimal32Type>().value_as_string(row)),
+        DataType::Decimal64(..) => put(out, array.as_primitive::<Decimal64Type>().value_as_string(row)),
+        DataType::Decimal128(..) => put(out, array.as_primitive::<Decimal128Type>().value_as_string(row)),
+        DataType::Decimal256(..) => put(out, array.as_primitive::<Decimal256Type>().value_as_string(row)),
         other => unsupported(format_args!("a value of the type {other} in a text")),
     }
 }
@@ -99,9 +93,39 @@ fn unsupported<T>(what: impl Display) -> Result<T> {
     Err(MeshError::new(ErrorCode::Unsupported, format!("{what} is not supported")))
 }
 
-/// One value as another type.
-fn converted(array: &ArrayRef, row: usize, to: &DataType) -> Result<ArrayRef> {
-    cast(&array.slice(row, 1), to).map_err(|e| MeshError::internal(format!("a value cannot be converted: {e}")))
+fn write_bytes(out: &mut impl Write, bytes: &[u8]) -> Result<()> {
+    put(out, format_args!("\\x{}", hex::encode(bytes)))
+}
+
+/// A time or a duration in nanoseconds; of a duration, whole microseconds. Arrow's `cast` is not used in this module:
+/// it would bring every other conversion into the browser's module.
+pub fn count_nanos(array: &ArrayRef, row: usize, unit: TimeUnit) -> i64 {
+    let is_duration = matches!(array.data_type(), DataType::Duration(_));
+    let (count, nanos) = match (unit, is_duration) {
+        (TimeUnit::Second, false) => (array.as_primitive::<Time32SecondType>().value(row).into(), SECOND_NANOS),
+        (TimeUnit::Millisecond, false) => (array.as_primitive::<Time32MillisecondType>().value(row).into(), 1_000_000),
+        (TimeUnit::Microsecond, false) => (array.as_primitive::<Time64MicrosecondType>().value(row), 1_000),
+        (TimeUnit::Nanosecond, false) => (array.as_primitive::<Time64NanosecondType>().value(row), 1),
+        (TimeUnit::Second, true) => (array.as_primitive::<DurationSecondType>().value(row), SECOND_NANOS),
+        (TimeUnit::Millisecond, true) => (array.as_primitive::<DurationMillisecondType>().value(row), 1_000_000),
+        (TimeUnit::Microsecond, true) => (array.as_primitive::<DurationMicrosecondType>().value(row), 1_000),
+        (TimeUnit::Nanosecond, true) => (array.as_primitive::<DurationNanosecondType>().value(row) / 1_000, 1_000),
+    };
+    i64::saturating_mul(count, nanos)
+}
+
+/// The value of an interval in this unit.
+pub fn read_interval(array: &ArrayRef, row: usize, unit: IntervalUnit) -> IntervalMonthDayNano {
+    match unit {
+        IntervalUnit::YearMonth => {
+            IntervalMonthDayNano::new(array.as_primitive::<IntervalYearMonthType>().value(row), 0, 0)
+        }
+        IntervalUnit::DayTime => {
+            let value = array.as_primitive::<IntervalDayTimeType>().value(row);
+            IntervalMonthDayNano::new(0, value.days, i64::from(value.milliseconds) * 1_000_000)
+        }
+        IntervalUnit::MonthDayNano => array.as_primitive::<IntervalMonthDayNanoType>().value(row),
+    }
 }
 
 /// The elements of a list.

@@ -161,6 +161,7 @@ impl Host {
             peers: PeersKind::Stream,
             bearer: None,
             audit: AuditParts::in_memory(self.audit.clone()),
+            history: greylag_actors::history::HistoryParts::off(),
         })
         .await?;
         self.work(&mesh, &node).await

@@ -6,12 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::tree::{assert_none, files, root};
 
 /// For each of our crates, those of ours that it may depend on. Crates with DataFusion may use `greylag-features`.
-const MAY_IMPORT: [(&str, &[&str]); 16] = [
+const MAY_IMPORT: [(&str, &[&str]); 19] = [
     ("greylag-protocol", &[]),
     ("greylag-features", &[]),
     ("greylag-config", &["greylag-protocol"]),
     ("greylag-cluster", &["greylag-protocol", "greylag-config"]),
-    ("greylag-governance", &["greylag-protocol"]),
+    ("greylag-audit", &["greylag-protocol"]),
+    ("greylag-governance", &["greylag-protocol", "greylag-audit"]),
+    ("greylag-browser", &["greylag-protocol", "greylag-audit"]),
+    ("greylag-console", &[]),
     ("greylag-actors", &["greylag-protocol", "greylag-config", "greylag-cluster", "greylag-governance"]),
     ("greylag-engine", &["greylag-features", "greylag-protocol", "greylag-governance", "greylag-actors"]),
     (
@@ -32,6 +35,7 @@ const MAY_IMPORT: [(&str, &[&str]); 16] = [
             "greylag-governance",
             "greylag-connectors",
             "greylag-gateways",
+            "greylag-console",
         ],
     ),
     (

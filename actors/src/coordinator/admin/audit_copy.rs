@@ -1,20 +1,21 @@
-//! Copies of this node's audit chain. Whoever takes one is in the chain.
+//! Copies of a member's audit chain. Whoever takes one is in this node's chain.
 
 use std::sync::Arc;
 
 use greylag_protocol::{
-    Result,
+    NodeId, Result,
     statement::{AuditCopy, Session},
 };
 
-use super::{check_manages, recorded::recorded};
-use crate::NodeCtx;
+use super::{check_manages, members, recorded::recorded};
+use crate::{NodeCtx, recorder::copy_chain};
 
-pub async fn copy_audit(ctx: &Arc<NodeCtx>, session: &Session) -> Result<AuditCopy> {
-    let (audit, principal) = (ctx.audit.clone(), session.principal.clone());
-    recorded(ctx, session, ("copy audit log", ctx.node.to_string()), async move {
+pub async fn copy_audit(ctx: &Arc<NodeCtx>, session: &Session, node: NodeId) -> Result<AuditCopy> {
+    let (own, principal) = (ctx.clone(), session.principal.clone());
+    recorded(ctx, session, ("copy audit log", node.to_string()), async move {
         check_manages(&principal)?;
-        audit.copy().await
+        members::check(&own, node)?;
+        copy_chain(own, node).await
     })
     .await
 }

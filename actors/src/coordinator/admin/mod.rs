@@ -7,6 +7,7 @@ mod keys;
 mod levels;
 mod made;
 mod members;
+mod metadata;
 pub mod policy_validator;
 mod recorded;
 mod resources;
@@ -14,6 +15,7 @@ mod settings;
 mod sign_in;
 mod sources;
 mod tokens;
+mod trial;
 mod views;
 mod why;
 
@@ -34,6 +36,7 @@ use crate::NodeCtx;
 
 pub(super) use audit_copy::copy_audit;
 pub(super) use keys::check_principal;
+pub(super) use metadata::resolve_commented;
 pub(super) use sign_in::{sign_in, sign_out};
 
 /// Longest time for which the old and the new certificate authority are both trusted.
@@ -146,6 +149,7 @@ async fn govern(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call
         AdminCall::RevokeBearer { id } => bearers::revoke(ctx, id).await,
         AdminCall::DescribeLevels => Ok(AdminReply::Levels(levels::describe_levels(&ctx.mesh.state()))),
         AdminCall::RaiseLevel { to } => levels::raise_level(ctx, to).await,
+        AdminCall::TryPolicies(request) => trial::try_changes(&coordinator?, *request).await.map(AdminReply::Trial),
         AdminCall::Why(request) => why::explain(&coordinator?, session, *request).await,
         other => {
             let message = format!("this coordinator does not support `{}`", recorded::subject(&other).0);

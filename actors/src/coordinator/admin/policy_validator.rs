@@ -6,16 +6,16 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use greylag_governance::policy::{
-    Catalog, Policy, PolicyDecision, PolicyEngine, Question, ReferencedTable, RequestContext, TableFacts, Tagging,
+    Catalog, Policy, PolicyDecision, PolicyEngine, Question, ReferencedTable, RequestContext, Tagging,
 };
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, Result,
-    admin::{Explanation, TableExplanation},
+    admin::{AccessSummary, Explanation, TableExplanation},
     claims::Claims,
     messages::control::{Action, TableName, Verdict},
     principal::Principal,
     schema::WireSchema,
-    state::Governance,
+    state::{Governance, GovernanceSettings},
 };
 use tokio::sync::oneshot;
 
@@ -72,35 +72,35 @@ impl PolicyValidator {
     pub async fn explain(self, epoch: Epoch, requested: Asked) -> Result<Explanation> {
         let ctx = self.ctx.clone();
         away(&ctx, move || {
-            let (engine, unreadable) = self.engine();
-            let referenced: Vec<_> =
-                requested.tables.into_iter().map(|table| ReferencedTable { table, columns: None }).collect();
-            let settings = &self.governance.settings.value;
-            let request_context = RequestContext {
-                origin: requested.origin,
-                environment: settings.environment.clone(),
-                now_unix_ms: i64::try_from(requested.at_unix_ms).unwrap_or(i64::MAX),
-                utc_offset_minutes: settings.utc_offset_minutes,
-                claims: requested.claims,
-            };
-            let (principal, action) = (&requested.principal, requested.action);
-            let question = Question { principal, action, referenced: &referenced, request_context: &request_context };
-            let PolicyDecision { mut verdict, obligations, policies, notices } = engine.decide(&question);
-            // An unreadable policy might forbid anything, so policy actors deny everything.
-            if let Some(error) = unreadable.into_values().next() {
-                verdict = Verdict::Deny { reason: error.message };
-            }
+            let decider = self.build_decider();
+            let PolicyDecision { verdict, obligations, policies, notices } = decider.decide(&requested);
             let mut tables = Vec::new();
-            if !referenced.is_empty() {
-                for (table, words) in engine.words(&question)? {
+            if !requested.tables.is_empty() {
+                for (table, words) in decider.ask(&requested, PolicyEngine::words)? {
                     let of = obligations.iter().find(|obligation| obligation.table == table).cloned();
                     let (filter, masks, hidden) = of.map(|o| (o.filter, o.masks, o.hidden)).unwrap_or_default();
                     tables.push(TableExplanation { table, filter, masks, hidden, words });
                 }
             }
-            Ok(Explanation { action, verdict, epoch, at_unix_ms: requested.at_unix_ms, policies, tables, notices })
+            let Asked { action, at_unix_ms, .. } = requested;
+            Ok(Explanation { action, verdict, epoch, at_unix_ms, policies, tables, notices })
         })
         .await?
+    }
+
+    /// For many questions about the same policies.
+    pub async fn into_decider(self) -> Result<Decider> {
+        let ctx = self.ctx.clone();
+        away(&ctx, move || self.build_decider()).await
+    }
+
+    fn build_decider(&self) -> Decider {
+        let (engine, unreadable) = self.engine();
+        Decider {
+            engine,
+            unreadable: unreadable.into_values().next(),
+            settings: self.governance.settings.value.clone(),
+        }
     }
 
     /// Also returns the policies that cannot be parsed: an older release may have accepted them.
@@ -131,9 +131,56 @@ impl PolicyValidator {
         }
         for (table, columns) in system_tables::schemas() {
             let name = system_tables::system_table(table);
-            catalog.insert(TableFacts::new(name, columns.fields().iter().map(AsRef::as_ref), &tags));
+            let columns = WireSchema(system_tables::schema_of(&name).unwrap_or(columns));
+            catalog.add_table(name, &columns, &tags);
         }
         catalog
+    }
+}
+
+/// Decides as a policy actor would. Its decisions grant nothing.
+pub struct Decider {
+    engine: PolicyEngine,
+    unreadable: Option<MeshError>,
+    settings: GovernanceSettings,
+}
+
+impl Decider {
+    fn ask<T>(&self, asked: &Asked, answer: impl FnOnce(&PolicyEngine, &Question<'_>) -> T) -> T {
+        let referenced = asked.tables.iter().map(|table| ReferencedTable { table: table.clone(), columns: None });
+        let request_context = &RequestContext {
+            origin: asked.origin.clone(),
+            environment: self.settings.environment.clone(),
+            now_unix_ms: i64::try_from(asked.at_unix_ms).unwrap_or(i64::MAX),
+            utc_offset_minutes: self.settings.utc_offset_minutes,
+            claims: asked.claims.clone(),
+        };
+        let (principal, action, referenced) = (&asked.principal, asked.action, &referenced.collect::<Vec<_>>());
+        answer(&self.engine, &Question { principal, action, referenced, request_context })
+    }
+
+    fn decide(&self, asked: &Asked) -> PolicyDecision {
+        let mut decision = self.ask(asked, PolicyEngine::decide);
+        // An unreadable policy might forbid anything, so policy actors deny everything.
+        if let Some(error) = &self.unreadable {
+            decision.verdict = Verdict::Deny { reason: error.message.clone() };
+        }
+        decision
+    }
+
+    pub fn summarize(&self, asked: &Asked) -> AccessSummary {
+        let PolicyDecision { verdict, obligations, policies, .. } = self.decide(asked);
+        let mut summary = AccessSummary { policies, ..AccessSummary::default() };
+        if let Verdict::Deny { reason } = verdict {
+            return AccessSummary { denial: Some(reason), ..summary };
+        }
+        for obligation in &obligations {
+            let table = &obligation.table;
+            summary.row_filters.extend(obligation.filter.iter().map(|filter| format!("{table}: {filter}")));
+            summary.masks.extend(obligation.masks.iter().map(|mask| format!("{}: {mask}", table.column(&mask.column))));
+            summary.hidden.extend(obligation.hidden.iter().map(|hidden| table.column(&hidden.column)));
+        }
+        summary
     }
 }
 

@@ -59,6 +59,7 @@ pub(super) fn subject(call: &AdminCall) -> (&'static str, String) {
         AdminCall::CreateKey { principal, .. } => ("create key", format!("for {}", principal.id)),
         AdminCall::RevokeKey { id } => ("revoke key", id.clone()),
         AdminCall::Why(request) => ("why", format!("as {}", request.principal.id)),
+        AdminCall::TryPolicies(request) => ("try policies", format!("on the last {} hours", request.hours)),
         AdminCall::ChangeRegister { name, .. } => ("change register", name.clone()),
         AdminCall::ListJoinTokens => ("list join tokens", String::new()),
         AdminCall::ReadRegister { name, .. } => ("read register", name.clone()),

@@ -13,7 +13,7 @@ use greylag_protocol::{
     statement::{AdminReply, Session},
 };
 
-use super::{Beside, done, settings, sources, views};
+use super::{Beside, done, metadata, settings, sources, views};
 use crate::{
     NodeCtx,
     coordinator::{Coordinator, admin::policy_validator::PolicyValidator},
@@ -31,6 +31,9 @@ pub(super) async fn put(
         Resource::View(view) => {
             let view = views::planned(ctx, &*coordinator?, session, state.views.clone(), &view).await?;
             Resource::View(Box::new(view))
+        }
+        Resource::Dashboard(dashboard) => {
+            Resource::Dashboard(metadata::plan_dashboard(&coordinator?, session, &state.views, dashboard).await?)
         }
         other => {
             validate(ctx, coordinator, &state, &other).await?;
@@ -51,6 +54,13 @@ pub(super) async fn check(
     let mut state = (*ctx.mesh.state()).clone();
     for other in beside {
         check_alone(ctx, &other)?;
+        // Later views and panels may name it.
+        let other = match (other, resource) {
+            (Resource::View(view), Resource::View(_) | Resource::Dashboard(_)) => Resource::View(Box::new(
+                views::planned(ctx, &*coordinator.clone()?, session, state.views.clone(), &view).await?,
+            )),
+            (other, _) => other,
+        };
         if let Outcome::Refused(error) = apply(&mut state, &Command::put(other)) {
             return Err(error);
         }
@@ -59,7 +69,14 @@ pub(super) async fn check(
         views::planned(ctx, &*coordinator?, session, state.views, view).await?;
         return Ok(AdminReply::Fits { tables: 0 });
     }
+    if let Resource::Dashboard(dashboard) = resource {
+        metadata::plan_dashboard(&coordinator?, session, &state.views, dashboard.clone()).await?;
+        return Ok(AdminReply::Fits { tables: 0 });
+    }
     let tables = validate(ctx, coordinator, &state, resource).await?;
+    if let Resource::Description(_) | Resource::Term(_) = resource {
+        done(apply(&mut state, &Command::put(resource.clone())))?;
+    }
     Ok(AdminReply::Fits { tables })
 }
 
@@ -95,6 +112,9 @@ pub(super) fn put_recorded(resource: &Resource) -> (&'static str, String) {
         Resource::Governance(_) => ("put settings", "governance".into()),
         Resource::Quota { key, limit } => ("set quota", format!("{key}: {limit} micro-credits")),
         Resource::View(view) => ("put view", view.name.clone()),
+        Resource::Term(term) => ("put term", term.name.clone()),
+        Resource::Description(description) => ("put description", description.name.clone()),
+        Resource::Dashboard(dashboard) => ("put dashboard", dashboard.name.clone()),
     }
 }
 
@@ -108,11 +128,19 @@ pub(super) fn delete_recorded(id: &ResourceId) -> (&'static str, String) {
         ResourceId::Governance => ("delete settings", "governance".into()),
         ResourceId::Quota(key) => ("set quota", format!("{key}: no limit")),
         ResourceId::View(name) => ("drop view", name.clone()),
+        ResourceId::Term(name) => ("drop term", name.clone()),
+        ResourceId::Description(name) => ("drop description", name.clone()),
+        ResourceId::Dashboard(name) => ("drop dashboard", name.clone()),
     }
 }
 
 /// Checks whether a resource could be put into this state. Returns the number of tables that a policy applies to.
-async fn validate(ctx: &NodeCtx, coordinator: Beside, state: &ControlState, resource: &Resource) -> Result<u64> {
+pub(super) async fn validate(
+    ctx: &NodeCtx,
+    coordinator: Beside,
+    state: &ControlState,
+    resource: &Resource,
+) -> Result<u64> {
     check_alone(ctx, resource)?;
     match resource {
         Resource::Policy { id, text } => {
@@ -122,7 +150,13 @@ async fn validate(ctx: &NodeCtx, coordinator: Beside, state: &ControlState, reso
         Resource::Tag { .. } | Resource::Attribute { .. } => {
             check_harmless(&coordinator?, state, &Command::put(resource.clone())).await?;
         }
-        Resource::Source(_) | Resource::Governance(_) | Resource::Quota { .. } | Resource::View(_) => {}
+        Resource::Source(_)
+        | Resource::Governance(_)
+        | Resource::Quota { .. }
+        | Resource::View(_)
+        | Resource::Term(_)
+        | Resource::Description(_)
+        | Resource::Dashboard(_) => {}
     }
     Ok(0)
 }
@@ -152,7 +186,13 @@ fn check_alone(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
         Resource::Source(spec) => sources::check(ctx, spec),
         Resource::Tag { tag, places } => check_places(tag, places),
         Resource::Governance(settings) => settings::check(settings),
-        Resource::Policy { .. } | Resource::Attribute { .. } | Resource::Quota { .. } | Resource::View(_) => Ok(()),
+        Resource::Term(term) => metadata::check_term(term),
+        Resource::Description(description) => metadata::check_description(description),
+        Resource::Policy { .. }
+        | Resource::Attribute { .. }
+        | Resource::Quota { .. }
+        | Resource::View(_)
+        | Resource::Dashboard(_) => Ok(()),
     }
 }
 

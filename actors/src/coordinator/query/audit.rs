@@ -22,8 +22,8 @@ use super::{planning::Prepared, shape::shape, state::Query};
 use crate::{
     NodeCtx,
     audit::{Admission, UnderWay},
-    coordinator::history::{QueryHistory, UNREADABLE},
     disclosure::VisibleMetrics,
+    history::{QueryHistory, UNREADABLE},
     ports::planner::{ColumnsRead, Grant, References},
 };
 
@@ -193,7 +193,7 @@ pub fn sources_read(history: &QueryHistory, query: QueryId, elsewhere: &[SourceR
         read.bytes += bytes;
     };
     elsewhere.iter().for_each(|read| add(&read.source, read.edge, read.attempts, read.rows, read.bytes));
-    history.attempts_of(query, |attempt| add(attempt.source(), attempt.edge(), 1, attempt.rows, attempt.bytes));
+    history.attempts_of(query, |attempt| add(&attempt.source, attempt.edge, 1, attempt.rows, attempt.bytes));
     all.into_values().collect()
 }
 

@@ -71,12 +71,14 @@ struct Shared {
     ended: CancellationToken,
     read_elsewhere: ReadElsewhere,
     over_budget: SetOnce<MeshError>,
+    own_tasks: Mutex<Option<Weak<dyn TaskSet>>>,
 }
 
 impl Crew {
     pub fn new(run: Arc<Run>, read_elsewhere: ReadElsewhere) -> Self {
         let (id, ended) = (RunId { query: run.facts.query, run: run.facts.run }, CancellationToken::new());
-        let shared = Arc::new(Shared { run, id, ended: ended.clone(), read_elsewhere, over_budget: SetOnce::new() });
+        let (over_budget, own_tasks) = (SetOnce::new(), Mutex::default());
+        let shared = Arc::new(Shared { run, id, ended: ended.clone(), read_elsewhere, over_budget, own_tasks });
         Self { shared, enlisted: OnceCell::new(), _end: ended.drop_guard() }
     }
 
@@ -115,7 +117,6 @@ struct Enlisted {
     remotes: BTreeMap<NodeId, Arc<Remote>>,
     /// The run's place at this node's worker, until it has tasks to offer.
     admitted: Mutex<Option<Admitted>>,
-    own_tasks: Mutex<Option<Weak<dyn TaskSet>>>,
 }
 
 /// The worker of another node.
@@ -158,8 +159,8 @@ impl Enlisted {
             }
         }
         nodes.retain(|node| if *node == ctx.node { admitted.is_some() } else { remotes.contains_key(node) });
-        let (admitted, own_tasks) = (Mutex::new(admitted), Mutex::default());
-        Ok(Arc::new(Self { shared: shared.clone(), nodes, remotes, admitted, own_tasks }))
+        shared.run.facts.history.note_workers(shared.id.query, &nodes);
+        Ok(Arc::new(Self { shared: shared.clone(), nodes, remotes, admitted: Mutex::new(admitted) }))
     }
 }
 
@@ -184,7 +185,7 @@ impl Workers for Enlisted {
     }
 
     fn offer_tasks(&self, tasks: Arc<dyn TaskSet>) {
-        *self.own_tasks.lock() = Some(Arc::downgrade(&tasks));
+        *self.shared.own_tasks.lock() = Some(Arc::downgrade(&tasks));
         if let Some(admitted) = self.admitted.lock().take() {
             let serving = serve_fetches(self.shared.run.facts.ctx.clone(), admitted, tasks);
             // On the statement's own threads.
@@ -198,6 +199,7 @@ impl Workers for Enlisted {
         match &mut *remote.orders.lock() {
             Orders::Open { queue, has_tasks } => {
                 *has_tasks = true;
+                self.shared.run.facts.history.change_worker(self.shared.id.query, node, |worker| worker.tasks += 1);
                 // If its stream is just ending, the run is lost with it.
                 let _ = queue.send(order);
                 Ok(())
@@ -208,7 +210,8 @@ impl Workers for Enlisted {
     }
 
     async fn dismiss(&self) -> Result<Vec<TaskFigures>> {
-        let own = self.own_tasks.lock().take().and_then(|tasks| tasks.upgrade());
+        self.shared.note_own_progress();
+        let own = self.shared.own_tasks.lock().take().and_then(|tasks| tasks.upgrade());
         own.iter().for_each(|tasks| self.shared.run.facts.meter.computed(tasks.measure_compute()));
         let mut tasks = own.map(|tasks| tasks.measure_tasks()).unwrap_or_default();
         self.remotes.values().for_each(|remote| *remote.orders.lock() = Orders::Dismissed);
@@ -226,6 +229,16 @@ impl Shared {
         Order { run: self.id, worker, build, content }.sign(&ctx.mesh, plan)
     }
 
+    /// This node's worker sends no reports.
+    fn note_own_progress(&self) {
+        let Some(own) = self.own_tasks.lock().as_ref().and_then(Weak::upgrade) else { return };
+        let (tasks, cpu_ms) = (own.measure_tasks().len() as u32, own.measure_compute().as_millis() as u64);
+        let facts = &self.run.facts;
+        facts
+            .history
+            .change_worker(facts.query, facts.ctx.node, |worker| (worker.tasks, worker.cpu_ms) = (tasks, cpu_ms));
+    }
+
     /// Counts what a worker has used since its report `before`.
     fn count_report(&self, node: NodeId, Report { reading, loss, .. }: Report, before: &mut Usage) {
         let (meter, now) = (&self.run.facts.meter, reading.usage);
@@ -236,6 +249,8 @@ impl Shared {
             let _ = self.over_budget.set(error);
         }
         *before = now;
+        self.run.facts.history.change_worker(self.id.query, node, |worker| worker.cpu_ms = now.cpu_ms);
+        self.note_own_progress();
         self.read_elsewhere.lock().insert(node, reading.sources);
         reading.ended.into_iter().for_each(|ordinal| self.run.release_snapshot(ordinal));
         loss.into_iter().for_each(|loss| self.run.note_loss(loss));

@@ -31,7 +31,10 @@ pub async fn authorize(query: &Query, references: &References, restarts: &Restar
         let _ = timeout(CATCH_UP_MAX, query.ctx().mesh.catch_up()).await;
     }
     let authorization = request(query.id, &query.session, references)?;
-    match decide(query.ctx(), &authorization).await? {
+    let (ctx, decided) = (query.ctx(), decide(query.ctx(), &authorization).await?);
+    let is_permitted = matches!(decided, Decided::Permitted(_));
+    ctx.history.requests.note(query.id, &query.session, references, is_permitted, ctx.environment.clock.unix_ms());
+    match decided {
         Decided::Permitted(grant) => {
             query.history.decided(grant.epoch(), is_kept_back(grant.obligations()));
             query.findings.lock().granted(grant.clone());

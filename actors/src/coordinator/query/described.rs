@@ -15,7 +15,7 @@ use super::{
     planning::Prepared,
     state::{Query, StatementRequest},
 };
-use crate::coordinator::{Coordinator, history::QueryEntry};
+use crate::{coordinator::Coordinator, history::QueryEntry};
 
 /// Descriptions kept at one coordinator; the oldest go first.
 const DESCRIBED_MAX: usize = 256;

@@ -77,7 +77,7 @@ pub async fn plan(
     match planner.plan(query.id, request, cores).await {
         Ok(None) => Ok(Planned::Later((references, grant))),
         Ok(Some(plan)) => {
-            query.history.times(&plan.times());
+            query.history.note_plan(plan.get_outline(), &plan.times());
             query.findings.lock().reads = plan.reads().map(<[_]>::to_vec);
             Ok(Planned::Ready(Prepared { references, grant, plan }))
         }

@@ -7,10 +7,10 @@ use greylag_protocol::Result;
 use tokio::sync::Mutex;
 
 use super::{cost::CostEstimate, state::Query};
-use crate::{coordinator::history::QueryEntry, quota::Charge};
+use crate::{history::QueryEntry, quota::Charge};
 
 /// Where one statement pays, over all its runs. What was set aside is given back with the last clone.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct ChargeAccount {
     charge: Arc<Mutex<Charge>>,
     history: Arc<QueryEntry>,

@@ -30,12 +30,12 @@ use crate::{
     coordinator::{
         Coordinator,
         circuits::Circuits,
-        history::QueryHistory,
         replay_buffer::{Room, core::Buffering},
         service::TIMEOUT_MAX,
         subquery::{self, Budget, LostEdges, Opening},
     },
     disclosure::is_kept_back,
+    history::QueryHistory,
     ports::{
         coordinator::{Loss, RunBrief, Snapshot},
         planner::{AttemptFigures, MergeOrder, SubqueryOpener, SubqueryPlan},

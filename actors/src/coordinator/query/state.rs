@@ -14,8 +14,6 @@ use futures::{FutureExt, future::BoxFuture};
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     ipc::BATCH_ROWS_MAX,
-    messages::control::QueryRow,
-    owner::Owner,
     resume::{Digests, ResumePoint},
     state::Role,
     statement::Session,
@@ -43,12 +41,12 @@ use crate::{
     audit::{Admission, UnderWay},
     coordinator::{
         Coordinator, Registered,
-        history::{QueryEntry, Stage},
         jobs::access::AccessSlot,
         replay_buffer::{Released, ReplayBuffer, Room},
         subquery::{Budget, LostEdges},
     },
     disclosure,
+    history::{QueryEntry, QueryRecord, Stage},
     limits::admission_queue::Permit,
     ports::planner::MergeOrder,
     roles::drain::Busy,
@@ -152,8 +150,9 @@ impl Query {
             (None, Some(moved)) => (moved.query, Arc::new(coordinator.history.unlisted()), None),
             (None, None) => {
                 let id = coordinator.query_id();
-                let owner = Owner::from(&request.session.principal);
-                (id, Arc::new(coordinator.history.query(row_of(ctx, id, &request), owner)), None)
+                let record =
+                    QueryRecord::new(id, ctx.node, &request.session, &request.sql, ctx.environment.clock.unix_ms());
+                (id, Arc::new(coordinator.history.query(record)), None)
             }
         };
         let findings = prepared.as_ref().map(Findings::of).unwrap_or_default();
@@ -361,29 +360,4 @@ pub fn lost(ctx: &NodeCtx) -> MeshError {
         MeshError::internal("the statement's actor was lost")
     };
     error.at_node(ctx.node)
-}
-
-fn row_of(ctx: &NodeCtx, query: QueryId, request: &StatementRequest) -> QueryRow {
-    let principal = &request.session.principal;
-    QueryRow {
-        query,
-        coordinator: ctx.node,
-        principal: principal.id.clone(),
-        organisation: principal.organisation().map(str::to_owned),
-        agent: principal.agent_id().map(str::to_owned),
-        priority: principal.priority(),
-        gateway: request.session.gateway.to_string(),
-        state: String::new(),
-        sql: request.sql.clone(),
-        started_unix_ms: ctx.environment.clock.unix_ms(),
-        queue_position: None,
-        epoch: None,
-        times: None,
-        rows: None,
-        bytes: None,
-        cost: None,
-        restarts: 0,
-        error: None,
-        own: false,
-    }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use greylag_protocol::{AttemptId, MeshError, NodeId, messages::control::SubqueryRow, resume::ResumePoint};
+use greylag_protocol::{AttemptId, MeshError, NodeId, resume::ResumePoint};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use ractor_cluster::RactorMessage;
 
@@ -16,6 +16,7 @@ use crate::{
         query::RunFacts,
         replay_buffer::{ReplayBuffer, core::KeyPosition},
     },
+    history::Attempt,
     ports::planner::SubqueryPlan,
     supervision::tree::{ActorState, TreeEntry},
     task::{TaskGuard, caught},
@@ -60,12 +61,7 @@ pub struct AttemptState {
 /// Runs an attempt to its end. Its row of `system.subqueries` is in the past before anybody acts on the outcome.
 pub async fn perform(arguments: &AttemptArguments) -> Outcome {
     let facts = &arguments.facts;
-    let entry = facts.history.attempt(
-        row_of(arguments),
-        facts.owner.clone(),
-        facts.kept_back,
-        arguments.plan.undivided.clone(),
-    );
+    let entry = facts.history.attempt(describe_attempt(arguments));
     let outcome = caught("an attempt", async { Ok(receive::run(arguments, &entry).await) }).await;
     let outcome = outcome.unwrap_or_else(Outcome::Failed);
     match &outcome {
@@ -140,20 +136,25 @@ impl Outcome {
     }
 }
 
-fn row_of(arguments: &AttemptArguments) -> SubqueryRow {
-    SubqueryRow {
-        query: arguments.facts.query,
-        ordinal: arguments.plan.ordinal,
-        attempt: arguments.id.attempt,
-        source: arguments.plan.source.to_string(),
-        edge: arguments.edge,
-        rule: arguments.options.rule.name().to_owned(),
+fn describe_attempt(AttemptArguments { facts, plan, id, edge, options, .. }: &AttemptArguments) -> Attempt {
+    Attempt {
+        query: facts.query,
+        ordinal: plan.ordinal,
+        attempt: id.attempt,
+        source: plan.source.to_string(),
+        edge: *edge,
+        node: facts.ctx.node,
+        rule: options.rule.name().to_owned(),
         state: String::new(),
-        sql: arguments.plan.text(),
-        rows: None,
-        bytes: None,
-        elapsed_us: None,
+        sql: plan.text(),
+        owner: facts.owner.clone(),
+        kept_back: facts.kept_back,
+        undivided: plan.undivided.clone(),
+        started_unix_ms: facts.ctx.environment.clock.unix_ms(),
+        elapsed_us: 0,
+        rows: 0,
+        bytes: 0,
+        rows_expected: plan.estimate.map(|estimate| estimate.rows),
         error: None,
-        own: false,
     }
 }

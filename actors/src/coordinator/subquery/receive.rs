@@ -28,7 +28,6 @@ use crate::{
     NodeCtx,
     coordinator::{
         edges::local_edge,
-        history::AttemptEntry,
         replay_buffer::{
             check::{StreamCheck, Verified},
             core::{BufferedBatch, KeyPosition, Refusal},
@@ -36,6 +35,7 @@ use crate::{
     },
     edge::core::stale,
     exchange::{compression, node_lost},
+    history::AttemptEntry,
     ports::{
         edge::{Basis, LocalSubquery},
         planner::SubqueryPlan,

@@ -8,14 +8,14 @@ use greylag_protocol::{
     principal::Principal,
 };
 
-use super::columns::{Cell, batch};
+use super::cells::{Cell, batch};
 
 /// Cost and duration of a statement depend on what it read, so only administrators see them. The result is visible to
 /// everybody whom policies allow to read the record.
-pub fn audit(rows: Vec<AuditRow>, reader: &Principal) -> Result<RecordBatch> {
+pub fn audit(table: &str, rows: Vec<AuditRow>, reader: &Principal) -> Result<RecordBatch> {
     let read = |figure: u64| Cell::from(reader.is_admin().then_some(figure));
     batch(
-        "audit",
+        table,
         rows.into_iter().map(|row| {
             let decided = row.decision.as_ref();
             let listed = |of: fn(&DecisionRow) -> &Vec<String>| Cell::from(decided.map(|d| of(d).join(", ")));

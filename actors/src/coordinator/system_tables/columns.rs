@@ -1,17 +1,8 @@
-//! Names, columns and types of the system tables, and a builder that fills a batch row by row.
-//!
-//! INVARIANT: a row has exactly the columns that its table declares, in the same order and with the same types, or the
-//! result is GL9001. Rows leave out deprecated columns, which repeat others.
+//! Names, columns and types of the system tables.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use arrow::{
-    array::{
-        ArrayRef, BooleanBuilder, RecordBatch, StringBuilder, TimestampMillisecondBuilder, UInt32Builder, UInt64Builder,
-    },
-    datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit},
-};
-use greylag_protocol::{MeshError, Result};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 
 use crate::deprecated::resolve_column;
 
@@ -73,6 +64,8 @@ const SOURCES: &[Column] = &[
     ("options", Text, true),
     ("labels", Text, false),
     ("error", Text, true),
+    ("comment", Text, true),
+    ("owner", Text, true),
 ];
 const TABLES_OF_SOURCES: &[Column] = &[
     ("source", Text, false),
@@ -85,6 +78,10 @@ const TABLES_OF_SOURCES: &[Column] = &[
     ("primary_key", Text, true),
     ("error", Text, true),
     ("comment", Text, true),
+    ("owner", Text, true),
+    ("terms", Text, false),
+    ("readable", Flag, false),
+    ("filtered_by", Text, true),
 ];
 const COLUMNS: &[Column] = &[
     ("source", Text, false),
@@ -99,6 +96,10 @@ const COLUMNS: &[Column] = &[
     ("tags", Text, false),
     ("masked", Flag, false),
     ("comment", Text, true),
+    ("owner", Text, true),
+    ("terms", Text, false),
+    ("mask", Text, true),
+    ("masked_by", Text, true),
 ];
 const VIEWS: &[Column] = &[
     ("name", Text, false),
@@ -150,6 +151,9 @@ const QUERIES: &[Column] = &[
     ("own", Flag, false),
     ("door", Text, false),
     ("healing_us", Count, true),
+    ("ended", Time, true),
+    ("plan", Text, true),
+    ("workers", Text, true),
 ];
 const SUBQUERIES: &[Column] = &[
     ("query", Text, false),
@@ -165,6 +169,24 @@ const SUBQUERIES: &[Column] = &[
     ("elapsed_us", Count, true),
     ("error", Text, true),
     ("own", Flag, false),
+    ("node", Text, true),
+    ("started", Time, true),
+    ("rows_expected", Count, true),
+];
+const LINKS: &[Column] =
+    &[("node", Text, false), ("peer", Text, false), ("state", Text, false), ("round_trip_us", Count, true)];
+const LOAD: &[Column] = &[
+    ("node", Text, false),
+    ("at", Time, false),
+    ("interval_ms", Count, false),
+    ("cpu_ms", Count, true),
+    ("memory_bytes", Count, true),
+    ("spill_bytes", Count, true),
+    ("running", Count, false),
+    ("queued", Count, false),
+    ("subqueries", Count, true),
+    ("statements", Count, false),
+    ("failed", Count, false),
 ];
 const ACTORS: &[Column] = &[
     ("node", Text, false),
@@ -321,7 +343,7 @@ const DECISIONS: &[Column] = &[
 ];
 
 /// All system tables.
-pub const TABLES: [(&str, &[Column]); 22] = [
+pub const TABLES: [(&str, &[Column]); 33] = [
     ("nodes", NODES),
     ("roles", ROLES),
     ("sources", SOURCES),
@@ -344,15 +366,45 @@ pub const TABLES: [(&str, &[Column]); 22] = [
     ("decisions", DECISIONS),
     ("tokens", TOKENS),
     ("files", super::files::FILES),
+    ("links", LINKS),
+    ("query_history", QUERIES),
+    ("subquery_history", SUBQUERIES),
+    ("event_history", EVENTS),
+    ("usage_history", USAGE),
+    ("audit_history", AUDIT),
+    ("load_history", LOAD),
+    ("terms", super::declared::TERMS),
+    ("dashboards", super::declared::DASHBOARDS),
+    ("relations", super::relations::RELATIONS),
+    ("access", super::access::ACCESS),
 ];
 
-pub fn schema(columns: &[Column]) -> SchemaRef {
+/// Tables with the past of another one. Policies treat them as its partitions, so they never show more than it does.
+const PARENTS: [(&str, &str); 5] = [
+    ("query_history", "queries"),
+    ("subquery_history", "subqueries"),
+    ("event_history", "events"),
+    ("usage_history", "usage"),
+    ("audit_history", "audit"),
+];
+
+pub fn find_parent(name: &str) -> Option<&'static str> {
+    PARENTS.iter().find(|(child, _)| *child == name).map(|(_, parent)| *parent)
+}
+
+/// A table with a parent has none of its deprecated columns.
+pub fn list_columns(name: &str, columns: &[Column]) -> Vec<Column> {
+    let is_current = |(column, ..): &Column| find_parent(name).is_none_or(|of| resolve_column(of, column) == *column);
+    columns.iter().copied().filter(is_current).collect()
+}
+
+pub fn schema(name: &str, columns: &[Column]) -> SchemaRef {
     let field = |(name, kind, nullable): &Column| Field::new(*name, kind.arrow(), *nullable);
-    Arc::new(Schema::new(columns.iter().map(field).collect::<Vec<_>>()))
+    Arc::new(Schema::new(list_columns(name, columns).iter().map(field).collect::<Vec<_>>()))
 }
 
 impl Kind {
-    fn arrow(self) -> DataType {
+    pub fn arrow(self) -> DataType {
         match self {
             Text => DataType::Utf8,
             Count => DataType::UInt64,
@@ -361,119 +413,6 @@ impl Kind {
             Time => DataType::Timestamp(TimeUnit::Millisecond, Some("UTC".into())),
         }
     }
-}
-
-/// One value of a row.
-#[derive(Debug, Clone)]
-pub enum Cell {
-    Null,
-    Text(String),
-    Count(u64),
-    Small(u32),
-    Flag(bool),
-    /// Unix milliseconds.
-    Time(u64),
-}
-
-impl From<String> for Cell {
-    fn from(value: String) -> Self {
-        Self::Text(value)
-    }
-}
-
-impl From<&str> for Cell {
-    fn from(value: &str) -> Self {
-        Self::Text(value.to_owned())
-    }
-}
-
-impl From<u64> for Cell {
-    fn from(value: u64) -> Self {
-        Self::Count(value)
-    }
-}
-
-impl From<u32> for Cell {
-    fn from(value: u32) -> Self {
-        Self::Small(value)
-    }
-}
-
-impl From<bool> for Cell {
-    fn from(value: bool) -> Self {
-        Self::Flag(value)
-    }
-}
-
-impl<T: Into<Cell>> From<Option<T>> for Cell {
-    fn from(value: Option<T>) -> Self {
-        value.map_or(Self::Null, Into::into)
-    }
-}
-
-enum Builder {
-    Text(StringBuilder),
-    Count(UInt64Builder),
-    Small(UInt32Builder),
-    Flag(BooleanBuilder),
-    Time(TimestampMillisecondBuilder),
-}
-
-impl Builder {
-    fn new(kind: Kind) -> Self {
-        match kind {
-            Text => Self::Text(StringBuilder::new()),
-            Count => Self::Count(UInt64Builder::new()),
-            Small => Self::Small(UInt32Builder::new()),
-            Flag => Self::Flag(BooleanBuilder::new()),
-            Time => Self::Time(TimestampMillisecondBuilder::new().with_data_type(Time.arrow())),
-        }
-    }
-
-    /// False if the value is not of the column's type.
-    fn append(&mut self, cell: Cell) -> bool {
-        match (self, cell) {
-            (Self::Text(b), Cell::Text(v)) => b.append_value(v),
-            (Self::Text(b), Cell::Null) => b.append_null(),
-            (Self::Count(b), Cell::Count(v)) => b.append_value(v),
-            (Self::Count(b), Cell::Null) => b.append_null(),
-            (Self::Small(b), Cell::Small(v)) => b.append_value(v),
-            (Self::Small(b), Cell::Null) => b.append_null(),
-            (Self::Flag(b), Cell::Flag(v)) => b.append_value(v),
-            (Self::Flag(b), Cell::Null) => b.append_null(),
-            (Self::Time(b), Cell::Time(v)) => b.append_value(v as i64),
-            (Self::Time(b), Cell::Null) => b.append_null(),
-            _ => return false,
-        }
-        true
-    }
-
-    fn finish(self) -> ArrayRef {
-        match self {
-            Self::Text(mut b) => Arc::new(b.finish()),
-            Self::Count(mut b) => Arc::new(b.finish()),
-            Self::Small(mut b) => Arc::new(b.finish()),
-            Self::Flag(mut b) => Arc::new(b.finish()),
-            Self::Time(mut b) => Arc::new(b.finish()),
-        }
-    }
-}
-
-/// A batch of the table `name` with these rows.
-pub fn batch(name: &str, rows: impl IntoIterator<Item = Vec<Cell>>) -> Result<RecordBatch> {
-    let broken = || MeshError::internal(format!("a row of `system.{name}` does not fit its columns"));
-    let (_, columns) = TABLES.iter().find(|(table, _)| *table == name).ok_or_else(broken)?;
-    let filled = || columns.iter().filter(|(column, ..)| resolve_column(name, column) == *column);
-    let mut builders: Vec<Builder> = filled().map(|(_, kind, _)| Builder::new(*kind)).collect();
-    for row in rows {
-        let fits = row.len() == builders.len() && builders.iter_mut().zip(row).all(|(b, cell)| b.append(cell));
-        if !fits {
-            return Err(broken());
-        }
-    }
-    let built: BTreeMap<_, _> = filled().zip(builders).map(|((column, ..), b)| (*column, b.finish())).collect();
-    let arrays = columns.iter().filter_map(|(column, ..)| built.get(resolve_column(name, column)).cloned()).collect();
-    RecordBatch::try_new(schema(columns), arrays).map_err(|_| broken())
 }
 
 #[cfg(test)]

@@ -12,7 +12,10 @@ use greylag_protocol::{
     versions::{FileRow, FileStatus},
 };
 
-use super::columns::{Cell, Column, Kind, batch};
+use super::{
+    cells::{Cell, batch},
+    columns::{Column, Kind},
+};
 use crate::coordinator::{
     Coordinator,
     edges::{list_files, nearest},

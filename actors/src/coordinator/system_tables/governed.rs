@@ -11,7 +11,7 @@ use greylag_protocol::{
     state::{ApiKey, AttributeKind},
 };
 
-use super::columns::{Cell, batch};
+use super::cells::{Cell, batch};
 use crate::coordinator::{Coordinator, admin::policy_validator::PolicyValidator};
 
 /// `problem` explains why a policy is invalid for a table. Such a policy denies everything it applies to.
@@ -78,15 +78,11 @@ pub fn tokens(coordinator: &Coordinator) -> Result<RecordBatch> {
             token.created_by.clone().into(),
             Cell::Time(token.created_unix_ms),
             Cell::Time(token.expires_unix_ms),
-            time(token.revoked_unix_ms),
-            time(token.last_used_unix_ms),
+            Cell::from_time(token.revoked_unix_ms),
+            Cell::from_time(token.last_used_unix_ms),
         ]
     });
     batch("tokens", rows.collect::<Vec<_>>())
-}
-
-fn time(at: Option<u64>) -> Cell {
-    at.map_or(Cell::Null, Cell::Time)
 }
 
 fn key(key: &ApiKey) -> Vec<Cell> {
@@ -101,8 +97,8 @@ fn key(key: &ApiKey) -> Vec<Cell> {
         key.scopes.iter().map(|scope| scope.as_str()).collect::<Vec<_>>().join(",").into(),
         key.networks.iter().map(ToString::to_string).collect::<Vec<_>>().join(",").into(),
         Cell::Time(key.created_unix_ms),
-        time(key.expires_unix_ms),
-        time(key.revoked_unix_ms),
-        time(key.last_used_unix_ms),
+        Cell::from_time(key.expires_unix_ms),
+        Cell::from_time(key.revoked_unix_ms),
+        Cell::from_time(key.last_used_unix_ms),
     ]
 }

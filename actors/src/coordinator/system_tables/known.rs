@@ -8,14 +8,11 @@ use greylag_protocol::{
     MeshError, Result, SourceName,
     messages::control::{RequestedTable, TableName, Visibility},
     schema::{Dialect, NativeColumn, SourceSchema, TableSchema, WireSchema},
-    state::{VIEWS_SCHEMA, Views},
+    state::{Description, Metadata, VIEWS_SCHEMA, Views},
     statement::Session,
 };
 
-use super::{
-    columns::{TABLES, schema},
-    system_table,
-};
+use super::{columns::TABLES, schema_of, system_table};
 use crate::{coordinator::Coordinator, policy::port::visibility_of};
 
 /// A table that the reader may list.
@@ -24,8 +21,10 @@ pub struct KnownTable {
     /// All columns, including hidden ones and those of unsupported types.
     pub columns: SchemaRef,
     pub visibility: Visibility,
-    /// What its source, or whoever declared the view, says about it.
+    /// Its declared description; without one, what its source or its view says about it.
     pub comment: Option<String>,
+    /// Those of the table and of its columns, by their full names.
+    descriptions: BTreeMap<String, Description>,
     /// The source's schema, and the table's position in it. `None`: a view or a system table.
     of: Option<(Arc<SourceSchema>, usize)>,
 }
@@ -34,6 +33,27 @@ impl KnownTable {
     /// `None` for a system table.
     pub fn table(&self) -> Option<&TableSchema> {
         self.of.as_ref().and_then(|(source, at)| source.tables.get(*at))
+    }
+
+    fn add_descriptions(&mut self, metadata: &Metadata) {
+        let name = self.name.to_string();
+        let own = metadata.descriptions.range(name.clone()..).take_while(|(other, _)| other.starts_with(&name));
+        self.descriptions = own.map(|(name, description)| (name.clone(), description.value.clone())).collect();
+        self.comment = self.find_description(None).and_then(|own| own.text.clone()).or(self.comment.take());
+    }
+
+    /// That of a column, or of the table itself.
+    pub fn find_description(&self, column: Option<&str>) -> Option<&Description> {
+        if self.descriptions.is_empty() {
+            return None;
+        }
+        self.descriptions.get(&column.map_or_else(|| self.name.to_string(), |column| self.name.column(column)))
+    }
+
+    /// A column's declared description, or else its source's comment.
+    pub fn find_comment(&self, at: usize) -> Option<String> {
+        let declared = self.find_description(Some(self.columns.fields().get(at)?.name()));
+        declared.and_then(|declared| declared.text.clone()).or_else(|| self.native(at)?.comment.clone())
     }
 
     /// `table`, `view` or `system`.
@@ -97,25 +117,29 @@ pub async fn known(coordinator: &Arc<Coordinator>, session: &Session) -> Result<
             of.push(Some((source.clone(), at)));
         }
     }
-    for (name, columns) in TABLES {
-        requested.push(RequestedTable { table: super::system_table(name), columns: WireSchema(schema(columns)) });
+    for table in TABLES.map(|(name, _)| system_table(name)) {
+        let Some(columns) = schema_of(&table).map(WireSchema) else { continue };
+        requested.push(RequestedTable { table, columns });
         of.push(None);
     }
     let visible = visibility_of(&coordinator.ctx, session, &requested).await?;
     let tables = requested.into_iter().zip(of).zip(visible).filter(|(_, visibility)| visibility.described);
     let tables = tables.map(|((requested, of), visibility)| {
-        let mut table =
-            KnownTable { name: requested.table, columns: requested.columns.0, visibility, comment: None, of };
+        let (name, columns, descriptions) = (requested.table, requested.columns.0, BTreeMap::new());
+        let mut table = KnownTable { name, columns, visibility, comment: None, descriptions, of };
         table.comment = table.table().and_then(|table| table.comment.clone());
         table
     });
     let mut tables: Vec<KnownTable> = tables.collect();
-    let views = known_views(&coordinator.ctx.mesh.state().views, &tables);
+    let state = coordinator.ctx.mesh.state();
+    let views = known_views(&state.views, &tables);
     tables.extend(views);
+    tables.iter_mut().for_each(|table| table.add_descriptions(&state.metadata));
     Ok(Known { tables, unavailable: view.catalog.unavailable.clone() })
 }
 
-/// Views of which the reader may know every table. Columns called like a hidden one stay hidden.
+/// Views of which the reader may know every table. Columns called like a hidden one stay hidden, and those
+/// called like a masked one count as masked.
 fn known_views(views: &Views, tables: &[KnownTable]) -> Vec<KnownTable> {
     if views.is_empty() {
         return Vec::new();
@@ -128,10 +152,22 @@ fn known_views(views: &Views, tables: &[KnownTable]) -> Vec<KnownTable> {
         let mut hidden: Vec<String> = used.iter().flat_map(|table| table.visibility.hidden.clone()).collect();
         hidden.sort();
         let readable = used.iter().all(|table| table.visibility.readable);
-        let visibility = Visibility { described: true, hidden, readable, ..Visibility::default() };
+        let mut visibility = Visibility { described: true, hidden, readable, ..Visibility::default() };
+        for used in used.iter().map(|table| table.visibility.clone()) {
+            visibility.masked.extend(used.masked);
+            visibility.masks.extend(used.masks);
+            visibility.filtered_by.extend(used.filtered_by);
+        }
         let name = system_table(&format!("{VIEWS_SCHEMA}.{}", view.value.name));
         let comment = view.value.description.clone();
-        Some(KnownTable { name, columns: query.columns.0.clone(), visibility, comment, of: None })
+        Some(KnownTable {
+            name,
+            columns: query.columns.0.clone(),
+            visibility,
+            comment,
+            descriptions: BTreeMap::new(),
+            of: None,
+        })
     });
     known.collect()
 }

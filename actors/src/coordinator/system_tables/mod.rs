@@ -1,16 +1,22 @@
 //! The contents of `system.*`, read when a plan scans them: the replicated state of this node, the catalog, and reports
-//! of live nodes about their statements and actors. A node that does not reply in time is left out.
+//! of live nodes about their statements, actors and history. A node that does not reply in time is left out.
 
+mod access;
 mod audited;
+mod cells;
 mod columns;
+mod declared;
 mod files;
 mod gather;
 mod governed;
 mod known;
 mod observed;
+mod past;
 pub mod postgres;
 #[cfg(test)]
 mod reference_test;
+mod references;
+mod relations;
 mod resources;
 
 use std::sync::Arc;
@@ -18,20 +24,24 @@ use std::sync::Arc;
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use async_trait::async_trait;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, ids::RESERVED_NAMES, messages::control::TableName, statement::Session,
+    ErrorCode, MeshError, Result,
+    ids::RESERVED_NAMES,
+    messages::control::TableName,
+    schema::WireSchema,
+    statement::{BatchStream, Session},
 };
 
 use tokio::sync::OnceCell;
 
 use self::known::Known;
 use super::Coordinator;
-use crate::ports::planner::SystemTables;
+use crate::ports::planner::{ScanConditions, SystemTables};
 
 pub use columns::TABLES;
 
 /// Names and schemas of the system tables. Those of `system` have no schema in their names.
 pub fn schemas() -> Vec<(&'static str, SchemaRef)> {
-    TABLES.iter().map(|(name, columns)| (*name, columns::schema(columns))).chain(postgres::schemas()).collect()
+    TABLES.iter().map(|(name, columns)| (*name, columns::schema(name, columns))).chain(postgres::schemas()).collect()
 }
 
 /// The full name of a table of [`schemas`].
@@ -59,7 +69,7 @@ impl Tables {
     }
 }
 
-/// Columns of a system table by its full name; `None` for any other table.
+/// Columns of a system table by its full name, as policies see them; `None` for any other table.
 pub fn schema_of(table: &TableName) -> Option<SchemaRef> {
     let [source, system, _] = RESERVED_NAMES;
     if table.source != source {
@@ -68,8 +78,9 @@ pub fn schema_of(table: &TableName) -> Option<SchemaRef> {
     if table.schema != system {
         return postgres::schema_of(&format!("{}.{}", table.schema, table.table));
     }
-    let (_, columns) = TABLES.iter().find(|(name, _)| *name == table.table)?;
-    Some(columns::schema(columns))
+    let (name, columns) = TABLES.iter().find(|(name, _)| *name == table.table)?;
+    let parent = columns::find_parent(name).map(|parent| [system.to_owned(), parent.to_owned()]);
+    Some(WireSchema(columns::schema(name, columns)).with_ancestors(parent.as_slice()).0)
 }
 
 #[async_trait]
@@ -80,6 +91,19 @@ impl SystemTables for Tables {
 
     fn get_session(&self) -> Option<&Session> {
         Some(&self.session)
+    }
+
+    fn uses_conditions(&self, table: &str) -> bool {
+        table == "access" || table.ends_with("_history")
+    }
+
+    async fn scan(&self, table: &str, conditions: &ScanConditions) -> Result<BatchStream> {
+        let (coordinator, reader) = (&self.coordinator, &self.session.principal);
+        match table {
+            "access" => access::scan_access(coordinator, reader, conditions).await,
+            _ if self.uses_conditions(table) => past::scan_table(&coordinator.ctx, table, reader, conditions),
+            _ => Ok(Box::pin(futures::stream::iter([self.rows(table).await]))),
+        }
     }
 
     async fn rows(&self, table: &str) -> Result<RecordBatch> {
@@ -94,8 +118,8 @@ impl SystemTables for Tables {
             "tables" => resources::tables(self.known().await?, reader),
             "views" => resources::views(coordinator, self.known().await?, reader),
             "columns" => resources::columns(coordinator, self.known().await?),
-            "queries" => observed::queries(gather::queries(coordinator, reader).await),
-            "subqueries" => observed::subqueries(gather::subqueries(coordinator, reader).await),
+            "queries" => observed::queries(table, gather::queries(coordinator, reader).await),
+            "subqueries" => observed::subqueries(table, gather::subqueries(coordinator, reader).await),
             "actors" => observed::actors(gather::actors(coordinator).await),
             "bounds" => observed::bounds(gather::bounds(coordinator).await, reader),
             "policies" => governed::policies(coordinator).await,
@@ -104,11 +128,15 @@ impl SystemTables for Tables {
             "keys" => governed::keys(coordinator),
             "tokens" => governed::tokens(coordinator),
             "circuits" => observed::circuits(gather::circuits(coordinator).await, reader),
-            "audit" => audited::audit(gather::audit(coordinator).await, reader),
+            "audit" => audited::audit(table, gather::audit(coordinator).await, reader),
             "decisions" => audited::decisions(gather::audit(coordinator).await),
-            "events" => observed::events(gather::events(coordinator).await),
-            "usage" => observed::usage(gather::usage(coordinator).await, reader),
+            "events" => observed::events(table, gather::events(coordinator).await),
+            "usage" => observed::usage(table, gather::usage(coordinator).await, reader),
             "files" => files::gather_files(coordinator, reader).await,
+            "links" => observed::list_links(coordinator.ctx.mesh.collect_reports().await),
+            "terms" => declared::list_terms(&coordinator.ctx.mesh.state()),
+            "dashboards" => declared::list_panels(&coordinator.ctx.mesh.state(), self.known().await?, reader),
+            "relations" => relations::list_relations(&coordinator.ctx, self.known().await?, reader).await,
             "quotas" => resources::quotas(coordinator),
             postgres::TIME_ZONES => postgres::list_time_zones(coordinator.ctx.environment.clock.unix_ms()),
             name if name.contains('.') => postgres::rows(name, &self.known().await?.tables, &self.session),

@@ -2,24 +2,28 @@
 //! the errors of sources, which contain host and file names, and what statements read, even if policies let others see
 //! these tables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use arrow::array::RecordBatch;
 use greylag_protocol::{
     NodeId, Result,
-    messages::control::{ActorRow, BoundRow, CircuitRow, EventRow, QueryRow, SubqueryRow, UsageRow},
+    messages::{
+        control::{ActorRow, BoundRow, CircuitRow, EventRow, LoadRow, QueryRow, SubqueryRow, UsageRow, WorkerProgress},
+        health::{HealthReport, PeerHealth},
+    },
     principal::Principal,
     step::Step,
 };
+use serde_json::json;
 
-use super::columns::{Cell, batch};
+use super::cells::{Cell, batch};
 
 /// What two coordinators report within this time may be one event, milliseconds.
-const SAME_EVENT_MS: u64 = 10_000;
+pub const SAME_EVENT_MS: u64 = 10_000;
 
-pub fn queries(rows: Vec<QueryRow>) -> Result<RecordBatch> {
+pub fn queries(table: &str, rows: Vec<QueryRow>) -> Result<RecordBatch> {
     batch(
-        "queries",
+        table,
         rows.into_iter().map(|row| {
             let mut cells: Vec<Cell> = vec![
                 row.query.to_string().into(),
@@ -37,15 +41,16 @@ pub fn queries(rows: Vec<QueryRow>) -> Result<RecordBatch> {
             ];
             cells.extend(Step::ALL.iter().map(|step| Cell::from(row.times.map(|times| times.get(*step)))));
             cells.extend([row.rows.into(), row.bytes.into(), row.cost.into(), row.restarts.into(), row.error.into()]);
-            cells.push(row.own.into());
+            cells.extend([row.own.into(), Cell::from_time(row.ended_unix_ms), row.plan.into()]);
+            cells.push(write_workers(&row.workers).into());
             cells
         }),
     )
 }
 
-pub fn subqueries(rows: Vec<SubqueryRow>) -> Result<RecordBatch> {
+pub fn subqueries(table: &str, rows: Vec<SubqueryRow>) -> Result<RecordBatch> {
     batch(
-        "subqueries",
+        table,
         rows.into_iter().map(|row| {
             vec![
                 row.query.to_string().into(),
@@ -61,9 +66,54 @@ pub fn subqueries(rows: Vec<SubqueryRow>) -> Result<RecordBatch> {
                 row.elapsed_us.into(),
                 row.error.into(),
                 row.own.into(),
+                row.node.map(|node| node.to_string()).into(),
+                Cell::from_time(row.started_unix_ms),
+                row.rows_expected.into(),
             ]
         }),
     )
+}
+
+/// As JSON.
+fn write_workers(workers: &[WorkerProgress]) -> Option<String> {
+    let write = |worker: &WorkerProgress| json!({ "node": worker.node.to_string(), "tasks": worker.tasks, "cpu_ms": worker.cpu_ms });
+    (!workers.is_empty()).then(|| json!(workers.iter().map(write).collect::<Vec<_>>()).to_string())
+}
+
+pub fn list_links(reports: BTreeMap<NodeId, HealthReport>) -> Result<RecordBatch> {
+    let rows = reports.values().flat_map(|report| {
+        report.peers.iter().map(|(peer, health)| {
+            let state = match health {
+                PeerHealth::Linked => "connected",
+                PeerHealth::Heard { .. } => "heard",
+                PeerHealth::Silent => "lost",
+            };
+            let round_trip = report.round_trips_us.get(peer).copied();
+            vec![report.node.to_string().into(), peer.to_string().into(), state.into(), round_trip.into()]
+        })
+    });
+    batch("links", rows)
+}
+
+/// What a node uses depends on what statements read, so only administrators see that.
+pub fn list_load(table: &str, rows: Vec<LoadRow>, reader: &Principal) -> Result<RecordBatch> {
+    let used = |figure: Option<u64>| Cell::from(figure.filter(|_| reader.is_admin()));
+    let rows = rows.into_iter().map(|row| {
+        vec![
+            row.node.to_string().into(),
+            Cell::Time(row.at_unix_ms),
+            row.interval_ms.into(),
+            used(row.cpu_ms),
+            used(row.memory_bytes),
+            used(Some(row.spill_bytes)),
+            row.running.into(),
+            row.queued.into(),
+            used(Some(row.subqueries)),
+            row.statements.into(),
+            row.failed.into(),
+        ]
+    });
+    batch(table, rows)
 }
 
 pub fn actors(rows: Vec<ActorRow>) -> Result<RecordBatch> {
@@ -118,10 +168,10 @@ pub fn circuits(rows: Vec<CircuitRow>, reader: &Principal) -> Result<RecordBatch
     )
 }
 
-pub fn usage(rows: Vec<UsageRow>, reader: &Principal) -> Result<RecordBatch> {
+pub fn usage(table: &str, rows: Vec<UsageRow>, reader: &Principal) -> Result<RecordBatch> {
     let read = |figure: u64| Cell::from(reader.is_admin().then_some(figure));
     batch(
-        "usage",
+        table,
         rows.into_iter().map(|row| {
             vec![
                 row.coordinator.to_string().into(),
@@ -144,7 +194,7 @@ pub fn usage(rows: Vec<UsageRow>, reader: &Principal) -> Result<RecordBatch> {
 
 /// Coordinators that have seen the same thing share a row, with the time of the first of them. `rows` begins with the
 /// latest.
-pub fn events(rows: Vec<EventRow>) -> Result<RecordBatch> {
+pub fn events(table: &str, rows: Vec<EventRow>) -> Result<RecordBatch> {
     let mut shared: Vec<(EventRow, BTreeSet<NodeId>)> = Vec::new();
     for row in rows {
         let is_same = |(other, seen_by): &(EventRow, BTreeSet<NodeId>)| {
@@ -167,7 +217,7 @@ pub fn events(rows: Vec<EventRow>) -> Result<RecordBatch> {
         let seen_by = seen_by.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         vec![Cell::Time(at_unix_ms), event.into(), subject.into(), detail.into(), seen_by.into()]
     });
-    batch("events", rows.collect::<Vec<_>>())
+    batch(table, rows.collect::<Vec<_>>())
 }
 
 #[cfg(test)]
@@ -193,7 +243,7 @@ mod tests {
             row(1_500, "node lost", 1),
             row(1_400, "node lost", 1),
         ];
-        let batch = events(rows).unwrap();
+        let batch = events("events", rows).unwrap();
         let seen_by: Vec<_> = batch.column(4).as_string::<i32>().iter().flatten().collect();
         assert_eq!(seen_by, ["n1", "n1,n2", "n2", "n1"]);
     }

@@ -4,7 +4,7 @@
 
 use greylag_protocol::postgres::ColumnType;
 
-use super::columns::{TABLES, schema};
+use super::columns::{TABLES, find_parent, schema};
 use crate::deprecated::resolve_column;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/system-tables.md");
@@ -21,8 +21,13 @@ fn the_reference_lists_every_table_and_column() {
     for (name, columns) in tables {
         let section = sections.iter().find(|section| section.starts_with(&format!("system.{name}\n")));
         assert!(section.is_some(), "{PAGE} needs a section `## system.{name}` that says what a row is");
+        if find_parent(name).is_some() {
+            written.push_str(&format!("\n## {}", section.unwrap()));
+            continue;
+        }
         written.push_str(&format!("\n## {}\n\n{HEAD}", section.unwrap().split(HEAD).next().unwrap().trim_end()));
-        for field in schema(columns).fields().iter().filter(|field| resolve_column(name, field.name()) == field.name())
+        for field in
+            schema(name, columns).fields().iter().filter(|field| resolve_column(name, field.name()) == field.name())
         {
             let (kind, nullable) = (ColumnType::of(field).of.name, if field.is_nullable() { "yes " } else { "" });
             written.push_str(&format!("| `{}` | {kind} | {nullable}|\n", field.name()));

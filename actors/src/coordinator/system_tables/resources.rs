@@ -11,11 +11,11 @@ use greylag_protocol::{
     messages::control::CircuitRow,
     principal::Principal,
     schema::TableSchema,
-    state::{Allowed, MemberStatus, Role, RoleCount},
+    state::{Allowed, Description, MemberStatus, Role, RoleCount},
 };
 
 use super::{
-    columns::{Cell, batch},
+    cells::{Cell, batch},
     known::{Known, KnownTable},
 };
 use crate::{
@@ -131,6 +131,7 @@ pub fn sources(coordinator: &Coordinator, reader: &Principal, circuits: &[Circui
             (Some(_), Some(_)) => "stale",
         };
         let error = failing.into_iter().next().or_else(|| failure.map(ToString::to_string));
+        let description = state.metadata.descriptions.get(name.as_str()).map(|known| &known.value);
         let edges: Vec<String> = edges.iter().map(ToString::to_string).collect();
         let shown: BTreeMap<String, String> = source
             .spec
@@ -150,6 +151,8 @@ pub fn sources(coordinator: &Coordinator, reader: &Principal, circuits: &[Circui
             reader.is_admin().then(|| pairs(&shown)).into(),
             pairs(&source.spec.labels).into(),
             error.filter(|_| reader.is_admin()).into(),
+            description.and_then(|description| description.text.clone()).into(),
+            description.and_then(|description| description.owner.clone()).into(),
         ]);
     }
     batch("sources", rows)
@@ -187,7 +190,7 @@ pub fn quotas(coordinator: &Coordinator) -> Result<RecordBatch> {
 pub fn tables(known: &Known, reader: &Principal) -> Result<RecordBatch> {
     let mut rows: Vec<Vec<Cell>> = Vec::new();
     for known in &known.tables {
-        let (table, key) = (known.table(), known.primary_key());
+        let (table, key, description) = (known.table(), known.primary_key(), known.find_description(None));
         rows.push(vec![
             known.name.source.clone().into(),
             known.name.schema.clone().into(),
@@ -199,6 +202,10 @@ pub fn tables(known: &Known, reader: &Principal) -> Result<RecordBatch> {
             (!key.is_empty()).then(|| key.join(",")).into(),
             table.and_then(|table| left_out(table, known)).into(),
             known.comment.clone().into(),
+            description.and_then(|description| description.owner.clone()).into(),
+            list_terms(description).into(),
+            known.visibility.readable.into(),
+            join_distinct(&known.visibility.filtered_by).into(),
         ]);
     }
     // Only administrators see the errors of a source, because they may contain host and file names.
@@ -214,6 +221,10 @@ pub fn tables(known: &Known, reader: &Principal) -> Result<RecordBatch> {
             0u32.into(),
             Cell::Null,
             error.to_string().into(),
+            Cell::Null,
+            Cell::Null,
+            empty(),
+            false.into(),
             Cell::Null,
         ]);
     }
@@ -232,7 +243,8 @@ pub fn columns(coordinator: &Coordinator, known: &Known) -> Result<RecordBatch> 
         let shown =
             columns.filter(|(_, (field, _))| !known.is_hidden(field.name()) && !is_unsupported(known, field.name()));
         for (position, (at, (field, tags))) in (1u32..).zip(shown) {
-            let native = known.native(at);
+            let (native, description) = (known.native(at), known.find_description(Some(field.name())));
+            let masks = || known.visibility.masks.iter().filter(|mask| mask.column == *field.name());
             let in_key = known.primary_key().iter().position(|key| key == field.name());
             rows.push(vec![
                 known.name.source.clone().into(),
@@ -246,11 +258,25 @@ pub fn columns(coordinator: &Coordinator, known: &Known) -> Result<RecordBatch> 
                 in_key.map(|at| at as u32 + 1).into(),
                 tags.into(),
                 known.visibility.masked.contains(field.name()).into(),
-                native.and_then(|native| native.comment.clone()).into(),
+                known.find_comment(at).into(),
+                description.and_then(|description| description.owner.clone()).into(),
+                list_terms(description).into(),
+                join_distinct(masks().map(|mask| &mask.mask)).into(),
+                join_distinct(masks().flat_map(|mask| &mask.policies)).into(),
             ]);
         }
     }
     batch("columns", rows)
+}
+
+fn list_terms(description: Option<&Description>) -> String {
+    description.map(|description| description.terms.join(",")).unwrap_or_default()
+}
+
+/// `None` if there are none.
+fn join_distinct<'a>(texts: impl IntoIterator<Item = &'a String>) -> Option<String> {
+    let texts: BTreeSet<&str> = texts.into_iter().map(String::as_str).collect();
+    (!texts.is_empty()).then(|| Vec::from_iter(texts).join(", "))
 }
 
 fn is_unsupported(known: &KnownTable, column: &str) -> bool {
@@ -283,16 +309,16 @@ fn pairs(map: &BTreeMap<String, String>) -> String {
 /// Views that the reader can list. Only administrators see their queries, which may name what others must not know.
 pub fn views(coordinator: &Coordinator, known: &Known, reader: &Principal) -> Result<RecordBatch> {
     let state = coordinator.ctx.mesh.state();
-    let is_known = |name: &str| known.tables.iter().any(|table| table.kind() == "view" && table.name.table == name);
-    let rows = state.views.iter().filter(|(name, _)| is_known(name)).map(|(name, view)| {
+    let rows = known.tables.iter().filter(|table| table.kind() == "view").filter_map(|table| {
+        let view = state.views.get(&table.name.table)?;
         let measures = view.value.measures.iter().map(|(name, sql)| format!("{name} = {sql}"));
-        vec![
-            name.clone().into(),
+        Some(vec![
+            view.value.name.clone().into(),
             view.version.into(),
-            view.value.description.clone().into(),
+            table.comment.clone().into(),
             measures.collect::<Vec<_>>().join("\n").into(),
             reader.is_admin().then(|| view.value.sql.clone()).into(),
-        ]
+        ])
     });
     batch("views", rows.collect::<Vec<_>>())
 }

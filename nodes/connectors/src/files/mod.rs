@@ -35,6 +35,8 @@ mod store;
 mod table;
 mod text;
 
+pub use store::open_history_store;
+
 #[cfg(test)]
 mod conformance_test;
 #[cfg(test)]

@@ -25,7 +25,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Args, ValueEnum};
 use greylag_client::Connection;
-use greylag_server::rows::counted_rows;
+use greylag_server::{connect::describe_console, rows::counted_rows};
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -208,8 +208,13 @@ async fn stay(mesh: &mut DemoMesh, prompt: impl AsyncFnOnce(Connection) -> anyho
     for command in mesh.commands() {
         println!("{command}");
     }
+    let connection = mesh.failover(0).await?;
+    println!("\nThe console is at {}", connection.link_console().await?);
+    if let Some((_, Some(command))) = mesh.processes.first().and_then(|first| describe_console(&first.config)) {
+        println!("This link signs you in once, within 5 minutes. For another one:\n\n{command}");
+    }
     println!();
-    prompt(mesh.failover(0).await?).await
+    prompt(connection).await
 }
 
 fn rows(batches: &[arrow::array::RecordBatch]) -> usize {

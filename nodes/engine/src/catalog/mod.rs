@@ -2,6 +2,7 @@
 //! `resolve` maps names to tables; `table` (sources) and `system` present tables to DataFusion; `conform` gives batches
 //! their types; `logical_type` describes the types that Arrow lacks; `origins` tells which sources a plan reads.
 
+mod conditions;
 pub(crate) mod conform;
 pub(crate) mod logical_type;
 pub(crate) mod origins;

@@ -2,13 +2,13 @@
 
 use std::{fmt, sync::Arc};
 
-use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::{
     catalog::{Session, TableProvider},
     common::{Result, tree_node::TreeNodeRecursion},
     execution::{SendableRecordBatchStream, TaskContext},
-    logical_expr::{Expr, TableType},
+    logical_expr::{Expr, TableProviderFilterPushDown, TableType},
     physical_expr::{EquivalenceProperties, PhysicalExpr},
     physical_plan::{
         DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
@@ -17,9 +17,10 @@ use datafusion::{
         stream::RecordBatchStreamAdapter,
     },
 };
-use greylag_actors::ports::planner::SystemTables;
+use futures::{StreamExt, TryStreamExt};
+use greylag_actors::ports::planner::{ScanConditions, SystemTables};
 
-use super::conform::conform;
+use super::{conditions::find_conditions, conform::conform};
 use crate::error::external;
 
 /// The system table that `SHOW TABLES` reads.
@@ -56,11 +57,23 @@ impl TableProvider for SystemTable {
         TableType::View
     }
 
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
+        let is_used = |filter: &Expr| {
+            self.content.uses_conditions(self.name)
+                && find_conditions(std::slice::from_ref(filter)) != ScanConditions::default()
+        };
+        let judge = |filter: &&Expr| match is_used(filter) {
+            true => TableProviderFilterPushDown::Inexact,
+            false => TableProviderFilterPushDown::Unsupported,
+        };
+        Ok(filters.iter().map(judge).collect())
+    }
+
     async fn scan(
         &self,
         _session: &dyn Session,
         projection: Option<&Vec<usize>>,
-        _filters: &[Expr],
+        filters: &[Expr],
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let schema = match projection {
@@ -71,6 +84,7 @@ impl TableProvider for SystemTable {
             name: self.name,
             whole: Arc::clone(&self.schema),
             projection: projection.cloned(),
+            conditions: find_conditions(filters),
             content: Arc::clone(&self.content),
             properties: Arc::new(PlanProperties::new(
                 EquivalenceProperties::new(schema),
@@ -87,6 +101,7 @@ struct SystemScanExec {
     name: &'static str,
     whole: SchemaRef,
     projection: Option<Vec<usize>>,
+    conditions: ScanConditions,
     content: Arc<dyn SystemTables>,
     properties: Arc<PlanProperties>,
 }
@@ -99,7 +114,9 @@ impl fmt::Debug for SystemScanExec {
 
 impl DisplayAs for SystemScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SystemScanExec: table={}", self.name)
+        write!(f, "SystemScanExec: table={}", self.name)?;
+        let mut columns = self.conditions.texts.keys().chain(self.conditions.times.keys());
+        columns.try_for_each(|column| write!(f, ", pruned by {column}"))
     }
 }
 
@@ -129,12 +146,12 @@ impl ExecutionPlan for SystemScanExec {
 
     fn execute(&self, _partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (name, whole, projection) = (self.name, Arc::clone(&self.whole), self.projection.clone());
-        let content = Arc::clone(&self.content);
-        let rows = futures::stream::once(async move {
-            let rows: RecordBatch = content.rows(name).await.map_err(external)?;
-            let rows = conform(rows, &whole).map_err(external)?;
-            Ok(match projection {
-                Some(columns) => rows.project(&columns)?,
+        let (content, conditions) = (Arc::clone(&self.content), self.conditions.clone());
+        let batches = futures::stream::once(async move { content.scan(name, &conditions).await }).try_flatten();
+        let rows = batches.map(move |rows| {
+            let rows = rows.and_then(|rows| conform(rows, &whole)).map_err(external)?;
+            Ok(match &projection {
+                Some(columns) => rows.project(columns)?,
                 None => rows,
             })
         });

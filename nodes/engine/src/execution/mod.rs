@@ -25,6 +25,7 @@ mod hidden;
 mod largest_source;
 mod merge;
 mod operators;
+mod outline;
 pub(crate) mod plan;
 mod plan_size;
 mod planner;

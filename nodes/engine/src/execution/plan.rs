@@ -39,6 +39,7 @@ use super::{
     largest_source::largest_source,
     merge::merged,
     operators::{equip, is_parallel, list_operators},
+    outline::write_outline,
     plan_size::plan_bytes,
     planner, resumable,
     session::{Sessions, StatementState},
@@ -99,6 +100,7 @@ pub(crate) struct QueryPlan {
     /// Whether a join keeps one of its sides in memory, and could do without.
     hashes: bool,
     bytes: usize,
+    outline: Arc<str>,
     /// Operators that nobody runs. Those that keep what they have read are run once.
     idle: Mutex<Vec<Operators>>,
 }
@@ -172,6 +174,7 @@ impl QueryPlan {
             is_distributed,
             is_repeatable,
             hashes: can_spill && list_operators(&operators.root).any(|node| node.is::<HashJoinExec>()),
+            outline: write_outline(&operators.root),
             idle: Mutex::new(vec![operators]),
         })
     }
@@ -366,6 +369,10 @@ impl ExecutablePlan for Executable {
 
     fn bytes(&self) -> usize {
         self.0.bytes
+    }
+
+    fn get_outline(&self) -> Option<Arc<str>> {
+        Some(Arc::clone(&self.0.outline))
     }
 
     fn times(&self) -> StepTimes {

@@ -12,7 +12,7 @@ use greylag_client::{
         CLOSE_SESSION, CloseSessionResult, GET_SESSION_OPTIONS, GetSessionOptionsResult, SET_SESSION_OPTIONS,
         SetSessionOptionsRequest, SetSessionOptionsResult,
     },
-    wire::{ADMIN_ACTION, CANCEL_ACTION},
+    wire::{ADMIN_ACTION, CANCEL_ACTION, CONSOLE_ACTION},
 };
 use greylag_protocol::{
     ErrorCode, JobId, MeshError, QueryId, Result,
@@ -30,7 +30,7 @@ use super::{
     headers,
     ticket::{Purpose, Ticket},
 };
-use crate::{clock::now_unix_ms, session};
+use crate::{clock::now_unix_ms, identity::secret, session};
 
 pub(super) const CANCEL_FLIGHT_INFO: &str = "CancelFlightInfo";
 
@@ -40,6 +40,7 @@ pub(super) fn listed() -> Vec<ActionType> {
     [
         (ADMIN_ACTION, "Changes resources, tokens, membership. Body: AdminCall as JSON. Result: AdminReply as JSON."),
         (CANCEL_ACTION, "Cancels a query. Body: its id as text. Result: true or false as JSON."),
+        (CONSOLE_ACTION, "Creates a link that signs one browser in at the console. Result: `url` and `code` as JSON."),
         (CANCEL_FLIGHT_INFO, "Cancels the statements of a flight's tickets. Body: CancelFlightInfoRequest."),
         (SET_SESSION_OPTIONS, "Sets greylag.* options, kept in a cookie. Body: SetSessionOptionsRequest."),
         (GET_SESSION_OPTIONS, "Returns the session's options. Body: GetSessionOptionsRequest."),
@@ -61,6 +62,13 @@ pub(super) async fn run(
             let text = std::str::from_utf8(&action.body).unwrap_or_default();
             let query: QueryId = text.parse().map_err(|_| unreadable(CANCEL_ACTION, "a query's id"))?;
             json(&gateway.service.cancel(session, query).await?)
+        }
+        CONSOLE_ACTION => {
+            let missing =
+                || MeshError::new(ErrorCode::Unsupported, "a browser needs a token or API key: pass `--token`");
+            let credential = secret(session::header_text(metadata.as_ref(), "authorization")?.ok_or_else(missing)?)?;
+            let host = gateway.own.rsplit_once(':').map_or(gateway.own.as_str(), |(host, _)| host);
+            json(&gateway.authenticator.codes.issue_link(&session.principal, credential, host)?)
         }
         CANCEL_FLIGHT_INFO => {
             let request = CancelFlightInfoRequest::decode(&*action.body).ok().and_then(|request| request.info);

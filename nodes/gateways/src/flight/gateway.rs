@@ -54,7 +54,8 @@ pub(super) struct Gateway {
     pub(super) service: Arc<dyn StatementService>,
     pub(super) sealer: Arc<dyn Sealer>,
     pub(super) running: Running,
-    own: String,
+    pub(super) authenticator: Arc<crate::identity::Authenticator>,
+    pub(super) own: String,
     gateways: Gateways,
     /// Whether this gateway uses TLS. If so, the gateways it lists use it too.
     tls: bool,
@@ -67,7 +68,8 @@ const SAME_CONNECTION: &str = "arrow-flight-reuse-connection://?";
 impl Gateway {
     pub(super) fn new(parts: &GatewayParts, own: String, closing: CancellationToken) -> Self {
         let (service, sealer, gateways) = (parts.front.service.clone(), parts.sealer.clone(), parts.gateways.clone());
-        Self { service, sealer, running: Running::default(), own, gateways, tls: parts.front.tls.is_some(), closing }
+        let (authenticator, tls) = (parts.front.authenticator.clone(), parts.front.tls.is_some());
+        Self { service, sealer, running: Running::default(), authenticator, own, gateways, tls, closing }
     }
 
     /// Handles `GetSchema`, which arrow-flight's Flight SQL dispatcher does not support.

@@ -1,4 +1,4 @@
-//! `GET /v1/audit`: a copy of the node's audit log.
+//! `GET /v1/audit`: a copy of a node's audit log.
 
 use axum::{body::Body, response::Response};
 use futures::StreamExt;
@@ -7,9 +7,17 @@ use hyper::{
     StatusCode,
     header::{CONTENT_DISPOSITION, CONTENT_LENGTH, HeaderValue},
 };
-use utoipa::ToSchema;
+use serde::Deserialize;
+use utoipa::{IntoParams, ToSchema};
 
-use super::{call::Call, formats::Format, handler::Output, openapi::Description, sql::streamed};
+use super::{
+    admin::nodes::find_node,
+    call::Call,
+    formats::Format,
+    handler::{Output, Query},
+    openapi::Description,
+    sql::streamed,
+};
 use crate::identity::Need;
 
 /// A record in the audit chain.
@@ -40,9 +48,19 @@ impl Output for AuditLines {
     }
 }
 
-pub(super) async fn copy(call: Call) -> Result<AuditLines> {
-    let session = call.session(Need::MANAGE).await?;
-    let copy = call.server.parts.front.service.copy_audit(&session).await?;
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct NodeQuery {
+    /// A member's id or name; this node if absent.
+    node: Option<String>,
+}
+
+pub(super) async fn copy(call: Call, Query(query): Query<NodeQuery>) -> Result<AuditLines> {
+    let (session, service) = (call.session(Need::MANAGE).await?, &call.server.parts.front.service);
+    let copy = match query.node {
+        Some(node) => service.copy_audit_of(&session, find_node(&call, &session, &node).await?).await?,
+        None => service.copy_audit(&session).await?,
+    };
     let name = HeaderValue::try_from(format!("attachment; filename=\"{}\"", copy.name))
         .map_err(|error| MeshError::internal(format!("a file name cannot be sent: {error}")))?;
     let closing = call.server.closing.clone();

@@ -1,7 +1,7 @@
 //! Sign-in for browsers: a cookie holds the credential, and scripts of the page cannot read it. The credential is
 //! checked at every call, so revoking it also ends the session.
 //!
-//! People bring a token or API key, or sign in at an issuer (`login`), which sends them back to `callback`.
+//! People bring a token, an API key or a code of `greylag console`, or sign in at an issuer (`login`), which sends them back to `callback`.
 
 use axum::{body::Body, response::Response};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -45,6 +45,8 @@ const HTML: &str = "text/html; charset=utf-8";
 pub(super) struct SignIn {
     /// A token or API key, unless it is in the header `Authorization`.
     credential: String,
+    /// In its place, the code in a link of `greylag console`.
+    code: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -61,7 +63,14 @@ pub(super) struct Caller {
     #[schema(required)]
     organisation: Option<String>,
     roles: Vec<String>,
+    /// Whether both its roles and its credential allow it to administer the mesh.
+    manages: bool,
+    /// The mesh's name.
+    mesh: String,
 }
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct Issuers(Vec<String>);
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -139,7 +148,10 @@ pub(super) async fn sign_in(mut call: Call, body: JsonBody<SignIn>) -> Result<Js
     let header = header_text(&call.headers, "authorization")?.map(str::to_owned);
     let credential = match header {
         Some(header) => secret(&header)?,
-        None => body.read_anonymously(&mut call).await?.credential.trim().to_owned(),
+        None => match body.read_anonymously(&mut call).await? {
+            SignIn { code: Some(code), .. } => call.server.parts.front.authenticator.codes.redeem(&code)?,
+            SignIn { credential, .. } => credential.trim().to_owned(),
+        },
     };
     if credential.is_empty() || credential.contains([';', ',', ' ', '"']) {
         return Err(MeshError::new(ErrorCode::Unauthenticated, "send a token or API key as `credential`"));
@@ -167,7 +179,14 @@ pub(super) async fn sign_out(call: Call) -> Result<Json<SessionState>> {
 pub(super) async fn who(call: Call) -> Result<Json<Caller>> {
     let principal = call.session(Need::DESCRIBE).await?.principal;
     let organisation = principal.organisation().map(str::to_owned);
-    Json::new(&Caller { principal: principal.id, kind: principal.kind.into(), organisation, roles: principal.roles })
+    let (manages, mesh) =
+        (principal.is_admin() && Need::MANAGE.check(&principal).is_ok(), call.server.parts.mesh.clone());
+    let (kind, roles) = (principal.kind.into(), principal.roles);
+    Json::new(&Caller { principal: principal.id, kind, organisation, roles, manages, mesh })
+}
+
+pub(super) async fn list_issuers(call: Call) -> Result<Json<Issuers>> {
+    Json::new(&Issuers(call.server.parts.providers.iter().map(|provider| provider.issuer.clone()).collect()))
 }
 
 fn failed(message: impl Into<String>) -> MeshError {

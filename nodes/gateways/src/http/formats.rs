@@ -38,17 +38,20 @@ pub(super) enum Format {
     Spreadsheet,
     Arrow,
     Parquet,
+    /// Written by [`super::frames`].
+    Frames,
 }
 
 impl Format {
     /// All formats, by their media types and short names. Of two with one type, `Accept` selects the first.
-    pub(super) const ALL: [(Self, &str, &str); 6] = [
+    pub(super) const ALL: [(Self, &str, &str); 7] = [
         (Self::Json, "application/json", "json"),
         (Self::JsonLines, "application/x-ndjson", "ndjson"),
         (Self::Csv, "text/csv", "csv"),
         (Self::Spreadsheet, "text/csv", "spreadsheet"),
         (Self::Arrow, "application/vnd.apache.arrow.stream", "arrow"),
         (Self::Parquet, "application/vnd.apache.parquet", "parquet"),
+        (Self::Frames, "application/vnd.greylag.frames", "frames"),
     ];
 
     pub(super) fn media_type(self) -> &'static str {
@@ -126,10 +129,11 @@ impl Encoder {
         let schema = match format {
             Format::Json | Format::JsonLines => distinct_names(&marked_schema(schema)),
             Format::Csv | Format::Spreadsheet | Format::Arrow => result_schema(schema),
-            Format::Parquet => distinct_names(&result_schema(schema)),
+            Format::Parquet | Format::Frames => distinct_names(&result_schema(schema)),
         };
         let writer = match format {
             Format::Json | Format::JsonLines | Format::Csv | Format::Spreadsheet => Writer::Text,
+            Format::Frames => return Err(failed("frames have a writer of their own")),
             Format::Arrow => Writer::Arrow(Box::new(StreamWriter::try_new(output.clone(), &schema).map_err(failed)?)),
             Format::Parquet => {
                 let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
@@ -180,7 +184,7 @@ impl Encoder {
                 let mut out = self.output.0.lock();
                 for row in 0..batch.num_rows() {
                     match self.format {
-                        Format::Csv | Format::Spreadsheet => line(self.format.get_csv(), &batch, row, &mut out)?,
+                        Format::Csv | Format::Spreadsheet => self.format.get_csv().write_row(&batch, row, &mut out)?,
                         format => {
                             let separator = match (format, self.rows) {
                                 (Format::JsonLines, _) => "",
@@ -231,27 +235,6 @@ impl Encoder {
 
 fn is_null(column: &ArrayRef, row: usize) -> bool {
     column.is_null(row) || *column.data_type() == DataType::Null
-}
-
-fn line(csv: Csv<'_>, batch: &RecordBatch, row: usize, out: &mut BytesMut) -> Result<()> {
-    let schema = batch.schema();
-    let texts = batch.columns().iter().zip(schema.fields()).map(|(column, field)| {
-        if is_null(column, row) {
-            return Ok(None);
-        }
-        Ok(Some(match column.data_type() {
-            DataType::Boolean
-            | DataType::Struct(_)
-            | DataType::Map(..)
-            | DataType::List(_)
-            | DataType::LargeList(_) => json::value(column, row, field)?,
-            _ => text::written(column, row)?,
-        }))
-    });
-    let texts = texts.collect::<Result<Vec<Option<String>>>>()?;
-    let cells = texts.iter().zip(schema.fields()).map(|(text, field)| Cell::new(text.as_deref(), field.data_type()));
-    csv.write_line(cells, out);
-    Ok(())
 }
 
 /// JSON from a source on one line. A mask can leave a text that is none.

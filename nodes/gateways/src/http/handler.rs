@@ -64,6 +64,7 @@ macro_rules! implement_handler {
 implement_handler!();
 implement_handler!(first: A);
 implement_handler!(first: A, second: B);
+implement_handler!(first: A, second: B, third: C);
 
 /// Parameters in the path. The fields of `T` are texts, which the handler checks after it has authenticated the caller.
 pub(super) struct Path<T>(pub(super) T);

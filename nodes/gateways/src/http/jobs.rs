@@ -116,7 +116,7 @@ pub(super) async fn rows(call: Call, Path(path): Path<JobPath>, Query(query): Qu
     let format = query.choose_format(&call)?;
     let service = &call.server.parts.front.service;
     if let Some(running) = service.results(&session, job).await? {
-        return respond(running, format, &call).await;
+        return respond(running, format, &session, &call).await;
     }
     let progress = service.progress(&session, job, Duration::ZERO).await?.ok_or_else(|| unknown(job))?;
     let message = format!("the rows are at node {}: connect to it", progress.node);

@@ -3,7 +3,7 @@
 //! `routes` lists all calls in one table, from which the router and the OpenAPI document are made; `handler` has the
 //! types of their inputs and outputs. `call` authenticates a request and reads its body; `sql` streams results in the
 //! format that the client accepts (`formats`); `admin` translates paths and bodies into administrative calls; `browser`
-//! signs people in.
+//! signs people in, and `console` serves their pages.
 //!
 //! INVARIANT: a page of another site can neither call this server nor read its answers: no CORS header is ever sent,
 //! requests that a browser marks as cross-site are refused, and so are names that this server does not have.
@@ -12,8 +12,11 @@ mod admin;
 mod audit;
 mod browser;
 mod call;
+mod console;
+mod cors;
 mod fault;
 mod formats;
+mod frames;
 mod handler;
 mod health;
 mod jobs;
@@ -34,9 +37,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 use tower_service::Service;
 
+pub use self::console::Asset;
 use crate::{
     front::{CLOSING_GRACE, Front, serve_each},
-    identity::Provider,
+    identity::{ConsoleAddress, Provider},
     listener::{Connection, accept},
     metrics::Render,
 };
@@ -58,12 +62,18 @@ pub struct HttpParts {
     pub front: Front,
     /// Names under which browsers reach the server, besides this machine's own.
     pub hosts: Vec<String>,
+    /// Other sites whose pages may make calls.
+    pub origins: Vec<String>,
+    /// The mesh's name.
+    pub mesh: String,
     pub obstacles: Obstacles,
     /// `None` if the node records no metrics.
     pub metrics: Option<Render>,
     pub documents: Documents,
     /// Issuers through which people can sign in.
     pub providers: Vec<Arc<Provider>>,
+    /// The console's files, by name.
+    pub find_asset: fn(&str) -> Option<Asset>,
 }
 
 /// How declared resources are written and tested, the same as for `greylag apply` and `greylag policy test`.
@@ -98,9 +108,13 @@ impl Server {
 /// TLS.
 pub async fn serve(listener: TcpListener, parts: HttpParts, closing: CancellationToken) -> Result<()> {
     let address = parts.front.address(&listener, "http.listen")?;
+    let proxy = parts.hosts.first().filter(|_| address.ip().is_loopback()).cloned();
+    let console = ConsoleAddress { listen: address, is_secure: parts.front.tls.is_some(), proxy };
+    parts.front.authenticator.codes.address.get_or_init(|| console);
     let accepted = accept(listener, parts.front.connections.clone(), parts.front.tls.clone(), PROTOCOLS);
     let server = Arc::new(Server { parts, closing: closing.clone(), is_local: address.ip().is_loopback() });
-    let router = routes::router(server);
+    let router =
+        routes::router(server.clone()).layer(axum::middleware::from_fn_with_state(server, cors::admit_origins));
     serve_each(accepted, &closing, |connection| answer(connection, router.clone(), closing.clone())).await;
     Ok(())
 }

@@ -22,7 +22,7 @@ use super::{
     admin::{credentials, nodes, policies, resources},
     audit, browser,
     call::Call,
-    fault,
+    console, fault,
     handler::Handler,
     health, jobs,
     openapi::{self, Description},
@@ -95,6 +95,8 @@ routes! {
         "Who the caller is";
     POST "/v1/session" Credential signIn browser::sign_in
         "Store the credential in a cookie that scripts cannot read";
+    GET "/v1/session/issuers" Open listIssuers browser::list_issuers
+        "The issuers at which people can sign in";
     GET "/v1/session/login" Linked beginSignIn browser::login
         "Send the browser to an issuer's page to sign in, and then to the path `to`";
     GET "/v1/session/callback" Linked finishSignIn browser::callback
@@ -104,7 +106,7 @@ routes! {
     GET "/v1/system/{table}" Session getSystemTable sql::read_system_table
         "Rows of a system table: nodes, sources, tables, queries, policies, keys, tokens, quotas, audit and others";
     GET "/v1/audit" Session copyAuditLog audit::copy
-        "A copy of this node's audit log, which `greylag audit verify` checks";
+        "A copy of a node's audit log, which `greylag audit verify` checks";
     GET "/v1/resources" Session listResources resources::list_resources
         "All declared resources";
     PUT "/v1/resources" Session applyResources resources::apply_resources
@@ -119,6 +121,8 @@ routes! {
         "Explain whether a principal may run a statement";
     POST "/v1/policies/test" Session testPolicies policies::test_policies
         "Run test cases as `greylag policy test` does, against the policies of the mesh and changes to them";
+    POST "/v1/policies/try" Session tryPolicies policies::try_policies
+        "Decide recent statements again as if resources had been changed, and list those whose decision differs";
     GET "/v1/nodes/{node}/roles" Session listNodeRoles nodes::list_roles
         "Roles that a node holds";
     POST "/v1/nodes/{node}/drain" Session drainNode nodes::drain_node
@@ -161,10 +165,19 @@ pub(super) fn router(server: Arc<Server>) -> Router {
         };
         router = router.route(path, any(answer));
     }
-    router.fallback(|request: Request| async move {
+    router.fallback(|request: Request| async move { answer_other(server, request) })
+}
+
+/// A file of the console, or an error.
+fn answer_other(server: Arc<Server>, request: Request<Body>) -> Response {
+    let is_read = [Method::GET, Method::HEAD].contains(request.method());
+    let Some((asset, is_immutable)) = console::find_file(&server, request.uri().path()).filter(|_| is_read) else {
         let message = format!("there is no `{}`", request.uri().path());
-        fault::with_status(StatusCode::NOT_FOUND, &MeshError::new(ErrorCode::UnknownCall, message))
-    })
+        return fault::with_status(StatusCode::NOT_FOUND, &MeshError::new(ErrorCode::UnknownCall, message));
+    };
+    let call = Call::of(server, Access::Linked, request, BTreeMap::new());
+    call.and_then(|call| console::serve_file(&call, asset, is_immutable))
+        .unwrap_or_else(|error| fault::response(&error))
 }
 
 /// axum's own refusal would be plain text without a code.

@@ -50,7 +50,7 @@ impl Output for Rows {
                 Format::Json => description.add_result::<ResultSet>(StatusCode::OK, media_type),
                 Format::JsonLines => description.add_result::<Row>(StatusCode::OK, media_type),
                 Format::Csv | Format::Spreadsheet => description.add_text_result(media_type),
-                Format::Arrow | Format::Parquet => description.add_binary_result(media_type),
+                Format::Arrow | Format::Parquet | Format::Frames => description.add_binary_result(media_type),
             }
         }
         description.add_header(StatusCode::OK, QUERY_HEADER, "The id of the query, by which it can be cancelled.");

@@ -7,7 +7,7 @@ use arrow::array::{ArrayRef, BooleanArray, Float64Array, Int64Array, NullArray, 
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use greylag_client::wire::QUERY_HEADER;
+use greylag_client::wire::{QUERY_HEADER, RESUME_HEADER};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     statement::{BatchStream, RunningStatement, Session},
@@ -18,17 +18,22 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 use utoipa::{
     IntoParams, ToSchema,
-    openapi::{Array, ArrayBuilder, Object, Type, schema::SchemaType},
+    openapi::{
+        Array, ArrayBuilder, Object, Required, Type,
+        path::{ParameterBuilder, ParameterIn},
+        schema::SchemaType,
+    },
 };
 
 use super::{
     call::Call,
     formats::{Encoder, Format},
+    frames::stream_frames,
     handler::{Input, JSON, Path, Query},
     openapi::Description,
     rows::{FormatQuery, Rows},
 };
-use crate::{front::shutting_down, identity::Need, listener::Charge, parameters::one_row};
+use crate::{front::shutting_down, identity::Need, listener::Charge, parameters::one_row, session::header_text};
 
 /// A statement with values for `$1`, `$2` and so on.
 #[derive(Deserialize, ToSchema)]
@@ -114,12 +119,37 @@ fn column(value: &Value) -> Result<ArrayRef> {
     })
 }
 
-pub(super) async fn run(mut call: Call, Query(query): Query<FormatQuery>, body: StatementBody) -> Result<Rows> {
-    let session = call.session(Need::QUERY).await?;
+/// The header `greylag-resume`.
+pub(super) struct Resume(Option<String>);
+
+impl Input for Resume {
+    fn extract(call: &Call) -> Result<Self> {
+        Ok(Self(header_text(&call.headers, RESUME_HEADER)?.map(str::to_owned)))
+    }
+
+    fn describe(description: &mut Description) {
+        let meaning = "The last resume point in the format `frames`: only the rows after it are sent.";
+        let header =
+            ParameterBuilder::new().name(RESUME_HEADER).parameter_in(ParameterIn::Header).required(Required::False);
+        description
+            .add_parameters([header.description(Some(meaning)).schema(Some(Object::with_type(Type::String))).build()]);
+    }
+}
+
+pub(super) async fn run(
+    mut call: Call,
+    Query(query): Query<FormatQuery>,
+    Resume(point): Resume,
+    body: StatementBody,
+) -> Result<Rows> {
+    let mut session = call.session(Need::QUERY).await?;
+    if let Some(point) = point {
+        (session.options.resume, session.options.resumable) = (point.parse()?, true);
+    }
     let format = query.choose_format(&call)?;
     let statement = body.read(&mut call, &session).await?;
     let running = call.server.parts.front.service.execute(&session, &statement.sql, statement.row()?).await?;
-    respond(running, format, &call).await
+    respond(running, format, &session, &call).await
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -138,11 +168,24 @@ pub(super) async fn read_system_table(
     let format = query.choose_format(&call)?;
     let sql = format!("SELECT * FROM greylag.system.\"{}\"", path.table.replace('"', "\"\""));
     let running = call.server.parts.front.service.execute(&session, &sql, None).await?;
-    respond(running, format, &call).await
+    respond(running, format, &session, &call).await
 }
 
 /// Streams a running statement. Errors before the first row are returned, so that the response has their status.
-pub(super) async fn respond(running: RunningStatement, format: Format, call: &Call) -> Result<Rows> {
+pub(super) async fn respond(running: RunningStatement, format: Format, session: &Session, call: &Call) -> Result<Rows> {
+    let query = HeaderValue::try_from(running.query.to_string()).ok();
+    let body = match format {
+        Format::Frames => stream_frames(running, &session.options, call)?,
+        _ => stream_rows(running, format, call).await?,
+    };
+    let mut response = streamed(format, body);
+    if let Some(query) = query {
+        response.headers_mut().insert(QUERY_HEADER, query);
+    }
+    Ok(Rows(response))
+}
+
+async fn stream_rows(running: RunningStatement, format: Format, call: &Call) -> Result<Body> {
     let mut encoder = Encoder::new(format, &running.schema)?;
     let closing = call.server.closing.clone();
     // `Sending` asks again even if there is no first batch, which not every stream allows.
@@ -155,11 +198,7 @@ pub(super) async fn respond(running: RunningStatement, format: Format, call: &Ca
         encoder.batch(first)?;
     }
     let sending = Sending { batches, encoder: Some(encoder), closing, failed: false, _charge: call.charge.clone() };
-    let mut response = streamed(format, Body::from_stream(stream::unfold(sending, Sending::next)));
-    if let Ok(query) = HeaderValue::try_from(running.query.to_string()) {
-        response.headers_mut().insert(QUERY_HEADER, query);
-    }
-    Ok(Rows(response))
+    Ok(Body::from_stream(stream::unfold(sending, Sending::next)))
 }
 
 /// A response that nobody may store or take for another type.

@@ -53,6 +53,9 @@ pub(super) struct Watch {
     /// For each statement, the version of the last result that the caller has.
     #[serde(default)]
     seen: Vec<Option<String>>,
+    /// A statement that cannot be watched gets a line with its error, instead of failing the call.
+    #[serde(default)]
+    independent: bool,
 }
 
 /// A changed result, or the error that ends the watch of one statement. Empty lines keep the connection alive.
@@ -90,7 +93,7 @@ impl Output for WatchLines {
 
 pub(super) async fn watch(mut call: Call, body: JsonBody<Watch>) -> Result<WatchLines> {
     let session = call.session(Need::QUERY).await?;
-    let Watch { statements, every_ms, seen } = body.read(&mut call, &session).await?;
+    let Watch { statements, every_ms, seen, independent } = body.read(&mut call, &session).await?;
     if statements.is_empty() || statements.len() > STATEMENTS_MAX {
         let message = format!("`statements` must have 1 to {STATEMENTS_MAX} texts");
         return Err(MeshError::new(ErrorCode::InvalidResource, message));
@@ -100,7 +103,10 @@ pub(super) async fn watch(mut call: Call, body: JsonBody<Watch>) -> Result<Watch
     let mut results = SelectAll::new();
     for (at, sql) in statements.iter().enumerate() {
         let options = WatchOptions { every, seen: seen.get(at).cloned().flatten() };
-        let changes = call.server.parts.front.service.watch(&session, sql, options).await?;
+        let changes = match call.server.parts.front.service.watch(&session, sql, options).await {
+            Err(error) if independent => stream::iter([Err(error)]).boxed(),
+            changes => changes?,
+        };
         let lines = changes.map(move |change| change.and_then(|result| line(at, &result)));
         let failed =
             move |error: MeshError| format!("{}\n", json!(WatchLine::Failed { statement: at, error: (&error).into() }));

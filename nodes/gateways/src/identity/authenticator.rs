@@ -29,7 +29,7 @@ use greylag_protocol::{
 };
 use parking_lot::Mutex;
 
-use super::{Presented, attempts::Attempts, secret};
+use super::{Presented, attempts::Attempts, codes::SignInCodes, secret};
 use crate::bearer::Verifier;
 
 /// Maximum number of issuers per node.
@@ -102,6 +102,7 @@ pub struct Authenticator {
     clock: Arc<dyn Fn() -> u64 + Send + Sync>,
     uses: Mutex<KeyUses>,
     attempts: Attempts,
+    pub(crate) codes: SignInCodes,
 }
 
 impl Authenticator {
@@ -126,6 +127,7 @@ impl Authenticator {
             clock: parts.clock,
             uses: Mutex::default(),
             attempts: Attempts::default(),
+            codes: SignInCodes::default(),
         })
     }
 

@@ -9,12 +9,14 @@
 
 mod attempts;
 mod authenticator;
+mod codes;
 mod header;
 mod https;
 mod need;
 mod provider;
 
 pub use authenticator::{Authenticator, AuthenticatorParts, KnownCredentials};
+pub(crate) use codes::ConsoleAddress;
 pub(crate) use header::secret;
 pub use https::HttpsKeys;
 pub use need::Need;

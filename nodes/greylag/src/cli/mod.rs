@@ -6,6 +6,7 @@ mod audit;
 mod ca;
 mod cancel;
 mod connect;
+mod console;
 pub(crate) mod demo;
 mod drop;
 mod export;
@@ -61,6 +62,8 @@ enum Command {
     Node(node::NodeArgs),
     /// Run SQL, or open a prompt
     Sql(sql::SqlArgs),
+    /// Open the console in the browser, signed in
+    Console(console::ConsoleArgs),
     /// Run SQL in the background: submit, poll, fetch, cancel
     Job(job::JobArgs),
     /// End a running statement
@@ -118,6 +121,7 @@ impl Cli {
         let code = match self.command {
             Command::Node(args) => runtime.block_on(node::run(args)),
             Command::Sql(args) => runtime.block_on(sql::run(args)),
+            Command::Console(args) => runtime.block_on(console::run(args)),
             Command::Job(args) => runtime.block_on(job::run(args)),
             Command::Status(args) => runtime.block_on(status::run(args)),
             Command::Apply(args) => runtime.block_on(apply::run(args)),

@@ -5,7 +5,13 @@ use std::{io::Read, path::PathBuf, process::ExitCode};
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use greylag_config::NodeConfig;
-use greylag_server::{USUAL, admin_token::ADMIN_TOKEN_FILE, assembly::Greylag, connect::connect_commands, descriptors};
+use greylag_server::{
+    USUAL,
+    admin_token::ADMIN_TOKEN_FILE,
+    assembly::Greylag,
+    connect::{connect_commands, describe_console},
+    descriptors,
+};
 use tokio::signal::unix::{SignalKind, signal};
 use toml::Value;
 
@@ -112,7 +118,7 @@ pub async fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let config = NodeConfig { commit: super::COMMIT.map(str::to_owned), ..loaded.config };
     let (name, token_file) = (config.name.clone(), config.data_dir.join(ADMIN_TOKEN_FILE));
-    let connect = connect_commands(&config, &token_file);
+    let (connect, console) = (connect_commands(&config, &token_file), describe_console(&config));
     tracing::info!(name, release = %config.release(), listen = %config.listen, seeds = config.seeds.len(), "starting");
     let mut abandoned = std::pin::pin!(abandoned(args.until_stdin_closes));
     descriptors::allow_most();
@@ -137,6 +143,12 @@ pub async fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
             if started.serves(section) {
                 print_line!("{server}; to connect: {command}");
             }
+        }
+        if let Some((url, command)) = console.filter(|_| started.serves("http")) {
+            print_line!(
+                "console at {url}{}",
+                command.map(|command| format!("; to sign in: {command}")).unwrap_or_default()
+            );
         }
     }
     let ended = tokio::select! {

@@ -15,7 +15,7 @@ use greylag_protocol::{
     claims::Claims,
     filter::{Comparison, FilterNode, FilterValue, LikePart, RowFilter, Term},
     level::{Level, Release},
-    messages::{authority::*, control::*, edge::*, forward::*, health::*, join::*},
+    messages::{authority::*, control::*, edge::*, forward::*, health::*, history::*, join::*},
     obligation::{ColumnMask, DateUnit, HiddenColumn, Mask, MaskRule, MaskSalt, Notice, NoticeMode, TableObligation},
     owner::Owner,
     principal::{Principal, PrincipalKind, Priority},
@@ -308,19 +308,24 @@ enums! {
         ReadRegister { name }, ChangeRegister { name, op, request },
         CreateKey { principal, scopes, networks, ttl_secs }, ListKeys { after }, RevokeKey { id }, ShowResource { of },
         Why(0), ListBearers { after }, RevokeBearer { id }, HeldRoles { node }, ListResources, ListHistory { of },
-        DescribeMesh, SaveBackup { from }, DescribeLevels, RaiseLevel { to },
+        DescribeMesh, SaveBackup { from }, DescribeLevels, RaiseLevel { to }, TryPolicies(0),
         ApplySource { spec, expect_version }, DropSource { name }, PutPolicy { id, text, expect_version },
         CheckPolicy { id, text, beside }, DropPolicy { id }, PutTag { tag, places, expect_version },
         DeclareAttribute { name, kind }, PutSettings { settings, expect_version }, SetQuota { key, limit },
     }
     AdminReply { Applied { version, changed }, Token { token }, Tokens(0), Snapshot { hex, bytes, digest },
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
-        Mesh(0), Levels(0),
+        Mesh(0), Levels(0), Trial(0),
     }
-    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0) }
+    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0) }
     Resource {
         Source(0), Policy { id, text }, Tag { tag, places }, Attribute { name, kind }, Governance(0), Quota { key, limit }, View(0),
+        Term(0), Description(0), Dashboard(0),
     }
+    Chart { Table, Number, Line, Bar }
+    HistoryKind { Queries, Subqueries, Events, Usage, Load, Requests, Audit }
+    HistoryRequest { ReadPage { kind, selection, from }, ListAuditFiles, ReadAuditFile { from, bytes } }
+    HistoryReply { Page(0), AuditFiles(0), AuditBytes(0) }
     WordOutcome { OfOthers, Holds, Fails, Errs, Depends { filter, residual }, Unusable(0) }
 }
 
@@ -340,7 +345,8 @@ structs! {
     DecideRequest { query, principal, action, origin, tables, requested, claims }
     RequestedTable { table, columns }
     VisibilityRequest { principal, origin, requested, claims }
-    Visibility { described, hidden, whole, readable, plain, masked }
+    Visibility { described, hidden, whole, readable, plain, masked, masks, filtered_by }
+    MaskReason { column, mask, policies }
     Decision { query, verdict, epoch, decided_by, tables, requested, obligations, policies, notices }
     TableObligation { table, filter, masks, hidden, policies }
     HiddenColumn { column, policies }
@@ -349,9 +355,10 @@ structs! {
     Notice { mode, policies, change }
     QueryRow {
         query, coordinator, principal, organisation, agent, priority, gateway, state, sql, started_unix_ms,
-        queue_position, epoch, times, rows, bytes, cost, restarts, error, own,
+        queue_position, epoch, times, rows, bytes, cost, restarts, error, own, ended_unix_ms, plan, workers,
     }
-    SubqueryRow { query, ordinal, attempt, source, edge, rule, state, sql, rows, bytes, elapsed_us, error, own }
+    SubqueryRow { query, ordinal, attempt, source, edge, rule, state, sql, rows, bytes, elapsed_us, error, own, node, started_unix_ms, rows_expected }
+    WorkerProgress { node, tasks, cpu_ms }
     ActorRow { node, name, supervisor, state, restarts, last_failure }
     Progress { node, rows, state }
     BoundRow { node, name, of, max, used, peak, refused }
@@ -389,13 +396,26 @@ structs! {
     JoinReply { proof, body }
     AuthorityRequest { node, body }
     HealthRequest { of }
-    HealthReport { node, peers, stall, disk }
+    HealthReport { node, peers, stall, disk, round_trips_us }
+    Span { first, last }
+    Selection { span, query }
+    Cursor { file, offset }
+    HistoryPage { blocks, next, running, oldest_unix_ms, started_unix_ms }
     Stall { lasted_ms, ended_ago_ms }
     DiskReport { slow, slowest_ms, full, free_bytes, refused }
     Candidate { mesh_name, expect, uuid, name, address, labels, gateway, outbound_only, knows }
     Enrolment { mesh, node, certificate, ca_certificate, authority, members, rotation, epoch }
     Authority { ca_key, bearer_key }
-    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases }
+    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata }
+    Metadata { descriptions, terms, dashboards }
+    Description { name, text, owner, terms }
+    GlossaryTerm { name, definition, owner }
+    Dashboard { name, title, description, panels }
+    Panel { title, sql, chart, width, tables }
+    TrialRequest { put, delete, hours }
+    Trial { tried, changed, complete, changes }
+    TrialChange { query, at_unix_ms, principal, statement, before, after }
+    AccessSummary { denial, row_filters, masks, hidden, policies }
     Release { name, level_min, level_max }
     LevelOverview { level, possible, newest, members }
     MemberRelease { id, name, release, ceiling }
@@ -447,42 +467,4 @@ structs! {
     Explanation { action, verdict, epoch, at_unix_ms, policies, tables, notices }
     TableExplanation { table, filter, masks, hidden, words }
     PolicyWord { policy, mode, deed, about, outcome }
-}
-
-/// Calls `$check::<T>(name, value, limit, kind)` with one value of every variant of every message that has a frame.
-#[macro_export]
-macro_rules! for_each_message {
-    ($dice:expr, $check:ident) => {{
-        use greylag_protocol::{
-            MeshError,
-            frame::FrameKind,
-            messages::{authority::*, control::*, edge::*, forward::*, health::*, join::*},
-            state::{Command, ControlState, Outcome},
-        };
-        use $crate::generate::messages::Each;
-        let dice = &mut *$dice;
-        EdgeCall::each(dice).iter().for_each(|m| $check(FrameKind::Request, m));
-        EdgeRequest::each(dice).iter().for_each(|m| $check(FrameKind::Request, m));
-        Subquery::each(dice).iter().for_each(|m| $check(FrameKind::Request, m));
-        EdgeReply::each(dice).iter().for_each(|m| $check(FrameKind::Reply, m));
-        Trailer::each(dice).iter().for_each(|m| $check(FrameKind::Trailer, m));
-        MeshError::each(dice).iter().for_each(|m| $check(FrameKind::Error, m));
-        JoinRequest::each(dice).iter().for_each(|m| $check(FrameKind::Join, m));
-        JoinBody::each(dice).iter().for_each(|m| $check(FrameKind::Join, m));
-        JoinReply::each(dice).iter().for_each(|m| $check(FrameKind::Join, m));
-        JoinReplyBody::each(dice).iter().for_each(|m| $check(FrameKind::Join, m));
-        ControlRequest::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
-        SignedCall::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
-        AddressedCall::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
-        ControlReply::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
-        ForwardRequest::each(dice).iter().for_each(|m| $check(FrameKind::Forward, m));
-        ForwardReply::each(dice).iter().for_each(|m| $check(FrameKind::Forward, m));
-        HealthRequest::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
-        HealthReply::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
-        AuthorityRequest::each(dice).iter().for_each(|m| $check(FrameKind::Authority, m));
-        AuthorityReply::each(dice).iter().for_each(|m| $check(FrameKind::Authority, m));
-        Command::each(dice).iter().for_each(|m| $check(FrameKind::Forward, m));
-        Outcome::each(dice).iter().for_each(|m| $check(FrameKind::Forward, m));
-        ControlState::each(dice).iter().for_each(|m| $check(FrameKind::Forward, m));
-    }};
 }

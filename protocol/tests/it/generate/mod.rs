@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used)]
 
+mod frames;
 pub mod messages;
 
 use std::{collections::HashMap, sync::Arc};

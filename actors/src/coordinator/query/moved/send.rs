@@ -9,7 +9,7 @@ use greylag_protocol::{
     frame::{FrameKind, SMALL_BYTES_MAX, StreamTag},
     ipc::{Decoder, Encoder},
     level::Level,
-    messages::{control::SubqueryRow, edge::Compression},
+    messages::edge::Compression,
     owner::Owner,
     request::Request,
     state::Role,
@@ -34,6 +34,7 @@ use crate::{
     },
     disclosure::is_kept_back,
     exchange::node_lost,
+    history::Attempt,
     ports::planner::Undivided,
 };
 
@@ -53,9 +54,7 @@ pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restar
     }
     // The snapshots of a transaction stay here.
     let node = beside(query, source).filter(|_| query.pins.lock().transaction.is_none())?;
-    let (owner, kept_back) = (Owner::from(&query.session.principal), is_kept_back(prepared.grant.obligations()));
-    let entry =
-        query.coordinator.history.attempt(row_of(query, prepared, source, node), owner, kept_back, Undivided::Hidden);
+    let entry = query.coordinator.history.attempt(describe_move(query, prepared, source, node));
     let (buffer, rows) = ReplayBuffer::new(Buffering::Spool, &query.room, None, |_| ());
     let report = tokio::select! {
         biased;
@@ -155,20 +154,25 @@ fn request(query: &Query, prepared: &Prepared) -> Result<MovedStatement> {
 }
 
 /// `system.subqueries` shows the move after the sub-queries of the plan.
-fn row_of(query: &Query, prepared: &Prepared, source: &SourceName, node: NodeId) -> SubqueryRow {
-    SubqueryRow {
+fn describe_move(query: &Query, prepared: &Prepared, source: &SourceName, node: NodeId) -> Attempt {
+    Attempt {
         query: query.id,
         ordinal: prepared.plan.subqueries().len() as u32,
         attempt: ATTEMPT,
         source: source.to_string(),
         edge: node,
+        node: query.ctx().node,
         rule: Rule::First.name().to_owned(),
         state: String::new(),
         sql: "(the whole statement)".to_owned(),
-        rows: None,
-        bytes: None,
-        elapsed_us: None,
+        owner: Owner::from(&query.session.principal),
+        kept_back: is_kept_back(prepared.grant.obligations()),
+        undivided: Undivided::Hidden,
+        started_unix_ms: query.ctx().environment.clock.unix_ms(),
+        elapsed_us: 0,
+        rows: 0,
+        bytes: 0,
+        rows_expected: None,
         error: None,
-        own: false,
     }
 }

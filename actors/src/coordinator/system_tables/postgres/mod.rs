@@ -10,7 +10,6 @@ mod contents;
 mod foreign_keys;
 mod information;
 mod objects;
-mod references;
 mod values;
 
 use std::{collections::BTreeMap, sync::LazyLock};

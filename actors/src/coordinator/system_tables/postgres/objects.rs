@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use greylag_protocol::{name, postgres::ColumnType};
 
-use super::references::{Reference, list_references};
+use super::super::references::{Reference, list_references};
 use crate::coordinator::system_tables::known::KnownTable;
 
 /// PostgreSQL's own oids of schemas.
@@ -128,7 +128,7 @@ fn columns(known: &KnownTable) -> Vec<ObjectColumn> {
     let fields = known.columns.fields().iter().take(supported).enumerate();
     let shown = fields.filter(|(_, field)| !known.is_hidden(field.name()));
     let column = |(number, (at, field)): (i64, (usize, &std::sync::Arc<arrow::datatypes::Field>))| {
-        let comment = known.native(at).and_then(|native| native.comment.clone());
+        let comment = known.find_comment(at);
         let kind = ColumnType::declared(field, known.declared_type(at));
         ObjectColumn { number, name: field.name().clone(), kind, nullable: field.is_nullable(), comment }
     };

@@ -4,6 +4,7 @@
 //! nothing outside the source's folder is read.
 
 mod client;
+mod history;
 mod local;
 mod options;
 mod place;
@@ -17,6 +18,7 @@ use greylag_config::Sources;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use object_store::{ObjectStore, path::Path as ObjectPath};
 
+pub use self::history::open_history_store;
 use self::remote::Remote;
 pub(crate) use self::{
     client::{await_io, get_io_runtime, translate_store_error},

@@ -61,7 +61,7 @@ impl Remote {
     }
 
     /// Makes one request about a URL.
-    async fn request<T: Send + 'static, F: Future<Output = object_store::Result<T>> + Send + 'static>(
+    pub(super) async fn request<T: Send + 'static, F: Future<Output = object_store::Result<T>> + Send + 'static>(
         &self,
         url: &str,
         make: impl FnOnce(Arc<dyn ObjectStore>, ObjectPath) -> F,

@@ -190,13 +190,7 @@ fn step_lines(request: &PlanRequest, subqueries: &[SubqueryPlan]) -> Vec<Line> {
     let filters = obligations.iter().filter_map(|o| Some(format!("{}: {}", o.table, o.filter.as_ref()?)));
     reported.push((Step::RowFilters, listed(filters)));
     let masks = obligations.iter().flat_map(|o| o.masks.iter().map(move |mask| (&o.table, mask)));
-    let masks = masks.map(|(table, mask)| {
-        let rules = mask.rules.iter().map(|rule| match &rule.when {
-            Some(when) => format!("{} where {when}", rule.mask),
-            None => rule.mask.to_string(),
-        });
-        format!("{}: {}", table.column(&mask.column), rules.collect::<Vec<_>>().join(", else "))
-    });
+    let masks = masks.map(|(table, mask)| format!("{}: {mask}", table.column(&mask.column)));
     reported.push((Step::Masks, listed(masks)));
     reported.push((Step::Cost, cost(&request.grant, subqueries)));
     reported.sort_by_key(|(step, _)| step.number());

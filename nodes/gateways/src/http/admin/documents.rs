@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use greylag_protocol::{
     SourceName,
-    state::{AttributeKind, Budget, Period, Prices, TagPlace},
+    state::{AttributeKind, Budget, Chart, Period, Prices, TagPlace},
 };
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -93,6 +93,45 @@ pub(in crate::http) enum ResourceDocument {
         #[serde(default)]
         measures: BTreeMap<String, String>,
     },
+    /// An entry of the glossary.
+    #[schema(title = "Term")]
+    Term { name: String, definition: String, owner: Option<String> },
+    /// What the catalog says about a source, table, view or column. `COMMENT ON` sets its text.
+    #[schema(title = "Description")]
+    Description {
+        /// `source`, `source.schema.table` or `source.schema.table.column`. A view is `greylag.views.name`.
+        name: String,
+        /// Shown in place of the source's own comment.
+        text: Option<String>,
+        /// Whom to ask. It grants nothing.
+        owner: Option<String>,
+        /// Names of declared terms.
+        #[serde(default)]
+        terms: Vec<String>,
+    },
+    /// A page of the console. Its queries run with the rights of whoever looks at it.
+    #[schema(title = "Dashboard")]
+    Dashboard {
+        name: String,
+        title: Option<String>,
+        description: Option<String>,
+        #[schema(min_items = 1, max_items = 24)]
+        panels: Vec<PanelDocument>,
+    },
+}
+
+#[derive(Deserialize, ToSchema)]
+pub(in crate::http) struct PanelDocument {
+    title: String,
+    /// One query without placeholders.
+    sql: String,
+    /// `table` if absent.
+    #[serde(default)]
+    chart: Chart,
+    /// Twelfths of the page; 6 if absent.
+    #[serde(default)]
+    #[schema(minimum = 1, maximum = 12)]
+    width: u32,
 }
 
 /// Replies have every value as a text.

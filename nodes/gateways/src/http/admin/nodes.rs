@@ -24,20 +24,21 @@ pub(in crate::http) struct NodePath {
     node: String,
 }
 
-impl NodePath {
-    async fn find_node(&self, call: &Call, session: &Session) -> Result<NodeId> {
-        if let Some(node) = parse_node_id(&self.node) {
-            return Ok(node);
-        }
-        match send_call(call, session, AdminCall::DescribeMesh).await? {
-            AdminReply::Mesh(mesh) => mesh.find_member(&self.node),
-            _ => Err(unexpected("members")),
-        }
+/// By its id or its name.
+pub(in crate::http) async fn find_node(call: &Call, session: &Session, node: &str) -> Result<NodeId> {
+    if let Some(node) = parse_node_id(node) {
+        return Ok(node);
     }
+    match send_call(call, session, AdminCall::DescribeMesh).await? {
+        AdminReply::Mesh(mesh) => mesh.find_member(node),
+        _ => Err(unexpected("members")),
+    }
+}
 
+impl NodePath {
     async fn change_node(&self, call: &Call, request: fn(NodeId) -> AdminCall) -> Result<Json<ChangeResult>> {
         let session = call.session(Need::MANAGE).await?;
-        send_change(call, &session, request(self.find_node(call, &session).await?)).await
+        send_change(call, &session, request(find_node(call, &session, &self.node).await?)).await
     }
 }
 
@@ -49,7 +50,7 @@ pub(in crate::http) struct HeldRoles {
 
 pub(in crate::http) async fn list_roles(call: Call, Path(path): Path<NodePath>) -> Result<Json<HeldRoles>> {
     let session = call.session(Need::MANAGE).await?;
-    let node = path.find_node(&call, &session).await?;
+    let node = find_node(&call, &session, &path.node).await?;
     let AdminReply::Roles(roles) = send_call(&call, &session, AdminCall::HeldRoles { node }).await? else {
         return Err(unexpected("roles"));
     };

@@ -33,7 +33,8 @@ use crate::session::{BATCH_ROWS_MAX, CLAIM_BYTES_MAX, list_headers};
 pub(super) use description::Description;
 
 const OVERVIEW: &str = "SQL and administration of a mesh. For `application/x-ndjson`, a schema describes one line. \
-                        A result that fails after its beginning breaks the connection instead of ending normally.";
+                        A result that fails after its beginning breaks the connection instead of ending normally, \
+                        except in the format `frames`.";
 
 /// A document in OpenAPI 3.1.
 #[derive(Serialize, ToSchema)]
