@@ -4,6 +4,7 @@
 //! nothing: the caller writes into one buffer, calls [`abi::run_call`], and reads the reply from another.
 
 pub mod abi;
+mod error;
 mod order;
 mod plot;
 mod proof;

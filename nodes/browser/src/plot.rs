@@ -7,7 +7,7 @@ use greylag_protocol::{Result, text::csv::spell_value};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    session::refuse,
+    error::refuse,
     table::Table,
     value::{Kind, measure_value},
 };

@@ -9,7 +9,7 @@ use greylag_audit::{
 };
 use greylag_protocol::Result;
 
-use crate::session::refuse;
+use crate::error::refuse;
 
 /// Maximum size of all copies together. A WebAssembly module has at most 4 GiB.
 const LOGS_BYTES_MAX: usize = 1 << 30;

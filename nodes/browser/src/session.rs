@@ -1,9 +1,9 @@
 //! What one instance holds, and the requests that it answers.
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::{order::sort_rows, plot::Plot, proof::Proof, stream::Stream};
+use crate::{error::refuse, order::sort_rows, plot::Plot, proof::Proof, stream::Stream};
 
 #[derive(Default)]
 pub(crate) struct Session {
@@ -72,10 +72,6 @@ impl Session {
         }
         write_json(&())
     }
-}
-
-pub(crate) fn refuse(message: impl Into<String>) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
 }
 
 fn write_json(value: &impl Serialize) -> Result<Vec<u8>> {

@@ -13,7 +13,7 @@ use greylag_protocol::{
 };
 use serde::Serialize;
 
-use crate::{session::refuse, value::Kind};
+use crate::{error::refuse, value::Kind};
 
 #[derive(Default)]
 pub(crate) struct Table {

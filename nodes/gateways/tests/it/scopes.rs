@@ -14,7 +14,7 @@ use arrow_flight::{
 use greylag_client::{
     session_options,
     status::from_status,
-    wire::{ADMIN_ACTION, CANCEL_ACTION},
+    wire::{ADMIN_ACTION, CANCEL_ACTION, CONSOLE_ACTION},
 };
 use greylag_protocol::{ErrorCode, QueryId, state::Scope, statement::AdminCall};
 use prost::Message;
@@ -106,6 +106,7 @@ impl Walk<'_> {
         let actions: Vec<(&str, &'static [Scope], Vec<u8>)> = vec![
             (ADMIN_ACTION, MANAGE, admin),
             (CANCEL_ACTION, CANCEL, QueryId(Uuid::nil()).to_string().into_bytes()),
+            (CONSOLE_ACTION, DESCRIBE, vec![]),
             ("CancelFlightInfo", CANCEL, cancel.clone()),
             ("CancelQuery", CANCEL, cancel),
             ("CreatePreparedStatement", DESCRIBE, any(&create)),
