@@ -104,7 +104,7 @@ function Graph({ relations, focus }: { relations: Relation[]; focus?: string }):
         {layout.boxes.map(({ kind, name, label, x, y, width, height }) => (
           <a href={linkToEnd(kind, name)} class={`box ${kind} ${name === focus ? "focus" : ""}`}>
             <g transform={`translate(${x - width / 2} ${y - height / 2})`}>
-              <title>{name}</title>
+              <title>{`${kind} ${name}`}</title>
               <rect width={width} height={height} rx={7} />
               <text x={12} y={16} class="kind">
                 {kind}

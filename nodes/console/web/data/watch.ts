@@ -9,6 +9,8 @@ export interface Rows<Row> {
   /** Absent until the first result. */
   rows?: Row[];
   error?: GreylagError;
+  /** Whether the rows are asked for again after the error. */
+  isRetried?: boolean;
 }
 
 interface Subscription {
@@ -46,7 +48,8 @@ function reconnect(): void {
     const statements = [...connected].slice(first, first + STATEMENTS_MAX);
     const watch = client.watch(statements, {
       signal: connection.signal,
-      onResult: ({ statement, rows, error }) => publish(statements[statement], { rows: rows as never[], error }),
+      onResult: ({ statement, rows, error }) =>
+        publish(statements[statement], { rows: rows as never[], error, isRetried: error?.retry }),
       onConnection: (error) => (connectionError.value = error),
     });
     watch.catch((thrown: unknown) => {
@@ -101,18 +104,29 @@ export function useWatch<Row>(sql: string | null, isFinal?: (rows: Row[]) => boo
   return latest.sql === sql ? latest.state : {};
 }
 
-/** Watches on a connection of its own, until `onRows` or `stopped` ends it. */
+/** A watched statement may take ten seconds. A search through a long history can need more. */
+const TOO_SLOW = "GL5001";
+
+/** Watches on a connection of its own, until `onRows` or `stopped` ends it. What is too slow runs as a statement. */
 function watchBriefly<Row>(sql: string, stopped: AbortController, onRows: (state: Rows<Row>) => boolean): void {
+  const givenUp = new AbortController();
   const report = (state: Rows<Row>): void => void (stopped.signal.aborted || (onRows(state) && stopped.abort()));
-  const watch = client.watch([sql], {
-    signal: stopped.signal,
-    onResult: ({ rows, error }) => report({ rows: rows as Row[], error }),
-    onConnection: (error) => error && report({ error }),
-  });
-  watch.catch((thrown: unknown) => {
+  const reportThrown = (thrown: unknown): void => {
     if (isSignedOut(toError(thrown))) connectionError.value = toError(thrown);
     report({ error: toError(thrown) });
+  };
+  const runStatement = (): void => {
+    givenUp.abort();
+    client
+      .call("POST", "/v1/sql", { body: { sql }, signal: stopped.signal })
+      .then(({ rows }) => report({ rows }), reportThrown);
+  };
+  const watch = client.watch([sql], {
+    signal: AbortSignal.any([stopped.signal, givenUp.signal]),
+    onResult: ({ rows, error }) => (error?.code === TOO_SLOW ? runStatement() : report({ rows: rows as Row[], error })),
+    onConnection: (error) => error && report({ error }),
   });
+  watch.catch(reportThrown);
 }
 
 /**

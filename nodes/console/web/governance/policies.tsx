@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { useWatch } from "../data/watch";
+import { useSnapshot } from "../data/watch";
 import { Card } from "../parts/card";
 import { Badge, Empty, Loaded, Message, Time } from "../parts/notice";
 import { Table } from "../parts/table";
@@ -29,7 +29,7 @@ export function Policies(): JSX.Element {
   return (
     <Card title="Policies" sql={POLICIES_SQL} tools={[<span class="grow" />, write]}>
       <Loaded
-        from={useWatch<PolicyRow>(POLICIES_SQL)}
+        from={useSnapshot<PolicyRow>(POLICIES_SQL)}
         empty={<Empty title="No policy yet">Without one, every statement is denied.</Empty>}
       >
         {(rows) => (

@@ -116,7 +116,7 @@ interface LoadedProps<Row> {
 }
 
 /** Shows rows once they are there, and otherwise why they are not. */
-export function Loaded<Row>({ from: { rows, error }, empty, children }: LoadedProps<Row>): JSX.Element {
+export function Loaded<Row>({ from: { rows, error, isRetried }, empty, children }: LoadedProps<Row>): JSX.Element {
   if (error && isDenied(error)) {
     return (
       <Empty title="Your policies do not show you this">
@@ -124,6 +124,7 @@ export function Loaded<Row>({ from: { rows, error }, empty, children }: LoadedPr
       </Empty>
     );
   }
+  if (error?.code === "GL5001" && isRetried) return <Busy text="The node is busy" />;
   if (error) return <Failure error={error} />;
   if (!rows) return <Busy />;
   return rows.length === 0 && empty ? empty : <>{children(rows)}</>;
