@@ -5,14 +5,14 @@
 //! `core.rs` decides and never awaits; `actor.rs` awaits and never decides. `task.rs` supervises a plain future.
 
 mod actor;
+#[cfg(test)]
+mod actor_test;
 mod child;
 mod core;
 #[cfg(test)]
 mod core_test;
 mod handle;
 mod home;
-#[cfg(test)]
-mod live_test;
 mod spec;
 mod task;
 pub mod tree;
