@@ -10,7 +10,7 @@ use crate::{
     report::{Ledger, say},
     schedule::NODES,
     stage::{Stage, everybody, placed_roles},
-    workload::Questions,
+    workload::{Question, Questions},
 };
 
 /// Longest time from the end of the last fault until all nodes are up, all roles are held, and each gateway answers.
@@ -50,21 +50,31 @@ pub async fn settle(stage: &Stage, ledger: &Ledger) {
     }
 }
 
-/// Runs every statement once at every gateway. No fault is active now, so every error counts.
-pub async fn verify(stage: &Stage, questions: &Questions, ledger: &Ledger) {
+/// Runs every statement once, at the gateways in turn.
+pub async fn verify_statements(stage: &Stage, questions: &Questions, ledger: &Ledger) {
+    for (question, index) in questions.quick.iter().chain(&questions.large).zip((0..NODES).cycle()) {
+        verify_answer(stage, index, question, ledger).await;
+    }
+}
+
+/// Runs every statement at every gateway.
+pub async fn verify_gateways(stage: &Stage, questions: &Questions, ledger: &Ledger) {
     for index in 0..NODES {
         for question in questions.quick.iter().chain(&questions.large) {
-            ledger.count(|counts| counts.statements += 1);
-            let what = format!("{} at node{} after recovery", question.name, index + 1);
-            match stage.ask(index, &question.sql).await {
-                Ok(rows) => match difference(&question.expected, &rows) {
-                    Ok(found) if found.is_none() => ledger.count(|counts| counts.right += 1),
-                    found => ledger.offence("wrong", &format!("{what}: {found:?}"), |counts| counts.wrong += 1),
-                },
-                Err(error) => {
-                    ledger.offence("calm", &format!("{what}: {error:#}"), |counts| counts.calm_errors += 1);
-                }
-            }
+            verify_answer(stage, index, question, ledger).await;
         }
+    }
+}
+
+/// No fault is active, so every error counts.
+async fn verify_answer(stage: &Stage, index: usize, question: &Question, ledger: &Ledger) {
+    ledger.count(|counts| counts.statements += 1);
+    let what = format!("{} at node{} without a fault", question.name, index + 1);
+    match stage.ask(index, &question.sql).await {
+        Ok(rows) => match difference(&question.expected, &rows) {
+            Ok(found) if found.is_none() => ledger.count(|counts| counts.right += 1),
+            found => ledger.offence("wrong", &format!("{what}: {found:?}"), |counts| counts.wrong += 1),
+        },
+        Err(error) => ledger.offence("calm", &format!("{what}: {error:#}"), |counts| counts.calm_errors += 1),
     }
 }

@@ -198,7 +198,7 @@ async fn run(
     let ledger = Arc::new(Ledger::default());
     let questions = Arc::new(Questions::prepare().await?);
     let stage = Arc::new(Stage::set(network, dir, binary).await?);
-    heal::verify(&stage, &questions, &ledger).await;
+    heal::verify_statements(&stage, &questions, &ledger).await;
     anyhow::ensure!(
         ledger.counts().is_safe() && ledger.counts().is_prompt(),
         "answers are wrong before any fault was injected"
@@ -232,7 +232,7 @@ async fn run(
     let linearizable = checked.broken.is_empty() && checked.undecided.is_empty() && checked.operations > 0;
     if healed_ms.is_some() {
         say("running every statement at every gateway");
-        heal::verify(&stage, &questions, &ledger).await;
+        heal::verify_gateways(&stage, &questions, &ledger).await;
     }
     for task in [watch, machine, revive, progress] {
         task.abort();
