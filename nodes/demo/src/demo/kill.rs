@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use super::{
     mesh::{DemoMesh, PATIENCE, first_integer},
     report::Report,
+    split::REPLICAS,
     texts,
 };
 use crate::tpch::{Difference, Reference, difference};
@@ -31,6 +32,8 @@ const QUERY: &str = "SELECT l_returnflag, l_linestatus, count(*) AS n, sum(l_qua
 const CLIENTS: usize = 4;
 /// Results that each client still fetches after the kill.
 const ANSWERS_AFTER: usize = 2;
+/// An attempt can end between the look at it and the kill. Then the edge is started and killed again.
+const KILLS_MAX: usize = 5;
 
 /// The result of the test.
 #[derive(Debug, Clone, Default)]
@@ -49,16 +52,37 @@ struct Answer {
     rows: Result<Vec<RecordBatch>, MeshError>,
 }
 
-/// The edges of the largest table's source, one of which is killed.
-const EDGES: &str = "SELECT n.name FROM system.roles r JOIN system.nodes n ON r.node = n.id \
-    WHERE r.role = 'edge/lake' AND r.held";
+/// The edges of the largest table's source, one of which is killed, with their number.
+const EDGES: &str = "SELECT n.name, count(*) OVER () AS edges \
+    FROM system.roles r JOIN system.nodes n ON r.node = n.id WHERE r.role = 'edge/lake' AND r.held";
 
 pub async fn run(mesh: &mut DemoMesh, reference: &Reference, report: &Report) -> anyhow::Result<Killed> {
     let expected = reference.answer(QUERY).await?;
+    let mut outcome = Killed::default();
+    for _ in 0..KILLS_MAX {
+        if kill_edge(mesh, &expected, &mut outcome, report).await? {
+            report.detail(&format!("recovered in {} ms", outcome.recovered.as_millis()));
+            return Ok(outcome);
+        }
+        report.detail("the attempt had just ended; starting the node again");
+        mesh.restart_killed().await?;
+    }
+    anyhow::bail!("no attempt had to be restarted: {KILLS_MAX} kills had no effect")
+}
+
+/// Adds what the clients saw to `outcome`, and returns whether the kill has interrupted an attempt.
+async fn kill_edge(
+    mesh: &mut DemoMesh,
+    expected: &[RecordBatch],
+    outcome: &mut Killed,
+    report: &Report,
+) -> anyhow::Result<bool> {
     // Clients use a node without such an edge, so that every sub-query crosses the network and their node survives.
-    let edges = texts(&mesh.connection(0).await?.query(EDGES).await?, 0)?;
+    let edges = texts(&mesh.wait_rows(&format!("SELECT name FROM ({EDGES}) e WHERE edges = {REPLICAS}")).await?, 0)?;
     let gateway =
         mesh.processes.iter().position(|p| !edges.contains(&p.config.name)).context("every node has such an edge")?;
+    // After an earlier kill it may have just started.
+    mesh.wait_rows_at(gateway, "SELECT 1 FROM lineitem LIMIT 1").await?;
     let stop = Arc::new(AtomicBool::new(false));
     let mut clients = JoinSet::new();
     for _ in 0..CLIENTS {
@@ -71,14 +95,14 @@ pub async fn run(mesh: &mut DemoMesh, reference: &Reference, report: &Report) ->
     report.detail(&format!("SIGKILL to `{}` during a query", mesh.processes[victim].config.name));
     stop.store(true, Ordering::SeqCst);
 
-    let mut outcome = Killed::default();
+    outcome.recovered = Duration::ZERO;
     let (mut answers, mut in_flight) = (0, 0);
     while let Some(joined) = clients.join_next().await {
         for answer in joined?? {
             answers += 1;
             match answer.rows {
                 Ok(rows) => {
-                    let found = difference(&expected, &rows)?;
+                    let found = difference(expected, &rows)?;
                     outcome.difference.lost += found.lost;
                     outcome.difference.doubled += found.doubled;
                 }
@@ -98,10 +122,7 @@ pub async fn run(mesh: &mut DemoMesh, reference: &Reference, report: &Report) ->
     report.detail(&format!(
         "{answers} results, {in_flight} of them in flight at the kill, {restarted} attempts restarted"
     ));
-    anyhow::ensure!(in_flight > 0, "no query was running when the edge was killed");
-    anyhow::ensure!(restarted > 0, "no attempt had to be restarted: the kill had no effect");
-    report.detail(&format!("recovered in {} ms", outcome.recovered.as_millis()));
-    Ok(outcome)
+    Ok(in_flight > 0 && restarted > 0)
 }
 
 async fn client(connection: Connection, stop: Arc<AtomicBool>) -> anyhow::Result<Vec<Answer>> {

@@ -25,7 +25,7 @@ const CSV_TYPES: &str = "nation.n_nationkey=bigint, nation.n_regionkey=bigint, r
     supplier.s_phone=text, part.p_partkey=bigint, part.p_size=integer, part.p_retailprice=decimal(15,2)";
 
 /// Replicas of each source, so that another edge can take over if one fails.
-const REPLICAS: u32 = 2;
+pub(super) const REPLICAS: u32 = 2;
 
 /// Distributes the eight tables over SQLite, Parquet and CSV, and over the databases if there are any.
 pub fn split(dir: &Path, databases: &Databases) -> anyhow::Result<Vec<Placed>> {
