@@ -33,15 +33,17 @@ panels:
   - title: Processor, in cores
     chart: line
     sql: |
-      SELECT at, node, cpu_ms::float8 / interval_ms AS cores
-      FROM system.load_history WHERE at > now() - interval '1 hour' AND interval_ms > 0
-      ORDER BY at, node
+      SELECT at, coalesce(n.name, l.node) AS node, cpu_ms::float8 / interval_ms AS cores
+      FROM system.load_history l LEFT JOIN system.nodes n ON n.id = l.node
+      WHERE at > now() - interval '1 hour' AND interval_ms > 0
+      ORDER BY 1, 2
   - title: Memory, in MiB
     chart: line
     sql: |
-      SELECT at, node, memory_bytes::float8 / 1048576 AS mib
-      FROM system.load_history WHERE at > now() - interval '1 hour'
-      ORDER BY at, node
+      SELECT at, coalesce(n.name, l.node) AS node, memory_bytes::float8 / 1048576 AS mib
+      FROM system.load_history l LEFT JOIN system.nodes n ON n.id = l.node
+      WHERE at > now() - interval '1 hour'
+      ORDER BY 1, 2
   - title: Rows read from each source, in the last 10 minutes
     chart: bar
     sql: |
@@ -56,4 +58,7 @@ panels:
       GROUP BY 1 ORDER BY 2 DESC
   - title: Limits that were reached
     chart: table
-    sql: SELECT node, name, of, max, refused FROM system.bounds WHERE refused > 0 ORDER BY refused DESC
+    sql: |
+      SELECT n.name AS node, b.name, b.of, b.max, b.refused
+      FROM system.bounds b JOIN system.nodes n ON n.id = b.node
+      WHERE b.refused > 0 ORDER BY b.refused DESC
