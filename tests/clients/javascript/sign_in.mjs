@@ -15,13 +15,15 @@ try {
       return { status: answer.status, body: await answer.json() };
     }, [path, options]);
 
-  await page.goto(`${node}/v1/session/login?to=/v1/session`);
+  await page.goto(`${node}/#/catalog`);
+  await page.getByRole("link", { name: /^Continue with / }).click();
   await page.fill("input[name=login]", name);
   await page.fill("input[name=password]", "any");
   await page.click("button[type=submit]");
   await page.click("button[type=submit]"); // the consent
-  await page.waitForURL(`${node}/v1/session`);
-  const who = JSON.parse(await page.textContent("body"));
+  await page.waitForURL(`${node}/#/catalog`);
+  await page.getByRole("button", { name: `Account of ${name}` }).waitFor();
+  const { body: who } = await call("/v1/session", {});
   const cookies = (await context.cookies(node)).map(({ name, httpOnly, sameSite }) => ({ name, httpOnly, sameSite }));
   const script = await page.evaluate(() => document.cookie);
   const rows = await call("/v1/sql", { method: "POST", body: statement });
