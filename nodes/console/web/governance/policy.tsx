@@ -48,8 +48,9 @@ export function PolicyPage(): JSX.Element {
   return <Loaded from={policies}>{([stored]) => <PolicyForm key={name} name={name} text={stored?.text} />}</Loaded>;
 }
 
+/** Whoever has gone to another page while the mesh stored the change stays there. */
 function leave(): void {
-  location.hash = linkTo("governance/policies");
+  if (location.hash.split("?")[0] === linkTo("governance/policy")) location.hash = linkTo("governance/policies");
 }
 
 function PolicyForm({ name, text }: { name: string; text?: string }): JSX.Element {
