@@ -49,7 +49,7 @@ impl SessionOptions {
         let Self { delivery, batch_rows, resumable, distribution, .. } = *self;
         Self {
             distribution,
-            delivery,
+            delivery: delivery.for_other_nodes(),
             batch_rows,
             resumable,
             search_path: self.search_path.clone(),
@@ -116,4 +116,28 @@ pub enum Delivery {
     Streamed,
     /// Buffered until the trailer has arrived, whatever their size.
     Spooled,
+    /// Released as they arrive, unless the plan has no use for them before the last.
+    Eager,
+}
+
+impl Delivery {
+    pub const ALL: [Self; 3] = [Self::Streamed, Self::Spooled, Self::Eager];
+
+    /// As `SET greylag.delivery` takes it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Streamed => "streamed",
+            Self::Spooled => "spooled",
+            Self::Eager => "eager",
+        }
+    }
+
+    pub fn find(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|delivery| delivery.name() == name)
+    }
+
+    /// What other nodes are told. Their results are held back anyway, and older ones cannot decode `Eager`.
+    pub fn for_other_nodes(self) -> Self {
+        if self == Self::Eager { Self::Streamed } else { self }
+    }
 }

@@ -206,6 +206,20 @@ test("a query survives a killed edge while its page is open", async (t) => {
   await mesh.waitUntilWell();
 });
 
+test("rows are shown while the source stalls, and those that cannot come again are replaced", async (t) => {
+  const openGate = await closeGate();
+  t.after(openGate);
+  const sql = "SELECT id, gate, noise FROM shop.gated";
+  await runSql(page, sql, "running");
+  await page.getByRole("gridcell", { name: "1", exact: true }).waitFor();
+  const terminate = "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted";
+  await waitFor("the statement at the gate", () => runPsql(terminate));
+  await openGate();
+  await see("300,000 rows", page.locator(".foot"));
+  const failed = `SELECT error FROM system.queries WHERE sql = '${sql}' AND error IS NOT NULL`;
+  assert.match((await mesh.select(failed))[0].error, /GL3004/);
+});
+
 test("a query is killed from another node's console", async (t) => {
   t.after(await closeGate());
   const result = mesh.connect(mesh.token, "rack-3").startQuery("SELECT * FROM shop.gated");
@@ -256,7 +270,20 @@ test("who sees what is explained, and a change of policy is tried before it is s
     )[0].row_filter;
   assert.match(await selectRegion(), /north/);
   await press("Save");
+  await page.waitForURL(/#\/governance\/policies$/);
   await waitFor("the new policy", async () => /south/.test(await selectRegion()));
+});
+
+test("a slow save does not fetch back who has left its page", async () => {
+  await visit(page, "governance/policy?name=analysts-read-the-north");
+  const isApply = (url) => url.pathname === "/v1/apply";
+  const held = new Promise((resolve) => page.route(isApply, resolve, { times: 1 }));
+  await press("Save");
+  const request = await held;
+  await visit(page, "governance/keys");
+  await Promise.all([page.waitForEvent("requestfinished", (done) => done === request.request()), request.continue()]);
+  await settle(page);
+  assert.match(page.url(), /#\/governance\/keys$/);
 });
 
 test("keys are created and revoked, tables described, and nodes drained", async () => {

@@ -21,6 +21,8 @@ SELECT n AS id, timestamp '2025-01-01' + n * interval '30 seconds' AS at, 'senso
 FROM generate_series(1, 1000000) n;
 
 -- Stops halfway while a test holds the lock 29. With `filling`, the first half is more than a coordinator holds back.
+-- With `noise`, no second attempt returns the same rows.
 CREATE VIEW gated AS
-SELECT n AS id, CASE n WHEN 150000 THEN pg_advisory_xact_lock_shared(29)::text END AS gate, repeat('x', 100) AS filling
+SELECT n AS id, CASE n WHEN 150000 THEN pg_advisory_xact_lock_shared(29)::text END AS gate, repeat('x', 100) AS filling,
+  random() AS noise
 FROM generate_series(1, 300000) n;

@@ -172,6 +172,21 @@ async fn hang_in_the_middle(world: &World, session: Session, sql: &'static str) 
 
 type Outcome = Result<Vec<RecordBatch>>;
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn eager_delivery_releases_rows_that_would_fit_into_the_window() {
+    let world = World::with_edges(2, ROWS, Limits::default()).await;
+    let eager = session("ada", &[], SessionOptions { delivery: Delivery::Eager, ..options() });
+    assert_eq!(multiset(&world.rows(&eager, "stream a").await.unwrap()), whole(ROWS, 1));
+    for edge in [1, 2] {
+        world.source.tell(edge, Act::HangAfter(2_500));
+    }
+    let mut running = world.run(&eager, "stream a").await.unwrap();
+    let first = tokio::time::timeout(PATIENCE, running.batches.next()).await.expect("the rows are held back");
+    assert_eq!(first.unwrap().unwrap().num_rows(), BATCH_ROWS as usize);
+    drop(running);
+    world.stop().await;
+}
+
 async fn hangs(world: &World) {
     tokio::time::timeout(PATIENCE, world.source.hanging.notified()).await.expect("no edge was called");
 }

@@ -23,6 +23,7 @@ export { GreylagError, Result };
  * @property {unknown[]} [parameters] Values of `$1`, `$2` and so on.
  * @property {AbortSignal} [signal]
  * @property {(result: Result) => void} [onProgress] Called when rows have arrived, and at the end.
+ * @property {"streamed" | "spooled" | "eager"} [delivery] The setting `greylag.delivery`.
  * @property {number} [bytesMax] The result is truncated beyond this much memory: 1 GiB if absent.
  */
 
@@ -58,11 +59,15 @@ export class Client {
    * @param {string} sql
    * @param {QueryOptions} [options]
    */
-  startQuery(sql, { parameters, signal, onProgress = () => {}, bytesMax = 2 ** 30 } = {}) {
+  startQuery(sql, { parameters, signal, delivery, onProgress = () => {}, bytesMax = 2 ** 30 } = {}) {
     /** @type {import("./result.js").Transport} */
     const transport = {
       send: (resume, attempt) => {
-        const headers = { "greylag-resumable": "true", ...(resume === null ? {} : { "greylag-resume": resume }) };
+        const headers = {
+          "greylag-resumable": "true",
+          ...(delivery ? { "greylag-delivery": delivery } : {}),
+          ...(resume === null ? {} : { "greylag-resume": resume }),
+        };
         return this.sendRequest("POST", "/v1/sql?format=frames", {
           body: { sql, parameters },
           headers,

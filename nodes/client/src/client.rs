@@ -15,7 +15,7 @@ use arrow_flight::{
 use futures::{StreamExt, TryStreamExt};
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
-    statement::{AdminCall, AdminReply, BatchStream, Delivery, SessionOptions},
+    statement::{AdminCall, AdminReply, BatchStream, SessionOptions},
     wire::skip_unknown_fields,
 };
 use parking_lot::Mutex;
@@ -161,7 +161,7 @@ impl Client {
     pub fn set_options(&mut self, options: &SessionOptions) -> Result<()> {
         let usual = SessionOptions::default();
         let timeout = options.timeout.map(|timeout| timeout.as_millis().to_string());
-        let delivery = (options.delivery == Delivery::Spooled).then(|| "spooled".to_owned());
+        let delivery = (options.delivery != usual.delivery).then(|| options.delivery.name().to_owned());
         let batch_rows = (options.batch_rows != usual.batch_rows).then(|| options.batch_rows.to_string());
         let resumable = options.resumable.then(|| "true".to_owned());
         for (name, value) in [

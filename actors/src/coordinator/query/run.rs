@@ -202,7 +202,7 @@ impl Run {
             epoch: facts.epoch,
             time_left: facts.deadline.saturating_duration_since(Instant::now()),
             batch_rows: facts.batch_rows,
-            delivery: self.delivery,
+            delivery: self.delivery.for_other_nodes(),
             excluded: facts.excluded.clone(),
             compares_tables: facts.compares_tables,
             snapshots: snapshots.into_iter().collect(),
@@ -288,7 +288,8 @@ impl SubqueryOpener for Opener {
         let buffering = match run.delivery {
             _ if one_by_one && is_shared => Buffering::Spool,
             Delivery::Spooled => Buffering::Spool,
-            Delivery::Streamed if plan.blocks_consumer => Buffering::Build,
+            _ if plan.blocks_consumer => Buffering::Build,
+            Delivery::Eager => Buffering::Nothing,
             Delivery::Streamed => Buffering::Window { bytes: run.facts.ctx.limits.hold_back_bytes_max },
         };
         let plan = Arc::new(plan.clone());

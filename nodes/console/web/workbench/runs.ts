@@ -21,6 +21,7 @@ export const RUNNING_MAX = 3;
 /** Results of older runs are dropped, and their memory with them. */
 const KEPT_MAX = 5;
 const DRAW_MS = 100;
+const NOT_RESUMABLE = "GL3004";
 
 export const runs = signal(new Map<string, Run>());
 let count = 0;
@@ -30,7 +31,13 @@ export function dropRun(draft: string): void {
   runs.value = new Map([...runs.value].filter(([id]) => id !== draft));
 }
 
-export function startRun(draft: string, sql: string): Run {
+/** Shows rows as they arrive. If the mesh cannot continue after those, they are discarded for a second run. */
+export async function runStatement(draft: string, sql: string): Promise<Result> {
+  const result = await startRun(draft, sql, "eager").result.ended;
+  return result.error?.code === NOT_RESUMABLE ? startRun(draft, sql, "streamed").result.ended : result;
+}
+
+function startRun(draft: string, sql: string, delivery: "eager" | "streamed"): Run {
   dropRun(draft);
   let drawnMs = 0;
   let timer: ReturnType<typeof setTimeout> | undefined;
@@ -51,7 +58,7 @@ export function startRun(draft: string, sql: string): Run {
     sql,
     startedMs: performance.now(),
     version: signal(0),
-    result: client.startQuery(sql, { onProgress }),
+    result: client.startQuery(sql, { delivery, onProgress }),
   };
   const old = [...runs.value].filter(([, other]) => other.result.state !== "running").slice(0, 1 - KEPT_MAX);
   runs.value = new Map([...[...runs.value].filter(([id]) => !old.some(([dropped]) => dropped === id)), [draft, run]]);

@@ -17,7 +17,7 @@ import {
   remember,
 } from "./drafts";
 import { Output } from "./output";
-import { RUNNING_MAX, dropRun, runs, startRun } from "./runs";
+import { RUNNING_MAX, dropRun, runStatement, runs } from "./runs";
 import { Tree } from "./tree";
 
 /** Each tab of the browser has its own. */
@@ -47,7 +47,7 @@ export function Workbench(): JSX.Element {
     if (statement.sql.trim() === "" || running.length >= RUNNING_MAX) return;
     if (shown !== "chart") setShown("rows");
     const shownEditor = editor.current;
-    const { state, error, rowCount } = await startRun(draft.id, statement.sql).result.ended;
+    const { state, error, rowCount } = await runStatement(draft.id, statement.sql);
     remember(workspace, statement.sql, error?.code ?? (state === "complete" ? countThings(rowCount, "row") : state));
     if (shownEditor === editor.current) shownEditor?.showError(statement, error);
   };

@@ -18,8 +18,7 @@ pub(crate) fn set(options: &mut SessionOptions, name: &str, value: &OptionValue)
         "greylag.delivery" => {
             options.delivery = match value {
                 OptionValue::Unset => defaults.delivery,
-                OptionValue::Text(text) if text == "streamed" => Delivery::Streamed,
-                OptionValue::Text(text) if text == "spooled" => Delivery::Spooled,
+                OptionValue::Text(text) => Delivery::find(text).ok_or(OptionFault::Value)?,
                 _ => return Err(OptionFault::Value),
             }
         }
@@ -100,15 +99,11 @@ pub(crate) fn shown(options: &SessionOptions, name: &str) -> Option<String> {
 
 /// All options with their values.
 pub(crate) fn listed(options: &SessionOptions) -> BTreeMap<String, OptionValue> {
-    let delivery = match options.delivery {
-        Delivery::Streamed => "streamed",
-        Delivery::Spooled => "spooled",
-    };
     let timeout = options.timeout.map_or(OptionValue::Unset, |timeout| {
         OptionValue::Whole(i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX))
     });
     [
-        ("greylag.delivery".to_owned(), OptionValue::Text(delivery.to_owned())),
+        ("greylag.delivery".to_owned(), OptionValue::Text(options.delivery.name().to_owned())),
         ("greylag.timeout_ms".to_owned(), timeout),
         ("greylag.batch_rows".to_owned(), OptionValue::Whole(options.batch_rows.into())),
         ("greylag.resumable".to_owned(), OptionValue::Text(options.resumable.to_string())),

@@ -243,7 +243,7 @@ enums! {
     Verdict { Permit, Deny { reason } }
     Compression { None, Lz4, Zstd }
     Dialect { DataFusion, Sqlite, Postgres, MySql }
-    Delivery { Streamed, Spooled }
+    Delivery { Streamed, Spooled, Eager }
     Distribution { Auto, Always, Never }
     MemberStatus { Up, Down, Draining }
     Role { Coordinator, Planner, Policy, Edge(0), Worker }

@@ -9,7 +9,11 @@ use greylag_client::wire::{
     BATCH_ROWS_HEADER, DELIVERY_HEADER, DISTRIBUTION_HEADER, RESUMABLE_HEADER, SEARCH_PATH_HEADER, TIME_ZONE_HEADER,
     TIMEOUT_HEADER,
 };
-use greylag_protocol::{ErrorCode, MeshError, Result, principal::Priority, statement::Distribution};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    principal::Priority,
+    statement::{Delivery, Distribution},
+};
 use hyper::{Method, StatusCode};
 use serde::Serialize;
 use utoipa::{
@@ -124,8 +128,8 @@ fn describe_header(name: &str) -> Parameter {
     let claim = || of(Type::String).max_length(Some(CLAIM_BYTES_MAX)).into();
     let (schema, meaning): (RefOr<Schema>, _) = match name {
         DELIVERY_HEADER => (
-            of(Type::String).enum_values(Some(["streamed", "spooled"])).into(),
-            "`spooled` holds back the rows of each source until they are complete.",
+            of(Type::String).enum_values(Some(Delivery::ALL.map(Delivery::name))).into(),
+            "`spooled` holds back the rows of each source until they are complete, and `eager` holds back none.",
         ),
         TIMEOUT_HEADER => (of(Type::Integer).minimum(Some(1)).into(), "Time limit of the statement."),
         BATCH_ROWS_HEADER => {
