@@ -276,7 +276,7 @@ test("who sees what is explained, and a change of policy is tried before it is s
 
 test("a slow save does not fetch back who has left its page", async () => {
   await visit(page, "governance/policy?name=analysts-read-the-north");
-  const isApply = (url) => url.pathname === "/v1/apply";
+  const isApply = (url) => url.pathname === "/v1/resources";
   const held = new Promise((resolve) => page.route(isApply, resolve, { times: 1 }));
   await press("Save");
   const request = await held;
