@@ -23,7 +23,7 @@ use greylag_protocol::{
     statement::{AdminCall, AdminReply},
 };
 use greylag_tests::{Stage, binary, greylag, stderr_of_failure, stdout_of};
-use tokio::task::JoinSet;
+use tokio::{net::TcpStream, task::JoinSet};
 
 use crate::membership::{at, joiner, mesh, refused, token_with};
 
@@ -32,6 +32,19 @@ const LOOK: Duration = Duration::from_millis(50);
 /// A statement that reads from every source.
 const SQL: &str = "SELECT count(*) FROM lineitem JOIN orders ON l_orderkey = o_orderkey JOIN nation ON n_nationkey = 1";
 const RUNS_MIN: u64 = 5;
+
+/// Returns the address of a node's gateway once it listens. A node is `up`, takes roles and may vote before that.
+async fn await_gateway(node: &mut NodeProcess) -> anyhow::Result<String> {
+    let (address, began) = (node.config.flight.listen.context("no gateway")?, Instant::now());
+    while TcpStream::connect(address).await.is_err() {
+        if let Some(why) = node.ended() {
+            anyhow::bail!(why);
+        }
+        anyhow::ensure!(began.elapsed() < PATIENCE, "the gateway of `{}` does not open", node.config.name);
+        tokio::time::sleep(LOOK).await;
+    }
+    Ok(address.to_string())
+}
 
 /// Repeats a statement at one gateway until `stop` is set, but at least [`RUNS_MIN`] times, every other time on a new
 /// connection. Returns the number of runs.
@@ -168,10 +181,9 @@ async fn a_mesh_whose_disks_are_all_lost_is_restored_from_a_snapshot() -> anyhow
 async fn a_node_does_nothing_but_what_its_token_allows() -> anyhow::Result<()> {
     let mut stage = Stage::set(&Databases::default()).await?;
     let token = token_with(&stage.mesh, &["--role", "edge:shop"]);
-    let config = joiner(&stage.mesh, stage.dir.path(), "limited", &token)?;
-    let gateway = config.flight.listen.context("no gateway")?.to_string();
-    let mut limited = NodeProcess::prepare(config, &binary())?;
+    let mut limited = NodeProcess::prepare(joiner(&stage.mesh, stage.dir.path(), "limited", &token)?, &binary())?;
     limited.start()?;
+    let gateway = await_gateway(&mut limited).await?;
     let up = "SELECT CAST(id AS VARCHAR) FROM system.nodes WHERE name = 'limited' AND status = 'up'";
     let id = texts(&stage.mesh.wait_rows(up).await?, 0)?.remove(0);
     // Every source requests as many edges as there are nodes, and two of the other three nodes are drained.
@@ -213,6 +225,7 @@ async fn who_votes_later_writes_its_admin_token_then() -> anyhow::Result<()> {
     let mut mesh = mesh(dir.path()).await?;
     let mut fourth = NodeProcess::prepare(joiner(&mesh, dir.path(), "fourth", &token_with(&mesh, &[]))?, &binary())?;
     fourth.start()?;
+    let gateway = await_gateway(&mut fourth).await?;
     mesh.wait_rows("SELECT 1 FROM system.nodes WHERE name = 'fourth' AND status = 'up' AND NOT voter").await?;
     let file = fourth.config.data_dir.join(ADMIN_TOKEN_FILE);
     assert!(!file.exists());
@@ -228,9 +241,7 @@ async fn who_votes_later_writes_its_admin_token_then() -> anyhow::Result<()> {
         tokio::time::sleep(LOOK).await;
     }
     // The token is valid for administrative calls at the node's own gateway.
-    let (gateway, data_dir) =
-        (fourth.config.flight.listen.context("no gateway")?.to_string(), file.parent().context("no folder")?);
-    let target = ["--server", gateway.as_str(), "--data-dir", &data_dir.to_string_lossy()];
+    let target = ["--server", gateway.as_str(), "--data-dir", &fourth.config.data_dir.to_string_lossy()];
     assert_eq!(stdout_of(&greylag(&[&["register", "add", "seen"][..], &target].concat())), "1\t1\n");
     Ok(())
 }
