@@ -8,11 +8,11 @@ use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::atomic::{AtomicU32, Ordering},
 };
 
 use anyhow::Context;
 use greylag_config::NodeConfig;
+use parking_lot::Mutex;
 
 /// One node process.
 pub struct NodeProcess {
@@ -142,17 +142,20 @@ fn read_memory(pid: u32, field: &str) -> Option<u64> {
 /// Range for `free_port`: below the ports that systems use for outgoing connections, which could take a port before it
 /// is used.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// Distance between the first choices of two processes, so that parallel tests choose different ports.
-const PORTS_APART: u32 = 16;
 
-/// A port on loopback that is free for both UDP and TCP, so that it can be used for endpoints and gateways.
+/// A port on loopback that is free for both UDP and TCP, so that it can be used for endpoints and gateways. No other
+/// caller on this machine gets it while this process lives, even if its node has not started yet or was killed.
 pub fn free_port() -> anyhow::Result<u16> {
-    static CHOSEN: AtomicU32 = AtomicU32::new(0);
-    for _ in PORTS {
-        let choice = std::process::id().wrapping_mul(PORTS_APART).wrapping_add(CHOSEN.fetch_add(1, Ordering::Relaxed));
-        let port = PORTS.start + u16::try_from(choice % PORTS.len() as u32)?;
+    /// A socket on the odd port is the lock on the even one below it.
+    static LOCKS: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
+    // Processes begin at different ports, so that one does not meet what the previous one has left in TIME_WAIT.
+    let ports = PORTS.step_by(2);
+    let first = std::process::id() as usize * 16 % ports.len();
+    for port in ports.clone().skip(first).chain(ports.take(first)) {
+        let Ok(lock) = UdpSocket::bind(("127.0.0.1", port + 1)) else { continue };
         let here = ("127.0.0.1", port);
         if UdpSocket::bind(here).is_ok() && std::net::TcpListener::bind(here).is_ok() {
+            LOCKS.lock().push(lock);
             return Ok(port);
         }
     }
