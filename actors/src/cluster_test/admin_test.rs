@@ -118,6 +118,26 @@ async fn policies_are_checked_against_the_tables_that_there_are() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_problems_of_policies_follow_the_tables_and_the_policies() {
+    let world = World::with_edges(1, 10, Limits::default()).await;
+    let list_problems = async || column(&world, "policies", "problem").await.into_iter().flatten().collect::<Vec<_>>();
+    let require = |name| format!("@tables(\"b.*.*\")\n{READS}when {{ resource is Row && resource.{name} == 1 }};");
+    world.rows(&admin(), "stream a").await.unwrap();
+    call(&world, put("dated", &require("day"))).await.unwrap();
+    assert_eq!(list_problems().await, [""; 0]);
+
+    world.apply("b", 1).await;
+    world.rows(&admin(), "stream b").await.unwrap();
+    let problems = list_problems().await;
+    assert!(matches!(&problems[..], [only] if only.contains("`dated`") && only.contains("b.main.t")), "{problems:?}");
+    assert_eq!(list_problems().await, problems);
+
+    call(&world, put("dated", &require("k"))).await.unwrap();
+    assert_eq!(list_problems().await, [""; 0]);
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_is_said_why_somebody_may_or_may_not() {
     let world = World::with_edges(1, 10, Limits::default()).await;
     call(&world, AdminCall::DeleteResource { id: ResourceId::Policy("anybody-reads".into()) }).await.unwrap();

@@ -52,6 +52,7 @@ use uuid::Uuid;
 #[cfg(test)]
 pub(crate) use self::edges::get_schema;
 use self::{
+    admin::policy_validator::ProblemCache,
     catalog::CatalogHandle,
     circuits::Circuits,
     health::SourceHealth,
@@ -102,6 +103,7 @@ pub struct Coordinator {
     notes: JobNotes,
     catalog: CatalogHandle,
     described: DescribedQueries,
+    policy_problems: ProblemCache,
     snapshot_permits: SnapshotPermits,
     running: Mutex<BTreeMap<QueryId, Running>>,
 }
@@ -137,6 +139,7 @@ impl Coordinator {
             notes: JobNotes::default(),
             catalog,
             described: DescribedQueries::default(),
+            policy_problems: ProblemCache::default(),
             snapshot_permits: Default::default(),
             running: Mutex::default(),
             ctx,

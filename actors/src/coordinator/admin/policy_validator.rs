@@ -17,13 +17,37 @@ use greylag_protocol::{
     schema::WireSchema,
     state::{Governance, GovernanceSettings},
 };
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 
 use crate::{
     NodeCtx,
     coordinator::{Coordinator, system_tables},
     ports::planner,
 };
+
+/// Why policies are invalid, by their ids.
+pub type Problems = BTreeMap<String, MeshError>;
+
+/// The problems of the stored policies. Finding them takes Cedar seconds with thousands of tables.
+#[derive(Default)]
+pub struct ProblemCache(Mutex<Option<(Epoch, Arc<planner::Catalog>, Problems)>>);
+
+impl ProblemCache {
+    /// `governance` must come from the log: a proposed change can have the epoch of another.
+    pub async fn find_problems(&self, coordinator: &Coordinator, governance: &Governance) -> Result<Problems> {
+        let catalog = coordinator.catalog.view().catalog.clone();
+        // Locked during the check, so that concurrent readers share it.
+        let mut cached = self.0.lock().await;
+        if let Some((since, checked, problems)) = &*cached
+            && (*since, &checked.sources) == (governance.decided_since, &catalog.sources)
+        {
+            return Ok(problems.clone());
+        }
+        let problems = PolicyValidator::over(&coordinator.ctx, catalog.clone(), governance.clone()).problems().await?;
+        *cached = Some((governance.decided_since, catalog, problems.clone()));
+        Ok(problems)
+    }
+}
 
 /// Policies, tags and attributes, with the tables to check them against.
 pub struct PolicyValidator {
@@ -54,7 +78,7 @@ impl PolicyValidator {
     }
 
     /// Returns the policies that are invalid for some table, with the reason.
-    pub async fn problems(self) -> Result<BTreeMap<String, MeshError>> {
+    pub async fn problems(self) -> Result<Problems> {
         let ctx = self.ctx.clone();
         away(&ctx, move || {
             let (engine, mut problems) = self.engine();
@@ -104,7 +128,7 @@ impl PolicyValidator {
     }
 
     /// Also returns the policies that cannot be parsed: an older release may have accepted them.
-    fn engine(&self) -> (PolicyEngine, BTreeMap<String, MeshError>) {
+    fn engine(&self) -> (PolicyEngine, Problems) {
         let mut unreadable = BTreeMap::new();
         let mut policies = Vec::new();
         for (id, stored) in &self.governance.policies {

@@ -12,12 +12,12 @@ use greylag_protocol::{
 };
 
 use super::cells::{Cell, batch};
-use crate::coordinator::{Coordinator, admin::policy_validator::PolicyValidator};
+use crate::coordinator::Coordinator;
 
 /// `problem` explains why a policy is invalid for a table. Such a policy denies everything it applies to.
 pub async fn policies(coordinator: &Arc<Coordinator>) -> Result<RecordBatch> {
     let state = coordinator.ctx.mesh.state();
-    let mut problems = PolicyValidator::of(coordinator, state.governance.clone()).problems().await?;
+    let mut problems = coordinator.policy_problems.find_problems(coordinator, &state.governance).await?;
     let rows = state.governance.policies.iter().map(|(id, stored)| {
         let policy = Policy::parse_stored(id, &stored.text).ok();
         let of = |what: fn(&Policy) -> Option<String>| policy.as_ref().and_then(what);
