@@ -18,7 +18,7 @@ use greylag_protocol::{ErrorClass, ErrorCode, MeshError, Result, schema::TableSc
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Fixture, Loss, Subject,
+    Fixture, LABEL, Loss, Subject,
     fixture::{MANY_ROWS, WIDE_ROWS, many_words},
     memory,
 };
@@ -334,7 +334,7 @@ fn query(sql: String, fields: Vec<Field>) -> ConnectorQuery {
         batch_rows: 8192,
         timeout: PATIENCE,
         cancel: CancellationToken::new(),
-        label: "conformance".into(),
+        label: LABEL.into(),
     }
 }
 

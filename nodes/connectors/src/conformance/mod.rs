@@ -19,6 +19,9 @@ use greylag_actors::ports::edge::Connector;
 
 pub(crate) use fixture::Fixture;
 
+/// Label of the suite's sub-queries, which a server shows at the start of their text.
+pub(crate) const LABEL: &str = "conformance";
+
 /// A source under test, and the facts that the suite needs about it.
 #[async_trait]
 pub(crate) trait Subject: Send + Sync {

@@ -21,7 +21,7 @@ use greylag_protocol::{SourceName, state::SourceSpec};
 use mysql_async::{Conn, Opts, Value, prelude::Queryable};
 
 use super::MySqlConnector;
-use crate::conformance::{Fixture, Loss, Subject, conformance};
+use crate::conformance::{Fixture, LABEL, Loss, Subject, conformance};
 
 /// Database with the one large table. All tests share it, each through its own view.
 const SHARED: &str = "greylag_test_conformance";
@@ -117,11 +117,12 @@ impl Server {
         lock.disconnect().await.unwrap();
     }
 
-    /// Other connections that run a statement over this test's database.
+    /// Connections that run a sub-query over this test's database. They are told by the label, because a busy server
+    /// still lists the test's own statements after it has answered them.
     async fn readers(&self) -> Vec<u64> {
         let sql = format!(
             "SELECT ID FROM information_schema.PROCESSLIST WHERE COMMAND IN ('Query', 'Execute') \
-             AND INFO LIKE '%`{}`%' AND ID <> CONNECTION_ID()",
+             AND INFO LIKE '/* {LABEL} */%`{}`%'",
             self.database
         );
         let mut admin = self.admin().await;
