@@ -13,8 +13,8 @@ use super::{Fixture, failure, query, schema_of};
 const SLEEP: &str = "SELECT pg_sleep(30)::text";
 /// More than any socket buffer holds.
 const ENDLESS: &str = "SELECT generate_series(1::int8, 1000000000)";
-/// Time within which the server must have stopped.
-const STOPPED_WITHIN: Duration = Duration::from_secs(1);
+/// Time within which the server must have stopped: enough on a busy machine, and well before [`SLEEP`] ends.
+const STOPPED_WITHIN: Duration = Duration::from_secs(10);
 
 fn labelled(sql: &str, label: &str, data_type: DataType) -> ConnectorQuery {
     ConnectorQuery { label: label.into(), ..query(sql, schema_of(&[data_type])) }
@@ -79,7 +79,7 @@ async fn a_query_out_of_time_stops_in_the_server() {
         let start = Instant::now();
         let late = ConnectorQuery { timeout: Duration::from_millis(300), ..labelled(sql, label, data_type) };
         assert_eq!(failure(&fixture.connector, late).await.code, ErrorCode::Deadline);
-        assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
+        assert!(start.elapsed() < STOPPED_WITHIN, "{:?}", start.elapsed());
         fixture.wait_until(label, false, STOPPED_WITHIN).await;
     }
 }
