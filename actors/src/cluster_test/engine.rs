@@ -132,7 +132,7 @@ impl QueryEngine for FakeEngine {
     }
 
     fn open_tasks(&self, _: NodeId, _: Arc<dyn SubqueryOpener>, _: Arc<dyn Exchange>) -> Result<Arc<dyn TaskSet>> {
-        Ok(Arc::new(Counting::default()))
+        Ok(Arc::new(Counting::new()))
     }
 
     fn parse(&self, sql: &str) -> Result<Arc<dyn ParsedStatement>> {

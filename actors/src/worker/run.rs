@@ -9,7 +9,10 @@ use greylag_cluster::{
     transport::{FrameReader, FrameWriter},
 };
 use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, frame::FrameKind, state::Role};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::oneshot,
+    time::{sleep, timeout},
+};
 
 use super::{
     actor::Worker,
@@ -61,20 +64,27 @@ impl Accepted {
         let (ctx, coordinator, stopped) = (run.ctx.clone(), run.coordinator, admitted.stopped.clone());
         // At once, because the coordinator waits for all its workers.
         writer.send(FrameKind::Reply, &Report::default()).await?;
+        let (opened, tasks) = oneshot::channel();
+        let (fetcher, hosted) = (Fetcher { ctx: ctx.clone(), run: run.id, nodes }, run.hosted.clone());
         let working = async move {
-            let fetcher = Arc::new(Fetcher { ctx: run.ctx.clone(), run: run.id, nodes });
-            let tasks = run.ctx.engine.open_tasks(run.ctx.node, run.hosted.clone(), fetcher)?;
-            tokio::select! {
-                biased;
-                obeyed = run.obey_coordinator(&*tasks, reader, writer) => obeyed,
-                () = serve_fetches(run.ctx.clone(), admitted, tasks.clone()) => Ok(()),
-            }
+            let ctx = fetcher.ctx.clone();
+            let tasks = ctx.engine.open_tasks(ctx.node, hosted, Arc::new(fetcher))?;
+            let _ = opened.send(tasks.clone());
+            serve_fetches(ctx, admitted, tasks).await;
+            Ok(())
+        };
+        let obeying = async move {
+            let Ok(tasks) = tasks.await else { return Ok(()) };
+            run.obey_coordinator(&*tasks, reader, writer).await
         };
         let working = timeout(time_left, computed(&ctx.computing, Cores::All, "a worker's run", (), working));
+        // Not on the run's own threads: a join may hold all of them, and only this can tell it to stop.
+        let obeying = computed(&ctx.computing, Cores::Shared, "a worker's orders", (), obeying);
         tokio::select! {
             biased;
             () = stopped.cancelled() => Ok(()),
             lost = node_lost(&ctx, coordinator) => Err(lost),
+            obeyed = obeying => obeyed,
             worked = working => worked.unwrap_or(Ok(())),
         }
     }
