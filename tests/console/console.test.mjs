@@ -128,6 +128,24 @@ test("names are completed, and errors are marked at their place", async () => {
   }
 });
 
+test("a grid has its cells in its first frame", async () => {
+  await openSql(page, "SELECT 1 AS n");
+  await page.reload();
+  await see("Nothing has run yet");
+  const firstFrame = await page.evaluateHandle(() => ({
+    cells: new Promise((resolve) => {
+      const look = () => {
+        const grid = document.querySelector(".grid:has([role=rowheader])");
+        if (grid) resolve(grid.querySelectorAll("[role=gridcell]").length);
+        else requestAnimationFrame(look);
+      };
+      look();
+    }),
+  }));
+  await press("Run");
+  assert.equal(await firstFrame.evaluate(({ cells }) => cells), 1);
+});
+
 test("a million rows are scrolled, sorted and charted", async (t) => {
   await runSql(page, "SELECT value, count(*) FROM shop.readings WHERE id < 3 GROUP BY 1");
   await runSql(

@@ -1,6 +1,6 @@
 import type { GreylagError } from "@greylag/client";
 import { type Signal, effect, signal } from "@preact/signals";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { toError } from "./client";
 
 export interface Task<Value> {
@@ -56,11 +56,14 @@ export function useNow(ms: number | null): number {
 /** The element's size, without its scroll bars. */
 export function useSize(element: { current: HTMLElement | null }): [width: number, height: number] {
   const [size, setSize] = useState<[number, number]>([0, 0]);
-  useEffect(() => {
-    const observer = new ResizeObserver(
-      ([entry]) => entry && setSize([entry.target.clientWidth, entry.target.clientHeight]),
-    );
-    if (element.current) observer.observe(element.current);
+  useLayoutEffect(() => {
+    const target = element.current;
+    if (!target) return;
+    const measure = (): void => setSize([target.clientWidth, target.clientHeight]);
+    // The observer's first call would come too late for the first frame.
+    measure();
+    const observer = new ResizeObserver(measure);
+    observer.observe(target);
     return () => observer.disconnect();
   }, []);
   return size;
