@@ -210,7 +210,7 @@ pub struct Environment {
 
 impl Environment {
     /// Runs file operations off the async worker threads.
-    pub(crate) async fn use_disk<T: Send + 'static>(
+    pub async fn use_disk<T: Send + 'static>(
         &self,
         work: impl FnOnce(&dyn Disk) -> Result<T, MeshError> + Send + 'static,
     ) -> Result<T, MeshError> {

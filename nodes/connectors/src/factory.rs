@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// All kinds, in the order shown to users.
-const KINDS: [&str; 6] = ["sqlite", "files", "postgres", "mysql", "delta", "iceberg"];
+pub const KINDS: [&str; 6] = ["sqlite", "files", "postgres", "mysql", "delta", "iceberg"];
 const RETURN_CHECK_EVERY: Duration = Duration::from_millis(10);
 
 /// The connectors that this binary was built with.

@@ -26,6 +26,6 @@ mod sqlite;
 #[cfg(test)]
 mod conformance;
 
-pub use factory::Connectors;
+pub use factory::{Connectors, KINDS};
 pub use files::open_history_store;
 pub use secrets::NodeSecrets;

@@ -115,8 +115,7 @@ async fn use_disk<T: Send + 'static>(
     mesh: &Mesh,
     work: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
 ) -> Result<T> {
-    let disk = mesh.environment().disk.clone();
-    let done = tokio::task::spawn_blocking(move || work(disk.as_ref())).await.unwrap_or_else(|error| Err(error.into()));
+    let done = mesh.environment().use_disk(move |disk| Ok(work(disk))).await?;
     done.map_err(|error| {
         MeshError::new(ErrorCode::InvalidConfig, format!("`{ADMIN_TOKEN_FILE}` cannot be used: {error}"))
     })

@@ -12,12 +12,15 @@ use greylag_actors::{
     audit::{AuditParts, AuditPlace, FolderPlace},
     history::HistoryParts,
     node::{Node, NodeParts, PeersKind},
-    ports::{coordinator::BearerIssuer, edge::Secrets},
+    ports::{
+        coordinator::BearerIssuer,
+        edge::{ConnectorFactory, Secrets},
+    },
 };
 use greylag_cluster::{Environment, Mesh, MeshStart};
 use greylag_config::{Limits, NodeConfig};
 use greylag_connectors::{Connectors, NodeSecrets, open_history_store};
-use greylag_engine::{Engine, EngineConfig};
+use greylag_engine::{Engine, EngineConfig, NodeMemory};
 use greylag_gateways::bearer;
 use greylag_protocol::{
     ErrorCode, MeshError, MeshId, Result, messages::join::Authority, principal::Principal, state::Member,
@@ -44,13 +47,24 @@ const SOURCE_DRAIN: Duration = Duration::from_secs(5);
 const SOURCE_DRAIN_QUIET: Duration = Duration::from_secs(1);
 
 /// What a node uses of its machine.
-pub(crate) struct Host {
+pub struct Host {
     pub environment: Environment,
     pub spill_dir: Option<PathBuf>,
     pub audit: Arc<dyn AuditPlace>,
     pub secrets: Arc<dyn Secrets>,
     /// Whether the folders that the configuration names are the node's own.
     pub is_durable: bool,
+    pub replacements: Replacements,
+}
+
+/// Parts that a simulation brings itself. `None` is the real one.
+#[derive(Default)]
+pub struct Replacements {
+    pub connectors: Option<Arc<dyn ConnectorFactory>>,
+    pub history: Option<HistoryParts>,
+    /// ractor_cluster has one registry for a whole process.
+    pub peers: Option<PeersKind>,
+    pub cores: Option<usize>,
 }
 
 /// A running node with all its parts.
@@ -60,6 +74,7 @@ pub struct Greylag {
     /// The administrator's first token, if this start created the mesh.
     pub bootstrap: Option<String>,
     connectors: Arc<Connectors>,
+    memory: NodeMemory,
     gateways: Servers,
     page: Option<JoinHandle<()>>,
     traces: Option<Arc<OtlpExporter>>,
@@ -75,12 +90,14 @@ impl Greylag {
             audit: Arc::new(FolderPlace(config.audit_dir())),
             secrets: Arc::new(NodeSecrets),
             is_durable: true,
+            replacements: Replacements::default(),
         };
         Self::start_on(config, host).await
     }
 
-    pub(crate) async fn start_on(config: NodeConfig, host: Host) -> Result<Self> {
-        let Host { environment, spill_dir, audit, secrets, is_durable } = host;
+    /// As [`Self::start`], with another machine than this one.
+    pub async fn start_on(config: NodeConfig, host: Host) -> Result<Self> {
+        let Host { environment, spill_dir, audit, secrets, is_durable, replacements } = host;
         let page = match config.metrics {
             Some(address) => Some(MetricsEndpoint::take(address).await?),
             None => None,
@@ -93,13 +110,15 @@ impl Greylag {
         let identity = GatewayIdentity::open(&config.gateway, &config.identity)?;
         let audit = AuditParts { config: config.audit.clone(), place: audit };
         let history = if is_durable { open_history(&config, &secrets)? } else { HistoryParts::off() };
+        let history = replacements.history.unwrap_or(history);
         let mesh = Mesh::start(MeshStart { config: config.clone(), environment }).await?;
         if is_durable && let Err(error) = set_former_chain_aside(&mesh, &config.data_dir, &config.audit_dir()) {
             tracing::warn!(%error, "the audit folder cannot be checked for the chain of a former id");
         }
-        let engine = open_engine(&limits, spill_dir)?;
+        let engine = open_engine(&limits, spill_dir, replacements.cores)?;
+        let memory = engine.memory().clone();
         let cache_bytes_max = usize::try_from(limits.column_cache_bytes_max).unwrap_or(usize::MAX);
-        let connectors = Connectors::new(engine.memory().clone().with_cache(cache_bytes_max));
+        let connectors = Connectors::new(memory.clone().with_cache(cache_bytes_max));
         let connectors = Arc::new(connectors.with_permissions(config.sources));
         let issuer = MeshIssuer { mesh: mesh.id() };
         let (closing, own) = (CancellationToken::new(), OwnToken::default());
@@ -110,11 +129,11 @@ impl Greylag {
         let node = Node::start(NodeParts {
             mesh: mesh.clone(),
             engine: Arc::new(engine),
-            connectors: connectors.clone(),
+            connectors: replacements.connectors.unwrap_or_else(|| connectors.clone()),
             secrets,
             limits,
             timing,
-            peers: PeersKind::Cluster,
+            peers: replacements.peers.unwrap_or(PeersKind::Cluster),
             bearer: Some(Arc::new(issuer)),
             audit,
             history,
@@ -131,7 +150,12 @@ impl Greylag {
         let render = records.then(|| metrics::record(node.clone(), &closing)).transpose()?;
         let gateways = gateways.open(identity, own, &node, render.clone(), &closing).await?;
         let page = page.zip(render).map(|(page, render)| page.open(render, closing.clone()));
-        Ok(Self { mesh, node, bootstrap, connectors, gateways, page, traces, closing })
+        Ok(Self { mesh, node, bootstrap, connectors, memory, gateways, page, traces, closing })
+    }
+
+    /// The memory that all its queries share.
+    pub fn get_memory(&self) -> &NodeMemory {
+        &self.memory
     }
 
     /// Whether its join token allows it to run statements.
@@ -172,9 +196,9 @@ async fn drain_sources(connectors: &Connectors) {
     }
 }
 
-fn open_engine(limits: &Limits, spill_dir: Option<PathBuf>) -> Result<Engine> {
+fn open_engine(limits: &Limits, spill_dir: Option<PathBuf>, cores: Option<usize>) -> Result<Engine> {
     Engine::new(EngineConfig {
-        target_partitions: std::thread::available_parallelism().map_or(1, usize::from),
+        target_partitions: cores.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from)),
         query_memory_bytes_max: limits.query_memory_bytes_max,
         node_memory_bytes_max: limits.node_memory_bytes_max,
         spill_dir,

@@ -15,6 +15,8 @@ mod model;
 mod process;
 pub mod rows;
 mod sealer;
+pub mod terminal;
 mod traces;
 
 pub use gateways::USUAL;
+pub use process::measure_process;

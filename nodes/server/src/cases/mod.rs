@@ -17,8 +17,10 @@ use anyhow::Context;
 use greylag_protocol::{ErrorCode, MeshError, state::Resource};
 use serde_json::json;
 
+pub use document::Person;
 pub use judge::Outcome;
-pub use value::instant;
+pub use setup::{locate_error, make_principal};
+pub use value::{instant, parse_field};
 
 /// Judges all cases of a file.
 pub fn run(file: &Path) -> anyhow::Result<Vec<Outcome>> {
@@ -56,7 +58,7 @@ fn judged(text: &str, read: setup::Read<'_>, declared: Vec<Resource>) -> anyhow:
 }
 
 /// Moves an error's context into its message, because an error with a code is printed without context.
-fn flatten_error(error: &anyhow::Error) -> MeshError {
+pub fn flatten_error(error: &anyhow::Error) -> MeshError {
     let texts = error
         .chain()
         .map(|cause| cause.downcast_ref::<MeshError>().map_or_else(|| cause.to_string(), |ours| ours.message.clone()));

@@ -83,7 +83,8 @@ pub fn load(text: &str, read: Read<'_>, declared: Vec<Resource>) -> anyhow::Resu
     }
     let engine = PolicyEngine::new(Epoch(0), policies, &catalog, document.attributes);
     engine.policies().iter().try_for_each(|policy| engine.check(policy).map(drop))?;
-    let principals = document.principals.into_iter().map(|(id, person)| (id.clone(), principal(id, person))).collect();
+    let principals =
+        document.principals.into_iter().map(|(id, person)| (id.clone(), make_principal(id, person))).collect();
     Ok(Setup {
         engine,
         tables,
@@ -143,7 +144,7 @@ fn read_table(
     table: &Table,
     tags: &[Tagging],
 ) -> anyhow::Result<(TableFacts, Vec<Row>)> {
-    let fields = table.columns.iter().map(|(name, words)| value::field(name, words));
+    let fields = table.columns.iter().map(|(name, words)| value::parse_field(name, words));
     let fields = fields.collect::<anyhow::Result<Vec<_>>>()?;
     let facts = TableFacts::new(name.clone(), fields.iter(), tags);
     let named = match &table.rows {
@@ -197,7 +198,7 @@ fn csv(text: &str) -> anyhow::Result<Vec<BTreeMap<String, serde_json::Value>>> {
     Ok(rows)
 }
 
-fn principal(id: String, person: Person) -> Principal {
+pub fn make_principal(id: String, person: Person) -> Principal {
     let kind = match person.kind {
         Kind::Person => PrincipalKind::Person,
         Kind::Agent => PrincipalKind::Agent,

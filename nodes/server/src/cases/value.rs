@@ -14,7 +14,7 @@ const MINUTE_MS: i64 = 60_000;
 const NANOS_OF_MS: i64 = 1_000_000;
 
 /// A column's type; `document.rs` lists the names.
-pub fn field(name: &str, words: &str) -> anyhow::Result<Field> {
+pub fn parse_field(name: &str, words: &str) -> anyhow::Result<Field> {
     let lower = words.trim().to_ascii_lowercase();
     let (of_type, nullable) = match lower.strip_suffix("not null") {
         Some(of_type) => (of_type.trim(), false),

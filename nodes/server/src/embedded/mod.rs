@@ -74,6 +74,7 @@ impl EmbeddedNode {
             audit: Arc::new(MemoryPlace::default()),
             secrets: sources,
             is_durable: false,
+            replacements: Default::default(),
         };
         let node = Greylag::start_on(config, host).await?;
         let gateway = Arc::new(EmbeddedGateway::new(node.node.statements(), admin_token::admin())?);
