@@ -13,6 +13,7 @@ use rand_chacha::ChaCha8Rng;
 use super::trace;
 
 const SECTOR_BYTES: usize = 512;
+const FREE_BYTES: u64 = 1 << 40;
 
 #[derive(Debug, Clone)]
 enum Change {
@@ -38,6 +39,10 @@ struct Inner {
     /// Incremented each time the power returns.
     generation: u64,
     chance: ChaCha8Rng,
+    /// The power goes off at the next sync, before it has any effect.
+    is_cut_armed: bool,
+    /// Faults that keep the disk full.
+    fillers: u32,
 }
 
 /// All files of one host. They survive the host's crashes.
@@ -47,7 +52,15 @@ pub struct SimDisk(Arc<Mutex<Inner>>);
 impl SimDisk {
     pub fn new(name: &str, seed: u64) -> Self {
         let chance = ChaCha8Rng::seed_from_u64(seed);
-        Self(Arc::new(Mutex::new(Inner { name: name.into(), files: BTreeMap::new(), on: true, generation: 0, chance })))
+        Self(Arc::new(Mutex::new(Inner {
+            name: name.into(),
+            files: BTreeMap::new(),
+            on: true,
+            generation: 0,
+            chance,
+            is_cut_armed: false,
+            fillers: 0,
+        })))
     }
 
     /// Makes every operation fail from now on. Must be called before the host is crashed.
@@ -68,8 +81,50 @@ impl SimDisk {
             file.view.clone_from(&file.durable);
         }
         inner.generation += 1;
-        inner.on = true;
+        (inner.on, inner.is_cut_armed) = (true, false);
         torn
+    }
+
+    /// As [`Self::power_on`] after only the process has ended: unsynced writes are still in the page cache.
+    pub(crate) fn reopen(&self) {
+        let mut inner = self.0.lock();
+        inner.generation += 1;
+        inner.on = true;
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.0.lock().on
+    }
+
+    pub(crate) fn arm_power_cut(&self) {
+        self.0.lock().is_cut_armed = true;
+    }
+
+    pub(crate) fn erase(&self) {
+        self.0.lock().files.clear();
+    }
+
+    /// Calls nest.
+    pub(crate) fn set_full(&self, is_full: bool) {
+        let mut inner = self.0.lock();
+        inner.fillers = if is_full { inner.fillers + 1 } else { inner.fillers - 1 };
+    }
+
+    pub(super) fn check_power(&self) -> io::Result<()> {
+        if self.is_on() { Ok(()) } else { Err(off()) }
+    }
+
+    /// A full disk refuses every write, as a copy-on-write file system does.
+    pub(super) fn check_space(&self) -> io::Result<()> {
+        self.check_power()?;
+        if self.0.lock().fillers > 0 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    }
+
+    pub(super) fn begin_sync(&self) -> io::Result<()> {
+        if self.0.lock().is_cut_armed {
+            self.power_off();
+        }
+        self.check_power()
     }
 
     /// Hash of everything that would survive a power cut now.
@@ -148,6 +203,8 @@ impl Disk for SimDisk {
     }
 
     fn write(&self, name: &str, content: &[u8], _secret: bool) -> io::Result<()> {
+        self.check_space()?;
+        self.begin_sync()?;
         let mut inner = self.0.lock();
         let generation = inner.generation;
         let host = inner.name.clone();
@@ -155,6 +212,10 @@ impl Disk for SimDisk {
         *file = File { durable: content.to_vec(), view: content.to_vec(), pending: Vec::new() };
         trace::disk(&format!("{host} replaces {name}"), content);
         Ok(())
+    }
+
+    fn free_bytes(&self) -> io::Result<Option<u64>> {
+        self.check_space().map(|()| Some(FREE_BYTES))
     }
 }
 
@@ -195,6 +256,7 @@ impl redb::StorageBackend for Backend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.disk.begin_sync()?;
         let host = self.disk.0.lock().name.clone();
         self.with(|f| {
             for change in std::mem::take(&mut f.pending) {
@@ -208,6 +270,7 @@ impl redb::StorageBackend for Backend {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.disk.check_space()?;
         self.with(|f| {
             let change = Change::Write(offset, data.to_vec());
             apply(&mut f.view, &change);

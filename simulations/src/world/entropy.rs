@@ -124,7 +124,6 @@ pub unsafe extern "C" fn syscall(number: i64, a: i64, b: i64, c: i64, d: i64, e:
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, at: *mut libc::timespec) -> i32 {
     if active()
-        && tokio::runtime::Handle::try_current().is_ok()
         && let Some(now) = virtual_time(clock)
     {
         // SAFETY: the caller's promise.
@@ -139,11 +138,12 @@ pub unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, at: *mut libc::ti
 fn virtual_time(clock: libc::clockid_t) -> Option<libc::timespec> {
     match clock {
         libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => {
-            let since = turmoil::since_epoch().unwrap_or_default();
+            let since = super::clock::read_current_clock().or_else(turmoil::since_epoch).unwrap_or_default();
             let seconds = libc::time_t::try_from(since.as_secs()).ok()?;
             Some(libc::timespec { tv_sec: seconds, tv_nsec: i64::from(since.subsec_nanos()) })
         }
         libc::CLOCK_MONOTONIC | libc::CLOCK_MONOTONIC_RAW | libc::CLOCK_MONOTONIC_COARSE | libc::CLOCK_BOOTTIME => {
+            tokio::runtime::Handle::try_current().ok()?;
             let now = tokio::time::Instant::now();
             // SAFETY: tokio's paused instant is std's, which is (i64 seconds, u32 nanoseconds) on Linux.
             let (seconds, nanos): (i64, u32) = unsafe { std::mem::transmute_copy(&now) };

@@ -201,7 +201,7 @@ impl Host {
     }
 }
 
-struct NoSecrets;
+pub(super) struct NoSecrets;
 
 impl Secrets for NoSecrets {
     fn resolve(&self, reference: &str) -> Result<String> {

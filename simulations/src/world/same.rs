@@ -7,16 +7,19 @@ use std::{io, os::unix::process::CommandExt, process::Command};
 /// Set in the process that runs at fixed addresses.
 const MARK: &str = "GREYLAG_SIMULATION";
 
+/// Takes effect for the programs that this thread starts.
+pub fn disable_address_randomization() -> io::Result<()> {
+    // SAFETY: changes a flag of this thread, which takes effect at exec.
+    let before = unsafe { libc::personality(libc::ADDR_NO_RANDOMIZE as libc::c_ulong) };
+    if before == -1 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
 /// Returns only in the process with fixed addresses. Fails if the system does not allow it.
 pub fn rerun_in_a_fixed_place() -> io::Result<()> {
     if std::env::var_os(MARK).is_some() {
         return Ok(());
     }
-    // SAFETY: changes a flag of this process, which takes effect at exec.
-    let before = unsafe { libc::personality(libc::ADDR_NO_RANDOMIZE as libc::c_ulong) };
-    if before == -1 {
-        return Err(io::Error::last_os_error());
-    }
+    disable_address_randomization()?;
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     Err(Command::new("/proc/self/exe").arg0("simulation").args(arguments).env_clear().env(MARK, "1").exec())
 }

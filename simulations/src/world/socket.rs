@@ -20,7 +20,7 @@ use quinn::{
 use super::trace;
 
 /// Largest datagram that the simulated path carries: an Ethernet frame without the IPv4 and UDP headers.
-const DATAGRAM_BYTES_MAX: usize = 1500 - 28;
+pub const DATAGRAM_BYTES_MAX: usize = 1500 - 28;
 
 /// Sockets of one host. Names resolve to the other hosts of the simulation.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ impl SocketFactory for SimSockets {
 }
 
 #[derive(Debug)]
-struct SimRuntime;
+pub struct SimRuntime;
 
 impl Runtime for SimRuntime {
     fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
@@ -165,7 +165,7 @@ impl AsyncUdpSocket for SimUdp {
 }
 
 #[derive(Debug)]
-struct AlwaysWritable;
+pub struct AlwaysWritable;
 
 impl UdpPoller for AlwaysWritable {
     fn poll_writable(self: Pin<&mut Self>, _: &mut Context) -> Poll<io::Result<()>> {

@@ -3,6 +3,8 @@
 
 use std::{cell::RefCell, net::SocketAddr, time::Duration};
 
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
 /// Hash and size of a trace.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Summary {
@@ -29,9 +31,13 @@ pub fn fold(hash: u64, bytes: &[u8]) -> u64 {
 
 fn record(head: &str, bytes: &[u8]) {
     let at = turmoil::sim_elapsed().unwrap_or_default();
+    record_bytes(format!("{at:?} {head}").as_bytes(), bytes);
+}
+
+pub(crate) fn record_bytes(head: &[u8], bytes: &[u8]) {
     TRACE.with(|trace| {
         let summary = &mut trace.borrow_mut().summary;
-        summary.hash = fold(fold(summary.hash, format!("{at:?} {head}").as_bytes()), bytes);
+        summary.hash = xxh3_64_with_seed(head, summary.hash ^ xxh3_64(bytes));
         summary.events += 1;
         summary.bytes += bytes.len() as u64;
     });

@@ -67,6 +67,7 @@ const MAY_IMPORT: [(&str, &[&str]); 20] = [
             "greylag-actors",
             "greylag-engine",
             "greylag-connectors",
+            "greylag-server",
         ],
     ),
     ("greylag-tests", &["*"]),
@@ -124,6 +125,12 @@ fn ours_import_ours_only_downwards() {
         }
     }
     assert_none("crates may only depend on the crates listed in the import table", breaches);
+}
+
+#[test]
+fn simulated_entropy_and_time_reach_no_real_node() {
+    let linking = manifests().into_iter().filter(|(_, dependencies)| dependencies.contains("greylag-simulations"));
+    assert_none("no crate may depend on `greylag-simulations`", linking.map(|(name, _)| name).collect());
 }
 
 #[test]

@@ -1,0 +1,66 @@
+//! Both sides of the checks that need no mesh. `simulations/planted` shows that all of them catch real bugs.
+
+use std::{collections::BTreeSet, rc::Rc};
+
+use greylag_protocol::{ErrorCode, MeshError, NodeId};
+
+use super::*;
+use crate::{model::Answer, topology::Compare};
+
+fn split(rows: &str) -> Vec<String> {
+    rows.chars().map(String::from).collect()
+}
+
+#[test]
+fn rows_must_be_those_of_one_version() {
+    let answers: Vec<Answer> = ["aabc", "aaxy"].map(|rows| Ok(Rc::new(split(rows)))).into();
+    for (rows, is_complete, compare, is_right, is_doubled) in [
+        ("cbaa", true, Compare::Rows, true, false),
+        ("aaxy", true, Compare::Order, true, false),
+        ("cbaa", true, Compare::Order, false, false),
+        ("aab", true, Compare::Rows, false, false),
+        ("aab", false, Compare::Order, true, false),
+        ("aaby", true, Compare::Rows, false, false),
+        ("by", false, Compare::Rows, false, false),
+        ("aaa", false, Compare::Rows, false, true),
+        ("aabbc", true, Compare::Rows, false, true),
+        ("", true, Compare::Rows, false, false),
+    ] {
+        assert_eq!(right_answers::check_rows(&split(rows), is_complete, compare, &answers).is_ok(), is_right, "{rows}");
+        assert_eq!(no_doubled_rows::check_rows(&split(rows), &answers).is_err(), is_doubled, "{rows}");
+    }
+}
+
+#[test]
+fn an_error_must_not_blame_the_statement_for_a_fault() {
+    use ErrorCode::*;
+    for (code, is_clear) in
+        [(NoEdge, true), (Deadline, true), (Internal, false), (UnknownTable, false), (Denied, false)]
+    {
+        assert_eq!(
+            right_answers::check_error(&MeshError::new(code, ""), &[Ok(Rc::default())]).is_ok(),
+            is_clear,
+            "{code}"
+        );
+    }
+}
+
+#[test]
+fn only_nodes_that_have_not_heard_of_a_revocation_may_return_rows() {
+    let aware = BTreeSet::from([0, 1]);
+    for (coordinator, edge, may) in [(0, 2, false), (2, 1, false), (2, 3, true)] {
+        assert_eq!(decided_rows::check_revocation(&aware, coordinator, &[edge].into()).is_ok(), may);
+    }
+    assert!(decided_rows::check_permitted(&[Err(MeshError::new(ErrorCode::Denied, ""))]).is_err());
+    assert!(decided_rows::check_permitted(&[Ok(Rc::default())]).is_ok());
+}
+
+#[test]
+fn a_counter_is_exact_and_a_term_has_one_leader() {
+    let holds =
+        [None, Some("1"), Some("2"), Some("3")].map(|value| acknowledged_changes::check_counter(2, value).is_ok());
+    assert_eq!(holds, [false, false, true, false]);
+    let mut leaders = one_leader::Leaders::default();
+    let holds = [(1, 1), (2, 2), (1, 1), (2, 1)].map(|(term, node)| leaders.check_leader(term, NodeId(node)).is_ok());
+    assert_eq!(holds, [true, true, true, false]);
+}

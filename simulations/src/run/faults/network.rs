@@ -1,0 +1,74 @@
+//! Partitions, delay and reordering.
+
+use std::{collections::BTreeSet, rc::Rc};
+
+use rand::Rng;
+
+use super::{Injection, name_machines};
+use crate::{
+    run::context::pause,
+    schedule::FaultKind,
+    world::{machine::Machine, network::Disturbance},
+};
+
+type Side = Vec<Rc<Machine>>;
+
+impl Injection<'_> {
+    pub(super) async fn cut_links(&mut self) {
+        let (first, second) = self.draw_sides();
+        let (from, to, flap_ms) = (name_machines(&first), name_machines(&second), self.random.random_range(200..2_500));
+        let (text, cut_ms) = match self.fault.kind {
+            FaultKind::OneWayPartition => (format!("nothing gets from {from} to {to}"), self.fault.for_ms),
+            FaultKind::FlappingPartition => (format!("links between {from} and {to} flap every {flap_ms} ms"), flap_ms),
+            _ => (format!("partition between {from} and {to}"), self.fault.for_ms),
+        };
+        self.begin_episode(text, &[]);
+        let pairs = list_pairs(&first, &second, self.fault.kind != FaultKind::OneWayPartition);
+        let (cut, until_ms) =
+            (Disturbance { pairs, loss: 1.0, ..Disturbance::default() }, self.run.now() + self.fault.for_ms);
+        self.disturb_links(cut.clone(), cut_ms).await;
+        while self.fault.kind == FaultKind::FlappingPartition && self.run.now() < until_ms {
+            pause(flap_ms).await;
+            self.disturb_links(cut.clone(), cut_ms).await;
+        }
+    }
+
+    pub(super) async fn delay_datagrams(&mut self) {
+        let ((first, second), jitter_ms, percent) =
+            (self.draw_sides(), self.draw_amount(10.0, 1_000.0), self.draw_amount(0.5, 30.0));
+        let (from, to) = (name_machines(&first), name_machines(&second));
+        self.begin_episode(format!("up to {jitter_ms} ms of delay and {percent} % loss between {from} and {to}"), &[]);
+        let (pairs, loss) = (list_pairs(&first, &second, true), percent as f64 / 100.0);
+        self.disturb_links(
+            Disturbance { pairs, loss, duplication: loss, jitter_us: jitter_ms * 1_000 },
+            self.fault.for_ms,
+        )
+        .await;
+    }
+
+    async fn disturb_links(&self, disturbance: Disturbance, for_ms: u64) {
+        self.run.world.network.lock().disturbances.insert(self.fault.number, disturbance);
+        pause(for_ms).await;
+        self.run.world.network.lock().disturbances.remove(&self.fault.number);
+    }
+
+    /// Two single machines, or a site, a machine or a random group against all others.
+    fn draw_sides(&mut self) -> (Side, Side) {
+        let machines = self.shuffle_machines();
+        let split = |at: usize, end: usize| (machines[..at].to_vec(), machines[at..end].to_vec());
+        let (first, second) = match self.random.random_range(0..4) {
+            0 => split(1, 2),
+            1 if self.run.job.topology.sites.len() > 1 => {
+                machines.iter().cloned().partition(|machine| machine.spec.site == machines[0].spec.site)
+            }
+            2 => split(1, machines.len()),
+            _ => split(self.random.random_range(1..machines.len()), machines.len()),
+        };
+        if self.random.random() { (first, second) } else { (second, first) }
+    }
+}
+
+fn list_pairs(from: &Side, to: &Side, has_both_directions: bool) -> BTreeSet<(usize, usize)> {
+    let forth = from.iter().flat_map(|from| to.iter().map(|to| (from.index, to.index)));
+    forth.clone().chain(forth.filter(|_| has_both_directions).map(|(from, to)| (to, from))).collect()
+}

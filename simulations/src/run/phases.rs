@@ -1,0 +1,225 @@
+//! The course of a run: set-up, faults under load, healing, and the last checks.
+
+use std::rc::Rc;
+
+use futures::future::{join_all, try_join_all};
+use greylag_config::AuditMode;
+use greylag_protocol::{ErrorCode, state::Resource};
+
+use super::{
+    client::Habits,
+    context::{Abort, Run, await_condition, limit_time, pause},
+    faults::inject_fault,
+    judge::{Judge, READER_ROLE, name_statement},
+    measure::measure_mesh,
+    monitor::{name_nodes, watch_mesh},
+    operator::{declare_resource, start_machines},
+    workload::{CLIENTS, run_client, run_writer},
+};
+use crate::{
+    findings::find_weaknesses,
+    invariants::{
+        Check, acknowledged_changes, audit_chain, decided_rows, nothing_left,
+        sources_answer::{check_whole, report_unfinished},
+    },
+    model::Model,
+    outcome::{Ending, Finding, Violation},
+    schedule::Fault,
+    topology::Statement,
+};
+
+/// Time for a mesh without faults to finish any one step.
+const PATIENCE_MS: u64 = 60_000;
+/// Longer than any fault lasts; and for each node, what a rolling upgrade may add.
+const FAULT_MS_MAX: u64 = 120_000;
+const NODE_UPGRADE_MS_MAX: u64 = 20_000;
+/// Until the mesh has made its last members voters.
+const SETTLE_MS: u64 = 500;
+
+pub async fn play_phases(run: &Rc<Run>) -> Result<(), Abort> {
+    tokio::task::spawn_local(watch_mesh(run.clone()));
+    let judge = set_up(run).await.map_err(|abort| add_context("before any fault", abort))?;
+    if run.job.measures {
+        measure_mesh(&judge).await;
+    } else {
+        run.has_load.set(true);
+        let clients = try_join_all((0..CLIENTS).map(|client| run_client(&judge, client)));
+        let load = async { tokio::try_join!(clients, run_writer(run)).map(drop) };
+        let faults = async {
+            play_faults(&judge).await?;
+            run.has_load.set(false);
+            finish_in_time(run, 2 * PATIENCE_MS, "a change of the mesh after healing", std::future::pending()).await
+        };
+        tokio::select! {
+            biased;
+            ended = load => ended?,
+            ended = faults => ended?,
+        }
+    }
+    check_healed(&judge).await.map_err(|abort| add_context("after healing", abort))
+}
+
+async fn set_up(run: &Run) -> Result<Judge<'_>, Abort> {
+    finish_in_time(run, PATIENCE_MS, "forming the mesh", async { Ok(start_machines(run).await?) }).await?;
+    await_whole(run).await?;
+    run.outcome.borrow_mut().formed_ms = Some(run.now());
+    let state = run.get_state();
+    run.note(format!("the mesh has formed: {}", name_nodes(&state, &state.members.keys().copied().collect())));
+
+    let text = format!(r#"permit (principal in Role::"{READER_ROLE}", action == Action::"select", resource);"#);
+    let resources =
+        run.job.topology.resources.iter().cloned().chain([Resource::Policy { id: READER_ROLE.into(), text }]);
+    let (sources, others): (Vec<_>, Vec<_>) = resources.partition(|resource| matches!(resource, Resource::Source(_)));
+    declare_all(run, sources).await?;
+    pause(SETTLE_MS).await;
+    run.outcome.borrow_mut().findings = find_weaknesses(&run.job.topology, &run.get_state());
+    declare_all(run, others).await?;
+
+    let model = finish_in_time(run, PATIENCE_MS, "reading the salt of masks", open_model(run)).await?;
+    let probes = run.job.topology.list_first_tables().map(|table| Statement::select_from(table, "count(*)")).collect();
+    let judge = Judge { run, model, probes };
+    await_all_sources(&judge).await?;
+    try_statements(&judge).await?;
+    Ok(judge)
+}
+
+async fn declare_all(run: &Run, resources: Vec<Resource>) -> Result<(), Abort> {
+    for resource in resources {
+        let what = format!("declaring {}", resource.id());
+        finish_in_time(run, PATIENCE_MS, &what, async { Ok(declare_resource(run, resource).await?) }).await?;
+    }
+    Ok(await_whole(run).await?)
+}
+
+async fn open_model(run: &Run) -> Result<Model, Abort> {
+    loop {
+        for machine in run.shuffle_gateways() {
+            if let Some(Ok(salt)) = machine.call(|node| async move { node.ctx().mesh.mask_salt().await }).await {
+                return Ok(Model::new(run.world.sources.clone(), run.get_state(), salt.0.into())?);
+            }
+        }
+        pause(SETTLE_MS).await;
+    }
+}
+
+/// Runs each statement once without faults, so that a mistake in it is not taken for one of the mesh.
+async fn try_statements(judge: &Judge<'_>) -> Result<(), Abort> {
+    let (run, now) = (judge.run, judge.run.capture_moment());
+    let add_finding = |text| run.outcome.borrow_mut().findings.push(Finding { text, ..Finding::default() });
+    for probe in &judge.probes {
+        if let Some(Err(error)) = judge.model.list_answers(probe, &now, &now).await?.pop() {
+            add_finding(format!("one source is not checked, because an administrator gets no {}: {error}", probe.name));
+        }
+    }
+    let try_statement = async |statement: &Statement| {
+        let answer = judge.model.list_answers(statement, &now, &now).await;
+        match answer.map_err(|error| name_statement(statement, error))?.pop() {
+            Some(Err(error)) if error.code != ErrorCode::Denied => Err(name_statement(statement, error))?,
+            _ => {}
+        }
+        let call = judge.try_statement(statement, Habits::default(), &run.shuffle_gateways()).await;
+        let call = call.map_err(|abort| add_context("set `compare: nothing` if this answer may vary", abort))?;
+        if let Some(error) = call.error.filter(|_| call.ending == Ending::Failed) {
+            add_finding(format!("`{}` fails even without faults: {error}", call.name));
+        }
+        Ok::<(), Abort>(())
+    };
+    for statements in run.job.topology.statements.chunks(8) {
+        try_join_all(statements.iter().map(|statement| try_statement(statement))).await?;
+    }
+    Ok(())
+}
+
+async fn play_faults(judge: &Judge<'_>) -> Result<(), Abort> {
+    let run = judge.run;
+    let faults =
+        join_all(run.job.faults.iter().map(|fault| async move { run.require(play_fault(judge, fault).await) }));
+    let limit_ms = run.job.length_ms + FAULT_MS_MAX + NODE_UPGRADE_MS_MAX * run.machines.len() as u64;
+    if limit_time(limit_ms, futures::future::join(faults, pause(run.job.length_ms))).await.is_some() {
+        return Ok(());
+    }
+    let open = run.outcome.borrow().faults.iter().find(|episode| episode.ended_ms.is_none()).cloned();
+    Err(explain_delay(run, &open.map_or_else(|| "a recovery".into(), |episode| episode.text)).into())
+}
+
+async fn play_fault(judge: &Judge<'_>, fault: &Fault) -> Result<(), Abort> {
+    let run = judge.run;
+    pause(fault.at_ms).await;
+    let Some(episode) = inject_fault(run, fault).await? else { return Ok(()) };
+    let ended_ms = run.now();
+    let is_disturbed = || run.outcome.borrow().faults.iter().any(|other| other.ended_ms.is_none_or(|at| at > ended_ms));
+    let recovery = async {
+        run.await_check(u64::MAX, || check_whole(&run.machines)).await?;
+        judge.await_sources(None, u64::MAX).await
+    };
+    tokio::select! {
+        biased;
+        () = await_condition(is_disturbed) => {}
+        // If it takes longer, the checks after healing say why.
+        recovered = limit_time(PATIENCE_MS, recovery) => {
+            run.outcome.borrow_mut().faults[episode].recovery_ms = recovered.transpose()?.map(|()| run.now() - ended_ms);
+        }
+    }
+    Ok(())
+}
+
+async fn check_healed(judge: &Judge<'_>) -> Result<(), Abort> {
+    let run = judge.run;
+    await_whole(run).await?;
+    await_all_sources(judge).await?;
+    run.await_check(PATIENCE_MS, || nothing_left::check_idle(&run.machines, &run.world.sources)).await?;
+    check_audit(run)?;
+    for machine in run.machines.iter().filter(|machine| machine.spec.serves_clients()) {
+        let (name, audit, life) = (&machine.spec.name, &machine.spec.audit, machine.life.get());
+        let state = machine.inspect(|node| node.ctx().mesh.state()).unwrap_or_default();
+        acknowledged_changes::check_resources(name, &state, &run.declared.borrow())?;
+        let served = run.served.borrow();
+        let recorded =
+            served.iter().filter(|served| served.machine == machine.index).filter(|served| match audit.mode {
+                _ if audit.keep_days.is_some() || audit.keep_bytes_max.is_some() => false,
+                AuditMode::Strict => served.life.lost_disks == life.lost_disks,
+                AuditMode::Relaxed => served.life == life,
+                AuditMode::Off => false,
+            });
+        decided_rows::check_recorded(name, &machine.audit, recorded.map(|served| served.query))?;
+    }
+    Ok(())
+}
+
+fn check_audit(run: &Run) -> Check {
+    audit_chain::check_chains(&run.machines, run.get_state().governance.audit_heads.values().copied().collect())
+}
+
+async fn await_whole(run: &Run) -> Check {
+    run.await_check(PATIENCE_MS, || check_whole(&run.machines)).await
+}
+
+async fn await_all_sources(judge: &Judge<'_>) -> Result<(), Abort> {
+    let gateways = judge.run.shuffle_gateways();
+    let answered = try_join_all(gateways.iter().map(|machine| judge.await_sources(Some(machine), PATIENCE_MS))).await;
+    // A node whose chain is broken runs no statements, so that is the cause to report.
+    answered.map(drop).or_else(|abort| check_audit(judge.run).map_err(Abort::from).and(Err(abort)))
+}
+
+async fn finish_in_time<T>(
+    run: &Run,
+    limit_ms: u64,
+    what: &str,
+    work: impl Future<Output = Result<T, Abort>>,
+) -> Result<T, Abort> {
+    limit_time(limit_ms, work).await.unwrap_or_else(|| Err(explain_delay(run, what).into()))
+}
+
+fn explain_delay(run: &Run, what: &str) -> Violation {
+    let why = check_whole(&run.machines).err().map(|why| format!("; {}", why.message)).unwrap_or_default();
+    check_audit(run).err().unwrap_or_else(|| report_unfinished(&format!("{what}{why}")))
+}
+
+fn add_context(context: &str, abort: Abort) -> Abort {
+    match abort {
+        Abort::Violated(violation) => {
+            Violation { message: format!("{context}: {}", violation.message), ..violation }.into()
+        }
+        refused => refused,
+    }
+}

@@ -1,0 +1,89 @@
+//! The load under which faults happen: clients with random statements and session options, and one that changes the mesh.
+
+use greylag_protocol::{
+    state::{RegisterOp, RegisterRequest},
+    statement::{AdminCall, AdminReply, Delivery, Distribution, SessionOptions},
+};
+use rand::{Rng, seq::IndexedRandom};
+use rand_chacha::ChaCha8Rng;
+use uuid::Uuid;
+
+use super::{
+    client::Habits,
+    context::{Abort, Run, pause},
+    judge::{Judge, make_reader},
+    operator::call_admin,
+};
+use crate::{
+    invariants::acknowledged_changes::check_counter, outcome::Call, schedule::derive_generator, topology::Statement,
+};
+
+pub const CLIENTS: usize = 3;
+const THINK_MS_MAX: u64 = 1_500;
+const COUNTER: &str = "simulation";
+
+pub async fn run_client(judge: &Judge<'_>, client: usize) -> Result<(), Abort> {
+    let run = judge.run;
+    let mut random = derive_generator(run.job.seed, &format!("client {client}"));
+    loop {
+        pause(random.random_range(1..THINK_MS_MAX)).await;
+        let Some(statement) = draw_statement(judge, &mut random).filter(|_| run.has_load.get()) else { return Ok(()) };
+        let call = judge.try_statement(&statement, draw_habits(&mut random), &run.shuffle_gateways()).await?;
+        run.outcome.borrow_mut().statements.push(Call { client, ..call });
+    }
+}
+
+fn draw_statement(judge: &Judge<'_>, random: &mut ChaCha8Rng) -> Option<Statement> {
+    let revoked = judge.run.revocations.borrow().len();
+    if revoked == 0 || random.random_ratio(3, 4) {
+        return judge.run.job.topology.statements.choose(random).cloned();
+    }
+    // The reader who has lost access last, or one who still has it.
+    let principal = make_reader(revoked - usize::from(random.random_ratio(2, 3)));
+    let probe = judge.probes.choose(random)?.clone();
+    Some(Statement { name: format!("{} as {}", probe.name, principal.id), principal, ..probe })
+}
+
+/// Small batches and eager delivery make small results behave as large ones: rows leave before the last is read.
+fn draw_habits(random: &mut ChaCha8Rng) -> Habits {
+    let options = SessionOptions {
+        delivery: [Delivery::Eager, Delivery::Eager, Delivery::Streamed, Delivery::Spooled][random.random_range(0..4)],
+        distribution: if random.random_ratio(1, 4) { Distribution::Always } else { Distribution::Auto },
+        resumable: random.random(),
+        batch_rows: 200,
+        ..SessionOptions::default()
+    };
+    Habits { options, patience_ms: random.random_ratio(1, 15).then(|| random.random_range(1..1_000)) }
+}
+
+/// Increments the counter while there is load, and reads it at another node after each pause.
+pub async fn run_writer(run: &Run) -> Result<(), Abort> {
+    let (mut random, mut count) = (derive_generator(run.job.seed, "writer"), 0);
+    while run.has_load.get() {
+        count += 1;
+        increment_counter(run, count).await?;
+        pause(random.random_range(1..THINK_MS_MAX)).await;
+        expect_counter(run, AdminCall::ReadRegister { name: COUNTER.into() }, count).await?;
+    }
+    Ok(())
+}
+
+pub async fn increment_counter(run: &Run, to: u64) -> Result<(), Abort> {
+    let request = Some(RegisterRequest { id: Uuid::from_u128(to.into()), after: to - 1 });
+    expect_counter(
+        run,
+        AdminCall::ChangeRegister { name: COUNTER.into(), op: RegisterOp::Add { delta: 1 }, request },
+        to,
+    )
+    .await
+}
+
+async fn expect_counter(run: &Run, call: AdminCall, count: u64) -> Result<(), Abort> {
+    loop {
+        match call_admin(run, call.clone()).await {
+            Ok(AdminReply::Register { value, .. }) => return Ok(check_counter(count, value.as_deref())?),
+            other => run.note(format!("a call for the register is repeated after {other:?}")),
+        }
+        pause(THINK_MS_MAX).await;
+    }
+}
