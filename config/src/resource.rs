@@ -331,11 +331,7 @@ pub fn resource_json(resource: &Resource) -> Result<serde_json::Value> {
 
 /// The resource as a YAML document that [`parse_resources`] reads.
 pub fn resource_yaml(resource: &Resource) -> Result<String> {
-    let options = serde_saphyr::ser_options! { prefer_block_scalars: true };
-    let mut text = String::new();
-    serde_saphyr::to_fmt_writer_with_options(&mut text, &WrittenDocument::from(resource), options)
-        .map_err(|e| unwritable(resource, &e))?;
-    Ok(text)
+    yaml::write_document(&WrittenDocument::from(resource)).map_err(|e| unwritable(resource, &e))
 }
 
 fn unwritable(resource: &Resource, error: &dyn std::fmt::Display) -> MeshError {

@@ -66,6 +66,13 @@ pub fn parse_document<T: DeserializeOwned>(text: &str) -> Result<(T, Node), Stri
     Err(format!("{}: {}", root.describe_place(&path), with_suggestion(message)))
 }
 
+/// Texts of several lines become blocks.
+pub fn write_document(value: &impl serde::Serialize) -> Result<String, String> {
+    let (mut text, options) = (String::new(), serde_saphyr::ser_options! { prefer_block_scalars: true });
+    serde_saphyr::to_fmt_writer_with_options(&mut text, value, options).map_err(|error| error.to_string())?;
+    Ok(text)
+}
+
 fn get_position(location: Location) -> (u64, u64) {
     (location.line(), location.column())
 }

@@ -26,12 +26,14 @@ mod recover;
 mod register;
 mod render;
 mod shadow;
+mod simulate;
 mod snapshot;
 mod sql;
 mod sql_local;
 mod status;
 pub(crate) mod terminal;
 mod token;
+mod topology;
 mod translate;
 mod upgrade;
 
@@ -110,6 +112,8 @@ enum Command {
     Token(token::TokenArgs),
     /// Start a three-node mesh on generated data and check its results
     Demo(DemoArgs),
+    /// Run a mesh under seeded faults, on a simulated network, disk and clock
+    Simulate(simulate::SimulateArgs),
     /// Run benchmarks on this machine
     Bench(bench::BenchArgs),
 }
@@ -155,6 +159,7 @@ impl Cli {
             Command::Ca(args) => runtime.block_on(ca::run(args)),
             Command::Token(args) => runtime.block_on(token::run(args)),
             Command::Demo(args) => runtime.block_on(demo::run(args)),
+            Command::Simulate(args) => simulate::run(&args),
             Command::Bench(args) => runtime.block_on(bench::run(args)),
         };
         // Blocking threads, such as a prompt that waits for input, must not keep the process alive.
