@@ -24,7 +24,7 @@ pub use gateways::{FlightServer, GrpcWebServer, HttpServer, PostgresServer};
 pub use history::History;
 pub use load::{Loaded, Origin, load, parse_value};
 pub use nearest::{nearest, with_suggestion};
-pub use node::{Limits, NodeConfig, Sources, Timing};
+pub use node::{Chaos, Limits, NodeConfig, Sources, Timing};
 pub use outbound::{Model, Traces};
 pub use resource::{
     parse_declarations, parse_resources, parse_utc_offset, read_mesh_dashboard, resource_json, resource_yaml,

@@ -75,6 +75,7 @@ pub struct NodeConfig {
     pub history: History,
     pub model: Model,
     pub traces: Traces,
+    pub chaos: Chaos,
 }
 
 /// How a node finds others, besides its seeds.
@@ -93,6 +94,14 @@ pub struct Sources {
     pub allow_http: bool,
     /// Allows `credentials: instance`: the keys that a cloud gives to this machine.
     pub allow_instance_credentials: bool,
+}
+
+/// What `greylag chaos` may do to this node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Chaos {
+    /// Allows it to restart the node's roles, drop its links and delay its edges.
+    pub allow: bool,
 }
 
 /// Limits of every queue, cache, frame and retry loop.
@@ -205,6 +214,7 @@ impl Default for NodeConfig {
             history: History::default(),
             model: Model::default(),
             traces: Traces::default(),
+            chaos: Chaos::default(),
         }
     }
 }
