@@ -55,6 +55,7 @@ struct Inner {
     id: MeshId,
     founded: bool,
     level_max: Level,
+    allows_chaos: bool,
     environment: Environment,
     key: Arc<NodeKey>,
     raft: RaftNode,
@@ -213,6 +214,16 @@ impl Mesh {
     /// each other again.
     pub fn reconnect(&self, peer: NodeId) {
         self.inner.board.links().close(peer);
+    }
+
+    /// Whether this node's configuration allows faults.
+    pub fn allows_chaos(&self) -> bool {
+        self.inner.allows_chaos
+    }
+
+    /// Closes the links to these peers, and refuses new ones until the given times. Replaces the former list.
+    pub fn block_links(&self, until: BTreeMap<NodeId, tokio::time::Instant>) {
+        self.inner.board.links().block_peers(until);
     }
 
     /// The streams of one tag that peers open. Each tag can be taken once; a second call is an internal error. The

@@ -125,6 +125,10 @@ codes! {
     NodesLost 4017 "40003" Permanent "nodes were lost while running the statement, so it is not retried" "the statement may be the cause: check their logs and `greylag audit verify` before you run it again";
     LevelTooLow 4018 "55000" Permanent "the change needs a higher protocol level than the mesh is at" "upgrade all nodes, then run `greylag upgrade finalize`";
     WorkerLost 4019 "40001" Transient "a worker was lost while it ran a part of the statement" "run the statement again; see system.nodes";
+    ChaosNotAllowed 4020 "42501" Permanent "the node does not allow chaos experiments" "set `chaos.allow = true` in the configuration of each node that may get faults, and restart it";
+    ChaosRunning 4021 "55006" Transient "another chaos experiment is running" "wait for its end, or end it with `greylag chaos --stop`";
+    ChaosUnsafe 4022 "55000" Permanent "no fault passes the guards of chaos experiments" "`greylag chaos --dry-run` lists the reasons; start nodes that are down, raise `replicas` of the source, or choose other faults";
+    ChaosAborted 4023 "57014" Permanent "a chaos experiment was aborted" "its faults end by themselves; see `greylag status`, system.queries and system.events";
     // 5xxx: resources.
     QueueFull 5001 "53300" Overload "the admission queue is full" "run the statement again later, or raise `limits.queue_statements_max`";
     Deadline 5002 "57014" Permanent "the deadline has passed" "raise the time limit or narrow the statement";

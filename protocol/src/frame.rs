@@ -13,9 +13,9 @@ use crate::{
 };
 
 /// ALPN for members at the newest protocol level, which follows the dot. Requires a client certificate.
-pub const ALPN_MESH: &[u8] = b"greylag/2.7";
+pub const ALPN_MESH: &[u8] = b"greylag/2.8";
 /// The same for nodes that are not members yet.
-pub const ALPN_JOIN: &[u8] = b"greylag-join/2.7";
+pub const ALPN_JOIN: &[u8] = b"greylag-join/2.8";
 
 /// First byte of a bi-stream on [`ALPN_MESH`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +43,8 @@ pub enum StreamTag {
     Stage = 10,
     /// One request for what a node has recorded.
     History = 11,
+    /// One request of a chaos experiment.
+    Chaos = 12,
 }
 
 impl TryFrom<u8> for StreamTag {
@@ -60,6 +62,7 @@ impl TryFrom<u8> for StreamTag {
             9 => Self::Statement,
             10 => Self::Stage,
             11 => Self::History,
+            12 => Self::Chaos,
             _ => return Err(MeshError::new(ErrorCode::MalformedFrame, format!("unknown stream tag {tag}"))),
         })
     }

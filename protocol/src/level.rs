@@ -25,7 +25,9 @@ impl Level {
     pub const CONSOLE: Self = Self(6);
     /// Tickets carry their session's dialect; quotas can limit statements per second.
     pub const AGENTS: Self = Self(7);
-    pub const NEWEST: Self = Self::AGENTS;
+    /// Nodes take part in chaos experiments.
+    pub const CHAOS: Self = Self(8);
+    pub const NEWEST: Self = Self::CHAOS;
 }
 
 /// The level of a mesh whose log states none.

@@ -8,6 +8,7 @@ use crate::{
     frame::FrameKind,
     messages::{
         authority::{AuthorityReply, AuthorityRequest},
+        chaos::{ChaosReply, ChaosRequest},
         control::{ControlCall, ControlReply},
         forward::{ForwardReply, ForwardRequest},
         health::{HealthReply, HealthRequest},
@@ -71,6 +72,12 @@ impl Request for ForwardRequest {
 impl Request for HealthRequest {
     type Reply = HealthReply;
     const VERSION: u16 = 2;
+    const FRAME: FrameKind = FrameKind::Control;
+}
+
+impl Request for ChaosRequest {
+    type Reply = Result<ChaosReply>;
+    const VERSION: u16 = 1;
     const FRAME: FrameKind = FrameKind::Control;
 }
 

@@ -94,7 +94,14 @@ async fn a_stolen_edge_is_worth_no_more_than_its_source() -> anyhow::Result<()> 
 
     let others: Vec<NodeId> = stolen.links().borrow().keys().copied().collect();
     for other in others {
-        for tag in [StreamTag::Actor, StreamTag::Health, StreamTag::Statement, StreamTag::Stage, StreamTag::History] {
+        for tag in [
+            StreamTag::Actor,
+            StreamTag::Health,
+            StreamTag::Statement,
+            StreamTag::Stage,
+            StreamTag::History,
+            StreamTag::Chaos,
+        ] {
             let refused = hears(&stolen, other, tag).await.err().context("it received an answer")?;
             assert_eq!(refused.code, ErrorCode::NotAllowed, "{refused}");
         }

@@ -224,6 +224,7 @@ impl Startup {
                 id: membership.mesh,
                 founded,
                 level_max: self.config.release().level_max,
+                allows_chaos: self.config.chaos.allow,
                 environment: self.environment,
                 key: self.key,
                 raft,

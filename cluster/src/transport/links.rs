@@ -17,6 +17,9 @@ use tokio::{sync::watch, time::Instant};
 use super::refusal;
 use crate::raft::LinkState;
 
+/// Close reason for blocked peers.
+pub(super) const BLOCKED: &str = "a chaos experiment has dropped the link";
+
 #[derive(Clone)]
 pub(crate) struct Links {
     inner: Arc<Inner>,
@@ -39,6 +42,8 @@ struct Table {
     heard: BTreeMap<NodeId, Instant>,
     /// When the last link to a peer ended, if the peer stopped cleanly.
     stopped: BTreeMap<NodeId, Instant>,
+    /// Until when a peer gets no link.
+    blocked: BTreeMap<NodeId, Instant>,
     /// Whether this node was told that it is no longer a member.
     removed: bool,
 }
@@ -47,6 +52,14 @@ impl Table {
     fn record_error(&mut self, peer: NodeId, why: MeshError) {
         self.removed |= why.code == ErrorCode::NotAMember && why.message == super::REMOVED;
         self.errors.insert(peer, why);
+    }
+
+    fn close_if_blocked(&self, peer: NodeId, connection: &Connection) -> bool {
+        let is_blocked = self.blocked.get(&peer).is_some_and(|until| Instant::now() < *until);
+        if is_blocked {
+            connection.close(refusal::code(ErrorCode::PeerUnreachable), BLOCKED.as_bytes());
+        }
+        is_blocked
     }
 
     fn is_connected(&self, peer: &NodeId) -> bool {
@@ -92,6 +105,9 @@ impl Links {
     /// while it has a link. Returns whether the connection was accepted; if not, it was closed.
     pub(crate) fn offer(&self, peer: NodeId, connection: &Connection, dialled_by: NodeId, preferred: NodeId) -> bool {
         let mut table = self.inner.table.lock();
+        if table.close_if_blocked(peer, connection) {
+            return false;
+        }
         let bye = VarInt::from_u32(refusal::CODE_BYE);
         if let Some(link) = table.links.get(&peer).filter(|link| link.connection.close_reason().is_none()) {
             if link.dialled_by != dialled_by && link.dialled_by == preferred {
@@ -193,6 +209,18 @@ impl Links {
         if let Some(connection) = self.connection(peer) {
             connection.close(VarInt::from_u32(refusal::CODE_BYE), b"reconnecting");
         }
+    }
+
+    pub(crate) fn block_peers(&self, until: BTreeMap<NodeId, Instant>) {
+        let mut table = self.inner.table.lock();
+        table.blocked = until;
+        for (peer, link) in &table.links {
+            table.close_if_blocked(*peer, &link.connection);
+        }
+    }
+
+    pub(crate) fn close_if_blocked(&self, peer: NodeId, connection: &Connection) -> bool {
+        self.inner.table.lock().close_if_blocked(peer, connection)
     }
 
     /// Closes the links to all nodes for which `stays` returns false.

@@ -22,7 +22,7 @@ use crate::raft::{ProposeError, RAFT_CALL_BYTES_MAX};
 /// Queued streams per tag; beyond that, peers wait.
 const STREAMS_WAITING_MAX: usize = 256;
 /// Tags served by other components.
-const SERVED_ABOVE: [StreamTag; 8] = [
+const SERVED_ABOVE: [StreamTag; 9] = [
     StreamTag::Actor,
     StreamTag::Data,
     StreamTag::Control,
@@ -31,6 +31,7 @@ const SERVED_ABOVE: [StreamTag; 8] = [
     StreamTag::Statement,
     StreamTag::Stage,
     StreamTag::History,
+    StreamTag::Chaos,
 ];
 
 /// A stream opened by a peer. Its tag was read and the peer was checked against the membership.

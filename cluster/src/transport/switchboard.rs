@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Endpoint, Incoming, Links, Membership, PeerIdentity, PeerStatus, alpn, calls, dial,
+    links::BLOCKED,
     membership::{Peer, dialler},
     pace::Pace,
     refusal, rpc,
@@ -197,6 +198,9 @@ impl Switchboard {
             connection.close(refusal::code(error.code), error.message.as_bytes());
             self.note_too_old(peer, error.clone());
         })?;
+        if self.links.close_if_blocked(peer, &connection) {
+            return Err(refusal::unreachable_peer(BLOCKED));
+        }
         tokio::spawn(self.clone().serve_streams(connection.clone(), peer));
         calls::beat(&connection).await.inspect_err(|_| {
             connection.close(refusal::CODE_BYE.into(), b"no reply");

@@ -61,6 +61,8 @@ pub const fn of_stream(tag: StreamTag) -> Requirement {
         StreamTag::Stage => Requirement::Coordinator,
         // Statements of all principals, with their values.
         StreamTag::History => Requirement::Coordinator,
+        // The sender has checked that an administrator wants these faults.
+        StreamTag::Chaos => Requirement::Coordinator,
         // These reveal which actors run and the health of other members.
         StreamTag::Actor | StreamTag::Health => Requirement::MoreThanEdges,
         StreamTag::Control | StreamTag::Forward | StreamTag::Authority | StreamTag::Beat => Requirement::Member,
