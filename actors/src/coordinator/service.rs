@@ -87,7 +87,9 @@ impl Statements {
             admission: None,
             moved: None,
         };
-        Ok((self.coordinator().await?, request))
+        // Without a coordinator, the statement gets no row that would count it.
+        let count = |error: &MeshError| self.ctx.history.live.count_statement(Some(error.code));
+        Ok((self.coordinator().await.inspect_err(count)?, request))
     }
 
     /// GL4018 while a node would ignore an option in a ticket. The statements of a connection have no tickets.
