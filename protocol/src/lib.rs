@@ -27,6 +27,7 @@ pub mod name;
 pub mod obligation;
 mod options;
 pub mod owner;
+pub mod partial;
 pub mod postgres;
 pub mod preview;
 pub mod principal;

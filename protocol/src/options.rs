@@ -33,6 +33,10 @@ pub struct SessionOptions {
     pub dialect: StatementDialect,
     #[serde(default, skip_serializing_if = "RepairMode::is_default")]
     pub repair: RepairMode,
+    /// Lets a `UNION ALL` answer without sources that cannot be reached. The caller must pass on the result's
+    /// [label](crate::partial). Older nodes ignore it, and fail as usual.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub partial_results: bool,
     /// The caller's span.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<TraceParent>,
@@ -83,6 +87,7 @@ impl Default for SessionOptions {
             distribution: Distribution::Auto,
             dialect: StatementDialect::PostgreSql,
             repair: RepairMode::Suggest,
+            partial_results: false,
             trace: None,
             written_by: None,
             resume: ResumePoint::default(),

@@ -87,7 +87,12 @@ pub struct Replay {
 
 impl Replay {
     pub fn new(expected: ResumePoint) -> Self {
-        Self { expected, seen: ResumePoint::default() }
+        Self::start_at(ResumePoint::default(), expected)
+    }
+
+    /// For a result whose resume points extend `start`.
+    pub fn start_at(start: ResumePoint, expected: ResumePoint) -> Self {
+        Self { expected, seen: start }
     }
 
     /// Returns the batch if it follows the resume point. GL3012 if the skipped batches turn out to be different.

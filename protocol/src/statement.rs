@@ -48,10 +48,11 @@ pub struct Session {
 }
 
 impl Session {
-    /// For a statement that Greylag itself writes for this caller: it is not translated, and not repaired.
+    /// For a statement that Greylag itself writes for this caller: it is not translated, repaired or partial.
     pub fn for_own_statements(&self) -> Self {
         let mut session = self.clone();
         (session.options.dialect, session.options.repair) = (StatementDialect::PostgreSql, RepairMode::Off);
+        session.options.partial_results = false;
         session
     }
 }
@@ -69,6 +70,7 @@ pub struct StatementInfo {
 /// A running statement.
 pub struct RunningStatement {
     pub query: QueryId,
+    /// With a [label](crate::partial) if the result is partial.
     pub schema: SchemaRef,
     pub batches: BatchStream,
     /// Knows the digests of batches that were hashed on their way.

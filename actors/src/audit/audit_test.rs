@@ -414,6 +414,7 @@ fn facts(n: u128) -> StatementFacts {
         Principal { id: "ada".into(), kind: PrincipalKind::Person, roles: vec![], attributes: BTreeMap::new() };
     StatementFacts {
         written_by: None,
+        missing_sources: Vec::new(),
         query: greylag_protocol::QueryId(uuid::Uuid::from_u128(n)),
         coordinator: NodeId(1),
         gateway: "test".into(),

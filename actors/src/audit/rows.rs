@@ -86,6 +86,7 @@ fn of(who: &Who) -> AuditRow {
         code: None,
         claimed: who.claimed.iter().map(|(name, value)| format!("{name}={value}")).collect(),
         written_by: None,
+        missing_sources: Vec::new(),
     }
 }
 
@@ -100,6 +101,7 @@ fn of_facts(facts: &StatementFacts) -> AuditRow {
         columns: facts.tables.iter().flat_map(TableRead::columns_read).collect(),
         decision: facts.decision.as_ref().map(decision),
         written_by: facts.written_by.clone(),
+        missing_sources: facts.missing_sources.clone(),
         ..of(&facts.who)
     }
 }

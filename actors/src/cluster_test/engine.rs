@@ -4,6 +4,7 @@
 //! system table. `panic in planning`, `panic in running`: what they say. `compute in planning`, `compute in running`:
 //! computes without waiting until it has to stop; `stubborn in planning`, `stubborn in running`: until [`GIVE_IN`].
 //! `parts a a`: as `together`, as parts of one table. `beside a`: as `stream`, at a coordinator with an edge of `a`.
+//! `union a b`: as `stream`, without the sources that are missing.
 
 use std::sync::{
     Arc,
@@ -68,7 +69,9 @@ fn words(sql: &str) -> Vec<&str> {
 
 fn sources<'a>(words: &[&'a str]) -> Vec<&'a str> {
     match words {
-        ["stream" | "collect" | "build" | "keyed" | "together" | "parts" | "beside", sources @ ..] => sources.to_vec(),
+        ["stream" | "collect" | "build" | "keyed" | "together" | "parts" | "beside" | "union", sources @ ..] => {
+            sources.to_vec()
+        }
         ["some", source, _] => vec![source],
         _ => Vec::new(),
     }
@@ -145,7 +148,8 @@ impl QueryEngine for FakeEngine {
         let words = words(request.statement.text());
         assert_ne!(words, ["panic", "in", "planning"], "told to");
         compute(&words, "planning")?;
-        let sources = sources(&words);
+        let mut sources = sources(&words);
+        sources.retain(|source| request.catalog.missing.iter().all(|missing| missing.as_str() != *source));
         let subqueries = sources.iter().enumerate().map(|(ordinal, source)| {
             Ok(SubqueryPlan {
                 keyset: (words[0] == "keyed").then(keyset),

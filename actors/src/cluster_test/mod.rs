@@ -16,6 +16,7 @@ mod hidden_test;
 mod limits_test;
 mod lost_test;
 mod moved_test;
+mod partial_test;
 mod quota_test;
 mod restart_test;
 mod snapshot_test;

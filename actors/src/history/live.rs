@@ -292,6 +292,10 @@ impl QueryEntry {
         });
     }
 
+    pub fn note_missing(&self, sources: Vec<String>) {
+        self.0.change(|progress| progress.record.missing_sources = sources);
+    }
+
     /// Counts time that was spent for the statement before it arrived.
     pub fn add_time(&self, step: Step, time: Duration) {
         self.0.change(|progress| progress.record.totals.times.add(step, time.as_micros() as u64));

@@ -64,6 +64,8 @@ pub struct QueryRecord {
     pub(super) plan: Option<Arc<str>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) workers: Vec<WorkerProgress>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) missing_sources: Vec<String>,
 }
 
 impl QueryRecord {
@@ -87,6 +89,7 @@ impl QueryRecord {
             error: None,
             plan: None,
             workers: Vec::new(),
+            missing_sources: Vec::new(),
         }
     }
 
@@ -119,6 +122,7 @@ impl QueryRecord {
             ended_unix_ms: self.ended_unix_ms.filter(|_| all),
             plan: self.plan.filter(|_| all).map(|plan| cut_text(&plan, chars_max).to_owned()),
             workers: if all { self.workers } else { Vec::new() },
+            missing_sources: if returned { self.missing_sources } else { Vec::new() },
         }
     }
 }

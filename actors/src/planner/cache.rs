@@ -4,7 +4,7 @@
 //! INVARIANT: a plan is returned only for the same text, values, options, obligations and schemas, decided on since the
 //! last change of policies.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::array::RecordBatch;
 use greylag_protocol::{
@@ -43,6 +43,7 @@ struct Uses {
     fallback: Fallback,
     workers: WorkerLayout,
     schemas: Vec<Schema>,
+    missing: BTreeSet<SourceName>,
     obligations: Vec<TableObligation>,
     salt: Arc<[u8]>,
     /// The last change that decisions depend on.
@@ -69,6 +70,7 @@ impl PlanKey {
             fallback: request.fallback,
             workers: request.workers.clone(),
             schemas: read.collect(),
+            missing: request.catalog.missing.clone(),
             obligations: request.grant.obligations().to_vec(),
             salt: request.grant.salt().clone(),
             decided_since,
@@ -184,6 +186,7 @@ mod tests {
             fallback: Fallback::default(),
             workers: WorkerLayout::default(),
             schemas: Vec::new(),
+            missing: BTreeSet::new(),
             obligations: Vec::new(),
             salt: Arc::from([]),
             decided_since: Epoch(decided_since),

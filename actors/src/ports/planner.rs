@@ -2,7 +2,12 @@
 //! hands the finished plan to the coordinator; the plan calls back through [`SubqueryOpener`] for every scan of a
 //! source.
 
-use std::{any::Any, collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    any::Any,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use async_trait::async_trait;
@@ -34,6 +39,8 @@ pub struct Catalog {
     pub unavailable: BTreeMap<SourceName, greylag_protocol::MeshError>,
     /// See [`SessionOptions::search_path`].
     pub search_path: Vec<String>,
+    /// Sources that a partial result leaves out. Planning fails with GL3001, which names one, if it is needed.
+    pub missing: BTreeSet<SourceName>,
 }
 
 /// A statement that the engine has parsed, once for all steps.

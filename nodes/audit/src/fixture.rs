@@ -49,6 +49,7 @@ pub fn facts(number: u64, sql: &str) -> StatementFacts {
     };
     StatementFacts {
         written_by: None,
+        missing_sources: Vec::new(),
         query: query(number),
         coordinator: NodeId(1),
         gateway: "flight".into(),

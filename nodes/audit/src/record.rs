@@ -169,6 +169,9 @@ pub struct StatementFacts {
     /// `model:repair` or `model:ask`, if the node's model has written the statement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub written_by: Option<String>,
+    /// Sources that a partial result leaves out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_sources: Vec<String>,
 }
 
 /// A table as `source.schema.table`, and the columns read from it.

@@ -167,6 +167,7 @@ fn plan_syntax(state: &SessionState, request: &PlanRequest, query: &SqlStatement
     let plan = planner.statement_to_plan(Statement::Statement(respelled)).map_err(mesh_error)?;
     check_plan(&plan)?;
     let plan = analyzer::planned(plan, query).map_err(mesh_error)?;
+    let plan = analyzer::partial::omit_branches(plan, &request.catalog.missing)?;
     Ok((plan, context.times()))
 }
 

@@ -46,6 +46,9 @@ pub struct QueryRow {
     /// Those of its latest run; empty if it has no stages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workers: Vec<WorkerProgress>,
+    /// Sources that a partial result leaves out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_sources: Vec<String>,
 }
 
 /// What one worker has done for a statement so far.
@@ -265,6 +268,9 @@ pub struct AuditRow {
     /// Set if a model has written the statement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub written_by: Option<String>,
+    /// Sources that a partial result leaves out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_sources: Vec<String>,
 }
 
 /// The part of a decision that `system.audit` and `system.decisions` show.

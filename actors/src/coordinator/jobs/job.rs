@@ -10,6 +10,7 @@ use arrow::datatypes::SchemaRef;
 use futures::{StreamExt, stream};
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, QueryId, Result,
+    partial::find_start,
     resume::ResumePoint,
     statement::{BatchStream, JobState, Progress, RunningStatement},
 };
@@ -72,9 +73,9 @@ impl Job {
 
     async fn keep_all(&self, starting: impl Future<Output = Result<RunningStatement>>) -> Result<()> {
         let RunningStatement { query, schema, mut batches, digests, .. } = starting.await?;
+        let mut prefix = find_start(&schema);
         self.inner.state.lock().begun = Some((query, schema));
         self.inner.changed.notify_waiters();
-        let mut prefix = ResumePoint::default();
         while let Some(batch) = batches.next().await {
             let batch = batch?;
             prefix.extend(batch.num_rows(), digests.of(&batch));

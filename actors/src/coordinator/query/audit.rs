@@ -37,6 +37,8 @@ pub struct Findings {
     pub denial: Option<Box<Decision>>,
     /// What the plan reads, once there is one that says so.
     pub reads: Option<Vec<ColumnsRead>>,
+    /// Sources that the plan leaves out.
+    pub missing: Vec<String>,
     /// What its principal may know of its metrics, by the strictest decision so far.
     pub visible_metrics: VisibleMetrics,
     /// Names and types of the result's columns, once its caller knows them.
@@ -45,8 +47,8 @@ pub struct Findings {
 
 impl Default for Findings {
     fn default() -> Self {
-        let visible_metrics = VisibleMetrics::All;
-        Self { references: None, grant: None, denial: None, reads: None, visible_metrics, announced: None }
+        let (missing, visible_metrics) = (Vec::new(), VisibleMetrics::All);
+        Self { references: None, grant: None, denial: None, reads: None, missing, visible_metrics, announced: None }
     }
 }
 
@@ -164,6 +166,7 @@ pub fn facts(ctx: &NodeCtx, query: QueryId, session: &Session, findings: &Findin
         tables: references.map(|references| references.tables.iter().map(read).collect()).unwrap_or_default(),
         decision,
         written_by: session.options.written_by.map(|task| task.name().to_owned()),
+        missing_sources: findings.missing.clone(),
     }
 }
 

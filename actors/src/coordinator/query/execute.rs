@@ -8,9 +8,10 @@ use std::{
 };
 
 use arrow::array::RecordBatch;
-use futures::{Stream, StreamExt, TryFutureExt, future::try_join};
+use futures::{Stream, StreamExt, TryFutureExt, future::try_join, stream::BoxStream};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    partial::find_start,
     resume::{Replay, ResumePoint},
     statement::BatchStream,
 };
@@ -18,7 +19,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    moved,
+    moved, partial,
     planning::Prepared,
     quota::ChargeAccount,
     restart::{Again, Next, Restarts, RunFailure},
@@ -65,7 +66,7 @@ pub async fn run(
 async fn run_plan(output: &Output<'_>, prepared: &Prepared, restarts: &Restarts) -> Result<(), RunFailure> {
     let run = Run::new(output.query, prepared, restarts);
     let executing = async {
-        if prepared.plan.is_distributed() {
+        if prepared.plan.is_distributed() || partial::is_possible(output.query, &prepared.references) {
             return push_held_back(output, &run, prepared, restarts).await;
         }
         let batches = prepared.plan.execute(Arc::new(Opener(run.clone())))?;
@@ -102,6 +103,8 @@ fn is_about_rows(code: ErrorCode) -> bool {
 
 /// Runs a plan on workers, and holds its result back until it is complete or there is no room for it. Another run would
 /// return the rows in another order, and a slow client does not keep the workers.
+///
+/// A result that may become partial is held back too, wherever it runs, and fails if there is no room.
 async fn push_held_back(
     output: &Output<'_>,
     run: &Arc<Run>,
@@ -109,20 +112,32 @@ async fn push_held_back(
     restarts: &Restarts,
 ) -> Result<(), RunFailure> {
     let query = output.query;
-    let (buffer, released) = ReplayBuffer::new(Buffering::Build, &query.room, None, |_| ());
+    let awaits_label = partial::is_possible(query, &prepared.references);
+    let buffering = if awaits_label { Buffering::Spool } else { Buffering::Build };
+    let (buffer, released) = ReplayBuffer::new(buffering, &query.room, None, |_| ());
     buffer.fence(output.run);
     let holding = async {
         let crew = run.open_crew(query.read_elsewhere.clone());
-        let (mut batches, mut rows) = (prepared.plan.execute(Arc::new(Opener(run.clone())))?, 0);
+        let mut batches: BoxStream<'_, _> = prepared.plan.execute(Arc::new(Opener(run.clone())))?;
+        let mut rows = 0;
+        if !prepared.plan.is_distributed() {
+            batches = Box::pin(Timed { batches, query });
+        }
         while let Some(batch) = crew.until_over_budget(batches.next()).await?.transpose()? {
             rows += batch.num_rows() as u64;
             if rows > u64::from(query.batch_rows()) && !prepared.plan.is_repeatable() {
                 return Err(RunFailure::Unrepeatable);
             }
+            if awaits_label {
+                output.pay().await?;
+            }
             buffer.push(output.run, BufferedBatch::new(batch, &query.digests)).await.map_err(refused)?;
         }
         drop(batches);
         crew.dismiss().await?;
+        if awaits_label {
+            query.announce(prepared)?;
+        }
         Ok(buffer.complete(Verified::in_process(output.run, rows)).map_err(refused)?)
     };
     let pushing = output.push_all(Box::pin(released), prepared, restarts.resume()).map_err(RunFailure::Failed);
@@ -172,7 +187,7 @@ struct Output<'a> {
 impl Output<'_> {
     async fn push_all(&self, batches: BatchStream, prepared: &Prepared, resume: ResumePoint) -> Result<()> {
         let mut rebatcher = Rebatcher::new(prepared.plan.schema(), self.query.batch_rows() as usize);
-        let mut replay = Replay::new(resume);
+        let mut replay = Replay::start_at(find_start(&partial::label_schema(prepared)), resume);
         let mut batches = Timed { batches, query: self.query };
         let mut rows = 0;
         while let Some(batch) = batches.next().await.transpose()? {

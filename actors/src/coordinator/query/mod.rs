@@ -16,6 +16,7 @@ mod explain;
 pub mod hosted;
 pub mod metering;
 pub mod moved;
+mod partial;
 mod pins;
 pub mod pipeline;
 pub mod planning;

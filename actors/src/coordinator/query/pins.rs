@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::{
     asking::Asker,
+    partial,
     restart::{Restarts, RunFailure},
     state::Query,
     transaction::Kept,
@@ -77,6 +78,7 @@ impl Pins {
         let unpinned = list_sources(references).filter_map(|source| {
             let name = &source.source;
             let text = match (source.dialect, self.snapshots.contains_key(name)) {
+                _ if references.catalog.missing.contains(name) => "cannot be reached, and is left out",
                 (Dialect::DataFusion, true) => return None,
                 (_, true) => "the snapshot of the transaction",
                 (Dialect::Postgres | Dialect::MySql, false) if self.transaction.is_none() => {
@@ -100,19 +102,28 @@ fn find_table<'a>(source: &'a SourceSchema, table: &TableName) -> Option<&'a Tab
     source.tables.iter().find(|known| known.schema == table.schema && known.name == table.table)
 }
 
+fn has_bare_table(references: &References, source: &SourceSchema) -> bool {
+    let tables = references.tables.iter().filter(|table| table.source == source.source.as_str());
+    tables.filter_map(|table| find_table(source, table)).any(|table| table.columns.0.fields().is_empty())
+}
+
+/// The sources of a statement whose tables can be planned without asking an edge for their columns.
+pub fn list_described_sources(references: &References) -> Vec<&SourceName> {
+    let past = references.statement.past_tables(&references.catalog);
+    let sources = list_sources(references).filter(|source| !has_bare_table(references, source));
+    sources.map(|source| &source.source).filter(|name| past.iter().all(|table| table.source != name.as_str())).collect()
+}
+
 /// Whether even the columns of a statement's result are known only after [`pin`].
 pub fn needs_versions(query: &Query, references: &References) -> bool {
-    let is_bare = |source: &Arc<SourceSchema>| {
-        let tables = references.tables.iter().filter(|table| table.source == source.source.as_str());
-        tables.filter_map(|table| find_table(source, table)).any(|table| table.columns.0.fields().is_empty())
-    };
     references.statement.is_explain()
         || query.session.options.transaction.0.strong_count() > 0
         || !references.statement.past_tables(&references.catalog).is_empty()
-        || list_sources(references).any(is_bare)
+        || list_sources(references).any(|source| has_bare_table(references, source))
 }
 
-/// Pins what the statement reads. Returns its tables anew if their versions have other columns than the catalog says.
+/// Pins what the statement reads. Returns its tables anew if their versions have other columns than the catalog says,
+/// or if other sources are missing.
 pub async fn pin(query: &Query, references: &References, restarts: &Restarts) -> Result<Option<References>> {
     let transaction = Kept::find(query)?;
     query.pins.lock().transaction.clone_from(&transaction);
@@ -125,21 +136,33 @@ pub async fn pin(query: &Query, references: &References, restarts: &Restarts) ->
     };
     let past = references.statement.past_tables(&references.catalog);
     let mut catalog: Option<Catalog> = None;
+    partial::omit_known_losses(query, references);
     for source in list_sources(references) {
         let name = &source.source;
-        if source.dialect != Dialect::DataFusion {
-            let Some(transaction) = &transaction else { continue };
-            if let Some(snapshot) = transaction.pin_database(query, asker, name).await? {
-                query.pins.lock().snapshots.insert(name.clone(), snapshot);
-            }
+        if query.omissions.lock().contains(name) {
             continue;
         }
         let tables = references.tables.iter().chain(&past).filter(|table| table.source == name.as_str());
-        let described = pin_source(query, asker, source, tables.cloned().collect()).await?;
+        let pinned = match (source.dialect, &transaction) {
+            (Dialect::DataFusion, _) => pin_source(query, asker, source, tables.cloned().collect()).await,
+            (_, Some(transaction)) => transaction.pin_database(query, asker, name).await.map(|snapshot| {
+                query.pins.lock().snapshots.extend(snapshot.map(|snapshot| (name.clone(), snapshot)));
+                Vec::new()
+            }),
+            (_, None) => continue,
+        };
+        let described = match pinned {
+            Err(error) if partial::omit_source(query, references, &error) => continue,
+            pinned => pinned?,
+        };
         if !described.is_empty() {
             let sources = &mut catalog.get_or_insert_with(|| Catalog::clone(&references.catalog)).sources;
             sources.insert(name.clone(), Arc::new(replace_tables(source, described)));
         }
+    }
+    let missing = query.omissions.lock().list_sources();
+    if missing != references.catalog.missing {
+        catalog.get_or_insert_with(|| Catalog::clone(&references.catalog)).missing = missing;
     }
     Ok(catalog.map(|catalog| References { catalog: Arc::new(catalog), ..references.clone() }))
 }

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use greylag_protocol::{Result, step::Step};
 
 use super::{
-    admission, audit, cost, decision, dialect, execute, moved, pins,
+    admission, audit, cost, decision, dialect, execute, moved, partial, pins,
     planning::{self, Authorized, Planned, Prepared},
     quota::{self, ChargeAccount},
-    restart::{Again, Restarts},
+    restart::{Again, Restarts, RunFailure},
     state::Query,
     tables,
     threads::{self, Interrupt, Progress},
@@ -57,8 +57,11 @@ async fn run_steps(query: &Query, progress: &mut Progress) -> Result<(), Interru
         let prepared = progress.require_cores(prepared)?;
         let estimate = query.step(Step::Cost, cost::check(query, &prepared)).await?;
         let account = query.step(Step::Quota, quota::reserve(query, &estimate)).await?;
+        partial::note_missing(query, &prepared);
         query.step(Step::Audit, audit::begin(query)).await?;
-        query.announce(&prepared)?;
+        if !partial::is_possible(query, &prepared.references) {
+            query.announce(&prepared)?;
+        }
         if let Executed::Complete = execute_plan(query, &prepared, &account, &mut progress.restarts).await? {
             return Ok(());
         }
@@ -82,7 +85,7 @@ async fn prepare_plan(query: &Query, progress: &mut Progress, purpose: Purpose) 
             Ok(Planned::Ready(prepared)) => return Ok(prepared),
             Ok(Planned::Later(authorized)) => return Err(progress.postpone_planning(authorized)),
             Err(error) if progress.restarts.replans(&error) => {}
-            Err(error) => return Err(error.into()),
+            Err(error) => query.omissions.lock().explain_refusal(error).map_or(Ok(()), Err)?,
         }
     }
 }
@@ -130,6 +133,11 @@ async fn execute_plan(
     restarts: &mut Restarts,
 ) -> Result<Executed> {
     while let Err(failure) = query.step(Step::Execution, execute::run(query, plan, Some(account), restarts)).await {
+        if matches!(&failure, RunFailure::Failed(error) if partial::omit_source(query, &plan.references, error)) {
+            restarts.abandon_run();
+            query.history.restarted();
+            return Ok(Executed::NeedsNewPlan);
+        }
         let has_lost_version = query.pins.lock().note_failure(&failure)?;
         match execute::again(query, restarts, failure).await? {
             Some(_) if has_lost_version => {

@@ -220,6 +220,11 @@ impl Restarts {
         Next::Again { again, pause_ms, else_fails }
     }
 
+    /// The next run is that of a plan without a source. No row has left.
+    pub fn abandon_run(&mut self) {
+        self.run += 1;
+    }
+
     fn plan_again(&mut self, else_fails: MeshError) -> Next {
         self.run += 1;
         Next::Again { again: Again::Plan, pause_ms: 0, else_fails }

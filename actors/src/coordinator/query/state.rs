@@ -35,6 +35,7 @@ use super::{
     described::Described,
     metering::Meter,
     moved::Agreed,
+    partial::{Omissions, label_schema},
     pins::Pins,
     planning::Prepared,
     quota::ChargeAccount,
@@ -117,6 +118,7 @@ pub struct Query {
     pub findings: Mutex<Findings>,
     pub read_elsewhere: ReadElsewhere,
     pub pins: Mutex<Pins>,
+    pub omissions: Mutex<Omissions>,
     /// Supervises its sub-queries while it runs.
     pub actor: OnceLock<ActorCell>,
     /// The parent of its steps' spans.
@@ -200,6 +202,7 @@ impl Query {
                 findings: Mutex::new(findings),
                 read_elsewhere: ReadElsewhere::default(),
                 pins: Mutex::default(),
+                omissions: Mutex::default(),
                 actor: OnceLock::new(),
                 span: span.get_context(),
                 step_span: Mutex::new(span.get_context()),
@@ -288,13 +291,17 @@ impl Query {
 
     /// Tells the caller that the plan is ready. One that was planned anew must have the columns that were announced.
     pub fn announce(&self, prepared: &Prepared) -> Result<()> {
-        let schema = prepared.plan.schema();
+        let schema = label_schema(prepared);
         self.findings.lock().announce(&schema)?;
         if let Some(Caller { announce, rows }) = self.caller.lock().take() {
             // If the caller has gone, dropping the rows ends the query.
             let _ = announce.send(Ok(Announced { schema, rows }));
         }
         Ok(())
+    }
+
+    pub fn is_announced(&self) -> bool {
+        self.caller.lock().is_none()
     }
 
     /// Ends the query from outside.

@@ -53,6 +53,10 @@ impl Budget {
         Self(Arc::new(AtomicU32::new(restarts)))
     }
 
+    pub fn refill(&self, restarts: u32) {
+        self.0.store(restarts, Ordering::Release);
+    }
+
     /// Takes one. False if none is left.
     pub fn spend(&self) -> bool {
         self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok()

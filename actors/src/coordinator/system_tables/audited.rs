@@ -52,6 +52,7 @@ pub fn audit(table: &str, rows: Vec<AuditRow>, reader: &Principal) -> Result<Rec
                 row.code.clone().into(),
                 row.claimed.join(", ").into(),
                 row.written_by.clone().into(),
+                (!row.missing_sources.is_empty()).then(|| row.missing_sources.join(", ")).into(),
             ]
         }),
     )

@@ -154,6 +154,7 @@ const QUERIES: &[Column] = &[
     ("ended", Time, true),
     ("plan", Text, true),
     ("workers", Text, true),
+    ("missing_sources", Text, true),
 ];
 const SUBQUERIES: &[Column] = &[
     ("query", Text, false),
@@ -324,6 +325,7 @@ const AUDIT: &[Column] = &[
     ("claimed", Text, false),
     ("door", Text, false),
     ("written_by", Text, true),
+    ("missing_sources", Text, true),
 ];
 const DECISIONS: &[Column] = &[
     ("node", Text, false),

@@ -5,6 +5,7 @@
 //! | `context`, `operators` | answer DataFusion's SQL planner about tables, functions, operators and types |
 //! | `governed` | puts row filters and masks directly above the scans |
 //! | `workarounds` | repair the plan as the SQL planner has made it |
+//! | `partial` | leaves out the branches of unions whose sources are missing |
 //! | `parameters` | derives the types of placeholders, and binds values |
 //! | `logical_types`, `semantics`, `infinity` | analyzer rules that decide by the types of expressions |
 //! | `decorrelate` | turns sub-queries in expressions into joins |
@@ -21,6 +22,7 @@ pub(crate) mod memory;
 pub(crate) mod operators;
 mod parameter_types;
 pub(crate) mod parameters;
+pub(crate) mod partial;
 pub(crate) mod recipes;
 pub(crate) mod semantics;
 pub(crate) mod workarounds;

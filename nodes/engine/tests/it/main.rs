@@ -24,6 +24,7 @@ mod memory;
 mod names;
 mod nesting;
 mod nulls;
+mod partial;
 mod policies;
 mod pushed;
 mod random;

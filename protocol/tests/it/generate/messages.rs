@@ -361,6 +361,7 @@ structs! {
     QueryRow {
         query, coordinator, principal, organisation, agent, priority, gateway, state, sql, started_unix_ms,
         queue_position, epoch, times, rows, bytes, cost, restarts, error, own, ended_unix_ms, plan, workers,
+        missing_sources,
     }
     SubqueryRow { query, ordinal, attempt, source, edge, rule, state, sql, rows, bytes, elapsed_us, error, own, node, started_unix_ms, rows_expected }
     WorkerProgress { node, tasks, cpu_ms }
@@ -370,7 +371,7 @@ structs! {
     AuditRow {
         node, sequence, at_unix_ms, kind, query, principal, organisation, acts_for, agent, credential, gateway, client,
         action, statement, tables, columns, decision, epochs, rows, bytes, attempts, cost, duration_us, outcome, code,
-        claimed, written_by,
+        claimed, written_by, missing_sources,
     }
     DecisionRow { permitted, reason, policies, epoch, decided_by, row_filters, masks, hidden, notices }
     CircuitRow { coordinator, source, edge, state, failures, failing_ms, next_try_ms, error }
@@ -462,7 +463,7 @@ structs! {
     Source { spec, version }
     Grant { id, public_key, uses_left, expires_unix_ms, allowed }
     JoinTokenInfo { id, uses_left, expires_unix_ms, allowed }
-    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, dialect, repair, trace, resume, described } + transaction + connection + written_by
+    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, dialect, repair, partial_results, trace, resume, described } + transaction + connection + written_by
     Turns { count, first_us, interval_ns }
     TraceParent { trace, span, is_sampled }
     MeshOverview { node, leader, members }

@@ -23,7 +23,7 @@ use crate::{
     coordinator::{
         circuits::Condition,
         edges::candidates,
-        query::{execute::refused, planning::Prepared, restart::Restarts, state::Query},
+        query::{execute::refused, partial, planning::Prepared, restart::Restarts, state::Query},
         replay_buffer::{
             ReplayBuffer,
             check::Verified,
@@ -47,6 +47,10 @@ pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restar
     let source = prepared.plan.largest_source().filter(|_| restarts.run() == 1 && query.moved.is_none())?;
     // Some of these show what only this node knows.
     if prepared.grant.tables().iter().any(|table| system_tables::schema_of(table).is_some()) {
+        return None;
+    }
+    // Only this node knows which sources are left out.
+    if partial::is_possible(query, &prepared.references) {
         return None;
     }
     // An older node would ignore the zone, and lacks the functions that translations use.

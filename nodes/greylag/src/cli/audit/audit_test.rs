@@ -38,6 +38,7 @@ fn query(number: u32) -> QueryId {
 fn statement(number: u32) -> AuditRecord {
     let facts = StatementFacts {
         written_by: None,
+        missing_sources: Vec::new(),
         query: query(number),
         coordinator: NodeId(1),
         gateway: "flight".into(),

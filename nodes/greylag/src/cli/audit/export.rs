@@ -210,6 +210,7 @@ static COLUMNS: &[(&str, Fill)] = &[
     ("request_id", Fill::Text(|r| read_text(r, "/who/request_id"))),
     ("later_record", Fill::Text(|r| r.record.is_later().then(|| r.record.json.to_string()))),
     ("written_by", Fill::Text(|r| read_text(r, "/written_by"))),
+    ("missing_sources", Fill::Texts(|r| read_list(r, "/missing_sources", format_value))),
 ];
 
 fn schema() -> SchemaRef {
