@@ -15,6 +15,7 @@ use arrow_flight::{
 use futures::{StreamExt, TryStreamExt};
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
+    partial::{list_missing, set_label},
     statement::{AdminCall, AdminReply, BatchStream, SessionOptions},
     wire::skip_unknown_fields,
 };
@@ -33,9 +34,9 @@ use crate::{
     tls::{ClientTls, with_causes},
     wire::{
         ADMIN_ACTION, BATCH_ROWS_HEADER, CANCEL_ACTION, CLIENT_HEADER, CONSOLE_ACTION, CORRECTION_HEADER, ConsoleLink,
-        DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, GATEWAYS_HEADER, MESSAGE_BYTES_MAX, QUERY_HEADER,
-        REPAIR_HEADER, REQUEST_BYTES_MAX, RESUMABLE_HEADER, RESUME_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER,
-        TRACE_HEADER, read_correction,
+        DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, GATEWAYS_HEADER, MESSAGE_BYTES_MAX,
+        MISSING_SOURCES_HEADER, PARTIAL_RESULTS_HEADER, QUERY_HEADER, REPAIR_HEADER, REQUEST_BYTES_MAX,
+        RESUMABLE_HEADER, RESUME_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER, read_correction,
     },
 };
 
@@ -175,6 +176,7 @@ impl Client {
             (DISTRIBUTION_HEADER, (!options.distribution.is_auto()).then(|| options.distribution.name().to_owned())),
             (DIALECT_HEADER, (!options.dialect.is_native()).then(|| options.dialect.name().to_owned())),
             (REPAIR_HEADER, (!options.repair.is_default()).then(|| options.repair.name().to_owned())),
+            (PARTIAL_RESULTS_HEADER, options.partial_results.then(|| "true".to_owned())),
             (TRACE_HEADER, options.trace.map(|parent| parent.to_string())),
             (TIME_ZONE_HEADER, options.time_zone.as_ref().map(|_| options.find_zone().write_setting())),
         ] {
@@ -266,9 +268,10 @@ impl Client {
     /// Fetches the result of a flight info.
     pub async fn fetch(&self, info: &FlightInfo) -> Result<Answer> {
         let Some(ticket) = ticket_of(info) else { return Answer::empty(info) };
-        let Redeemed { query, messages, correction, .. } = self.redeem(&ticket, None, self.cookies.held()).await?;
+        let Redeemed { query, messages, correction, label, .. } =
+            self.redeem(&ticket, None, self.cookies.held()).await?;
         let batches = FlightRecordBatchStream::new(messages).map_err(flight_error).boxed();
-        Ok(Answer { query, schema: schema_of(info)?, batches, correction })
+        Ok(Answer { query, schema: set_label(schema_of(info)?, label.as_deref()), batches, correction })
     }
 
     /// Streams the messages of a ticket's result that follow `resume`. `cookie` has the session's options.
@@ -296,7 +299,7 @@ impl Client {
         let Some(ticket) = ticket_of(&info) else {
             let schema = FlightData::from(SchemaAsIpc::new(&*schema_of(&info)?, &Default::default()));
             let messages = FlightDataDecoder::new(futures::stream::iter([Ok(schema)]));
-            return Ok(Redeemed { query: None, gateways: String::new(), messages, correction: None });
+            return Ok(Redeemed { query: None, gateways: String::new(), messages, correction: None, label: None });
         };
         let locations = info.endpoint.iter().flat_map(|endpoint| &endpoint.location);
         let gateways = locations.map(|location| location.uri.as_str()).collect::<Vec<_>>().join(" ");
@@ -319,8 +322,9 @@ impl Client {
         let query = header(QUERY_HEADER).and_then(|id| id.parse().ok());
         let gateways = header(GATEWAYS_HEADER).unwrap_or_default().to_owned();
         let correction = header(CORRECTION_HEADER).map(read_correction);
+        let label = header(MISSING_SOURCES_HEADER).map(str::to_owned);
         let messages = FlightDataDecoder::new(response.into_inner().map_err(FlightError::from));
-        Ok(Redeemed { query, gateways, messages, correction })
+        Ok(Redeemed { query, gateways, messages, correction, label })
     }
 
     /// GL4009 if the node is too old to know the call.
@@ -359,6 +363,8 @@ pub(crate) struct Redeemed {
     pub gateways: String,
     pub messages: FlightDataDecoder,
     pub correction: Option<String>,
+    /// Set for a partial result.
+    pub label: Option<String>,
 }
 
 /// `None` for a result that has no rows.
@@ -367,6 +373,11 @@ pub(crate) fn ticket_of(info: &FlightInfo) -> Option<Ticket> {
 }
 
 impl Answer {
+    /// The sources that a partial result lacks. Empty for a complete one.
+    pub fn list_missing_sources(&self) -> Vec<&str> {
+        list_missing(&self.schema)
+    }
+
     /// A result without rows.
     pub(crate) fn empty(info: &FlightInfo) -> Result<Self> {
         Ok(Self { query: None, schema: schema_of(info)?, batches: futures::stream::empty().boxed(), correction: None })

@@ -29,6 +29,7 @@ use arrow_flight::{
 use futures::{StreamExt, stream};
 use greylag_protocol::{
     Backoff, ErrorCode, MeshError, QueryId, Result,
+    partial::{get_label, set_label},
     statement::{AdminCall, AdminReply, SessionOptions},
 };
 use parking_lot::Mutex;
@@ -353,6 +354,7 @@ struct Reading {
     /// Parts of a batch that is not complete yet.
     parts: Vec<RecordBatch>,
     ready: std::collections::VecDeque<RecordBatch>,
+    has_begun: bool,
     ended: bool,
     /// Servers lost with this statement.
     lost: u32,
@@ -372,6 +374,7 @@ impl Reading {
             has: None,
             parts: Vec::new(),
             ready: Default::default(),
+            has_begun: false,
             ended: false,
             lost: 0,
             stalled: None,
@@ -382,7 +385,12 @@ impl Reading {
     async fn open(&mut self, mut search: Search) -> Result<(Option<QueryId>, Option<String>)> {
         let (ticket, has, cookie) = (&self.ticket, &self.has, &self.cookie);
         let redeem = |client: Client| async move { client.redeem(ticket, has.clone(), cookie.clone()).await };
-        let Redeemed { query, gateways, messages, correction } = search.ask(&self.shared, redeem).await?;
+        let Redeemed { query, gateways, messages, correction, label } = search.ask(&self.shared, redeem).await?;
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.schema = self.schema.take().map(|schema| set_label(schema, label.as_deref()));
+        } else if self.schema.as_ref().is_some_and(|schema| get_label(schema) != label.as_deref()) {
+            return Err(MeshError::new(ErrorCode::ReplayDiffers, "other sources were missing when it was retried"));
+        }
         if self.shared.options.resumable {
             self.shared.learn(gateways.split_ascii_whitespace());
         }

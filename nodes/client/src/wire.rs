@@ -22,6 +22,9 @@ pub const SEARCH_PATH_HEADER: &str = "greylag-search-path";
 pub const TIME_ZONE_HEADER: &str = "greylag-time-zone";
 pub const DIALECT_HEADER: &str = "greylag-dialect";
 pub const REPAIR_HEADER: &str = "greylag-repair";
+pub const PARTIAL_RESULTS_HEADER: &str = "greylag-partial-results";
+/// Response header of a partial result: the sources that it lacks, separated by commas.
+pub const MISSING_SOURCES_HEADER: &str = "greylag-missing-sources";
 /// Request header of W3C Trace Context.
 pub const TRACE_HEADER: &str = "traceparent";
 /// Response header of a statement that a model has corrected: the text that runs, percent-encoded.

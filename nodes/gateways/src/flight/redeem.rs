@@ -3,10 +3,11 @@
 use arrow_flight::Location;
 use greylag_client::{
     GatewayAddress,
-    wire::{CORRECTION_HEADER, QUERY_HEADER, write_correction},
+    wire::{CORRECTION_HEADER, MISSING_SOURCES_HEADER, QUERY_HEADER, write_correction},
 };
 use greylag_protocol::{
     Result,
+    partial::get_label,
     resume::ResumePoint,
     statement::{Session, SessionOptions},
 };
@@ -67,11 +68,15 @@ impl Gateway {
             }
         };
         let (query, correction) = (running.query, running.correction.as_deref().map(write_correction));
+        let label = get_label(&running.schema).map(str::to_owned);
         let guard = self.running.enter(ticket.nonce, query)?;
         let mut response = Response::new(results::stream(running, &session.options, guard, &self.closing));
         response.metadata_mut().insert(QUERY_HEADER, header_value(query.to_string())?);
         if let Some(correction) = correction {
             response.metadata_mut().insert(CORRECTION_HEADER, header_value(correction)?);
+        }
+        if let Some(label) = label {
+            response.metadata_mut().insert(MISSING_SOURCES_HEADER, header_value(label)?);
         }
         Ok(response)
     }

@@ -17,6 +17,7 @@ use futures::{StreamExt, stream::BoxStream};
 use greylag_client::{status::to_status, wire::MESSAGE_BYTES_MAX};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    partial::find_position,
     resume::{Digests, ResumePoint},
     statement::{BatchStream, RunningStatement, SessionOptions},
 };
@@ -52,7 +53,7 @@ pub(super) fn stream(
         ready: VecDeque::from([first]),
         closing: Box::pin(closing.clone().cancelled_owned()),
         ended: false,
-        progress: options.resumable.then_some(options.resume),
+        progress: options.resumable.then(|| find_position(&schema, options.resume)),
         _guard: guard,
     };
     futures::stream::unfold(state, State::next).boxed()

@@ -11,6 +11,7 @@ use arrow_ipc::writer::StreamWriter;
 use bytes::{BufMut, Bytes, BytesMut};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    partial::list_missing,
     postgres::ColumnType,
     schema::distinct_names,
     text::{self, json},
@@ -153,7 +154,12 @@ impl Encoder {
                     Column { name: field.name().clone(), of_type }
                 });
                 let columns = json!(columns.collect::<Vec<_>>());
-                out.put_slice(format!("{{\"columns\":{columns},\n\"rows\":[").as_bytes());
+                out.put_slice(format!("{{\"columns\":{columns},\n").as_bytes());
+                let missing = list_missing(&encoder.schema);
+                if !missing.is_empty() {
+                    out.put_slice(format!("\"missing_sources\":{},\n", json!(missing)).as_bytes());
+                }
+                out.put_slice(b"\"rows\":[");
             }
             Format::Csv | Format::Spreadsheet => {
                 let names = encoder.schema.fields().iter().map(|field| Cell::Text(field.name()));

@@ -21,6 +21,7 @@ use greylag_protocol::{
     MeshError, Result,
     frame::{FrameHead, FrameKind},
     ipc::{Compression, Encoder},
+    partial::find_position,
     resume::{Digests, ResumePoint},
     statement::{RunningStatement, SessionOptions},
 };
@@ -46,8 +47,8 @@ pub(super) fn stream_frames(running: RunningStatement, options: &SessionOptions,
         if call.server.is_local && call.server.parts.hosts.is_empty() { Compression::None } else { Compression::Lz4 };
     let mut encoder = Encoder::new(schema.clone(), compression)?;
     let first = write_frame(FrameKind::Schema, encoder.schema()?)?;
-    let writer =
-        Writer { encoder, schema, digests: running.digests, point: options.resumable.then_some(options.resume) };
+    let point = options.resumable.then(|| find_position(&schema, options.resume));
+    let writer = Writer { encoder, schema, digests: running.digests, point };
     let state = Some((writer, running.batches, call.server.closing.clone(), call.charge.clone()));
     let rest = stream::unfold(state, |state| async move {
         let (mut writer, mut batches, closing, charge) = state?;

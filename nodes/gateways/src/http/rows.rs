@@ -1,7 +1,7 @@
 //! Results with rows as the OpenAPI document describes them, and the choice of their format. `formats` writes them.
 
 use axum::response::Response;
-use greylag_client::wire::{CORRECTION_HEADER, QUERY_HEADER};
+use greylag_client::wire::{CORRECTION_HEADER, MISSING_SOURCES_HEADER, QUERY_HEADER};
 use greylag_protocol::Result;
 use hyper::{StatusCode, header::ACCEPT};
 use serde::{Deserialize, Serialize};
@@ -55,6 +55,7 @@ impl Output for Rows {
         }
         description.add_header(StatusCode::OK, QUERY_HEADER, "The id of the query, by which it can be cancelled.");
         description.add_header(StatusCode::OK, CORRECTION_HEADER, "What runs instead, if a model has corrected it.");
+        description.add_header(StatusCode::OK, MISSING_SOURCES_HEADER, "The sources that a partial result lacks.");
     }
 }
 
@@ -63,6 +64,9 @@ impl Output for Rows {
 #[expect(dead_code, reason = "it is written in pieces, as the rows arrive")]
 struct ResultSet {
     columns: Vec<Column>,
+    /// The sources that a partial result lacks.
+    #[schema(nullable = false)]
+    missing_sources: Option<Vec<String>>,
     rows: Vec<Row>,
     #[schema(nullable = false)]
     row_count: Option<u64>,

@@ -7,9 +7,10 @@ use arrow::array::RecordBatch;
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use greylag_client::wire::{CORRECTION_HEADER, QUERY_HEADER, RESUME_HEADER, write_correction};
+use greylag_client::wire::{CORRECTION_HEADER, MISSING_SOURCES_HEADER, QUERY_HEADER, RESUME_HEADER, write_correction};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    partial::get_label,
     statement::{BatchStream, RunningStatement, Session},
 };
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -153,6 +154,8 @@ pub(super) async fn read_system_table(
 pub(super) async fn respond(running: RunningStatement, format: Format, session: &Session, call: &Call) -> Result<Rows> {
     let query = HeaderValue::try_from(running.query.to_string()).ok();
     let correction = running.correction.as_deref().and_then(|sql| HeaderValue::try_from(write_correction(sql)).ok());
+    let label = get_label(&running.schema).map(HeaderValue::try_from).transpose();
+    let label = label.map_err(|_| MeshError::internal("the name of a missing source is not plain text"))?;
     let body = match format {
         Format::Frames => stream_frames(running, &session.options, call)?,
         _ => stream_rows(running, format, call).await?,
@@ -163,6 +166,9 @@ pub(super) async fn respond(running: RunningStatement, format: Format, session: 
     }
     if let Some(correction) = correction {
         response.headers_mut().insert(CORRECTION_HEADER, correction);
+    }
+    if let Some(label) = label {
+        response.headers_mut().insert(MISSING_SOURCES_HEADER, label);
     }
     Ok(Rows(response))
 }

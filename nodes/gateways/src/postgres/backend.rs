@@ -10,6 +10,7 @@ use arrow::{
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     connection::WeakConnection,
+    partial::write_notice,
     postgres::DATABASE,
     principal::Principal,
     sql::{Command, Isolation},
@@ -287,6 +288,9 @@ impl Backend {
         let running = stop.or(&mut self.wire, running.execute(&session, sql, parameters)).await?;
         if let Some(sql) = &running.correction {
             self.wire.put(&fault::make_notice(&format!("a model's correction runs in its place: {sql}")))?;
+        }
+        if let Some(notice) = write_notice(&running.schema) {
+            self.wire.put(&fault::make_notice(&notice))?;
         }
         let rows = Rows::of(running);
         for notice in self.repeatable.iter().flat_map(|transaction| transaction.take_notices()) {

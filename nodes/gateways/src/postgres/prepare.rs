@@ -58,7 +58,9 @@ impl Backend {
     }
 
     async fn compute_row(&mut self, sql: &str, stop: &Stop) -> Result<RecordBatch, Fault> {
-        let (session, service) = (self.session(Need::QUERY, None).await?, self.front.service.clone());
+        let (mut session, service) = (self.session(Need::QUERY, None).await?, self.front.service.clone());
+        // A value has no place for a label.
+        session.options.partial_results = false;
         let not_one = || MeshError::new(ErrorCode::Parameters, "an argument of EXECUTE must be a single value");
         let computed = async {
             let mut batches = service.execute(&session, sql, None).await?.batches;

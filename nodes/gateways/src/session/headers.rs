@@ -3,15 +3,15 @@
 use greylag_client::{
     session_options::OptionValue,
     wire::{
-        BATCH_ROWS_HEADER, DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, REPAIR_HEADER, RESUMABLE_HEADER,
-        SEARCH_PATH_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER,
+        BATCH_ROWS_HEADER, DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, PARTIAL_RESULTS_HEADER, REPAIR_HEADER,
+        RESUMABLE_HEADER, SEARCH_PATH_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER,
     },
 };
 use greylag_protocol::{ErrorCode, MeshError, Result, claims::Choice, statement::SessionOptions, trace::TraceParent};
 use tonic::codegen::http::HeaderMap;
 
 /// Headers that set an option, and the option's name.
-const OPTIONS: [(&str, &str); 9] = [
+const OPTIONS: [(&str, &str); 10] = [
     (DELIVERY_HEADER, "greylag.delivery"),
     (TIMEOUT_HEADER, "greylag.timeout_ms"),
     (BATCH_ROWS_HEADER, "greylag.batch_rows"),
@@ -21,6 +21,7 @@ const OPTIONS: [(&str, &str); 9] = [
     (TIME_ZONE_HEADER, "greylag.time_zone"),
     (DIALECT_HEADER, "greylag.dialect"),
     (REPAIR_HEADER, "greylag.repair"),
+    (PARTIAL_RESULTS_HEADER, "greylag.partial_results"),
 ];
 
 /// The caller's claims and the person it wants to act for.

@@ -21,6 +21,7 @@ pub(crate) fn set(options: &mut SessionOptions, name: &str, value: &OptionValue)
         "greylag.delivery" => options.delivery = choose(value, Delivery::find)?.unwrap_or(defaults.delivery),
         "greylag.dialect" => options.dialect = choose(value, StatementDialect::find)?.unwrap_or_default(),
         "greylag.repair" => options.repair = choose(value, RepairMode::find)?.unwrap_or_default(),
+        "greylag.partial_results" => options.partial_results = choose(value, parse_switch)?.unwrap_or_default(),
         "greylag.traceparent" => options.trace = choose(value, TraceParent::parse)?,
         "greylag.timeout_ms" => {
             options.timeout = match number(value)? {
@@ -76,6 +77,14 @@ fn choose<T>(value: &OptionValue, find: fn(&str) -> Option<T>) -> Result<Option<
     }
 }
 
+fn parse_switch(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "on" => Some(true),
+        "false" | "off" => Some(false),
+        _ => None,
+    }
+}
+
 /// The names in `a, "B c"`. PostgreSQL's `"$user"` is a schema that nobody has here.
 fn schemas(text: &str) -> Vec<String> {
     let names = text.split(',').map(|name| name.trim().trim_matches(['"', '\'']));
@@ -116,6 +125,7 @@ pub(crate) fn listed(options: &SessionOptions) -> BTreeMap<String, OptionValue> 
         ("greylag.time_zone".to_owned(), OptionValue::Text(options.find_zone().write_setting())),
         ("greylag.dialect".to_owned(), OptionValue::Text(options.dialect.name().to_owned())),
         ("greylag.repair".to_owned(), OptionValue::Text(options.repair.name().to_owned())),
+        ("greylag.partial_results".to_owned(), OptionValue::Text(options.partial_results.to_string())),
         ("greylag.traceparent".to_owned(), OptionValue::Text(options.trace.map(|t| t.to_string()).unwrap_or_default())),
     ]
     .into()
@@ -135,6 +145,7 @@ mod tests {
             resumable: true,
             dialect: StatementDialect::Prql,
             repair: RepairMode::Run,
+            partial_results: true,
             trace: Some(TraceParent { trace: greylag_protocol::TraceId(7), span: 9, is_sampled: true }),
             time_zone: Some("-03:30".into()),
             search_path: vec!["shop".into(), "My pg.sales".into()],

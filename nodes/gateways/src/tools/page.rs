@@ -7,7 +7,7 @@ use arrow::{
     datatypes::FieldRef,
 };
 use futures::TryStreamExt;
-use greylag_protocol::{ErrorCode, MeshError, Result, statement::RunningStatement, text::json};
+use greylag_protocol::{ErrorCode, MeshError, Result, partial::list_missing, statement::RunningStatement, text::json};
 use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
 
@@ -72,6 +72,7 @@ pub(crate) struct Page {
     pub columns: Vec<(String, String)>,
     pub rows: Vec<Vec<Value>>,
     pub correction: Option<String>,
+    missing: Vec<String>,
     /// `None` after the last row.
     pub(super) next: Option<Cursor>,
 }
@@ -81,9 +82,12 @@ impl Page {
     pub(super) async fn read(mut running: RunningStatement, after: &Cursor, limits: PageLimits) -> Result<Self> {
         let schema = marked_schema(&running.schema);
         let columns = schema.fields().iter().map(|field| (cut_text(field.name(), limits.chars), name_type(field)));
+        let missing = list_missing(&schema).into_iter().map(str::to_owned).collect();
         let mut page =
-            Self { columns: columns.collect(), rows: Vec::new(), correction: running.correction, next: None };
+            Self { columns: columns.collect(), rows: Vec::new(), correction: running.correction, missing, next: None };
         let (mut digest, mut seen, mut bytes) = (Context::new(&SHA256), 0, write_visibly(&page.write()).len());
+        // A cursor continues only a result that lacks the same sources.
+        digest.update(page.missing.join(",").as_bytes());
         let finish = |digest: &Context| hex::encode(&digest.clone().finish().as_ref()[..8]);
         while let Some(batch) = running.batches.try_next().await? {
             let skipped =
@@ -125,6 +129,9 @@ impl Page {
         let mut page = json!({ "columns": columns, "rows": self.rows });
         if let Some(correction) = &self.correction {
             page["corrected_sql"] = json!(correction);
+        }
+        if !self.missing.is_empty() {
+            page["missing_sources"] = json!(self.missing);
         }
         page
     }

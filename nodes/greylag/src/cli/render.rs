@@ -24,13 +24,14 @@ use greylag_protocol::{
     decimal::UNCONSTRAINED,
     explain,
     infinity::Infinity,
+    partial::write_notice,
     schema::distinct_names,
     statement::BatchStream,
     text::{self, written},
 };
 use greylag_server::rows::counted_rows;
 
-use super::terminal::{TextTable, escape_controls};
+use super::terminal::{TextTable, escape_controls, print_message};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
@@ -68,6 +69,9 @@ pub async fn write(
     batches: BatchStream,
     out: &mut (impl Write + IsTerminal),
 ) -> anyhow::Result<usize> {
+    if let Some(notice) = write_notice(&schema) {
+        print_message!("greylag: {notice}");
+    }
     write_result(format, schema, batches, &mut Output { is_terminal: out.is_terminal(), writer: out }).await
 }
 
