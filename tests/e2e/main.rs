@@ -14,6 +14,7 @@ mod lifetime;
 mod local;
 mod membership;
 mod operations;
+mod partial;
 mod ports;
 mod stolen;
 mod workers;
