@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     audit::Audit,
     events::Events,
+    faults::Chaos,
     history::History,
     limits::bounds::{Bound, Bounds},
     ports::{
@@ -64,6 +65,7 @@ pub struct NodeCtx {
     pub work: Work,
     /// Fires when the node shuts down. Tasks that are no actors end on it.
     pub stopping: CancellationToken,
+    pub(crate) chaos: Chaos,
     pub(crate) peers: OnceLock<Arc<dyn Peers>>,
 }
 

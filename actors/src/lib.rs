@@ -2,6 +2,7 @@
 //! engine and the connectors. Does not depend on DataFusion.
 
 pub mod audit;
+mod chaos;
 #[cfg(test)]
 mod cluster_test;
 pub mod context;
@@ -11,6 +12,7 @@ pub mod disclosure;
 pub mod edge;
 pub mod events;
 mod exchange;
+mod faults;
 #[cfg(test)]
 mod fixture;
 pub mod history;

@@ -8,6 +8,7 @@
 //! ├── moved-accept   statements that other coordinators move here
 //! ├── stage-accept   stages of other coordinators, and requests for their rows
 //! ├── history-accept requests of coordinators for this node's history and audit chain
+//! ├── chaos-accept   requests of chaos experiments
 //! ├── roles          coordinator, planner, policy, edge/…, worker: restarts without limit, with back-off
 //! ├── placement      starts and stops the children of `roles`
 //! ├── source-health  reports whether this node reaches the sources of its edges
@@ -29,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     audit::{self, Audit, AuditParts, MeshHeads, WAITING_RECORDS_MAX},
+    chaos,
     context::NodeCtx,
     coordinator, edge,
     events::Events,
@@ -93,7 +95,8 @@ impl Node {
         let moved = coordinator::moved_spec(&ctx, ctx.mesh.serve(StreamTag::Statement)?);
         let stages = worker::accept_spec(&ctx, ctx.mesh.serve(StreamTag::Stage)?);
         let history = recorder::accept_spec(&ctx, ctx.mesh.serve(StreamTag::History)?);
-        let services = vec![edge::gateway_spec(&ctx, streams), moved, stages, history];
+        let chaos = chaos::accept_spec(&ctx, ctx.mesh.serve(StreamTag::Chaos)?);
+        let services = vec![edge::gateway_spec(&ctx, streams), moved, stages, history, chaos];
         Self::assemble(ctx, parts.peers, services, specs).await
     }
 
@@ -250,6 +253,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
         repairer: Default::default(),
         work: Work::default(),
         stopping: CancellationToken::new(),
+        chaos: Default::default(),
         peers: std::sync::OnceLock::new(),
     })
 }

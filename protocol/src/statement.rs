@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::Stream;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+use uuid::Uuid;
 
 use crate::{
     ErrorCode, MeshError, Result,
@@ -17,6 +18,7 @@ use crate::{
     dialect::StatementDialect,
     ids::{JobId, NodeId, QueryId, SourceName},
     level::Level,
+    messages::chaos::{ChaosPlan, ChaosProgress, ChaosSpec},
     options::RepairMode,
     preview::Preview,
     principal::Principal,
@@ -238,6 +240,19 @@ pub enum AdminCall {
     },
     /// Decides recent statements again, as if resources had been changed.
     TryPolicies(Box<TrialRequest>),
+    /// Lists the faults that a chaos experiment would inject.
+    PlanChaos(ChaosSpec),
+    /// Starts a chaos experiment. It ends unless it is polled at the same node every few seconds.
+    StartChaos(ChaosSpec),
+    /// Returns its progress, without the first `seen` events.
+    PollChaos {
+        id: Uuid,
+        seen: u64,
+    },
+    /// Stops this or any experiment, from any node.
+    StopChaos {
+        id: Option<Uuid>,
+    },
     #[deprecated(note = "use `PutResource`")]
     ApplySource {
         spec: SourceSpec,
@@ -385,6 +400,10 @@ pub enum AdminReply {
     Mesh(MeshOverview),
     Levels(LevelOverview),
     Trial(Trial),
+    ChaosPlan(ChaosPlan),
+    Chaos(ChaosProgress),
+    /// False if no such experiment was running.
+    ChaosStopped(bool),
 }
 
 /// The coordinator's service for gateways.

@@ -14,7 +14,7 @@ use greylag_protocol::{
 };
 use tokio::{
     sync::Mutex,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -155,6 +155,10 @@ impl LocalEdge for SourceService {
         let busy = self.ctx.work.begin(Role::Edge(self.source.clone())).map_err(|error| self.named(error))?;
         let opening = async {
             let permit = self.permit().await?;
+            let delay = self.ctx.chaos.faults.lock().find_delay(&self.source, Instant::now());
+            if let Some(delay) = delay {
+                sleep(delay).await;
+            }
             let connector = self.connector().await?;
             let computes = connector.computes();
             let query = ConnectorQuery {

@@ -7,7 +7,7 @@ use std::sync::{
 };
 
 use greylag_protocol::{
-    Epoch, MeshError, NodeId, QueryId,
+    Epoch, ErrorClass, ErrorCode, MeshError, NodeId, QueryId,
     messages::{
         control::{OBSERVED_ROWS_MAX, QueryRow, SubqueryRow, WorkerProgress},
         history::HistoryKind,
@@ -45,6 +45,8 @@ struct Shared {
     journal: Arc<Journal>,
     /// Statements that have ended, and those of them that have failed.
     ended: [AtomicU64; 2],
+    /// Statements that have failed through no fault of their own.
+    mesh_errors: AtomicU64,
 }
 
 /// Where a statement is, as `system.queries` shows it.
@@ -145,7 +147,13 @@ impl QueryHistory {
     pub(super) fn new(journal: Arc<Journal>) -> Self {
         let queries = Recent::new(QUERIES_KEPT_MAX, journal.clone());
         let attempts = Recent::new(ATTEMPTS_KEPT_MAX, journal.clone());
-        Self(Arc::new(Shared { queries, attempts, journal, ended: Default::default() }))
+        Self(Arc::new(Shared {
+            queries,
+            attempts,
+            journal,
+            ended: Default::default(),
+            mesh_errors: Default::default(),
+        }))
     }
 
     /// Opens a statement's row in the state `queued`.
@@ -225,6 +233,24 @@ impl QueryHistory {
     /// Statements that have ended since the node started, and those of them that have failed.
     pub(crate) fn count_ended(&self) -> [u64; 2] {
         self.0.ended.each_ref().map(|count| count.load(Ordering::Relaxed))
+    }
+
+    /// Statements that have ended since the node started, and those of them that the mesh has failed.
+    pub(crate) fn count_mesh_errors(&self) -> [u64; 2] {
+        [&self.0.ended[0], &self.0.mesh_errors].map(|count| count.load(Ordering::Relaxed))
+    }
+
+    /// Counts a statement that has ended, with its error if it has failed.
+    pub(crate) fn count_statement(&self, failure: Option<ErrorCode>) {
+        let is_mesh_error = failure.is_some_and(|code| match code {
+            ErrorCode::Deadline | ErrorCode::NodesLost => true,
+            ErrorCode::RateExceeded => false,
+            code => code.class() != ErrorClass::Permanent,
+        });
+        let [all, failed] = &self.0.ended;
+        all.fetch_add(1, Ordering::Relaxed);
+        failed.fetch_add(failure.is_some().into(), Ordering::Relaxed);
+        self.0.mesh_errors.fetch_add(is_mesh_error.into(), Ordering::Relaxed);
     }
 
     /// The rows of this kind that have not gone to the journal, as they are now.
@@ -365,9 +391,7 @@ impl Drop for QueryEntry {
             (record.gateway.clone(), outcome, code, record.totals.times, latency)
         });
         if let Some((gateway, outcome, code, times, latency)) = ended {
-            let [all, failed] = &self.1.0.ended;
-            all.fetch_add(1, Ordering::Relaxed);
-            failed.fetch_add(matches!(outcome, Outcome::Failed).into(), Ordering::Relaxed);
+            self.1.count_statement(matches!(outcome, Outcome::Failed).then(|| code.unwrap_or(ErrorCode::Internal)));
             metrics::statement(&gateway, outcome, code);
             metrics::record_latency(&gateway, outcome, latency);
             let taken = times.iter().filter(|(_, us)| *us > 0);

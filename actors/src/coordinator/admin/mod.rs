@@ -32,7 +32,7 @@ use greylag_protocol::{
 use tokio::time::timeout;
 
 use super::Coordinator;
-use crate::NodeCtx;
+use crate::{NodeCtx, chaos};
 
 pub(super) use audit_copy::copy_audit;
 pub(super) use keys::check_principal;
@@ -119,6 +119,14 @@ async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, c
             Ok(AdminReply::Roles(roles.iter().map(ToString::to_string).collect()))
         }
         AdminCall::DescribeMesh => Ok(AdminReply::Mesh(ctx.mesh.describe().await)),
+        AdminCall::PlanChaos(spec) => chaos::plan_experiment(ctx, &spec).await.map(AdminReply::ChaosPlan),
+        AdminCall::StartChaos(spec) => {
+            let (own, caller) = (ctx.clone(), session.clone());
+            let record = move |subject, code| recorded::record(&own, &caller, subject, own.mesh.state().epoch, code);
+            chaos::start_experiment(ctx, spec, Box::new(record)).await.map(AdminReply::Chaos)
+        }
+        AdminCall::PollChaos { id, seen } => chaos::poll_experiment(ctx, id, seen).map(AdminReply::Chaos),
+        AdminCall::StopChaos { id } => Ok(AdminReply::ChaosStopped(chaos::stop_experiment(ctx, id).await)),
         governing => govern(ctx, coordinator, session, governing).await,
     }
 }

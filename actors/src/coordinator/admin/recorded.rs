@@ -30,6 +30,8 @@ pub(super) fn only_reads(call: &AdminCall) -> bool {
         | AdminCall::ListHistory { .. }
         | AdminCall::DescribeMesh
         | AdminCall::DescribeLevels
+        | AdminCall::PlanChaos(_)
+        | AdminCall::PollChaos { .. }
         | AdminCall::HeldRoles { .. } => true,
         #[expect(deprecated, reason = "recorded like `CheckResource`")]
         AdminCall::CheckPolicy { .. } => true,
@@ -76,6 +78,10 @@ pub(super) fn subject(call: &AdminCall) -> (&'static str, String) {
         AdminCall::RaiseLevel { to } => {
             ("raise level", to.map_or_else(|| "to the newest".into(), |to| format!("to {to}")))
         }
+        AdminCall::PlanChaos(spec) => ("plan chaos", spec.to_string()),
+        AdminCall::StartChaos(spec) => ("start chaos", spec.to_string()),
+        AdminCall::PollChaos { .. } => ("poll chaos", String::new()),
+        AdminCall::StopChaos { .. } => ("stop chaos", String::new()),
         AdminCall::HeldRoles { node } => ("held roles", node.to_string()),
         #[expect(deprecated, reason = "recorded like the calls that replace them")]
         AdminCall::ApplySource { .. }

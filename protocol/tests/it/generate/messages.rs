@@ -16,7 +16,7 @@ use greylag_protocol::{
     dialect::StatementDialect,
     filter::{Comparison, FilterNode, FilterValue, LikePart, RowFilter, Term},
     level::{Level, Release},
-    messages::{authority::*, control::*, edge::*, forward::*, health::*, history::*, join::*},
+    messages::{authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*},
     obligation::{ColumnMask, DateUnit, HiddenColumn, Mask, MaskRule, MaskSalt, Notice, NoticeMode, TableObligation},
     owner::Owner,
     principal::{Principal, PrincipalKind, Priority},
@@ -314,13 +314,14 @@ enums! {
         CreateKey { principal, scopes, networks, ttl_secs }, ListKeys { after }, RevokeKey { id }, ShowResource { of },
         Why(0), ListBearers { after }, RevokeBearer { id }, HeldRoles { node }, ListResources, ListHistory { of },
         DescribeMesh, SaveBackup { from }, DescribeLevels, RaiseLevel { to }, TryPolicies(0),
+        PlanChaos(0), StartChaos(0), PollChaos { id, seen }, StopChaos { id },
         ApplySource { spec, expect_version }, DropSource { name }, PutPolicy { id, text, expect_version },
         CheckPolicy { id, text, beside }, DropPolicy { id }, PutTag { tag, places, expect_version },
         DeclareAttribute { name, kind }, PutSettings { settings, expect_version }, SetQuota { key, limit },
     }
     AdminReply { Applied { version, changed }, Token { token }, Tokens(0), Snapshot { hex, bytes, digest },
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
-        Mesh(0), Levels(0), Trial(0),
+        Mesh(0), Levels(0), Trial(0), ChaosPlan(0), Chaos(0), ChaosStopped(0),
     }
     ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0) }
     Resource {
@@ -331,6 +332,11 @@ enums! {
     HistoryKind { Queries, Subqueries, Events, Usage, Load, Requests, Audit }
     HistoryRequest { ReadPage { kind, selection, from }, ListAuditFiles, ReadAuditFile { from, bytes } }
     HistoryReply { Page(0), AuditFiles(0), AuditBytes(0) }
+    FaultKind { RestartRole, DropLink, DelayEdge }
+    Fault { RestartRole { role }, DropLink { peer }, DelayEdge { source, delay_ms } }
+    ChaosEnding { Completed, Stopped, Failed(0) }
+    ChaosRequest { Report { lease }, Inject { id, fault, hold_ms }, Heal { id }, Stop { id }, Release { id } }
+    ChaosReply { Report(0), Done { had_lease } }
     WordOutcome { OfOthers, Holds, Fails, Errs, Depends { filter, residual }, Unusable(0) }
 }
 
@@ -338,6 +344,11 @@ structs! {
     MeshError { code, message, node, source }
     Principal { id, kind, roles, attributes }
     CheckBeside { attributes, tags }
+    ChaosSpec { seed, kinds, nodes, duration_ms, faults_max, concurrent_max, interval_ms, hold_ms, delay_ms, errors_max }
+    ChaosPlan { faults, excluded }
+    ChaosProgress { id, events, faults, recovered, recovery_ms_max, statements, errors, ending }
+    ChaosEvent { at_ms, text }
+    ChaosReport { allows_faults, is_stopped, serving, linked, statements, errors }
     ControlCall { deadline_ms, role, request }
     SignedCall { caller, payload, signature }
     AddressedCall { to, request }
