@@ -229,7 +229,7 @@ impl Output<'_> {
 
 /// Counts the time that a plan computes: what passes while it is polled.
 struct Timed<'a> {
-    batches: BatchStream,
+    batches: BoxStream<'a, Result<RecordBatch>>,
     query: &'a Query,
 }
 
