@@ -6,6 +6,7 @@ mod ask;
 mod audit;
 mod ca;
 mod cancel;
+mod chaos;
 mod connect;
 mod console;
 pub(crate) mod demo;
@@ -106,6 +107,8 @@ enum Command {
     Snapshot(snapshot::SnapshotArgs),
     /// Show the releases of the nodes, or complete a rolling upgrade
     Upgrade(upgrade::UpgradeArgs),
+    /// Restart roles, drop links and delay edges of a running mesh, within a budget
+    Chaos(chaos::ChaosArgs),
     /// Replace the mesh's certificate authority
     Ca(ca::CaArgs),
     /// Create, list and revoke join tokens and bearer tokens
@@ -156,6 +159,7 @@ impl Cli {
             Command::Register(args) => runtime.block_on(register::run(args)),
             Command::Snapshot(args) => runtime.block_on(snapshot::run(args)),
             Command::Upgrade(args) => runtime.block_on(upgrade::run(args)),
+            Command::Chaos(args) => runtime.block_on(chaos::run(args)),
             Command::Ca(args) => runtime.block_on(ca::run(args)),
             Command::Token(args) => runtime.block_on(token::run(args)),
             Command::Demo(args) => runtime.block_on(demo::run(args)),
