@@ -1,5 +1,6 @@
 //! The procedures of docs/operations.md, with its commands, on processes that are configured from the presets.
 
+mod chaos;
 mod upgrades;
 
 use std::{
