@@ -44,6 +44,7 @@ pub const MINUTE_MS: u64 = 60_000;
 
 /// Rows as text, or the error of a statement that is denied or cannot be computed.
 pub type Answer = Result<Rc<Vec<String>>>;
+/// Without the sources that a partial result lacks.
 type Versions = BTreeMap<SourceName, Version>;
 
 /// What an answer depends on besides its statement.
@@ -103,11 +104,17 @@ impl Model {
         Ok(parsed)
     }
 
-    /// Every answer that is right for a statement that ran between two moments. At least one.
-    pub async fn list_answers(&self, statement: &Statement, began: &Moment, ended: &Moment) -> Result<Vec<Answer>> {
+    /// Every answer that is right for a statement that ran between two moments, without the `missing` sources.
+    pub async fn list_answers(
+        &self,
+        statement: &Statement,
+        began: &Moment,
+        ended: &Moment,
+        missing: &[String],
+    ) -> Result<Vec<Answer>> {
         let parsed = self.parse_statement(&statement.sql)?;
         let mut combinations = vec![Versions::new()];
-        for source in &parsed.sources {
+        for source in parsed.sources.iter().filter(|source| !missing.contains(&source.to_string())) {
             let extend = |others: Versions| {
                 (began.versions[source]..=ended.versions[source])
                     .map(move |version| others.clone().into_iter().chain([(source.clone(), version)]).collect())
@@ -166,13 +173,14 @@ impl Model {
             return answer.clone();
         }
         let reader = Arc::new(DirectReader { sources: self.sources.clone(), versions: versions.clone() });
+        let missing = parsed.sources.iter().filter(|source| !versions.contains_key(*source)).cloned().collect();
         let request = PlanRequest {
             grant: grant.clone(),
             statement: parsed.statement.clone(),
             parameters: None,
             fallback: Fallback { edges_only_read: true, whole_tables: true, one_node: true, ..Fallback::default() },
             workers: Default::default(),
-            catalog: self.catalog.clone(),
+            catalog: Arc::new(Catalog { missing, ..Catalog::clone(&self.catalog) }),
             options: Default::default(),
             system: reader.clone(),
             edges: reader.clone(),

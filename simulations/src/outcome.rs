@@ -86,6 +86,8 @@ pub struct Call {
 #[serde(rename_all = "lowercase")]
 pub enum Ending {
     Answered,
+    /// Labelled, and right without the sources that it names.
+    Partial,
     /// By policy, and rightly.
     Denied,
     /// By its client, on purpose.

@@ -11,6 +11,8 @@ use crate::topology::Topology;
 
 /// Kinds of faults in one seed.
 const KINDS_MAX: usize = 6;
+/// About as long as a mesh takes to form.
+const FORMING_MS: u64 = 1_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
@@ -41,7 +43,9 @@ pub struct Fault {
     /// Its position in the seed's whole schedule, from 1.
     pub number: usize,
     pub kind: FaultKind,
-    /// Since the clients began.
+    /// It happens while the mesh forms.
+    pub is_early: bool,
+    /// Since the clients began, or the machines for an early one.
     pub at_ms: u64,
     pub for_ms: u64,
     /// From 0 to 1.
@@ -62,6 +66,16 @@ impl FaultKind {
             Self::LostDisk => !list_replaceable(topology).is_empty(),
             _ => true,
         }
+    }
+
+    fn may_be_early(self) -> bool {
+        use FaultKind::{
+            Crash, Delay, FlappingPartition, FullDisk, LostSite, OneWayPartition, Partition, PowerCut, SlowDisk,
+        };
+        matches!(
+            self,
+            Crash | PowerCut | LostSite | FullDisk | SlowDisk | Partition | OneWayPartition | FlappingPartition | Delay
+        )
     }
 
     /// A second lost disk could take the majority for good; the others are too long to repeat.
@@ -95,7 +109,11 @@ pub fn draw_schedule(seed: u64, allowed: &[FaultKind], length_ms: u64) -> Vec<Fa
             roll if roll < 7.0 => random.random_range(1_500..3_000 + (7_000.0 * severity) as u64),
             _ => random.random_range(50..1_500),
         };
-        faults.push(Fault { number: faults.len() + 1, kind, at_ms, for_ms, severity, seed: random.random() });
+        let is_early = faults.is_empty() && kind.may_be_early() && random.random();
+        if is_early {
+            at_ms %= FORMING_MS;
+        }
+        faults.push(Fault { number: faults.len() + 1, kind, is_early, at_ms, for_ms, severity, seed: random.random() });
         kinds.retain(|other| *other != kind || !kind.happens_once());
         at_ms += random.random_range(1..=gap_ms_max);
     }

@@ -67,4 +67,5 @@ statements:
   - name: orders above average
     sql: SELECT id FROM orders WHERE total > (SELECT avg(total) FROM orders)
   - name: all sites
+    partial_results: true
     sql: SELECT region, sum(total) FROM (SELECT region, total FROM orders UNION ALL SELECT region, total FROM sales) t GROUP BY region

@@ -74,7 +74,8 @@ pub async fn run_child(job: &Job, log: Option<&str>, report_progress: impl Fn(u6
 pub fn serve_job(seed: u64, log: Option<Targets>) -> anyhow::Result<ExitCode> {
     let elapsed = Elapsed::default();
     if let Some(filter) = log {
-        let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_timer(elapsed.clone()).with_writer(std::io::stderr);
+        let lines =
+            tracing_subscriber::fmt::layer().with_ansi(false).with_timer(elapsed.clone()).with_writer(std::io::stderr);
         // turmoil's span names the node of each line.
         tracing_subscriber::registry()
             .with(filter.with_target("turmoil::sim", tracing::Level::INFO))

@@ -1,7 +1,7 @@
 //! Once all statements have ended, nothing of them is left: no actor, permit, buffer or memory on a node, and no
 //! connection or snapshot at a source.
 
-use std::{rc::Rc, sync::Arc};
+use std::rc::Rc;
 
 use greylag_actors::Node;
 
@@ -20,7 +20,7 @@ pub fn check_idle(machines: &[Rc<Machine>], sources: &Sources) -> Check {
             return violate(NAME, format!("{} still has {left}", machine.spec.name));
         }
     }
-    match sources.values().find(|source| Arc::strong_count(&source.connection) > 1) {
+    match sources.values().find(|source| source.is_in_use()) {
         Some(source) => violate(NAME, format!("`{}` still has a sub-query or a snapshot", source.spec.name)),
         None => Ok(()),
     }

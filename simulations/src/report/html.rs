@@ -9,7 +9,7 @@ use crate::outcome::{Ending, Outcome};
 
 const STYLE: &str = include_str!("report.css");
 const LEGEND: &str = "<p class=legend><i class=fault></i>fault <i class=recovery></i>recovery <i class=answered></i>answered \
-    <i class=denied></i>denied or abandoned <i class=failed></i>failed. Point at a bar for details.</p>";
+    <i class=partial></i>in part <i class=denied></i>denied or abandoned <i class=failed></i>failed. Point at a bar for details.</p>";
 
 pub fn write_page(report: &Report) -> String {
     let (title, verdict) = (escape_html(&format!("Simulation of {}", report.topology)), write_verdict(report));

@@ -67,8 +67,9 @@ fn tabulate_faults(report: &Report) -> Section {
 }
 
 fn tabulate_errors(report: &Report) -> Section {
-    let [answered, denied, abandoned, failed] = [Ending::Answered, Ending::Denied, Ending::Abandoned, Ending::Failed]
-        .map(|ending| report.statements.get(&ending).copied().unwrap_or(0));
+    let [answered, partial, denied, abandoned, failed] =
+        [Ending::Answered, Ending::Partial, Ending::Denied, Ending::Abandoned, Ending::Failed]
+            .map(|ending| report.statements.get(&ending).copied().unwrap_or(0));
     let rows = report.errors.iter().map(|(code, times)| {
         let meaning =
             ErrorCode::ALL.iter().find(|known| known.to_string() == *code).map_or("", |known| known.summary());
@@ -77,7 +78,7 @@ fn tabulate_errors(report: &Report) -> Section {
     Section {
         title: "What clients saw",
         lines: vec![format!(
-            "{answered} answers, {denied} denials, {failed} errors; {abandoned} statements were abandoned on purpose"
+            "{answered} answered, {partial} in part, {denied} denied, {failed} failed, {abandoned} abandoned on purpose"
         )],
         table: make_table(&["error", "times", "meaning"], rows),
     }

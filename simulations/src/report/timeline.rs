@@ -35,6 +35,7 @@ pub fn draw_timeline(outcome: &Outcome) -> String {
     for call in &outcome.statements {
         let class = match call.ending {
             Ending::Answered => "answered",
+            Ending::Partial => "partial",
             Ending::Denied | Ending::Abandoned => "denied",
             Ending::Failed => "failed",
         };

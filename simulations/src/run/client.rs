@@ -3,11 +3,12 @@
 
 use std::{rc::Rc, sync::Arc, time::Duration};
 
-use arrow::array::RecordBatch;
+use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::TryStreamExt;
 use greylag_actors::Node;
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
+    partial::{find_position, list_missing},
     principal::Principal,
     resume::content,
     statement::{Session, SessionOptions},
@@ -41,10 +42,18 @@ pub struct Reply {
     pub end: End,
     pub nodes: Vec<String>,
     pub served: Vec<Served>,
+    /// The label of a partial result.
+    pub missing: Vec<String>,
 }
 
 /// Outlives a node that crashes.
-type Received = Arc<Mutex<Vec<(QueryId, RecordBatch)>>>;
+type Inbox = Arc<Mutex<Option<Received>>>;
+
+struct Received {
+    query: QueryId,
+    schema: SchemaRef,
+    batches: Vec<RecordBatch>,
+}
 
 pub fn open_session(principal: Principal, options: SessionOptions) -> Session {
     Session { principal, client: None, gateway: GATEWAY.into(), options, claims: Default::default() }
@@ -52,13 +61,20 @@ pub fn open_session(principal: Principal, options: SessionOptions) -> Session {
 
 pub async fn send_statement(run: &Run, statement: &Statement, habits: Habits, gateways: &[Rc<Machine>]) -> Reply {
     let lose = |message| End::Failed(MeshError::new(ErrorCode::PeerUnreachable, message));
-    let mut reply =
-        Reply { batches: Vec::new(), end: lose("no node accepts connections"), nodes: Vec::new(), served: Vec::new() };
-    let mut session =
-        open_session(statement.principal.clone(), SessionOptions { timeout: Some(TIMEOUT), ..habits.options });
+    let mut reply = Reply {
+        batches: Vec::new(),
+        end: lose("no node accepts connections"),
+        nodes: Vec::new(),
+        served: Vec::new(),
+        missing: Vec::new(),
+    };
+    let mut session = open_session(
+        statement.principal.clone(),
+        SessionOptions { timeout: Some(TIMEOUT), partial_results: statement.partial_results, ..habits.options },
+    );
     for machine in gateways.iter().filter(|machine| machine.is_running()).take(GATEWAYS_MAX) {
-        let (received, life) = (Received::default(), machine.life.get());
-        let reading = machine.call(|node| read_rows(node, session.clone(), statement.sql.clone(), received.clone()));
+        let (inbox, life) = (Inbox::default(), machine.life.get());
+        let reading = machine.call(|node| read_rows(node, session.clone(), statement.sql.clone(), inbox.clone()));
         reply.end = match limit_time(habits.patience_ms.unwrap_or(HANG_MS), reading).await {
             Some(Some(read)) => read.map_or_else(End::Failed, |()| End::Complete),
             Some(None) => lose("the connection was lost"),
@@ -68,12 +84,17 @@ pub async fn send_statement(run: &Run, statement: &Statement, habits: Habits, ga
         if matches!(reply.end, End::Complete) && !reply.batches.is_empty() {
             run.cover(coverage::RESULT_RESUMED, 1);
         }
-        let received = std::mem::take(&mut *received.lock());
         reply.nodes.push(machine.spec.name.clone());
-        reply.served.extend(received.first().map(|(query, _)| Served { query: *query, machine: machine.index, life }));
-        for (_, batch) in received {
-            session.options.resume.extend(batch.num_rows(), content(&batch));
-            reply.batches.push(batch);
+        if let Some(Received { query, schema, batches }) = inbox.lock().take() {
+            if reply.batches.is_empty() {
+                reply.missing = list_missing(&schema).into_iter().map(str::to_owned).collect();
+            }
+            reply.served.extend((!batches.is_empty()).then_some(Served { query, machine: machine.index, life }));
+            for batch in batches {
+                session.options.resume = find_position(&schema, session.options.resume);
+                session.options.resume.extend(batch.num_rows(), content(&batch));
+                reply.batches.push(batch);
+            }
         }
         let may_continue = reply.batches.is_empty() || session.options.resumable;
         if !may_continue || !matches!(&reply.end, End::Failed(error) if is_about_node(error.code)) {
@@ -83,10 +104,13 @@ pub async fn send_statement(run: &Run, statement: &Statement, habits: Habits, ga
     reply
 }
 
-async fn read_rows(node: Arc<Node>, session: Session, sql: String, received: Received) -> Result<()> {
+async fn read_rows(node: Arc<Node>, session: Session, sql: String, inbox: Inbox) -> Result<()> {
     let mut running = node.statements().execute(&session, &sql, None).await?;
+    *inbox.lock() = Some(Received { query: running.query, schema: running.schema, batches: Vec::new() });
     while let Some(batch) = running.batches.try_next().await? {
-        received.lock().push((running.query, batch));
+        if let Some(received) = &mut *inbox.lock() {
+            received.batches.push(batch);
+        }
     }
     Ok(())
 }

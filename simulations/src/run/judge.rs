@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, rc::Rc};
 
 use futures::future::try_join_all;
-use greylag_protocol::{MeshError, principal::Principal};
+use greylag_protocol::{MeshError, principal::Principal, state::Resource};
 
 use super::{
     client::{End, Habits, Reply, send_statement},
@@ -25,6 +25,16 @@ pub fn make_reader(number: usize) -> Principal {
     make_service(&format!("{READER_ROLE}-{number}"), READER_ROLE)
 }
 
+/// Only about the tables of sources: the check against all system tables would take much of a run's time.
+pub fn write_reader_policy(run: &Run, id: &str, effect: &str, principal: &str) -> Resource {
+    let tables: Vec<String> = run.world.sources.keys().map(|source| format!("{source}.*.*")).collect();
+    let text = format!(
+        r#"@tables("{}") {effect} (principal {principal}, action == Action::"select", resource);"#,
+        tables.join(", ")
+    );
+    Resource::Policy { id: id.into(), text }
+}
+
 pub struct Judge<'a> {
     pub run: &'a Run,
     pub model: Model,
@@ -43,7 +53,9 @@ impl Judge<'_> {
         let parsed = self.model.parse_statement(&statement.sql).map_err(|error| name_statement(statement, error))?;
         let (began_ms, began, aware) = (run.now(), run.capture_moment(), self.list_aware(&statement.principal));
         let reply = send_statement(run, statement, habits, gateways).await;
-        let answers = self.model.list_answers(statement, &began, &run.capture_moment()).await?;
+        // Without the option, a label excuses nothing.
+        let missing = if statement.partial_results { &reply.missing[..] } else { &[] };
+        let answers = self.model.list_answers(statement, &began, &run.capture_moment(), missing).await?;
         let rows = spell_rows(&reply.batches)?;
         trace::record_bytes(&run.now().to_le_bytes(), rows.concat().as_bytes());
         run.served.borrow_mut().extend(&reply.served);
@@ -51,6 +63,7 @@ impl Judge<'_> {
         let is_revoked = self.find_revoked(&statement.principal).is_some();
         let may_be_denied = is_revoked || answers.iter().any(|answer| answer.as_ref().is_err_and(is_denial));
         let (ending, error, check) = match &reply.end {
+            End::Complete if !missing.is_empty() => (Ending::Partial, None, Ok(())),
             End::Complete => (Ending::Answered, None, Ok(())),
             End::Abandoned => (Ending::Abandoned, None, Ok(())),
             End::Hung => (Ending::Failed, None, right_answers::report_hang()),

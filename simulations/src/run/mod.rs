@@ -37,8 +37,9 @@ use crate::{
     },
 };
 
-/// One step of the simulation, and so the least latency of a link.
-const TICK_MS: u64 = 1;
+/// One step of the simulation; latencies are rounded up to it. turmoil wakes every host at every step.
+const TICK_MS: u64 = 5;
+const MEASURING_TICK_MS: u64 = 1;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Job {
@@ -56,8 +57,9 @@ pub fn run_seed(job: Job, elapsed: Elapsed, mut report_progress: impl FnMut(u64)
     no_panic::watch_panics();
     let counters = Counters::default();
     let _recording = metrics::set_default_local_recorder(&counters);
+    let tick_ms = if job.measures { MEASURING_TICK_MS } else { TICK_MS };
     let mut builder = turmoil::Builder::new();
-    builder.rng_seed(job.seed).epoch(UNIX_EPOCH + EPOCH).tick_duration(Duration::from_millis(TICK_MS));
+    builder.rng_seed(job.seed).epoch(UNIX_EPOCH + EPOCH).tick_duration(Duration::from_millis(tick_ms));
     let mut sim = builder.simulation_duration(Duration::MAX).enable_random_order().build();
     let network = Arc::new(Mutex::new(Network::new(&job.topology, derive_generator(job.seed, "network"))));
     let world = Rc::new(Surroundings { seed: job.seed, elapsed, network, sources: create_sources(&job.topology) });
@@ -85,7 +87,7 @@ pub fn run_seed(job: Job, elapsed: Elapsed, mut report_progress: impl FnMut(u64)
         if let Err(error) = stepped {
             run.end(Err(MeshError::internal(format!("the simulation has failed: {error}")).into()));
         }
-        world.elapsed.set(now_ms + TICK_MS);
+        world.elapsed.set(now_ms + tick_ms);
         if now_ms.is_multiple_of(1_000) {
             report_progress(now_ms);
         }

@@ -10,7 +10,7 @@ use super::{
     client::Habits,
     context::{Abort, Run, await_condition, limit_time, pause},
     faults::inject_fault,
-    judge::{Judge, READER_ROLE, name_statement},
+    judge::{Judge, READER_ROLE, name_statement, write_reader_policy},
     measure::measure_mesh,
     monitor::{name_nodes, watch_mesh},
     operator::{declare_resource, start_machines},
@@ -38,7 +38,7 @@ const SETTLE_MS: u64 = 500;
 
 pub async fn play_phases(run: &Rc<Run>) -> Result<(), Abort> {
     tokio::task::spawn_local(watch_mesh(run.clone()));
-    let judge = set_up(run).await.map_err(|abort| add_context("before any fault", abort))?;
+    let judge = set_up(run).await.map_err(|abort| add_context("during the set-up", abort))?;
     if run.job.measures {
         measure_mesh(&judge).await;
     } else {
@@ -60,15 +60,17 @@ pub async fn play_phases(run: &Rc<Run>) -> Result<(), Abort> {
 }
 
 async fn set_up(run: &Run) -> Result<Judge<'_>, Abort> {
-    finish_in_time(run, PATIENCE_MS, "forming the mesh", async { Ok(start_machines(run).await?) }).await?;
+    let faults =
+        try_join_all(run.job.faults.iter().filter(|fault| fault.is_early).map(|fault| inject_fault(run, fault)));
+    let forming = async { Ok(tokio::try_join!(start_machines(run), faults)?) };
+    finish_in_time(run, FAULT_MS_MAX, "forming the mesh", forming).await?;
     await_whole(run).await?;
     run.outcome.borrow_mut().formed_ms = Some(run.now());
     let state = run.get_state();
     run.note(format!("the mesh has formed: {}", name_nodes(&state, &state.members.keys().copied().collect())));
 
-    let text = format!(r#"permit (principal in Role::"{READER_ROLE}", action == Action::"select", resource);"#);
-    let resources =
-        run.job.topology.resources.iter().cloned().chain([Resource::Policy { id: READER_ROLE.into(), text }]);
+    let readers = write_reader_policy(run, READER_ROLE, "permit", &format!(r#"in Role::"{READER_ROLE}""#));
+    let resources = run.job.topology.resources.iter().cloned().chain([readers]);
     let (sources, others): (Vec<_>, Vec<_>) = resources.partition(|resource| matches!(resource, Resource::Source(_)));
     declare_all(run, sources).await?;
     pause(SETTLE_MS).await;
@@ -107,12 +109,12 @@ async fn try_statements(judge: &Judge<'_>) -> Result<(), Abort> {
     let (run, now) = (judge.run, judge.run.capture_moment());
     let add_finding = |text| run.outcome.borrow_mut().findings.push(Finding { text, ..Finding::default() });
     for probe in &judge.probes {
-        if let Some(Err(error)) = judge.model.list_answers(probe, &now, &now).await?.pop() {
+        if let Some(Err(error)) = judge.model.list_answers(probe, &now, &now, &[]).await?.pop() {
             add_finding(format!("one source is not checked, because an administrator gets no {}: {error}", probe.name));
         }
     }
     let try_statement = async |statement: &Statement| {
-        let answer = judge.model.list_answers(statement, &now, &now).await;
+        let answer = judge.model.list_answers(statement, &now, &now, &[]).await;
         match answer.map_err(|error| name_statement(statement, error))?.pop() {
             Some(Err(error)) if error.code != ErrorCode::Denied => Err(name_statement(statement, error))?,
             _ => {}
@@ -132,8 +134,8 @@ async fn try_statements(judge: &Judge<'_>) -> Result<(), Abort> {
 
 async fn play_faults(judge: &Judge<'_>) -> Result<(), Abort> {
     let run = judge.run;
-    let faults =
-        join_all(run.job.faults.iter().map(|fault| async move { run.require(play_fault(judge, fault).await) }));
+    let late = run.job.faults.iter().filter(|fault| !fault.is_early);
+    let faults = join_all(late.map(|fault| async move { run.require(play_fault(judge, fault).await) }));
     let limit_ms = run.job.length_ms + FAULT_MS_MAX + NODE_UPGRADE_MS_MAX * run.machines.len() as u64;
     if limit_time(limit_ms, futures::future::join(faults, pause(run.job.length_ms))).await.is_some() {
         return Ok(());
@@ -144,7 +146,6 @@ async fn play_faults(judge: &Judge<'_>) -> Result<(), Abort> {
 
 async fn play_fault(judge: &Judge<'_>, fault: &Fault) -> Result<(), Abort> {
     let run = judge.run;
-    pause(fault.at_ms).await;
     let Some(episode) = inject_fault(run, fault).await? else { return Ok(()) };
     let ended_ms = run.now();
     let is_disturbed = || run.outcome.borrow().faults.iter().any(|other| other.ended_ms.is_none_or(|at| at > ended_ms));

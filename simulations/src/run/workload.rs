@@ -9,6 +9,7 @@ use rand_chacha::ChaCha8Rng;
 use uuid::Uuid;
 
 use super::{
+    Job,
     client::Habits,
     context::{Abort, Run, pause},
     judge::{Judge, make_reader},
@@ -36,7 +37,10 @@ pub async fn run_client(judge: &Judge<'_>, client: usize) -> Result<(), Abort> {
 fn draw_statement(judge: &Judge<'_>, random: &mut ChaCha8Rng) -> Option<Statement> {
     let revoked = judge.run.revocations.borrow().len();
     if revoked == 0 || random.random_ratio(3, 4) {
-        return judge.run.job.topology.statements.choose(random).cloned();
+        // Each seed has a favourite, so that its faults meet several runs of one statement.
+        let Job { topology, seed, .. } = &judge.run.job;
+        let favourite = topology.statements.choose(&mut derive_generator(*seed, "favourite"));
+        return if random.random() { favourite } else { topology.statements.choose(random) }.cloned();
     }
     // The reader who has lost access last, or one who still has it.
     let principal = make_reader(revoked - usize::from(random.random_ratio(2, 3)));
@@ -46,10 +50,12 @@ fn draw_statement(judge: &Judge<'_>, random: &mut ChaCha8Rng) -> Option<Statemen
 
 /// Small batches and eager delivery make small results behave as large ones: rows leave before the last is read.
 fn draw_habits(random: &mut ChaCha8Rng) -> Habits {
+    let is_distributed = random.random_ratio(1, 5);
     let options = SessionOptions {
         delivery: [Delivery::Eager, Delivery::Eager, Delivery::Streamed, Delivery::Spooled][random.random_range(0..4)],
-        distribution: if random.random_ratio(1, 4) { Distribution::Always } else { Distribution::Auto },
-        resumable: random.random(),
+        distribution: if is_distributed { Distribution::Always } else { Distribution::Auto },
+        // With both, it may be planned twice without any fault, which would count as rule R5.
+        resumable: !is_distributed && random.random_ratio(3, 4),
         batch_rows: 200,
         ..SessionOptions::default()
     };

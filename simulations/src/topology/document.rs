@@ -60,4 +60,5 @@ pub struct StatementEntry {
     #[serde(rename = "as")]
     pub principal: Option<String>,
     pub compare: Compare,
+    pub partial_results: bool,
 }

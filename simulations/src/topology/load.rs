@@ -140,7 +140,7 @@ fn read_statement(
         None => make_administrator(),
     };
     let name = entry.name.clone().or_else(|| entry.file.clone()).unwrap_or_else(|| format!("statements[{at}]"));
-    Ok(Statement { name, sql, principal, compare: entry.compare })
+    Ok(Statement { name, sql, principal, compare: entry.compare, partial_results: entry.partial_results })
 }
 
 fn read_text(file: &Path) -> Result<String> {

@@ -62,6 +62,7 @@ pub struct Statement {
     pub sql: String,
     pub principal: Principal,
     pub compare: Compare,
+    pub partial_results: bool,
 }
 
 /// What must equal the model's answer.
@@ -115,7 +116,7 @@ impl Statement {
     pub fn select_from(table: &Table, columns: &str) -> Self {
         let sql = format!("SELECT {columns} FROM {}", table.quote_name());
         let name = format!("{columns} of {}", table.name);
-        Self { name, sql, principal: make_administrator(), compare: Compare::Rows }
+        Self { name, sql, principal: make_administrator(), compare: Compare::Rows, partial_results: false }
     }
 }
 

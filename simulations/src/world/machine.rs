@@ -186,9 +186,15 @@ impl Machine {
         }
         self.world.network.lock().interfaces[self.index].is_powered = false;
         let survive = f64::from(self.random.borrow_mut().random_range(0..=4)) / 4.0;
-        [&self.audit, &self.history]
-            .iter()
-            .for_each(|folder| folder.files.cut_power((survive * TORN_BYTES_MAX) as usize));
+        for folder in [&self.audit, &self.history] {
+            let kept = (survive * TORN_BYTES_MAX) as usize;
+            // A file system may have stored the new length, but not all data.
+            if self.random.borrow_mut().random() {
+                folder.files.cut_power(kept)
+            } else {
+                folder.files.tear(kept..usize::MAX)
+            }
+        }
         (self.disk.power_on(survive) > 0).then_some(Incident::TornWrite)
     }
 

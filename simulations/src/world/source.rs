@@ -40,7 +40,7 @@ pub struct SimSource {
     pub tables: Vec<Table>,
     pub health: watch::Sender<Health>,
     /// Each running sub-query and each held snapshot has a clone.
-    pub connection: Arc<()>,
+    pub(super) connection: Arc<()>,
     /// The machines that have read for each query, by its id.
     pub readers: Mutex<BTreeMap<String, BTreeSet<usize>>>,
     /// By their names, which are numbers. They last while they are held and the source does not die.
@@ -77,6 +77,10 @@ pub fn create_sources(topology: &Topology) -> Sources {
 impl SimSource {
     pub fn get_version(&self) -> Version {
         self.changes.lock().len()
+    }
+
+    pub fn is_in_use(&self) -> bool {
+        Arc::strong_count(&self.connection) > 1
     }
 
     pub fn change_table(&self, table: usize, redefines: bool) {

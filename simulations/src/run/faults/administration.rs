@@ -1,16 +1,12 @@
 //! What administrators do to a mesh under load.
 
 use futures::{StreamExt, stream};
-use greylag_protocol::{
-    Result,
-    state::{Command, Resource},
-    statement::AdminCall,
-};
+use greylag_protocol::{Result, state::Command, statement::AdminCall};
 
 use super::Injection;
 use crate::run::{
     context::{await_condition, limit_time},
-    judge::make_reader,
+    judge::{make_reader, write_reader_policy},
     operator::{call_until, declare_resource, upgrade_mesh},
 };
 
@@ -40,8 +36,7 @@ impl Injection<'_> {
         let id = make_reader(number).id;
         self.begin_episode(format!("a policy takes all access from `{id}`"), &[]);
         run.revocations.borrow_mut().push(None);
-        let text = format!(r#"forbid (principal == Machine::"{id}", action == Action::"select", resource);"#);
-        declare_resource(run, Resource::Policy { id: id.clone(), text }).await?;
+        declare_resource(run, write_reader_policy(run, &id, "forbid", &format!(r#"== Machine::"{id}""#))).await?;
         await_condition(|| run.get_state().governance.policies.contains_key(&id)).await;
         run.revocations.borrow_mut()[number] = Some(run.get_state().governance.decided_since);
         Ok(())

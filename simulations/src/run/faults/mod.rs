@@ -25,8 +25,9 @@ struct Injection<'a> {
     episode: Option<usize>,
 }
 
-/// Returns when the fault is over, with the index of its episode; `None` if it found no target.
+/// Waits for its time. Returns when the fault is over, with the index of its episode; `None` if it found no target.
 pub async fn inject_fault(run: &Run, fault: &Fault) -> Result<Option<usize>> {
+    pause(fault.at_ms).await;
     let mut injection = Injection { run, fault, random: derive_generator(fault.seed, "fault"), episode: None };
     match fault.kind {
         FaultKind::Crash => injection.crash_nodes().await,
@@ -74,13 +75,16 @@ impl Injection<'_> {
         pause(self.fault.for_ms).await;
     }
 
-    /// All machines in random order. The leader is first more often than others.
+    /// All machines in random order. The leader, or one that runs a statement, is first more often than others.
     fn shuffle_machines(&mut self) -> Vec<Rc<Machine>> {
         let mut machines = self.run.machines.clone();
         machines.shuffle(&mut self.random);
-        if self.random.random_ratio(1, 4) {
-            let leader = self.run.find_leader().map(|leader| leader.index);
-            machines.sort_by_key(|machine| Some(machine.index) != leader);
+        let leader = self.run.find_leader().map(|leader| leader.index);
+        match self.random.random_range(0..4) {
+            0 => machines.sort_by_key(|machine| Some(machine.index) != leader),
+            1 => machines.sort_by_key(|machine| !uses_limit(machine, "limits.running_statements_max")),
+            2 => machines.sort_by_key(|machine| !uses_limit(machine, "limits.edge_subqueries_max")),
+            _ => {}
         }
         machines
     }
@@ -101,6 +105,11 @@ impl Injection<'_> {
     fn draw_amount(&mut self, min: f64, max: f64) -> u64 {
         (min * (max / min).powf(self.random.random_range(0.0..=self.fault.severity.sqrt()))) as u64
     }
+}
+
+fn uses_limit(machine: &Machine, name: &str) -> bool {
+    let bounds = machine.inspect(|node| node.ctx().bounds.rows(node.ctx().node)).unwrap_or_default();
+    bounds.iter().any(|bound| bound.name == name && bound.used > 0)
 }
 
 fn name_machines(machines: &[Rc<Machine>]) -> String {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rand::{Rng, seq::IteratorRandom};
+use rand::{Rng, seq::SliceRandom};
 
 use super::Injection;
 use crate::{run::context::pause, world::source::SimSource};
@@ -43,7 +43,10 @@ impl Injection<'_> {
         }
     }
 
+    /// One that is being read, if there is any.
     fn draw_source(&mut self) -> Option<Arc<SimSource>> {
-        self.run.world.sources.values().filter(|source| !source.tables.is_empty()).choose(&mut self.random).cloned()
+        let mut sources: Vec<_> = self.run.world.sources.values().filter(|source| !source.tables.is_empty()).collect();
+        sources.shuffle(&mut self.random);
+        sources.into_iter().max_by_key(|source| source.is_in_use()).cloned()
     }
 }
