@@ -1,6 +1,7 @@
 //! The procedures of docs/operations.md, with its commands, on processes that are configured from the presets.
 
 mod chaos;
+mod simulation;
 mod upgrades;
 
 use std::{
