@@ -186,7 +186,9 @@ impl Driver {
         for (node, fault) in injection.list_targets() {
             let reply = ask_node(&self.ctx, node, ChaosRequest::Inject { id: self.id, fault, hold_ms }).await?;
             if reply != (ChaosReply::Done { had_lease: true }) {
-                return Err(MeshError::new(ErrorCode::ChaosAborted, "the experiment has lost its lease").at_node(node));
+                // A stop may have come in between, which the next survey shows.
+                self.heal_faults(&format!("{node} has refused fault {number}")).await;
+                return Ok(());
             }
         }
         self.ctx.events.note(self.ctx.environment.clock.unix_ms(), "fault injected", injection.node, what);
