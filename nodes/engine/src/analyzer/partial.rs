@@ -2,7 +2,7 @@
 //!
 //! ```sql
 //! SELECT count(*) FROM a.t UNION ALL SELECT count(*) FROM b.t
-//! SELECT count(*) FROM a.t UNION ALL (SELECT count(*) FROM b.t LIMIT 0)
+//! SELECT count(*) FROM a.t UNION ALL SELECT count(*) FROM b.t WHERE false HAVING false
 //! ```
 //!
 //! the first becomes the second. The optimizer removes the branch, after it has had its say in the types of columns and
@@ -17,7 +17,7 @@ use datafusion::{
         JoinType, Result,
         tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion},
     },
-    logical_expr::{Distinct, LogicalPlan, LogicalPlanBuilder, Union},
+    logical_expr::{Distinct, LogicalPlan, LogicalPlanBuilder, Union, lit},
 };
 use greylag_protocol::{ErrorCode, MeshError, SourceName};
 
@@ -101,7 +101,8 @@ impl Missing<'_> {
     }
 
     fn empty_branch(&self, branch: &LogicalPlan) -> Result<LogicalPlan> {
-        let empty = |plan| LogicalPlanBuilder::from(plan).limit(0, Some(0))?.build().map(Transformed::yes);
+        // Not `LIMIT 0`, over which some sub-queries cannot be decorrelated.
+        let empty = |plan| LogicalPlanBuilder::from(plan).filter(lit(false))?.build().map(Transformed::yes);
         // A common table is planned even if none of its uses remains.
         let branch = branch.clone().transform_up_with_subqueries(|node| match self.find_scanned(&node) {
             Some(_) => empty(node),

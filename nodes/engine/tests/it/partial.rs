@@ -42,11 +42,13 @@ async fn branches_that_need_the_source_are_left_out_as_a_whole() {
             ("select k from @ u join b using (k)", "2"),
             ("select u.k from @ u left join b on u.k = b.k where b.k is null", "1"),
             ("select k from @ u where k not in (select k from b)", "1"),
+            ("select (select max(k) from b where b.k > u.k) from @ u", "3 3"),
+            ("select count(*) from a union all select count(*) from gone group by rollup (k)", "2"),
             ("@ except select k from b", "1"),
             ("select k from b intersect all @", "2"),
             ("@ union select k from b", "1 2 3"),
             ("with u as @ select x.k from u x join u y using (k)", "1 2"),
-            ("with g as (select sum(k) as k from gone) select 1 from g, g h union all select k from a", "1 2"),
+            ("with g as (select sum(k) as k from gone) select g.k from g, g h union all select k from a", "1 2"),
         ] {
             let sql = &expand_union(sql);
             let mut found = rows(&world.answer(sql).await.unwrap_or_else(|e| panic!("{sql}: {e}"))).concat();
