@@ -198,6 +198,11 @@ impl Mesh {
         self.inner.gatherer.probe(node).await == Probe::Nothing
     }
 
+    /// Whether the loss of a member has another cause than a crash: it is cut off, or has stopped cleanly.
+    pub async fn explains_loss(&self, node: NodeId) -> bool {
+        self.is_cut_off(node).await || self.find_clean_stop(node).is_some()
+    }
+
     /// Opens a stream to a member or to this node itself, and writes its tag. GL4013 at once if there is no link; never
     /// dials, and waits at most a second.
     pub async fn open(&self, to: NodeId, tag: StreamTag) -> Result<(quinn::SendStream, quinn::RecvStream)> {

@@ -98,5 +98,6 @@ fn a_clean_stop_is_told_from_a_kill() {
         }
         until("the link has ended", || nodes[0].mesh.link_error(id).is_some());
         assert_eq!(nodes[0].mesh.find_clean_stop(id).is_some(), is_clean);
+        assert_eq!(nodes[0].block_on(nodes[0].mesh.explains_loss(id)), is_clean);
     }
 }

@@ -74,9 +74,9 @@ pub struct LostEdges(Arc<Mutex<Vec<NodeId>>>);
 
 impl LostEdges {
     /// An edge's node was lost after it had a sub-query. The error to go on with: GL4017 if the statement is not to be
-    /// tried at another. Nodes that the network has taken away are not held against the statement: `is_cut_off` finds
-    /// out.
-    pub async fn with<F>(&self, edge: NodeId, error: MeshError, is_cut_off: impl Fn(NodeId) -> F) -> MeshError
+    /// tried at another. Nodes that the network or an administrator has taken away are not held against the statement:
+    /// `is_explained` finds out.
+    pub async fn with<F>(&self, edge: NodeId, error: MeshError, is_explained: impl Fn(NodeId) -> F) -> MeshError
     where
         F: Future<Output = bool>,
     {
@@ -85,13 +85,13 @@ impl LostEdges {
             _ => return error,
         };
         let requested = nodes.into_iter().map(|node| {
-            let cut_off = is_cut_off(node);
-            async move { (node, cut_off.await) }
+            let explained = is_explained(node);
+            async move { (node, explained.await) }
         });
-        let cut_off = futures::future::join_all(requested).await.into_iter().filter(|(_, cut_off)| *cut_off);
-        let cut_off: BTreeSet<NodeId> = cut_off.map(|(node, _)| node).collect();
+        let explained = futures::future::join_all(requested).await.into_iter().filter(|(_, explained)| *explained);
+        let explained: BTreeSet<NodeId> = explained.map(|(node, _)| node).collect();
         let mut lost = self.0.lock();
-        lost.retain(|node| !cut_off.contains(node));
+        lost.retain(|node| !explained.contains(node));
         if !too_many(&lost) {
             return error;
         }
@@ -232,11 +232,11 @@ fn edges(facts: &RunFacts, plan: &SubqueryPlan, snapshot: Option<&Snapshot>) -> 
 mod tests {
     use super::*;
 
-    async fn after(lost: &[u64], cut_off: &[u64]) -> ErrorCode {
+    async fn after(lost: &[u64], explained: &[u64]) -> ErrorCode {
         let (edges, mut error) = (LostEdges::default(), MeshError::new(ErrorCode::PeerUnreachable, "gone"));
         for edge in lost {
-            let is_cut_off = |node: NodeId| std::future::ready(cut_off.contains(&node.0));
-            error = edges.with(NodeId(*edge), MeshError::new(ErrorCode::PeerUnreachable, "gone"), is_cut_off).await;
+            let is_explained = |node: NodeId| std::future::ready(explained.contains(&node.0));
+            error = edges.with(NodeId(*edge), MeshError::new(ErrorCode::PeerUnreachable, "gone"), is_explained).await;
         }
         error.code
     }

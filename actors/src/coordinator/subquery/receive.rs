@@ -101,7 +101,7 @@ pub async fn run(arguments: &AttemptArguments, entry: &AttemptEntry, span: Optio
             if !is_lost {
                 return Outcome::Failed(error);
             }
-            Outcome::Failed(facts.lost.with(*edge, error, |node| facts.ctx.mesh.is_cut_off(node)).await)
+            Outcome::Failed(facts.lost.with(*edge, error, |node| facts.ctx.mesh.explains_loss(node)).await)
         }
         Err(other) => other,
     }
