@@ -1,5 +1,4 @@
-//! Single points of failure of a formed mesh. For each site and node, it asks the leader's own placement what would be
-//! left without it. Pure.
+//! Weaknesses of a topology, in an operator's words. Pure.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +10,25 @@ use greylag_protocol::{
 
 use crate::{outcome::Finding, topology::Topology};
 
+pub fn find_slow_links(topology: &Topology) -> Vec<Finding> {
+    let voters: Vec<_> = topology.nodes.iter().filter(|node| node.may_vote()).collect();
+    let pairs =
+        voters.iter().enumerate().flat_map(|(at, first)| voters[..at].iter().map(move |second| (first, second)));
+    let texts = pairs.filter_map(|(first, second)| {
+        let round_trip_ms = 2.0 * topology.links[first.site][second.site].latency_ms;
+        let heartbeat_ms = first.timing.heartbeat_ms.min(second.timing.heartbeat_ms);
+        let [from, to] = [first.site.min(second.site), first.site.max(second.site)].map(|site| &topology.sites[site]);
+        (round_trip_ms >= heartbeat_ms as f64).then(|| {
+            format!(
+                "voters at {from} and {to} cannot confirm each other as leader: raise `timing.heartbeat_ms` \
+                 ({heartbeat_ms}) above their round trip of {round_trip_ms} ms"
+            )
+        })
+    });
+    texts.collect::<BTreeSet<_>>().into_iter().map(|text| Finding { text, ..Finding::default() }).collect()
+}
+
+/// Asks the leader's own placement what would be left without each site and node.
 pub fn find_weaknesses(topology: &Topology, state: &ControlState) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, source) in &state.sources {

@@ -121,6 +121,19 @@ fn an_edge_that_can_serve_nothing_fails_the_run() {
 }
 
 #[test]
+fn voters_may_be_almost_a_heartbeat_apart() {
+    let slower = "timing.heartbeat_ms: 300, timing.election_ms_min: 1000, timing.election_ms_max: 1600";
+    for (latency_ms, keys, code, part) in
+        [(64, "", 0, "survives"), (99, "", 1, "raise `timing.heartbeat_ms`"), (99, slower, 0, "survives")]
+    {
+        let nodes = ["a", "b", "c"].map(|name| format!("{{ name: {name}, site: {name}, set: {{ {keys} }} }}"));
+        let links = format!("links: [{{ between: ['*', '*'], latency_ms: {latency_ms} }}]");
+        simulate(Some(&(ALONE.replace("{ name: one }", &nodes.join(", ")) + &links)), "--seconds 1 --keep 0")
+            .expect(code, &[part]);
+    }
+}
+
+#[test]
 fn a_failing_seed_shrinks_and_replays() {
     // The model computes this once, and only expired certificates move the date.
     let topology = format!("{ALONE}statements: [{{ sql: \"SELECT current_date FROM items\" }}]");

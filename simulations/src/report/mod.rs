@@ -32,7 +32,7 @@ pub struct Report {
     processor_ms: u64,
     statements: BTreeMap<Ending, u64>,
     /// Failed statements by their code.
-    errors: BTreeMap<String, u64>,
+    errors: BTreeMap<String, ErrorCount>,
     findings: BTreeMap<String, Evidence>,
     faults: BTreeMap<FaultKind, Impact>,
     /// The number of seeds that have reached each situation.
@@ -56,6 +56,12 @@ struct Evidence {
     seeds: usize,
     /// A seed in which just that loss happened, and a statement over the source failed.
     seen_in_seed: Option<u64>,
+}
+
+#[derive(Debug, Serialize)]
+struct ErrorCount {
+    times: u64,
+    first_seed: u64,
 }
 
 /// Statements count only if they met no other fault.
@@ -125,7 +131,7 @@ impl Report {
         let has_failed = call.ending == Ending::Failed;
         *self.statements.entry(call.ending).or_default() += 1;
         if let Some((code, _)) = call.error.as_ref().filter(|_| has_failed).and_then(|error| error.split_once(':')) {
-            *self.errors.entry(code.into()).or_default() += 1;
+            self.errors.entry(code.into()).or_insert(ErrorCount { times: 0, first_seed: outcome.seed }).times += 1;
         }
         let [episode] = outcome.faults.iter().filter(|episode| episode.overlaps(call)).collect::<Vec<_>>()[..] else {
             return;

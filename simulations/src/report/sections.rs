@@ -70,17 +70,17 @@ fn tabulate_errors(report: &Report) -> Section {
     let [answered, partial, denied, abandoned, failed] =
         [Ending::Answered, Ending::Partial, Ending::Denied, Ending::Abandoned, Ending::Failed]
             .map(|ending| report.statements.get(&ending).copied().unwrap_or(0));
-    let rows = report.errors.iter().map(|(code, times)| {
+    let rows = report.errors.iter().map(|(code, count)| {
         let meaning =
             ErrorCode::ALL.iter().find(|known| known.to_string() == *code).map_or("", |known| known.summary());
-        vec![code.clone(), times.to_string(), meaning.to_owned()]
+        vec![code.clone(), count.times.to_string(), count.first_seed.to_string(), meaning.to_owned()]
     });
     Section {
         title: "What clients saw",
         lines: vec![format!(
             "{answered} answered, {partial} in part, {denied} denied, {failed} failed, {abandoned} abandoned on purpose"
         )],
-        table: make_table(&["error", "times", "meaning"], rows),
+        table: make_table(&["error", "times", "first seed", "meaning"], rows),
     }
 }
 

@@ -17,7 +17,7 @@ use super::{
     workload::{CLIENTS, run_client, run_writer},
 };
 use crate::{
-    findings::find_weaknesses,
+    findings::{find_slow_links, find_weaknesses},
     invariants::{
         Check, acknowledged_changes, audit_chain, decided_rows, nothing_left,
         sources_answer::{check_whole, report_unfinished},
@@ -38,6 +38,7 @@ const SETTLE_MS: u64 = 500;
 
 pub async fn play_phases(run: &Rc<Run>) -> Result<(), Abort> {
     tokio::task::spawn_local(watch_mesh(run.clone()));
+    run.outcome.borrow_mut().findings = find_slow_links(&run.job.topology);
     let judge = set_up(run).await.map_err(|abort| add_context("during the set-up", abort))?;
     if run.job.measures {
         measure_mesh(&judge).await;
@@ -74,7 +75,7 @@ async fn set_up(run: &Run) -> Result<Judge<'_>, Abort> {
     let (sources, others): (Vec<_>, Vec<_>) = resources.partition(|resource| matches!(resource, Resource::Source(_)));
     declare_all(run, sources).await?;
     pause(SETTLE_MS).await;
-    run.outcome.borrow_mut().findings = find_weaknesses(&run.job.topology, &run.get_state());
+    run.outcome.borrow_mut().findings.extend(find_weaknesses(&run.job.topology, &run.get_state()));
     declare_all(run, others).await?;
 
     let model = finish_in_time(run, PATIENCE_MS, "reading the salt of masks", open_model(run)).await?;
