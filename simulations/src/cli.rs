@@ -74,7 +74,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(name = child::COMMAND, hide = true)]
-    RunJob { seed: u64, log: Option<Targets> },
+    RunJob { seed: u64, log: Option<String> },
     #[command(hide = true)]
     FirstFlight {
         #[arg(long)]
@@ -89,7 +89,7 @@ pub fn run() -> ExitCode {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let cli = Cli::parse();
     let ended = match cli.command {
-        Some(Command::RunJob { seed, log }) => child::serve_job(seed, log),
+        Some(Command::RunJob { seed, log }) => child::serve_job(seed, log.and_then(|filter| filter.parse().ok())),
         Some(Command::FirstFlight { seed, trace }) => Ok(run_first_flight(seed, trace)),
         None => run_campaign(&cli),
     };

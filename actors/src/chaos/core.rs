@@ -144,8 +144,8 @@ impl Survey {
         self.is_working(injection) || self.nodes.get(&injection.node).is_none_or(|node| !node.roles.contains(role))
     }
 
-    /// The safe fault that ranks first for this seed and ordinal. Unlike a draw from a list, a rank does not change when
-    /// another candidate is missing. Kinds are ranked first, because links far outnumber edges.
+    /// The safe fault that ranks first for this seed and ordinal. Unlike a draw from a list, a rank does not change
+    /// when another candidate is missing. Kinds are ranked first, because links far outnumber edges.
     pub fn choose_fault(&self, spec: &ChaosSpec, ordinal: u64, active: &[Injection]) -> Option<Injection> {
         let rank = |text| digest(&SHA256, format!("{} {ordinal} {text}", spec.seed).as_bytes()).as_ref().to_vec();
         let mut candidates = self.list_candidates(spec);

@@ -1,5 +1,6 @@
 //! Chaos experiments on a live mesh (docs/chaos.md). The node that an administrator calls is the `driver`: it surveys
-//! all nodes, lets `core` choose a fault, and sends it to its `target`. Neither belongs to a role, since roles get killed.
+//! all nodes, lets `core` choose a fault, and sends it to its `target`. Neither belongs to a role, since roles get
+//! killed.
 //!
 //! INVARIANT: the guards count only nodes that have given this experiment their lease, and need a majority of voters
 //! among them. So two experiments cannot each rely on what the other takes.

@@ -146,7 +146,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let limit = match request.entries.is_empty() {
-            // A whole heartbeat interval, after which openraft gives up itself. It bounds the round trip between voters.
+            // One heartbeat interval, after which openraft gives up itself. It bounds the round trip between voters.
             true => option.hard_ttl(),
             false => option.soft_ttl().max(APPEND_TIME_MIN),
         };

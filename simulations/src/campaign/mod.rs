@@ -108,7 +108,8 @@ impl Campaign {
             return Ok(ProgressBar::hidden());
         }
         let style = ProgressStyle::with_template("{bar:20} {pos}/{len} seeds, {msg}, {elapsed}; Ctrl-C stops")?;
-        let bar = ProgressBar::new(self.seeds.end() - self.seeds.start() + 1).with_style(style);
+        let bar =
+            ProgressBar::new(self.seeds.end() - self.seeds.start() + 1).with_style(style).with_message("starting");
         bar.enable_steady_tick(Duration::from_millis(200));
         Ok(bar)
     }

@@ -1,5 +1,5 @@
-//! No acknowledged change is lost, and none is applied twice. One client increments a register, and repeats each request
-//! until it is acknowledged, so the register's value is known exactly.
+//! No acknowledged change is lost, and none is applied twice. One client increments a register, and repeats each
+//! request until it is acknowledged, so the register's value is known exactly.
 
 use greylag_protocol::state::{ControlState, Resource};
 

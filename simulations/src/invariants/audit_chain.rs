@@ -1,5 +1,5 @@
-//! Every audit chain is whole and agrees with the others and with the Raft log, as `greylag audit verify` judges it. The
-//! chain of a lost disk is gone.
+//! Every audit chain is whole and agrees with the others and with the Raft log, as `greylag audit verify` judges it.
+//! The chain of a lost disk is gone.
 
 use std::rc::Rc;
 

@@ -1,6 +1,6 @@
-//! No row leaves without a decision that permits it: none for a principal whom the model denies, none through nodes that
-//! know of a revocation, and none without a permit in the audit log. Nodes that are cut off from the Raft log may still
-//! decide by their last state.
+//! No row leaves without a decision that permits it: none for a principal whom the model denies, none through nodes
+//! that know of a revocation, and none without a permit in the audit log. Nodes that are cut off from the Raft log may
+//! still decide by their last state.
 
 use std::{collections::BTreeSet, io};
 

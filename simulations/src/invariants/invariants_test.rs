@@ -1,4 +1,4 @@
-//! Both sides of the checks that need no mesh. `simulations/planted` shows that all of them catch real bugs.
+//! Both sides of the checks that need no mesh. `simulations/planted` tries them on bugs in the node.
 
 use std::{collections::BTreeSet, rc::Rc};
 

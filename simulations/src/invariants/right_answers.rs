@@ -1,5 +1,6 @@
-//! A statement ends in time, with the model's answer or with a clear error. Rows before an error are a part of one right
-//! answer. An error is clear if it says to try again, or names a limit; it must not blame the statement for a fault.
+//! A statement ends in time, with the model's answer or with a clear error. Rows before an error are a part of one
+//! right answer. An error is clear if it says to try again, or names a limit; it must not blame the statement for a
+//! fault.
 
 use std::collections::BTreeMap;
 

@@ -101,7 +101,7 @@ impl Judge<'_> {
                 check => return check.map_err(Abort::from),
             }
         };
-        try_join_all(self.probes.iter().map(|probe| await_source(probe))).await.map(drop)
+        try_join_all(self.probes.iter().map(&await_source)).await.map(drop)
     }
 
     fn check_rows(

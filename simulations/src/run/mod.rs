@@ -1,5 +1,5 @@
-//! Runs one seed in this process: forms the mesh, runs clients under faults, heals, and checks the invariants. Operator,
-//! clients and faults are tasks of one more turmoil host, which reaches every machine without the network.
+//! Runs one seed in this process: forms the mesh, runs clients under faults, heals, and checks the invariants.
+//! Operator, clients and faults are tasks of one more turmoil host, which reaches every machine without the network.
 
 mod client;
 mod context;

@@ -128,7 +128,7 @@ async fn try_statements(judge: &Judge<'_>) -> Result<(), Abort> {
         Ok::<(), Abort>(())
     };
     for statements in run.job.topology.statements.chunks(8) {
-        try_join_all(statements.iter().map(|statement| try_statement(statement))).await?;
+        try_join_all(statements.iter().map(&try_statement)).await?;
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! The load under which faults happen: clients with random statements and session options, and one that changes the mesh.
+//! The load under which faults happen: clients with random statements and session options, and one that changes the
+//! mesh.
 
 use greylag_protocol::{
     state::{RegisterOp, RegisterRequest},

@@ -16,7 +16,7 @@ type Side = Vec<Rc<Machine>>;
 impl Injection<'_> {
     pub(super) async fn cut_links(&mut self) {
         let (first, second) = self.draw_sides();
-        let (from, to, flap_ms) = (name_machines(&first), name_machines(&second), self.random.random_range(200..2_500));
+        let (from, to, flap_ms) = (name_side(&first), name_side(&second), self.random.random_range(200..2_500));
         let (text, cut_ms) = match self.fault.kind {
             FaultKind::OneWayPartition => (format!("nothing gets from {from} to {to}"), self.fault.for_ms),
             FaultKind::FlappingPartition => (format!("links between {from} and {to} flap every {flap_ms} ms"), flap_ms),
@@ -36,7 +36,7 @@ impl Injection<'_> {
     pub(super) async fn delay_datagrams(&mut self) {
         let ((first, second), jitter_ms, percent) =
             (self.draw_sides(), self.draw_amount(10.0, 1_000.0), self.draw_amount(0.5, 30.0));
-        let (from, to) = (name_machines(&first), name_machines(&second));
+        let (from, to) = (name_side(&first), name_side(&second));
         self.begin_episode(format!("up to {jitter_ms} ms of delay and {percent} % loss between {from} and {to}"), &[]);
         let (pairs, loss) = (list_pairs(&first, &second, true), percent as f64 / 100.0);
         self.disturb_links(
@@ -71,4 +71,8 @@ impl Injection<'_> {
 fn list_pairs(from: &Side, to: &Side, has_both_directions: bool) -> BTreeSet<(usize, usize)> {
     let forth = from.iter().flat_map(|from| to.iter().map(|to| (from.index, to.index)));
     forth.clone().chain(forth.filter(|_| has_both_directions).map(|(from, to)| (to, from))).collect()
+}
+
+fn name_side(side: &Side) -> String {
+    if side.len() > 1 { format!("({})", name_machines(side)) } else { name_machines(side) }
 }
