@@ -151,7 +151,7 @@ class Api:
             validator = self.make_validator(described["content"][media_type]["schema"])
             # This node corrects no statements.
             absent = {header for header in described.get("headers", []) if header not in response.headers}
-            assert absent <= {"greylag-correction"}, response.headers
+            assert absent <= {"greylag-correction", "greylag-missing-sources"}, response.headers
             if status == 200:
                 self.succeeded.add((operation, media_type))
             if not media_type.endswith("json"):
