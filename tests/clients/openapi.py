@@ -149,7 +149,7 @@ class Api:
             described = self.resolve(self.operations[operation][2]["responses"][str(status)])
             media_type = response.headers["content-type"]
             validator = self.make_validator(described["content"][media_type]["schema"])
-            # This node corrects no statements.
+            # This node corrects no statements, and all its results are complete.
             absent = {header for header in described.get("headers", []) if header not in response.headers}
             assert absent <= {"greylag-correction", "greylag-missing-sources"}, response.headers
             if status == 200:
