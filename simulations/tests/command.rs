@@ -64,7 +64,7 @@ impl Simulated {
 #[test]
 fn a_seed_gives_the_same_run_in_every_process_also_with_logs() {
     let both = simulate(None, "--seconds 8 --seed 6 --seeds 2").expect(0, &["2 passed"]).report;
-    let alone = simulate(None, "--seconds 8 --seed 7 --log debug").expect(0, &["joined the mesh"]).report;
+    let alone = simulate(None, "--seconds 8 --seed 7 --log").expect(0, &["joined the mesh"]).report;
     for part in ["trace", "faults", "statements", "events"] {
         assert_eq!(both["runs"][1][part], alone["runs"][0][part]);
         assert_ne!(both["runs"][0][part], alone["runs"][0][part]);
