@@ -106,7 +106,14 @@ pub(crate) fn config(dir: &Path, ports: &[u16], which: usize) -> NodeConfig {
 pub(crate) async fn mesh(config: NodeConfig) -> Mesh {
     // Another test in this process may already have installed it.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let environment = Environment::real(config.data_dir.clone()).unwrap();
+    // The aborted tasks of a node that has just stopped may still hold the directory.
+    let mut environment = None;
+    until("the data directory is free", || {
+        environment = Environment::real(config.data_dir.clone()).ok();
+        environment.is_some()
+    })
+    .await;
+    let environment = environment.unwrap();
     let start = Mesh::start(MeshStart { config, environment });
     tokio::time::timeout(PATIENCE, start).await.expect("the mesh never formed").unwrap()
 }

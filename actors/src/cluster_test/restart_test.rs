@@ -335,7 +335,8 @@ async fn a_source_that_is_down_is_left_alone() {
 
 over_both!(after_a_lost_connection_the_edge_goes_on_with_its_answer);
 async fn after_a_lost_connection_the_edge_goes_on_with_its_answer(peers: PeersKind) {
-    const MANY: u64 = 100_000;
+    // The unread rows must exceed a stream's window of 2 MiB by far: an edge forgets a result once it has sent it.
+    const MANY: u64 = 250_000;
     let world = World::with_edges(1, MANY, Setup { limits: window(1 << 10), ..Setup::over(peers) }).await;
     for (after, mesh_of) in [(3, 0), (200, 1)] {
         let before = world.source.requested().len();
@@ -344,6 +345,7 @@ async fn after_a_lost_connection_the_edge_goes_on_with_its_answer(peers: PeersKi
         while batches.len() < after {
             batches.push(running.batches.next().await.unwrap().unwrap());
         }
+        assert_eq!(world.source.live(), 1, "the edge is still sending");
         // Either end may detect the loss first.
         let (mesh, peer) = (&world.node(mesh_of).ctx().mesh, world.id(1 - mesh_of));
         mesh.reconnect(peer);
