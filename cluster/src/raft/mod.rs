@@ -4,6 +4,7 @@
 //! It does not send bytes between nodes itself: each Raft call is one request and one reply over a [`RaftLink`], which
 //! the transport implements. Nor does it decide about the state: that is `state::apply`.
 
+mod ballot;
 mod contacts;
 pub(crate) mod database;
 mod disk_watch;

@@ -25,6 +25,7 @@ use tokio::sync::watch;
 
 use super::{
     RAFT_CALL_BYTES_MAX, RaftLink,
+    ballot::Ballot,
     machine::Machine,
     part::Parts,
     types::{Reader, Snapshot, SnapshotData, SnapshotMeta, TypeConfig, Vote},
@@ -221,13 +222,17 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 }
 
 /// Handles a peer's call. An error is not sent as a reply.
-pub(super) async fn serve(raft: &openraft::Raft<TypeConfig, Machine>, request: &[u8]) -> Result<Vec<u8>> {
+pub(super) async fn serve(
+    raft: &openraft::Raft<TypeConfig, Machine>,
+    ballot: &Ballot,
+    request: &[u8],
+) -> Result<Vec<u8>> {
     let Some((call, body)) = request.split_first() else {
         return Err(MeshError::new(ErrorCode::MalformedFrame, "empty raft call"));
     };
     match Call::try_from(*call)? {
         Call::Append => answer(raft.append_entries(read(body)?).await),
-        Call::Vote => answer(raft.vote(read(body)?).await),
+        Call::Vote => answer(ballot.cast_vote(raft, read(body)?).await),
         Call::PreVote => answer(raft.pre_vote(read(body)?).await),
         Call::TransferLeader => answer(raft.handle_transfer_leader(read(body)?).await),
         Call::Snapshot => {

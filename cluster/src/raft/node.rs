@@ -26,6 +26,7 @@ use tokio::{
 
 use super::{
     DiskWatch, RaftLink,
+    ballot::Ballot,
     database::{self, FILE},
     log::LogStore,
     machine::Machine,
@@ -60,6 +61,7 @@ pub struct RaftNode {
 pub(super) struct Inner {
     pub id: NodeId,
     pub raft: Raft<TypeConfig, Machine>,
+    ballot: Ballot,
     machine: Machine,
     writer: Writer,
     watch: Arc<DiskWatch>,
@@ -92,11 +94,12 @@ impl RaftNode {
         let (disk, blocking) = (environment.disk.clone(), environment.blocking.clone());
         let writer = Writer::start(database, Place { disk, name: FILE, blocking, watch: watch.clone() });
         let machine = Machine::new(content.snapshot.take(), writer.clone())?;
+        let ballot = Ballot::new(content.vote.as_ref());
         let store = LogStore::new(content, writer.clone());
         let network = Network { me: id, link, machine: machine.clone() };
         let raft = Raft::new(id.0, settings, network, store, machine.clone()).await.map_err(internal)?;
         let limit = Duration::from_millis(timing.call_timeout_ms);
-        let node = Self { inner: Arc::new(Inner { id, raft, machine, writer, watch, limit }) };
+        let node = Self { inner: Arc::new(Inner { id, raft, ballot, machine, writer, watch, limit }) };
         node.settle().await?;
         Ok(node)
     }
@@ -171,7 +174,7 @@ impl RaftNode {
 
     /// Handles one call of a peer's [`RaftLink`]. The peer must have been checked against the membership.
     pub async fn serve(&self, request: &[u8]) -> Result<Vec<u8>> {
-        timeout(SERVE_TIME_MAX, network::serve(&self.inner.raft, request))
+        timeout(SERVE_TIME_MAX, network::serve(&self.inner.raft, &self.inner.ballot, request))
             .await
             .unwrap_or_else(|_| Err(MeshError::new(ErrorCode::Deadline, "a raft call timed out on this node")))
     }

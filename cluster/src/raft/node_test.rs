@@ -10,12 +10,14 @@ use std::{
 use greylag_protocol::{
     ErrorCode, NodeId,
     state::{Allowed, Command, ControlState, Grant, Outcome, Resource},
+    wire,
 };
+use openraft::raft::{VoteRequest, VoteResponse};
 use tokio::time::{Instant, sleep};
 
 use super::{
     ProposeError, RaftNode,
-    types::Reader,
+    types::{Reader, TypeConfig, Vote},
     world::{World, environment, timing},
 };
 use crate::{
@@ -330,4 +332,22 @@ async fn a_member_that_may_not_vote_ends_no_leadership_by_what_it_answers() {
         sleep(Duration::from_millis(100)).await;
     }
     assert_eq!((before.0, leader.leader()), (Some(leader.id()), before));
+}
+
+async fn request_vote(node: &RaftNode, term: u64, candidate: u64) -> bool {
+    let request = VoteRequest::<TypeConfig>::new(Vote::new(term, candidate), None);
+    let call = [vec![2], wire::encode(&request, 1_000).unwrap()].concat();
+    wire::decode::<VoteResponse<TypeConfig>>(&node.serve(&call).await.unwrap(), 1_000).unwrap().vote_granted
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_votes_once_in_a_term_also_after_a_restart() {
+    let world = Arc::new(World::default());
+    let node = world.start(1).await;
+    assert!(request_vote(&node, 5, 2).await);
+    assert!(!request_vote(&node, 5, 3).await);
+    world.kill(1).await;
+    let node = world.start(1).await;
+    assert!(!request_vote(&node, 5, 3).await);
+    assert!(request_vote(&node, 6, 3).await);
 }

@@ -61,7 +61,6 @@ fn a_counter_is_exact_and_a_term_has_one_leader() {
         [None, Some("1"), Some("2"), Some("3")].map(|value| acknowledged_changes::check_counter(2, value).is_ok());
     assert_eq!(holds, [false, false, true, false]);
     let mut leaders = one_leader::Leaders::default();
-    let holds =
-        [(1, 1), (2, 2), (2, 3), (2, 2), (2, 1)].map(|(term, node)| leaders.check_leader(term, NodeId(node)).is_ok());
-    assert_eq!(holds, [true, true, true, true, false]);
+    let holds = [(1, 1), (2, 2), (1, 1), (2, 1)].map(|(term, node)| leaders.check_leader(term, NodeId(node)).is_ok());
+    assert_eq!(holds, [true, true, true, false]);
 }

@@ -1,25 +1,23 @@
-//! A term has one leader, by what any node has ever believed. openraft orders votes by term and then by node id, so a
-//! higher id may depose that leader without a new term. A lower one never may.
+//! No two nodes lead in one term, by what any node has ever believed.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use greylag_protocol::NodeId;
 
 use super::{Check, violate};
 
 #[derive(Debug, Default)]
-pub struct Leaders(BTreeSet<(u64, NodeId)>);
+pub struct Leaders(BTreeMap<u64, NodeId>);
 
 impl Leaders {
     pub fn check_leader(&mut self, term: u64, leader: NodeId) -> Check {
-        let is_new = self.0.insert((term, leader));
-        match self.0.range((term, leader)..).nth(1).filter(|(other_term, _)| is_new && *other_term == term) {
-            Some((_, known)) => violate("one-leader", format!("{leader} leads in term {term}, which {known} has won")),
-            None => Ok(()),
+        match *self.0.entry(term).or_insert(leader) {
+            known if known == leader => Ok(()),
+            known => violate("one-leader", format!("{known} and {leader} have both led in term {term}")),
         }
     }
 
-    pub fn knows_leader(&self, term: u64, leader: NodeId) -> bool {
-        self.0.contains(&(term, leader))
+    pub fn knows_term(&self, term: u64) -> bool {
+        self.0.contains_key(&term)
     }
 }

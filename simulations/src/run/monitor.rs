@@ -17,8 +17,8 @@ pub async fn watch_mesh(run: Rc<Run>) {
     loop {
         pause(INTERVAL_MS).await;
         let views = run.machines.iter().filter_map(|machine| machine.inspect(|node| node.ctx().mesh.leader()));
-        for (term, leader) in views.filter_map(|(leader, term)| Some((term, leader?))).collect::<BTreeSet<_>>() {
-            if !leaders.knows_leader(term, leader) && run.has_load.get() {
+        for (leader, term) in views.filter_map(|(leader, term)| Some((leader?, term))) {
+            if !leaders.knows_term(term) && run.has_load.get() {
                 run.note(format!("{} leads in term {term}", name_nodes(&known, &[leader].into())));
                 run.cover(coverage::NEW_LEADER, 1);
             }
