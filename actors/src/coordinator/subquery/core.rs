@@ -272,7 +272,7 @@ impl SubqueryCore {
             |c: &&Candidate| c.linked && c.condition.rest_ms == 0 && self.cut_off.is_some_and(|(n, _)| n == c.node);
         let again = edges.iter().find(again).copied();
         let chosen = again.or_else(|| self.choose(&edges));
-        if let Some(Candidate { condition: Condition { rest_ms: ms @ 1.., failing_ms }, linked: true, .. }) = chosen {
+        if let Some(Candidate { condition: Condition { rest_ms: ms @ 1.., failing_ms }, .. }) = chosen {
             if failing_ms > OUTAGE_MS_MAX {
                 let message = format!("`{source}` has not answered for {failing_ms} ms and is tried again in {ms} ms");
                 return self.fail(MeshError::new(ErrorCode::CircuitOpen, message).of_source(source));

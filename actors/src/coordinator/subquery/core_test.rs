@@ -405,6 +405,12 @@ fn another_sub_query_that_was_first_to_try_costs_no_attempt() {
 }
 
 #[test]
+fn an_open_circuit_is_waited_for_also_without_a_link() {
+    let edges = vec![Candidate { linked: false, ..idle_roles(1, 300, 10) }];
+    assert_eq!(SubqueryCore::new(config()).on(Event::Opened { edges }).pop(), Some(wait(1, 300)));
+}
+
+#[test]
 fn a_source_that_is_down_for_long_is_a_prompt_error() {
     let mut core = SubqueryCore::new(config());
     let down = vec![idle_roles(1, 300, OUTAGE_MS_MAX + 1)];
