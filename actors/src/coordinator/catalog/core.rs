@@ -58,7 +58,7 @@ pub struct CatalogView {
     /// How often a statement has requested another read.
     pub refreshes: u64,
     pub catalog: Arc<Catalog>,
-    /// Sources with neither a schema nor an error yet.
+    /// Sources with neither a schema nor an error yet. They count as unavailable: any name may be one of their tables.
     pub pending: BTreeSet<SourceName>,
     /// The last error of each source whose last read failed, even if an older schema is still in use.
     pub failures: BTreeMap<SourceName, MeshError>,
@@ -147,6 +147,8 @@ impl CatalogCore {
                 }
                 (None, None) => {
                     view.pending.insert(name.clone());
+                    let reason = MeshError::new(ErrorCode::SourceUnreachable, "it has not listed its tables yet");
+                    catalog.unavailable.insert(name.clone(), reason.of_source(name.clone()));
                 }
             }
         }

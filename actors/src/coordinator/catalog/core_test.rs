@@ -61,6 +61,15 @@ fn reads_once_and_again_when_old() {
 }
 
 #[test]
+fn a_source_is_unavailable_until_it_has_listed_its_tables() {
+    let mut core = CatalogCore::new(TTL);
+    core.on(0, Event::State(Epoch(1), vec![declared("a", 1, &[1])]));
+    assert!(core.view().catalog.unavailable[&name("a")].is_retryable());
+    core.on(10, got("a", 1));
+    assert!(core.view().catalog.unavailable.is_empty());
+}
+
+#[test]
 fn another_edge_is_asked_after_a_failure() {
     let mut core = CatalogCore::new(TTL);
     core.on(0, Event::State(Epoch(1), vec![declared("a", 1, &[1, 2])]));

@@ -154,7 +154,9 @@ impl CatalogHandle {
         };
         // The source may just have been declared on another node. Without a leader this is impossible.
         let _ = timeout(CATCH_UP_MAX, self.ctx.mesh.catch_up()).await;
-        let error = match self.look_for_files(error.source.as_ref()).await {
+        // An error names only the first of the sources that are still being read.
+        let only = error.source.as_ref().filter(|source| !view.pending.contains(*source));
+        let error = match self.look_for_files(only).await {
             false => error,
             true => {
                 view = views.borrow_and_update().clone();

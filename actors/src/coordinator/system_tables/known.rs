@@ -135,7 +135,9 @@ pub async fn known(coordinator: &Arc<Coordinator>, session: &Session) -> Result<
     let views = known_views(&state.views, &tables);
     tables.extend(views);
     tables.iter_mut().for_each(|table| table.add_descriptions(&state.metadata));
-    Ok(Known { tables, unavailable: view.catalog.unavailable.clone() })
+    let mut unavailable = view.catalog.unavailable.clone();
+    unavailable.retain(|source, _| !view.pending.contains(source));
+    Ok(Known { tables, unavailable })
 }
 
 /// Views of which the reader may know every table. Columns called like a hidden one stay hidden, and those
