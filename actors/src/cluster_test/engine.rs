@@ -96,6 +96,10 @@ impl ParsedStatement for FakeStatement {
         &self.redacted
     }
 
+    fn has_union(&self) -> bool {
+        self.sql.starts_with("union ")
+    }
+
     fn is_explain(&self) -> bool {
         false
     }

@@ -57,6 +57,10 @@ pub trait ParsedStatement: Any + std::fmt::Debug + Send + Sync {
     }
     /// Whether it is an `EXPLAIN`, which describes the steps that are not the engine's too.
     fn is_explain(&self) -> bool;
+    /// Whether it contains a `UNION`, without which its result cannot be partial.
+    fn has_union(&self) -> bool {
+        false
+    }
     /// Tables that it names, resolved against the catalog (see the engine for how one-part and two-part names resolve):
     /// sorted, each once. `system` tables have the source `greylag` and the schema `system`. Errors: GL1002, GL1009,
     /// GL3001.

@@ -40,12 +40,9 @@ impl Omissions {
     }
 }
 
-/// Whether the statement may still lose sources. Its text includes that of its views.
+/// Whether the statement may still lose sources.
 pub fn is_possible(query: &Query, references: &References) -> bool {
-    let mut words = references.statement.text().split(|c: char| !c.is_alphabetic() && c != '_');
-    query.session.options.partial_results
-        && !query.is_announced()
-        && words.any(|word| word.eq_ignore_ascii_case("union"))
+    query.session.options.partial_results && !query.is_announced() && references.statement.has_union()
 }
 
 /// Spares the statement the wait for sources whose edges are known to be down, once.

@@ -120,6 +120,7 @@ pub(crate) struct Parsed {
     /// The statement with a `?` in place of each literal.
     pub(crate) redacted: String,
     pub(crate) shape: Shape,
+    has_union: bool,
 }
 
 impl Parsed {
@@ -141,13 +142,13 @@ impl Parsed {
 
     fn read_text(sql: &str) -> Result<Self> {
         let text = Text::of(sql)?;
-        let redacted = text.redacted();
+        let (redacted, has_union) = (text.redacted(), text.has_union());
         let (command, tables) = Self::of(one_statement(text)?)?;
         let shape = match &command {
             Command::Query(query) => Shape::of(sql, query),
             _ => Shape::plain(sql),
         };
-        Ok(Self { text: sql.to_owned(), command, tables, redacted, shape })
+        Ok(Self { text: sql.to_owned(), command, tables, redacted, shape, has_union })
     }
 
     fn of(mut statement: DfStatement) -> Result<(Command, Vec<TableReference>)> {
@@ -213,6 +214,10 @@ impl ParsedStatement for Parsed {
 
     fn shape(&self) -> &str {
         &self.shape.text
+    }
+
+    fn has_union(&self) -> bool {
+        self.has_union
     }
 
     fn is_explain(&self) -> bool {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
+use greylag_actors::ports::planner::QueryEngine;
 use greylag_protocol::{ErrorCode, SourceName, schema::Dialect, statement::SessionOptions};
 
 use crate::{compare::rows, data::Table, world::World};
@@ -102,4 +103,12 @@ async fn a_branch_that_is_left_out_keeps_its_placeholders_and_mistakes() {
     assert_eq!(world.plan_with(sql, Some(values), SessionOptions::default()).await.unwrap().subqueries().len(), 1);
     let error = world.answer("select k from a union all select typo from gone").await.unwrap_err();
     assert_eq!(error.code, ErrorCode::UnknownColumn);
+}
+
+#[test]
+fn only_the_keyword_makes_a_union() {
+    let world = make_sites(Dialect::Sqlite, false);
+    let has_union = |sql| world.engine.parse(sql).unwrap().has_union();
+    assert!(has_union("select * from (select 1 UNION all select 2) u"));
+    assert!(!has_union(r#"select 'union' as "union" -- union"#));
 }

@@ -59,6 +59,10 @@ impl Text {
         shown.trim_end_matches([' ', ';']).to_owned()
     }
 
+    pub(crate) fn has_union(&self) -> bool {
+        self.significant().any(|token| keyword(token) == Keyword::UNION)
+    }
+
     fn significant(&self) -> impl Iterator<Item = &Token> {
         let tokens = self.tokens.iter().map(|token| &token.token);
         tokens.filter(|token| !matches!(token, Token::Whitespace(_) | Token::EOF))
