@@ -208,6 +208,10 @@ impl PolicyEngine {
                 continue;
             }
             reached += usize::from(!rules.is_mesh);
+            // The schemas of tables differ only in their columns, which only a condition can read.
+            if policy.is_unconditional() && reached > 1 && !rules.is_mesh {
+                continue;
+            }
             let validator = Validator::new(self.schema(rules)?.clone());
             let result = validator.validate(policy.alone(), ValidationMode::Strict);
             if let Some(error) = result.validation_errors().next() {
