@@ -327,7 +327,7 @@ impl Search {
 }
 
 /// Whether this gateway's node cannot run any statement now, but another may.
-fn serves_nobody(code: ErrorCode) -> bool {
+pub fn serves_nobody(code: ErrorCode) -> bool {
     use ErrorCode::{
         AuditUnavailable, ClockSkew, DiskFull, GatewayFull, NoLeader, NoPolicy, PeerUnreachable, ShuttingDown,
     };

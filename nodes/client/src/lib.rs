@@ -45,6 +45,6 @@ pub mod wire;
 pub use address::GatewayAddress;
 pub use client::{Access, Answer, Client, Cookies};
 pub use connection::Connection;
-pub use failover::{FAILOVER_MAX, FailoverClient};
+pub use failover::{FAILOVER_MAX, FailoverClient, serves_nobody};
 pub use job_handle::JobHandle;
 pub use tls::{ClientTls, with_causes};

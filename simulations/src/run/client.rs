@@ -6,6 +6,7 @@ use std::{rc::Rc, sync::Arc, time::Duration};
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::TryStreamExt;
 use greylag_actors::Node;
+use greylag_client::serves_nobody;
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     partial::{find_position, list_missing},
@@ -97,7 +98,7 @@ pub async fn send_statement(run: &Run, statement: &Statement, habits: Habits, ga
             }
         }
         let may_continue = reply.batches.is_empty() || session.options.resumable;
-        if !may_continue || !matches!(&reply.end, End::Failed(error) if is_about_node(error.code)) {
+        if !may_continue || !matches!(&reply.end, End::Failed(error) if serves_nobody(error.code)) {
             break;
         }
     }
@@ -113,10 +114,4 @@ async fn read_rows(node: Arc<Node>, session: Session, sql: String, inbox: Inbox)
         }
     }
     Ok(())
-}
-
-/// The codes after which the client library asks another gateway.
-fn is_about_node(code: ErrorCode) -> bool {
-    use ErrorCode::{AuditUnavailable, ClockSkew, DiskFull, NoLeader, NoPolicy, PeerUnreachable, ShuttingDown};
-    matches!(code, PeerUnreachable | ShuttingDown | NoPolicy | NoLeader | ClockSkew | DiskFull | AuditUnavailable)
 }

@@ -68,6 +68,7 @@ const MAY_IMPORT: [(&str, &[&str]); 20] = [
             "greylag-engine",
             "greylag-connectors",
             "greylag-server",
+            "greylag-client",
         ],
     ),
     ("greylag-tests", &["*"]),
