@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use greylag_protocol::{Result, step::Step};
+use greylag_protocol::{ErrorCode, MeshError, Result, step::Step};
 
 use super::{
     admission, audit, cost, decision, dialect, execute, moved, partial, pins,
@@ -26,7 +26,7 @@ pub async fn run(query: Arc<Query>) -> Result<()> {
         return threads::run_on_all_cores(&query, permit, moved::run_here(query.clone(), agreed)).await;
     }
     let steps = |query: Arc<Query>, mut progress| async move { (run_steps(&query, &mut progress).await, progress) };
-    threads::run_on_fewest_cores(&query, permit, "a statement", steps).await
+    threads::run_on_fewest_cores(&query, permit, "a statement", steps).await.map_err(explain_rejection)
 }
 
 /// Plans a statement without running it: what `GetFlightInfo` and prepared statements ask for.
@@ -35,7 +35,12 @@ pub async fn describe(query: Arc<Query>) -> Result<Prepared> {
     let steps = |query: Arc<Query>, mut progress| async move {
         (prepare_plan(&query, &mut progress, Purpose::Describe).await, progress)
     };
-    threads::run_on_fewest_cores(&query, permit, "planning", steps).await
+    threads::run_on_fewest_cores(&query, permit, "planning", steps).await.map_err(explain_rejection)
+}
+
+/// Others reject what this node signs if it has lost its role and has not heard of that. The client may go elsewhere.
+fn explain_rejection(error: MeshError) -> MeshError {
+    if error.code == ErrorCode::BadSignature { MeshError { code: ErrorCode::NoLeader, ..error } } else { error }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
