@@ -198,9 +198,10 @@ impl Mesh {
         self.inner.gatherer.probe(node).await == Probe::Nothing
     }
 
-    /// Whether the loss of a member has another cause than a crash: it is cut off, or has stopped cleanly.
-    pub async fn explains_loss(&self, node: NodeId) -> bool {
-        self.is_cut_off(node).await || self.find_clean_stop(node).is_some()
+    /// Whether the loss of a member has another cause than a crash: it is cut off, has stopped cleanly, or has been
+    /// running ever `since`. Takes a few seconds at most.
+    pub async fn explains_loss(&self, node: NodeId, since: tokio::time::Instant) -> bool {
+        self.inner.gatherer.explains_loss(node, since).await
     }
 
     /// Opens a stream to a member or to this node itself, and writes its tag. GL4013 at once if there is no link; never

@@ -27,6 +27,7 @@ impl World {
         let members = (1..=3).map(|id| (NodeId(id), member(id))).collect();
         let report = |id: u64| HealthReport {
             round_trips_us: Default::default(),
+            uptime_ms: None,
             node: NodeId(id),
             peers: (1..=3).filter(|peer| *peer != id).map(|peer| (NodeId(peer), Linked)).collect(),
             stall: None,

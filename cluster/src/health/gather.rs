@@ -29,6 +29,9 @@ use crate::{
 const ASK_TIMEOUT: Duration = Duration::from_millis(400);
 /// Most members tried as relays to one that this node has no link to.
 const RELAYS_MAX: usize = 3;
+/// Time for a member that can be reached to be linked again, and the pause between two looks.
+const RELINK_MAX: Duration = Duration::from_secs(3);
+const RELINK_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub(crate) struct Gatherer {
@@ -36,6 +39,7 @@ pub(crate) struct Gatherer {
     pub raft: RaftNode,
     pub stalls: Arc<Stalls>,
     pub disk: Arc<DiskWatch>,
+    pub started: Instant,
     pub sockets: Arc<dyn SocketFactory>,
 }
 
@@ -64,6 +68,29 @@ impl Gatherer {
         let direct = state.members.keys().filter(|node| **node != own.node).map(|node| self.ask(*node, *node));
         let others = futures::future::join_all(direct).await;
         others.into_iter().flatten().chain([own]).map(|report| (report.node, report)).collect()
+    }
+
+    /// See [`crate::Mesh::explains_loss`].
+    pub(crate) async fn explains_loss(&self, node: NodeId, since: Instant) -> bool {
+        let give_up = Instant::now() + RELINK_MAX;
+        loop {
+            let elapsed_ms = since.elapsed().as_millis() as u64;
+            let explains = match self.ask(node, node).await {
+                Some(report) => report.uptime_ms >= Some(elapsed_ms),
+                None => match self.probe(node).await {
+                    Probe::Answers | Probe::Unknown if Instant::now() < give_up && !self.has_stopped(node) => {
+                        tokio::time::sleep(RELINK_PAUSE).await;
+                        continue;
+                    }
+                    probe => probe == Probe::Nothing,
+                },
+            };
+            return explains || self.has_stopped(node);
+        }
+    }
+
+    fn has_stopped(&self, node: NodeId) -> bool {
+        self.board.links().find_clean_stop(node).is_some()
     }
 
     fn judge_too_old(&self, node: NodeId) -> Option<Health> {
@@ -100,6 +127,7 @@ impl Gatherer {
             stall: self.stalls.report(now),
             disk: self.disk.report(now),
             round_trips_us,
+            uptime_ms: Some(now.duration_since(self.started).as_millis() as u64),
         }
     }
 

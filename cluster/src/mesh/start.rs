@@ -287,6 +287,7 @@ impl Startup {
             raft: raft.clone(),
             stalls: Stalls::new(Duration::from_millis(self.config.timing.idle_timeout_ms)),
             disk: raft.disk().clone(),
+            started: tokio::time::Instant::now(),
             sockets: self.environment.sockets.clone(),
         };
         let (disk, blocking) = (self.environment.disk.clone(), self.environment.blocking.clone());

@@ -1,11 +1,13 @@
 //! Members that start again under other conditions: new addresses, a corrected clock, no join token.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use greylag_cluster::{Environment, LinkState, environment::Clock};
-use greylag_protocol::ErrorCode;
+use greylag_protocol::{ErrorCode, state::Command};
 
-use crate::node::{Node, Site, Starting, assert_code, edge_site, form, founding_sites, free_addresses, until};
+use crate::node::{
+    Node, Site, Starting, assert_code, edge_site, form, founding_sites, free_addresses, joining_site, until,
+};
 
 #[derive(Debug)]
 struct DaysAhead(Arc<dyn Clock>, u64);
@@ -85,6 +87,7 @@ fn only_a_fresh_node_needs_its_join_token() {
 fn a_clean_stop_is_told_from_a_kill() {
     let sites = founding_sites(3);
     let mut nodes = form(&sites);
+    let since = tokio::time::Instant::now();
     for is_clean in [true, false] {
         let leaving = nodes.pop().unwrap();
         let id = leaving.id();
@@ -98,6 +101,20 @@ fn a_clean_stop_is_told_from_a_kill() {
         }
         until("the link has ended", || nodes[0].mesh.link_error(id).is_some());
         assert_eq!(nodes[0].mesh.find_clean_stop(id).is_some(), is_clean);
-        assert_eq!(nodes[0].block_on(nodes[0].mesh.explains_loss(id)), is_clean);
+        assert_eq!(nodes[0].block_on(nodes[0].mesh.explains_loss(id, since)), is_clean);
     }
+}
+
+#[test]
+fn a_link_that_is_back_is_told_from_a_process_that_is_back() {
+    let sites = founding_sites(3);
+    let mut nodes = form(&sites);
+    let (other, since) = (nodes.pop().unwrap(), tokio::time::Instant::now());
+    let (node, id) = (&nodes[0], other.id());
+    node.mesh.reconnect(id);
+    until("the lost link is explained", || node.block_on(node.mesh.explains_loss(id, since)));
+    other.kill();
+    let _restarted = sites[2].run();
+    until("it answers again", || node.block_on(node.mesh.collect_reports()).contains_key(&id));
+    assert!(!node.block_on(node.mesh.explains_loss(id, since)));
 }

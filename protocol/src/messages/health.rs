@@ -31,6 +31,9 @@ pub struct HealthReport {
     /// The smoothed round-trip time of each connection, microseconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub round_trips_us: BTreeMap<NodeId, u64>,
+    /// Older nodes do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uptime_ms: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

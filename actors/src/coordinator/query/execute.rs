@@ -149,7 +149,7 @@ async fn blame_worker(query: &Query, cause: MeshError) -> RunFailure {
     let ctx = query.ctx();
     let cause = match cause.node {
         Some(node) if timeout(DEATH_NOTICED_MAX, node_lost(ctx, node)).await.is_ok() => {
-            query.lost.with(node, cause, |node| ctx.mesh.explains_loss(node)).await
+            query.lost.record_loss(&ctx.mesh, node, cause).await
         }
         _ => cause,
     };

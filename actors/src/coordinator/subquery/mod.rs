@@ -24,10 +24,12 @@ use std::{
 };
 
 use futures::StreamExt;
+use greylag_cluster::Mesh;
 use greylag_protocol::{AttemptId, ErrorCode, MeshError, NodeId, Result, SubqueryId, statement::BatchStream};
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use rand::{SeedableRng, rngs::StdRng};
+use tokio::time::Instant;
 
 use self::{
     actor::SubqueryMessage,
@@ -69,10 +71,24 @@ pub const NODES_LOST_MAX: usize = 2;
 const CONNECTIONS_LOST_MAX: usize = 6;
 
 /// Edges' nodes that were lost with a sub-query of one statement. Clones are one list.
-#[derive(Debug, Clone, Default)]
-pub struct LostEdges(Arc<Mutex<Vec<NodeId>>>);
+#[derive(Debug, Clone)]
+pub struct LostEdges {
+    nodes: Arc<Mutex<Vec<NodeId>>>,
+    since: Instant,
+}
+
+impl Default for LostEdges {
+    fn default() -> Self {
+        Self { nodes: Arc::default(), since: Instant::now() }
+    }
+}
 
 impl LostEdges {
+    /// [`Self::with`], with the mesh's explanations.
+    pub async fn record_loss(&self, mesh: &Mesh, edge: NodeId, error: MeshError) -> MeshError {
+        self.with(edge, error, |node| mesh.explains_loss(node, self.since)).await
+    }
+
     /// An edge's node was lost after it had a sub-query. The error to go on with: GL4017 if the statement is not to be
     /// tried at another. Nodes that the network or an administrator has taken away are not held against the statement:
     /// `is_explained` finds out.
@@ -90,7 +106,7 @@ impl LostEdges {
         });
         let explained = futures::future::join_all(requested).await.into_iter().filter(|(_, explained)| *explained);
         let explained: BTreeSet<NodeId> = explained.map(|(node, _)| node).collect();
-        let mut lost = self.0.lock();
+        let mut lost = self.nodes.lock();
         lost.retain(|node| !explained.contains(node));
         if !too_many(&lost) {
             return error;
@@ -103,7 +119,7 @@ impl LostEdges {
 
     /// Returns the whole list.
     fn add(&self, edge: NodeId) -> Vec<NodeId> {
-        let mut lost = self.0.lock();
+        let mut lost = self.nodes.lock();
         if lost.len() < CONNECTIONS_LOST_MAX {
             lost.push(edge);
         }

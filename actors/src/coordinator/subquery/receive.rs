@@ -101,7 +101,7 @@ pub async fn run(arguments: &AttemptArguments, entry: &AttemptEntry, span: Optio
             if !is_lost {
                 return Outcome::Failed(error);
             }
-            Outcome::Failed(facts.lost.with(*edge, error, |node| facts.ctx.mesh.explains_loss(node)).await)
+            Outcome::Failed(facts.lost.record_loss(&facts.ctx.mesh, *edge, error).await)
         }
         Err(other) => other,
     }

@@ -413,7 +413,7 @@ structs! {
     JoinReply { proof, body }
     AuthorityRequest { node, body }
     HealthRequest { of }
-    HealthReport { node, peers, stall, disk, round_trips_us }
+    HealthReport { node, peers, stall, disk, round_trips_us, uptime_ms }
     Span { first, last }
     Selection { span, query }
     Cursor { file, offset }

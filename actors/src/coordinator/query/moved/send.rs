@@ -81,7 +81,7 @@ pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restar
             entry.failed(&error);
             return None;
         }
-        Err(error) => query.lost.with(node, error.at_node(node), |node| query.ctx().mesh.explains_loss(node)).await,
+        Err(error) => query.lost.record_loss(&query.ctx().mesh, node, error.at_node(node)).await,
         Ok(Err(error)) => error,
     };
     entry.failed(&error);
