@@ -123,6 +123,13 @@ impl RaftNode {
         self.inner.id
     }
 
+    /// Whether this node leads, or a leader has called it within this time.
+    pub(crate) async fn hears_leader(&self, within: Duration) -> bool {
+        let heard =
+            self.inner.raft.with_raft_state(|state| state.vote_last_modified().filter(|_| state.vote_ref().committed));
+        self.is_leader() || matches!(heard.await, Ok(Some(at)) if openraft::Instant::elapsed(&at) < within)
+    }
+
     /// The state of the disk with the log.
     pub(crate) fn disk(&self) -> &Arc<DiskWatch> {
         &self.inner.watch

@@ -1,5 +1,5 @@
 //! Decides which nodes may connect, by the latest information: the replicated state or, before that has arrived, the
-//! members named at this node's enrolment.
+//! members named at this node's enrolment and the voters that others have introduced.
 //!
 //! INVARIANT: a node that the state lists as removed is refused, whatever else is known about it.
 
@@ -11,6 +11,9 @@ use greylag_protocol::{
     state::{ControlState, Member},
 };
 use tokio::sync::watch;
+
+/// Most voters kept that the state does not name yet.
+const INTRODUCED_MAX: usize = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PeerStatus {
@@ -39,15 +42,48 @@ impl Peer {
 pub(crate) struct Membership {
     me: NodeId,
     enrolled_with: Arc<BTreeMap<NodeId, String>>,
+    introduced: watch::Sender<BTreeMap<NodeId, Member>>,
     state: watch::Receiver<Arc<ControlState>>,
 }
 
 impl Membership {
     pub(crate) fn new(me: NodeId, members: &[(NodeId, String)], state: watch::Receiver<Arc<ControlState>>) -> Self {
-        Self { me, enrolled_with: Arc::new(members.iter().cloned().collect()), state }
+        Self {
+            me,
+            enrolled_with: Arc::new(members.iter().cloned().collect()),
+            introduced: watch::Sender::new(BTreeMap::new()),
+            state,
+        }
     }
 
-    /// Notifies when the results of the other functions may have changed.
+    /// Believes only a member that may vote: as a leader, it could name any member anyway.
+    pub(super) fn introduce_voters(&self, by: NodeId, voters: Vec<Member>) {
+        if self.check(by, Requirement::Voter).is_err() {
+            return;
+        }
+        let state = self.state.borrow().clone();
+        let is_new = |id: &NodeId| !state.members.contains_key(id) && !state.removed.contains(id);
+        self.introduced.send_modify(|introduced| {
+            introduced.retain(|id, _| is_new(id));
+            let voters = voters.into_iter().filter(|voter| is_new(&voter.id)).take(INTRODUCED_MAX - introduced.len());
+            introduced.extend(voters.map(|voter| (voter.id, voter)));
+        });
+    }
+
+    pub(super) fn watch_introductions(&self) -> watch::Receiver<BTreeMap<NodeId, Member>> {
+        self.introduced.subscribe()
+    }
+
+    pub(super) fn has_other_key(&self, node: NodeId, key: &[u8]) -> bool {
+        let (state, introduced) = (self.state.borrow(), self.introduced.borrow());
+        state.member(node).or(introduced.get(&node)).is_some_and(|member| member.public_key != key)
+    }
+
+    fn is_vouched_for(&self, node: NodeId) -> bool {
+        node == self.me || self.enrolled_with.contains_key(&node) || self.introduced.borrow().contains_key(&node)
+    }
+
+    /// Notifies when the state has changed.
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<ControlState>> {
         self.state.clone()
     }
@@ -56,7 +92,7 @@ impl Membership {
         let state = self.state.borrow();
         if state.removed.contains(&node) {
             PeerStatus::Removed
-        } else if node == self.me || state.members.contains_key(&node) || self.enrolled_with.contains_key(&node) {
+        } else if state.members.contains_key(&node) || self.is_vouched_for(node) {
             PeerStatus::Member
         } else {
             PeerStatus::Unknown
@@ -68,10 +104,8 @@ impl Membership {
         let state = self.state.borrow();
         match state.member(node) {
             Some(member) => requirement.check(member),
-            // The members named at enrolment may all vote.
-            None if !state.removed.contains(&node) && (node == self.me || self.enrolled_with.contains_key(&node)) => {
-                Ok(())
-            }
+            // These may all vote.
+            None if !state.removed.contains(&node) && self.is_vouched_for(node) => Ok(()),
             None => {
                 Err(MeshError::new(ErrorCode::NotAMember, format!("{node} is not a member, as far as this node knows")))
             }
@@ -88,9 +122,12 @@ impl Membership {
         // Edge-only members do not talk to each other.
         let serves_only = |node: &NodeId| state.member(*node).is_some_and(Member::is_edge_only);
         let apart = serves_only(&self.me);
-        let members = state.members.iter().filter(|(id, _)| !(apart && serves_only(id))).map(|(id, member)| {
-            (*id, Peer { id: *id, address: member.address.clone(), outbound_only: member.outbound_only })
-        });
+        let introduced = self.introduced.borrow();
+        let members = introduced.iter().chain(&state.members).filter(|(id, _)| !(apart && serves_only(id))).map(
+            |(id, member)| {
+                (*id, Peer { id: *id, address: member.address.clone(), outbound_only: member.outbound_only })
+            },
+        );
         enrolled_with.chain(members).filter(|(id, _)| *id != self.me && !state.removed.contains(id)).collect()
     }
 }
@@ -172,6 +209,23 @@ mod tests {
         for requirement in [Requirement::Coordinator, Requirement::Voter] {
             assert_eq!(check(4, requirement), Err(ErrorCode::NotAllowed));
         }
+    }
+
+    #[test]
+    fn only_who_may_vote_introduces_voters_and_the_state_goes_first() {
+        let edge = Member { allowed: Some([Allowed::AnyEdge].into()), ..member(4) };
+        let members = [member(1), member(2), edge].map(|member| (member.id, member)).into();
+        let state = ControlState { members, removed: [NodeId(3)].into(), ..ControlState::default() };
+        let (send, receive) = watch::channel(Arc::new(state));
+        let membership = Membership::new(NodeId(2), &[], receive);
+        let may_vote = |id| membership.check(NodeId(id), Requirement::Voter).is_ok();
+        for by in [3, 4, 5, 1] {
+            membership.introduce_voters(NodeId(by), (3..100).map(member).collect());
+            assert_eq!([3, 4, 5, 99].map(may_vote), [false, false, by == 1, false]);
+        }
+        assert!(membership.has_other_key(NodeId(5), b"other") && !membership.has_other_key(NodeId(5), b""));
+        send.send_modify(|state| Arc::make_mut(state).removed.extend([NodeId(5)]));
+        assert!(!may_vote(5) && !membership.peers().contains_key(&NodeId(5)));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! | file | what |
 //! |---|---|
 //! | `endpoint`, `tls` | the port and its certificates |
+//! | `introductions` | how a node that was away learns of new voters |
 //! | `accept`, `dial` | how connections are made, and which nodes are refused with which code |
 //! | `alpn` | the protocol and level of a connection |
 //! | `handshakes` | limits on handshakes of unidentified peers |
@@ -24,6 +25,7 @@ mod dial;
 pub(crate) mod endpoint;
 mod framed;
 mod handshakes;
+mod introductions;
 mod joiners;
 mod links;
 mod membership;

@@ -132,11 +132,15 @@ impl Proposer {
     }
 }
 
-/// Handles a request of the member `by`. All but `Addresses` require that this node leads.
+/// Handles a request of the member `by`. All but `Addresses` and `Voters` require that this node leads.
 pub(super) async fn lead(raft: &RaftNode, by: NodeId, request: ForwardRequest) -> Result<ForwardReply, ProposeError> {
     match request {
         ForwardRequest::Propose(command) => raft.propose_for(by, *command).await.map(ForwardReply::Committed),
         ForwardRequest::ReadIndex => raft.read_index().await.map(ForwardReply::ReadIndex),
+        ForwardRequest::Voters => {
+            let members = crate::state::part_for(by, &raft.state()).members.into_values();
+            Ok(ForwardReply::Voters(members.filter(|member| member.voter).collect()))
+        }
         ForwardRequest::Addresses => {
             let state = raft.state();
             let dialled = state.members.values().filter(|member| member.may_vote() && !member.outbound_only);

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Endpoint, Incoming, Links, Membership, PeerIdentity, PeerStatus, alpn, calls, dial,
+    introductions::seek_introductions,
     links::BLOCKED,
     membership::{Peer, dialler},
     pace::Pace,
@@ -86,7 +87,14 @@ impl Switchboard {
         };
         let board = Arc::new(board);
         board.links.set_peers(board.membership.peers().into_keys().collect());
-        let keeping = keep_links(board.clone());
+        let (links, introductions) = (keep_links(board.clone()), seek_introductions(board.clone()));
+        let keeping = async {
+            tokio::select! {
+                biased;
+                () = links => {}
+                () = introductions => {}
+            }
+        };
         tokio::spawn(stop.clone().run_until_cancelled_owned(keeping));
         board
     }
@@ -136,7 +144,7 @@ impl Switchboard {
         if peer.node == self.me {
             return self.public_key != peer.public_key;
         }
-        self.raft.state().member(peer.node).is_some_and(|member| member.public_key != peer.public_key)
+        self.membership.has_other_key(peer.node, &peer.public_key)
     }
 
     pub(crate) fn links(&self) -> &Links {
@@ -253,7 +261,7 @@ impl Switchboard {
 /// Runs one dialling task per peer, follows changes of the membership and its addresses, and closes links to nodes that
 /// are no longer members.
 async fn keep_links(board: Arc<Switchboard>) {
-    let mut changes = board.membership.watch();
+    let (mut changes, mut introductions) = (board.membership.watch(), board.membership.watch_introductions());
     let mut dialling: BTreeMap<NodeId, (Peer, Dialling)> = BTreeMap::new();
     loop {
         changes.mark_unchanged();
@@ -267,7 +275,12 @@ async fn keep_links(board: Arc<Switchboard>) {
                 (peer, Dialling(task.abort_handle()))
             });
         }
-        if changes.changed().await.is_err() {
+        let changed = tokio::select! {
+            biased;
+            changed = changes.changed() => changed,
+            changed = introductions.changed() => changed,
+        };
+        if changed.is_err() {
             return;
         }
     }

@@ -118,3 +118,26 @@ fn a_link_that_is_back_is_told_from_a_process_that_is_back() {
     until("it answers again", || node.block_on(node.mesh.collect_reports()).contains_key(&id));
     assert!(!node.block_on(node.mesh.explains_loss(id, since)));
 }
+
+#[test]
+fn members_that_were_away_follow_a_leader_that_has_joined_meanwhile() {
+    let sites = founding_sites(1);
+    let founder = sites[0].run();
+    let token = founder.token(2, Duration::from_secs(600));
+    let [away, new] = ["away", "new"].map(|name| joining_site(name, &[&founder], &token));
+    let away = [away, edge_site(&founder)];
+    for site in &away {
+        site.run().shut_down();
+    }
+    let leader = new.run();
+    let drain = Command::SetDraining { node: founder.id(), draining: true, now_unix_ms: 0 };
+    until("the founder drains", || {
+        let _ = founder.block_on(founder.mesh.propose(drain.clone()));
+        founder.mesh.state().draining.contains(&founder.id())
+    });
+    until("the new node leads", || founder.mesh.leader().0 == Some(leader.id()));
+    for site in &away {
+        let node = site.run();
+        until("it has the log", || node.mesh.state().member(leader.id()).is_some());
+    }
+}

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     error::MeshError,
     ids::NodeId,
-    state::{Command, Outcome},
+    state::{Command, Member, Outcome},
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +16,8 @@ pub enum ForwardRequest {
     ReadIndex,
     /// Requests the addresses of the members that may vote. Every member replies, for a caller that reaches no leader.
     Addresses,
+    /// Requests the voters, as a restricted edge may know them. Every member that supports `Level::CHAOS` replies.
+    Voters,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,4 +28,5 @@ pub enum ForwardReply {
     NotLeader(Option<NodeId>),
     Failed(MeshError),
     Addresses(Vec<String>),
+    Voters(Vec<Member>),
 }

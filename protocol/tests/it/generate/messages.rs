@@ -273,8 +273,8 @@ enums! {
     FileStatus { Failed, Skipped, Read }
     JoinBody { Hello(0), Enrol { candidate, csr } }
     JoinReplyBody { Fresh { me, others }, Formed { mesh, members }, Enrolled(0), AskOthers(0), Refused(0) }
-    ForwardRequest { Propose(0), ReadIndex, Addresses }
-    ForwardReply { Committed(0), ReadIndex(0), NotLeader(0), Failed(0), Addresses(0) }
+    ForwardRequest { Propose(0), ReadIndex, Addresses, Voters }
+    ForwardReply { Committed(0), ReadIndex(0), NotLeader(0), Failed(0), Addresses(0), Voters(0) }
     AuthorityBody { Renew { csr }, Keys, Keep { keys, ca_certificate }, Rotate { overlap_ms }, MaskSalt }
     AuthorityReply { Certificate(0), Keys(0), Kept, Rotated, NotKept, Refused(0), MaskSalt(0) }
     HealthReply { Report(0), Unknown }
