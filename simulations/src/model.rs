@@ -67,6 +67,7 @@ pub struct Model {
     sources: Sources,
     /// From when everything was declared.
     state: Arc<ControlState>,
+    policies: Vec<Policy>,
     salt: Arc<[u8]>,
     parsed: RefCell<BTreeMap<String, Rc<Parsed>>>,
     /// By text, principal and minute.
@@ -82,7 +83,9 @@ impl Model {
         let catalog = Arc::new(Catalog { sources: schemas.collect(), ..Catalog::default() });
         let engine = Engine::new(EngineConfig { target_partitions: 1, ..EngineConfig::default() })?;
         let (parsed, grants, answers) = Default::default();
-        Ok(Self { engine, catalog, sources, state, salt, parsed, grants, answers })
+        let policies = state.governance.policies.iter().map(|(id, stored)| Policy::parse_stored(id, &stored.text));
+        let policies = policies.collect::<Result<_>>()?;
+        Ok(Self { engine, catalog, sources, state, policies, salt, parsed, grants, answers })
     }
 
     pub fn parse_statement(&self, sql: &str) -> Result<Rc<Parsed>> {
@@ -138,11 +141,9 @@ impl Model {
 
     fn decide_access(&self, statement: &Statement, parsed: &Parsed, minute: u64) -> Result<Grant> {
         let (governance, epoch) = (&self.state.governance, self.state.epoch);
-        let policies = governance.policies.iter().map(|(id, stored)| Policy::parse_stored(id, &stored.text));
         let tags: Vec<_> = governance.tags.iter().flat_map(|(tag, places)| Tagging::of(tag, &places.value)).collect();
         let catalog = policy::Catalog::of_asked(&parsed.tables, &tags);
-        let engine =
-            PolicyEngine::new(epoch, policies.collect::<Result<_>>()?, &catalog, governance.attributes.clone());
+        let engine = PolicyEngine::new(epoch, self.policies.clone(), &catalog, governance.attributes.clone());
         let request_context = RequestContext {
             origin: GATEWAY.into(),
             environment: governance.settings.value.environment.clone(),

@@ -8,6 +8,7 @@ use std::{ops::RangeInclusive, time::Duration};
 use futures::{StreamExt, stream};
 use greylag_server::terminal::escape_controls;
 use indicatif::{ProgressBar, ProgressStyle};
+use tokio::sync::Semaphore;
 
 use self::{child::run_child, shrink::shrink_list};
 use crate::{
@@ -17,6 +18,9 @@ use crate::{
     schedule::{Fault, FaultKind, draw_schedule},
     topology::Topology,
 };
+
+/// Seeds are reported in order; this many for each job may finish behind a slow one.
+const LOOKAHEAD: usize = 16;
 
 pub struct Campaign {
     pub topology: Topology,
@@ -37,10 +41,13 @@ pub struct Campaign {
 impl Campaign {
     /// The report has what is finished also if the future is dropped.
     pub async fn run_seeds(&self, report: &mut Report) -> anyhow::Result<()> {
-        let bar = &self.open_progress()?;
+        let (bar, slots) = (&self.open_progress()?, &Semaphore::new(self.jobs));
         let mut runs = stream::iter(self.seeds.clone())
-            .map(|seed| async move { self.run_job(&self.plan_job(seed), self.log.as_deref(), "seed", bar).await })
-            .buffered(self.jobs);
+            .map(|seed| async move {
+                let _slot = slots.acquire().await?;
+                self.run_job(&self.plan_job(seed), self.log.as_deref(), "seed", bar).await
+            })
+            .buffered(self.jobs * LOOKAHEAD);
         let mut first_failed = None;
         while let Some(outcome) = runs.next().await.transpose()? {
             bar.inc(1);
