@@ -64,7 +64,7 @@ impl Simulated {
 #[test]
 fn a_seed_gives_the_same_run_in_every_process_also_with_logs() {
     let both = simulate(None, "--seconds 8 --seed 6 --seeds 2").expect(0, &["2 passed"]).report;
-    let alone = simulate(None, "--seconds 8 --seed 7 --log").expect(0, &["joined the mesh"]).report;
+    let alone = simulate(None, "--seconds 8 --seed 7 --log debug").expect(0, &["joined the mesh"]).report;
     for part in ["trace", "faults", "statements", "events"] {
         assert_eq!(both["runs"][1][part], alone["runs"][0][part]);
         assert_ne!(both["runs"][0][part], alone["runs"][0][part]);
@@ -109,6 +109,12 @@ statements:
         .collect();
     assert_eq!(counts, [("0", 0), ("1", 1), ("30", 30), ("7", 7)].into());
     assert!(run.page.contains("7 &lt;b&gt;") && !run.page.contains("<b>") && !run.text.contains('\x1b'));
+}
+
+#[test]
+fn the_refusal_to_drain_the_only_node_fails_no_run() {
+    let run = simulate(Some(ALONE), "--seconds 5 --faults drain").expect(0, &["1 passed"]);
+    assert!(run.page.contains("refuses the drain"));
 }
 
 #[test]

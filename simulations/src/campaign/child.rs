@@ -76,6 +76,8 @@ pub fn serve_job(seed: u64, log: Option<Targets>) -> anyhow::Result<ExitCode> {
     if let Some(filter) = log {
         let lines =
             tracing_subscriber::fmt::layer().with_ansi(false).with_timer(elapsed.clone()).with_writer(std::io::stderr);
+        // Printing physical plans has side effects that change the run.
+        let filter = filter.with_target("datafusion::physical_planner", tracing::level_filters::LevelFilter::OFF);
         // turmoil's span names the node of each line.
         tracing_subscriber::registry()
             .with(filter.with_target("turmoil::sim", tracing::Level::INFO))

@@ -7,7 +7,7 @@ use super::Injection;
 use crate::run::{
     context::{await_condition, limit_time},
     judge::{make_reader, write_reader_policy},
-    operator::{call_until, declare_resource, upgrade_mesh},
+    operator::{call_admin, call_until, declare_resource, upgrade_mesh},
 };
 
 /// So many that the log is compacted, and a node that was away needs a snapshot.
@@ -21,7 +21,9 @@ impl Injection<'_> {
         let Some(node) = machine.id.get() else { return };
         self.begin_episode(format!("{} is drained", machine.spec.name), &[]);
         let is_replaced = || machine.id.get() != Some(node);
-        call_until(run, AdminCall::DrainNode { node }, is_replaced).await;
+        if let Err(error) = call_admin(run, AdminCall::DrainNode { node }).await {
+            run.note(format!("the mesh refuses the drain: {error}"));
+        }
         self.await_end().await;
         call_until(run, AdminCall::UndrainNode { node }, is_replaced).await;
     }
