@@ -17,7 +17,7 @@ use tokio::{
     time::timeout,
 };
 use tracing_subscriber::{
-    filter::Targets,
+    filter::{Targets, filter_fn},
     fmt::{format::Writer, time::FormatTime},
     prelude::*,
 };
@@ -74,15 +74,7 @@ pub async fn run_child(job: &Job, log: Option<&str>, report_progress: impl Fn(u6
 pub fn serve_job(seed: u64, log: Option<Targets>) -> anyhow::Result<ExitCode> {
     let elapsed = Elapsed::default();
     if let Some(filter) = log {
-        let lines =
-            tracing_subscriber::fmt::layer().with_ansi(false).with_timer(elapsed.clone()).with_writer(std::io::stderr);
-        // Printing physical plans has side effects that change the run.
-        let filter = filter.with_target("datafusion::physical_planner", tracing::level_filters::LevelFilter::OFF);
-        // turmoil's span names the node of each line.
-        tracing_subscriber::registry()
-            .with(filter.with_target("turmoil::sim", tracing::Level::INFO))
-            .with(lines)
-            .init();
+        install_logger(filter, elapsed.clone());
     }
     // On a thread, the stack's address does not depend on the arguments. hashbrown seeds its hashers with it.
     let simulation = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
@@ -97,6 +89,19 @@ pub fn serve_job(seed: u64, log: Option<Targets>) -> anyhow::Result<ExitCode> {
         Ok(ExitCode::SUCCESS)
     })?;
     simulation.join().unwrap_or(Ok(ExitCode::FAILURE))
+}
+
+/// Disables every span but turmoil's, which names the node. An enabled `#[instrument]` span polls its future deeper in
+/// the stack, and hashbrown seeds its hashers with the stack's address: maps would iterate in another order.
+fn install_logger(filter: Targets, elapsed: Elapsed) {
+    const NODE_SPAN: &str = "turmoil::sim";
+    // Printing physical plans has side effects that change the run too.
+    let filter = filter.with_target("datafusion::physical_planner", tracing::level_filters::LevelFilter::OFF);
+    tracing_subscriber::registry()
+        .with(filter.with_target(NODE_SPAN, tracing::Level::INFO))
+        .with(filter_fn(|metadata| !metadata.is_span() || metadata.target() == NODE_SPAN))
+        .with(tracing_subscriber::fmt::layer().with_ansi(false).with_timer(elapsed).with_writer(std::io::stderr))
+        .init();
 }
 
 /// Ends the process if its parent is gone.
