@@ -16,7 +16,6 @@ fn main() -> Outcome {
         println!("cargo::rerun-if-changed={input}");
     }
     println!("cargo::rerun-if-changed=../browser/package");
-    println!("cargo::rerun-if-env-changed={REQUIRED}");
     let source = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     let site = out.join("site");
