@@ -24,6 +24,7 @@ use greylag_actors::{
 };
 use greylag_engine::{Engine, EngineConfig};
 use greylag_governance::policy::{self, Policy, PolicyEngine, Question, ReferencedTable, RequestContext, Tagging};
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, QueryId, Result, SourceName,
     messages::control::{Action, DecideRequest, RequestedTable},
@@ -227,6 +228,7 @@ struct DirectReader {
 }
 
 #[async_trait]
+#[outline_futures]
 impl SubqueryOpener for DirectReader {
     async fn open(&self, SubqueryPlan { source, sql, schema, .. }: &SubqueryPlan) -> Result<BatchStream> {
         let rows = self.sources[source].compute_rows(sql, schema, self.versions[source]).await;
@@ -239,6 +241,7 @@ impl SubqueryOpener for DirectReader {
 }
 
 #[async_trait]
+#[outline_futures]
 impl SystemTables for DirectReader {
     fn schemas(&self) -> Vec<(&'static str, SchemaRef)> {
         Vec::new()

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc};
 use async_trait::async_trait;
 use greylag_cluster::{Mesh, environment::Blocking};
 use greylag_governance::audit::{AuditStorage, Chain, Folder, MemoryStorage};
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     NodeId, Result,
     state::{AuditHead, Command, GovernCommand},
@@ -53,6 +54,7 @@ pub(crate) trait HeadLog: Send + Sync + 'static {
 pub(crate) struct MeshHeads(pub Mesh);
 
 #[async_trait]
+#[outline_futures]
 impl HeadLog for MeshHeads {
     fn chain(&self) -> Chain {
         Chain { mesh: self.0.id(), node: self.0.node() }

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use arrow::array::RecordBatch;
 use async_trait::async_trait;
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, JobId, MeshError, NodeId, QueryId, Result,
     level::Level,
@@ -180,6 +181,7 @@ impl Statements {
 }
 
 #[async_trait]
+#[outline_futures]
 impl StatementService for Statements {
     async fn describe(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<StatementInfo> {
         match Command::parse(sql, Handler::Coordinator)? {

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use greylag_cluster::environment::Cores;
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
     resume::ResumePoint,
@@ -146,6 +147,7 @@ impl SourceService {
 }
 
 #[async_trait]
+#[outline_futures]
 impl LocalEdge for SourceService {
     async fn query(&self, subquery: LocalSubquery) -> Result<EdgeRows> {
         let deadline = Instant::now() + subquery.timeout;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use greylag_macros::outline_futures;
 use greylag_protocol::{ErrorCode, MeshError, QueryId, Result, messages::control::TableName, state::Role};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -64,6 +65,7 @@ struct PlannerService {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Planner for PlannerService {
     async fn plan(
         &self,

@@ -3,6 +3,7 @@
 
 use async_trait::async_trait;
 use greylag_cluster::Mesh;
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
     state::{Command, ControlState, Outcome, QuotaCommand, QuotaOutcome},
@@ -31,6 +32,7 @@ pub(crate) trait QuotaLog: Send + Sync + 'static {
 pub(crate) struct MeshLog(pub Mesh);
 
 #[async_trait]
+#[outline_futures]
 impl QuotaLog for MeshLog {
     fn node(&self) -> NodeId {
         self.0.node()

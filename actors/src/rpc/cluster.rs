@@ -12,6 +12,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use greylag_cluster::Mesh;
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     NodeId, Result,
     frame::StreamTag,
@@ -111,6 +112,7 @@ fn group(role: &Role, node: NodeId) -> String {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Peers for ClusterPeers {
     fn members(&self, role: &Role) -> Vec<NodeId> {
         let state = self.mesh.state();

@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use greylag_cluster::{Incoming, LinkState, Mesh, transport};
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     NodeId, Result,
     frame::StreamTag,
@@ -61,6 +62,7 @@ impl StreamPeers {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Peers for StreamPeers {
     fn members(&self, role: &Role) -> Vec<NodeId> {
         let holders = self.mesh.state().live_holders(role);

@@ -9,6 +9,7 @@ use greylag_actors::{
 };
 use greylag_config::Sources;
 use greylag_engine::NodeMemory;
+use greylag_macros::outline_futures;
 use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
 
 use crate::{
@@ -53,6 +54,7 @@ impl Connectors {
 }
 
 #[async_trait]
+#[outline_futures]
 impl ConnectorFactory for Connectors {
     fn kinds(&self) -> Vec<&'static str> {
         KINDS.to_vec()

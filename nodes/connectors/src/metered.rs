@@ -10,6 +10,7 @@ use greylag_actors::{
     ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot},
 };
 use greylag_engine::NodeMemory;
+use greylag_macros::outline_futures;
 use greylag_protocol::{Result, SourceName, messages::edge::Keyset, schema::SourceSchema, statement::BatchStream};
 
 pub(crate) struct Metered {
@@ -38,6 +39,7 @@ impl Metered {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Connector for Metered {
     async fn schema(&self) -> Result<SourceSchema> {
         self.connector.schema().await

@@ -17,6 +17,7 @@ use greylag_actors::{
         worker::{Exchange, TaskSet},
     },
 };
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
     dialect::{StatementDialect, Translation},
@@ -172,6 +173,7 @@ fn plan_syntax(state: &SessionState, request: &PlanRequest, query: &SqlStatement
 }
 
 #[async_trait]
+#[outline_futures]
 impl QueryEngine for Engine {
     fn translate(&self, dialect: StatementDialect, text: &str) -> Result<Translation> {
         greylag_dialects::translate(dialect, text)

@@ -10,6 +10,7 @@ use greylag_actors::ports::edge::{
     Basis, Connector, ConnectorFactory, ConnectorQuery, EdgeRows, HeldSnapshot, Secrets,
 };
 use greylag_connectors::KINDS;
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     messages::edge::SharedSnapshot,
@@ -33,6 +34,7 @@ pub struct SimConnectors {
 }
 
 #[async_trait]
+#[outline_futures]
 impl ConnectorFactory for SimConnectors {
     fn kinds(&self) -> Vec<&'static str> {
         KINDS.to_vec()
@@ -57,6 +59,7 @@ struct SimConnector {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Connector for SimConnector {
     async fn schema(&self) -> Result<SourceSchema> {
         self.ping().await?;

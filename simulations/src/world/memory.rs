@@ -9,6 +9,7 @@ use datafusion::{catalog::MemorySchemaProvider, datasource::MemTable};
 use futures::StreamExt;
 use greylag_actors::ports::edge::{Connector, ConnectorFactory, ConnectorQuery, Secrets};
 use greylag_engine::session::files::{FilesConfig, for_files};
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     schema::{Dialect, NativeColumn, SourceSchema, TableSchema, WireSchema},
@@ -39,6 +40,7 @@ pub struct MemoryConnectors {
 }
 
 #[async_trait]
+#[outline_futures]
 impl ConnectorFactory for MemoryConnectors {
     fn kinds(&self) -> Vec<&'static str> {
         vec!["memory"]
@@ -67,6 +69,7 @@ struct MemorySource {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Connector for MemorySource {
     async fn schema(&self) -> Result<SourceSchema> {
         let tables = self.tables.iter().map(|table| {

@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use greylag_cluster::transport::{FrameReader, FrameWriter};
 use greylag_governance::quota::Usage;
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result, SourceName,
     frame::{FrameKind, StreamTag},
@@ -175,6 +176,7 @@ impl EdgeDirectory for Enlisted {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Workers for Enlisted {
     fn get_node(&self) -> NodeId {
         self.shared.run.facts.ctx.node

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::{FutureExt, StreamExt, future};
+use greylag_macros::outline_futures;
 use greylag_protocol::{Result, SourceName, state::Role, statement::BatchStream};
 
 use super::{
@@ -39,6 +40,7 @@ impl SubqueryHost for Coordinator {
 }
 
 #[async_trait]
+#[outline_futures]
 impl SubqueryOpener for Hosted {
     async fn open(&self, subquery: &SubqueryPlan) -> Result<BatchStream> {
         let run = self.opener.0.clone();
@@ -60,6 +62,7 @@ impl SubqueryOpener for Hosted {
 }
 
 #[async_trait]
+#[outline_futures]
 impl HostedRun for Hosted {
     async fn await_loss(&self) -> Loss {
         self.opener.0.lost().await

@@ -6,6 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, QueryId, Result, SourceName, TraceId,
     owner::Owner,
@@ -274,6 +275,7 @@ impl Run {
 pub struct Opener(pub Arc<Run>);
 
 #[async_trait]
+#[outline_futures]
 impl SubqueryOpener for Opener {
     async fn open(&self, plan: &SubqueryPlan) -> Result<BatchStream> {
         let Self(run) = self;

@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use async_trait::async_trait;
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     ids::RESERVED_NAMES,
@@ -84,6 +85,7 @@ pub fn schema_of(table: &TableName) -> Option<SchemaRef> {
 }
 
 #[async_trait]
+#[outline_futures]
 impl SystemTables for Tables {
     fn schemas(&self) -> Vec<(&'static str, SchemaRef)> {
         schemas()

@@ -18,6 +18,7 @@ use arrow::{
 use async_trait::async_trait;
 use greylag_actors::ports::edge::Connector;
 use greylag_engine::NodeMemory;
+use greylag_macros::outline_futures;
 use greylag_protocol::{Result, SourceName, state::SourceSpec};
 use parquet::{arrow::ArrowWriter, file::properties::WriterProperties};
 use tempfile::TempDir;
@@ -120,6 +121,7 @@ const MISFITS: [(&str, &str, &str); 6] = [
 ];
 
 #[async_trait]
+#[outline_futures]
 impl Subject for Folder {
     fn kind(&self) -> &'static str {
         "files"

@@ -55,6 +55,7 @@ use futures::{StreamExt, TryStreamExt};
 use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options};
 use greylag_config::Sources;
 use greylag_engine::NodeMemory;
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     MeshError, Result,
     schema::{Dialect, SourceSchema},
@@ -107,6 +108,7 @@ impl FilesConnector {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Connector for FilesConnector {
     async fn schema(&self) -> Result<SourceSchema> {
         let tables = self.source.describe_tables().await.map_err(|error| self.about(error))?;

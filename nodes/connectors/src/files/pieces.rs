@@ -21,6 +21,7 @@ use datafusion::{
     },
 };
 use futures::{Stream, StreamExt, TryStreamExt, stream};
+use greylag_macros::outline_futures;
 use greylag_protocol::{ErrorCode, MeshError, Result, messages::edge::TablePart, statement::BatchStream};
 
 use super::{
@@ -55,6 +56,7 @@ pub(crate) struct PieceTable {
 }
 
 #[async_trait]
+#[outline_futures]
 impl TableProvider for PieceTable {
     fn schema(&self) -> SchemaRef {
         self.schema.clone()

@@ -35,6 +35,7 @@ use greylag_actors::{
     limits::bounds::Bound,
     ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot, Options},
 };
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName, schema::SourceSchema, state::SourceSpec, statement::BatchStream,
 };
@@ -141,6 +142,7 @@ impl MySqlConnector {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Connector for MySqlConnector {
     fn bounds(&self) -> Vec<Arc<Bound>> {
         vec![self.pool.bound()]

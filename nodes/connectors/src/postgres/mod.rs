@@ -50,6 +50,7 @@ use greylag_actors::{
     limits::bounds::Bound,
     ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot, Options},
 };
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName, messages::edge::Keyset, schema::SourceSchema, state::SourceSpec,
     statement::BatchStream,
@@ -215,6 +216,7 @@ impl PostgresConnector {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Connector for PostgresConnector {
     fn bounds(&self) -> Vec<Arc<Bound>> {
         vec![self.connections.pool.bound()]

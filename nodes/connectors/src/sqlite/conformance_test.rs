@@ -11,6 +11,7 @@ use arrow::{
 };
 use async_trait::async_trait;
 use greylag_actors::ports::edge::Connector;
+use greylag_macros::outline_futures;
 use greylag_protocol::{SourceName, state::SourceSpec};
 use rusqlite::{Connection, types::Value};
 use tempfile::TempDir;
@@ -79,6 +80,7 @@ async fn fixture() -> File {
 conformance!(fixture);
 
 #[async_trait]
+#[outline_futures]
 impl Subject for File {
     fn kind(&self) -> &'static str {
         "sqlite"

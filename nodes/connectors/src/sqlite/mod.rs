@@ -53,6 +53,7 @@ use greylag_actors::{
     limits::bounds::Bound,
     ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options},
 };
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     MeshError, Result, SourceName,
     schema::{Dialect, SourceSchema},
@@ -171,6 +172,7 @@ impl SqliteConnector {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Connector for SqliteConnector {
     fn bounds(&self) -> Vec<Arc<Bound>> {
         vec![self.source.pool.bound()]

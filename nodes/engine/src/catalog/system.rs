@@ -19,6 +19,7 @@ use datafusion::{
 };
 use futures::{StreamExt, TryStreamExt};
 use greylag_actors::ports::planner::{ScanConditions, SystemTables};
+use greylag_macros::outline_futures;
 
 use super::{conditions::find_conditions, conform::conform};
 use crate::error::external;
@@ -48,6 +49,7 @@ impl fmt::Debug for SystemTable {
 }
 
 #[async_trait]
+#[outline_futures]
 impl TableProvider for SystemTable {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)

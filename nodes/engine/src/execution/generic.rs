@@ -18,6 +18,7 @@ use datafusion::{
     scalar::ScalarValue,
 };
 use greylag_actors::ports::planner::{Cores, ExecutablePlan, GenericPlan, PlanRequest};
+use greylag_macros::outline_futures;
 use greylag_protocol::{Result, step::StepTimes};
 
 use super::{
@@ -116,6 +117,7 @@ fn with_values(plan: &LogicalPlan, values: &[ScalarValue]) -> DataFusionResult<L
 }
 
 #[async_trait]
+#[outline_futures]
 impl GenericPlan for Generic {
     async fn plan(&self, request: &PlanRequest) -> Option<Arc<dyn ExecutablePlan>> {
         let plan = Roomy::new(self.bind(request)).await;

@@ -11,6 +11,7 @@ use datafusion::{
     physical_plan::ExecutionPlan,
     physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner},
 };
+use greylag_macros::outline_futures;
 
 use super::{common_tables::CommonScanExec, edge_scan::EdgeScanExec};
 use crate::{
@@ -28,6 +29,7 @@ pub(crate) fn leaf(plan: &LogicalPlan) -> Option<Arc<dyn ExecutionPlan>> {
 pub(crate) struct EdgePlanner;
 
 #[async_trait]
+#[outline_futures]
 impl QueryPlanner for EdgePlanner {
     async fn create_physical_plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
         let planner =
@@ -39,6 +41,7 @@ impl QueryPlanner for EdgePlanner {
 struct EdgeScanPlanner;
 
 #[async_trait]
+#[outline_futures]
 impl ExtensionPlanner for EdgeScanPlanner {
     async fn plan_extension(
         &self,

@@ -33,6 +33,7 @@ use greylag_engine::{
         reference,
     },
 };
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, QueryId, Result, SourceName,
     messages::control::{Action, DecideRequest, Decision, RequestedTable, TableName, Verdict},
@@ -356,6 +357,7 @@ impl Drop for Counted {
 }
 
 #[async_trait]
+#[outline_futures]
 impl SubqueryOpener for Opener {
     async fn open(&self, subquery: &SubqueryPlan) -> Result<BatchStream> {
         self.opened.lock().unwrap().push(subquery.sql.clone());
@@ -422,6 +424,7 @@ impl System {
 }
 
 #[async_trait]
+#[outline_futures]
 impl SystemTables for System {
     fn schemas(&self) -> Vec<(&'static str, SchemaRef)> {
         vec![("nodes", Self::nodes().schema()), ("tables", self.tables().schema())]

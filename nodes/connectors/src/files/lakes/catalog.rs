@@ -6,6 +6,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use greylag_actors::ports::edge::Options;
 use greylag_config::Sources;
+use greylag_macros::outline_futures;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use iceberg::{Catalog as _, CatalogBuilder, ErrorKind, NamespaceIdent, Runtime, TableIdent, spec::TableMetadata};
 use iceberg_catalog_rest::{RestCatalog, RestCatalogBuilder};
@@ -161,6 +162,7 @@ struct Listed {
 }
 
 #[async_trait]
+#[outline_futures]
 impl MetadataSource for Listed {
     async fn load_metadata(&self) -> Result<Option<(Arc<TableMetadata>, SourceStorage)>> {
         let name = self.table.clone();

@@ -27,6 +27,7 @@ use delta_kernel::{
     table_features::ColumnMappingMode,
 };
 use futures::StreamExt;
+use greylag_macros::outline_futures;
 use greylag_protocol::{MeshError, Result, schema::RowGroups, versions::AsOf};
 use percent_encoding::percent_decode_str;
 use url::Url;
@@ -84,6 +85,7 @@ impl Delta {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Lake for Delta {
     async fn find_version(&self, wanted: &Wanted) -> Result<Option<Version>> {
         if let Wanted::Pinned(name) = wanted
@@ -280,6 +282,7 @@ impl std::fmt::Debug for KernelTable {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Divisible for KernelTable {
     async fn list_pieces(self: Arc<Self>, scan: Scan<'_>) -> Result<Vec<Piece>> {
         let selected = self.partitions.select_files(scan.state, scan.schema, scan.conditions);

@@ -12,6 +12,7 @@ use arrow::{
 };
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
+use greylag_macros::outline_futures;
 use greylag_protocol::{MeshError, Result, schema::RowGroups, statement::BatchStream, versions::AsOf};
 use iceberg::{
     Runtime, TableIdent,
@@ -55,6 +56,7 @@ struct MetadataFolder {
 }
 
 #[async_trait]
+#[outline_futures]
 impl MetadataSource for MetadataFolder {
     /// Writers number their files: `v3.metadata.json`, `00003-UUID.metadata.json`.
     async fn load_metadata(&self) -> Result<Option<(Arc<TableMetadata>, SourceStorage)>> {
@@ -218,6 +220,7 @@ fn report_crossing(error: impl std::fmt::Display) -> MeshError {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Lake for Iceberg {
     async fn find_version(&self, wanted: &Wanted) -> Result<Option<Version>> {
         if let Wanted::Pinned(name) = wanted
@@ -252,6 +255,7 @@ struct Snapshot {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Divisible for Snapshot {
     async fn list_pieces(self: Arc<Self>, scan: Scan<'_>) -> Result<Vec<Piece>> {
         let Some(id) = self.id else { return Ok(Vec::new()) };

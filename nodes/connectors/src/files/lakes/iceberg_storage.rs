@@ -5,6 +5,7 @@ use std::{ops::Range, sync::Arc};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
+use greylag_macros::outline_futures;
 use greylag_protocol::MeshError;
 use iceberg::{
     Error, ErrorKind, Result,
@@ -61,6 +62,7 @@ impl SourceStorage {
 }
 
 #[async_trait]
+#[outline_futures]
 impl FileRead for OpenFile {
     async fn read(&self, range: Range<u64>) -> Result<Bytes> {
         self.read_range(range).await.map_err(wrap)

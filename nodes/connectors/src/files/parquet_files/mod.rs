@@ -26,6 +26,7 @@ use datafusion::{
     physical_plan::{ExecutionPlan, empty::EmptyExec},
 };
 use greylag_engine::session::files::is_join_key;
+use greylag_macros::outline_futures;
 use greylag_protocol::messages::edge::TablePart;
 
 use self::{
@@ -127,6 +128,7 @@ impl ParquetTable {
 }
 
 #[async_trait]
+#[outline_futures]
 impl TableProvider for ParquetTable {
     fn schema(&self) -> SchemaRef {
         self.schema.clone()

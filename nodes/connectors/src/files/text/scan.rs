@@ -10,6 +10,7 @@ use arrow::{
 use async_trait::async_trait;
 use datafusion::common::ScalarValue;
 use futures::{StreamExt, TryStreamExt, stream};
+use greylag_macros::outline_futures;
 use greylag_protocol::{ErrorCode, MeshError, Result, statement::BatchStream};
 use tokio::sync::mpsc;
 
@@ -41,6 +42,7 @@ pub(super) struct TextTable {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Divisible for TextTable {
     async fn list_pieces(self: Arc<Self>, scan: Scan<'_>) -> Result<Vec<Piece>> {
         let files = self.partitions.select_files(scan.state, scan.schema, scan.conditions);

@@ -17,6 +17,7 @@ use arrow::{
 };
 use async_trait::async_trait;
 use greylag_actors::ports::edge::Connector;
+use greylag_macros::outline_futures;
 use greylag_protocol::{SourceName, state::SourceSpec};
 use mysql_async::{Conn, Opts, Value, prelude::Queryable};
 
@@ -161,6 +162,7 @@ fn column(at: usize, field: &Field) -> String {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Subject for Server {
     fn kind(&self) -> &'static str {
         "mysql"

@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::SinkExt;
 use greylag_actors::ports::edge::Connector;
+use greylag_macros::outline_futures;
 
 use super::{admin, connector, url};
 use crate::conformance::{Fixture, Loss, Subject, conformance};
@@ -110,6 +111,7 @@ fn column(at: usize, field: &Field) -> String {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Subject for Server {
     fn kind(&self) -> &'static str {
         "postgres"

@@ -21,6 +21,7 @@ use greylag_actors::ports::{
     planner::SubqueryPlan,
     worker::{TaskId, TaskSet, Workers},
 };
+use greylag_macros::outline_futures;
 use greylag_protocol::{ErrorCode, MeshError, NodeId};
 use http::HeaderMap;
 use tokio::sync::SetOnce;
@@ -59,6 +60,7 @@ pub(super) struct Dispatcher {
 }
 
 #[async_trait]
+#[outline_futures]
 impl ChannelResolver for Channels {
     async fn get_worker_client_for_url(&self, url: &Url) -> Result<Box<dyn WorkerChannel>> {
         let node = url.path().parse().map(NodeId).map_err(|_| internal_datafusion_err!("`{url}` names no node"))?;
@@ -93,6 +95,7 @@ impl Channel {
 }
 
 #[async_trait]
+#[outline_futures]
 impl WorkerChannel for Channel {
     /// A task lives as long as its run, so the channel ends at once.
     async fn coordinator_channel(

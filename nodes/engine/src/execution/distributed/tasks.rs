@@ -26,6 +26,7 @@ use greylag_actors::{
     },
     stop::Stop,
 };
+use greylag_macros::outline_futures;
 use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, row_bytes::batch_bytes, statement::BatchStream};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -218,6 +219,7 @@ impl Task {
 }
 
 #[async_trait]
+#[outline_futures]
 impl TaskSet for Tasks {
     fn add_task(&self, id: TaskId, plan: &[u8]) -> Result<()> {
         let task = with_room(|| self.decode_task(id, plan)).map_err(mesh_error);

@@ -12,6 +12,7 @@ use datafusion::{
     logical_expr::{Expr, LogicalPlan, TableScan, TableType},
     physical_plan::ExecutionPlan,
 };
+use greylag_macros::outline_futures;
 
 use crate::{
     execution::{hidden::hide, plan::operators, session::StatementState},
@@ -51,6 +52,7 @@ impl fmt::Debug for Part {
 }
 
 #[async_trait]
+#[outline_futures]
 impl TableProvider for Part {
     fn schema(&self) -> SchemaRef {
         Arc::clone(self.plan.schema().inner())

@@ -23,6 +23,7 @@ use datafusion::{
     physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner},
     prelude::{SessionConfig, SessionContext},
 };
+use greylag_macros::outline_futures;
 use greylag_protocol::{Result, messages::edge::TablePart};
 
 use super::fixed;
@@ -89,6 +90,7 @@ struct FilesPlanner {
 }
 
 #[async_trait]
+#[outline_futures]
 impl QueryPlanner for FilesPlanner {
     async fn create_physical_plan(
         &self,
@@ -149,6 +151,7 @@ impl SubquerySession {
 }
 
 #[async_trait]
+#[outline_futures]
 impl Session for SubquerySession {
     fn session_id(&self) -> &str {
         self.snapshot.session_id()
