@@ -232,7 +232,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
     Arc::new(NodeCtx {
         audit: Arc::new(audit),
         node,
-        home: ActorHome::new(node, environment.seed),
+        home: ActorHome::new(node, environment.seed).qualify_names(mesh.id()),
         mesh,
         held: bounds.open("limits.node_memory_bytes_max", "replay buffers", parts.limits.node_buffer_bytes_max()),
         spill: SpillSpace::new(environment.scratch.clone(), environment.blocking.clone(), spill),
