@@ -8,13 +8,13 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use ractor_cluster::RactorMessage;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::core::{CatalogCore, CatalogView, Declared, Event, Fetch};
 use crate::{
     NodeCtx,
-    coordinator::edges::{get_schema, nearest},
+    coordinator::edges::{get_schema, local_edge, nearest},
     supervision::tree::{ActorState, TreeEntry},
     task::{TaskGuard, caught},
 };
@@ -24,6 +24,9 @@ const READ_MAX: Duration = Duration::from_secs(20);
 
 /// The same for folders and lakes, whose edge looks into each file once.
 const FILES_READ_MAX: Duration = Duration::from_secs(1_800);
+
+/// This node starts an edge on the same change of state that the catalog learns of it by. Waiting saves a retry.
+const EDGE_START_MAX: Duration = Duration::from_millis(200);
 
 /// Whether the tables of a source are folders and lakes.
 pub(super) fn has_files(state: &ControlState, source: &SourceName) -> bool {
@@ -131,6 +134,11 @@ impl State {
         let name = source.clone();
         let reading = TaskGuard::query(&self.ctx.environment, async move {
             let within = if has_files(&ctx.mesh.state(), &source) { FILES_READ_MAX } else { READ_MAX };
+            if edge == ctx.node {
+                let mut roles = ctx.directory.watch();
+                let started = async { while local_edge(&ctx, &source).is_err() && roles.changed().await.is_ok() {} };
+                let _ = timeout(EDGE_START_MAX, started).await;
+            }
             let call = get_schema(&ctx, &source, edge, within);
             let result = caught("reading a schema", call).await.map(Arc::new);
             if let Err(error) = &result {
