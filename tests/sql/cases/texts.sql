@@ -43,7 +43,7 @@ SELECT chr(65), chr(228), chr(0);
 SELECT lpad('abc', 0), lpad('abc', -1), repeat('ab', 0), left('abc', 0), split_part('a,b', ',', 3), replace('aaa', 'aa', 'b');
 SELECT split_part('a,b', ',', 0);
 SELECT initcap('hello wORLD it''s'), length('🙂ä'), reverse('🙂ä');
-SELECT concat(NULL), '' || NULL, 'a' || 'b' || 1.50, concat(2, 1.50, DATE '2024-01-01');
+SELECT concat(NULL), '' || NULL, NULL || NULL, 'a' || 'b' || 1.50, concat(2, 1.50, DATE '2024-01-01');
 SELECT string_to_array('a,b,,c', ','), array_to_string(ARRAY['a', NULL, 'c'], ',', '?');
 SELECT format('%s and %s', 'a', 1);
 SELECT id FROM words WHERE length(t) > length(u) AND trim(t) <> '';

@@ -41,7 +41,7 @@ impl ExprPlanner for PostgresOperators {
         use BinaryOperator::{
             ArrowAt, AtArrow, AtAt, AtQuestion, Custom, Divide, HashMinus, Minus, Multiply, PGBitwiseShiftLeft,
             PGBitwiseShiftRight, PGOverlap, PGRegexIMatch, PGRegexMatch, PGRegexNotIMatch, PGRegexNotMatch,
-            PGStartsWith, Plus, Question, QuestionAnd, QuestionPipe,
+            PGStartsWith, Plus, Question, QuestionAnd, QuestionPipe, StringConcat,
         };
         let plan_typed = match &expr.op {
             Question => return call("jsonb_exists", vec![expr.left, expr.right]),
@@ -55,6 +55,10 @@ impl ExprPlanner for PostgresOperators {
             AtArrow | ArrowAt | PGOverlap | PGBitwiseShiftLeft | PGBitwiseShiftRight | Custom(_) => plan_containment,
             Plus | Minus => plan_sum,
             Multiply | Divide => plan_product,
+            StringConcat if is_untyped(&expr.left) && is_untyped(&expr.right) => {
+                let [left, right] = [expr.left, expr.right].map(|side| cast(side, DataType::Utf8));
+                return Ok(PlannerResult::Original(RawBinaryExpr { op: StringConcat, left, right }));
+            }
             _ => return Ok(PlannerResult::Original(read_list_literal(expr, schema))),
         };
         // DataFusion reports operands without a type.
@@ -110,6 +114,10 @@ fn call<T>(name: &str, args: Vec<Expr>) -> Result<PlannerResult<T>> {
 
 fn find_literal(expr: &Expr) -> Option<&str> {
     expr.as_literal()?.try_as_str()?
+}
+
+fn is_untyped(expr: &Expr) -> bool {
+    matches!(expr, Expr::Literal(ScalarValue::Null, _)) || matches!(expr, Expr::Placeholder(it) if it.field.is_none())
 }
 
 fn raise_to(subscript: &mut Expr, least: i64) -> Result<()> {
