@@ -74,7 +74,7 @@ impl std::fmt::Debug for Access {
 /// An authenticated connection to one gateway. Clones share it.
 #[derive(Clone)]
 pub struct Client {
-    service: FlightServiceClient<Channel>,
+    pub(crate) service: FlightServiceClient<Channel>,
     headers: MetadataMap,
     cookies: Cookies,
 }
@@ -188,7 +188,7 @@ impl Client {
         Ok(())
     }
 
-    fn request<T>(&self, message: T) -> Request<T> {
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         self.request_of(message, self.cookies.held())
     }
 
@@ -206,7 +206,7 @@ impl Client {
         self.request_info(self.request(statement(sql))).await
     }
 
-    async fn request_info(&self, descriptor: Request<FlightDescriptor>) -> Result<FlightInfo> {
+    pub(crate) async fn request_info(&self, descriptor: Request<FlightDescriptor>) -> Result<FlightInfo> {
         let response = self.service.clone().get_flight_info(descriptor).await.map_err(mesh_error)?;
         self.cookies.keep(response.metadata());
         Ok(response.into_inner())
@@ -408,7 +408,7 @@ pub(crate) fn no_schema() -> MeshError {
 /// Prefix of the message if a connection broke during a call. Errors sent by a server never have it.
 const CONNECTION_LOST: &str = "the connection was lost";
 
-fn mesh_error(status: tonic::Status) -> MeshError {
+pub(crate) fn mesh_error(status: tonic::Status) -> MeshError {
     failure(&status)
 }
 

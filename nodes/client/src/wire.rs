@@ -75,5 +75,7 @@ impl std::fmt::Display for ConsoleLink {
 
 /// Largest message that a client may send, bytes: a statement, its parameters, or a ticket.
 pub const REQUEST_BYTES_MAX: usize = 8 << 20;
+/// Maximum size of bound values, bytes: the handle carries them to the client and back.
+pub const PARAMETER_BYTES_MAX: usize = 1 << 20;
 /// Largest message of a result, bytes. A single row that is larger cannot be sent. ADBC has the same limit.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;

@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::{Schema, SchemaRef};
+use arrow::{
+    array::RecordBatch,
+    datatypes::{Schema, SchemaRef},
+};
 use futures::{StreamExt, stream};
 use greylag_protocol::{
     Result,
@@ -32,8 +35,24 @@ impl EmbeddedGateway {
         Ok(Self { service, session: Mutex::new(session) })
     }
 
+    /// Opens another session at the same node. Policies apply to its principal as at any other gateway.
+    pub fn impersonate(&self, principal: Principal) -> Result<Self> {
+        Self::new(self.service.clone(), principal)
+    }
+
+    /// Another session of the same principal, without what `SET` has changed in this one.
+    pub fn open_session(&self) -> Self {
+        let session = Session { options: SessionOptions::default(), ..self.session.lock().clone() };
+        Self { service: self.service.clone(), session: Mutex::new(session) }
+    }
+
     /// Runs a statement, or changes an option of the session. Dropping the stream cancels the statement.
     pub async fn run_statement(&self, sql: &str) -> Result<(SchemaRef, BatchStream)> {
+        self.run_with(sql, None).await
+    }
+
+    /// The same with one row of values, whose columns are named `$1`, `$2`, ...
+    pub async fn run_with(&self, sql: &str, parameters: Option<RecordBatch>) -> Result<(SchemaRef, BatchStream)> {
         let session = self.session.lock().clone();
         let mut question = None;
         if let Some(setting) = Setting::parse(sql)? {
@@ -43,7 +62,7 @@ impl EmbeddedGateway {
                 return Ok((Arc::new(Schema::empty()), stream::empty().boxed()));
             }
         }
-        let running = self.service.execute(&session, question.as_deref().unwrap_or(sql), None).await?;
+        let running = self.service.execute(&session, question.as_deref().unwrap_or(sql), parameters).await?;
         let schema = result_schema(&running.schema);
         Ok((schema.clone(), running.batches.map(move |batch| client_batch(&schema, &batch?)).boxed()))
     }

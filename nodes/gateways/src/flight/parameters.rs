@@ -8,11 +8,9 @@ use arrow::{
 use arrow_flight::FlightData;
 use futures::{Stream, StreamExt};
 use greylag_client::status::from_status;
+pub use greylag_client::wire::PARAMETER_BYTES_MAX;
 use greylag_protocol::{ErrorCode, MeshError, Result, ipc};
 use tonic::Status;
-
-/// Maximum size of bound values, bytes: the handle carries them to the client and back.
-pub const PARAMETER_BYTES_MAX: usize = 1 << 20;
 
 /// A schema and a batch, as IPC messages.
 pub(super) type Bound = (Vec<u8>, Vec<u8>);

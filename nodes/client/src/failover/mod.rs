@@ -12,6 +12,8 @@
 //! never sent to a gateway on another machine unless the caller named that gateway. Rows are returned only together
 //! with the gateway's resume point for them, so the next gateway always continues exactly after the returned rows.
 
+mod reading;
+
 use std::{
     future::Future,
     sync::{
@@ -22,25 +24,18 @@ use std::{
 };
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
-use arrow_flight::{
-    PollInfo, Ticket,
-    decode::{DecodedPayload, FlightDataDecoder},
-};
+use arrow_flight::{FlightInfo, PollInfo, Ticket};
 use futures::{StreamExt, stream};
 use greylag_protocol::{
     Backoff, ErrorCode, MeshError, QueryId, Result,
-    partial::{get_label, set_label},
     statement::{AdminCall, AdminReply, SessionOptions},
 };
 use parking_lot::Mutex;
-use tonic::metadata::AsciiMetadataValue;
 
+use self::reading::Reading;
 use crate::{
     address::GatewayAddress,
-    client::{
-        Access, Answer, Client, Cookies, Redeemed, flight_error, is_lost_with_call, no_schema, schema_of,
-        statement_ticket, ticket_of,
-    },
+    client::{Access, Answer, Client, Cookies, is_lost_with_call, schema_of, statement_ticket, ticket_of},
     job_handle::JobHandle,
     wire::FAILOVER_HEADER,
 };
@@ -53,8 +48,6 @@ const LATE_MAX: Duration = Duration::from_secs(1);
 const SERVERS_LOST_MAX: u32 = 2;
 /// Pauses after all gateways have been tried.
 const PAUSE: Backoff = Backoff { min: Duration::from_millis(50), max: Duration::from_millis(800) };
-/// Longest resume point, bytes: it goes back in a header.
-const RESUME_BYTES_MAX: usize = 1 << 10;
 /// Maximum number of remembered gateways.
 const GATEWAYS_MAX: usize = 64;
 
@@ -93,6 +86,15 @@ impl FailoverClient {
         let tls = access.tls.is_some() || some_tls;
         let gateways =
             gateways.iter().map(|gateway| GatewayAddress::parse(gateway, tls)).collect::<Result<Vec<_>>>()?;
+        Self::connect_any(gateways, tls, access, options).await
+    }
+
+    async fn connect_any(
+        gateways: Vec<GatewayAddress>,
+        tls: bool,
+        access: Access,
+        options: SessionOptions,
+    ) -> Result<Self> {
         let shared = Shared {
             access,
             options,
@@ -115,10 +117,30 @@ impl FailoverClient {
         Err(last)
     }
 
+    /// Another session with the same gateways and credentials, without what `SET` has changed in this one.
+    pub async fn open_session(&self) -> Result<Self> {
+        let gateways = self.shared.gateways.lock().clone();
+        Self::connect_any(gateways, self.shared.tls, self.shared.access.clone(), self.shared.options.clone()).await
+    }
+
     /// Runs a statement and streams its rows with back-pressure.
     pub async fn query(&self, sql: &str) -> Result<Answer> {
         let deadline = Deadline::of(&self.shared);
         deadline.bound(&self.shared, self.start(sql, deadline)).await
+    }
+
+    /// The same with one row of values, which has a column for each placeholder: `?`, or `$1`, `$2`, ...
+    pub async fn query_with(&self, sql: &str, parameters: &RecordBatch) -> Result<Answer> {
+        let deadline = Deadline::of(&self.shared);
+        let started = async {
+            let info = self.call_any(|client| async move { client.bind_parameters(sql, parameters).await }).await?;
+            if self.shared.options.resumable {
+                self.shared.learn(list_locations(&info));
+            }
+            let Some(ticket) = ticket_of(&info) else { return Answer::empty(&info) };
+            self.read(ticket, None, deadline).await
+        };
+        deadline.bound(&self.shared, started).await
     }
 
     async fn start(&self, sql: &str, deadline: Deadline) -> Result<Answer> {
@@ -140,8 +162,7 @@ impl FailoverClient {
 
     async fn polled<F: Future<Output = Result<PollInfo>>>(&self, ask: impl Fn(Client) -> F) -> Result<PollInfo> {
         let poll = Search::new().ask(&self.shared, ask).await?;
-        let locations = poll.info.iter().flat_map(|info| &info.endpoint).flat_map(|endpoint| &endpoint.location);
-        self.shared.learn(locations.map(|location| location.uri.as_str()));
+        self.shared.learn(poll.info.iter().flat_map(list_locations));
         Ok(poll)
     }
 
@@ -193,6 +214,10 @@ impl FailoverClient {
     pub(crate) async fn call_any<T, F: Future<Output = Result<T>>>(&self, call: impl Fn(Client) -> F) -> Result<T> {
         Search::new().ask(&self.shared, call).await
     }
+}
+
+fn list_locations(info: &FlightInfo) -> impl Iterator<Item = &str> {
+    info.endpoint.iter().flat_map(|endpoint| &endpoint.location).map(|location| location.uri.as_str())
 }
 
 impl Shared {
@@ -335,151 +360,4 @@ pub fn serves_nobody(code: ErrorCode) -> bool {
         code,
         PeerUnreachable | ShuttingDown | GatewayFull | NoPolicy | NoLeader | ClockSkew | DiskFull | AuditUnavailable
     )
-}
-
-/// A result that is being read.
-struct Reading {
-    shared: Arc<Shared>,
-    ticket: Ticket,
-    /// The session's options when the statement began: it continues with the same.
-    cookie: Option<AsciiMetadataValue>,
-    /// Known once the first message has arrived.
-    schema: Option<SchemaRef>,
-    messages: Option<FlightDataDecoder>,
-    /// Whether the gateway sends resume points. If not, rows are returned as they arrive and a lost connection ends the
-    /// result.
-    reported: bool,
-    /// Covers the rows that have been returned or are ready. It is not parsed: its form is up to the gateways.
-    has: Option<AsciiMetadataValue>,
-    /// Parts of a batch that is not complete yet.
-    parts: Vec<RecordBatch>,
-    ready: std::collections::VecDeque<RecordBatch>,
-    has_begun: bool,
-    ended: bool,
-    /// Servers lost with this statement.
-    lost: u32,
-    /// Since when, and how often, gateways have begun the statement and ended it without a further row.
-    stalled: Option<(Instant, usize)>,
-}
-
-impl Reading {
-    fn new(shared: Arc<Shared>, ticket: Ticket, schema: Option<SchemaRef>) -> Self {
-        Self {
-            cookie: shared.cookies.held(),
-            shared,
-            ticket,
-            schema,
-            messages: None,
-            reported: false,
-            has: None,
-            parts: Vec::new(),
-            ready: Default::default(),
-            has_begun: false,
-            ended: false,
-            lost: 0,
-            stalled: None,
-        }
-    }
-
-    /// Redeems the ticket at the first gateway that can continue. Returns its query, and a model's correction.
-    async fn open(&mut self, mut search: Search) -> Result<(Option<QueryId>, Option<String>)> {
-        let (ticket, has, cookie) = (&self.ticket, &self.has, &self.cookie);
-        let redeem = |client: Client| async move { client.redeem(ticket, has.clone(), cookie.clone()).await };
-        let Redeemed { query, gateways, messages, correction, label } = search.ask(&self.shared, redeem).await?;
-        if !std::mem::replace(&mut self.has_begun, true) {
-            self.schema = self.schema.take().map(|schema| set_label(schema, label.as_deref()));
-        } else if self.schema.as_ref().is_some_and(|schema| get_label(schema) != label.as_deref()) {
-            return Err(MeshError::new(ErrorCode::ReplayDiffers, "other sources were missing when it was retried"));
-        }
-        if self.shared.options.resumable {
-            self.shared.learn(gateways.split_ascii_whitespace());
-        }
-        self.messages = Some(messages);
-        self.lost = search.lost;
-        self.reported = query.is_some() && self.shared.options.resumable;
-        Ok((query, correction))
-    }
-
-    async fn schema(&mut self) -> Result<SchemaRef> {
-        loop {
-            match &self.schema {
-                Some(schema) => return Ok(schema.clone()),
-                None if self.ended => return Err(no_schema()),
-                None => self.receive().await?,
-            }
-        }
-    }
-
-    async fn next(&mut self) -> Result<Option<RecordBatch>> {
-        loop {
-            if let Some(batch) = self.ready.pop_front() {
-                return Ok(Some(batch));
-            }
-            if self.ended {
-                return Ok(None);
-            }
-            self.receive().await?;
-        }
-    }
-
-    /// Takes the next message, from another gateway if this one is lost.
-    async fn receive(&mut self) -> Result<()> {
-        let Some(messages) = self.messages.as_mut() else {
-            return self.open(Search::after(self.lost)).await.map(drop);
-        };
-        match messages.next().await {
-            Some(Ok(message)) => self.take(message.payload, &message.inner.app_metadata),
-            Some(Err(error)) => self.lost(flight_error(error)).await,
-            None => {
-                self.ended = true;
-                self.ready.extend(self.parts.drain(..));
-                Ok(())
-            }
-        }
-    }
-
-    fn take(&mut self, payload: DecodedPayload, progress: &[u8]) -> Result<()> {
-        match payload {
-            DecodedPayload::RecordBatch(batch) => self.parts.push(batch),
-            DecodedPayload::Schema(schema) => {
-                if self.schema.get_or_insert_with(|| schema.clone()).fields() != schema.fields() {
-                    let message = "the statement returned different columns when it was retried";
-                    return Err(MeshError::new(ErrorCode::ReplayDiffers, message));
-                }
-            }
-            DecodedPayload::None => {}
-        }
-        if self.reported && !progress.is_empty() {
-            let point = AsciiMetadataValue::try_from(progress).ok().filter(|_| progress.len() <= RESUME_BYTES_MAX);
-            let wrong = || MeshError::new(ErrorCode::MalformedFrame, "a resume point must be a short text");
-            self.has = Some(point.ok_or_else(wrong)?);
-        }
-        if !self.reported || !progress.is_empty() {
-            self.stalled = self.stalled.filter(|_| self.parts.is_empty());
-            self.ready.extend(self.parts.drain(..));
-        }
-        Ok(())
-    }
-
-    /// Handles a broken connection, or an error after which another gateway may continue.
-    async fn lost(&mut self, error: MeshError) -> Result<()> {
-        if !self.reported {
-            return Err(error);
-        }
-        self.messages = None;
-        self.parts.clear();
-        let (since, stalls) = self.stalled.get_or_insert((Instant::now(), 0));
-        *stalls += 1;
-        let rounds = *stalls / self.shared.gateways.lock().len().max(1);
-        // Restarts and elections pass, but nobody frees a disk meanwhile.
-        if rounds > 1 && since.elapsed() >= FAILOVER_MAX || rounds > 0 && error.code == ErrorCode::DiskFull {
-            return Err(error);
-        }
-        let mut search = Search::after(self.lost);
-        search.next(&self.shared, error).await?;
-        if rounds > 1 {
-            tokio::time::sleep(PAUSE.delay(rounds as u32)).await;
-        }
-        self.open(search).await.map(|_| ())
-    }
 }
