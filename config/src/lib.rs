@@ -22,7 +22,7 @@ pub mod yaml;
 pub use audit::{Audit, AuditMode};
 pub use gateways::{FlightServer, GrpcWebServer, HttpServer, PostgresServer};
 pub use history::History;
-pub use load::{Loaded, Origin, load, parse_value};
+pub use load::{Loaded, Origin, flatten, load, parse_value};
 pub use nearest::{nearest, with_suggestion};
 pub use node::{Chaos, Limits, NodeConfig, Sources, Timing};
 pub use outbound::{Model, Traces};

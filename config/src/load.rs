@@ -165,7 +165,7 @@ const MAPS: [&str; 5] =
     ["labels", "history.store", "traces.headers", "identity.certificates.roles", "identity.certificates.may"];
 
 /// The leaves of a table, with dotted keys.
-pub(crate) fn flatten(prefix: &str, table: &Table) -> Vec<(String, Value)> {
+pub fn flatten(prefix: &str, table: &Table) -> Vec<(String, Value)> {
     let mut leaves = Vec::new();
     for (key, value) in table {
         let dotted = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };

@@ -72,7 +72,7 @@ pub fn describe_console(config: &NodeConfig) -> Option<(String, Option<String>)>
 }
 
 /// Quotes a word for the shell.
-fn quoted(word: &str) -> String {
+pub fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/._-+=:,@%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         return word.to_owned();

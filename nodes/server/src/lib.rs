@@ -1,5 +1,7 @@
 //! Assembles a node from its parts: mesh, role actors, engine, connectors and gateways. The decisions are made in the
 //! crates below. The command line and the demo start their nodes through this crate.
+//!
+//! To query files and databases inside another program, start with [`embedded`].
 
 pub mod admin_token;
 pub mod assembly;
@@ -13,6 +15,7 @@ mod identity;
 mod metrics;
 mod model;
 mod process;
+pub mod resources;
 pub mod rows;
 mod sealer;
 pub mod terminal;
@@ -20,3 +23,7 @@ mod traces;
 
 pub use gateways::USUAL;
 pub use process::measure_process;
+
+/// What a program tells its users if it was not built as a release is.
+pub const BUILD_WARNING: Option<&str> =
+    if cfg!(optimised) { None } else { Some("this build is not fully optimised; for speed, build with --release") };

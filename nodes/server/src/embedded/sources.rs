@@ -17,6 +17,7 @@ use greylag_protocol::{
     SourceName,
     state::{SourceSpec, VIEWS_SCHEMA},
 };
+use parking_lot::Mutex;
 
 const SQLITE_MAGIC: &[u8; 16] = b"SQLite format 3\0";
 const WILDCARDS: [char; 3] = ['*', '?', '['];
@@ -52,12 +53,13 @@ const AZURE: &[StoreOption] = &[
 pub struct LocalSources {
     pub specs: Vec<SourceSpec>,
     /// Databases' URLs by their references.
-    urls: BTreeMap<String, String>,
+    urls: Mutex<BTreeMap<String, String>>,
 }
 
 impl Secrets for LocalSources {
     fn resolve(&self, reference: &str) -> greylag_protocol::Result<String> {
-        self.urls.get(reference).cloned().map_or_else(|| NodeSecrets.resolve(reference), Ok)
+        let url = self.urls.lock().get(reference).cloned();
+        url.map_or_else(|| NodeSecrets.resolve(reference), Ok)
     }
 }
 
@@ -70,70 +72,103 @@ pub fn plan_sources(
 ) -> anyhow::Result<LocalSources> {
     let (mut sources, mut stores) = (LocalSources::default(), Vec::new());
     for (at, argument) in arguments.iter().enumerate().filter(|(at, argument)| !arguments[..*at].contains(argument)) {
-        let may_be_secret = argument.contains(['@', '=']) || argument.contains("://");
-        let label = if may_be_secret { format!("argument {} of --local", at + 1) } else { format!("`{argument}`") };
-        stores.push(sources.add_source(argument, folder).context(label)?);
+        let label = quote_unless_secret(argument).unwrap_or_else(|| format!("argument {} of --local", at + 1));
+        let taken: Vec<SourceName> = sources.specs.iter().map(|spec| spec.name.clone()).collect();
+        let (spec, store) = sources.read_argument(argument, folder, &taken).context(label)?;
+        sources.specs.push(spec);
+        stores.push(store);
     }
     sources.apply_options(options)?;
     for (spec, store) in sources.specs.iter_mut().zip(stores) {
-        fill_store_options(&mut spec.options, store, folder, variables);
-        if spec.kind == "files" && spec.options.contains_key("catalog") {
-            "iceberg".clone_into(&mut spec.kind);
-        }
+        complete_source(spec, store, folder, variables);
     }
     Ok(sources)
 }
 
+fn quote_unless_secret(argument: &str) -> Option<String> {
+    (!argument.contains(['@', '=']) && !argument.contains("://")).then(|| format!("`{argument}`"))
+}
+
+fn complete_source(spec: &mut SourceSpec, store: &[StoreOption], folder: &Path, variables: &BTreeMap<String, String>) {
+    fill_store_options(&mut spec.options, store, folder, variables);
+    if spec.kind == "files" && spec.options.contains_key("catalog") {
+        "iceberg".clone_into(&mut spec.kind);
+    }
+}
+
+fn choose_name(named: &str, kind: &str, taken: &[SourceName]) -> greylag_protocol::Result<SourceName> {
+    let stem = named.split('.').find(|part| !part.is_empty()).unwrap_or(kind).chars().take(NAME_CHARS_MAX);
+    let mut stem: String = stem.map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' }).collect();
+    // It begins with a digit, or is reserved.
+    if SourceName::new(&stem).is_err() || [VIEWS_SCHEMA, "pg_catalog"].contains(&stem.as_str()) {
+        stem.insert(0, '_');
+    }
+    let (mut name, mut number) = (stem.clone(), 1);
+    while taken.iter().any(|other| other.as_str() == name) {
+        number += 1;
+        name = format!("{stem}_{number}");
+    }
+    SourceName::new(name)
+}
+
 impl LocalSources {
-    /// Returns the options that variables may fill.
-    fn add_source(&mut self, argument: &str, folder: &Path) -> anyhow::Result<&'static [StoreOption]> {
+    /// A source for a node that runs already.
+    pub(super) fn plan_source(
+        &self,
+        place: &str,
+        options: &[(&str, &str)],
+        taken: &[SourceName],
+        folder: &Path,
+        variables: &BTreeMap<String, String>,
+    ) -> anyhow::Result<SourceSpec> {
+        let label = quote_unless_secret(place).unwrap_or_else(|| "the path or URL".to_owned());
+        let (mut spec, store) = self.read_argument(place, folder, taken).context(label)?;
+        spec.options.extend(options.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
+        complete_source(&mut spec, store, folder, variables);
+        Ok(spec)
+    }
+
+    /// Also returns the options that variables may fill.
+    fn read_argument(
+        &self,
+        argument: &str,
+        folder: &Path,
+        taken: &[SourceName],
+    ) -> anyhow::Result<(SourceSpec, &'static [StoreOption])> {
+        let declare = |named: &str, kind: &str, option: &str, value: &str, store: &'static [StoreOption]| {
+            let (name, options) = (choose_name(named, kind, taken)?, [(option.to_owned(), value.to_owned())].into());
+            Ok((SourceSpec { name, kind: kind.to_owned(), options, labels: BTreeMap::new(), replicas: 1 }, store))
+        };
+        // Named after its kind: in a URL with unescaped characters, any part may be the password.
+        let declare_database = |kind| declare(kind, kind, "url", &self.hide_url(argument), &[]);
         let Some((scheme, rest)) = argument.split_once("://") else {
             ensure!(!argument.is_empty(), "the path is empty");
             let path: PathBuf = folder.join(argument).components().collect();
             let (kind, named) = classify_path(&path)?;
             let path = path.to_str().context("the path is not UTF-8")?;
-            self.push_source(&named.file_name().unwrap_or_default().to_string_lossy(), kind, "path", path)?;
-            return Ok(&[]);
+            return declare(&named.file_name().unwrap_or_default().to_string_lossy(), kind, "path", path, &[]);
         };
         let store = match scheme {
             "s3" => S3,
             "gs" => GCS,
             "az" | "abfss" => AZURE,
-            "postgres" | "postgresql" => return self.add_database("postgres", argument).map(|()| &[][..]),
-            "mysql" | "mariadb" => return self.add_database("mysql", argument).map(|()| &[][..]),
+            "postgres" | "postgresql" => return declare_database("postgres"),
+            "mysql" | "mariadb" => return declare_database("mysql"),
             _ => bail!("a URL must begin with postgres://, mysql://, s3://, gs://, az:// or abfss://"),
         };
         let bucket = rest.split('/').next().unwrap_or_default();
         let has_credentials = bucket.contains(':') || rest.contains("?sig=") || rest.contains("&sig=");
-        ensure!(!has_credentials, "credentials and endpoints belong in variables or --option, not in the URL");
-        let name = bucket.split('@').next().unwrap_or_default();
-        self.push_source(name, "files", "path", argument).map(|()| store)
+        ensure!(!has_credentials, "credentials and endpoints belong in variables or options, not in the URL");
+        declare(bucket.split('@').next().unwrap_or_default(), "files", "path", argument, store)
     }
 
-    /// Named after its kind: in a URL with unescaped characters, any part may be the password.
-    fn add_database(&mut self, kind: &str, url: &str) -> anyhow::Result<()> {
-        let reference = format!("env:GREYLAG_LOCAL_URL_{}", self.specs.len() + 1);
-        self.push_source(kind, kind, "url", &reference)?;
-        self.urls.insert(reference, url.to_owned());
-        Ok(())
-    }
-
-    fn push_source(&mut self, named: &str, kind: &str, option: &str, value: &str) -> anyhow::Result<()> {
-        let stem = named.split('.').find(|part| !part.is_empty()).unwrap_or(kind).chars().take(NAME_CHARS_MAX);
-        let mut stem: String =
-            stem.map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' }).collect();
-        // It begins with a digit, or is reserved.
-        if SourceName::new(&stem).is_err() || [VIEWS_SCHEMA, "pg_catalog"].contains(&stem.as_str()) {
-            stem.insert(0, '_');
-        }
-        let (mut name, mut number) = (stem.clone(), 1);
-        while self.specs.iter().any(|spec| spec.name.as_str() == name) {
-            number += 1;
-            name = format!("{stem}_{number}");
-        }
-        let (name, options) = (SourceName::new(name)?, [(option.to_owned(), value.to_owned())].into());
-        self.specs.push(SourceSpec { name, kind: kind.to_owned(), options, labels: BTreeMap::new(), replicas: 1 });
-        Ok(())
+    /// Returns the reference that stands for the URL.
+    fn hide_url(&self, url: &str) -> String {
+        let mut urls = self.urls.lock();
+        let known = urls.iter().find(|(_, known)| *known == url).map(|(reference, _)| reference.clone());
+        let reference = known.unwrap_or_else(|| format!("env:GREYLAG_LOCAL_URL_{}", urls.len() + 1));
+        urls.insert(reference.clone(), url.to_owned());
+        reference
     }
 
     /// `KEY=VALUE` is for all sources. `SOURCE.KEY=VALUE` is for one, and wins.
