@@ -27,8 +27,6 @@ const BROKEN_PIPE: &str = "Broken pipe (os error 32)";
 
 /// Runs this process's command line.
 pub fn run() -> ExitCode {
-    // Must come first: with two providers in the dependency graph, rustls cannot choose one.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let command = cli::Cli::parse();
     telemetry::start(command.default_log());
     let tell = panic::take_hook();

@@ -1,23 +1,18 @@
 //! `greylag apply -f FILE`: declares sources, policies, tags, attributes, settings and quotas. Applying the same files
 //! again changes nothing. Resources are applied after those that they depend on, whatever the order in the files.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io::Read,
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{collections::BTreeSet, path::PathBuf, process::ExitCode};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
 use greylag_client::Connection;
-use greylag_config::{parse_declarations, resource_yaml, yaml::Node};
-use greylag_governance::policy::parse_policies;
+use greylag_config::resource_yaml;
 use greylag_protocol::{
     ErrorCode, MeshError,
     state::{Resource, ResourceId},
     statement::{AdminCall, AdminReply},
 };
+use greylag_server::resources::{list_resources, read_declarations, sort_declarations};
 use similar::{Algorithm, ChangeTag, capture_diff_slices};
 
 use super::{
@@ -43,25 +38,10 @@ pub struct ApplyArgs {
     target: Target,
 }
 
-/// Where a resource is declared.
-struct Place<'a> {
-    file: &'a Path,
-    /// `None` in a file of Cedar.
-    document: Option<Node>,
-}
-
-impl Place<'_> {
-    /// The file, with the line and the field that a message is about.
-    fn locate_message(&self, message: &str) -> String {
-        let within = self.document.as_ref().map(|document| format!(", {}", document.locate_message(message)));
-        format!("`{}`{}", self.file.display(), within.unwrap_or_default())
-    }
-}
-
 pub async fn run(args: ApplyArgs) -> anyhow::Result<ExitCode> {
     let mut resources = Vec::new();
     for file in &args.file {
-        let declared = read(file)?;
+        let declared = read_declarations(file)?;
         // Such a file is most often the output of a command that has failed.
         if declared.is_empty() && args.prune && !args.allow_empty && !args.dry_run {
             let message = format!(
@@ -73,19 +53,12 @@ pub async fn run(args: ApplyArgs) -> anyhow::Result<ExitCode> {
         }
         resources.extend(declared);
     }
-    resources.sort_by_key(|(resource, _)| resource.turn());
-    let mut places = BTreeMap::new();
-    for (resource, place) in &resources {
-        if let Some(first) = places.insert(resource.id(), place) {
-            bail!("{} is declared twice: {} and {}", resource.id(), first.locate_message(""), place.locate_message(""));
-        }
-    }
-    let seen: BTreeSet<ResourceId> = places.into_keys().collect();
+    sort_declarations(&mut resources)?;
+    let seen: BTreeSet<ResourceId> = resources.iter().map(|declared| declared.resource.id()).collect();
     let connection = args.target.connect().await?;
-    // Resources in the same files that policies may depend on.
-    let is_used = |resource: &&Resource| matches!(resource, Resource::Attribute { .. } | Resource::Tag { .. });
-    let beside: Vec<Resource> = resources.iter().map(|(resource, _)| resource).filter(is_used).cloned().collect();
-    for (resource, place) in resources {
+    let beside = list_vocabulary(resources.iter().map(|declared| &declared.resource));
+    for declared in resources {
+        let resource = declared.resource.clone();
         let name = resource.id().to_string();
         let applied = if args.dry_run {
             try_one(&connection, resource, &beside).await
@@ -94,7 +67,7 @@ pub async fn run(args: ApplyArgs) -> anyhow::Result<ExitCode> {
         };
         // The error itself starts with its code and ends with the hint, so the resource is named separately.
         applied.inspect_err(|error| {
-            print_message!("{name}: not applied ({})", place.locate_message(&error.to_string()))
+            print_message!("{name}: not applied ({})", declared.locate_message(&error.to_string()))
         })?;
     }
     if args.prune {
@@ -103,9 +76,17 @@ pub async fn run(args: ApplyArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// The resources that policies may depend on.
+pub fn list_vocabulary<'a>(resources: impl Iterator<Item = &'a Resource>) -> Vec<Resource> {
+    resources
+        .filter(|resource| matches!(resource, Resource::Attribute { .. } | Resource::Tag { .. }))
+        .cloned()
+        .collect()
+}
+
 /// Deletes what is declared and not among `stays`, dependants first. The governance settings always exist.
 async fn prune(connection: &Connection, stays: &BTreeSet<ResourceId>, dry_run: bool) -> anyhow::Result<()> {
-    for resource in declared(connection).await?.iter().rev() {
+    for resource in list_resources(connection.client()).await?.iter().rev() {
         let id = resource.id();
         if id == ResourceId::Governance || stays.contains(&id) {
             continue;
@@ -120,40 +101,7 @@ async fn prune(connection: &Connection, stays: &BTreeSet<ResourceId>, dry_run: b
     Ok(())
 }
 
-/// Everything that is declared, dependencies first.
-pub async fn declared(connection: &Connection) -> anyhow::Result<Vec<Resource>> {
-    match connection.admin(&AdminCall::ListResources).await? {
-        AdminReply::Resources(all) => Ok(all),
-        other => bail!("unexpected reply: {other:?}"),
-    }
-}
-
-fn read(file: &Path) -> anyhow::Result<Vec<(Resource, Place<'_>)>> {
-    let mut text = String::new();
-    if file.as_os_str() == "-" {
-        std::io::stdin().read_to_string(&mut text)?;
-    } else {
-        text = std::fs::read_to_string(file).with_context(|| format!("`{}`", file.display()))?;
-    }
-    let name_file =
-        |error: MeshError| MeshError { message: format!("`{}`: {}", file.display(), error.message), ..error };
-    if file.extension().is_some_and(|extension| extension == "cedar") {
-        let policies = parse_policies(&text).map_err(name_file)?.into_iter();
-        let policies = policies.map(|policy| Resource::Policy { id: policy.id, text: policy.text });
-        return Ok(policies.map(|policy| (policy, Place { file, document: None })).collect());
-    }
-    let folder = file.parent().unwrap_or(Path::new("."));
-    let beside = |name: &str| {
-        let path = folder.join(name);
-        std::fs::read_to_string(&path).map_err(|e| {
-            MeshError::new(ErrorCode::InvalidResource, format!("`{}` cannot be read: {e}", path.display()))
-        })
-    };
-    let declared = parse_declarations(&text, &beside).map_err(name_file)?.into_iter();
-    Ok(declared.map(|(resource, document)| (resource, Place { file, document: Some(document) })).collect())
-}
-
-async fn apply(connection: &Connection, resource: Resource) -> anyhow::Result<()> {
+pub async fn apply(connection: &Connection, resource: Resource) -> anyhow::Result<()> {
     let name = resource.id().to_string();
     match connection.admin(&AdminCall::put(resource)).await? {
         AdminReply::Applied { changed: false, .. } => print_line!("{name}: unchanged"),

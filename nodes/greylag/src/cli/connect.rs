@@ -47,6 +47,11 @@ impl Target {
         Ok(Connection::open_as(server.as_deref().unwrap_or(DEFAULT_SERVER), access).await?)
     }
 
+    /// The node on this machine with its admin token, whatever the other options name.
+    pub fn select_local_node(&self, server: Option<String>, tls_ca: Option<PathBuf>) -> Self {
+        Self { server, token: None, local: self.local.clone(), tls_ca, tls_cert: None, tls_key: None }
+    }
+
     fn access(&self) -> anyhow::Result<Access> {
         let identity = self.tls_cert.as_deref().zip(self.tls_key.as_deref());
         let tls = match (&self.tls_ca, identity) {

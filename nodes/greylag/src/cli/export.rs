@@ -3,11 +3,9 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use greylag_config::resource_yaml;
+use greylag_server::resources::{list_resources, write_resources};
 
-use super::{
-    apply::declared, connect::Target, progress::Progress, terminal::escape_for_stdout, topology::write_topology,
-};
+use super::{connect::Target, progress::Progress, terminal::escape_for_stdout, topology::write_topology};
 
 #[derive(Debug, Args)]
 pub struct ExportArgs {
@@ -20,8 +18,7 @@ pub struct ExportArgs {
 
 pub async fn run(args: ExportArgs) -> anyhow::Result<ExitCode> {
     let connection = args.target.connect().await?;
-    let documents = declared(&connection).await?.iter().map(resource_yaml).collect::<Result<Vec<_>, _>>()?;
-    let mut text = documents.join("---\n");
+    let mut text = write_resources(&list_resources(connection.client()).await?)?;
     if args.topology {
         text = Progress::start("reading the mesh").show_during(write_topology(&connection, text)).await?;
     }

@@ -13,9 +13,11 @@ pub(crate) mod demo;
 mod drop;
 mod export;
 mod history;
+mod init;
 mod job;
 mod key;
 mod local_node;
+mod manual;
 mod mcp;
 mod members;
 mod node;
@@ -23,6 +25,7 @@ mod overview;
 mod policy;
 mod principal;
 mod progress;
+mod push;
 mod recover;
 mod register;
 mod render;
@@ -46,14 +49,17 @@ pub use sql::prompt;
 
 use std::{process::ExitCode, sync::LazyLock};
 
-use clap::{Parser, Subcommand};
-use greylag_cluster::environment::QUERY_STACK_BYTES;
+use clap::{CommandFactory, Parser, Subcommand};
 use greylag_demo::{bench, demo::DemoArgs};
 use greylag_protocol::{MeshError, level::Release};
+use greylag_server::{BUILD_WARNING, embedded::build_runtime};
 
 /// Set by the build script, if it knows the commit.
 const COMMIT: Option<&str> = option_env!("GREYLAG_COMMIT");
-static VERSION: LazyLock<String> = LazyLock::new(|| Release::current(COMMIT).to_string());
+static VERSION: LazyLock<String> = LazyLock::new(|| {
+    let warning = BUILD_WARNING.map(|warning| format!("\n{warning}"));
+    format!("{}{}", Release::current(COMMIT), warning.unwrap_or_default())
+});
 
 /// A federated query mesh: one binary, many nodes.
 #[derive(Debug, Parser)]
@@ -65,6 +71,8 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Write the configuration for a single node, a machine of a rack, or an edge
+    Init(init::InitArgs),
     /// Run a node, or change the membership of the mesh
     Node(node::NodeArgs),
     /// Run SQL, or open a prompt
@@ -87,6 +95,8 @@ enum Command {
     Status(status::StatusArgs),
     /// Create or change sources, policies, tags, attributes, settings and quotas from files
     Apply(apply::ApplyArgs),
+    /// Show how the resources of this machine differ from a server's, and apply them there
+    Push(push::PushArgs),
     /// Print all declared resources as a file for `greylag apply`
     Export(export::ExportArgs),
     /// Show who changed a declared resource, when and how
@@ -119,6 +129,10 @@ enum Command {
     Simulate(simulate::SimulateArgs),
     /// Run benchmarks on this machine
     Bench(bench::BenchArgs),
+    /// Print a shell's completions
+    Completions(manual::CompletionsArgs),
+    /// Write the manual pages
+    Man(manual::ManArgs),
 }
 
 impl Cli {
@@ -130,15 +144,24 @@ impl Cli {
         }
     }
 
+    fn runs_nodes(&self) -> bool {
+        match &self.command {
+            Command::Node(args) => args.runs_a_node(),
+            other => matches!(other, Command::Demo(_) | Command::Bench(_)),
+        }
+    }
+
     pub fn run(self) -> anyhow::Result<ExitCode> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .enable_all()
-            .thread_name("greylag")
-            // Actors drop the plans of their statements on these threads.
-            .thread_stack_size(QUERY_STACK_BYTES)
-            .build()?;
+        if let Some(warning) = BUILD_WARNING.filter(|_| self.runs_nodes()) {
+            terminal::print_message!("greylag: {warning}");
+        }
+        let runtime = build_runtime()?;
         let code = match self.command {
             Command::Node(args) => runtime.block_on(node::run(args)),
+            Command::Init(args) => init::run(&args),
+            Command::Push(args) => runtime.block_on(push::run(args)),
+            Command::Completions(args) => manual::print_completions(&args, Self::command()),
+            Command::Man(args) => manual::write_pages(&args, Self::command()),
             Command::Sql(args) => runtime.block_on(sql::run(args)),
             Command::Ask(args) => runtime.block_on(ask::run(args)),
             Command::Mcp(args) => runtime.block_on(mcp::run(args)),

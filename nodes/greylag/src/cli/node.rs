@@ -25,7 +25,7 @@ use super::{
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct NodeArgs {
-    /// Configuration file (TOML); see config/greylag.toml for every key
+    /// Configuration file (TOML); `greylag init` writes one, and `greylag init --reference` explains every key
     #[arg(long, env = "GREYLAG_CONFIG")]
     config: Option<PathBuf>,
     /// Run a single-node mesh on loopback, with all servers for clients at their usual ports
@@ -40,6 +40,9 @@ pub struct NodeArgs {
     /// Stop when standard input closes, so that nodes end with the program that started them
     #[arg(long)]
     until_stdin_closes: bool,
+    /// Do not print the first administrator token, for output that ends up in a log. It is in the data directory
+    #[arg(long)]
+    hide_token: bool,
     /// Print every key that is not at its default and where it comes from, then exit
     #[arg(long)]
     explain: bool,
@@ -132,7 +135,9 @@ pub async fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
     if started.mesh.describe().await.leader.is_none() {
         print_line!("it has not reached a leader yet and keeps trying; `greylag status` at a voter tells why");
     }
-    if let Some(token) = &started.bootstrap {
+    if started.bootstrap.is_some() && args.hide_token {
+        print_line!("this node has created a new mesh. The administrator's token is in `{}`", token_file.display());
+    } else if let Some(token) = &started.bootstrap {
         print_line!("this node has created a new mesh. The administrator's token, shown only once:\n{token}");
         print_line!("the token is also stored in `{}`; the node renews it there", token_file.display());
     }

@@ -24,7 +24,7 @@ pub fn run(args: &SimulateArgs) -> anyhow::Result<ExitCode> {
     let beside = Some(std::env::current_exe()?.with_file_name(PROGRAM)).filter(|path| path.is_file());
     let error = Command::new(beside.unwrap_or_else(|| PROGRAM.into())).args(&args.options).exec();
     bail!(
-        "`{PROGRAM}` cannot be started: {error}\n  hint: build it with `cargo build --release -p greylag-simulations`, \
-         and install it beside `greylag` or on the PATH"
+        "`{PROGRAM}` cannot be started: {error}\n  hint: it is in the tarball, the Debian package and the crate \
+         `greylag-simulations`; install it beside `greylag` or on the PATH"
     )
 }
