@@ -6,24 +6,42 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::tree::{assert_none, files, root};
 
 /// For each of our crates, those of ours that it may depend on. Crates with DataFusion may use `greylag-features`.
-const MAY_IMPORT: [(&str, &[&str]); 20] = [
+const MAY_IMPORT: [(&str, &[&str]); 22] = [
     ("greylag-protocol", &[]),
     ("greylag-features", &[]),
+    ("greylag-macros", &[]),
     ("greylag-config", &["greylag-protocol"]),
     ("greylag-cluster", &["greylag-protocol", "greylag-config"]),
     ("greylag-audit", &["greylag-protocol"]),
     ("greylag-governance", &["greylag-protocol", "greylag-audit"]),
     ("greylag-browser", &["greylag-protocol", "greylag-audit"]),
     ("greylag-console", &[]),
-    ("greylag-actors", &["greylag-protocol", "greylag-config", "greylag-cluster", "greylag-governance"]),
+    (
+        "greylag-actors",
+        &["greylag-macros", "greylag-protocol", "greylag-config", "greylag-cluster", "greylag-governance"],
+    ),
     ("greylag-dialects", &["greylag-features", "greylag-protocol"]),
     (
         "greylag-engine",
-        &["greylag-features", "greylag-protocol", "greylag-dialects", "greylag-governance", "greylag-actors"],
+        &[
+            "greylag-features",
+            "greylag-macros",
+            "greylag-protocol",
+            "greylag-dialects",
+            "greylag-governance",
+            "greylag-actors",
+        ],
     ),
     (
         "greylag-connectors",
-        &["greylag-features", "greylag-protocol", "greylag-config", "greylag-actors", "greylag-engine"],
+        &[
+            "greylag-features",
+            "greylag-macros",
+            "greylag-protocol",
+            "greylag-config",
+            "greylag-actors",
+            "greylag-engine",
+        ],
     ),
     ("greylag-client", &["greylag-protocol"]),
     ("greylag-gateways", &["greylag-protocol", "greylag-client", "greylag-governance"]),
@@ -38,6 +56,7 @@ const MAY_IMPORT: [(&str, &[&str]); 20] = [
             "greylag-engine",
             "greylag-governance",
             "greylag-connectors",
+            "greylag-client",
             "greylag-gateways",
             "greylag-console",
         ],
@@ -57,8 +76,13 @@ const MAY_IMPORT: [(&str, &[&str]); 20] = [
     ),
     ("greylag", &["*"]),
     (
+        "greylag-python",
+        &["greylag-features", "greylag-protocol", "greylag-client", "greylag-gateways", "greylag-server"],
+    ),
+    (
         "greylag-simulations",
         &[
+            "greylag-macros",
             "greylag-features",
             "greylag-protocol",
             "greylag-config",
@@ -80,7 +104,8 @@ const WITH_DATAFUSION: [&str; 5] =
     ["greylag-engine", "greylag-connectors", "greylag-demo", "greylag-simulations", "greylag-tests"];
 
 /// Third-party crates that only these of our crates may use.
-const ONLY_IN: [(&str, &[&str]); 12] = [
+const ONLY_IN: [(&str, &[&str]); 13] = [
+    ("pyo3", &["greylag-python"]),
     ("prqlc", &["greylag-dialects"]),
     ("rmcp", &["greylag-gateways"]),
     ("async-graphql", &["greylag-gateways"]),
