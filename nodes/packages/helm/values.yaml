@@ -1,0 +1,43 @@
+image:
+  repository: ""  # required: where you have pushed the image of nodes/packages/Dockerfile
+  tag: ""  # the chart's appVersion if empty
+  pullSecrets: []
+
+voters:
+  replicas: 3  # 1, 3 or 5. They found the mesh together, so it cannot be changed later
+  storage: 10Gi
+  storageClass: ""
+  resources:
+    requests: { cpu: "1", memory: 4Gi }
+  nodeSelector: {}
+  tolerations: []
+
+workers:
+  # A secret whose entry `key` is an administrator's API key with the scope `manage`. Workers join and leave with it.
+  # Without it there are no workers, and the voters do their work.
+  keySecret: ""
+  replicas: 2
+  maxReplicas: 0  # above `replicas`, workers scale by their use of processors
+  targetCpuPercent: 70
+  storage: 20Gi  # for spilled rows; it ends with the pod
+  resources:
+    requests: { cpu: "2", memory: 4Gi }
+  nodeSelector: {}
+  tolerations: []
+
+drainSeconds: 120  # longest wait for running statements before a pod stops
+
+# Both are generated if empty. Name your own if you deploy rendered manifests: each rendering would generate new ones.
+joinSecret: ""  # entry `token`: the token that founds the mesh
+tlsSecret: ""  # entries `tls.crt`, `tls.key` and `ca.crt`, for RELEASE.NAMESPACE.svc and *.RELEASE-nodes.NAMESPACE.svc
+tlsNames: []  # further names in the generated certificate
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+config: ""  # further keys for all nodes, as TOML: see `greylag init --reference`
+envFrom: []  # for the references `env:NAME` of sources
+volumes: []
+volumeMounts: []
+podAnnotations: {}
