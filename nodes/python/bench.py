@@ -2,7 +2,7 @@
 
     python nodes/python/bench.py LINEITEM.parquet
 
-It needs the installed module, duckdb, polars and pyarrow. `greylag demo --headless --scale 1 --dir DIR` writes the file.
+It needs the installed module, duckdb, polars and pyarrow. `tpchgen-cli parquet --tables lineitem` writes the file.
 """
 
 import json

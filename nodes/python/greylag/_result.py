@@ -93,7 +93,7 @@ class Result(Described):
     def to_polars(self) -> polars.DataFrame:
         import polars
 
-        return polars.DataFrame(self)
+        return polars.DataFrame(Result(self._batches.add_views()))
 
     def to_pandas(self) -> pandas.DataFrame:
         """Its columns stay Arrow's. `to_arrow().to_pandas()` copies them into NumPy's types."""

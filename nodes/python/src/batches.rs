@@ -13,6 +13,7 @@ use pyo3::{prelude::*, types::PyCapsule};
 use crate::{
     error::raise_error,
     values::{convert_array, find_digits},
+    views::add_views,
 };
 
 /// Name, type, and precision and scale of a decimal.
@@ -82,6 +83,12 @@ impl Batches {
                     .unwrap_or_else(|_| Some(array_value_to_string(column, 0).unwrap_or_else(|_| "?".into())))
             })
             .collect()
+    }
+
+    fn add_views(&self, py: Python<'_>) -> PyResult<Self> {
+        let viewed = py.detach(|| add_views(&self.schema, &self.batches));
+        let (schema, batches) = viewed.map_err(|error| raise_error(MeshError::internal(error.to_string())))?;
+        Ok(Self::new(schema, batches))
     }
 
     fn export_schema<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyCapsule>> {

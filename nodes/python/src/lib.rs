@@ -10,6 +10,7 @@ mod runtime;
 mod session;
 mod stream;
 mod values;
+mod views;
 
 use pyo3::prelude::*;
 
