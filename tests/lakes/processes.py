@@ -19,20 +19,26 @@ HOST = "127.0.0.1"
 PATIENCE_SECONDS = 90
 POLL_SECONDS = 0.05
 # Below the range from which Linux numbers outgoing connections, so none of them takes the port of a restarting server.
-PORTS = range(20_000, 32_000)
+PORTS = range(20_000, 32_000, 2)
 _unused_ports = random.sample(PORTS, len(PORTS))
+# As in the demo, a socket on the odd port keeps other test runs from the even one below it.
+_locks: list[socket.socket] = []
 
 
 def find_free_port() -> int:
     """A port that is free for TCP and UDP, and that no earlier call has returned."""
     while True:
         port = _unused_ports.pop()
+        lock = socket.socket(type=socket.SOCK_DGRAM)
         with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
             try:
+                lock.bind((HOST, port + 1))
                 tcp.bind((HOST, port))
                 udp.bind((HOST, port))
             except OSError:
+                lock.close()
                 continue
+        _locks.append(lock)
         return port
 
 
