@@ -329,7 +329,9 @@ async fn registers_are_read_and_changed_by_admins_and_a_repeated_call_changes_th
 
 over_both!(a_node_that_drains_ends_its_queries_and_then_holds_no_role_and_takes_them_up_again);
 async fn a_node_that_drains_ends_its_queries_and_then_holds_no_role_and_takes_them_up_again(peers: PeersKind) {
-    let world = World::start(3, 30_000, Setup { limits: window(10_000), ..Setup::over(peers) }).await;
+    // Within the grace, also a busy machine moves the edge and reads all rows.
+    let world =
+        World::start(3, 30_000, Setup { limits: window(10_000), drain_grace_ms: 12_000, ..Setup::over(peers) }).await;
     world.apply("a", 1).await;
     let edge = Role::Edge(SourceName::new("a").unwrap());
     let (from, to) = if world.node(0).ctx().mesh.state().holds(world.id(1), &edge) { (1, 2) } else { (2, 1) };

@@ -36,13 +36,16 @@ fn schema() -> SchemaRef {
 /// Text that hardly compresses.
 fn noise(seed: u64, bytes: usize) -> String {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut next = || {
+    let mut text = Vec::with_capacity(bytes + 8);
+    while text.len() < bytes {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
-        char::from(b'0' + (state >> 32) as u8 % 64)
-    };
-    (0..bytes).map(|_| next()).collect::<String>().replace(['"', '\\', ','], "_")
+        // Eight characters from `0` to `o`.
+        text.extend_from_slice(&((state & 0x3f3f_3f3f_3f3f_3f3f) + 0x3030_3030_3030_3030).to_le_bytes());
+    }
+    text.truncate(bytes);
+    String::from_utf8(text).unwrap()
 }
 
 /// Writes `rows` rows of `row_bytes` bytes, in row groups of `group_rows` rows.

@@ -10,9 +10,13 @@ use arrow::{
     compute::cast,
     datatypes::{DataType, Field, Schema, SchemaRef},
 };
-use tpchgen::generators::{
-    CustomerGenerator, LineItemGenerator, NationGenerator, OrderGenerator, PartGenerator, PartSuppGenerator,
-    RegionGenerator, SupplierGenerator,
+use tpchgen::{
+    distribution::Distributions,
+    generators::{
+        CustomerGenerator, LineItemGenerator, NationGenerator, OrderGenerator, PartGenerator, PartSuppGenerator,
+        RegionGenerator, SupplierGenerator,
+    },
+    text::TextPool,
 };
 use tpchgen_arrow::{
     CustomerArrow, LineItemArrow, NationArrow, OrderArrow, PartArrow, PartSuppArrow, RegionArrow, SupplierArrow,
@@ -76,23 +80,32 @@ fn plain_text(batch: &RecordBatch) -> RecordBatch {
     RecordBatch::try_new(Arc::new(Schema::new(fields.collect::<Vec<_>>())), columns).unwrap()
 }
 
+/// Comments are cut from this text. The standard's has 300 MiB, and would take each test two seconds.
+static TEXT: LazyLock<TextPool> = LazyLock::new(|| TextPool::new(1 << 20, Distributions::static_default()));
+
+macro_rules! generate {
+    ($generator:ident $(, $argument:expr)*) => {
+        $generator::new_with_distributions_and_text_pool($($argument,)* Distributions::static_default(), &TEXT)
+    };
+}
+
 static TPCH: LazyLock<Vec<Table>> = LazyLock::new(|| {
     vec![
-        Table::new("region", &["r_regionkey"], plain(RegionArrow::new(RegionGenerator::new(SCALE, 1, 1)))),
-        Table::new("nation", &["n_nationkey"], plain(NationArrow::new(NationGenerator::new(SCALE, 1, 1)))),
-        Table::new("supplier", &["s_suppkey"], plain(SupplierArrow::new(SupplierGenerator::new(SCALE, 1, 1)))),
-        Table::new("customer", &["c_custkey"], plain(CustomerArrow::new(CustomerGenerator::new(SCALE, 1, 1)))),
-        Table::new("part", &["p_partkey"], plain(PartArrow::new(PartGenerator::new(SCALE, 1, 1)))),
+        Table::new("region", &["r_regionkey"], plain(RegionArrow::new(generate!(RegionGenerator)))),
+        Table::new("nation", &["n_nationkey"], plain(NationArrow::new(generate!(NationGenerator)))),
+        Table::new("supplier", &["s_suppkey"], plain(SupplierArrow::new(generate!(SupplierGenerator, SCALE, 1, 1)))),
+        Table::new("customer", &["c_custkey"], plain(CustomerArrow::new(generate!(CustomerGenerator, SCALE, 1, 1)))),
+        Table::new("part", &["p_partkey"], plain(PartArrow::new(generate!(PartGenerator, SCALE, 1, 1)))),
         Table::new(
             "partsupp",
             &["ps_partkey", "ps_suppkey"],
-            plain(PartSuppArrow::new(PartSuppGenerator::new(SCALE, 1, 1))),
+            plain(PartSuppArrow::new(PartSuppGenerator::new_with_text_pool(SCALE, 1, 1, &TEXT))),
         ),
-        Table::new("orders", &["o_orderkey"], plain(OrderArrow::new(OrderGenerator::new(SCALE, 1, 1)))),
+        Table::new("orders", &["o_orderkey"], plain(OrderArrow::new(generate!(OrderGenerator, SCALE, 1, 1)))),
         Table::new(
             "lineitem",
             &["l_orderkey", "l_linenumber"],
-            plain(LineItemArrow::new(LineItemGenerator::new(SCALE, 1, 1))),
+            plain(LineItemArrow::new(generate!(LineItemGenerator, SCALE, 1, 1))),
         ),
     ]
 });

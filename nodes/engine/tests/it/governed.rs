@@ -31,7 +31,7 @@ use proptest::{
 use crate::{
     compare::{rows, same_order, same_rows},
     data::{Table, odd},
-    random::{Statement, statement},
+    random::{Statement, scale_cases, statement},
     world::{SALT, World, schema_of},
 };
 
@@ -284,7 +284,7 @@ pub fn any_statement() -> BoxedStrategy<Statement> {
 
 /// Checks that every random statement over the governed table returns what it returns over the visible part.
 pub fn agree(runtime: &tokio::runtime::Runtime, world: &mut World, dialect: Dialect) {
-    let config = Config { cases: OBLIGATIONS, failure_persistence: None, ..Config::default() };
+    let config = Config { cases: scale_cases(OBLIGATIONS), failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &[11; 32]));
     let statements = prop::collection::vec(any_statement(), STATEMENTS);
     let cases = (prop::option::weighted(0.8, tree()), masks(), statements);

@@ -36,7 +36,7 @@ use crate::{
     compare::{same_order, same_rows},
     data::odd,
     governed::{any_statement, array, name, value},
-    random::Statement,
+    random::{Statement, scale_cases},
     random_policies::{
         dice::Dice,
         policy::policies,
@@ -46,7 +46,7 @@ use crate::{
 };
 
 /// Number of statements per source.
-const STATEMENTS: usize = 720;
+const STATEMENTS: u32 = 720;
 /// Statements per set of policies.
 const OF_ONE_SET: usize = 4;
 const SEED: u64 = 4;
@@ -85,7 +85,7 @@ fn variable(name: &str, otherwise: u64) -> u64 {
 /// Checks that statements over the governed table return what they return over its visible part.
 pub fn agree(runtime: &tokio::runtime::Runtime, world: &mut World, dialect: Dialect) {
     let seed = variable("GREYLAG_TEST_SEED", SEED);
-    let statements = variable("GREYLAG_TEST_CASES", STATEMENTS as u64) as usize;
+    let statements = variable("GREYLAG_TEST_CASES", scale_cases(STATEMENTS).into()) as usize;
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &Dice::of(seed, 0).roll().to_le_bytes().repeat(4));
     let mut runner = TestRunner::new_with_rng(Config { failure_persistence: None, ..Config::default() }, rng);
     let pushing = Arc::clone(&world.catalog);

@@ -17,6 +17,11 @@ use crate::{
 
 const CASES: u32 = 600;
 
+/// All cases under `tests/run --long`, and otherwise the first third.
+pub fn scale_cases(cases: u32) -> u32 {
+    if std::env::var_os("GREYLAG_TEST_LONG").is_some() { cases } else { cases / 3 }
+}
+
 const TEXTS: [&str; 18] = [
     "''",
     "'a'",
@@ -202,7 +207,7 @@ fn keys() -> BoxedStrategy<String> {
 
 /// Runs many random statements over `odd` and compares the results.
 pub fn agree(runtime: &tokio::runtime::Runtime, world: &World) {
-    let config = Config { cases: CASES, failure_persistence: None, ..Config::default() };
+    let config = Config { cases: scale_cases(CASES), failure_persistence: None, ..Config::default() };
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[7; 32]);
     let mut runner = TestRunner::new_with_rng(config, rng);
     let outcome = runner.run(&statement(), |statement| {

@@ -1,7 +1,7 @@
 //! Random policies, tables, rows and principals: a row is returned exactly when Cedar's own authorizer permits it,
 //! columns are masked and hidden exactly where Cedar says so, and Cedar confirms every denial.
 //!
-//! `GREYLAG_TEST_CASES` sets the number of cases, `GREYLAG_TEST_SEED` the seed; without them, the same few thousand run
+//! `GREYLAG_TEST_CASES` sets the number of cases, `GREYLAG_TEST_SEED` the seed; without them, the same cases run
 //! each time.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -23,7 +23,9 @@ use crate::{
     world::Case,
 };
 
-const CASES: u64 = 3_000;
+const CASES: u64 = 1_000;
+/// Under `tests/run --long`.
+const LONG_CASES: u64 = 3_000;
 const SEED: u64 = 4;
 
 fn variable<T: FromStr>(name: &str, otherwise: T) -> T {
@@ -35,7 +37,8 @@ fn variable<T: FromStr>(name: &str, otherwise: T) -> T {
 
 #[test]
 fn a_row_comes_back_exactly_when_cedar_permits_it() {
-    let (cases, seed) = (variable("GREYLAG_TEST_CASES", CASES), variable("GREYLAG_TEST_SEED", SEED));
+    let cases = if std::env::var_os("GREYLAG_TEST_LONG").is_some() { LONG_CASES } else { CASES };
+    let (cases, seed) = (variable("GREYLAG_TEST_CASES", cases), variable("GREYLAG_TEST_SEED", SEED));
     let mut tally = Tally::new();
     for number in 0..cases {
         let case = world::case(&mut Dice::of(seed, number));
