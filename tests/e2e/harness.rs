@@ -17,7 +17,7 @@ pub const SCALE: f64 = 0.01;
 pub fn binary() -> PathBuf {
     let here = std::env::current_exe().unwrap();
     let binary = here.parent().and_then(Path::parent).unwrap().join("greylag");
-    assert!(binary.is_file(), "{} is not built: cargo build --release -p greylag", binary.display());
+    assert!(binary.is_file(), "{} is not built: cargo build --profile quick -p greylag", binary.display());
     binary
 }
 

@@ -190,7 +190,10 @@ fn three_nodes_and_an_edge_go_to_the_next_level_without_a_failed_statement() {
 
     let version = stdout_of(&rack[0].run(find_command("greylag --version")));
     let shown = "'greylag ' || release || ' (protocol levels ' || level_min || ' to ' || level_max || ')'";
-    rack[0].wait_for_value(&format!("SELECT count(*) FROM system.nodes WHERE {shown} = '{}'", version.trim()), "4");
+    rack[0].wait_for_value(
+        &format!("SELECT count(*) FROM system.nodes WHERE {shown} = '{}'", version.lines().next().unwrap()),
+        "4",
+    );
     stop_cleanly(&mut rack[0]);
     start_release(&mut rack[0], install_former);
     wait_until(|| rack[0].0.ended().is_some());

@@ -45,7 +45,7 @@ fn every_deprecated_name_is_documented() {
 #[test]
 fn the_readme_keeps_its_commands() {
     let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    for command in ["cargo run --release -p greylag -- demo", "./tests/run"] {
+    for command in ["cargo run --profile quick -p greylag -- demo", "./tests/run"] {
         assert!(readme.contains(command), "README no longer contains `{command}`");
     }
     let ci = fs::read_to_string(root().join(".ci/run")).unwrap();

@@ -9,6 +9,8 @@ mod circles;
 #[cfg(test)]
 mod documents;
 #[cfg(test)]
+mod features;
+#[cfg(test)]
 mod imports;
 #[cfg(test)]
 mod purity;
