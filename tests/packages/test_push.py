@@ -77,6 +77,13 @@ def test_from_a_laptop_to_a_restricted_edge(single, rack, embedded, tmp_path):
     edge.process.kill()
 
 
+def test_a_founding_policy_is_pushed_only_if_it_was_changed(embedded):
+    assert embedded.export() == ""
+    Path("OWN.CEDAR").write_text('@id("everyone-lists-tables") permit (principal in Role::"staff", action, resource);')
+    embedded.apply("OWN.CEDAR")
+    assert "name: everyone-lists-tables" in embedded.export()
+
+
 def test_push_checks_first(single):
     Path("a.yaml").write_text("kind: Attribute\nname: a\ntype: text\n---\nkind: Source\nname: s\nconnector: oracle\n")
     before, push = single.run("export"), [BINARY, "push", *name_target(single)]

@@ -32,13 +32,23 @@ pub(super) fn founding() -> Governance {
 /// For a mesh that reaches [`Level::CONSOLE`](greylag_protocol::level::Level::CONSOLE): the policy that lets everybody
 /// list tables covers the rest of the catalog too, unless it has been edited.
 pub(super) fn extend_founding_policy(state: &mut ControlState) {
-    const FORMER: &str = "greylag.system.views, ";
-    const ADDED: &str = "greylag.system.relations, greylag.system.terms, greylag.system.dashboards, ";
     let (id, text) = FOUNDING_POLICIES[1];
     if let Some(policy) = state.governance.policies.get_mut(id).filter(|policy| policy.text == text) {
-        policy.text = text.replace(FORMER, &format!("{FORMER}{ADDED}"));
+        policy.text = extend_tables(text);
         note_decisive(state, Change::Made);
     }
+}
+
+fn extend_tables(policy: &str) -> String {
+    const FORMER: &str = "greylag.system.views, ";
+    const ADDED: &str = "greylag.system.relations, greylag.system.terms, greylag.system.dashboards, ";
+    policy.replace(FORMER, &format!("{FORMER}{ADDED}"))
+}
+
+/// Whether a mesh, at any protocol level, has this policy without anybody applying it.
+pub fn is_founding_policy(id: &str, text: &str) -> bool {
+    let text = text.trim();
+    FOUNDING_POLICIES.iter().any(|(name, first)| *name == id && (*first == text || extend_tables(first) == text))
 }
 
 pub(super) fn govern(state: &mut ControlState, command: &GovernCommand) -> Result<Change> {

@@ -23,6 +23,7 @@ mod views;
 
 pub use apply::apply;
 pub use archive::Archive;
+pub use governance::is_founding_policy;
 pub use part::part_for;
 pub use snapshot::{SNAPSHOT_BYTES_MAX, decode_snapshot, encode_snapshot};
 

@@ -118,7 +118,7 @@ fn read_resources(document: &Document, folder: &Path, outline: &Node) -> anyhow:
 
 fn read_resource_file(file: &Path) -> Result<Vec<Resource>> {
     let text = read_text(file)?;
-    if file.extension().is_some_and(|extension| extension == "cedar") {
+    if file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("cedar")) {
         return Ok(parse_policies(&text)?.into_iter().map(|p| Resource::Policy { id: p.id, text: p.text }).collect());
     }
     parse_resources(&text, &|name| read_text(&file.with_file_name(name)))

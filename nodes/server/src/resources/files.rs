@@ -38,7 +38,7 @@ pub fn read_declarations(file: &Path) -> anyhow::Result<Vec<Declaration>> {
     let name_file =
         |error: MeshError| MeshError { message: format!("`{}`: {}", file.display(), error.message), ..error };
     let declare = |resource, document| Declaration { resource, file: file.to_owned(), document };
-    if file.extension().is_some_and(|extension| extension == "cedar") {
+    if file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("cedar")) {
         let policies = parse_policies(&text).map_err(name_file)?.into_iter();
         return Ok(policies
             .map(|policy| declare(Resource::Policy { id: policy.id, text: policy.text }, None))

@@ -10,11 +10,12 @@ use arrow::array::RecordBatch;
 use async_trait::async_trait;
 use futures::TryStreamExt;
 use greylag_client::FailoverClient;
+use greylag_cluster::state::is_founding_policy;
 use greylag_config::resource_yaml;
 use greylag_gateways::embedded::EmbeddedGateway;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
-    state::{FOUNDING_POLICIES, GovernanceSettings, Resource},
+    state::{GovernanceSettings, Resource},
     statement::{AdminCall, AdminReply},
 };
 use tokio::time::{Instant, sleep};
@@ -70,9 +71,7 @@ pub async fn list_resources(session: &dyn AdminSession) -> anyhow::Result<Vec<Re
 pub async fn list_own_resources(session: &dyn AdminSession) -> anyhow::Result<Vec<Resource>> {
     let mut resources = list_resources(session).await?;
     resources.retain(|resource| match resource {
-        Resource::Policy { id, text } => {
-            !FOUNDING_POLICIES.iter().any(|first| first.0 == id && first.1.trim() == text.trim())
-        }
+        Resource::Policy { id, text } => !is_founding_policy(id, text),
         Resource::Governance(settings) => **settings != GovernanceSettings::default(),
         _ => true,
     });
