@@ -92,7 +92,8 @@ pub fn agree(runtime: &tokio::runtime::Runtime, world: &mut World, dialect: Dial
     let blind = Arc::new(blind(&pushing));
     let mut tally = Tally::default();
     let mut number = 0;
-    while tally.statements < statements {
+    // Hidden columns are rare, so a short run goes on until it has met one.
+    while tally.statements < statements || (tally.refused == 0 && tally.statements < STATEMENTS as usize) {
         number += 1;
         let Some(case) = case(&mut Dice::of(seed, number), dialect, &mut tally) else { continue };
         world.govern("odd", &case.visible, case.obligations.clone());
