@@ -17,6 +17,8 @@ use crate::{
 pub const HEALED_MAX: Duration = Duration::from_secs(60);
 /// Asked in turn, the gateways of a busy machine use up half of that. All at once, their statements would time out.
 const GATEWAYS_AT_ONCE: usize = 3;
+/// Time for paused clients to begin, so that the next fault meets their statements.
+const RAMP_UP: Duration = Duration::from_secs(1);
 /// Returns a row if every source is ready.
 const ALL_READY: &str = "SELECT count(*) FROM system.sources HAVING bool_and(status = 'ready')";
 /// A statement that reads from every source.
@@ -36,8 +38,10 @@ pub async fn whole(stage: &Stage) -> anyhow::Result<Duration> {
         }
         anyhow::Ok(())
     };
-    stream::iter(0..NODES).map(Ok).try_for_each_concurrent(GATEWAYS_AT_ONCE, await_gateway).await?;
-    Ok(began.elapsed())
+    stage.recovering.send_replace(true);
+    let outcome = stream::iter(0..NODES).map(Ok).try_for_each_concurrent(GATEWAYS_AT_ONCE, await_gateway).await;
+    stage.recovering.send_replace(false);
+    outcome.map(|()| began.elapsed())
 }
 
 /// Waits for recovery between faults, for faults that need a healthy mesh.
@@ -48,6 +52,7 @@ pub async fn settle(stage: &Stage, ledger: &Ledger) {
             ledger.offence("stuck", &format!("the mesh did not recover: {error:#}"), |counts| counts.stuck += 1);
         }
     }
+    tokio::time::sleep(RAMP_UP).await;
 }
 
 /// Runs every statement once, at the gateways in turn.

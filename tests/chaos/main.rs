@@ -70,7 +70,7 @@ struct Arguments {
     /// Check whether this machine can run the test, and stop
     #[arg(long)]
     check: bool,
-    /// Also fail on errors that a busy machine can cause; for a machine that runs nothing else
+    /// Recover under full load, and fail on errors that a busy machine can cause; for a machine that runs nothing else
     #[arg(long)]
     strict: bool,
     /// Keep the run's folder with all logs, even if the run succeeds
@@ -205,7 +205,7 @@ async fn run(
     );
     say(&format!("{} answers are correct; starting the nemesis", ledger.counts().right));
 
-    let clients = Clients::start(&questions, &ledger, &stage.token, arguments.seed);
+    let clients = Clients::start(&questions, &ledger, &stage, arguments.seed, arguments.strict);
     let recorder = Recorder::start(request::Gateways::new(&stage.token, ledger.clone()), arguments.seed);
     let watch = tokio::spawn(watch::watch(stage.clone(), ledger.clone()));
     let machine = tokio::spawn(watch::machine(ledger.clone()));

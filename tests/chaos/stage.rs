@@ -21,7 +21,10 @@ use greylag_protocol::{
 };
 use nix::sched::{CloneFlags, setns};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::watch,
+};
 
 use crate::{
     net::{Network, Place},
@@ -52,6 +55,8 @@ pub struct Stage {
     servers: [Mutex<Server>; 2],
     pub network: Network,
     pub token: String,
+    /// True while the harness waits for the mesh to recover.
+    pub recovering: watch::Sender<bool>,
 }
 
 impl Stage {
@@ -87,7 +92,7 @@ impl Stage {
             nodes.push(Mutex::new(node));
         }
         say("seven nodes started");
-        let mut stage = Self { nodes, servers, network, token: String::new() };
+        let mut stage = Self { nodes, servers, network, token: String::new(), recovering: watch::Sender::new(false) };
         let formed = stage.form().await?;
         say(&format!("the mesh formed in {} ms", formed.as_millis()));
         let member = stage.node(0).config.clone();

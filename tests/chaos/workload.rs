@@ -25,12 +25,12 @@ use greylag_protocol::{
 };
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use tokio::task::JoinSet;
+use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
     report::{Ledger, say},
     schedule::NODES,
-    stage::{SCALE, gateway},
+    stage::{SCALE, Stage, gateway},
 };
 
 /// Deadline of a statement.
@@ -111,7 +111,9 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub fn start(questions: &Arc<Questions>, ledger: &Arc<Ledger>, token: &str, seed: u64) -> Self {
+    /// Unless `is_strict`, they pause while the mesh recovers: with a slow machine or binary, their load alone would make
+    /// the harness's statements time out.
+    pub fn start(questions: &Arc<Questions>, ledger: &Arc<Ledger>, stage: &Stage, seed: u64, is_strict: bool) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
         for (index, (habit, distribution)) in HABITS.into_iter().enumerate() {
@@ -119,7 +121,8 @@ impl Clients {
                 habit,
                 distribution,
                 gateway: index % NODES,
-                token: token.to_owned(),
+                token: stage.token.clone(),
+                paused: (!is_strict).then(|| stage.recovering.subscribe()),
                 connection: None,
                 questions: questions.clone(),
                 ledger: ledger.clone(),
@@ -143,6 +146,7 @@ struct Client {
     /// The gateway in use, or the first of several.
     gateway: usize,
     token: String,
+    paused: Option<watch::Receiver<bool>>,
     connection: Option<Connection>,
     questions: Arc<Questions>,
     ledger: Arc<Ledger>,
@@ -161,6 +165,11 @@ impl Client {
             self.judge(question, began, answer.ok());
             let pause = Duration::from_millis(self.rng.random_range(THINKING_MS));
             tokio::time::sleep(pause).await;
+            if let Some(paused) = &mut self.paused
+                && paused.wait_for(|paused| !paused).await.is_err()
+            {
+                return;
+            }
         }
     }
 
