@@ -83,8 +83,10 @@ def test_debian_package(run_alone):
 def test_cargo_install(pytestconfig, run_alone, tmp_path):
     if not pytestconfig.getoption("long"):
         pytest.skip("it needs --long")
-    variables = {"URL": ROOT.as_uri(), "CARGO_INSTALL_ROOT": str(tmp_path)}
-    run("bash", "-ec", *find_blocks("source"), env=os.environ | variables, timeout=None)
+    variables = os.environ | {"URL": ROOT.as_uri(), "CARGO_INSTALL_ROOT": str(tmp_path)}
+    # With the checkout's target folder, Cargo would install its binary and compile nothing.
+    variables.pop("CARGO_TARGET_DIR", None)
+    run("bash", "-ec", *find_blocks("source"), env=variables, timeout=None)
     sources = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
     tour = "greylag init && greylag demo --headless --tour governance"
     said = run_alone(f"mount -t tmpfs tmpfs '{sources}'", "greylag --version", QUERY, DEMO, tour)
