@@ -120,7 +120,9 @@ async fn a_stolen_edge_learns_nothing_and_is_believed_by_nobody(peers: PeersKind
 
     // The schema of a source, requested from its edge.
     let source = SourceName::new("a").unwrap();
-    for request in [EdgeRequest::GetSchema { source: source.clone(), epoch: None }, EdgeRequest::Ping { source }] {
+    for request in
+        [EdgeRequest::GetSchema { source: source.clone(), epoch: None }, EdgeRequest::Ping { source, epoch: None }]
+    {
         let (trace, deadline_ms) = (TraceId(0), 5_000);
         let call = EdgeCall { version: EDGE_CALL_VERSION, parent: None, trace, deadline_ms, request };
         let (send, recv) = stolen.open(world.id(1), StreamTag::Data).await.unwrap();

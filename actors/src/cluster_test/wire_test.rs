@@ -247,6 +247,9 @@ async fn an_edge_that_is_behind_its_caller_describes_nothing() {
     assert!(matches!(ask(Some(applied)).await, Ok(EdgeReply::Schema(_))));
     let error = ask(Some(Epoch(applied.0 + 1_000))).await.unwrap_err();
     assert!(error.code == ErrorCode::NoLeader && error.is_retryable(), "{error}");
+    let ping = |epoch| ask_for_reply(&world, EdgeRequest::Ping { source: SourceName::new("a").unwrap(), epoch });
+    assert!(matches!(ping(Some(applied)).await, Ok(EdgeReply::Pong { .. })));
+    assert_eq!(ping(Some(Epoch(applied.0 + 1_000))).await.unwrap_err().code, ErrorCode::NoLeader);
     world.stop().await;
 }
 
@@ -255,13 +258,13 @@ async fn the_other_two_calls() {
     let world = World::with_edges(1, ROWS, Limits::default()).await;
     let name = SourceName::new("a").unwrap();
     let ask = |request| ask_for_reply(&world, request);
-    assert!(matches!(ask(EdgeRequest::Ping { source: name.clone() }).await, Ok(EdgeReply::Pong { .. })));
+    assert!(matches!(ask(EdgeRequest::Ping { source: name.clone(), epoch: None }).await, Ok(EdgeReply::Pong { .. })));
     let Ok(EdgeReply::Schema(schema)) = ask(EdgeRequest::GetSchema { source: name, epoch: None }).await else {
         panic!("no schema")
     };
     assert_eq!((schema.source.as_str(), schema.tables.len()), ("a", 1));
     let nowhere = SourceName::new("nowhere").unwrap();
-    let error = ask(EdgeRequest::Ping { source: nowhere }).await.unwrap_err();
+    let error = ask(EdgeRequest::Ping { source: nowhere, epoch: None }).await.unwrap_err();
     assert_eq!((error.code, error.node), (ErrorCode::NoEdge, Some(world.id(1))));
     world.stop().await;
 }

@@ -111,7 +111,8 @@ pub(super) async fn ping_edge(ctx: &NodeCtx, source: &SourceName, edge: NodeId, 
     if edge == ctx.node {
         return local_edge(ctx, source)?.ping(within).await.map(drop);
     }
-    match call_edge(ctx, source, edge, EdgeRequest::Ping { source: source.clone() }, within).await? {
+    let request = EdgeRequest::Ping { source: source.clone(), epoch: Some(ctx.mesh.state().epoch) };
+    match call_edge(ctx, source, edge, request, within).await? {
         EdgeReply::Pong { .. } => Ok(()),
         _ => Err(reject_reply("Ping", source, edge)),
     }

@@ -147,7 +147,10 @@ async fn answer(
             let schema = edge(ctx, &source)?.schema(time).await?;
             send(writer, FrameKind::Reply, &EdgeReply::Schema(schema), deadline).await?;
         }
-        EdgeRequest::Ping { source } => {
+        EdgeRequest::Ping { source, epoch } => {
+            if let Some(epoch) = epoch {
+                await_epoch(ctx, epoch).await?;
+            }
             verify_coordinator(ctx, peer).await?;
             let took = edge(ctx, &source)?.ping(time).await?;
             let pong = EdgeReply::Pong { source_ms: took.as_millis() as u64 };

@@ -44,6 +44,9 @@ pub enum EdgeRequest {
     },
     Ping {
         source: SourceName,
+        /// As for `GetSchema`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        epoch: Option<Epoch>,
     },
     /// Take a snapshot that several sub-queries can read.
     Snapshot {

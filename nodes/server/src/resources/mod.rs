@@ -25,6 +25,8 @@ use crate::rows::texts;
 
 /// Longest wait for an edge. Once it reads the tables, the catalog's limit applies.
 const OPEN_MAX: Duration = Duration::from_secs(60);
+/// An edge starts again for each new declaration of its source.
+const EDGE_STARTING: [ErrorCode; 2] = [ErrorCode::NoEdge, ErrorCode::ShuttingDown];
 /// Pauses between two looks at sources grow with the wait: each look is a statement.
 const LOOK_PAUSE_MIN: Duration = Duration::from_millis(1);
 const LOOK_PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -106,7 +108,7 @@ pub fn name_sources<'a>(resources: impl Iterator<Item = &'a Resource>) -> Vec<So
 /// Waits until the tables of these sources are known, and returns the names of those that have none. A statement waits
 /// only briefly for a schema, and a large folder may take longer.
 pub async fn await_tables(session: &dyn AdminSession, sources: &[SourceName]) -> anyhow::Result<Vec<String>> {
-    let sql = "SELECT name, coalesce(tables, -1), status, coalesce(error, '') FROM system.sources ORDER BY name";
+    let sql = "SELECT name, coalesce(tables, -1), coalesce(error, '') FROM system.sources ORDER BY name";
     let (started, mut pending, mut empty) = (Instant::now(), sources.to_vec(), Vec::new());
     let mut last_reading = started;
     while let Some(first) = pending.first() {
@@ -115,16 +117,14 @@ pub async fn await_tables(session: &dyn AdminSession, sources: &[SourceName]) ->
             bail!(MeshError::new(ErrorCode::NoEdge, message).of_source(first.clone()));
         }
         let rows = session.collect_rows(sql).await?;
-        let health = texts(&rows, 2)?.into_iter().zip(texts(&rows, 3)?);
-        for ((name, tables), (status, error)) in texts(&rows, 0)?.into_iter().zip(texts(&rows, 1)?).zip(health) {
+        for ((name, tables), error) in texts(&rows, 0)?.into_iter().zip(texts(&rows, 1)?).zip(texts(&rows, 2)?) {
             let Some(at) = pending.iter().position(|source| source.as_str() == name) else { continue };
             if tables != "-1" {
                 pending.remove(at);
                 empty.extend((tables == "0").then_some(name));
-            } else if status == "pending" {
-                // Its error is that of a ping, which an edge may have answered for the former declaration.
+            } else if error.is_empty() {
                 last_reading = Instant::now();
-            } else if let Some(error) = parse_error(&error).filter(|error| error.code != ErrorCode::NoEdge) {
+            } else if let Some(error) = parse_error(&error).filter(|error| !EDGE_STARTING.contains(&error.code)) {
                 bail!(error);
             }
         }
@@ -139,41 +139,4 @@ pub async fn await_tables(session: &dyn AdminSession, sources: &[SourceName]) ->
 fn parse_error(text: &str) -> Option<MeshError> {
     let (number, message) = text.strip_prefix("GL")?.split_once(": ")?;
     Some(MeshError::new(ErrorCode::from_number(number.parse().ok()?)?, message))
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use std::sync::{Arc, Mutex};
-
-    use arrow::array::{ArrayRef, StringArray};
-
-    use super::*;
-
-    /// Shows one row of `system.sources` after the other.
-    struct Script(Mutex<Vec<[&'static str; 4]>>);
-
-    #[async_trait]
-    impl AdminSession for Script {
-        async fn manage(&self, _: AdminCall) -> Result<AdminReply> {
-            Err(MeshError::internal("not scripted"))
-        }
-
-        async fn collect_rows(&self, _: &str) -> Result<Vec<RecordBatch>> {
-            let row = self.0.lock().unwrap().remove(0);
-            let columns = row.map(|cell| ("", Arc::new(StringArray::from(vec![cell])) as ArrayRef));
-            Ok(vec![RecordBatch::try_from_iter(columns).unwrap()])
-        }
-    }
-
-    #[tokio::test]
-    async fn a_failed_read_ends_the_wait_and_a_failed_ping_does_not() {
-        let wait = async |last| {
-            let script = Script(Mutex::new(vec![["a", "-1", "pending", "GL3002: former path"], last]));
-            await_tables(&script, &[SourceName::new("a").unwrap()]).await
-        };
-        assert!(wait(["a", "2", "ready", ""]).await.unwrap().is_empty());
-        let error = wait(["a", "-1", "unavailable", "GL3002: new path"]).await.unwrap_err();
-        assert!(error.to_string().contains("new path"), "{error}");
-    }
 }

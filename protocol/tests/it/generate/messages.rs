@@ -268,7 +268,7 @@ enums! {
         JobNoted { begun, cancelled }, Turns(_),
     }
     JobState { Running, Done, Failed(0) }
-    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source } }
+    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source } }
     EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0) }
     FileStatus { Failed, Skipped, Read }
     JoinBody { Hello(0), Enrol { candidate, csr } }
