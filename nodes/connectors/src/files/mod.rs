@@ -8,7 +8,7 @@
 //! | `source` | finds a version of a table: in a `folder`, or in one of the `lakes` |
 //! | `parquet_files`, `keyed`, `text` | describe and scan files of one format |
 //! | `conform`, `partitions` | unite the columns of several files, and leave out files |
-//! | `session`, `run` | plan and run a sub-query |
+//! | `session`, `run`, `views` | plan and run a sub-query |
 //!
 //! A sub-query has the memory limit of a query (`limits.query_memory_bytes_max`), and fails (GL5004) if it needs more. A
 //! Parquet file is read one row group at a time: each thread holds the requested columns of one row group as they are in
@@ -34,6 +34,7 @@ mod source;
 mod store;
 mod table;
 mod text;
+mod views;
 
 pub use store::open_history_store;
 

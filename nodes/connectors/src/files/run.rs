@@ -10,8 +10,8 @@ use std::sync::{
 
 use arrow::{
     array::{Array, ArrayRef, RecordBatch, RecordBatchOptions},
-    compute::{BatchCoalescer, CastOptions, cast, cast_with_options},
-    datatypes::{DataType, Field, Schema, SchemaRef},
+    compute::{BatchCoalescer, CastOptions, cast_with_options},
+    datatypes::{DataType, Field, SchemaRef},
 };
 use datafusion::{
     catalog::Session,
@@ -36,6 +36,7 @@ use super::{
     parquet_files::LastRead,
     session::{TableSession, plan_subquery},
     source::Source,
+    views::{compact_type, compact_views},
 };
 
 /// Batches buffered between the task of a partition and the reader.
@@ -153,7 +154,8 @@ async fn read(
         }
     };
     while let Some(batch) = stream.next().await {
-        let batch = batch.and_then(plain_texts).map_err(fault).and_then(|batch| memory.hold(batch));
+        let batch = batch.and_then(|batch| Ok(compact_views(batch)?)).map_err(fault);
+        let batch = batch.and_then(|batch| memory.hold(batch));
         let failed = batch.is_err();
         if to.send(batch).await.is_err() || failed {
             return;
@@ -175,29 +177,6 @@ fn even(batches: SendableRecordBatchStream, rows: usize) -> impl Stream<Item = d
     })
 }
 
-/// The type in which a column leaves the plan: a view would hold on to the pages of all rows that were read.
-fn plain(data_type: &DataType) -> &DataType {
-    match data_type {
-        DataType::Utf8View => &DataType::Utf8,
-        DataType::BinaryView => &DataType::Binary,
-        other => other,
-    }
-}
-
-fn plain_texts(batch: RecordBatch) -> datafusion::error::Result<RecordBatch> {
-    let schema = batch.schema_ref();
-    if schema.fields().iter().all(|field| plain(field.data_type()) == field.data_type()) {
-        return Ok(batch);
-    }
-    let fields = schema.fields().iter();
-    let fields: Vec<Field> =
-        fields.map(|field| field.as_ref().clone().with_data_type(plain(field.data_type()).clone())).collect();
-    let columns = fields.iter().zip(batch.columns()).map(|(field, column)| cast(column, field.data_type()));
-    let columns = columns.collect::<std::result::Result<_, _>>()?;
-    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-    Ok(RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), columns, &options)?)
-}
-
 /// For each column, whether it needs a cast. GL3003 if the number of columns differs, GL3006 if there is no exact cast.
 fn casts(plan: &Arc<dyn ExecutionPlan>, desired: &SchemaRef) -> Result<Vec<bool>> {
     let given = plan.schema();
@@ -207,7 +186,7 @@ fn casts(plan: &Arc<dyn ExecutionPlan>, desired: &SchemaRef) -> Result<Vec<bool>
     }
     let pairs = given.fields().iter().zip(desired.fields());
     pairs
-        .map(|(given, desired)| match (plain(given.data_type()), desired.data_type()) {
+        .map(|(given, desired)| match (compact_type(given.data_type()), desired.data_type()) {
             (from, to) if from == to => Ok(false),
             (from, to) if is_exact(from, to) => Ok(true),
             (from, to) => {
