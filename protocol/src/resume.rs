@@ -279,12 +279,13 @@ fn span<O: Offset>(offsets: &[O]) -> usize {
 fn lengths<O: Offset>(hasher: &mut Xxh3, offsets: &[O]) {
     let first = at(offsets, 0);
     // The same for offsets of 32 and 64 bits, and fast for both.
-    let mut ends = [0; 512];
-    for part in offsets.chunks(ends.len() / 8) {
-        for (end, offset) in ends.chunks_exact_mut(8).zip(part) {
-            end.copy_from_slice(&((offset.to_usize() - first) as u64).to_le_bytes());
+    let mut ends = [[0; 8]; 512];
+    for part in offsets.chunks(ends.len()) {
+        for (end, offset) in ends.iter_mut().zip(part) {
+            // Offsets never decrease, and a check for overflow would prevent vectorization.
+            *end = (offset.to_usize().wrapping_sub(first) as u64).to_le_bytes();
         }
-        hasher.update(&ends[..part.len() * 8]);
+        hasher.update(ends[..part.len()].as_flattened());
     }
 }
 
@@ -305,6 +306,17 @@ mod tests {
     use arrow::array::Int64Array;
 
     use super::*;
+
+    /// Nodes of different releases compare digests.
+    #[test]
+    fn offsets_are_hashed_as_64_bits_from_the_first() {
+        for count in [1, 511, 512, 513, 2000] {
+            let mut hasher = Xxh3::new();
+            lengths(&mut hasher, &(7..).take(count).collect::<Vec<i32>>());
+            let bytes: Vec<_> = (0..).take(count).flat_map(u64::to_le_bytes).collect();
+            assert_eq!(hasher.digest128(), xxhash_rust::xxh3::xxh3_128(&bytes));
+        }
+    }
 
     fn batch(from: i64) -> RecordBatch {
         let column = |from| Arc::new(Int64Array::from_iter_values(from..from + 3)) as ArrayRef;
