@@ -4,8 +4,10 @@
 //! INVARIANT: an unknown key, a wrong type or an impossible combination is an error that names the key and, if there is
 //! a similar one, suggests it. Only environment variables that may be somebody else's are ignored, with a warning.
 
+mod adbc;
 mod audit;
 mod deprecated;
+mod egress;
 #[cfg(test)]
 mod examples_test;
 mod gateways;
@@ -19,6 +21,8 @@ mod places;
 mod resource;
 pub mod yaml;
 
+pub use adbc::AdbcDriver;
+pub use egress::Egress;
 pub use audit::{Audit, AuditMode};
 pub use gateways::{FlightServer, GrpcWebServer, HttpServer, PostgresServer};
 pub use history::History;

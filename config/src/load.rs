@@ -161,8 +161,8 @@ pub fn parse_value(key: &str, text: &str) -> Value {
 }
 
 /// Maps with user-defined keys. They are not flattened.
-const MAPS: [&str; 5] =
-    ["labels", "history.store", "traces.headers", "identity.certificates.roles", "identity.certificates.may"];
+const MAPS: [&str; 6] =
+    ["labels", "adbc", "history.store", "traces.headers", "identity.certificates.roles", "identity.certificates.may"];
 
 /// The leaves of a table, with dotted keys.
 pub fn flatten(prefix: &str, table: &Table) -> Vec<(String, Value)> {

@@ -10,7 +10,9 @@ use greylag_protocol::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    adbc::AdbcDriver,
     audit::Audit,
+    egress::Egress,
     gateways::{FlightServer, GrpcWebServer, HttpServer, PostgresServer, validate_origins},
     history::History,
     identity::{Gateway, Identity},
@@ -69,6 +71,8 @@ pub struct NodeConfig {
     pub gateway: Gateway,
     pub identity: Identity,
     pub sources: Sources,
+    pub egress: Egress,
+    pub adbc: BTreeMap<String, AdbcDriver>,
     pub limits: Limits,
     pub timing: Timing,
     pub audit: Audit,
@@ -90,7 +94,7 @@ pub struct Discovery {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Sources {
-    /// Allows object stores and Iceberg catalogs without TLS.
+    /// Allows object stores, Iceberg catalogs, APIs and Flight SQL servers without TLS.
     pub allow_http: bool,
     /// Allows `credentials: instance`: the keys that a cloud gives to this machine.
     pub allow_instance_credentials: bool,
@@ -208,6 +212,8 @@ impl Default for NodeConfig {
             gateway: Gateway::default(),
             identity: Identity::default(),
             sources: Sources::default(),
+            egress: Egress::default(),
+            adbc: BTreeMap::new(),
             limits: Limits::default(),
             timing: Timing::default(),
             audit: Audit::default(),
@@ -325,6 +331,7 @@ impl NodeConfig {
         self.http.validate()?;
         validate_origins("mcp", &self.mcp.origins)?;
         self.model.validate()?;
+        self.egress.validate()?;
         self.grpc_web.validate()?;
         self.limits.validate()
     }

@@ -27,7 +27,9 @@ impl Level {
     pub const AGENTS: Self = Self(7);
     /// Nodes take part in chaos experiments.
     pub const CHAOS: Self = Self(8);
-    pub const NEWEST: Self = Self::CHAOS;
+    /// Sources can be REST, ADBC and Flight SQL, and can let results be cached.
+    pub const RESULTS: Self = Self(9);
+    pub const NEWEST: Self = Self::RESULTS;
 }
 
 /// The level of a mesh whose log states none.

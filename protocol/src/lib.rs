@@ -12,6 +12,7 @@ pub mod connection;
 pub mod decimal;
 pub mod deprecated;
 pub mod dialect;
+pub mod duration;
 pub mod error;
 pub mod explain;
 pub mod filter;

@@ -112,6 +112,8 @@ pub enum Dialect {
     Postgres,
     /// MySQL and MariaDB.
     MySql,
+    /// Standard SQL, for ADBC drivers and Flight SQL servers. The connector says which columns they compare.
+    Standard,
 }
 
 /// The tables of one source.

@@ -67,6 +67,9 @@ pub struct Pin {
     pub shown: String,
     /// Whether it stays readable after the table has changed, as in a lake.
     pub is_lasting: bool,
+    /// Equal for two pins of a table only if they have the same rows. Results are cached under it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<String>,
     /// Set if its definition is not the one that the caller knows.
     pub described: Option<TableSchema>,
 }

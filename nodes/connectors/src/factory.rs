@@ -1,19 +1,22 @@
 //! Opens the connector for a source's kind. Contains nothing specific to one kind.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use greylag_actors::{
     limits::bounds::Bounds,
     ports::edge::{Connector, ConnectorFactory, Secrets},
 };
-use greylag_config::Sources;
+use greylag_config::{AdbcDriver, Egress, NodeConfig, Sources};
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
-use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
+use greylag_protocol::{ErrorCode, MeshError, MeshId, Result, state::SourceSpec};
 
 use crate::{
+    adbc::{self, AdbcConnector},
     files::FilesConnector,
+    flight_sql::{self, FlightSqlConnector},
+    rest::{self, RestConnector},
     metered::Metered,
     mysql::{self, MySqlConnector},
     options::did_you_mean,
@@ -23,7 +26,7 @@ use crate::{
 };
 
 /// All kinds, in the order shown to users.
-pub const KINDS: [&str; 6] = ["sqlite", "files", "postgres", "mysql", "delta", "iceberg"];
+pub const KINDS: [&str; 9] = ["sqlite", "files", "postgres", "mysql", "delta", "iceberg", "rest", "adbc", "flight_sql"];
 const RETURN_CHECK_EVERY: Duration = Duration::from_millis(10);
 
 /// The connectors that this binary was built with.
@@ -31,6 +34,9 @@ const RETURN_CHECK_EVERY: Duration = Duration::from_millis(10);
 pub struct Connectors {
     memory: NodeMemory,
     permissions: Sources,
+    egress: Egress,
+    drivers: BTreeMap<String, AdbcDriver>,
+    mesh: Option<MeshId>,
     /// The connections of every database that was opened. They may outlive their connector.
     connections: Arc<Bounds>,
 }
@@ -38,11 +44,18 @@ pub struct Connectors {
 impl Connectors {
     /// Batches that connectors read are charged to `memory`.
     pub fn new(memory: NodeMemory) -> Self {
-        Self { memory, permissions: Sources::default(), connections: Arc::default() }
+        let (permissions, egress, drivers, mesh, connections) = Default::default();
+        Self { memory, permissions, egress, drivers, mesh, connections }
     }
 
     pub fn with_permissions(self, permissions: Sources) -> Self {
         Self { permissions, ..self }
+    }
+
+    /// With all that a node's configuration allows to sources.
+    pub fn for_node(self, config: &NodeConfig, mesh: MeshId) -> Self {
+        let (egress, drivers) = (config.egress.clone(), config.adbc.clone());
+        Self { egress, drivers, mesh: Some(mesh), ..self.with_permissions(config.sources) }
     }
 
     /// Waits until no connection is in use. That of an abandoned statement is, until its server has stopped it.
@@ -67,6 +80,9 @@ impl ConnectorFactory for Connectors {
             "files" | "delta" | "iceberg" => crate::files::validate(spec),
             "postgres" => postgres::validate(spec),
             "mysql" => mysql::validate(spec),
+            "rest" => rest::validate(spec),
+            "adbc" => adbc::validate(spec),
+            "flight_sql" => flight_sql::validate(spec),
             _ => Err(unknown_kind(spec)),
         }
     }
@@ -76,10 +92,16 @@ impl ConnectorFactory for Connectors {
         let options = resolve_options(spec, secrets)?;
         let connector = match spec.kind.as_str() {
             "sqlite" => SqliteConnector::open(spec, options).await?,
-            // This connector charges its own reads.
+            // These connectors charge their own reads.
             "files" | "delta" | "iceberg" => {
                 return FilesConnector::open(spec, options, self.memory.clone(), self.permissions).await;
             }
+            "rest" => {
+                let opened = RestConnector::open(spec, options, self.memory.clone(), self.permissions, &self.egress);
+                return Ok(Arc::new(opened.await?));
+            }
+            "adbc" => Arc::new(AdbcConnector::open(spec, options, &self.drivers).await?),
+            "flight_sql" => Arc::new(FlightSqlConnector::open(spec, options, self.permissions, self.mesh).await?),
             "postgres" => PostgresConnector::open(spec, options).await?,
             "mysql" => MySqlConnector::open(spec, options).await?,
             _ => return Err(unknown_kind(spec)),

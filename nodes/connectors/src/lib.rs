@@ -10,18 +10,23 @@
 #![allow(unexpected_cfgs, reason = "the macro of `typetag` names a system that this compiler does not know")]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
+mod adbc;
 mod declared;
 mod definition;
+mod egress;
 mod exact;
 mod factory;
 mod files;
+mod flight_sql;
 mod metered;
 mod mysql;
 mod options;
 mod postgres;
+mod rest;
 mod secrets;
 mod server;
 mod sqlite;
+mod standard;
 
 #[cfg(test)]
 mod conformance;

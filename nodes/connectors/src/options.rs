@@ -9,8 +9,10 @@ use greylag_actors::ports::edge::Options;
 use greylag_config::nearest;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
-    state::{JOIN_KEYS, SourceSpec},
+    duration::{DURATION_FORM, parse_duration},
+    state::{CACHE_TTL, JOIN_KEYS, SourceSpec},
 };
+use reqwest::header::{AUTHORIZATION, COOKIE, HOST, HeaderMap, HeaderName};
 
 /// Options of one source, checked against the keys its kind knows.
 #[derive(Debug)]
@@ -23,7 +25,7 @@ impl<'a> OptionReader<'a> {
     /// GL6002 for a key that is not among `known`.
     pub(crate) fn new(spec: &'a SourceSpec, options: &'a Options, known: &[&str]) -> Result<Self> {
         for key in options.keys() {
-            if !known.contains(&key.as_str()) && key != JOIN_KEYS {
+            if !known.contains(&key.as_str()) && key != JOIN_KEYS && key != CACHE_TTL {
                 let message =
                     format!("option `{key}` is not known to kind `{}`{}", spec.kind, did_you_mean(key, known));
                 return Err(MeshError::new(ErrorCode::InvalidResource, message).of_source(spec.name.clone()));
@@ -31,6 +33,9 @@ impl<'a> OptionReader<'a> {
         }
         let reader = Self { source: &spec.name, options };
         reader.flag(JOIN_KEYS, true)?;
+        if reader.text(CACHE_TTL).is_some_and(|text| parse_duration(text).is_none()) {
+            return Err(reader.invalid(format!("option `{CACHE_TTL}` must be {DURATION_FORM}")));
+        }
         Ok(reader)
     }
 
@@ -80,6 +85,21 @@ impl<'a> OptionReader<'a> {
         };
         found.ok_or_else(|| self.invalid(format!("option `{key}` must be one of `{}`", choices.join("`, `"))))
     }
+
+/// The option `headers`, with one on each line.
+pub(crate) fn headers(&self) -> Result<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    for line in self.text("headers").unwrap_or_default().lines().filter(|line| !line.trim().is_empty()) {
+        let parse = |(name, value): (&str, &str)| name.trim().parse::<HeaderName>().ok().zip(value.trim().parse().ok());
+        let malformed = || self.invalid("each line of option `headers` must be `Name: value`");
+        let (name, value) = line.split_once(':').and_then(parse).ok_or_else(malformed)?;
+        if [AUTHORIZATION, COOKIE, HOST].contains(&name) {
+            return Err(self.invalid(format!("option `headers` cannot set `{name}`; credentials go into `token`")));
+        }
+        headers.insert(name, value);
+    }
+    Ok(headers)
+}
 
     /// GL6002 about this source.
     pub(crate) fn invalid(&self, message: impl Into<String>) -> MeshError {

@@ -148,6 +148,10 @@ impl Verifier {
         Self { keys: Arc::new(keys), verified: Arc::default() }
     }
 
+    pub(crate) fn find_mesh(&self) -> Option<MeshId> {
+        (self.keys)().map(|(mesh, _)| mesh)
+    }
+
     /// The principal named by this token. GL2002 if the token has expired, GL2001 if it is invalid, GL4007 before the
     /// mesh has formed.
     pub fn verify(&self, token: &str) -> Result<Principal> {

@@ -119,7 +119,7 @@ impl Greylag {
         let memory = engine.memory().clone();
         let cache_bytes_max = usize::try_from(limits.column_cache_bytes_max).unwrap_or(usize::MAX);
         let connectors = Connectors::new(memory.clone().with_cache(cache_bytes_max));
-        let connectors = Arc::new(connectors.with_permissions(config.sources));
+        let connectors = Arc::new(connectors.for_node(&config, mesh.id()));
         let issuer = MeshIssuer { mesh: mesh.id() };
         let (closing, own) = (CancellationToken::new(), OwnToken::default());
         let token = admin_token::write(&mesh, &own, &closing).await?;

@@ -172,6 +172,13 @@ pub fn decode_schema(bytes: &[u8]) -> Result<SchemaRef> {
     Ok(Arc::new(schema))
 }
 
+/// For Flight messages that Arrow's own reader is to decode, which allocates what their buffers claim to inflate to.
+pub fn check_inflated_size(header: &[u8], body: &[u8]) -> Result<()> {
+    let message = arrow_ipc::root_as_message(header).map_err(|_| malformed("a message has no valid header"))?;
+    let batch = message.header_as_record_batch().or_else(|| message.header_as_dictionary_batch()?.data());
+    batch.map_or(Ok(()), |batch| within(body::inflated_bytes(&batch, body)?, BATCH_BYTES_MAX, "an inflated batch"))
+}
+
 fn kind(header: MessageHeader) -> &'static str {
     header.variant_name().unwrap_or("nameless")
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Allowed, Command, ControlState, DesiredRole, GovernCommand, Member, Period, QuotaCommand, RegisterOp, ResourceId,
+    Allowed, CACHE_TTL, Resource, Command, ControlState, DesiredRole, GovernCommand, Member, Period, QuotaCommand, RegisterOp, ResourceId,
     Role, RoleCount,
 };
 use crate::{ErrorCode, MeshError, NodeId, Result, level::Level};
@@ -62,6 +62,14 @@ impl ResourceId {
     }
 }
 
+impl Resource {
+    pub fn level(&self) -> Level {
+        let Self::Source(source) = self else { return self.id().level() };
+        let is_new_kind = matches!(source.kind.as_str(), "rest" | "adbc" | "flight_sql");
+        if is_new_kind || source.options.contains_key(CACHE_TTL) { Level::RESULTS } else { Level::OLDEST }
+    }
+}
+
 impl Command {
     /// The lowest level at which every member can apply it.
     pub fn level(&self) -> Level {
@@ -71,7 +79,7 @@ impl Command {
             Self::Assign { changes, .. } => changes.iter().map(|change| change.role.level()).max().unwrap_or_default(),
             Self::ReportIdleRoles { roles, .. } => roles.iter().map(Role::level).max().unwrap_or_default(),
             Self::PutGrant { grant } => grant.allowed.iter().flatten().map(Allowed::level).max().unwrap_or_default(),
-            Self::PutResource { resource, .. } => resource.id().level(),
+            Self::PutResource { resource, .. } => resource.level(),
             Self::DeleteResource { id, .. } => id.level(),
             Self::Form { .. }
             | Self::Admit { .. }

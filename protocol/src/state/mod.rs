@@ -184,8 +184,14 @@ skip_unknown_fields_of_nodes!(SourceSpec);
 
 /// The option of every source that says whether join keys of other sources may be sent to it.
 pub const JOIN_KEYS: &str = "join_keys";
+/// The option of every source that says for how long cached results of it may be served.
+pub const CACHE_TTL: &str = "cache_ttl";
 
 impl SourceSpec {
+    pub fn find_cache_ttl(&self) -> Option<std::time::Duration> {
+        crate::duration::parse_duration(self.options.get(CACHE_TTL)?)
+    }
+
     /// Whether its sub-queries may contain join keys of other sources. They may if nothing is said, but not if the value
     /// is one that only an edge can read, such as `env:NAME`.
     pub fn accepts_join_keys(&self) -> bool {

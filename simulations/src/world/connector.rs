@@ -87,7 +87,7 @@ impl Connector for SimConnector {
         self.ping().await?;
         let pin_table = |table: PinRequest| {
             let version = table.version.unwrap_or_else(|| self.source.get_version().to_string());
-            Pin { shown: version.clone(), version, is_lasting: self.is_lake(), described: None }
+            Pin { shown: version.clone(), version, is_lasting: self.is_lake(), content: None, described: None }
         };
         Ok(tables.into_iter().map(pin_table).collect())
     }

@@ -13,9 +13,10 @@ pub(crate) mod text;
 
 use std::sync::Arc;
 
-use arrow::{array::RecordBatch, datatypes::Field};
+use arrow::{array::RecordBatch, datatypes::{DataType, Field}};
 use async_trait::async_trait;
 use greylag_actors::ports::edge::Connector;
+use greylag_protocol::{SourceName, state::SourceSpec};
 
 pub(crate) use fixture::Fixture;
 
@@ -35,7 +36,8 @@ pub(crate) trait Subject: Send + Sync {
     async fn open(&self) -> Arc<dyn Connector>;
 
     /// A table's name in a sub-query, quoted and with its schema.
-    fn table(&self, name: &str) -> String;
+    fn table(&self, name: &str) -> String {
+ format!("\"main\".\"{name}\"") }
 
     /// A name in a sub-query, quoted.
     fn quote(&self, name: &str) -> String {
@@ -55,23 +57,42 @@ pub(crate) trait Subject: Send + Sync {
 
     /// Sub-queries with one column, named by the field, where a value does not fit the field's type. Every such value
     /// contains the digits 4242, which must not appear in a message.
-    fn misfits(&self) -> Vec<(String, Field)>;
+    fn misfits(&self) -> Vec<(String, Field)> {
+        vec![
+            ("SELECT 424242424242 AS small".into(), Field::new("small", DataType::Int32, true)),
+            ("SELECT CAST(NULL AS BIGINT) AS id".into(), Field::new("id", DataType::Int64, false)),
+        ]
+    }
 
     /// A sub-query that runs for minutes before it returns one row, an `Int64` named `n`. [`Fixture::Many`] is loaded.
-    fn endless(&self) -> String;
+    fn endless(&self) -> String {
+        format!("SELECT count(*) AS n FROM {0} a CROSS JOIN {0} b WHERE a.words || b.words = 'x'", self.table("many"))
+    }
 
     /// A sub-query that returns one row with one `Utf8` named `words`: `x`, repeated `bytes` times.
     /// [`Fixture::Everything`] is loaded.
-    fn huge(&self, bytes: usize) -> String;
+    fn huge(&self, bytes: usize) -> String {
+        format!("SELECT repeat('x', {bytes}) AS words")
+    }
 
     /// Statements that would modify the source. [`Fixture::Everything`] is loaded.
-    fn writes(&self) -> Vec<String>;
+    fn writes(&self) -> Vec<String> {
+        ["INSERT INTO @ (id) VALUES (99)", "DROP TABLE @", "SELECT 1 AS id; DROP TABLE @", "SELECT id INTO other FROM @"]
+            .map(|sql| sql.replace('@', &self.table("everything")))
+            .to_vec()
+    }
 
     /// Number of this connector's sub-queries that the source is executing now.
     async fn running(&self) -> usize;
 
     /// Makes the source unavailable while a connector is open.
     async fn lose(&self) -> Loss;
+}
+
+/// The declaration of a source under test.
+pub(crate) fn declare_source(kind: &str, options: &[(&str, &str)]) -> SourceSpec {
+    let options = options.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    SourceSpec { name: SourceName::new("shop").unwrap(), kind: kind.into(), options, labels: Default::default(), replicas: 1 }
 }
 
 /// Which sub-query fails when the source is lost.

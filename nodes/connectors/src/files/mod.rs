@@ -17,8 +17,8 @@
 //! INVARIANT: each file of a table is read as it was listed, or the statement fails and names it. The order of a
 //! sub-query's rows depends only on the files and the statement.
 
-mod conform;
-mod fault;
+pub(crate) mod conform;
+pub(crate) mod fault;
 mod folder;
 mod keyed;
 mod lakes;
@@ -26,14 +26,14 @@ mod layout;
 mod parquet_files;
 mod partitions;
 mod parts;
-mod pieces;
-mod run;
-mod session;
+pub(crate) mod pieces;
+pub(crate) mod run;
+pub(crate) mod session;
 mod settings;
 mod source;
-mod store;
-mod table;
-mod text;
+pub(crate) mod store;
+pub(crate) mod table;
+pub(crate) mod text;
 mod views;
 
 pub use store::open_history_store;
@@ -65,7 +65,9 @@ use greylag_protocol::{
     versions::{FileRow, Pin, PinRequest},
 };
 
-use self::{parquet_files::Footers, settings::Settings, source::Source, store::Store, table::describe_table};
+pub(crate) use layout::{SCHEMA, TableKey};
+
+use self::{parquet_files::Footers, session::TableSet, settings::Settings, source::Source, store::Store, table::describe_table};
 
 /// Checks the options without touching any file.
 pub fn validate(spec: &SourceSpec) -> Result<()> {
@@ -137,7 +139,7 @@ impl Connector for FilesConnector {
             let key = (schema, table);
             let found = self.source.find_version(&key, version).await.map_err(|error| self.about(error))?;
             let described = (found.table.definition != definition).then(|| describe_table(&key, Some(&found.table)));
-            Ok(Pin { version: found.name, shown: found.shown, is_lasting: found.is_lasting, described })
+            Ok(found.into_pin(described))
         });
         futures::future::try_join_all(pins).await
     }

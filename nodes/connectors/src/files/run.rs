@@ -34,8 +34,7 @@ use super::{
     fault::{DAMAGED_PAGE, fault, refused},
     keyed::KeyedScanExec,
     parquet_files::LastRead,
-    session::{TableSession, plan_subquery},
-    source::Source,
+    session::{Sessions, TableSession, TableSet, plan_subquery},
     views::{compact_type, compact_views},
 };
 
@@ -48,7 +47,7 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 const BATCHES_ALIVE: usize = 8;
 
 /// Starts a sub-query.
-pub(super) async fn run(source: Arc<Source>, query: ConnectorQuery, basis: Basis) -> Result<BatchStream> {
+pub(crate) async fn run(source: Arc<dyn TableSet>, query: ConnectorQuery, basis: Basis) -> Result<BatchStream> {
     let unwanted = query.cancel.child_token();
     let stop = Stop::new(unwanted.clone(), Some(Instant::now() + query.timeout));
     tokio::select! {
@@ -59,15 +58,15 @@ pub(super) async fn run(source: Arc<Source>, query: ConnectorQuery, basis: Basis
 }
 
 async fn start(
-    source: Arc<Source>,
+    source: Arc<dyn TableSet>,
     query: ConnectorQuery,
     basis: Basis,
     stop: Stop,
     unwanted: CancellationToken,
 ) -> Result<BatchStream> {
-    let (tables, planned) = plan_subquery(&source, &query.sql, &basis).await?;
+    let (tables, planned) = plan_subquery(&*source, &query.sql, &basis).await?;
     let last_read = Arc::new(LastRead::default());
-    let memory = source.context.memory.query();
+    let memory = source.get_sessions().memory.query();
     let batch_rows = batch_rows(&planned.plan, &tables, &memory).map_err(fault)?.min(query.batch_rows.max(1));
     let session = SubquerySession::new(tables.state.clone(), memory.clone(), batch_rows, planned.keeps_order)
         .for_part(basis.part)
@@ -83,7 +82,7 @@ async fn start(
         let (plan, context, stop, memory) = (plan.clone(), context.clone(), stop.clone(), memory.clone());
         let (batches, receiver) = mpsc::channel(CHANNEL_BATCHES);
         partitions.push(receiver);
-        let running = Running::new(&source);
+        let running = Running::new(source.get_sessions());
         tasks.spawn(async move {
             let _running = running;
             tokio::select! {
@@ -210,7 +209,7 @@ fn is_exact(from: &DataType, to: &DataType) -> bool {
 
 /// Merges the partitions into the result.
 struct Reader {
-    source: Arc<Source>,
+    source: Arc<dyn TableSet>,
     last_read: Arc<LastRead>,
     is_pinned: bool,
     schema: SchemaRef,
@@ -277,7 +276,7 @@ impl Reader {
         if error.code != ErrorCode::SnapshotLost {
             return error;
         }
-        self.source.forget_lake_versions();
+        self.source.forget_versions();
         // Without a version to keep to, another attempt reads the files as they are then.
         if self.is_pinned { error } else { MeshError { code: ErrorCode::SourceUnreachable, ..error } }
     }
@@ -322,9 +321,9 @@ fn exactly(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
 struct Running(Arc<AtomicUsize>);
 
 impl Running {
-    fn new(source: &Source) -> Self {
-        source.running.fetch_add(1, Ordering::Relaxed);
-        Self(source.running.clone())
+    fn new(sessions: &Sessions) -> Self {
+        sessions.running.fetch_add(1, Ordering::Relaxed);
+        Self(sessions.running.clone())
     }
 }
 

@@ -1,7 +1,9 @@
 //! Plans sub-queries, in a DataFusion session that has exactly the versions of the tables that they read. Sessions and
 //! their plans are kept while these versions are asked for.
 
-use std::{collections::BTreeMap, num::NonZeroUsize, sync::Arc};
+use std::{collections::BTreeMap, num::NonZeroUsize, sync::{Arc, atomic::AtomicUsize}};
+
+use async_trait::async_trait;
 
 use datafusion::{
     catalog::MemorySchemaProvider,
@@ -10,7 +12,7 @@ use datafusion::{
     logical_expr::LogicalPlan,
 };
 use greylag_actors::ports::edge::Basis;
-use greylag_engine::session::files::{FilesConfig, for_files};
+use greylag_engine::{NodeMemory, session::files::{FilesConfig, for_files}};
 use greylag_protocol::{ErrorCode, MeshError, Result, versions::parse_snapshot};
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -18,8 +20,7 @@ use parking_lot::Mutex;
 use super::{
     fault::{fault, refused},
     layout::{SCHEMA, TableKey},
-    source::Source,
-    table::Table,
+    table::{Table, Version},
 };
 
 /// Memory limit of a session itself. Each sub-query has its own limit.
@@ -36,25 +37,41 @@ const PLANNED_BYTES_MAX: usize = 16 << 10;
 
 type Tables = BTreeMap<TableKey, Arc<Table>>;
 
-/// By the names of their tables: a newer version replaces the session of the older one.
-pub(super) struct Sessions(Mutex<LruCache<Vec<TableKey>, Arc<TableSession>>>);
+/// The tables of a source whose sub-queries the edge's own DataFusion runs.
+#[async_trait]
+pub(crate) trait TableSet: Send + Sync {
+    /// `key` may name a past version. GL1002 if there is no such table, GL3014 if `version` is gone with it.
+    async fn find_version(&self, key: &TableKey, version: Option<String>) -> Result<Version>;
 
-impl Default for Sessions {
-    fn default() -> Self {
-        Self(Mutex::new(LruCache::new(SESSIONS_MAX)))
-    }
+    /// Called when a sub-query has not found what its version consists of.
+    fn forget_versions(&self) {}
+
+    fn get_sessions(&self) -> &Sessions;
+}
+
+/// What the sub-queries of one source share.
+pub(crate) struct Sessions {
+    /// By the names of their tables: a newer version replaces the session of the older one.
+    known: Mutex<LruCache<Vec<TableKey>, Arc<TableSession>>>,
+    pub memory: NodeMemory,
+    /// Number of running sub-query tasks.
+    pub running: Arc<AtomicUsize>,
 }
 
 impl Sessions {
+    pub(crate) fn new(memory: NodeMemory) -> Self {
+        Self { known: Mutex::new(LruCache::new(SESSIONS_MAX)), memory, running: Arc::default() }
+    }
+
     fn find_or_create(&self, tables: Tables) -> Result<Arc<TableSession>> {
         let names: Vec<TableKey> = tables.keys().cloned().collect();
         let is_current =
             |known: &Arc<TableSession>| known.tables.values().zip(tables.values()).all(|(a, b)| a.id == b.id);
-        if let Some(known) = self.0.lock().get(&names).cloned().filter(is_current) {
+        if let Some(known) = self.known.lock().get(&names).cloned().filter(is_current) {
             return Ok(known);
         }
         let session = Arc::new(TableSession::new(tables)?);
-        let replaced = self.0.lock().push(names, session.clone());
+        let replaced = self.known.lock().push(names, session.clone());
         drop(replaced);
         Ok(session)
     }
@@ -137,7 +154,7 @@ impl TableSession {
 
 /// The plan over the versions that the sub-query's snapshot names, or else over the latest.
 pub(super) async fn plan_subquery(
-    source: &Source,
+    source: &dyn TableSet,
     sql: &str,
     basis: &Basis,
 ) -> Result<(Arc<TableSession>, Arc<Planned>)> {
@@ -151,13 +168,13 @@ pub(super) async fn plan_subquery(
         }
         None => tables = find_latest(source, sql, basis).await?,
     }
-    let session = source.sessions.find_or_create(tables)?;
+    let session = source.get_sessions().find_or_create(tables)?;
     Ok((session.clone(), session.plan(sql).await?))
 }
 
 /// For coordinators that have pinned nothing. GL3015 if the tables are not those that the plan was made for.
-async fn find_latest(source: &Source, sql: &str, basis: &Basis) -> Result<Tables> {
-    let (parser, mut tables) = (&source.sessions.find_or_create(Tables::new())?.state, Tables::new());
+async fn find_latest(source: &dyn TableSet, sql: &str, basis: &Basis) -> Result<Tables> {
+    let (parser, mut tables) = (&source.get_sessions().find_or_create(Tables::new())?.state, Tables::new());
     let statement = parser.sql_to_statement(sql, &parser.config_options().sql_parser.dialect).map_err(fault)?;
     for key in parser.resolve_table_references(&statement).map_err(fault)?.iter().map(name_table) {
         match source.find_version(&key, None).await {

@@ -4,9 +4,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, atomic::AtomicUsize},
+    sync::Arc,
 };
 
+use async_trait::async_trait;
+use greylag_macros::outline_futures;
 use futures::{StreamExt, stream};
 use greylag_actors::ports::edge::Options;
 use greylag_config::Sources;
@@ -24,7 +26,7 @@ use super::{
     folder::Folder,
     lakes::{self, Catalog, Lake},
     layout::{Content, Format, Group, TableKey, arrange},
-    session::Sessions,
+    session::{Sessions, TableSet},
     settings::Settings,
     store::{Place, Store},
     table::{Table, Version, Wanted, describe_table},
@@ -56,8 +58,6 @@ pub(super) struct Source {
     /// The last readable version of each table. Policies keep fitting its columns while a file is damaged.
     readable: Mutex<BTreeMap<TableKey, Arc<Table>>>,
     pub sessions: Sessions,
-    /// Number of running sub-query tasks.
-    pub running: Arc<AtomicUsize>,
 }
 
 impl Source {
@@ -66,8 +66,8 @@ impl Source {
         let store = Store::new(&settings.store, permissions)?;
         let context = Arc::new(Context { settings, store, memory, footers: Default::default() });
         let catalog = Catalog::connect(&context, &options, permissions)?;
-        let (units, readable, sessions, running) = Default::default();
-        Ok(Self { spec: spec.clone(), options, context, catalog, units, readable, sessions, running })
+        let ((units, readable), sessions) = (Default::default(), Sessions::new(context.memory.clone()));
+        Ok(Self { spec: spec.clone(), options, context, catalog, units, readable, sessions })
     }
 
     /// Also takes up keys that have been rotated in their files.
@@ -124,42 +124,6 @@ impl Source {
         }
     }
 
-    /// `key` may name a past version. GL1002 if there is no such table, GL3014 if `version` is gone with it.
-    pub(super) async fn find_version(&self, (schema, name): &TableKey, version: Option<String>) -> Result<Version> {
-        let (name, as_of) = AsOf::split_name(name);
-        let key = (schema.clone(), name.to_owned());
-        let wanted = version.map(Wanted::Pinned).or(as_of.map(Wanted::Past)).unwrap_or(Wanted::Latest);
-        for is_last in [false, true] {
-            // The name of a workbook is the beginning of those of its sheets.
-            let names = [name].into_iter().chain(name.rmatch_indices('_').map(|(at, _)| &name[..at]));
-            let units: Vec<Unit> =
-                names.filter_map(|name| self.units.lock().get(&(schema.clone(), name.to_owned())).cloned()).collect();
-            let is_own = self.units.lock().contains_key(&key);
-            for unit in units {
-                let found = match unit {
-                    Unit::Folder(folder) => folder.find_version(name, &wanted).await?,
-                    Unit::Lake(lake, ..) if is_own => lake.find_version(&wanted).await?,
-                    Unit::Lake(..) => None,
-                };
-                match found {
-                    Some(version) => return Ok(version),
-                    None if is_own => break,
-                    None => {}
-                }
-            }
-            if !is_last {
-                self.discover().await?;
-            }
-        }
-        let code = if matches!(wanted, Wanted::Pinned(_)) { ErrorCode::SnapshotLost } else { ErrorCode::UnknownTable };
-        Err(MeshError::new(code, format!("table `{name}` is not known: it has no files any more")))
-    }
-
-    /// They are made again with their files as these are now.
-    pub(super) fn forget_lake_versions(&self) {
-        self.units.lock().retain(|_, unit| matches!(unit, Unit::Folder(_)));
-    }
-
     /// The latest version of every table, or `None` if it cannot be read. With `rows`, also those of `system.files`.
     async fn survey(&self, mut rows: Option<&mut Vec<FileRow>>) -> Result<BTreeMap<TableKey, Option<Arc<Table>>>> {
         let ((found, skipped), lists_files) = (self.discover().await?, rows.is_some());
@@ -211,6 +175,50 @@ impl Source {
             });
         }
         Ok(rows)
+    }
+}
+
+#[async_trait]
+#[outline_futures]
+impl TableSet for Source {
+    async fn find_version(&self, key: &TableKey, version: Option<String>) -> Result<Version> {
+        let (schema, name) = key;
+        let (name, as_of) = AsOf::split_name(name);
+        let key = (schema.clone(), name.to_owned());
+        let wanted = version.map(Wanted::Pinned).or(as_of.map(Wanted::Past)).unwrap_or(Wanted::Latest);
+        for is_last in [false, true] {
+            // The name of a workbook is the beginning of those of its sheets.
+            let names = [name].into_iter().chain(name.rmatch_indices('_').map(|(at, _)| &name[..at]));
+            let units: Vec<Unit> =
+                names.filter_map(|name| self.units.lock().get(&(schema.clone(), name.to_owned())).cloned()).collect();
+            let is_own = self.units.lock().contains_key(&key);
+            for unit in units {
+                let found = match unit {
+                    Unit::Folder(folder) => folder.find_version(name, &wanted).await?,
+                    Unit::Lake(lake, ..) if is_own => lake.find_version(&wanted).await?,
+                    Unit::Lake(..) => None,
+                };
+                match found {
+                    Some(version) => return Ok(version),
+                    None if is_own => break,
+                    None => {}
+                }
+            }
+            if !is_last {
+                self.discover().await?;
+            }
+        }
+        let code = if matches!(wanted, Wanted::Pinned(_)) { ErrorCode::SnapshotLost } else { ErrorCode::UnknownTable };
+        Err(MeshError::new(code, format!("table `{name}` is not known: it has no files any more")))
+    }
+
+    /// Those of lakes are made again with their files as these are now.
+    fn forget_versions(&self) {
+        self.units.lock().retain(|_, unit| matches!(unit, Unit::Folder(_)));
+    }
+
+    fn get_sessions(&self) -> &Sessions {
+        &self.sessions
     }
 }
 

@@ -10,7 +10,7 @@ use datafusion::catalog::TableProvider;
 use greylag_engine::{LogicalType, Rules};
 use greylag_protocol::{
     schema::{NativeColumn, RowGroups, TableSchema, WireSchema},
-    versions::{AMBIGUOUS_TEXT, AsOf},
+    versions::{AMBIGUOUS_TEXT, AsOf, Pin},
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -139,4 +139,12 @@ pub(crate) struct Version {
     pub shown: String,
     /// See `Pin::is_lasting`.
     pub is_lasting: bool,
+    /// See `Pin::content`.
+    pub content: Option<String>,
+}
+
+impl Version {
+    pub(crate) fn into_pin(self, described: Option<TableSchema>) -> Pin {
+        Pin { version: self.name, shown: self.shown, is_lasting: self.is_lasting, content: self.content, described }
+    }
 }

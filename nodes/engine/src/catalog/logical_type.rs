@@ -112,7 +112,7 @@ impl LogicalType {
     }
 
     /// The type of a source's column. One that only a later release knows is opaque.
-    pub(crate) fn read_mark(field: &Field) -> Option<Arc<Self>> {
+    pub fn read_mark(field: &Field) -> Option<Arc<Self>> {
         let known = serde_json::from_str(field.metadata().get(MARK)?);
         Some(Arc::new(known.unwrap_or_else(|_| Self::new("unknown", Rules::Opaque { is_canonical: false }))))
     }

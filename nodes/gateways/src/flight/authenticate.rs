@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{ErrorCode, MeshError, Result, frame::MESH_HEADER};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::{
@@ -85,6 +85,12 @@ async fn authenticate(
     let client = request.extensions().get::<Client>().cloned();
     let client = client.ok_or_else(|| MeshError::internal("the call has no connection info"))?;
     let principal = client.authenticate(authenticator, authorization(request.headers())?).await?;
+    // Its statements would wait for permits that they hold themselves.
+    if let Some(caller) = request.headers().get(MESH_HEADER)
+        && authenticator.bearer.find_mesh().is_some_and(|own| *caller == own.to_string())
+    {
+        return Err(MeshError::new(ErrorCode::InvalidResource, "a mesh cannot be its own source; declare a view"));
+    }
     let connections = client.connections();
     let charge = Arc::new(connections.request_bytes.open(&principal));
     request.extensions_mut().insert(principal);

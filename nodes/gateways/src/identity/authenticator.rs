@@ -95,7 +95,7 @@ impl AuthenticatorParts {
 
 /// Shared by all gateways of a node.
 pub struct Authenticator {
-    bearer: Verifier,
+    pub(crate) bearer: Verifier,
     known: Arc<dyn KnownCredentials>,
     issuers: BTreeMap<String, IssuerKeys>,
     certificates: Option<CertificateTrust>,

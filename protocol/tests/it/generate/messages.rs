@@ -245,7 +245,7 @@ enums! {
     Action { Select, Describe, Explain, Manage }
     Verdict { Permit, Deny { reason } }
     Compression { None, Lz4, Zstd }
-    Dialect { DataFusion, Sqlite, Postgres, MySql }
+    Dialect { DataFusion, Sqlite, Postgres, MySql, Standard }
     Delivery { Streamed, Spooled, Eager }
     Distribution { Auto, Always, Never }
     StatementDialect { PostgreSql, Snowflake, Prql }
@@ -399,7 +399,7 @@ structs! {
     RowGroups { count, digest }
     SharedSnapshot { name, one_by_one }
     PinRequest { schema, table, definition, version }
-    Pin { version, shown, is_lasting, described }
+    Pin { version, shown, is_lasting, content, described }
     FileRow { table, path, status, format, bytes, guessed, reason }
     Keyset { schema, table, after }
     AfterKey { sql, snapshot }

@@ -136,6 +136,7 @@ impl Folder {
             name: pinned.cloned().unwrap_or_else(|| format!("{}-{}", name_files(&listed), read_clock_ms())),
             shown: "its files as they are when the statement begins; they cannot be pinned for longer".to_owned(),
             is_lasting: false,
+            content: Some(name_files(&listed)),
         }))
     }
 

@@ -76,7 +76,7 @@ impl Delta {
             let table = recent
                 .find(&name)
                 .map_or_else(|| log.build_table(&context, &place, snapshot).map(Arc::new), |known| Ok(known.table))?;
-            let version = Version { table, name, shown, is_lasting: true };
+            let version = Version { table, content: Some(name.clone()), name, shown, is_lasting: true };
             recent.keep(&version);
             Ok(version)
         })

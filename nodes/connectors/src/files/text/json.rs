@@ -161,6 +161,11 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// The values of one object, each at the place of its key.
+pub(super) fn read_object<'a>(text: &'a str, keys: &mut Keys, row: &mut Vec<Value<'a>>) -> Parsed<()> {
+    Parser { bytes: text.as_bytes(), at: 0 }.read_row(keys, row)
+}
+
 fn is_number(text: &[u8]) -> bool {
     fn skip_digits(text: &[u8]) -> Option<&[u8]> {
         let count = text.iter().take_while(|byte| byte.is_ascii_digit()).count();

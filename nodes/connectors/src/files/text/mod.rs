@@ -7,6 +7,7 @@
 //! | `dialect`, `header` | guess the delimiter, and the row that names the columns |
 //! | `sheet`, `sample`, `number`, `spelling` | infer the types of one file from a sample |
 //! | `table`, `scan`, `column` | unite files to a table, and build its batches |
+//! | `objects` | the same rules for JSON objects that come from no file |
 //!
 //! INVARIANT: a guess is made from a sample, but every row is checked against it: one that does not fit is an error.
 
@@ -18,6 +19,7 @@ mod dialect;
 mod header;
 mod json;
 mod number;
+pub(crate) mod objects;
 mod sample;
 mod scan;
 mod sheet;

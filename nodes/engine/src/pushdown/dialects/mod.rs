@@ -10,6 +10,7 @@ mod mysql_dates;
 mod postgres;
 mod select;
 mod sqlite;
+mod standard;
 mod values;
 
 use ::datafusion::common::ScalarValue;
@@ -56,6 +57,7 @@ fn grammar(dialect: Dialect) -> &'static dyn Grammar {
         Dialect::Sqlite => &sqlite::Sqlite,
         Dialect::Postgres => &postgres::Postgres,
         Dialect::MySql => &mysql::MySql,
+        Dialect::Standard => &standard::Standard,
     }
 }
 
