@@ -1,5 +1,6 @@
 //! Temporary files for batches that wait for their reader and do not fit into memory. Each owner has one file: written
 //! once and in order, readable at any place any number of times, and deleted with its last handle.
+//! Its key exists only in memory.
 //!
 //! INVARIANT: the size of all files of a node is counted in [`SpillSpace`] and stays under its limit.
 
@@ -10,6 +11,7 @@ use arrow::{
     datatypes::SchemaRef,
 };
 use bytes::Bytes;
+pub use greylag_cluster::cipher::Cipher;
 use greylag_cluster::environment::{Blocking, Scratch, ScratchFile};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
@@ -86,6 +88,7 @@ struct Codec {
     schema: SchemaRef,
     encoder: Encoder,
     decoder: Decoder,
+    cipher: Cipher,
 }
 
 impl std::fmt::Debug for Codec {
@@ -124,7 +127,7 @@ impl Content {
             self.codec = Some(Codec::new(batch.schema())?);
         }
         let Some(codec) = &mut self.codec else { return Err(MeshError::internal("a spill file has no schema")) };
-        let payload = codec.encoder.batch(batch)?;
+        let payload = codec.cipher.encrypt(self.end, codec.encoder.batch(batch)?)?;
         let place = Place { offset: self.end, bytes: payload.len() as u64, rows: batch.num_rows() as u64 };
         self.space.reserve(place.bytes, self.end)?;
         let file = match &mut self.file {
@@ -145,7 +148,7 @@ impl Content {
         };
         let mut payload = vec![0; usize::try_from(place.bytes).unwrap_or(usize::MAX)];
         file.read_at(place.offset, &mut payload).map_err(|error| refused(&error))?;
-        codec.read(payload.into())
+        codec.read(codec.cipher.decrypt(place.offset, payload).ok_or_else(report_damage)?.into())
     }
 }
 
@@ -159,7 +162,7 @@ impl Codec {
     fn new(schema: SchemaRef) -> Result<Self> {
         let mut encoder = Encoder::new(schema.clone(), Compression::Lz4)?;
         let decoder = Decoder::new(&encoder.schema()?)?;
-        Ok(Self { schema, encoder, decoder })
+        Ok(Self { schema, encoder, decoder, cipher: Cipher::generate()? })
     }
 
     fn read(&mut self, payload: Bytes) -> Result<RecordBatch> {
@@ -168,6 +171,10 @@ impl Codec {
         RecordBatch::try_new_with_options(self.schema.clone(), batch.columns().to_vec(), &options)
             .map_err(|error| MeshError::internal(format!("a batch read from disk does not match its schema: {error}")))
     }
+}
+
+pub fn report_damage() -> MeshError {
+    MeshError::internal("a spill file has changed since it was written; check the node's disk")
 }
 
 fn refused(error: &io::Error) -> MeshError {
@@ -228,6 +235,18 @@ mod tests {
         assert!(space.used() > 0);
         drop(file);
         assert_eq!(space.used(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_file_shows_no_value_and_a_changed_one_is_not_read() {
+        let texts: ArrayRef = Arc::new(StringArray::from(vec!["confidential"]));
+        let file = fixture::space(1 << 20).file();
+        let place = file.write(RecordBatch::try_from_iter([("t", texts)]).unwrap()).await.unwrap();
+        let mut bytes = vec![0; place.bytes as usize];
+        file.content.lock().file.as_ref().unwrap().read_at(0, &mut bytes).unwrap();
+        assert!(!String::from_utf8_lossy(&bytes).contains("confidential"));
+        file.content.lock().file.as_mut().unwrap().write_at(9, &[!bytes[9]]).unwrap();
+        assert_eq!(file.read(place).await, Err(report_damage()));
     }
 
     #[tokio::test]

@@ -5,6 +5,7 @@
 
 mod bootstrap;
 mod ca;
+pub mod cipher;
 mod digest;
 pub mod environment;
 pub mod health;

@@ -11,7 +11,8 @@ use std::{
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use greylag_client::Connection;
-use greylag_cluster::state::Archive;
+use greylag_cluster::{cipher::{KEY_BYTES_MIN, decrypt_backup, encrypt_backup}, state::Archive};
+use greylag_server::{NodeSecrets, Secrets};
 use greylag_protocol::{
     ErrorCode,
     statement::{AdminCall, AdminReply},
@@ -36,6 +37,9 @@ enum SnapshotCommand {
     Save {
         /// Output file; must not exist yet
         file: PathBuf,
+        /// Encrypt the file with the key in `env:NAME` or `file:/path`, of at least 16 bytes
+        #[arg(long, value_name = "REFERENCE")]
+        backup_key: Option<String>,
         #[command(flatten)]
         target: Target,
     },
@@ -46,14 +50,18 @@ enum SnapshotCommand {
         /// Must be empty or not exist yet
         #[arg(long)]
         data_dir: PathBuf,
+        /// The key of an encrypted backup: `env:NAME` or `file:/path`
+        #[arg(long, value_name = "REFERENCE")]
+        backup_key: Option<String>,
     },
 }
 
 pub async fn run(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
     match args.command {
-        SnapshotCommand::Save { file, target } => save(&file, &target.connect().await?).await?,
-        SnapshotCommand::Restore { file, data_dir } => {
+        SnapshotCommand::Save { file, backup_key, target } => save(&file, read_key(backup_key)?, &target.connect().await?).await?,
+        SnapshotCommand::Restore { file, data_dir, backup_key } => {
             let bytes = std::fs::read(&file).with_context(|| format!("`{}`", file.display()))?;
+            let bytes = decrypt_backup(read_key(backup_key)?.as_deref(), bytes)?;
             let restored = greylag_cluster::restore(&data_dir, &Archive::unpack(&bytes)?).await?;
             print_line!("mesh `{}` with {} sources is restored as {}", restored.mesh, restored.sources, restored.node);
             print_line!("start the node: `greylag node --config FILE --data-dir {}`", data_dir.display());
@@ -62,7 +70,15 @@ pub async fn run(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn save(file: &Path, connection: &Connection) -> anyhow::Result<()> {
+fn read_key(reference: Option<String>) -> anyhow::Result<Option<String>> {
+    let key = reference.map(|reference| NodeSecrets.resolve(&reference)).transpose().context("--backup-key")?;
+    if key.as_ref().is_some_and(|key| key.len() < KEY_BYTES_MIN) {
+        bail!("the key of --backup-key must have at least {KEY_BYTES_MIN} bytes");
+    }
+    Ok(key)
+}
+
+async fn save(file: &Path, key: Option<String>, connection: &Connection) -> anyhow::Result<()> {
     // Creates the file before any secret is fetched.
     let mut out = OpenOptions::new().create_new(true).write(true).mode(0o600).open(file);
     let out = out.as_mut().map_err(|error| anyhow::anyhow!("`{}`: {error}", file.display()))?;
@@ -74,7 +90,10 @@ async fn save(file: &Path, connection: &Connection) -> anyhow::Result<()> {
             return Err(error);
         }
     };
-    out.write_all(&bytes)?;
+    match key {
+        Some(key) => out.write_all(&encrypt_backup(&key, bytes.clone())?)?,
+        None => out.write_all(&bytes)?,
+    }
     out.sync_all()?;
     match Archive::unpack(&bytes) {
         Ok(Archive { state, .. }) => {

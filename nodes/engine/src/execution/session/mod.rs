@@ -5,6 +5,7 @@
 //! same statement is planned alike everywhere, also in simulation.
 
 pub mod files;
+mod spill;
 
 use std::{ops::Deref, path::PathBuf, sync::Arc};
 
@@ -149,12 +150,12 @@ impl Drop for StatementState {
 impl Sessions {
     pub(crate) fn new(config: &EngineConfig) -> Result<Self> {
         let disk = match &config.spill_dir {
-            Some(dir) => DiskManagerMode::Directories(vec![dir.clone()]),
+            Some(dir) => DiskManagerMode::Custom(Arc::new(spill::EncryptedFiles::open(dir, SPILL_BYTES_MAX).map_err(mesh_error)?)),
             None => DiskManagerMode::Disabled,
         };
         let runtime = RuntimeEnvBuilder::new()
             .with_disk_manager_builder(
-                DiskManagerBuilder::default().with_mode(disk).with_max_temp_directory_size(SPILL_BYTES_MAX),
+                DiskManagerBuilder::default().with_mode(disk),
             )
             .build_arc()
             .map_err(mesh_error)?;
