@@ -20,6 +20,7 @@ use crate::{
         planner::QueryEngine,
     },
     quota::Quotas,
+    results::ResultCache,
     roles::drain::Work,
     rpc::{Peers, RoleDirectory},
     spill::SpillSpace,
@@ -61,6 +62,8 @@ pub struct NodeCtx {
     pub tracer: Tracer,
     /// Set if the node has a model that corrects statements.
     pub repairer: OnceLock<Arc<dyn Repairer>>,
+    /// Set if the node caches results.
+    pub results: OnceLock<Arc<ResultCache>>,
     /// What runs in the roles of this node.
     pub work: Work,
     /// Fires when the node shuts down. Tasks that are no actors end on it.

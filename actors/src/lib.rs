@@ -28,6 +28,7 @@ pub mod ports;
 pub mod quota;
 mod rebatch;
 mod recorder;
+pub mod results;
 pub mod roles;
 pub mod rpc;
 pub mod spill;

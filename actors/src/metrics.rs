@@ -19,6 +19,7 @@ const STEP: &str = "greylag_step_seconds";
 const ROWS: &str = "greylag_returned_rows_total";
 const BYTES: &str = "greylag_returned_bytes_total";
 const STAGE_BYTES: &str = "greylag_stage_bytes_total";
+const CACHE: &str = "greylag_cache_lookups_total";
 const ATTEMPTS: &str = "greylag_subquery_attempts_total";
 const RESTARTS: &str = "greylag_restarts_total";
 const WAITING: &str = "greylag_waiting_statements";
@@ -53,7 +54,7 @@ const fn metric(name: &'static str, kind: Kind, labels: &'static [&'static str],
 use Kind::{Counter as Sum, Gauge, Histogram};
 
 /// All metrics.
-pub const METRICS: [Metric; 17] = [
+pub const METRICS: [Metric; 18] = [
     metric(STATEMENTS, Sum, &["gateway", "outcome", "code", "door"], "finished statements; `door` is deprecated"),
     metric(LATENCY, Histogram, &["gateway", "outcome"], "time of a whole statement, from its arrival to its last row"),
     metric(AGENT_ERRORS, Sum, &["organisation", "agent", "code"], "failed statements of agents"),
@@ -61,6 +62,7 @@ pub const METRICS: [Metric; 17] = [
     metric(ROWS, Sum, &[], "rows returned to clients"),
     metric(BYTES, Sum, &[], "bytes of the rows returned to clients, as batches in memory"),
     metric(STAGE_BYTES, Sum, &["direction"], "bytes of rows between stages, `sent` to or `received` from other nodes"),
+    metric(CACHE, Sum, &["outcome"], "statements that could be cached, by the tier that had their result, or `miss`"),
     metric(ATTEMPTS, Sum, &["source", "rule", "outcome"], "finished sub-query attempts"),
     metric(RESTARTS, Sum, &["of"], "restarts of actors and of whole queries"),
     metric(WAITING, Gauge, &[], "statements waiting in the admission queue"),
@@ -137,6 +139,10 @@ pub fn count_agent_error(organisation: &str, agent: &str, code: ErrorCode) {
     let is_known = AGENTS.admits(&format!("{organisation}\0{agent}"));
     let [organisation, agent] = if is_known { [organisation, agent] } else { [OTHER; 2] }.map(str::to_owned);
     counter!(AGENT_ERRORS, "organisation" => organisation, "agent" => agent, "code" => code.to_string()).increment(1);
+}
+
+pub fn count_cache_lookup(outcome: &'static str) {
+    counter!(CACHE, "outcome" => outcome).increment(1);
 }
 
 /// Records the time a statement spent in a step.

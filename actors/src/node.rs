@@ -193,6 +193,9 @@ impl Node {
         self.ctx.quota.give_back().await;
         self.ctx.audit.close().await;
         recorder::close(&self.ctx).await;
+        if let Some(results) = self.ctx.results.get() {
+            results.close().await;
+        }
     }
 }
 
@@ -231,6 +234,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
     let history = History::new(&parts.history, node, environment.clock.unix_ms());
     Arc::new(NodeCtx {
         audit: Arc::new(audit),
+        results: Default::default(),
         node,
         home: ActorHome::new(node, environment.seed).qualify_names(mesh.id()),
         mesh,

@@ -31,7 +31,8 @@ impl Cipher {
     /// By HKDF with SHA-256.
     pub fn derive(secret: &[u8], purpose: &[u8]) -> Result<Self> {
         let (pseudorandom, purpose) = (hkdf::Salt::new(hkdf::HKDF_SHA256, b"").extract(secret), [purpose]);
-        let key = pseudorandom.expand(&purpose, &AES_256_GCM).map_err(|_| MeshError::internal("no key can be derived"))?;
+        let key =
+            pseudorandom.expand(&purpose, &AES_256_GCM).map_err(|_| MeshError::internal("no key can be derived"))?;
         Ok(Self(LessSafeKey::new(UnboundKey::from(key))))
     }
 
@@ -40,7 +41,11 @@ impl Cipher {
         let nonce = rand::random();
         bytes.reserve_exact(AES_256_GCM.tag_len() + NONCE_LEN);
         self.0
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(position.to_le_bytes()), &mut bytes)
+            .seal_in_place_append_tag(
+                Nonce::assume_unique_for_key(nonce),
+                Aad::from(position.to_le_bytes()),
+                &mut bytes,
+            )
             .map_err(|_| MeshError::internal("a message is too long to encrypt"))?;
         bytes.extend(nonce);
         Ok(bytes)
@@ -49,7 +54,8 @@ impl Cipher {
     /// `None` if it is damaged, or has another key or position.
     pub fn decrypt(&self, position: u64, mut message: Vec<u8>) -> Option<Vec<u8>> {
         let (sealed, nonce) = message.split_last_chunk_mut()?;
-        let opened = self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(position.to_le_bytes()), sealed);
+        let opened =
+            self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(position.to_le_bytes()), sealed);
         let length = opened.ok()?.len();
         message.truncate(length);
         Some(message)

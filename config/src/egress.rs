@@ -42,7 +42,8 @@ impl Egress {
         let Some(entry) = self.allow.iter().find(|entry| !is_name(entry) && entry.parse::<Network>().is_err()) else {
             return Ok(());
         };
-        let message = format!("`egress.allow`: `{entry}` is not `public`, a host name or a network such as `10.0.0.0/8`");
+        let message =
+            format!("`egress.allow`: `{entry}` is not `public`, a host name or a network such as `10.0.0.0/8`");
         Err(MeshError::new(ErrorCode::InvalidConfig, message))
     }
 }

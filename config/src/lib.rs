@@ -6,6 +6,7 @@
 
 mod adbc;
 mod audit;
+mod cache;
 mod deprecated;
 mod egress;
 #[cfg(test)]
@@ -22,8 +23,9 @@ mod resource;
 pub mod yaml;
 
 pub use adbc::AdbcDriver;
-pub use egress::Egress;
 pub use audit::{Audit, AuditMode};
+pub use cache::Cache;
+pub use egress::Egress;
 pub use gateways::{FlightServer, GrpcWebServer, HttpServer, PostgresServer};
 pub use history::History;
 pub use load::{Loaded, Origin, flatten, load, parse_value};

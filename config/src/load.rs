@@ -161,8 +161,15 @@ pub fn parse_value(key: &str, text: &str) -> Value {
 }
 
 /// Maps with user-defined keys. They are not flattened.
-const MAPS: [&str; 6] =
-    ["labels", "adbc", "history.store", "traces.headers", "identity.certificates.roles", "identity.certificates.may"];
+const MAPS: [&str; 7] = [
+    "labels",
+    "adbc",
+    "cache.store",
+    "history.store",
+    "traces.headers",
+    "identity.certificates.roles",
+    "identity.certificates.may",
+];
 
 /// The leaves of a table, with dotted keys.
 pub fn flatten(prefix: &str, table: &Table) -> Vec<(String, Value)> {
@@ -208,6 +215,7 @@ pub(crate) fn known_keys() -> BTreeMap<String, Value> {
     whole.identity.certificates = Some(CertificatesConfig::default());
     (whole.audit.dir, whole.audit.keep_days, whole.audit.keep_bytes_max) = (path(), Some(0), Some(0));
     (whole.model.url, whole.model.key, whole.model.ca) = (Some(String::new()), Some(String::new()), path());
+    whole.cache.key = Some(String::new());
     (whole.traces.url, whole.traces.ca) = (Some(String::new()), path());
     match Value::try_from(&whole) {
         Ok(Value::Table(table)) => flatten("", &table).into_iter().collect(),

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     adbc::AdbcDriver,
     audit::Audit,
+    cache::Cache,
     egress::Egress,
     gateways::{FlightServer, GrpcWebServer, HttpServer, PostgresServer, validate_origins},
     history::History,
@@ -77,6 +78,7 @@ pub struct NodeConfig {
     pub timing: Timing,
     pub audit: Audit,
     pub history: History,
+    pub cache: Cache,
     pub model: Model,
     pub traces: Traces,
     pub chaos: Chaos,
@@ -218,6 +220,7 @@ impl Default for NodeConfig {
             timing: Timing::default(),
             audit: Audit::default(),
             history: History::default(),
+            cache: Cache::default(),
             model: Model::default(),
             traces: Traces::default(),
             chaos: Chaos::default(),
@@ -332,6 +335,7 @@ impl NodeConfig {
         validate_origins("mcp", &self.mcp.origins)?;
         self.model.validate()?;
         self.egress.validate()?;
+        self.cache.validate()?;
         self.grpc_web.validate()?;
         self.limits.validate()
     }

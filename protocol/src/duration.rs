@@ -31,7 +31,8 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 
 /// In the longest unit that loses nothing.
 pub fn write_duration(ms: u64) -> String {
-    let (unit_ms, name, _) = UNITS.into_iter().find(|(unit, ..)| ms > 0 && ms.is_multiple_of(*unit)).unwrap_or(UNITS[4]);
+    let (unit_ms, name, _) =
+        UNITS.into_iter().find(|(unit, ..)| ms > 0 && ms.is_multiple_of(*unit)).unwrap_or(UNITS[4]);
     format!("{} {name}{}", ms / unit_ms, if ms == unit_ms { "" } else { "s" })
 }
 

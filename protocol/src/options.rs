@@ -37,6 +37,9 @@ pub struct SessionOptions {
     /// [label](crate::partial). Older nodes ignore it, and fail as usual.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial_results: bool,
+    /// Neither reads nor fills the result cache. Older nodes ignore it, and have none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_cache: bool,
     /// The caller's span.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<TraceParent>,
@@ -88,6 +91,7 @@ impl Default for SessionOptions {
             dialect: StatementDialect::PostgreSql,
             repair: RepairMode::Suggest,
             partial_results: false,
+            skips_cache: false,
             trace: None,
             written_by: None,
             resume: ResumePoint::default(),

@@ -217,6 +217,7 @@ fn configurations(dir: &Path) -> anyhow::Result<Vec<NodeConfig>> {
     let secret: String = uuid::Uuid::new_v4().simple().to_string();
     let config = |index: usize| {
         Ok(NodeConfig {
+            cache: greylag_config::Cache::off(),
             name: Stage::name(index),
             mesh: "chaos".into(),
             data_dir: dir.join(Stage::name(index)),

@@ -144,6 +144,7 @@ async fn a_mesh_whose_disks_are_all_lost_is_restored_from_a_snapshot() -> anyhow
         use std::os::unix::fs::PermissionsExt;
         assert_eq!(std::fs::metadata(&file)?.permissions().mode() & 0o777, 0o600);
     }
+    check_encrypted_backup(&stage.mesh, stage.dir.path())?;
     for process in &mut stage.mesh.processes {
         process.kill()?;
         std::fs::remove_dir_all(&process.config.data_dir)?;
@@ -280,5 +281,19 @@ async fn registers_are_one_for_all_gateways() -> anyhow::Result<()> {
     let reader = at(&mesh, &["token", "bearer", "reader"]).trim().to_owned();
     let denied = greylag(&["register", "set", "motto", "no", "--server", &gateways[0], "--token", &reader]);
     assert!(stderr_of_failure(&denied).contains("GL2003"));
+    Ok(())
+}
+
+fn check_encrypted_backup(mesh: &DemoMesh, dir: &Path) -> anyhow::Result<()> {
+    let [file, key, data_dir] = ["encrypted", "key", "decrypted"].map(|name| dir.join(name).display().to_string());
+    let option = format!("--backup-key=file:{key}");
+    let restore = ["snapshot", "restore", &file, "--data-dir", &data_dir, &option];
+    std::fs::write(&key, "a key of sixteen\n")?;
+    at(mesh, &["snapshot", "save", &file, &option]);
+    assert!(!String::from_utf8_lossy(&std::fs::read(&file)?).contains("permit"));
+    assert!(stderr_of_failure(&greylag(&restore[..5])).contains("is encrypted"));
+    assert!(stdout_of(&greylag(&restore)).contains("with 3 sources is restored"));
+    std::fs::write(&key, "short")?;
+    assert!(stderr_of_failure(&greylag(&restore)).contains("at least 16 bytes"));
     Ok(())
 }

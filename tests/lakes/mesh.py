@@ -6,6 +6,7 @@ the mesh.
 
 import http.client
 import json
+import os
 import secrets
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import adbc_driver_sqlite
 import pyarrow
 
 from processes import HOST, PATIENCE_SECONDS, Process, find_free_port, wait_for
@@ -21,8 +23,14 @@ from store import KEY_VARIABLE, SECRET, SECRET_VARIABLE
 
 Row = tuple[Any, ...]
 
-# Only edges may use `http://` endpoints.
-EDGE_SETTINGS = "outbound_only = true\n[sources]\nallow_http = true\n"
+# Only edges may use `http://` endpoints, call APIs on this machine and load drivers.
+EDGE_SETTINGS = f"""outbound_only = true
+sources.allow_http = true
+egress.allow = ["{HOST}"]
+adbc.duckdb.library = "{os.environ["GREYLAG_TEST_DUCKDB"]}"
+adbc.duckdb.source_options = ["threads", "access_mode"]
+adbc.sqlite.library = "{Path(adbc_driver_sqlite.__file__).with_name("libadbc_driver_sqlite.so")}"
+"""
 # A busy machine must not look like a lost node.
 TIMING = "[timing]\nidle_timeout_ms = 4000\nelection_ms_min = 1500\nelection_ms_max = 2500\ncall_timeout_ms = 30000\n"
 # The limit of transactions at `node-3`.
@@ -85,6 +93,13 @@ class Mesh:
             own += f'postgres = "{HOST}:{port}"\n'
         timing = TIMING + (f"transaction_age_ms = {SHORT_AGE_SECONDS * 1000}\n" if name == "node-3" else "")
         file.write_text(f'{own}{settings}{timing}[labels]\nsite = "{site}"\n')
+        self.restart(name)
+
+    def restart(self, name: str) -> None:
+        """Kills the node if it runs, and starts it with its data."""
+        if name in self.nodes:
+            self.nodes[name].kill()
+        file = self._folder / f"{name}.toml"
         keys = {KEY_VARIABLE: name, SECRET_VARIABLE: SECRET}
         self.nodes[name] = Process([self._binary, "node", "--config", str(file)], file.with_suffix(".log"), keys)
 
@@ -95,6 +110,9 @@ class Mesh:
     def locate_postgres(self, node: str = "node-1") -> str:
         """What psycopg needs to connect as the administrator."""
         return f"host={HOST} port={self._postgres_ports[node]} dbname=greylag user=admin password={self._token}"
+
+    def locate_flight(self) -> str:
+        return f"grpc://{HOST}:{self._flight_port}"
 
     def run(self, *arguments: str) -> str:
         """Runs a `greylag` command as the administrator."""
@@ -117,11 +135,17 @@ class Mesh:
         self.apply("sources.yaml", "---\n".join(source.to_yaml() for source in sources))
         names = {source.name for source in sources}
         try:
-            wait_for(f"the sources {sorted(names)}", lambda: names <= set(self.column(SETTLED_SOURCES)))
+            self.await_sources(names)
             yield
         finally:
             for name in names:
                 self._call("DELETE", f"/v1/resources/source/{name}", "", None)
+
+    def await_sources(self, names: set[str]) -> None:
+        wait_for(f"the sources {sorted(names)}", lambda: names <= set(self.column(SETTLED_SOURCES)))
+
+    def issue_token(self, *arguments: str) -> str:
+        return self.run("token", "bearer", *arguments).split()[0]
 
     def read(self, sql: str, token: str | None = None) -> pyarrow.Table:
         return pyarrow.ipc.open_stream(self._call("POST", "/v1/sql?format=arrow", sql, token)).read_all()

@@ -82,6 +82,13 @@ class Process:
 
         return wait_for(what, check)
 
+    def measure_peak_bytes(self) -> int:
+        return 1024 * int(Path(f"/proc/{self._child.pid}/status").read_text().split("VmHWM:")[1].split()[0])
+
+    def stop(self) -> None:
+        self._child.terminate()
+        self._child.wait(PATIENCE_SECONDS)
+
     def kill(self) -> None:
         self._child.kill()
         self._child.wait()

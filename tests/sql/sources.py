@@ -201,6 +201,7 @@ class Node:
         self.log = self.folder / "node.log"
         arguments = [self.binary, "node", "--dev", "--data-dir", str(self.folder / "node")]
         arguments += ["--set", f"flight=127.0.0.1:{self.port}", "--set", f"listen=127.0.0.1:{mesh}"]
+        arguments += ["--set", "cache.memory_bytes_max=0"]
         self.process = subprocess.Popen(arguments, stdout=open(self.log, "w"), stderr=subprocess.STDOUT)
         try:
             token = self.folder / "node" / "admin.token"

@@ -322,6 +322,12 @@ impl QueryEntry {
         self.0.change(|progress| progress.record.missing_sources = sources);
     }
 
+    pub fn note_cache(&self, outcome: &'static str, age_ms: Option<u64>) {
+        metrics::count_cache_lookup(outcome);
+        self.0
+            .change(|progress| (progress.record.cache, progress.record.cache_age_ms) = (Some(outcome.into()), age_ms));
+    }
+
     /// Counts time that was spent for the statement before it arrived.
     pub fn add_time(&self, step: Step, time: Duration) {
         self.0.change(|progress| progress.record.totals.times.add(step, time.as_micros() as u64));

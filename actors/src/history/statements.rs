@@ -66,6 +66,10 @@ pub struct QueryRecord {
     pub(super) workers: Vec<WorkerProgress>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) missing_sources: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cache: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cache_age_ms: Option<u64>,
 }
 
 impl QueryRecord {
@@ -90,6 +94,8 @@ impl QueryRecord {
             plan: None,
             workers: Vec::new(),
             missing_sources: Vec::new(),
+            cache: None,
+            cache_age_ms: None,
         }
     }
 
@@ -123,6 +129,8 @@ impl QueryRecord {
             plan: self.plan.filter(|_| all).map(|plan| cut_text(&plan, chars_max).to_owned()),
             workers: if all { self.workers } else { Vec::new() },
             missing_sources: if returned { self.missing_sources } else { Vec::new() },
+            cache: self.cache.filter(|_| returned),
+            cache_age_ms: self.cache_age_ms.filter(|_| returned),
         }
     }
 }

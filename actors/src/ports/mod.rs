@@ -3,6 +3,7 @@
 
 pub mod coordinator;
 pub mod edge;
+mod grant;
 pub mod history;
 pub mod planner;
 pub mod worker;

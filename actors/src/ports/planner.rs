@@ -12,14 +12,13 @@ use std::{
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use async_trait::async_trait;
 use greylag_protocol::{
-    Epoch, ErrorCode, MeshError, NodeId, QueryId, Result, SourceName,
+    ErrorCode, MeshError, NodeId, QueryId, Result, SourceName,
     dialect::{StatementDialect, Translation},
     messages::{
-        control::{Action, Decision, TableName},
+        control::{Action, TableName},
         edge::TablePart,
         history::Span,
     },
-    obligation::{Notice, TableObligation},
     schema::SourceSchema,
     state::{ViewQuery, Views},
     statement::{BatchStream, Session, SessionOptions},
@@ -27,8 +26,8 @@ use greylag_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
+pub use super::grant::{Grant, Reasons};
 use super::worker::{Exchange, TaskSet, WorkerLayout, Workers};
-use crate::disclosure::VisibleMetrics;
 pub use greylag_cluster::environment::Cores;
 
 /// What all sources offer, as one statement sees it from its first step to its last.
@@ -80,94 +79,6 @@ pub struct References {
     pub catalog: Arc<Catalog>,
     /// See [`ParsedStatement::tables`].
     pub tables: Vec<TableName>,
-}
-
-/// Proof that a policy actor permitted this statement. Only the policy role can make one; the engine refuses
-/// (GL2005) to plan a table that it does not list.
-#[derive(Debug, Clone)]
-pub struct Grant {
-    query: QueryId,
-    epoch: Epoch,
-    tables: Vec<TableName>,
-    /// Sorted by table.
-    obligations: Vec<TableObligation>,
-    /// For masks that keep equal values equal.
-    salt: Arc<[u8]>,
-    reasons: Arc<Reasons>,
-    visible_metrics: VisibleMetrics,
-}
-
-/// Why a statement is permitted, for `EXPLAIN` and the audit.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Reasons {
-    /// Nodes whose policy actors decided, each once.
-    pub decided_by: Vec<NodeId>,
-    /// Ids of the policies that determined it, sorted.
-    pub policies: Vec<String>,
-    /// What policies that do not enforce would have changed.
-    pub notices: Vec<Notice>,
-}
-
-impl Reasons {
-    /// The grounds of one more decision about the same statement.
-    pub(crate) fn add(&mut self, decision: &Decision) {
-        if !self.decided_by.contains(&decision.decided_by) {
-            self.decided_by.push(decision.decided_by);
-        }
-        self.policies.extend(decision.policies.iter().cloned());
-        self.policies.sort();
-        self.policies.dedup();
-        self.notices.extend(decision.notices.iter().cloned());
-    }
-}
-
-impl Grant {
-    /// Crate-private on purpose: see `policy`.
-    pub(crate) fn new(query: QueryId, epoch: Epoch, tables: Vec<TableName>) -> Self {
-        let (obligations, salt, reasons) = (Vec::new(), Arc::from([]), Arc::default());
-        Self { query, epoch, tables, obligations, salt, reasons, visible_metrics: VisibleMetrics::All }
-    }
-    /// With what is asked of the statement's tables.
-    pub(crate) fn with_obligations(self, obligations: Vec<TableObligation>, salt: Arc<[u8]>) -> Self {
-        Self { obligations, salt, ..self }
-    }
-    pub(crate) fn on(self, reasons: Reasons) -> Self {
-        Self { reasons: Arc::new(reasons), ..self }
-    }
-    pub(crate) fn telling(self, visible_metrics: VisibleMetrics) -> Self {
-        Self { visible_metrics, ..self }
-    }
-    /// Which figures of the statement its principal may have.
-    pub fn visible_metrics(&self) -> VisibleMetrics {
-        self.visible_metrics
-    }
-    pub fn reasons(&self) -> &Reasons {
-        &self.reasons
-    }
-    pub fn query(&self) -> QueryId {
-        self.query
-    }
-    /// Tables that the statement may read, sorted.
-    pub fn tables(&self) -> &[TableName] {
-        &self.tables
-    }
-
-    pub fn epoch(&self) -> Epoch {
-        self.epoch
-    }
-    pub fn covers(&self, table: &TableName) -> bool {
-        self.tables.contains(table)
-    }
-    /// What is asked of one table, if anything is.
-    pub fn obligation(&self, table: &TableName) -> Option<&TableObligation> {
-        self.obligations.iter().find(|obligation| obligation.table == *table)
-    }
-    pub fn obligations(&self) -> &[TableObligation] {
-        &self.obligations
-    }
-    pub fn salt(&self) -> &Arc<[u8]> {
-        &self.salt
-    }
 }
 
 /// A statement to plan.
@@ -364,7 +275,7 @@ pub trait EdgeDirectory: Send + Sync {
 }
 
 /// Columns of one table that a plan reads.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ColumnsRead {
     pub table: TableName,
     /// In the table's order, those of row filters and masks among them; none where rows are only counted.
@@ -460,6 +371,11 @@ pub trait QueryEngine: Send + Sync + 'static {
     /// other.
     fn view(&self, _sql: &str, _catalog: &Catalog, _views: &Views) -> Result<ViewQuery> {
         Err(MeshError::new(ErrorCode::Unsupported, "this engine has no views"))
+    }
+    /// A digest of the query that a statement runs or explains, whatever its blanks and comments. `None` if its rows
+    /// depend on more than its tables: on the clock, chance or the connection.
+    fn digest_query(&self, _statement: &dyn ParsedStatement) -> Option<[u8; 32]> {
+        None
     }
     /// Plans a statement that [`Self::parse`] has returned.
     async fn plan(&self, request: &PlanRequest) -> Result<Arc<dyn ExecutablePlan>>;

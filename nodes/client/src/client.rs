@@ -33,8 +33,8 @@ use crate::{
     status::{CODE, from_status},
     tls::{ClientTls, with_causes},
     wire::{
-        ADMIN_ACTION, BATCH_ROWS_HEADER, CANCEL_ACTION, CLIENT_HEADER, CONSOLE_ACTION, CORRECTION_HEADER, ConsoleLink,
-        DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, GATEWAYS_HEADER, MESSAGE_BYTES_MAX,
+        ADMIN_ACTION, BATCH_ROWS_HEADER, CACHE_HEADER, CANCEL_ACTION, CLIENT_HEADER, CONSOLE_ACTION, CORRECTION_HEADER,
+        ConsoleLink, DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, GATEWAYS_HEADER, MESSAGE_BYTES_MAX,
         MISSING_SOURCES_HEADER, PARTIAL_RESULTS_HEADER, QUERY_HEADER, REPAIR_HEADER, REQUEST_BYTES_MAX,
         RESUMABLE_HEADER, RESUME_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER, read_correction,
     },
@@ -176,6 +176,7 @@ impl Client {
             (DISTRIBUTION_HEADER, (!options.distribution.is_auto()).then(|| options.distribution.name().to_owned())),
             (DIALECT_HEADER, (!options.dialect.is_native()).then(|| options.dialect.name().to_owned())),
             (REPAIR_HEADER, (!options.repair.is_default()).then(|| options.repair.name().to_owned())),
+            (CACHE_HEADER, options.skips_cache.then(|| "false".to_owned())),
             (PARTIAL_RESULTS_HEADER, options.partial_results.then(|| "true".to_owned())),
             (TRACE_HEADER, options.trace.map(|parent| parent.to_string())),
             (TIME_ZONE_HEADER, options.time_zone.as_ref().map(|_| options.find_zone().write_setting())),

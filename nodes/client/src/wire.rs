@@ -23,6 +23,8 @@ pub const TIME_ZONE_HEADER: &str = "greylag-time-zone";
 pub const DIALECT_HEADER: &str = "greylag-dialect";
 pub const REPAIR_HEADER: &str = "greylag-repair";
 pub const PARTIAL_RESULTS_HEADER: &str = "greylag-partial-results";
+/// `false` keeps a statement from the result cache.
+pub const CACHE_HEADER: &str = "greylag-cache";
 /// Response header of a partial result: the sources that it lacks, separated by commas.
 pub const MISSING_SOURCES_HEADER: &str = "greylag-missing-sources";
 /// Request header of W3C Trace Context.

@@ -16,11 +16,11 @@ use crate::{
     adbc::{self, AdbcConnector},
     files::FilesConnector,
     flight_sql::{self, FlightSqlConnector},
-    rest::{self, RestConnector},
     metered::Metered,
     mysql::{self, MySqlConnector},
     options::did_you_mean,
     postgres::{self, PostgresConnector},
+    rest::{self, RestConnector},
     secrets::{check_references, resolve_options},
     sqlite::{self, SqliteConnector},
 };

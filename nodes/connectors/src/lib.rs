@@ -32,5 +32,5 @@ mod standard;
 mod conformance;
 
 pub use factory::{Connectors, KINDS};
-pub use files::open_history_store;
+pub use files::{open_history_store, open_node_store};
 pub use secrets::NodeSecrets;

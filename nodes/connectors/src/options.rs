@@ -86,20 +86,21 @@ impl<'a> OptionReader<'a> {
         found.ok_or_else(|| self.invalid(format!("option `{key}` must be one of `{}`", choices.join("`, `"))))
     }
 
-/// The option `headers`, with one on each line.
-pub(crate) fn headers(&self) -> Result<HeaderMap> {
-    let mut headers = HeaderMap::new();
-    for line in self.text("headers").unwrap_or_default().lines().filter(|line| !line.trim().is_empty()) {
-        let parse = |(name, value): (&str, &str)| name.trim().parse::<HeaderName>().ok().zip(value.trim().parse().ok());
-        let malformed = || self.invalid("each line of option `headers` must be `Name: value`");
-        let (name, value) = line.split_once(':').and_then(parse).ok_or_else(malformed)?;
-        if [AUTHORIZATION, COOKIE, HOST].contains(&name) {
-            return Err(self.invalid(format!("option `headers` cannot set `{name}`; credentials go into `token`")));
+    /// The option `headers`, with one on each line.
+    pub(crate) fn headers(&self) -> Result<HeaderMap> {
+        let mut headers = HeaderMap::new();
+        for line in self.text("headers").unwrap_or_default().lines().filter(|line| !line.trim().is_empty()) {
+            let parse =
+                |(name, value): (&str, &str)| name.trim().parse::<HeaderName>().ok().zip(value.trim().parse().ok());
+            let malformed = || self.invalid("each line of option `headers` must be `Name: value`");
+            let (name, value) = line.split_once(':').and_then(parse).ok_or_else(malformed)?;
+            if [AUTHORIZATION, COOKIE, HOST].contains(&name) {
+                return Err(self.invalid(format!("option `headers` cannot set `{name}`; credentials go into `token`")));
+            }
+            headers.insert(name, value);
         }
-        headers.insert(name, value);
+        Ok(headers)
     }
-    Ok(headers)
-}
 
     /// GL6002 about this source.
     pub(crate) fn invalid(&self, message: impl Into<String>) -> MeshError {

@@ -16,6 +16,7 @@ use greylag_actors::{
         planner::{Catalog, ExecutablePlan, GenericPlan, ParsedStatement, PlanRequest, QueryEngine, SubqueryOpener},
         worker::{Exchange, TaskSet},
     },
+    results::digest_value,
 };
 use greylag_macros::outline_futures;
 use greylag_protocol::{
@@ -42,6 +43,7 @@ use crate::{
     limits::{self, Roomy, memory::NodeMemory},
     optimizer::optimized::Optimized,
     sql::{
+        clock::may_vary,
         limits::{expressions::check as check_expressions, lists::check as check_lists},
         semantics::ctes::check_common_tables,
         spelling::respell_columns,
@@ -214,6 +216,13 @@ impl QueryEngine for Engine {
                 Ok(Arc::new(describe::columns(&table, obligation, request.system.as_ref())?))
             }
         }
+    }
+
+    fn digest_query(&self, statement: &dyn ParsedStatement) -> Option<[u8; 32]> {
+        let parsed = (statement as &dyn Any).downcast_ref::<Parsed>()?;
+        let (Command::Query(query) | Command::Explain { query, .. }) = &parsed.command else { return None };
+        let digest = || (!may_vary(query, self.sessions.get_template())).then(|| digest_value(&(BUILD, query)));
+        *parsed.digest.get_or_init(|| limits::with_room(digest))
     }
 
     fn get_build(&self) -> Option<&str> {

@@ -16,10 +16,11 @@ use greylag_actors::{
         coordinator::BearerIssuer,
         edge::{ConnectorFactory, Secrets},
     },
+    results::{CacheParts, ResultCache},
 };
 use greylag_cluster::{Environment, Mesh, MeshStart};
 use greylag_config::{Limits, NodeConfig};
-use greylag_connectors::{Connectors, NodeSecrets, open_history_store};
+use greylag_connectors::{Connectors, NodeSecrets, open_history_store, open_node_store};
 use greylag_engine::{Engine, EngineConfig, NodeMemory};
 use greylag_gateways::bearer;
 use greylag_protocol::{
@@ -111,6 +112,7 @@ impl Greylag {
         let audit = AuditParts { config: config.audit.clone(), place: audit };
         let history = if is_durable { open_history(&config, &secrets)? } else { HistoryParts::off() };
         let history = replacements.history.unwrap_or(history);
+        let cache = (is_durable && config.cache.is_on()).then(|| gather_cache_parts(&config, &secrets)).transpose()?;
         let mesh = Mesh::start(MeshStart { config: config.clone(), environment }).await?;
         if is_durable && let Err(error) = set_former_chain_aside(&mesh, &config.data_dir, &config.audit_dir()) {
             tracing::warn!(%error, "the audit folder cannot be checked for the chain of a former id");
@@ -140,6 +142,10 @@ impl Greylag {
         })
         .await?;
         let node = Arc::new(node);
+        if let Some(parts) = cache {
+            let cache = ResultCache::open(parts, mesh.clone(), &node.ctx().bounds).await?;
+            node.ctx().results.get_or_init(|| Arc::new(cache));
+        }
         let traces = collector.map(|collector| collector.start(&config, mesh.node())).transpose()?;
         if let Some(traces) = &traces {
             node.ctx().tracer.export_to(traces.clone(), config.traces.sample_one_in);
@@ -212,6 +218,17 @@ fn open_history(config: &NodeConfig, secrets: &Arc<dyn Secrets>) -> Result<Histo
         place: Arc::new(FolderPlace(config.data_dir.join("history"))),
         store: open_history_store(&config.history.store, secrets.clone(), config.sources)?,
         measure_process,
+    })
+}
+
+fn gather_cache_parts(config: &NodeConfig, secrets: &Arc<dyn Secrets>) -> Result<CacheParts> {
+    let key = config.cache.key.as_ref().map(|reference| secrets.resolve(reference)).transpose();
+    Ok(CacheParts {
+        config: config.cache.clone(),
+        folder: config.data_dir.join("cache"),
+        store: open_node_store("cache", &config.cache.store, secrets.clone(), config.sources)?,
+        key: key
+            .map_err(|error| MeshError::new(ErrorCode::InvalidConfig, format!("`cache.key`: {}", error.message)))?,
     })
 }
 

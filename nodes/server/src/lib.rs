@@ -22,6 +22,8 @@ pub mod terminal;
 mod traces;
 
 pub use gateways::USUAL;
+pub use greylag_actors::ports::edge::Secrets;
+pub use greylag_connectors::NodeSecrets;
 pub use process::measure_process;
 
 /// What a program tells its users if it was not built as a release is.

@@ -49,6 +49,11 @@ pub struct QueryRow {
     /// Sources that a partial result leaves out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_sources: Vec<String>,
+    /// The tier that had its result, `miss`, or `None` if the result cannot be cached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache_age_ms: Option<u64>,
 }
 
 /// What one worker has done for a statement so far.

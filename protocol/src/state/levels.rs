@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Allowed, CACHE_TTL, Resource, Command, ControlState, DesiredRole, GovernCommand, Member, Period, QuotaCommand, RegisterOp, ResourceId,
-    Role, RoleCount,
+    Allowed, CACHE_TTL, Command, ControlState, DesiredRole, GovernCommand, Member, Period, QuotaCommand, RegisterOp,
+    Resource, ResourceId, Role, RoleCount,
 };
 use crate::{ErrorCode, MeshError, NodeId, Result, level::Level};
 

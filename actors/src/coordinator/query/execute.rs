@@ -19,6 +19,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
+    cache::Recorder,
     moved, partial,
     planning::Prepared,
     quota::ChargeAccount,
@@ -189,19 +190,20 @@ impl Output<'_> {
         let mut rebatcher = Rebatcher::new(prepared.plan.schema(), self.query.batch_rows() as usize);
         let mut replay = Replay::start_at(find_start(&partial::label_schema(prepared)), resume);
         let mut batches = Timed { batches, query: self.query };
-        let mut rows = 0;
+        let (mut recorder, mut rows) = (Recorder::begin(self.query, &*prepared.plan), 0);
         while let Some(batch) = batches.next().await.transpose()? {
             let mut ready = rebatcher.push(batch)?;
             while let Some(batch) = ready.take().or_else(|| rebatcher.next()) {
-                rows += self.push(&mut replay, batch).await?;
+                rows += recorder.record_batch(batch, |batch| self.push(&mut replay, batch)).await?;
             }
         }
         while let Some(batch) = rebatcher.next() {
-            rows += self.push(&mut replay, batch).await?;
+            rows += recorder.record_batch(batch, |batch| self.push(&mut replay, batch)).await?;
         }
         if let Some(last) = rebatcher.finish()? {
-            rows += self.push(&mut replay, last).await?;
+            rows += recorder.record_batch(last, |batch| self.push(&mut replay, batch)).await?;
         }
+        recorder.finish();
         replay.finish()?;
         self.pay().await?;
         self.query.output.complete(Verified::in_process(self.run, rows)).map_err(refused)

@@ -2,10 +2,14 @@
 
 use greylag_protocol::step::Step;
 
-use super::{admission, cost, dialect, state::Query};
-use crate::{coordinator::repair, ports::planner::References};
+use super::{admission, cache, cost, dialect, state::Query};
+use crate::{
+    coordinator::repair,
+    ports::planner::{Grant, References},
+};
 
-pub fn steps(query: &Query, references: &References) -> Vec<(Step, String)> {
+pub async fn steps(query: &Query, references: &References, grant: &Grant) -> Vec<(Step, String)> {
+    let cache = cache::describe(query, references, grant).await.map(|text| format!("\nresult cache: {text}"));
     let (ctx, principal) = (query.ctx(), &query.session.principal);
     let state = ctx.mesh.state();
     let settings = &state.governance.settings.value;
@@ -30,7 +34,7 @@ pub fn steps(query: &Query, references: &References) -> Vec<(Step, String)> {
         (Step::Quota, format!("charged to: {}; {budget}", listed(keys.iter()))),
         (Step::Dialect, dialect::describe(query)),
         (Step::Snapshot, listed(query.pins.lock().describe(references).iter())),
-        (Step::Execution, "sub-queries as above, the rest at a coordinator".to_owned()),
+        (Step::Execution, "sub-queries as above, the rest at a coordinator".to_owned() + &cache.unwrap_or_default()),
         (Step::Repair, repair::describe(ctx, &query.session).to_owned()),
         (Step::Metering, "charged before rows leave, by the prices of the settings".to_owned()),
         (Step::Audit, format!("mode {}", ctx.audit.mode().as_str())),

@@ -6,6 +6,8 @@ mod actor;
 pub mod admission;
 mod asking;
 mod audit;
+mod cache;
+mod cache_key;
 pub mod cost;
 pub mod crew;
 pub mod decision;

@@ -56,6 +56,11 @@ impl Pins {
         self.tables.iter().map(|(table, pin)| (table.clone(), pin.version.clone())).collect()
     }
 
+    /// See [`Pin::content`].
+    pub fn find_content(&self, table: &TableName) -> Option<&str> {
+        self.tables.get(table)?.content.as_deref()
+    }
+
     /// Whether a run has lost a version, so that the statement has to be pinned again. Fails if it has lost a snapshot
     /// of its transaction, which no other can replace.
     pub fn note_failure(&mut self, failure: &RunFailure) -> Result<bool> {

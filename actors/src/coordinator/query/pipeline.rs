@@ -9,7 +9,7 @@ use std::sync::Arc;
 use greylag_protocol::{ErrorCode, MeshError, Result, step::Step};
 
 use super::{
-    admission, audit, cost, decision, dialect, execute, moved, partial, pins,
+    admission, audit, cache, cost, decision, dialect, execute, moved, partial, pins,
     planning::{self, Authorized, Planned, Prepared},
     quota::{self, ChargeAccount},
     restart::{Again, Restarts, RunFailure},
@@ -73,19 +73,25 @@ async fn run_steps(query: &Query, progress: &mut Progress) -> Result<(), Interru
     }
 }
 
-/// Dialect, tables, decision, snapshot and planning. They are repeated if the tables change meanwhile.
+/// Dialect, tables, decision, snapshot, cache and planning. They are repeated if the tables change meanwhile.
 async fn prepare_plan(query: &Query, progress: &mut Progress, purpose: Purpose) -> Result<Prepared, Interrupt> {
     if progress.noted.is_none() {
         progress.noted = Some(audit::under_way(query)?);
     }
     if let Some(prepared) = reuse_plan(query, progress).await? {
-        return Ok(prepared);
+        let hit = cache::look_up(query, &prepared.references, &prepared.grant, &progress.restarts).await;
+        return Ok(hit.unwrap_or(prepared));
     }
     loop {
         let authorized = match progress.authorized.take() {
             Some(authorized) => authorized,
             None => resolve_and_authorize(query, progress, purpose).await?,
         };
+        if purpose == Purpose::Run
+            && let Some(hit) = cache::look_up(query, &authorized.0, &authorized.1, &progress.restarts).await
+        {
+            return Ok(hit);
+        }
         match query.step(Step::Planning, planning::plan(query, authorized, &progress.restarts, progress.cores)).await {
             Ok(Planned::Ready(prepared)) => return Ok(prepared),
             Ok(Planned::Later(authorized)) => return Err(progress.postpone_planning(authorized)),

@@ -71,7 +71,11 @@ pub async fn plan(
     let request = PlanRequest {
         parameters: query.parameters.clone(),
         fallback: restarts.fallback(),
-        steps: if references.statement.is_explain() { explain::steps(query, &references) } else { Vec::new() },
+        steps: if references.statement.is_explain() {
+            explain::steps(query, &references, &grant).await
+        } else {
+            Vec::new()
+        },
         ..request(coordinator, &query.session, &references, &grant)
     };
     match planner.plan(query.id, request, cores).await {

@@ -32,6 +32,7 @@ use tracing::Instrument;
 
 use super::{
     audit::{Findings, ReadElsewhere},
+    cache::Miss,
     described::Described,
     metering::Meter,
     moved::Agreed,
@@ -119,6 +120,7 @@ pub struct Query {
     pub read_elsewhere: ReadElsewhere,
     pub pins: Mutex<Pins>,
     pub omissions: Mutex<Omissions>,
+    pub miss: Mutex<Option<Miss>>,
     /// Supervises its sub-queries while it runs.
     pub actor: OnceLock<ActorCell>,
     /// The parent of its steps' spans.
@@ -203,6 +205,7 @@ impl Query {
                 read_elsewhere: ReadElsewhere::default(),
                 pins: Mutex::default(),
                 omissions: Mutex::default(),
+                miss: Mutex::default(),
                 actor: OnceLock::new(),
                 span: span.get_context(),
                 step_span: Mutex::new(span.get_context()),
@@ -338,6 +341,7 @@ impl Query {
     /// Ends it for good: see the module. Returns the error as its principal may read it. Later endings change nothing.
     pub fn finish(&self, ending: Ending) -> Option<MeshError> {
         let held = self.held.lock().take()?;
+        self.miss.lock().take();
         let (stage, error) = match ending {
             Ending::Done => (Stage::Done, None),
             Ending::Failed(error) => (Stage::Failed, Some(error)),

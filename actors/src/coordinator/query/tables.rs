@@ -25,7 +25,11 @@ pub async fn resolve_on(query: &Query, changed: Option<SourceName>, cores: Cores
     if let Some(source) = changed {
         query.coordinator.catalog.renew(source).await;
     }
-    let Some(statement) = query.ctx().engine.parse_briefly(query.get_native_sql())? else { return Ok(None) };
+    let (ctx, sql) = (query.ctx(), query.get_native_sql());
+    let known = ctx.results.get().and_then(|cache| cache.find_statement(sql));
+    let Some(statement) = known.map_or_else(|| ctx.engine.parse_briefly(sql), |known| Ok(Some(known)))? else {
+        return Ok(None);
+    };
     find_tables(query, statement).await.map(Some)
 }
 

@@ -155,6 +155,8 @@ const QUERIES: &[Column] = &[
     ("plan", Text, true),
     ("workers", Text, true),
     ("missing_sources", Text, true),
+    ("cache", Text, true),
+    ("cache_age_ms", Count, true),
 ];
 const SUBQUERIES: &[Column] = &[
     ("query", Text, false),

@@ -44,6 +44,7 @@ pub fn queries(table: &str, rows: Vec<QueryRow>) -> Result<RecordBatch> {
             cells.extend([row.own.into(), Cell::from_time(row.ended_unix_ms), row.plan.into()]);
             cells.push(write_workers(&row.workers).into());
             cells.push((!row.missing_sources.is_empty()).then(|| row.missing_sources.join(", ")).into());
+            cells.extend([row.cache.into(), row.cache_age_ms.into()]);
             cells
         }),
     )

@@ -18,7 +18,8 @@ const VENDOR: [u32; 2] = [0, 1];
 pub(super) fn describe_source(session: &mut Session) -> Result<SourceSchema> {
     let info: Vec<_> = session.connection.get_info(None).into_iter().flatten().map_while(Result::ok).collect();
     let version = VENDOR.map(|code| find_info(&info, code).unwrap_or_else(|| "unknown".to_owned())).join(" ");
-    let tables = if session.driver.file.is_some() { duckdb::describe_tables(session)? } else { describe_tables(session)? };
+    let tables =
+        if session.driver.file.is_some() { duckdb::describe_tables(session)? } else { describe_tables(session)? };
     Ok(assemble_source(&session.driver.spec, &session.driver.settings, version, tables))
 }
 
@@ -27,9 +28,12 @@ fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>> {
     let (driver, all, mut tables) = (session.driver.clone(), list_tables(session)?, Vec::new());
     driver.settings.choose_naming(&all)?;
     for place in all.iter().filter(|place| driver.settings.includes(place)) {
-        let [catalog, schema] = [&place.catalog, &place.schema].map(|name| Some(name.as_str()).filter(|name| !name.is_empty()));
+        let [catalog, schema] =
+            [&place.catalog, &place.schema].map(|name| Some(name.as_str()).filter(|name| !name.is_empty()));
         match session.connection.get_table_schema(catalog, schema, &place.name) {
-            Ok(columns) => tables.push(assemble_table(place, columns.fields().iter().map(|field| describe_column(field)))),
+            Ok(columns) => {
+                tables.push(assemble_table(place, columns.fields().iter().map(|field| describe_column(field))))
+            }
             Err(_) => session.ping()?,
         }
     }
@@ -37,7 +41,8 @@ fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>> {
 }
 
 pub(super) fn list_tables(Session { connection, driver, .. }: &Session) -> Result<Vec<TablePlace>> {
-    let batches = connection.get_objects(ObjectDepth::Tables, driver.settings.catalog.as_deref(), None, None, None, None);
+    let batches =
+        connection.get_objects(ObjectDepth::Tables, driver.settings.catalog.as_deref(), None, None, None, None);
     let mut places = Vec::new();
     for batch in batches.map_err(|error| driver.translate(error))? {
         for (catalog, schemas) in list_children(&batch.map_err(|error| driver.translate(error))?.into())? {

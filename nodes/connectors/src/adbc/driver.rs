@@ -78,11 +78,23 @@ impl Driver {
         config.entrypoint = config.entrypoint.or_else(|| file.as_ref().map(|_| duckdb::ENTRYPOINT.to_owned()));
         let library = load_library(&config)
             .map_err(|error| reader.invalid(format!("`adbc.{name}.library` cannot be loaded: {}", error.message)))?;
-        Ok(Self { settings: Settings::parse(&reader)?, spec, file, options, config, library, database: Mutex::default() })
+        Ok(Self {
+            settings: Settings::parse(&reader)?,
+            spec,
+            file,
+            options,
+            config,
+            library,
+            database: Mutex::default(),
+        })
     }
 
     /// A session in which `work` has failed is closed. So is each of DuckDB, whose open file cannot be written.
-    pub(super) fn use_session<T>(self: &Arc<Self>, lease: Lease<Session>, work: impl FnOnce(&mut Session) -> Result<T>) -> Result<T> {
+    pub(super) fn use_session<T>(
+        self: &Arc<Self>,
+        lease: Lease<Session>,
+        work: impl FnOnce(&mut Session) -> Result<T>,
+    ) -> Result<T> {
         let mut session = lease.take_idle().map_or_else(|| self.connect(), Ok)?;
         let outcome = work(&mut session);
         match &outcome {
@@ -142,7 +154,10 @@ impl Driver {
         let Error { status, message, sqlstate, .. } = error.into();
         let is_about_text = match self.file {
             Some(_) => duckdb::is_about_text(&message),
-            None => sqlstate.starts_with(&[b'4' as _, b'2' as _]) || matches!(status, Status::NotFound | Status::Unauthorized),
+            None => {
+                sqlstate.starts_with(&[b'4' as _, b'2' as _])
+                    || matches!(status, Status::NotFound | Status::Unauthorized)
+            }
         };
         let message = self.redact(&message);
         tracing::debug!(message, "a statement of an ADBC driver failed");
@@ -162,7 +177,8 @@ fn load_library(config: &AdbcDriver) -> Result<ManagedDriver, Error> {
     if let Some(known) = loaded.get(&key) {
         return Ok(known.clone());
     }
-    let load = |version| ManagedDriver::load_dynamic_from_filename(&key.0, key.1.as_deref().map(str::as_bytes), version);
+    let load =
+        |version| ManagedDriver::load_dynamic_from_filename(&key.0, key.1.as_deref().map(str::as_bytes), version);
     let library = load(AdbcVersion::V110).or_else(|_| load(AdbcVersion::V100))?;
     Ok(loaded.entry(key).or_insert(library).clone())
 }
@@ -182,6 +198,8 @@ impl Session {
     }
 
     pub(super) fn ping(&mut self) -> Result<()> {
-        self.read_all("SELECT 1").map(drop).map_err(|_| MeshError::new(ErrorCode::SourceUnreachable, "the connection was lost"))
+        self.read_all("SELECT 1")
+            .map(drop)
+            .map_err(|_| MeshError::new(ErrorCode::SourceUnreachable, "the connection was lost"))
     }
 }

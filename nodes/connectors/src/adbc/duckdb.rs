@@ -38,7 +38,20 @@ pub(super) const DEFAULTS: [(&str, &str); 5] = [
 pub(super) const FORCED: [(&str, &str); 2] = [("access_mode", "READ_ONLY"), ("lock_configuration", "true")];
 
 const COMPARED_ALIKE: [&str; 14] = [
-    "BOOLEAN", "TINYINT", "SMALLINT", "INTEGER", "BIGINT", "UTINYINT", "USMALLINT", "UINTEGER", "UBIGINT", "DOUBLE", "DECIMAL", "DATE", "TIMESTAMP", "TIMESTAMP WITH TIME ZONE",
+    "BOOLEAN",
+    "TINYINT",
+    "SMALLINT",
+    "INTEGER",
+    "BIGINT",
+    "UTINYINT",
+    "USMALLINT",
+    "UINTEGER",
+    "UBIGINT",
+    "DOUBLE",
+    "DECIMAL",
+    "DATE",
+    "TIMESTAMP",
+    "TIMESTAMP WITH TIME ZONE",
 ];
 /// Their Arrow form loses a part of the value, or is DuckDB's own encoding.
 const UNSUPPORTED: [&str; 6] = ["UHUGEINT", "TIME WITH TIME ZONE", "BIT", "BIGNUM", "VARINT", "VARIANT"];
@@ -66,7 +79,8 @@ pub(super) fn is_driver(config: &AdbcDriver) -> bool {
 }
 
 pub(super) fn identify_file(path: &Path) -> Result<FileIdentity> {
-    let missing = |error| MeshError::new(ErrorCode::SourceUnreachable, format!("`{}` cannot be read: {error}", path.display()));
+    let missing =
+        |error| MeshError::new(ErrorCode::SourceUnreachable, format!("`{}` cannot be read: {error}", path.display()));
     path.metadata().map(|file| (file.dev(), file.ino())).map_err(missing)
 }
 
@@ -99,14 +113,17 @@ pub(super) fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>>
     let comments: BTreeMap<_, _> = comments.collect();
     for [schema, name, text, rows, remark, compares_texts, id] in read_rows(session, TABLES)? {
         let place = TablePlace { catalog: settings.catalog.clone().unwrap_or_default(), schema, name };
-        let Some(Ok((fields, types))) = settings.includes(&place).then(|| read_columns(session, &place)) else { continue };
+        let Some(Ok((fields, types))) = settings.includes(&place).then(|| read_columns(session, &place)) else {
+            continue;
+        };
         let columns = fields.fields().iter().zip(types).map(|(field, [name, type_name, is_nullable])| {
             let (field, native) = type_column(field, &type_name, compares_texts == "true");
             let comment = comments.get(&(id.clone(), name)).and_then(|text| comment(text));
             (field.with_nullable(is_nullable != "NO"), NativeColumn { comment, ..native })
         });
         let table = assemble_table(&place, columns);
-        let key: Vec<String> = keys.iter().filter(|[table, _]| *table == id).map(|[_, column]| column.clone()).collect();
+        let key: Vec<String> =
+            keys.iter().filter(|[table, _]| *table == id).map(|[_, column]| column.clone()).collect();
         tables.push(TableSchema {
             primary_key: if key.iter().all(|name| table.columns.0.index_of(name).is_ok()) { key } else { Vec::new() },
             rows: rows.parse().ok(),
@@ -127,7 +144,11 @@ fn read_columns(session: &mut Session, place: &TablePlace) -> Result<(SchemaRef,
 fn type_column(field: &Field, type_name: &str, compares_texts: bool) -> (Field, NativeColumn) {
     let (field, native) = describe_column(field);
     let base = type_name.split(['(', '[']).next().unwrap_or_default();
-    let is_unsupported = |part: &str| UNSUPPORTED.iter().any(|name| part.strip_suffix(name).is_some_and(|rest| rest.is_empty() || rest.ends_with(' ')));
+    let is_unsupported = |part: &str| {
+        UNSUPPORTED
+            .iter()
+            .any(|name| part.strip_suffix(name).is_some_and(|rest| rest.is_empty() || rest.ends_with(' ')))
+    };
     let field = match base {
         "UUID" => LogicalType::new("uuid", Rules::Uuid).mark_field(field),
         "ENUM" => LogicalType::new("enum", Rules::Enum(list_labels(type_name))).mark_field(field),
@@ -177,7 +198,8 @@ fn convert_column(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
         }
         _ if of.is_nested() => {
             let data = column.to_data();
-            let children = data.child_data().iter().map(|child| Ok(convert_column(&make_array(child.clone()))?.to_data()));
+            let children =
+                data.child_data().iter().map(|child| Ok(convert_column(&make_array(child.clone()))?.to_data()));
             let children = children.collect::<Result<_, ArrowError>>()?;
             data.into_builder().child_data(children).build().map(make_array)
         }

@@ -27,9 +27,16 @@ struct DuckDb {
 
 async fn create_file() -> DuckDb {
     let library: PathBuf = std::env::var("GREYLAG_TEST_DUCKDB").expect("see tests/databases").into();
-    let writer = ManagedDriver::load_dynamic_from_filename(&library, Some(ENTRYPOINT.as_bytes()), AdbcVersion::V110).unwrap();
+    let writer =
+        ManagedDriver::load_dynamic_from_filename(&library, Some(ENTRYPOINT.as_bytes()), AdbcVersion::V110).unwrap();
     let folder = TempDir::new().unwrap();
-    DuckDb { library, writer, path: format!("{}/shop.duckdb", folder.path().display()), opened: Mutex::default(), _folder: folder }
+    DuckDb {
+        library,
+        writer,
+        path: format!("{}/shop.duckdb", folder.path().display()),
+        opened: Mutex::default(),
+        _folder: folder,
+    }
 }
 
 conformance!(create_file);
@@ -42,20 +49,28 @@ impl Subject for DuckDb {
 
     async fn load(&self, fixture: Fixture) {
         let options = [("path", self.path.as_str()), ("autoinstall_known_extensions", "false")];
-        let database = self.writer.clone().new_database_with_opts(options.map(|(key, value)| (key.into(), value.into())));
+        let database =
+            self.writer.clone().new_database_with_opts(options.map(|(key, value)| (key.into(), value.into())));
         let mut connection = database.unwrap().new_connection().unwrap();
         let mut ingest = connection.new_statement().unwrap();
         ingest.set_option(OptionStatement::TargetTable, fixture.name().into()).unwrap();
         ingest.bind_stream(Box::new(RecordBatchIterator::new(fixture.batches().map(Ok), fixture.schema()))).unwrap();
         ingest.execute_update().unwrap();
         let mut alter = connection.new_statement().unwrap();
-        alter.set_sql_query(format!("ALTER TABLE {} ADD PRIMARY KEY ({})", self.table(fixture.name()), fixture.schema().field(0).name())).unwrap();
+        alter
+            .set_sql_query(format!(
+                "ALTER TABLE {} ADD PRIMARY KEY ({})",
+                self.table(fixture.name()),
+                fixture.schema().field(0).name()
+            ))
+            .unwrap();
         alter.execute_update().unwrap();
     }
 
     async fn open(&self) -> Arc<dyn Connector> {
         let spec = declare_source("adbc", &[("driver", "duck"), ("path", &self.path)]);
-        let drivers = [("duck".to_owned(), AdbcDriver { library: self.library.clone(), ..AdbcDriver::default() })].into();
+        let drivers =
+            [("duck".to_owned(), AdbcDriver { library: self.library.clone(), ..AdbcDriver::default() })].into();
         let connector = Arc::new(AdbcConnector::open(&spec, spec.options.clone(), &drivers).await.unwrap());
         self.opened.lock().insert(connector).clone()
     }

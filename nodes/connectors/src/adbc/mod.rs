@@ -94,7 +94,8 @@ impl Connector for AdbcConnector {
         basis.check_no_snapshot()?;
         let sql = self.naming.adapt_sql(&query.sql).map_err(|error| self.add_source(error))?;
         let (driver, pool) = (self.driver.clone(), self.pool.clone());
-        let started = async move { statement::start(driver, pool.lease(LEASE_WAIT_MAX).await?, sql, basis.definitions) };
+        let started =
+            async move { statement::start(driver, pool.lease(LEASE_WAIT_MAX).await?, sql, basis.definitions) };
         Ok(EdgeRows::plain(deliver_rows(&self.driver.spec.name, stream::once(started).try_flatten().boxed(), &query)))
     }
 }

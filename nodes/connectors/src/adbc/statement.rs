@@ -23,7 +23,12 @@ type Sender = mpsc::Sender<Result<Option<RecordBatch>>>;
 /// Set only while the statement has its connection.
 type Canceller = Arc<Mutex<Option<Box<dyn CancelHandle>>>>;
 
-pub(super) fn start(driver: Arc<Driver>, lease: Lease<Session>, sql: String, definitions: Vec<String>) -> Result<BatchStream> {
+pub(super) fn start(
+    driver: Arc<Driver>,
+    lease: Lease<Session>,
+    sql: String,
+    definitions: Vec<String>,
+) -> Result<BatchStream> {
     let ((sender, receiver), canceller, runtime) = (mpsc::channel(1), Canceller::default(), get_io_runtime()?);
     let (batches, own) = (sender.clone(), canceller.clone());
     let reading = runtime.spawn_blocking(move || {
@@ -52,7 +57,8 @@ fn send_rows(session: &mut Session, sql: &str, canceller: &Canceller, to: &Sende
     let (mut statement, driver) = (session.prepare(sql)?, &session.driver);
     *canceller.lock() = Some(statement.get_cancel_handle());
     for batch in statement.execute().map_err(|error| driver.translate(error))? {
-        let batch = if driver.file.is_some() { batch.and_then(|batch| duckdb::convert_infinity(&batch)) } else { batch };
+        let batch =
+            if driver.file.is_some() { batch.and_then(|batch| duckdb::convert_infinity(&batch)) } else { batch };
         let sent = to.blocking_send(Ok(Some(batch.map_err(|error| driver.translate(error))?)));
         sent.map_err(|_| MeshError::new(ErrorCode::Cancelled, "the sub-query was cancelled"))?;
     }

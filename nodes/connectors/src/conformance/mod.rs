@@ -13,7 +13,10 @@ pub(crate) mod text;
 
 use std::sync::Arc;
 
-use arrow::{array::RecordBatch, datatypes::{DataType, Field}};
+use arrow::{
+    array::RecordBatch,
+    datatypes::{DataType, Field},
+};
 use async_trait::async_trait;
 use greylag_actors::ports::edge::Connector;
 use greylag_protocol::{SourceName, state::SourceSpec};
@@ -37,7 +40,8 @@ pub(crate) trait Subject: Send + Sync {
 
     /// A table's name in a sub-query, quoted and with its schema.
     fn table(&self, name: &str) -> String {
- format!("\"main\".\"{name}\"") }
+        format!("\"main\".\"{name}\"")
+    }
 
     /// A name in a sub-query, quoted.
     fn quote(&self, name: &str) -> String {
@@ -77,9 +81,14 @@ pub(crate) trait Subject: Send + Sync {
 
     /// Statements that would modify the source. [`Fixture::Everything`] is loaded.
     fn writes(&self) -> Vec<String> {
-        ["INSERT INTO @ (id) VALUES (99)", "DROP TABLE @", "SELECT 1 AS id; DROP TABLE @", "SELECT id INTO other FROM @"]
-            .map(|sql| sql.replace('@', &self.table("everything")))
-            .to_vec()
+        [
+            "INSERT INTO @ (id) VALUES (99)",
+            "DROP TABLE @",
+            "SELECT 1 AS id; DROP TABLE @",
+            "SELECT id INTO other FROM @",
+        ]
+        .map(|sql| sql.replace('@', &self.table("everything")))
+        .to_vec()
     }
 
     /// Number of this connector's sub-queries that the source is executing now.
@@ -92,7 +101,13 @@ pub(crate) trait Subject: Send + Sync {
 /// The declaration of a source under test.
 pub(crate) fn declare_source(kind: &str, options: &[(&str, &str)]) -> SourceSpec {
     let options = options.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-    SourceSpec { name: SourceName::new("shop").unwrap(), kind: kind.into(), options, labels: Default::default(), replicas: 1 }
+    SourceSpec {
+        name: SourceName::new("shop").unwrap(),
+        kind: kind.into(),
+        options,
+        labels: Default::default(),
+        replicas: 1,
+    }
 }
 
 /// Which sub-query fails when the source is lost.

@@ -241,7 +241,9 @@ impl Subject for Folder {
 
     async fn running(&self) -> usize {
         let opened = self.opened.lock().unwrap();
-        opened.as_ref().map_or(0, |connector| connector.source.sessions.running.load(std::sync::atomic::Ordering::SeqCst))
+        opened
+            .as_ref()
+            .map_or(0, |connector| connector.source.sessions.running.load(std::sync::atomic::Ordering::SeqCst))
     }
 
     async fn lose(&self) -> Loss {

@@ -36,7 +36,7 @@ pub(crate) mod table;
 pub(crate) mod text;
 mod views;
 
-pub use store::open_history_store;
+pub use store::{open_history_store, open_node_store};
 
 #[cfg(test)]
 mod conformance_test;
@@ -67,7 +67,9 @@ use greylag_protocol::{
 
 pub(crate) use layout::{SCHEMA, TableKey};
 
-use self::{parquet_files::Footers, session::TableSet, settings::Settings, source::Source, store::Store, table::describe_table};
+use self::{
+    parquet_files::Footers, session::TableSet, settings::Settings, source::Source, store::Store, table::describe_table,
+};
 
 /// Checks the options without touching any file.
 pub fn validate(spec: &SourceSpec) -> Result<()> {

@@ -1,7 +1,11 @@
 //! Plans sub-queries, in a DataFusion session that has exactly the versions of the tables that they read. Sessions and
 //! their plans are kept while these versions are asked for.
 
-use std::{collections::BTreeMap, num::NonZeroUsize, sync::{Arc, atomic::AtomicUsize}};
+use std::{
+    collections::BTreeMap,
+    num::NonZeroUsize,
+    sync::{Arc, atomic::AtomicUsize},
+};
 
 use async_trait::async_trait;
 
@@ -12,7 +16,10 @@ use datafusion::{
     logical_expr::LogicalPlan,
 };
 use greylag_actors::ports::edge::Basis;
-use greylag_engine::{NodeMemory, session::files::{FilesConfig, for_files}};
+use greylag_engine::{
+    NodeMemory,
+    session::files::{FilesConfig, for_files},
+};
 use greylag_protocol::{ErrorCode, MeshError, Result, versions::parse_snapshot};
 use lru::LruCache;
 use parking_lot::Mutex;

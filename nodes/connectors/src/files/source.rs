@@ -2,17 +2,14 @@
 //!
 //! INVARIANT: the latest version is one that was listed after it was asked for, and a table's fault concerns no other.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use greylag_macros::outline_futures;
 use futures::{StreamExt, stream};
 use greylag_actors::ports::edge::Options;
 use greylag_config::Sources;
 use greylag_engine::NodeMemory;
+use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     schema::TableSchema,

@@ -23,7 +23,9 @@ use crate::{
     files::fault::refused,
     standard::{
         Settings,
-        catalog::{TablePlace, assemble_source, assemble_table, describe_column, find_info, read_texts, report_odd_listing},
+        catalog::{
+            TablePlace, assemble_source, assemble_table, describe_column, find_info, read_texts, report_odd_listing,
+        },
         sql::Naming,
     },
 };
@@ -53,7 +55,8 @@ pub(super) async fn describe_source(client: &Arc<Client>, settings: &Settings) -
     for batch in read_listing(client, command).await? {
         let schemas = batch.columns().get(4).and_then(|column| column.as_binary_opt::<i32>());
         for (place, encoded) in list_places(&batch)?.iter().zip(schemas.ok_or_else(report_odd_listing)?) {
-            let columns = encoded.filter(|_| settings.includes(place)).and_then(|bytes| try_schema_from_ipc_buffer(bytes).ok());
+            let columns =
+                encoded.filter(|_| settings.includes(place)).and_then(|bytes| try_schema_from_ipc_buffer(bytes).ok());
             if let Some(columns) = columns.filter(|columns| !columns.fields().is_empty()) {
                 tables.push(assemble_table(place, columns.fields().iter().map(|field| describe(field))));
             }
@@ -66,7 +69,8 @@ pub(super) async fn describe_source(client: &Arc<Client>, settings: &Settings) -
 fn describe_mesh_column(given: &Field) -> (Field, NativeColumn) {
     let (field, native) = describe_column(given);
     let is_marked_as = |name: &&str| {
-        marked(&field, Some(name)).is_some_and(|like| like.metadata().iter().all(|(key, value)| given.metadata().get(key) == Some(value)))
+        marked(&field, Some(name))
+            .is_some_and(|like| like.metadata().iter().all(|(key, value)| given.metadata().get(key) == Some(value)))
     };
     let type_name = ["jsonb", "json", "uuid"].into_iter().find(is_marked_as).map_or(native.type_name, str::to_owned);
     let logical = LogicalType::read_mark(given).map(|of| match &of.rules {
@@ -74,7 +78,10 @@ fn describe_mesh_column(given: &Field) -> (Field, NativeColumn) {
         rules => LogicalType::new(&of.name, rules.clone()),
     });
     let order_is_binary = logical.is_none() && !given.metadata().contains_key(MARK.0);
-    (logical.iter().fold(field, |field, of| of.mark_field(field)), NativeColumn { type_name, order_is_binary, ..native })
+    (
+        logical.iter().fold(field, |field, of| of.mark_field(field)),
+        NativeColumn { type_name, order_is_binary, ..native },
+    )
 }
 
 fn list_places(batch: &RecordBatch) -> Result<Vec<TablePlace>> {

@@ -6,7 +6,8 @@ use std::{sync::Arc, time::Duration};
 
 use arrow_flight::{
     Action, CancelFlightInfoRequest, FlightDescriptor, FlightInfo, HandshakeRequest, Ticket,
-    decode::FlightRecordBatchStream, error::FlightError, flight_service_client::FlightServiceClient, sql::ProstMessageExt,
+    decode::FlightRecordBatchStream, error::FlightError, flight_service_client::FlightServiceClient,
+    sql::ProstMessageExt,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -67,9 +68,15 @@ pub(super) struct Client {
 
 impl Client {
     /// It connects with its first call.
-    pub(super) fn new(spec: &SourceSpec, options: &Options, reader: &OptionReader<'_>, mesh: Option<MeshId>) -> Result<Self> {
+    pub(super) fn new(
+        spec: &SourceSpec,
+        options: &Options,
+        reader: &OptionReader<'_>,
+        mesh: Option<MeshId>,
+    ) -> Result<Self> {
         let url = parse_endpoint(reader)?;
-        let unusable = |error| reader.invalid(format!("`endpoint` or a file for TLS cannot be used: {}", write_root(&error)));
+        let unusable =
+            |error| reader.invalid(format!("`endpoint` or a file for TLS cannot be used: {}", write_root(&error)));
         let mut endpoint = Endpoint::from_shared(url.to_string())
             .map_err(unusable)?
             .connect_timeout(CONNECT_MAX)
@@ -110,15 +117,19 @@ impl Client {
     }
 
     async fn redeem(self: Arc<Self>, ticket: Request<Ticket>) -> Result<BatchStream> {
-        let messages = self.service.clone().do_get(ticket).await.map_err(|status| self.translate(&status))?.into_inner();
+        let messages =
+            self.service.clone().do_get(ticket).await.map_err(|status| self.translate(&status))?.into_inner();
         let messages = messages.try_filter(|data| std::future::ready(!data.data_header.is_empty())).map(|data| {
             let data = data?;
-            check_inflated_size(&data.data_header, &data.data_body).map_err(|error| FlightError::ExternalError(error.into()))?;
+            check_inflated_size(&data.data_header, &data.data_body)
+                .map_err(|error| FlightError::ExternalError(error.into()))?;
             Ok(data)
         });
         let explain = move |error| match error {
             FlightError::Tonic(status) => self.translate(&status),
-            error => refused(find_cause(&error).map_or_else(|| "its result is not valid Arrow".to_owned(), |own| own.message)),
+            error => refused(
+                find_cause(&error).map_or_else(|| "its result is not valid Arrow".to_owned(), |own| own.message),
+            ),
         };
         Ok(FlightRecordBatchStream::new_from_flight_data(messages).map_err(explain).boxed())
     }
@@ -131,10 +142,15 @@ impl Client {
         let (options, mut headers) = (reread_files(&self.spec, self.options.clone())?, self.headers.clone());
         let credential = match ["token", "user", "password"].map(|key| options.get(key).map(String::as_str)) {
             [Some(token), ..] => format!("Bearer {token}"),
-            [_, Some(user), password] => format!("Basic {}", STANDARD.encode([user, password.unwrap_or_default()].join(":"))),
+            [_, Some(user), password] => {
+                format!("Basic {}", STANDARD.encode([user, password.unwrap_or_default()].join(":")))
+            }
             _ => return Ok(headers),
         };
-        headers.insert(AUTHORIZATION, credential.parse().map_err(|_| refused("option `token` contains a control character"))?);
+        headers.insert(
+            AUTHORIZATION,
+            credential.parse().map_err(|_| refused("option `token` contains a control character"))?,
+        );
         if options.contains_key("token") {
             return Ok(headers);
         }
@@ -164,13 +180,17 @@ impl Client {
         let far = status.metadata().get("greylag-code").and_then(|code| code.to_str().ok()?.get(2..)?.parse().ok());
         let code = match (far.and_then(ErrorCode::from_number), status.code()) {
             (Some(ErrorCode::UnknownTable | ErrorCode::UnknownColumn), _) => ErrorCode::TablesChanged,
-            (Some(far), _) if far != ErrorCode::Execution && !MeshError::new(far, "").is_retryable() => ErrorCode::SourceRefused,
+            (Some(far), _) if far != ErrorCode::Execution && !MeshError::new(far, "").is_retryable() => {
+                ErrorCode::SourceRefused
+            }
             (_, Code::Unavailable | Code::Aborted | Code::Cancelled) => ErrorCode::SourceUnreachable,
             (_, Code::ResourceExhausted) => ErrorCode::SourceBusy,
             (_, Code::Unimplemented) => ErrorCode::Unsupported,
             (_, Code::Unauthenticated | Code::PermissionDenied | Code::NotFound) => ErrorCode::SourceRefused,
             (_, other) => {
-                return refused(format!("the server answers `{other:?}`; its message may quote a row, so the edge logs it at level `debug`"));
+                return refused(format!(
+                    "the server answers `{other:?}`; its message may quote a row, so the edge logs it at level `debug`"
+                ));
             }
         };
         MeshError::new(code, message)
@@ -190,7 +210,8 @@ impl Drop for Unfinished {
     fn drop(&mut self) {
         let (Some((mut service, headers, info)), Ok(runtime)) = (self.0.take(), get_io_runtime()) else { return };
         let action = Action::new("CancelFlightInfo", CancelFlightInfoRequest::new(info).encode_to_vec());
-        let cancel = async move { service.do_action(build_request(&headers, action)).await?.into_inner().message().await };
+        let cancel =
+            async move { service.do_action(build_request(&headers, action)).await?.into_inner().message().await };
         runtime.spawn(async { tokio::time::timeout(CONNECT_MAX, cancel).await });
     }
 }
@@ -201,7 +222,8 @@ fn build_request<T>(headers: &MetadataMap, message: T) -> Request<T> {
 
 fn read_tls(reader: &OptionReader<'_>) -> Result<ClientTlsConfig> {
     let read = |key| {
-        std::fs::read(reader.required(key)?).map_err(|error| reader.invalid(format!("the file of option `{key}` cannot be read: {error}")))
+        std::fs::read(reader.required(key)?)
+            .map_err(|error| reader.invalid(format!("the file of option `{key}` cannot be read: {error}")))
     };
     let tls = match reader.text("tls_ca") {
         Some(_) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read("tls_ca")?)),

@@ -6,7 +6,10 @@ use arrow_flight::{
     FlightDescriptor, FlightEndpoint, FlightInfo, Ticket,
     encode::FlightDataEncoderBuilder,
     flight_service_server::{FlightService, FlightServiceServer},
-    sql::{CommandGetTables, CommandStatementQuery, ProstMessageExt, SqlInfo, TicketStatementQuery, server::FlightSqlService},
+    sql::{
+        CommandGetTables, CommandStatementQuery, ProstMessageExt, SqlInfo, TicketStatementQuery,
+        server::FlightSqlService,
+    },
 };
 use async_trait::async_trait;
 use datafusion::{catalog::MemTable, prelude::SessionContext};
@@ -44,7 +47,11 @@ fn issue_ticket(command: &impl ProstMessageExt) -> Response<FlightInfo> {
 impl FlightSqlService for Service {
     type FlightService = Self;
 
-    async fn get_flight_info_tables(&self, command: CommandGetTables, _: Request<FlightDescriptor>) -> Reply<FlightInfo> {
+    async fn get_flight_info_tables(
+        &self,
+        command: CommandGetTables,
+        _: Request<FlightDescriptor>,
+    ) -> Reply<FlightInfo> {
         Ok(issue_ticket(&command))
     }
 
@@ -56,7 +63,11 @@ impl FlightSqlService for Service {
         Ok(Response::new(FlightDataEncoderBuilder::new().build(stream::iter([tables.build()])).err_into().boxed()))
     }
 
-    async fn get_flight_info_statement(&self, command: CommandStatementQuery, _: Request<FlightDescriptor>) -> Reply<FlightInfo> {
+    async fn get_flight_info_statement(
+        &self,
+        command: CommandStatementQuery,
+        _: Request<FlightDescriptor>,
+    ) -> Reply<FlightInfo> {
         Ok(issue_ticket(&TicketStatementQuery { statement_handle: command.query.into() }))
     }
 
@@ -83,7 +94,11 @@ struct Server {
 }
 
 async fn start_server() -> Server {
-    let service = Service { session: greylag_engine::session::reference().unwrap(), loaded: Arc::default(), results: Arc::default() };
+    let service = Service {
+        session: greylag_engine::session::reference().unwrap(),
+        loaded: Arc::default(),
+        results: Arc::default(),
+    };
     let runtime = Runtime::new().unwrap();
     let listener = runtime.spawn(TcpListener::bind("127.0.0.1:0")).await.unwrap().unwrap();
     let endpoint = format!("grpc://{}", listener.local_addr().unwrap());

@@ -51,7 +51,8 @@ impl FlightSqlConnector {
         let reader = read_options(spec, &options)?;
         check_encryption("endpoint", &parse_endpoint(&reader)?, permissions)?;
         let (settings, client) = (Settings::parse(&reader)?, Arc::new(Client::new(spec, &options, &reader, mesh)?));
-        let naming = catalog::find_naming(&client, &settings).await.map_err(|error| error.of_source(spec.name.clone()))?;
+        let naming =
+            catalog::find_naming(&client, &settings).await.map_err(|error| error.of_source(spec.name.clone()))?;
         Ok(Self { pool: Pool::new(&spec.name, settings.connections_max), client, settings, naming })
     }
 

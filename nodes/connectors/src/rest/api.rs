@@ -137,7 +137,8 @@ impl Api {
         if let Some(parameter) = &self.requests.token_parameter {
             url = set_parameter(url, parameter, token.take().map_or("", String::as_str));
         }
-        let mut request = self.origin.client.get(url).headers(self.requests.headers.clone()).timeout(self.requests.timeout);
+        let mut request =
+            self.origin.client.get(url).headers(self.requests.headers.clone()).timeout(self.requests.timeout);
         if let Some(user) = options.get("user") {
             request = request.basic_auth(user, options.get("password"));
         }
@@ -155,7 +156,9 @@ impl Api {
         let explain = |error| report_unreachable(format!("it breaks off: {}", translate_request_error(error).message));
         while let Some(chunk) = response.chunk().await.map_err(explain)? {
             if body.len() + chunk.len() > most {
-                return Err(refused(format!("it is over {most} bytes; request smaller pages, or raise `page_bytes_max`")));
+                return Err(refused(format!(
+                    "it is over {most} bytes; request smaller pages, or raise `page_bytes_max`"
+                )));
             }
             body.extend_from_slice(&chunk);
         }

@@ -96,7 +96,9 @@ impl Subject for Server {
         let (name, rows) = (fixture.name(), rows.collect::<Vec<_>>());
         for (at, page) in rows.chunks(PAGE_ROWS).chain([&rows[..0]]).enumerate() {
             let next = if page.is_empty() { String::new() } else { (at + 1).to_string() };
-            self.pages.lock().insert(format!("/{name}/{at}"), format!(r#"{{"data":[{}],"next":"{next}"}}"#, page.join(",")));
+            self.pages
+                .lock()
+                .insert(format!("/{name}/{at}"), format!(r#"{{"data":[{}],"next":"{next}"}}"#, page.join(",")));
         }
         self.options.lock().insert(format!("{name}.path"), format!("{name}/0"));
     }
@@ -104,13 +106,15 @@ impl Subject for Server {
     async fn open(&self) -> Arc<dyn Connector> {
         let (spec, options) = (declare_source("rest", &[]), self.options.lock().clone());
         let (memory, egress) = (NodeMemory::new(1 << 30, 1 << 30), Egress { allow: vec!["127.0.0.1".into()] });
-        let connector = Arc::new(RestConnector::open(&spec, options, memory, Sources::default(), &egress).await.unwrap());
+        let connector =
+            Arc::new(RestConnector::open(&spec, options, memory, Sources::default(), &egress).await.unwrap());
         connector.schema().await.unwrap();
         self.opened.lock().insert(connector).clone()
     }
 
     fn delivered(&self, batch: RecordBatch) -> RecordBatch {
-        let fields: Vec<_> = batch.schema().fields().iter().map(|field| Field::clone(field).with_nullable(true)).collect();
+        let fields: Vec<_> =
+            batch.schema().fields().iter().map(|field| Field::clone(field).with_nullable(true)).collect();
         RecordBatch::try_new(Arc::new(Schema::new(fields)), batch.columns().to_vec()).unwrap()
     }
 

@@ -40,7 +40,8 @@ impl Filter {
 
     fn parse(entry: &str) -> Option<Self> {
         let operators = [Operator::GtEq, Operator::LtEq, Operator::Gt, Operator::Lt, Operator::Eq];
-        let split = operators.into_iter().find_map(|operator| Some((entry.split_once(&operator.to_string())?, operator)));
+        let split =
+            operators.into_iter().find_map(|operator| Some((entry.split_once(&operator.to_string())?, operator)));
         let ((column, parameter), operator) = split.unwrap_or(((entry, entry), Operator::Eq));
         let [column, parameter] = [column, parameter].map(|name| name.trim().to_owned());
         let is_name = |name: &str| !name.is_empty() && !name.contains(['<', '>', '=', '!']);
@@ -59,7 +60,9 @@ impl Filter {
     fn list_values<'a>(&self, condition: &'a Expr) -> Option<Vec<&'a ScalarValue>> {
         match condition {
             _ if self.operator != Operator::Eq => None,
-            Expr::InList(of) if !of.negated && self.is_about(&of.expr) => of.list.iter().map(Expr::as_literal).collect(),
+            Expr::InList(of) if !of.negated && self.is_about(&of.expr) => {
+                of.list.iter().map(Expr::as_literal).collect()
+            }
             _ => split_binary(condition, Operator::Or).into_iter().map(|one| self.find_value(one)).collect(),
         }
     }
@@ -76,13 +79,16 @@ impl Filter {
 
 pub(super) fn plan_listings(mut url: Url, filters: &[Filter], conditions: &[Expr]) -> Vec<Listing> {
     for filter in filters {
-        let mut values = conditions.iter().flat_map(|condition| filter.find_value(condition).cloned().or_else(|| find_flag(filter, condition)));
+        let mut values = conditions
+            .iter()
+            .flat_map(|condition| filter.find_value(condition).cloned().or_else(|| find_flag(filter, condition)));
         if let Some(text) = values.find_map(|value| write_value(&value)).filter(|_| filter.is_unset(&url)) {
             url = set_parameter(url, &filter.parameter, &text);
         }
     }
     let split = |filter: &Filter, condition| {
-        let values = filter.list_values(condition).filter(|values| values.len() <= VALUES_MAX && filter.is_unset(&url))?;
+        let values =
+            filter.list_values(condition).filter(|values| values.len() <= VALUES_MAX && filter.is_unset(&url))?;
         let distinct = values.iter().enumerate().filter(|(at, value)| !values[..*at].contains(value));
         let listings = distinct.map(|(_, value)| {
             let url = set_parameter(url.clone(), &filter.parameter, &write_value(value)?);
@@ -135,8 +141,10 @@ mod tests {
             (!col("on"), "&on=false"),
             (col("own").eq(lit(2)), ""),
         ] {
-            let listings = plan_listings(Url::parse("https://api/?own=1").unwrap(), &filters, std::slice::from_ref(&condition));
-            let queries: Vec<_> = listings.iter().map(|one| one.url.query().unwrap().strip_prefix("own=1").unwrap()).collect();
+            let listings =
+                plan_listings(Url::parse("https://api/?own=1").unwrap(), &filters, std::slice::from_ref(&condition));
+            let queries: Vec<_> =
+                listings.iter().map(|one| one.url.query().unwrap().strip_prefix("own=1").unwrap()).collect();
             assert_eq!(queries.join(" "), expected, "{condition}");
         }
         assert!(["a=", "=b", "a<>b", "a!=b", "a==b"].iter().all(|text| Filter::parse_all(text).is_none()));

@@ -22,7 +22,9 @@ pub(super) struct Selector {
 
 impl Selector {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        if text.len() > PATH_BYTES_MAX || text.matches(['(', '?']).count() + 2 * text.matches("..").count() > NESTINGS_MAX {
+        if text.len() > PATH_BYTES_MAX
+            || text.matches(['(', '?']).count() + 2 * text.matches("..").count() > NESTINGS_MAX
+        {
             return Err(format!("it has over {PATH_BYTES_MAX} bytes, or too many filters and descents"));
         }
         let path = JsonPath::parse(text).map_err(|error| error.to_string())?;
@@ -53,7 +55,8 @@ impl<'a> Document<'a> {
     pub(super) fn list_rows(&self, selector: &Selector) -> Option<Vec<&'a str>> {
         selector.anchor.query(&self.value).first().filter(|anchor| !anchor.is_null())?;
         let nodes = self.select_nodes(selector).into_iter();
-        let rows = nodes.flat_map(|node| if node.text.starts_with('[') { node.list_items() } else { std::slice::from_ref(node) });
+        let rows = nodes
+            .flat_map(|node| if node.text.starts_with('[') { node.list_items() } else { std::slice::from_ref(node) });
         Some(rows.map(|row| row.text).collect())
     }
 

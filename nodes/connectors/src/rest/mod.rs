@@ -65,7 +65,13 @@ struct Tables {
 }
 
 impl RestConnector {
-    pub async fn open(spec: &SourceSpec, options: Options, memory: NodeMemory, permissions: Sources, egress: &Egress) -> Result<Self> {
+    pub async fn open(
+        spec: &SourceSpec,
+        options: Options,
+        memory: NodeMemory,
+        permissions: Sources,
+        egress: &Egress,
+    ) -> Result<Self> {
         let Settings { requests, tables } = Settings::parse(spec, &options)?;
         check_encryption("endpoint", &requests.endpoint, permissions)?;
         let origin = Origin::open(requests.endpoint.clone(), requests.ca.as_deref(), egress).await?;

@@ -42,8 +42,9 @@ impl Pager {
         let Some(url) = self.next.take() else { return Ok(None) };
         self.pages += 1;
         let outcome = self.fetch_page(url).await.and_then(|reply| self.open_page(&reply, read));
-        outcome.map(Some).map_err(|error| {
-            MeshError { message: format!("page {} of `{}`: {}", self.pages, self.table.name, error.message), ..error }
+        outcome.map(Some).map_err(|error| MeshError {
+            message: format!("page {} of `{}`: {}", self.pages, self.table.name, error.message),
+            ..error
         })
     }
 
@@ -61,7 +62,8 @@ impl Pager {
         let Some(body) = &reply.body else { return read(&[]) };
         let page = Document::parse(body)?;
         let rows = page.list_rows(&self.table.rows).or_else(|| self.table.are_rows_optional.then(Vec::new));
-        let rows = rows.ok_or_else(|| refused("it has nothing at the path `rows`; if that means no rows, set `rows_optional`"))?;
+        let rows = rows
+            .ok_or_else(|| refused("it has nothing at the path `rows`; if that means no rows, set `rows_optional`"))?;
         let mut digest = Xxh3::new();
         rows.iter().for_each(|row| digest.update(row.as_bytes()));
         let is_repeated = std::mem::replace(&mut self.last_rows, digest.digest128()) == self.last_rows;
@@ -97,10 +99,12 @@ impl Pager {
             Paging::Link(Some(next)) => page.find_text(next),
             Paging::Link(None) => {
                 let mut headers = reply.headers.get_all(LINK).iter();
-                headers.find_map(|header| find_next_link(&String::from_utf8_lossy(header.as_bytes())).map(str::to_owned))
+                headers
+                    .find_map(|header| find_next_link(&String::from_utf8_lossy(header.as_bytes())).map(str::to_owned))
             }
         };
-        link.map(|link| reply.url.join(&link).map_err(|_| refused("its link to the next page is not a URL"))).transpose()
+        link.map(|link| reply.url.join(&link).map_err(|_| refused("its link to the next page is not a URL")))
+            .transpose()
     }
 }
 

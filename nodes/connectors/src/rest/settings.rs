@@ -12,10 +12,30 @@ use super::{filters::Filter, json_path::Selector};
 use crate::{declared::DeclaredTypes, files::store::parse_address, options::OptionReader};
 
 const SOURCE_OPTIONS: [&str; 12] = [
-    "endpoint", "token", "token_header", "token_parameter", "user", "password", "headers", "tls_ca", "types", "connections_max", "timeout_ms", "page_bytes_max",
+    "endpoint",
+    "token",
+    "token_header",
+    "token_parameter",
+    "user",
+    "password",
+    "headers",
+    "tls_ca",
+    "types",
+    "connections_max",
+    "timeout_ms",
+    "page_bytes_max",
 ];
 const TABLE_OPTIONS: [&str; 10] = [
-    "rows", "rows_optional", "paging", "next", "has_more", "page_parameter", "first_page", "pages_max", "sample_pages", "filters",
+    "rows",
+    "rows_optional",
+    "paging",
+    "next",
+    "has_more",
+    "page_parameter",
+    "first_page",
+    "pages_max",
+    "sample_pages",
+    "filters",
 ];
 const TABLES_MAX: usize = 256;
 
@@ -56,17 +76,27 @@ pub(super) enum Paging {
     None,
     /// In the body, or else in the header `Link`.
     Link(Option<Selector>),
-    Offset { parameter: String },
-    Page { parameter: String, first: usize },
-    Cursor { parameter: String, next: Selector },
+    Offset {
+        parameter: String,
+    },
+    Page {
+        parameter: String,
+        first: usize,
+    },
+    Cursor {
+        parameter: String,
+        next: Selector,
+    },
 }
 
 impl Settings {
     pub(super) fn parse(spec: &SourceSpec, options: &Options) -> Result<Self> {
         let names: Vec<&str> = options.keys().filter_map(|key| key.strip_suffix(".path")).collect();
-        let own = names.iter().flat_map(|name| TABLE_OPTIONS.iter().chain(&["path"]).map(move |key| format!("{name}.{key}")));
+        let own =
+            names.iter().flat_map(|name| TABLE_OPTIONS.iter().chain(&["path"]).map(move |key| format!("{name}.{key}")));
         let own: Vec<String> = own.collect();
-        let known: Vec<&str> = SOURCE_OPTIONS.into_iter().chain(TABLE_OPTIONS).chain(own.iter().map(String::as_str)).collect();
+        let known: Vec<&str> =
+            SOURCE_OPTIONS.into_iter().chain(TABLE_OPTIONS).chain(own.iter().map(String::as_str)).collect();
         let reader = OptionReader::new(spec, options, &known)?;
         if !(1..=TABLES_MAX).contains(&names.len()) || names.iter().any(|name| name.is_empty() || name.contains('/')) {
             return Err(reader.invalid(format!("declare 1 to {TABLES_MAX} tables, each with an option `NAME.path`")));
@@ -87,7 +117,9 @@ fn parse_requests(reader: &OptionReader<'_>) -> Result<Requests> {
     let mut headers = reader.headers()?;
     headers.entry(ACCEPT).or_insert(HeaderValue::from_static("application/json"));
     Ok(Requests {
-        endpoint: parse_address(reader, "endpoint")?.and_then(|text| Url::parse(&text).ok()).ok_or_else(|| reader.invalid("option `endpoint` is missing"))?,
+        endpoint: parse_address(reader, "endpoint")?
+            .and_then(|text| Url::parse(&text).ok())
+            .ok_or_else(|| reader.invalid("option `endpoint` is missing"))?,
         ca: reader.text("tls_ca").map(PathBuf::from),
         headers,
         token_header: token_header.map_err(|_| reader.invalid("option `token_header` must be a header's name"))?,
@@ -127,7 +159,9 @@ impl TableReader<'_> {
     }
 
     fn choose_key(&self, key: &str) -> String {
-        Some(format!("{}.{key}", self.name)).filter(|own| self.reader.raw(own).is_some()).unwrap_or_else(|| key.to_owned())
+        Some(format!("{}.{key}", self.name))
+            .filter(|own| self.reader.raw(own).is_some())
+            .unwrap_or_else(|| key.to_owned())
     }
 
     fn parse_selector(&self, key: &str) -> Result<Option<Selector>> {
@@ -142,9 +176,13 @@ impl TableReader<'_> {
         Ok(match (kind, self.parse_selector("next")?) {
             ("link", next) => Paging::Link(next),
             ("offset", _) => Paging::Offset { parameter },
-            ("page", _) => Paging::Page { parameter, first: self.reader.number(&self.choose_key("first_page"), 1, 0..=1)? },
+            ("page", _) => {
+                Paging::Page { parameter, first: self.reader.number(&self.choose_key("first_page"), 1, 0..=1)? }
+            }
             ("cursor", Some(next)) => Paging::Cursor { parameter, next },
-            ("cursor", None) => return Err(self.reader.invalid(format!("paging by cursor needs option `{}.next`", self.name))),
+            ("cursor", None) => {
+                return Err(self.reader.invalid(format!("paging by cursor needs option `{}.next`", self.name)));
+            }
             _ => Paging::None,
         })
     }

@@ -45,7 +45,12 @@ pub(super) struct RestTable {
 
 impl RestTable {
     pub(super) fn new(api: &Arc<Api>, settings: TableSettings) -> Self {
-        Self { api: api.clone(), settings: Arc::new(settings), sample: Default::default(), last_built: Mutex::default() }
+        Self {
+            api: api.clone(),
+            settings: Arc::new(settings),
+            sample: Default::default(),
+            last_built: Mutex::default(),
+        }
     }
 
     pub(super) async fn describe(&self) -> Result<Arc<Table>> {
@@ -79,7 +84,12 @@ impl RestTable {
     fn list_columns(&self, sample: &ObjectSample) -> Vec<ObjectColumn> {
         let mut columns = sample.list_columns();
         for (name, data_type) in &self.settings.types {
-            let declare = |name: &str| ObjectColumn { name: name.to_owned(), data_type: data_type.clone(), is_json: false, is_inferred: false };
+            let declare = |name: &str| ObjectColumn {
+                name: name.to_owned(),
+                data_type: data_type.clone(),
+                is_json: false,
+                is_inferred: false,
+            };
             let alike = || columns.iter().position(|column| column.name.eq_ignore_ascii_case(name));
             match columns.iter().position(|column| column.name == *name).or_else(alike) {
                 Some(at) => columns[at] = declare(&columns[at].name),
@@ -96,7 +106,8 @@ impl RestTable {
         }
         let changed = || MeshError::new(ErrorCode::TablesChanged, "the source was of another kind a moment ago");
         let columns = parse_definition(definition).ok_or_else(changed)?;
-        let fields: Vec<_> = columns.iter().map(|column| Field::new(&column.name, column.data_type.clone(), true)).collect();
+        let fields: Vec<_> =
+            columns.iter().map(|column| Field::new(&column.name, column.data_type.clone(), true)).collect();
         let meanings: Vec<_> = columns.iter().map(ObjectColumn::find_meaning).collect();
         let schema = Arc::new(Schema::new(fields));
         let content = Arc::new(Pages { api: self.api.clone(), settings: self.settings.clone(), columns });
@@ -106,7 +117,8 @@ impl RestTable {
 }
 
 fn write_definition(columns: &[ObjectColumn]) -> String {
-    let columns = columns.iter().map(|of| serde_json::json!([of.name, of.data_type.to_string(), of.is_json, of.is_inferred]));
+    let columns =
+        columns.iter().map(|of| serde_json::json!([of.name, of.data_type.to_string(), of.is_json, of.is_inferred]));
     columns.collect::<serde_json::Value>().to_string()
 }
 
@@ -135,19 +147,29 @@ impl Divisible for Pages {
             let (wanted, output) = (wanted.clone(), scan.output.clone());
             Arc::new(move |batch_rows| wanted.clone().read_listing(listing.clone(), output.clone(), batch_rows))
         };
-        Ok(plan_listings(self.settings.url.clone(), &self.settings.filters, scan.conditions).into_iter().map(make_piece).collect())
+        Ok(plan_listings(self.settings.url.clone(), &self.settings.filters, scan.conditions)
+            .into_iter()
+            .map(make_piece)
+            .collect())
     }
 }
 
 impl Pages {
-    fn read_listing(self: Arc<Self>, Listing { url, only }: Listing, output: SchemaRef, batch_rows: usize) -> BatchStream {
+    fn read_listing(
+        self: Arc<Self>,
+        Listing { url, only }: Listing,
+        output: SchemaRef,
+        batch_rows: usize,
+    ) -> BatchStream {
         let pager = Pager::new(self.api.clone(), self.settings.clone(), url);
         let pages = stream::try_unfold((pager, self, output), move |(mut pager, pages, output)| async move {
             let batches = pager.read_page(|objects| pages.convert_page(objects, &output, batch_rows)).await?;
             Ok::<_, MeshError>(batches.map(|batches| (stream::iter(batches).map(Ok), (pager, pages, output))))
         });
         let keep = move |batch: Result<RecordBatch>| match &only {
-            Some((column, value)) => keep_equal(&batch?, column, value).ok_or_else(|| MeshError::internal("a filter lacks its column")),
+            Some((column, value)) => {
+                keep_equal(&batch?, column, value).ok_or_else(|| MeshError::internal("a filter lacks its column"))
+            }
             None => batch,
         };
         pages.try_flatten().map(keep).boxed()
@@ -158,7 +180,8 @@ impl Pages {
             return Err(refused(format!("it has more than {CELLS_MAX} values; request smaller pages")));
         }
         let name = &self.settings.name;
-        let convert = |rows: &[&str]| assemble_batch(output, &convert_objects(name, rows, &self.columns)?, rows.len(), name);
+        let convert =
+            |rows: &[&str]| assemble_batch(output, &convert_objects(name, rows, &self.columns)?, rows.len(), name);
         objects.chunks(batch_rows.max(1)).map(convert).collect()
     }
 }

@@ -45,9 +45,13 @@ impl Settings {
         let included = || all.iter().filter(|table| self.includes(table));
         let catalogs: BTreeSet<&str> = included().map(|table| table.catalog.as_str()).collect();
         let known: BTreeSet<&str> = all.iter().map(|table| table.catalog.as_str()).collect();
-        if catalogs.len() > 1 || self.catalog.as_deref().is_some_and(|name| !known.is_empty() && !known.contains(name)) {
+        if catalogs.len() > 1 || self.catalog.as_deref().is_some_and(|name| !known.is_empty() && !known.contains(name))
+        {
             let known = known.into_iter().take(20).collect::<Vec<_>>().join("`, `");
-            return Err(MeshError::new(ErrorCode::InvalidResource, format!("set option `catalog` to one of `{known}`")));
+            return Err(MeshError::new(
+                ErrorCode::InvalidResource,
+                format!("set option `catalog` to one of `{known}`"),
+            ));
         }
         if included().count() > TABLES_MAX {
             return Err(refused(format!("it has more than {TABLES_MAX} tables; choose some with option `schemas`")));
@@ -63,7 +67,9 @@ pub(crate) fn describe_column(field: &Field) -> (Field, NativeColumn) {
     let plain = simplify_field(field, &mut |leaf| match leaf {
         DataType::LargeUtf8 => Some(DataType::Utf8),
         DataType::LargeBinary => Some(DataType::Binary),
-        DataType::Decimal32(digits, scale) | DataType::Decimal64(digits, scale) => Some(DataType::Decimal128(*digits, *scale)),
+        DataType::Decimal32(digits, scale) | DataType::Decimal64(digits, scale) => {
+            Some(DataType::Decimal128(*digits, *scale))
+        }
         DataType::Timestamp(unit, Some(_)) => Some(DataType::Timestamp(*unit, Some("UTC".into()))),
         _ => None,
     });
@@ -85,13 +91,26 @@ pub(crate) fn assemble_table(place: &TablePlace, columns: impl Iterator<Item = (
     }
 }
 
-pub(crate) fn assemble_source(spec: &SourceSpec, settings: &Settings, version: String, mut tables: Vec<TableSchema>) -> SourceSchema {
+pub(crate) fn assemble_source(
+    spec: &SourceSpec,
+    settings: &Settings,
+    version: String,
+    mut tables: Vec<TableSchema>,
+) -> SourceSchema {
     tables.sort_by(|a, b| (&a.schema, &a.name).cmp(&(&b.schema, &b.name)));
     let names = || tables.iter().map(|table| &table.schema);
     let usual = || names().find(|name| *name == UNNAMED_SCHEMA || name.eq_ignore_ascii_case("public"));
     let only = || names().next().filter(|first| names().all(|name| name == *first));
-    let default_schema = settings.schemas.first().or_else(usual).or_else(only).map_or(UNNAMED_SCHEMA, String::as_str).to_owned();
-    SourceSchema { source: spec.name.clone(), kind: spec.kind.clone(), dialect: Dialect::Standard, version, default_schema, tables }
+    let default_schema =
+        settings.schemas.first().or_else(usual).or_else(only).map_or(UNNAMED_SCHEMA, String::as_str).to_owned();
+    SourceSchema {
+        source: spec.name.clone(),
+        kind: spec.kind.clone(),
+        dialect: Dialect::Standard,
+        version,
+        default_schema,
+        tables,
+    }
 }
 
 /// A column of a listing as texts; empty ones for NULL.

@@ -37,5 +37,9 @@ impl Settings {
 pub(crate) fn redact_message(message: &str, options: &Options) -> String {
     let in_url = options.get("url").and_then(|url| url.rsplit_once('@')?.0.rsplit(':').next());
     let secrets = SECRET_OPTIONS.iter().filter_map(|key| options.get(*key).map(String::as_str)).chain(in_url);
-    shortened(&secrets.filter(|secret| !secret.is_empty()).fold(message.to_owned(), |text, secret| text.replace(secret, "***")))
+    shortened(
+        &secrets
+            .filter(|secret| !secret.is_empty())
+            .fold(message.to_owned(), |text, secret| text.replace(secret, "***")),
+    )
 }

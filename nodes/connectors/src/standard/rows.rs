@@ -52,7 +52,11 @@ fn conform_batch(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch>
 
 fn check_width(given: &Schema, wanted: &Schema) -> Result<()> {
     let (have, want) = (given.fields().len(), wanted.fields().len());
-    if have == want { Ok(()) } else { Err(refused(format!("the sub-query gives {have} columns where {want} are expected"))) }
+    if have == want {
+        Ok(())
+    } else {
+        Err(refused(format!("the sub-query gives {have} columns where {want} are expected")))
+    }
 }
 
 fn conform_column(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
@@ -73,7 +77,10 @@ fn conform_column(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
             && (field.is_nullable() || values.null_count() == 0)
     };
     convert(column, to).ok().filter(fits).ok_or_else(|| {
-        MeshError::new(ErrorCode::ValueOutOfRange, format!("column `{name}` holds a value that does not fit its type `{to}`"))
+        MeshError::new(
+            ErrorCode::ValueOutOfRange,
+            format!("column `{name}` holds a value that does not fit its type `{to}`"),
+        )
     })
 }
 

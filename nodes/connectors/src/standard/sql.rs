@@ -17,7 +17,8 @@ impl Naming {
     /// GL1006 unless it is one `SELECT`.
     pub(crate) fn adapt_sql(&self, sql: &str) -> Result<String> {
         let refuse = || MeshError::new(ErrorCode::ReadOnly, "a sub-query must be one `SELECT`");
-        let (mut adapted, mut rest) = (String::new(), Some(sql).filter(|sql| sql.starts_with("SELECT ")).ok_or_else(refuse)?);
+        let (mut adapted, mut rest) =
+            (String::new(), Some(sql).filter(|sql| sql.starts_with("SELECT ")).ok_or_else(refuse)?);
         loop {
             let (bare, quoted) = rest.split_at(rest.find(['\'', '"']).unwrap_or(rest.len()));
             let mut words = bare.split(|c: char| !c.is_ascii_alphabetic());
@@ -71,7 +72,8 @@ mod tests {
         let pieces = ["'", "\"", "`", "\\", ";", "--", " FROM ", ".", "ü", " into "];
         let mut random = StdRng::seed_from_u64(33);
         for _ in 0..2_000 {
-            let odd: String = (0..random.random_range(0..6)).map(|_| pieces[random.random_range(0..pieces.len())]).collect();
+            let odd: String =
+                (0..random.random_range(0..6)).map(|_| pieces[random.random_range(0..pieces.len())]).collect();
             let [text, given, sent] = ['\'', '"', '`'].map(|quote| enquote(&odd, quote));
             let naming = Naming { catalog: Some(odd), has_schemas: true, quote: '`' };
             let sql = format!("SELECT {given} FROM {given}.{given} WHERE {text} IS DISTINCT FROM {given}");

@@ -174,7 +174,7 @@ pub async fn run(args: GatewaysArgs) -> anyhow::Result<ExitCode> {
 }
 
 /// The token and a connection, once the node responds.
-async fn started(token_file: &std::path::Path, flight: SocketAddr) -> anyhow::Result<(String, Connection)> {
+pub(super) async fn started(token_file: &std::path::Path, flight: SocketAddr) -> anyhow::Result<(String, Connection)> {
     let began = Instant::now();
     loop {
         if let Ok(token) = std::fs::read_to_string(token_file)

@@ -2,6 +2,7 @@
 //! ratios are meaningful on a noisy machine.
 
 mod bare_flight;
+mod cache;
 mod contestant;
 mod first_runs;
 mod gateways;
@@ -33,6 +34,8 @@ enum BenchCommand {
     /// Results of three sizes through each gateway, beside PostgreSQL and a bare Flight server, as ratios; memory of
     /// idle connections
     Gateways(gateways::GatewaysArgs),
+    /// Hits of the result cache in memory and on disk, as multiples of `SELECT 1`
+    Cache(cache::CacheArgs),
     /// The same statements in Greylag, DataFusion, DuckDB and Trino, over the same databases and files, as a Markdown table of
     /// ratios
     Peers(peers::PeersArgs),
@@ -43,6 +46,7 @@ pub async fn run(args: BenchArgs) -> anyhow::Result<ExitCode> {
         BenchCommand::Smoke(args) => smoke::run(args).await,
         BenchCommand::Governance(args) => governance::run(args).await,
         BenchCommand::Gateways(args) => gateways::run(args).await,
+        BenchCommand::Cache(args) => cache::run(args).await,
         BenchCommand::Peers(args) => peers::run(args).await,
     }
 }

@@ -168,6 +168,8 @@ pub fn configurations(dir: &Path, count: usize, token: &str) -> anyhow::Result<V
     for index in 0..count {
         let name = format!("node{}", index + 1);
         let mut config = NodeConfig { mesh: "demo".into(), expect: u32::try_from(count)?, ..NodeConfig::default() };
+        // Tours and benchmarks repeat their statements, and have to run them each time.
+        config.cache = greylag_config::Cache::off();
         config.data_dir = dir.join(&name);
         config.name = name;
         config.listen = ([127, 0, 0, 1], free_port()?).into();

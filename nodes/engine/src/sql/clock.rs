@@ -15,12 +15,21 @@ use crate::{functions::connection, trees::visit_expressions};
 /// Whether it calls a function whose value is the same within a statement and another in the next, such as `now()`,
 /// or one about its connection.
 pub(crate) fn is_read(statement: &Statement, state: &SessionState) -> bool {
+    calls_function(statement, state, &[Volatility::Stable])
+}
+
+/// The same, or one such as `random()`.
+pub(crate) fn may_vary(statement: &Statement, state: &SessionState) -> bool {
+    calls_function(statement, state, &[Volatility::Stable, Volatility::Volatile])
+}
+
+fn calls_function(statement: &Statement, state: &SessionState, sought: &[Volatility]) -> bool {
     let found = visit_expressions(statement, &mut |expr| match expr {
         Expr::Function(call) => {
             let name = function_name(&call.name);
             let function = state.scalar_functions().get(&name);
-            let is_stable = function.is_some_and(|function| function.signature().volatility == Volatility::Stable);
-            match is_stable || connection::is_known(&name) {
+            let is_sought = function.is_some_and(|function| sought.contains(&function.signature().volatility));
+            match is_sought || connection::is_known(&name) {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
             }

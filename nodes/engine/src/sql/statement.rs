@@ -121,6 +121,8 @@ pub(crate) struct Parsed {
     pub(crate) redacted: String,
     pub(crate) shape: Shape,
     has_union: bool,
+    /// See `QueryEngine::digest_query`.
+    pub(crate) digest: std::sync::OnceLock<Option<[u8; 32]>>,
 }
 
 impl Parsed {
@@ -148,7 +150,7 @@ impl Parsed {
             Command::Query(query) => Shape::of(sql, query),
             _ => Shape::plain(sql),
         };
-        Ok(Self { text: sql.to_owned(), command, tables, redacted, shape, has_union })
+        Ok(Self { text: sql.to_owned(), command, tables, redacted, shape, has_union, digest: Default::default() })
     }
 
     fn of(mut statement: DfStatement) -> Result<(Command, Vec<TableReference>)> {

@@ -330,7 +330,7 @@ fn run(dialect: Dialect, tables: &[Table]) -> Source {
             }
             Source::Files(session)
         }
-        Dialect::Postgres | Dialect::MySql => Source::Nobody,
+        Dialect::Postgres | Dialect::MySql | Dialect::Standard => Source::Nobody,
     }
 }
 

@@ -3,15 +3,15 @@
 use greylag_client::{
     session_options::OptionValue,
     wire::{
-        BATCH_ROWS_HEADER, DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, PARTIAL_RESULTS_HEADER, REPAIR_HEADER,
-        RESUMABLE_HEADER, SEARCH_PATH_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER,
+        BATCH_ROWS_HEADER, CACHE_HEADER, DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, PARTIAL_RESULTS_HEADER,
+        REPAIR_HEADER, RESUMABLE_HEADER, SEARCH_PATH_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER,
     },
 };
 use greylag_protocol::{ErrorCode, MeshError, Result, claims::Choice, statement::SessionOptions, trace::TraceParent};
 use tonic::codegen::http::HeaderMap;
 
 /// Headers that set an option, and the option's name.
-const OPTIONS: [(&str, &str); 10] = [
+const OPTIONS: [(&str, &str); 11] = [
     (DELIVERY_HEADER, "greylag.delivery"),
     (TIMEOUT_HEADER, "greylag.timeout_ms"),
     (BATCH_ROWS_HEADER, "greylag.batch_rows"),
@@ -22,6 +22,7 @@ const OPTIONS: [(&str, &str); 10] = [
     (DIALECT_HEADER, "greylag.dialect"),
     (REPAIR_HEADER, "greylag.repair"),
     (PARTIAL_RESULTS_HEADER, "greylag.partial_results"),
+    (CACHE_HEADER, "greylag.cache"),
 ];
 
 /// The caller's claims and the person it wants to act for.

@@ -22,6 +22,7 @@ pub(crate) fn set(options: &mut SessionOptions, name: &str, value: &OptionValue)
         "greylag.dialect" => options.dialect = choose(value, StatementDialect::find)?.unwrap_or_default(),
         "greylag.repair" => options.repair = choose(value, RepairMode::find)?.unwrap_or_default(),
         "greylag.partial_results" => options.partial_results = choose(value, parse_switch)?.unwrap_or_default(),
+        "greylag.cache" => options.skips_cache = choose(value, parse_switch)? == Some(false),
         "greylag.traceparent" => options.trace = choose(value, TraceParent::parse)?,
         "greylag.timeout_ms" => {
             options.timeout = match number(value)? {
@@ -126,6 +127,7 @@ pub(crate) fn listed(options: &SessionOptions) -> BTreeMap<String, OptionValue> 
         ("greylag.dialect".to_owned(), OptionValue::Text(options.dialect.name().to_owned())),
         ("greylag.repair".to_owned(), OptionValue::Text(options.repair.name().to_owned())),
         ("greylag.partial_results".to_owned(), OptionValue::Text(options.partial_results.to_string())),
+        ("greylag.cache".to_owned(), OptionValue::Text((!options.skips_cache).to_string())),
         ("greylag.traceparent".to_owned(), OptionValue::Text(options.trace.map(|t| t.to_string()).unwrap_or_default())),
     ]
     .into()
@@ -146,6 +148,7 @@ mod tests {
             dialect: StatementDialect::Prql,
             repair: RepairMode::Run,
             partial_results: true,
+            skips_cache: true,
             trace: Some(TraceParent { trace: greylag_protocol::TraceId(7), span: 9, is_sampled: true }),
             time_zone: Some("-03:30".into()),
             search_path: vec!["shop".into(), "My pg.sales".into()],

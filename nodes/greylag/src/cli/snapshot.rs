@@ -11,12 +11,15 @@ use std::{
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use greylag_client::Connection;
-use greylag_cluster::{cipher::{KEY_BYTES_MIN, decrypt_backup, encrypt_backup}, state::Archive};
-use greylag_server::{NodeSecrets, Secrets};
+use greylag_cluster::{
+    cipher::{KEY_BYTES_MIN, decrypt_backup, encrypt_backup},
+    state::Archive,
+};
 use greylag_protocol::{
     ErrorCode,
     statement::{AdminCall, AdminReply},
 };
+use greylag_server::{NodeSecrets, Secrets};
 
 use super::{connect::Target, terminal::print_line};
 
@@ -58,7 +61,9 @@ enum SnapshotCommand {
 
 pub async fn run(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
     match args.command {
-        SnapshotCommand::Save { file, backup_key, target } => save(&file, read_key(backup_key)?, &target.connect().await?).await?,
+        SnapshotCommand::Save { file, backup_key, target } => {
+            save(&file, read_key(backup_key)?, &target.connect().await?).await?
+        }
         SnapshotCommand::Restore { file, data_dir, backup_key } => {
             let bytes = std::fs::read(&file).with_context(|| format!("`{}`", file.display()))?;
             let bytes = decrypt_backup(read_key(backup_key)?.as_deref(), bytes)?;

@@ -372,7 +372,7 @@ structs! {
     QueryRow {
         query, coordinator, principal, organisation, agent, priority, gateway, state, sql, started_unix_ms,
         queue_position, epoch, times, rows, bytes, cost, restarts, error, own, ended_unix_ms, plan, workers,
-        missing_sources,
+        missing_sources, cache, cache_age_ms,
     }
     SubqueryRow { query, ordinal, attempt, source, edge, rule, state, sql, rows, bytes, elapsed_us, error, own, node, started_unix_ms, rows_expected }
     WorkerProgress { node, tasks, cpu_ms }
@@ -474,7 +474,7 @@ structs! {
     Source { spec, version }
     Grant { id, public_key, uses_left, expires_unix_ms, allowed }
     JoinTokenInfo { id, uses_left, expires_unix_ms, allowed }
-    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, dialect, repair, partial_results, trace, resume, described } + transaction + connection + written_by
+    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, dialect, repair, partial_results, skips_cache, trace, resume, described } + transaction + connection + written_by
     Turns { count, first_us, interval_ns }
     TraceParent { trace, span, is_sampled }
     MeshOverview { node, leader, members }

@@ -236,7 +236,13 @@ impl Lake for Iceberg {
             Some(known) => known.table,
             None => Arc::new(self.build_table(&metadata, storage, snapshot, schema)?),
         };
-        let version = Version { table, content: Some(name.clone()), name, shown: format!("Iceberg snapshot {id}"), is_lasting: true };
+        let version = Version {
+            table,
+            content: Some(name.clone()),
+            name,
+            shown: format!("Iceberg snapshot {id}"),
+            is_lasting: true,
+        };
         self.recent.keep(&version);
         Ok(Some(version))
     }

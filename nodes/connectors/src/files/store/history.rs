@@ -1,4 +1,4 @@
-//! The object store of a node's history, with the options, keys and rules of a `files` source.
+//! The object store of a node's history or result cache, with the options, keys and rules of a `files` source.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -29,12 +29,22 @@ pub fn open_history_store(
     secrets: Arc<dyn Secrets>,
     permissions: Sources,
 ) -> Result<Option<Arc<dyn HistoryStore>>> {
+    open_node_store("history", options, secrets, permissions)
+}
+
+/// The same for the `store` of any section of the configuration.
+pub fn open_node_store(
+    section: &str,
+    options: &BTreeMap<String, String>,
+    secrets: Arc<dyn Secrets>,
+    permissions: Sources,
+) -> Result<Option<Arc<dyn HistoryStore>>> {
     if options.is_empty() {
         return Ok(None);
     }
-    let (name, kind, labels) = (SourceName::new("history")?, "files".to_owned(), BTreeMap::new());
+    let (name, kind, labels) = (SourceName::new(section)?, "files".to_owned(), BTreeMap::new());
     let spec = SourceSpec { name, kind, options: options.clone(), labels, replicas: 1 };
-    let invalid = |why: &str| MeshError::new(ErrorCode::InvalidConfig, format!("`history.store`: {why}"));
+    let invalid = |why: &str| MeshError::new(ErrorCode::InvalidConfig, format!("`{section}.store`: {why}"));
     let parsed = parse_options(&spec, secrets.as_ref()).map_err(|error| invalid(&error.message))?;
     let bucket = parsed.bucket.as_ref().ok_or_else(|| invalid("`path` must be a URL such as `s3://bucket/prefix`"))?;
     let remote = Remote::new(bucket, &parsed, permissions).map_err(|error| invalid(&error.message))?;

@@ -18,7 +18,7 @@ use greylag_config::Sources;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use object_store::{ObjectStore, path::Path as ObjectPath};
 
-pub use self::history::open_history_store;
+pub use self::history::{open_history_store, open_node_store};
 use self::remote::Remote;
 pub(crate) use self::{
     client::{await_io, get_io_runtime, translate_store_error},

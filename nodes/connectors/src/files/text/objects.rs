@@ -93,6 +93,8 @@ fn refuse_row(what: &str) -> MeshError {
 
 fn refuse_value(table: &str, ObjectColumn { name, data_type, .. }: &ObjectColumn) -> MeshError {
     let example = write_declaration(table, name, "text");
-    let message = format!("a value of column `{name}` does not fit `{data_type}`; declare another type, as in `types: {example}`");
+    let message = format!(
+        "a value of column `{name}` does not fit `{data_type}`; declare another type, as in `types: {example}`"
+    );
     MeshError::new(ErrorCode::ValueOutOfRange, message)
 }

@@ -150,13 +150,13 @@ impl Drop for StatementState {
 impl Sessions {
     pub(crate) fn new(config: &EngineConfig) -> Result<Self> {
         let disk = match &config.spill_dir {
-            Some(dir) => DiskManagerMode::Custom(Arc::new(spill::EncryptedFiles::open(dir, SPILL_BYTES_MAX).map_err(mesh_error)?)),
+            Some(dir) => DiskManagerMode::Custom(Arc::new(
+                spill::EncryptedFiles::open(dir, SPILL_BYTES_MAX).map_err(mesh_error)?,
+            )),
             None => DiskManagerMode::Disabled,
         };
         let runtime = RuntimeEnvBuilder::new()
-            .with_disk_manager_builder(
-                DiskManagerBuilder::default().with_mode(disk),
-            )
+            .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(disk))
             .build_arc()
             .map_err(mesh_error)?;
         let query_bytes_max = to_usize(config.query_memory_bytes_max)?;
@@ -174,6 +174,11 @@ impl Sessions {
         session::register(&mut state).map_err(mesh_error)?;
         let memory = NodeMemory::new(to_usize(config.node_memory_bytes_max)?, query_bytes_max);
         Ok(Self { state, idle: Mutex::default(), runtime, memory, can_spill: config.spill_dir.is_some() })
+    }
+
+    /// What the states of all statements begin as.
+    pub(crate) fn get_template(&self) -> &SessionState {
+        &self.state
     }
 
     /// A state of a statement's own, with the time that `now()` is. A resumable statement gets one partition: where

@@ -61,19 +61,30 @@ impl SpillFile for Encrypted<Arc<dyn SpillFile>> {
     }
 
     fn read_stream(&self) -> Result<BoxStream<'static, Result<Bytes>>> {
-        let chunks = Encrypted { file: self.file.read_stream()?, cipher: self.cipher.clone(), frames: self.frames.clone() };
+        let chunks =
+            Encrypted { file: self.file.read_stream()?, cipher: self.cipher.clone(), frames: self.frames.clone() };
         let read = async |(mut chunks, mut buffer, position): (Encrypted<_>, BytesMut, u64)| {
-            Ok(read_frame(&mut chunks, &mut buffer, position).await?.map(|frame| (frame, (chunks, buffer, position + 1))))
+            Ok(read_frame(&mut chunks, &mut buffer, position)
+                .await?
+                .map(|frame| (frame, (chunks, buffer, position + 1))))
         };
         Ok(stream::try_unfold((chunks, BytesMut::new(), 0), read).boxed())
     }
 
     fn open_writer(&self) -> Result<Box<dyn SpillWriter>> {
-        Ok(Box::new(Encrypted { file: self.file.open_writer()?, cipher: self.cipher.clone(), frames: self.frames.clone() }))
+        Ok(Box::new(Encrypted {
+            file: self.file.open_writer()?,
+            cipher: self.cipher.clone(),
+            frames: self.frames.clone(),
+        }))
     }
 }
 
-async fn read_frame(chunks: &mut Encrypted<BoxStream<'static, Result<Bytes>>>, buffer: &mut BytesMut, position: u64) -> Result<Option<Bytes>> {
+async fn read_frame(
+    chunks: &mut Encrypted<BoxStream<'static, Result<Bytes>>>,
+    buffer: &mut BytesMut,
+    position: u64,
+) -> Result<Option<Bytes>> {
     let (is_written, damage) = (position < chunks.frames.load(Ordering::Acquire), || external(report_damage()));
     loop {
         match buffer.split_first_chunk().map(|(length, rest)| (u32::from_le_bytes(*length) as usize, rest)) {
@@ -95,7 +106,8 @@ async fn read_frame(chunks: &mut Encrypted<BoxStream<'static, Result<Bytes>>>, b
 impl Write for Encrypted<Box<dyn SpillWriter>> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let bytes = &bytes[..bytes.len().min(FRAME_BYTES_MAX)];
-        let message = self.cipher.encrypt(self.frames.load(Ordering::Acquire), bytes.to_vec()).map_err(io::Error::other)?;
+        let message =
+            self.cipher.encrypt(self.frames.load(Ordering::Acquire), bytes.to_vec()).map_err(io::Error::other)?;
         self.file.write_all(&[&(message.len() as u32).to_le_bytes()[..], &message].concat())?;
         self.frames.fetch_add(1, Ordering::Release);
         Ok(bytes.len())
@@ -121,7 +133,8 @@ mod tests {
     async fn a_file_is_read_while_it_grows_and_only_as_it_was_written() {
         let folder = tempfile::tempdir().unwrap();
         let file = EncryptedFiles::open(folder.path(), 1 << 20).unwrap().create_temp_file("").unwrap();
-        let (mut writer, mut reader, rows) = (file.open_writer().unwrap(), file.read_stream().unwrap(), "secret".repeat(50_000));
+        let (mut writer, mut reader, rows) =
+            (file.open_writer().unwrap(), file.read_stream().unwrap(), "secret".repeat(50_000));
         writer.write_all(b"first").unwrap();
         assert_eq!(reader.try_next().await.unwrap().unwrap(), "first");
         let first_end = file.size().unwrap() as usize;
