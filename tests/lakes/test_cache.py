@@ -47,7 +47,9 @@ def mesh(pytestconfig, home, store):
     tables = list_examples("cache.md", "toml")[0].replace("s3://example", f"s3://{BUCKET}")
     tables = tables.replace("CACHE_KEY", SECRET_VARIABLE).replace("S3_SECRET", SECRET_VARIABLE)
     tables = tables.replace("S3_KEY_ID", KEY_VARIABLE).replace("1073741824", str(64 << 20))
-    mesh = Mesh(pytestconfig.getoption("binary"), home, f'sources.allow_http = true\n{tables}endpoint = "{store.endpoint}"\n')
+    mesh = Mesh(
+        pytestconfig.getoption("binary"), home, f'sources.allow_http = true\n{tables}endpoint = "{store.endpoint}"\n'
+    )
     try:
         mesh.start()
         yield mesh

@@ -119,7 +119,10 @@ def test_credentials_are_sent_as_declared_and_can_be_rotated(mesh, tmp_path):
         ({"token": f"file:{key}"}, lambda request: request.headers["authorization"] == "Bearer new"),
         ({"token": f"file:{key}", "token_header": "X-Key"}, lambda request: request.headers["x-key"] == "new"),
         ({"token": f"file:{key}", "token_parameter": "key"}, lambda request: request.query["key"] == "new"),
-        ({"user": "a", "password": f"file:{key}"}, lambda request: request.headers["authorization"] == "Basic YTpuZXc="),
+        (
+            {"user": "a", "password": f"file:{key}"},
+            lambda request: request.headers["authorization"] == "Basic YTpuZXc=",
+        ),
     ]:
         key.write_text("old\n")
         with Api(list_items) as api, mesh.declare(api.source(BY_OFFSET | options)):

@@ -134,6 +134,8 @@ impl Driver {
             all.extend(own.map(|own| (own, value.as_str())));
         }
         all.extend(self.file.iter().flat_map(|_| duckdb::FORCED));
+        let mut all = Vec::from_iter(all);
+        all.sort_by_key(|(key, _)| duckdb::SET_LAST.iter().position(|last| last == key));
         let all = all.into_iter().map(|(key, value)| (key.into(), value.into()));
         self.library.clone().new_database_with_opts(all).map_err(|error| self.translate_connecting(error))
     }

@@ -27,7 +27,8 @@ use crate::{
 };
 
 pub(super) const ENTRYPOINT: &str = "duckdb_adbc_init";
-/// The node's configuration may change these. DuckDB would take most of the machine's memory, and spill beside the file.
+/// The node's configuration may change these. DuckDB would take most of the machine's memory, and spill beside the
+/// file.
 pub(super) const DEFAULTS: [(&str, &str); 5] = [
     ("enable_external_access", "false"),
     ("autoinstall_known_extensions", "false"),
@@ -36,6 +37,8 @@ pub(super) const DEFAULTS: [(&str, &str); 5] = [
     ("temp_directory", ""),
 ];
 pub(super) const FORCED: [(&str, &str); 2] = [("access_mode", "READ_ONLY"), ("lock_configuration", "true")];
+/// They forbid setting others.
+pub(super) const SET_LAST: [&str; 2] = ["enable_external_access", "lock_configuration"];
 
 const COMPARED_ALIKE: [&str; 14] = [
     "BOOLEAN",

@@ -1,7 +1,7 @@
 //! Connector for the ADBC drivers that the node's configuration names. docs/warehouses.md has its options.
 //!
-//! `driver` opens connections, `statement` runs one, `catalog` lists tables, and `duckdb` has what is known of that system.
-//! A driver's calls block, so each runs on a thread.
+//! `driver` opens connections, `statement` runs one, `catalog` lists tables, and `duckdb` has what is known of that
+//! system. A driver's calls block, so each runs on a thread.
 //!
 //! INVARIANT: a declared source chooses neither a library nor an option of its driver that the node has not listed.
 

@@ -67,7 +67,8 @@ async fn start(
     let (tables, planned) = plan_subquery(&*source, &query.sql, &basis).await?;
     let last_read = Arc::new(LastRead::default());
     let memory = source.get_sessions().memory.query();
-    let batch_rows = batch_rows(&planned.plan, &tables, &memory).map_err(fault)?.min(query.batch_rows.max(1));
+    let batch_rows = batch_rows(&planned.plan, &tables, &memory).map_err(fault)?.min(query.batch_rows);
+    let batch_rows = source.get_sessions().limit_batch(batch_rows);
     let session = SubquerySession::new(tables.state.clone(), memory.clone(), batch_rows, planned.keeps_order)
         .for_part(basis.part)
         .with_extension(last_read.clone());

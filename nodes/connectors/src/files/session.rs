@@ -8,7 +8,6 @@ use std::{
 };
 
 use async_trait::async_trait;
-
 use datafusion::{
     catalog::MemorySchemaProvider,
     common::{TableReference, tree_node::TreeNodeRecursion},
@@ -36,6 +35,7 @@ const MEMORY_BYTES_MAX: usize = 64 << 20;
 const PARTITIONS_MAX: usize = 8;
 /// Rows of a batch if a sub-query does not set it.
 const BATCH_ROWS: usize = 8192;
+const PAGED_BATCH_ROWS: usize = 256;
 const SESSIONS_MAX: NonZeroUsize = NonZeroUsize::new(32).unwrap();
 /// Plans that a session keeps for the next sub-queries with the same text.
 const PLANS_MAX: NonZeroUsize = NonZeroUsize::new(128).unwrap();
@@ -63,11 +63,21 @@ pub(crate) struct Sessions {
     pub memory: NodeMemory,
     /// Number of running sub-query tasks.
     pub running: Arc<AtomicUsize>,
+    is_paged: bool,
 }
 
 impl Sessions {
     pub(crate) fn new(memory: NodeMemory) -> Self {
-        Self { known: Mutex::new(LruCache::new(SESSIONS_MAX)), memory, running: Arc::default() }
+        Self { known: Mutex::new(LruCache::new(SESSIONS_MAX)), memory, running: Arc::default(), is_paged: false }
+    }
+
+    /// For rows of unknown width that cost requests: operators gather few of them, and none reads ahead of a `LIMIT`.
+    pub(crate) fn for_pages(memory: NodeMemory) -> Self {
+        Self { is_paged: true, ..Self::new(memory) }
+    }
+
+    pub(super) fn limit_batch(&self, rows: usize) -> usize {
+        rows.clamp(1, if self.is_paged { PAGED_BATCH_ROWS } else { usize::MAX })
     }
 
     fn find_or_create(&self, tables: Tables) -> Result<Arc<TableSession>> {
@@ -77,7 +87,7 @@ impl Sessions {
         if let Some(known) = self.known.lock().get(&names).cloned().filter(is_current) {
             return Ok(known);
         }
-        let session = Arc::new(TableSession::new(tables)?);
+        let session = Arc::new(TableSession::new(tables, self.is_paged)?);
         let replaced = self.known.lock().push(names, session.clone());
         drop(replaced);
         Ok(session)
@@ -102,12 +112,13 @@ fn name_table(reference: &TableReference) -> TableKey {
 }
 
 impl TableSession {
-    fn new(tables: Tables) -> Result<Self> {
+    fn new(tables: Tables, is_paged: bool) -> Result<Self> {
         let session = for_files(&FilesConfig {
             target_partitions: std::thread::available_parallelism().map_or(1, usize::from).min(PARTITIONS_MAX),
             batch_rows: BATCH_ROWS,
             memory_bytes_max: MEMORY_BYTES_MAX,
         })?;
+        session.state_ref().write().config_mut().options_mut().optimizer.enable_round_robin_repartition &= !is_paged;
         let name = session.state_ref().read().config_options().catalog.default_catalog.clone();
         let catalog = session.catalog(&name).ok_or_else(|| MeshError::internal("a session without a catalog"))?;
         for ((schema, name), table) in &tables {

@@ -1,5 +1,5 @@
-//! Selects values of a page by a JSON path (RFC 9535). The library finds their places; their texts are then cut from the
-//! page, so that no number passes through a double.
+//! Selects values of a page by a JSON path (RFC 9535). The library finds their places; their texts are then cut from
+//! the page, so that no number passes through a double.
 
 use std::{cell::OnceCell, collections::BTreeMap};
 

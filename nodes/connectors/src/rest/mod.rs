@@ -77,7 +77,7 @@ impl RestConnector {
         let origin = Origin::open(requests.endpoint.clone(), requests.ca.as_deref(), egress).await?;
         let api = Arc::new(Api::new(origin, requests, spec.clone(), options));
         let by_name = tables.into_iter().map(|table| (table.name.clone(), RestTable::new(&api, table))).collect();
-        let tables = Arc::new(Tables { by_name, sessions: Sessions::new(memory) });
+        let tables = Arc::new(Tables { by_name, sessions: Sessions::for_pages(memory) });
         let connector = Self { name: spec.name.clone(), api, tables };
         connector.ping().await?;
         Ok(connector)
