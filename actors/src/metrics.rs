@@ -8,7 +8,11 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use greylag_protocol::{ErrorCode, messages::control::BoundRow};
+use greylag_protocol::{
+    ErrorCode,
+    messages::control::BoundRow,
+    state::{ControlState, PromiseKind, PromiseStatus},
+};
 use metrics::{Counter, Label, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use parking_lot::Mutex;
 
@@ -20,6 +24,8 @@ const ROWS: &str = "greylag_returned_rows_total";
 const BYTES: &str = "greylag_returned_bytes_total";
 const STAGE_BYTES: &str = "greylag_stage_bytes_total";
 const CACHE: &str = "greylag_cache_lookups_total";
+const RUNS: &str = "greylag_scheduled_runs_total";
+const PROMISES: &str = "greylag_contract_promises";
 const ATTEMPTS: &str = "greylag_subquery_attempts_total";
 const RESTARTS: &str = "greylag_restarts_total";
 const WAITING: &str = "greylag_waiting_statements";
@@ -54,7 +60,7 @@ const fn metric(name: &'static str, kind: Kind, labels: &'static [&'static str],
 use Kind::{Counter as Sum, Gauge, Histogram};
 
 /// All metrics.
-pub const METRICS: [Metric; 18] = [
+pub const METRICS: [Metric; 20] = [
     metric(STATEMENTS, Sum, &["gateway", "outcome", "code", "door"], "finished statements; `door` is deprecated"),
     metric(LATENCY, Histogram, &["gateway", "outcome"], "time of a whole statement, from its arrival to its last row"),
     metric(AGENT_ERRORS, Sum, &["organisation", "agent", "code"], "failed statements of agents"),
@@ -63,6 +69,8 @@ pub const METRICS: [Metric; 18] = [
     metric(BYTES, Sum, &[], "bytes of the rows returned to clients, as batches in memory"),
     metric(STAGE_BYTES, Sum, &["direction"], "bytes of rows between stages, `sent` to or `received` from other nodes"),
     metric(CACHE, Sum, &["outcome"], "statements that could be cached, by the tier that had their result, or `miss`"),
+    metric(RUNS, Sum, &["code"], "refreshes and checks that this node has ended; `code` is empty unless they failed"),
+    metric(PROMISES, Gauge, &["kind", "status"], "promises of all contracts of the mesh, as in system.contracts"),
     metric(ATTEMPTS, Sum, &["source", "rule", "outcome"], "finished sub-query attempts"),
     metric(RESTARTS, Sum, &["of"], "restarts of actors and of whole queries"),
     metric(WAITING, Gauge, &[], "statements waiting in the admission queue"),
@@ -139,6 +147,23 @@ pub fn count_agent_error(organisation: &str, agent: &str, code: ErrorCode) {
     let is_known = AGENTS.admits(&format!("{organisation}\0{agent}"));
     let [organisation, agent] = if is_known { [organisation, agent] } else { [OTHER; 2] }.map(str::to_owned);
     counter!(AGENT_ERRORS, "organisation" => organisation, "agent" => agent, "code" => code.to_string()).increment(1);
+}
+
+pub fn count_run(failure: Option<ErrorCode>) {
+    counter!(RUNS, "code" => failure.map(|code| code.to_string()).unwrap_or_default()).increment(1);
+}
+
+/// Names of tables are left out: the endpoint authenticates nobody.
+pub fn report_promises(state: &ControlState, now_unix_ms: u64) {
+    let all =
+        state.contracts.iter().flat_map(|(name, of)| of.value.list_findings(state.schedules.get(name), now_unix_ms));
+    let all: Vec<_> = all.map(|finding| (finding.kind, finding.status)).collect();
+    for kind in [PromiseKind::Columns, PromiseKind::Check, PromiseKind::Freshness] {
+        for status in PromiseStatus::ALL {
+            let count = all.iter().filter(|found| **found == (kind, status)).count();
+            gauge!(PROMISES, "kind" => kind.as_str(), "status" => status.as_str()).set(count as f64);
+        }
+    }
 }
 
 pub fn count_cache_lookup(outcome: &'static str) {
@@ -277,6 +302,8 @@ impl Known {
 
 #[cfg(test)]
 mod tests {
+    use greylag_protocol::state::{Contract, Versioned};
+
     use super::*;
 
     const PAGE: &str = include_str!("../../docs/metrics.md");
@@ -323,6 +350,11 @@ mod tests {
             (0..=METERED_MAX).for_each(|n| count_agent_error("clinic", &n.to_string(), ErrorCode::Denied));
             returned(7, 4_096);
             count_stage_bytes("sent", 9);
+            count_cache_lookup("disk");
+            count_run(None);
+            let value = Contract { freshness_ms: Some(1), ..Contract::default() };
+            let contracts = [("t".to_owned(), Versioned { version: 1, value })].into();
+            report_promises(&ControlState { contracts, ..ControlState::default() }, 0);
             attempt("orders", "R3", Outcome::Done);
             [actor_restarted, query_restarted, quota_refused, audit_written, audit_refused]
                 .iter()
@@ -343,6 +375,7 @@ mod tests {
         for line in [
             r#"greylag_statements_total{gateway="flight",outcome="failed",code="GL5007",door="flight"} 1"#,
             "greylag_returned_bytes_total 4096",
+            r#"greylag_contract_promises{kind="freshness",status="unchecked"} 1"#,
             r#"greylag_subquery_attempts_total{source="orders",rule="R3",outcome="done"} 1"#,
             r#"greylag_decisions_total{verdict="permit",cached="no"} 1"#,
             r#"greylag_used_microcredits_total{organisation="measured clinic",agent="a"} 30"#,

@@ -20,6 +20,7 @@ mod node;
 mod outbound;
 mod places;
 mod resource;
+mod scheduled;
 pub mod yaml;
 
 pub use adbc::AdbcDriver;

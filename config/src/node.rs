@@ -100,6 +100,8 @@ pub struct Sources {
     pub allow_http: bool,
     /// Allows `credentials: instance`: the keys that a cloud gives to this machine.
     pub allow_instance_credentials: bool,
+    /// Allows `writable: true`. `dev` implies it.
+    pub allow_writes: bool,
 }
 
 /// What `greylag chaos` may do to this node.

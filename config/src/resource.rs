@@ -8,7 +8,8 @@
 //! | `Attribute` | `name`, `type`: `text`, `integer`, `bool`, `texts` |
 //! | `Governance` | `environment`, `utc_offset` such as `"+02:00"`, `prices`, `budgets`, `weights` |
 //! | `Quota` | `organisation`, `agent`, `period`: `hour`, `day`, `month`; `credits` |
-//! | `View` | `name`, `description`, `sql`, `measures`: names with aggregates over the columns |
+//! | `View` | `name`, `description`, `sql`, `measures`: names with aggregates over the columns; `materialized` |
+//! | `Contract` | `name` of a table or view; `owner`, `columns`, `checks`, `freshness`, `freshness_column`, `check_every` |
 //! | `Term` | `name`, `definition`, `owner` |
 //! | `Description` | `name` of a source, table or column; `text`, `owner`, `terms` |
 //! | `Dashboard` | `name`, `title`, `description`, `panels`: a list of `{title, sql, chart, width}` |
@@ -21,13 +22,16 @@ use std::collections::BTreeMap;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
     state::{
-        AttributeKind, Budget, Chart, Dashboard, Description, GlossaryTerm, GovernanceSettings, Panel, Period, Prices,
-        QuotaKey, Resource, SourceSpec, TagPlace, View,
+        AttributeKind, Budget, Chart, Contract, Dashboard, Description, GlossaryTerm, GovernanceSettings, Panel,
+        Period, Prices, QuotaKey, Resource, SourceSpec, TagPlace, View,
     },
 };
 use serde::{Deserialize, Serialize};
 
-use crate::yaml::{self, Fault, Node};
+use crate::{
+    scheduled::{Interval, MaterializedDocument},
+    yaml::{self, Fault, Node},
+};
 
 /// Maximum number of documents in one file.
 const DOCUMENTS_MAX: usize = 10_000;
@@ -109,6 +113,8 @@ define_documents! {
         sql: String,
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         measures: BTreeMap<String, String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        materialized: Option<MaterializedDocument>,
     },
     Term {
         name: String,
@@ -132,6 +138,21 @@ define_documents! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         description: Option<String>,
         panels: Vec<PanelDocument>,
+    },
+    Contract {
+        name: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<String>,
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        columns: BTreeMap<String, String>,
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        checks: BTreeMap<String, String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        freshness: Option<Interval>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        freshness_column: Option<String>,
+        #[serde(default)]
+        check_every: Interval,
     },
 }
 
@@ -247,9 +268,23 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
             let key = QuotaKey { organisation: named("organisation", organisation)?, agent, period };
             Resource::Quota { key, limit: read_limit(period, credits, statements)? }
         }
-        Document::View { name, description, sql, measures } => {
+        Document::Contract {
+            name,
+            owner,
+            columns,
+            checks,
+            freshness,
+            freshness_column,
+            check_every: Interval(every_ms),
+        } => {
+            let freshness_ms = freshness.map(|goal| goal.0);
+            let contract = Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms };
+            Resource::Contract(Box::new(contract))
+        }
+        Document::View { name, description, sql, measures, materialized } => {
+            let (name, materialized) = (named("name", name)?, materialized.map(Into::into));
             let sql = sql.trim().trim_end_matches(';').to_owned();
-            Resource::View(Box::new(View { name: named("name", name)?, sql, description, measures, query: None }))
+            Resource::View(Box::new(View { name, sql, description, measures, query: None, materialized }))
         }
         Document::Term { name, definition, owner } => {
             Resource::Term(GlossaryTerm { name: named("name", name)?, definition, owner })
@@ -298,8 +333,13 @@ impl From<&Resource> for WrittenDocument {
                 Self::Quota { organisation, agent, period, credits, statements }
             }
             Resource::View(view) => {
-                let View { name, sql, description, measures, query: _ } = *view;
-                Self::View { name, description, sql, measures }
+                let View { name, sql, description, measures, query: _, materialized } = *view;
+                Self::View { name, description, sql, measures, materialized: materialized.map(Into::into) }
+            }
+            Resource::Contract(contract) => {
+                let Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms } = *contract;
+                let (freshness, check_every) = (freshness_ms.map(Interval), Interval(every_ms));
+                Self::Contract { name, owner, columns, checks, freshness, freshness_column, check_every }
             }
             Resource::Term(GlossaryTerm { name, definition, owner }) => Self::Term { name, definition, owner },
             Resource::Description(Description { name, text, owner, terms }) => {

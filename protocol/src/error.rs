@@ -105,6 +105,8 @@ codes! {
     CircuitOpen 3013 "08006" Overload "the source is failing repeatedly; requests are paused" "see system.circuits; run the statement again once the source responds";
     SnapshotLost 3014 "40001" Transient "the snapshot that the statement reads no longer exists" "run the statement again";
     TablesChanged 3015 "40001" Transient "tables of the source have changed since the statement was planned" "run the statement again";
+    ContractBreached 3016 "23514" Permanent "the rows of a refresh breach the view's contract, and were not published" "see system.contracts; correct the data or the contract";
+    WriteConflict 3017 "40001" Transient "a materialized view or its table has changed during a refresh" "refresh it again";
     // 4xxx: the mesh.
     NotAMember 4001 "28000" Permanent "the node is not a current member" "it was removed, or belongs to another mesh; to join again, start it with a new token from `greylag token create`";
     ForeignCertificate 4002 "28000" Permanent "the certificate was not issued by this mesh's CA" "check that the node's data directory belongs to this mesh";

@@ -7,6 +7,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _, se
 
 use crate::{ids::SourceName, ipc, name};
 
+/// The key in a field's metadata that says, as JSON, by which rules of its own a column compares.
+pub const LOGICAL_TYPE_MARK: &str = "greylag.logical_type";
+
 /// An Arrow schema in its IPC encoding, so that it can be part of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WireSchema(pub SchemaRef);

@@ -48,6 +48,7 @@ RESOURCES = [
     {"kind": "Tag", "name": "a", "on": [{"tables": "clinic.main.patients", "columns": "phone"}]},
     {"kind": "Quota", "organisation": "clinic", "agent": "scribe", "period": "day", "credits": 1.5},
     {"kind": "View", "name": "one", "description": "1", "sql": "SELECT 1 AS n", "measures": {"all": "sum(n)"}},
+    {"kind": "Contract", "name": "greylag.views.one", "owner": "office", "checks": {"positive": "n > 0"}},
     {"kind": "Term", "name": "ward", "definition": "A part of the clinic.", "owner": "office"},
     {
         "kind": "Description",

@@ -23,9 +23,10 @@ from store import KEY_VARIABLE, SECRET, SECRET_VARIABLE
 
 Row = tuple[Any, ...]
 
-# Only edges may use `http://` endpoints, call APIs on this machine and load drivers.
+# Only edges may use `http://` endpoints, write, call APIs on this machine and load drivers.
 EDGE_SETTINGS = f"""outbound_only = true
 sources.allow_http = true
+sources.allow_writes = true
 egress.allow = ["{HOST}"]
 adbc.duckdb.library = "{os.environ["GREYLAG_TEST_DUCKDB"]}"
 adbc.duckdb.source_options = ["threads", "access_mode"]
@@ -76,8 +77,11 @@ class Mesh:
         self._start_node("node-3", "spare", self._seeds[2], founding + self._tables)
         first = self.nodes["node-1"]
         self._token = first.wait_for("the token", (self._folder / "node-1/admin.token").read_text).strip()
-        first.wait_for("the mesh", lambda: self._send("GET", "/health/ready", "", None)[0] == 200)
+        self.await_ready()
         self.start_edges("cloud", "edge")
+
+    def await_ready(self) -> None:
+        self.nodes["node-1"].wait_for("the mesh", lambda: self._send("GET", "/health/ready", "", None)[0] == 200)
 
     def start_edges(self, site: str, *names: str) -> None:
         for name in names:

@@ -136,4 +136,4 @@ class Forwarder(BaseHTTPRequestHandler):
         self.end_headers()
         return content
 
-    do_GET = do_HEAD = do_POST = forward
+    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = forward

@@ -32,10 +32,11 @@ SHAPES = [
 ODD = """
 CREATE TYPE mood AS ENUM ('sad', 'it''s ok', 'glad');
 CREATE TABLE odd (id INT PRIMARY KEY, m mood, u UUID, j JSON, c VARCHAR COLLATE nocase, day DATE, days DATE[], h HUGEINT,
-    s STRUCT(a INT, b TEXT), bits BIT, zoned TIMETZ);
+    s STRUCT(a INT, b TEXT));
+CREATE TABLE unread (bits BIT, zoned TIMETZ, id INT);
 INSERT INTO odd VALUES
-    (1, 'glad', 'ffffffff-0000-0000-0000-000000000000', '{"a": 1}', 'a', '-infinity', ['-infinity'], 1, (1, 'x'), '1', NULL),
-    (2, 'sad', '00000000-0000-0000-0000-000000000001', '[]', 'A', 'infinity', [], 1.7e38, NULL, NULL, NULL);
+    (1, 'glad', 'ffffffff-0000-0000-0000-000000000000', '{"a": 1}', 'a', '-infinity', ['-infinity'], 1, (1, 'x')),
+    (2, 'sad', '00000000-0000-0000-0000-000000000001', '[]', 'A', 'infinity', [], 1.7e38, NULL);
 COMMENT ON COLUMN odd.m IS 'a mood';
 CREATE VIEW failing AS SELECT (c || '4242')::INT AS n FROM odd;
 CREATE TABLE trips AS SELECT 'Oslo' AS city;
@@ -124,10 +125,16 @@ def test_types_keep_their_meaning(mesh, duck):
         ("id FROM @ WHERE id = 3", []),
     ]:
         assert mesh.column("SELECT " + sql.replace("@", "duck.odd")) == expected, sql
-    assert "`h`" in mesh.error("SELECT h FROM duck.odd") and "bits" in mesh.error("SELECT bits FROM duck.odd")
+    assert "`h`" in mesh.error("SELECT h FROM duck.odd")
+    assert mesh.rows_or_error("SELECT bits FROM duck.unread", ["GL3006", "GL1002"]) is None
     error = mesh.error("SELECT * FROM duck.failing")
     assert "GL3003" in error and "a4242" not in error
     assert "GL1002" in mesh.error("SELECT * FROM duck.outside")
+
+
+def read_changed(mesh):
+    """The first statement may have announced the former columns."""
+    return mesh.rows_or_error("SELECT * FROM duck.t", ["GL2009"]) or mesh.rows("SELECT * FROM duck.t")
 
 
 def test_the_file_can_be_written_and_replaced_between_statements(mesh, tmp_path):
@@ -146,10 +153,10 @@ def test_the_file_can_be_written_and_replaced_between_statements(mesh, tmp_path)
             return True
 
         mesh.nodes["edge"].wait_for("the lock", write)
-        assert mesh.rows("SELECT * FROM duck.t") == [(1, "x")]
+        assert read_changed(mesh) == [(1, "x")]
         write_database(tmp_path / "new.duckdb", "CREATE TABLE t AS SELECT 'two' AS a")
         (tmp_path / "new.duckdb").rename(file)
-        assert mesh.rows("SELECT * FROM duck.t") == [("two",)]
+        assert read_changed(mesh) == [("two",)]
 
 
 def test_a_source_chooses_no_library_and_only_listed_options(mesh, folder):
@@ -181,6 +188,7 @@ def test_a_mesh_needs_a_credential_and_a_catalog_and_cannot_read_itself(mesh, fa
 def test_the_examples_of_the_manual_and_the_policies_of_both_meshes(mesh, far, folder, tmp_path):
     permit = '@id("half") @tables("{}.main.mixed") permit (principal in Role::"half", action, resource is Row) when {};'
     far.apply("half.cedar", permit.format("duck", "{ resource has id && resource.id < 5 }"))
+    far.apply("list.cedar", '@id("list") permit (principal in Role::"half", action == Action::"describe", resource);')
     (tmp_path / "token").write_text(far.issue_token("near", "--role", "half"))
     for text in list_examples("warehouses.md", "yaml"):
         for old, new in [

@@ -23,6 +23,7 @@ pub struct State {
     coordinator: Arc<Coordinator>,
     _revocations: TaskGuard,
     _pings: TaskGuard,
+    _runs: TaskGuard,
     /// Dropped with the actor: gateways find no coordinator then.
     _guards: [RoleGuard; 3],
 }
@@ -47,6 +48,7 @@ impl Actor for CoordinatorActor {
         let watching = watch_revocations(Arc::downgrade(&coordinator), ctx.clone());
         let pings = TaskGuard::control(coordinator.health.clone().watch_edges());
         Ok(State {
+            _runs: TaskGuard::control(super::runs::keep_schedules(ctx)),
             coordinator,
             _pings: pings,
             _revocations: TaskGuard::control(watching),

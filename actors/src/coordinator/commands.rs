@@ -1,5 +1,6 @@
-//! Runs the statements that do something instead of reading: `CREATE VIEW`, `CREATE SOURCE`, `COMMENT ON` and `DROP ...`
-//! are other ways to declare resources, `KILL QUERY 'id'` cancels a statement, and some forms of `SHOW` list what exists.
+//! Runs the statements that do something instead of reading: `CREATE VIEW`, `CREATE SOURCE`, `COMMENT ON` and `DROP
+//! ...` are other ways to declare resources, `KILL QUERY 'id'` cancels a statement, and some forms of `SHOW` list what
+//! exists.
 
 use std::sync::Arc;
 
@@ -18,7 +19,10 @@ use greylag_protocol::{
 };
 use uuid::Uuid;
 
-use super::{admin::resolve_commented, service::Statements};
+use super::{
+    admin::{refresh_view, resolve_commented},
+    service::Statements,
+};
 use crate::task::computed;
 
 /// The query that `SHOW` stands for.
@@ -71,6 +75,10 @@ pub(super) async fn run(service: &Statements, session: &Session, command: AdminC
             require(&session.principal, Scope::Manage)?;
             let name = resolve_commented(&service.coordinator().await?, session, on, name).await?;
             set_comment(service, session, name, text).await?
+        }
+        AdminCommand::Refresh { view, extent } => {
+            require(&session.principal, Scope::Manage)?;
+            format!("view {view} refreshed: {} rows", refresh_view(&service.ctx, session, &view, extent).await?)
         }
         AdminCommand::Drop { id, if_exists } => {
             require(&session.principal, Scope::Manage)?;

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::TryStreamExt;
 use greylag_cluster::{
     LinkState,
     transport::{FrameReader, FrameWriter},
@@ -9,9 +10,13 @@ use greylag_cluster::{
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result, SourceName, TraceId,
     frame::{FrameKind, StreamTag},
+    ipc::{Compression, Encoder},
+    level::Level,
     messages::edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest},
+    messages::write::{WriteReply, WriteRequest, WriteStep},
     schema::SourceSchema,
     state::Role,
+    statement::BatchStream,
     versions::{FileRow, Pin, PinRequest},
 };
 use tokio::time::{Instant, timeout_at};
@@ -151,6 +156,56 @@ pub(super) async fn list_files(
     }
 }
 
+/// Has the nearest edge take one step of writing.
+pub(super) async fn write_table(
+    ctx: &NodeCtx,
+    source: &SourceName,
+    request: WriteRequest,
+    mut rows: BatchStream,
+    within: Duration,
+) -> Result<WriteReply> {
+    let (state, edges) = (ctx.mesh.state(), nearest(ctx, source));
+    let edge = edges.into_iter().find(|edge| state.find_level_of(*edge) >= Level::RESULTS);
+    let edge =
+        edge.ok_or_else(|| MeshError::new(ErrorCode::NoEdge, "no edge can write to it").of_source(source.clone()))?;
+    if edge == ctx.node {
+        return local_edge(ctx, source)?.write(request, rows, within).await;
+    }
+    let columns = if let WriteStep::Stage(staging) = &request.step { Some(staging.columns.0.clone()) } else { None };
+    let request = EdgeRequest::Write { source: source.clone(), epoch: state.epoch, request };
+    let (mut writer, mut reader) = begin_call(ctx, edge, request, within).await?;
+    // If the edge stops reading, its reply says why.
+    let sending = async {
+        let Some(mut encoder) = columns.map(|of| Encoder::new(of, Compression::Lz4)).transpose()? else {
+            return Ok(());
+        };
+        while let Some(batch) = rows.try_next().await? {
+            if writer.write_frame(FrameKind::Batch, encoder.batch(&batch)?.into()).await.is_err() {
+                return Ok(());
+            }
+        }
+        writer.send(FrameKind::Trailer, &()).await.or(Ok(()))
+    };
+    match futures::future::try_join(reader.recv(FrameKind::Reply), sending).await? {
+        (EdgeReply::Written(reply), ()) => Ok(reply),
+        _ => Err(reject_reply("Write", source, edge)),
+    }
+}
+
+async fn begin_call(
+    ctx: &NodeCtx,
+    edge: NodeId,
+    request: EdgeRequest,
+    within: Duration,
+) -> Result<(FrameWriter, FrameReader)> {
+    let (send, recv) = ctx.mesh.open(edge, StreamTag::Data).await?;
+    let (mut writer, trace) = (FrameWriter::new(send), TraceId(uuid::Uuid::new_v4().as_u128()));
+    let call =
+        EdgeCall { version: EDGE_CALL_VERSION, parent: None, trace, deadline_ms: within.as_millis() as u64, request };
+    writer.send(FrameKind::Request, &call).await?;
+    Ok((writer, FrameReader::new(recv)))
+}
+
 fn reject_reply(request: &str, source: &SourceName, edge: NodeId) -> MeshError {
     let message = format!("the edge returned an unexpected reply to `{request}`");
     MeshError::new(ErrorCode::MalformedFrame, message).of_source(source.clone()).at_node(edge)
@@ -165,17 +220,7 @@ async fn call_edge(
     within: Duration,
 ) -> Result<EdgeReply> {
     let call = async {
-        let (send, recv) = ctx.mesh.open(edge, StreamTag::Data).await?;
-        let mut writer = FrameWriter::new(send);
-        let mut reader = FrameReader::new(recv);
-        let call = EdgeCall {
-            version: EDGE_CALL_VERSION,
-            parent: None,
-            trace: TraceId(uuid::Uuid::new_v4().as_u128()),
-            deadline_ms: within.as_millis() as u64,
-            request,
-        };
-        writer.send(FrameKind::Request, &call).await?;
+        let (mut writer, mut reader) = begin_call(ctx, edge, request, within).await?;
         writer.finish()?;
         reader.recv(FrameKind::Reply).await
     };

@@ -1,14 +1,14 @@
 //! The coordinator role: runs statements for the gateways of its node.
 //!
 //! Owns: the admission queue, the actors of running statements (linked to its own), results of background statements,
-//! the catalog of schemas, and the health and circuits of sources.
+//! the catalog of schemas, the health and circuits of sources, and the scheduled runs that it has claimed.
 //! Calls: policy actors and other coordinators, through `Peers`; the planner of its node; edges, over data streams or
 //! directly on its node; workers, over stage streams.
 //! Called by: the gateways of its node, through `StatementService`; the worker of its node, for the sub-queries of
 //! stages; other coordinators, to cancel and to observe statements, and to run those whose largest source is here.
 //! Lost on restart: running statements, whose readers get GL9001 or GL5005; results of background statements, which run
 //! again at the next poll; circuits.
-//! Recovered on restart: the catalog, from the replicated state and the edges.
+//! Recovered on restart: the catalog, from the replicated state and the edges; open runs, from that state.
 
 mod actor;
 mod admin;
@@ -24,6 +24,7 @@ pub mod query;
 mod rates;
 mod repair;
 pub mod replay_buffer;
+mod runs;
 mod service;
 pub mod subquery;
 pub mod system_tables;

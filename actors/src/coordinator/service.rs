@@ -29,7 +29,7 @@ use super::{
         notes::Known,
     },
     preview,
-    query::{self, Query, StatementRequest, lost, pipeline},
+    query::{self, Query, StatementRequest, lost, pipeline, planning::Prepared},
     repair, watch,
 };
 use crate::NodeCtx;
@@ -113,13 +113,22 @@ impl Statements {
         sql: &str,
         parameters: Option<RecordBatch>,
     ) -> Result<StatementInfo> {
+        let (query, Prepared { plan, .. }) = self.prepare(session, sql, parameters).await?;
+        Ok(StatementInfo { query: Some(query), schema: plan.schema(), parameters: plan.parameters() })
+    }
+
+    pub(super) async fn prepare(
+        &self,
+        session: &Session,
+        sql: &str,
+        parameters: Option<RecordBatch>,
+    ) -> Result<(QueryId, Prepared)> {
         let (coordinator, request) = self.request(session, sql, parameters).await?;
         let (query, _) = Query::open(&coordinator, request, None);
         match query.until_ended(Box::pin(pipeline::describe(query.clone()))).await {
             Ok(prepared) => {
-                let (schema, parameters) = (prepared.plan.schema(), prepared.plan.parameters());
-                query.keep_described(prepared);
-                Ok(StatementInfo { query: Some(query.id), schema, parameters })
+                query.keep_described(prepared.clone());
+                Ok((query.id, prepared))
             }
             Err(ending) => Err(query.finish(ending).unwrap_or_else(|| lost(&self.ctx))),
         }

@@ -23,6 +23,7 @@ use super::{
     core::{Check, EPOCH_WAIT_MS_MAX, Facts, check, reject_caller},
     detached_results::{DetachedResults, Serving},
     replay_window::ReplayWindow,
+    write::serve_write,
 };
 use crate::{
     NodeCtx,
@@ -157,10 +158,12 @@ async fn answer(
             send(writer, FrameKind::Reply, &pong, deadline).await?;
         }
         EdgeRequest::Pin { source, epoch, tables } => {
-            await_epoch(ctx, epoch).await?;
-            verify_coordinator(ctx, peer).await?;
-            let pins = edge(ctx, &source)?.pin(tables, time).await?;
+            let pins = await_edge(ctx, peer, &source, epoch).await?.pin(tables, time).await?;
             send(writer, FrameKind::Reply, &EdgeReply::Pins(pins), deadline).await?;
+        }
+        EdgeRequest::Write { source, epoch, request } => {
+            let reply = serve_write(&*await_edge(ctx, peer, &source, epoch).await?, request, reader, time).await?;
+            send(writer, FrameKind::Reply, &EdgeReply::Written(reply), deadline).await?;
         }
         EdgeRequest::ListFiles { source } => {
             verify_coordinator(ctx, peer).await?;
@@ -178,6 +181,13 @@ async fn answer(
         }
     }
     writer.finish().map_err(Failure::Told)
+}
+
+/// The edge for a coordinator's call, once this node has applied the caller's epoch.
+async fn await_edge(ctx: &NodeCtx, peer: NodeId, source: &SourceName, epoch: Epoch) -> Result<Arc<dyn LocalEdge>> {
+    await_epoch(ctx, epoch).await?;
+    verify_coordinator(ctx, peer).await?;
+    edge(ctx, source)
 }
 
 /// The edge role for a source on this node. The role may be starting or moving, so the error is temporary.

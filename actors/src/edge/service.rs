@@ -8,9 +8,11 @@ use greylag_cluster::environment::Cores;
 use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
+    messages::write::{WriteReply, WriteRequest},
     resume::ResumePoint,
     schema::SourceSchema,
     state::{Role, Source},
+    statement::BatchStream,
     versions::{FileRow, Pin, PinRequest},
 };
 use tokio::{
@@ -209,6 +211,19 @@ impl LocalEdge for SourceService {
 
     async fn list_files(&self, timeout: Duration) -> Result<Vec<FileRow>> {
         let call = async { self.connector().await?.list_files().await };
+        self.bounded(Instant::now() + timeout, call).await
+    }
+
+    async fn write(&self, request: WriteRequest, rows: BatchStream, timeout: Duration) -> Result<WriteReply> {
+        let call =
+            async {
+                let (busy, connector) =
+                    (self.ctx.work.begin(Role::Edge(self.source.clone()))?, self.connector().await?);
+                computed(&self.ctx.computing, Cores::One, "writing", busy, async move {
+                    connector.write(request, rows).await
+                })
+                .await
+            };
         self.bounded(Instant::now() + timeout, call).await
     }
 

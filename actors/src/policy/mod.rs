@@ -8,6 +8,7 @@
 
 mod actor;
 mod core;
+mod inputs;
 pub mod port;
 
 use std::sync::Arc;

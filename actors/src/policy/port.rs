@@ -22,6 +22,8 @@ use greylag_protocol::{
 };
 use tokio::time::{Instant, sleep};
 
+pub use super::inputs::{add_columns, is_restricted};
+use super::inputs::{find_refusal, is_stored, substitute_inputs};
 use crate::{
     NodeCtx,
     disclosure::{VisibleMetrics, is_kept_back, visible_metrics},
@@ -168,6 +170,39 @@ pub async fn ask(ctx: &Arc<NodeCtx>, requesting: &AuthorizationRequest) -> Resul
 
 /// Asks this node's policy actor, then the others, until one answers. GL2004 if none does.
 pub async fn decide(ctx: &Arc<NodeCtx>, requesting: &AuthorizationRequest) -> Result<Decided> {
+    let (state, names) = (ctx.mesh.state(), || requesting.tables.iter().map(|requested| &requested.table));
+    if !names().any(|table| is_stored(&state, table)) {
+        return conclude(ctx, gather_answers(ctx, requesting).await?).await;
+    }
+    let tables = substitute_inputs(&state, &requesting.tables);
+    let mut answers = gather_answers(ctx, &AuthorizationRequest { tables, ..requesting.clone() }).await?;
+    for (_, decision) in &mut answers {
+        if let Some(reason) =
+            names().find_map(|table| find_refusal(&state, &requesting.principal, table, &decision.obligations))
+        {
+            decision.verdict = Verdict::Deny { reason };
+        }
+    }
+    let versions =
+        names().filter_map(|table| Some((table.clone(), state.find_publication(table)?.stored.name.clone())));
+    let versions = versions.collect();
+    Ok(match conclude(ctx, answers).await? {
+        Decided::Permitted(grant) => Decided::Permitted(grant.with_versions(names().cloned().collect(), versions)),
+        denied => denied,
+    })
+}
+
+/// Whether the session's principal may read what a materialized view has published in this table.
+pub async fn may_read_stored(ctx: &Arc<NodeCtx>, session: &Session, table: TableName) -> Result<bool> {
+    let tables = vec![RequestedTable { table, columns: arrow::datatypes::Schema::empty().into() }];
+    let request = AuthorizationRequest::of(QueryId(uuid::Uuid::nil()), session, tables);
+    Ok(matches!(Box::pin(decide(ctx, &request)).await?, Decided::Permitted(grant) if !grant.versions().is_empty()))
+}
+
+async fn gather_answers(
+    ctx: &Arc<NodeCtx>,
+    requesting: &AuthorizationRequest,
+) -> Result<Vec<(DecideRequest, Decision)>> {
     let mut answers = Vec::new();
     for request in requesting.requests()? {
         let decision = first_answer(ctx, ControlRequest::Decide(request.clone()), |node, reply, since| match reply {
@@ -178,6 +213,10 @@ pub async fn decide(ctx: &Arc<NodeCtx>, requesting: &AuthorizationRequest) -> Re
         });
         answers.push((request, decision.await?));
     }
+    Ok(answers)
+}
+
+async fn conclude(ctx: &NodeCtx, answers: Vec<(DecideRequest, Decision)>) -> Result<Decided> {
     // Nothing else needs it, and it may have to be asked for.
     let salt =
         if answers.iter().any(|(_, decision)| hashes(decision)) { ctx.mesh.mask_salt().await?.0 } else { vec![] };
@@ -205,6 +244,15 @@ pub async fn visibility_of(
             _ => Err(Unfit::Other),
         });
         all.extend(found.await?);
+    }
+    let state = ctx.mesh.state();
+    for (RequestedTable { table, .. }, visibility) in tables.iter().zip(&mut all) {
+        if state.find_publication(table).is_some()
+            || (state.is_writable(&table.source) && !session.principal.is_admin())
+        {
+            let may = may_read_stored(ctx, session, table.clone()).await?;
+            *visibility = Visibility { described: may, whole: may, readable: may, plain: may, ..Visibility::default() };
+        }
     }
     Ok(all)
 }

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     messages::edge::{Keyset, SharedSnapshot, TablePart},
+    messages::write::{WriteReply, WriteRequest},
     resume::ResumePoint,
     schema::SourceSchema,
     state::SourceSpec,
@@ -37,7 +38,7 @@ pub struct ConnectorQuery {
     pub label: String,
 }
 
-/// An opened source. Read-only by construction.
+/// An opened source. Only [`Self::write`] can change it.
 #[async_trait]
 pub trait Connector: Send + Sync + 'static {
     /// Tables, types, keys and estimates.
@@ -75,6 +76,11 @@ pub trait Connector: Send + Sync + 'static {
             None => self.query(query).await.map(EdgeRows::plain),
         }
     }
+    /// Takes one step of writing a table. `rows` are those to stage. GL1006 unless the source is writable.
+    async fn write(&self, request: WriteRequest, rows: BatchStream) -> Result<WriteReply> {
+        let _ = (request, rows);
+        Err(refuse_writing())
+    }
     /// Whether this node executes the sub-queries instead of a database server. Each then runs on compute threads.
     fn computes(&self) -> bool {
         false
@@ -83,6 +89,10 @@ pub trait Connector: Send + Sync + 'static {
     fn bounds(&self) -> Vec<Arc<Bound>> {
         Vec::new()
     }
+}
+
+pub fn refuse_writing() -> MeshError {
+    MeshError::new(ErrorCode::ReadOnly, "the source is not a `delta` source with `writable: true`")
 }
 
 /// What a sub-query depends on besides its text.
@@ -189,6 +199,10 @@ pub trait LocalEdge: Send + Sync + 'static {
     /// See [`Connector::pin`].
     async fn pin(&self, tables: Vec<PinRequest>, timeout: Duration) -> Result<Vec<Pin>>;
     async fn list_files(&self, timeout: Duration) -> Result<Vec<FileRow>>;
+    /// See [`Connector::write`].
+    async fn write(&self, _request: WriteRequest, _rows: BatchStream, _timeout: Duration) -> Result<WriteReply> {
+        Err(refuse_writing())
+    }
     /// Returns the round-trip time of the source.
     async fn ping(&self, timeout: Duration) -> Result<Duration>;
 }

@@ -23,6 +23,7 @@ pub struct Grant {
     salt: Arc<[u8]>,
     reasons: Arc<Reasons>,
     visible_metrics: VisibleMetrics,
+    versions: Vec<(TableName, String)>,
 }
 
 /// Why a statement is permitted, for `EXPLAIN` and the audit.
@@ -53,11 +54,29 @@ impl Grant {
     /// Crate-private on purpose: see `policy`.
     pub(crate) fn new(query: QueryId, epoch: Epoch, tables: Vec<TableName>) -> Self {
         let (obligations, salt, reasons) = (Vec::new(), Arc::from([]), Arc::default());
-        Self { query, epoch, tables, obligations, salt, reasons, visible_metrics: VisibleMetrics::All }
+        Self {
+            query,
+            epoch,
+            tables,
+            obligations,
+            salt,
+            reasons,
+            visible_metrics: VisibleMetrics::All,
+            versions: Vec::new(),
+        }
     }
     /// With what is asked of the statement's tables.
     pub(crate) fn with_obligations(self, obligations: Vec<TableObligation>, salt: Arc<[u8]>) -> Self {
         Self { obligations, salt, ..self }
+    }
+    /// For the tables that a statement names, after a decision about the inputs of those with `versions`.
+    pub(crate) fn with_versions(mut self, tables: Vec<TableName>, versions: Vec<(TableName, String)>) -> Self {
+        self.obligations.retain(|obligation| tables.contains(&obligation.table));
+        Self { tables, versions, ..self }
+    }
+    /// It covers the tables of materialized views only in these versions.
+    pub fn versions(&self) -> &[(TableName, String)] {
+        &self.versions
     }
     pub(crate) fn on(self, reasons: Reasons) -> Self {
         Self { reasons: Arc::new(reasons), ..self }

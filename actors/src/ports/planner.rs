@@ -100,7 +100,8 @@ pub struct PlanRequest {
     pub steps: Vec<(Step, String)>,
 }
 
-/// How a plan differs from the usual one, which has failed: it needed too much memory, or its parts did not fit together.
+/// How a plan differs from the usual one, which has failed: it needed too much memory, or its parts did not fit
+/// together.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Fallback {
     /// Edges that compute send rows as they are, and neither sort, join nor group them.
@@ -330,8 +331,8 @@ pub trait ExecutablePlan: Any + Send + Sync {
         false
     }
 
-    /// False for the plan of a resumable statement whose runs may differ, as sums of floating-point numbers from several
-    /// workers do. Its result may leave only if it is one batch; otherwise see [`Fallback::repeats_rows`].
+    /// False for the plan of a resumable statement whose runs may differ, as sums of floating-point numbers from
+    /// several workers do. Its result may leave only if it is one batch; otherwise see [`Fallback::repeats_rows`].
     fn is_repeatable(&self) -> bool {
         true
     }
@@ -394,8 +395,8 @@ pub trait QueryEngine: Send + Sync + 'static {
         Err(MeshError::new(ErrorCode::Unsupported, "this engine runs no stages"))
     }
 
-    /// The generic plan of a statement that comes again with other values. `plan` is what [`Self::plan`] has returned for
-    /// it. `None` if its values decide how it is planned.
+    /// The generic plan of a statement that comes again with other values. `plan` is what [`Self::plan`] has returned
+    /// for it. `None` if its values decide how it is planned.
     async fn generic(&self, _request: &PlanRequest, _plan: &dyn ExecutablePlan) -> Option<Arc<dyn GenericPlan>> {
         None
     }

@@ -1,7 +1,7 @@
 //! One cached result: how it is recorded, and the plan that returns it.
 //!
-//! Its bytes are sections, each after its length: a header, the schema, and the batches in Arrow IPC. The format needs no
-//! number, since keys depend on the build. Encoding also frees the rows from their statement's memory.
+//! Its bytes are sections, each after its length: a header, the schema, and the batches in Arrow IPC. The format needs
+//! no number, since keys depend on the build. Encoding also frees the rows from their statement's memory.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! A node's result cache: memory here, and disk and object store in `sealed`. `coordinator::query::cache` decides what is
-//! looked up and kept, under which key.
+//! A node's result cache: memory here, and disk and object store in `sealed`. `coordinator::query::cache` decides what
+//! is looked up and kept, under which key.
 //!
 //! INVARIANT: only complete results are kept, and whatever goes wrong here is a miss.
 

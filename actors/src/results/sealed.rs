@@ -1,8 +1,8 @@
 //! The tiers outside the process: foyer's blocks on disk, and an object store.
 //!
-//! Name and cipher of an entry are derived from its key and a secret of the mesh, so nobody else can read an entry, test
-//! for a statement, or pass one entry off as another. The store has a folder for even days and one for odd days; a node
-//! empties the one that is not in use.
+//! Name and cipher of an entry are derived from its key and a secret of the mesh, so nobody else can read an entry,
+//! test for a statement, or pass one entry off as another. The store has a folder for even days and one for odd days; a
+//! node empties the one that is not in use.
 
 use std::{sync::Arc, time::Duration};
 

@@ -3,8 +3,8 @@
 //! ordered maps.
 //!
 //! INVARIANT: a refused command changes nothing. The epoch is raised if and only if something has changed that plans
-//! depend on: not by registers, quotas, uses of keys and audit heads. Every command may be proposed again after a lost
-//! reply: the second time it changes nothing.
+//! depend on: not by registers, quotas, runs, uses of keys and audit heads. Every command may be proposed again after a
+//! lost reply: the second time it changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,8 @@ use greylag_protocol::{
 };
 
 use super::{
-    MEMBERS_MAX, WANTED_BYTES_MAX, authority, governance, grants, levels, members, registers, resources, sources,
+    MEMBERS_MAX, WANTED_BYTES_MAX, authority, governance, grants, levels, members, registers, resources, schedules,
+    sources,
 };
 
 /// The result of a command, before the epoch is updated.
@@ -104,6 +105,7 @@ fn change(state: &mut ControlState, command: &Command) -> Result<Change> {
         Command::Quota(command) => governance::quota(&mut state.governance.quotas, command).map(Change::Quota),
         Command::ReportIdleRoles { node, roles } => members::rest(state, *node, roles),
         Command::ReportRelease { node, release } => levels::report_release(state, *node, release),
+        Command::Run { subject, command } => schedules::apply_command(state, subject, command).map(|()| Change::None),
         Command::RaiseLevel { to } => levels::raise_level(state, *to),
         Command::AddRole { role, .. } if state.desired.contains_key(role) => Ok(Change::None),
         Command::AddRole { role, desired } => want(state, role, Some(desired)),

@@ -78,6 +78,8 @@ impl Archive {
             releases: Default::default(),
             unreached: Default::default(),
             governance: Governance { bearers: Default::default(), ..old.governance.clone() },
+            // The versions that were published then may have been cleaned away since.
+            schedules: old.schedules.keys().map(|subject| (subject.clone(), Default::default())).collect(),
             ..old.clone()
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    state::{Dashboard, Description, GlossaryTerm, Metadata, Versioned},
+    state::{Contract, ControlState, Dashboard, Description, GlossaryTerm, Metadata, Versioned},
     wire,
 };
 use serde::Serialize;
@@ -26,6 +26,7 @@ struct Limits {
 const DESCRIPTIONS: Limits = Limits { kind: "description", count_max: 10_000, bytes_max: 8 << 10 };
 const TERMS: Limits = Limits { kind: "term", count_max: 2_000, bytes_max: 8 << 10 };
 const DASHBOARDS: Limits = Limits { kind: "dashboard", count_max: 200, bytes_max: 64 << 10 };
+const CONTRACTS: Limits = Limits { kind: "contract", count_max: 500, bytes_max: 32 << 10 };
 const TOTAL_BYTES_MAX: usize = 2 << 20;
 
 pub(super) fn put_description(all: &mut Metadata, value: &Description, expected: Option<u64>) -> Result<Change> {
@@ -42,6 +43,10 @@ pub(super) fn put_term(all: &mut Metadata, value: &GlossaryTerm, expected: Optio
 
 pub(super) fn put_dashboard(all: &mut Metadata, value: &Dashboard, expected: Option<u64>) -> Result<Change> {
     put_within(&DASHBOARDS, &mut all.dashboards, &value.name, value, expected)
+}
+
+pub(super) fn put_contract(state: &mut ControlState, value: &Contract, expected: Option<u64>) -> Result<Change> {
+    put_within(&CONTRACTS, &mut state.contracts, &value.name, value, expected)
 }
 
 /// GL6002 if a description names it.

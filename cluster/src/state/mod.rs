@@ -17,6 +17,7 @@ mod metadata;
 mod part;
 mod registers;
 mod resources;
+mod schedules;
 mod snapshot;
 mod sources;
 mod views;

@@ -37,6 +37,8 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
         level,
         releases,
         metadata: _,
+        contracts: _,
+        schedules: _,
     } = state;
     let understood = state.find_level_of(node);
     let mut part = ControlState {

@@ -15,7 +15,7 @@ use super::{
     GOVERNANCE_NAME_BYTES_MAX,
     apply::{Change, refused},
     governance::{check_name, note_decisive},
-    history, metadata, sources, views,
+    history, metadata, schedules, sources, views,
 };
 
 /// Policies at a time.
@@ -44,6 +44,7 @@ pub(super) fn put(
     let id = resource.id();
     let before = state.resource(&id);
     let change = store(state, resource, expect_version, by, now_unix_ms)?;
+    schedules::follow_resource(state, &id, before.as_ref());
     history::note(state, id, before, by, now_unix_ms);
     Ok(change)
 }
@@ -66,6 +67,7 @@ fn store(
         Resource::Term(term) => return metadata::put_term(&mut state.metadata, term, expect_version),
         Resource::Description(value) => return metadata::put_description(&mut state.metadata, value, expect_version),
         Resource::Dashboard(value) => return metadata::put_dashboard(&mut state.metadata, value, expect_version),
+        Resource::Contract(value) => return metadata::put_contract(state, value, expect_version),
         Resource::Quota { key, limit } => return put_quota(&mut governance.quotas, key, *limit, now_unix_ms),
         Resource::Policy { id, text } => {
             let (text, changed_by) = (text.clone(), by.to_owned());
@@ -83,6 +85,7 @@ fn store(
 pub(super) fn delete(state: &mut ControlState, id: &ResourceId, by: &str, now_unix_ms: u64) -> Result<Change> {
     let before = state.resource(id);
     let change = remove(state, id, now_unix_ms)?;
+    schedules::follow_resource(state, id, before.as_ref());
     history::note(state, id.clone(), before, by, now_unix_ms);
     Ok(change)
 }
@@ -95,6 +98,7 @@ fn remove(state: &mut ControlState, id: &ResourceId, now_unix_ms: u64) -> Result
         ResourceId::Term(name) => return metadata::delete_term(&mut state.metadata, name),
         ResourceId::Description(name) => return Ok(metadata::delete_named(&mut state.metadata.descriptions, name)),
         ResourceId::Dashboard(name) => return Ok(metadata::delete_named(&mut state.metadata.dashboards, name)),
+        ResourceId::Contract(name) => return Ok(metadata::delete_named(&mut state.contracts, name)),
         ResourceId::Quota(key) => {
             return Ok(Change::QuotaLimit { changed: governance.quotas.set_limit(key, None, now_unix_ms) });
         }

@@ -54,8 +54,9 @@ impl Connectors {
 
     /// With all that a node's configuration allows to sources.
     pub fn for_node(self, config: &NodeConfig, mesh: MeshId) -> Self {
+        let permissions = Sources { allow_writes: config.sources.allow_writes || config.dev, ..config.sources };
         let (egress, drivers) = (config.egress.clone(), config.adbc.clone());
-        Self { egress, drivers, mesh: Some(mesh), ..self.with_permissions(config.sources) }
+        Self { egress, drivers, mesh: Some(mesh), ..self.with_permissions(permissions) }
     }
 
     /// Waits until no connection is in use. That of an abandoned statement is, until its server has stopped it.

@@ -1,8 +1,8 @@
 //! Connectors: one module for each kind of source, behind the port `greylag_actors::ports::edge::Connector`.
 //!
 //! A connector opens its source read-only, reports its schema, runs one `SELECT` at a time in the source's own dialect
-//! and streams Arrow batches with bounded memory. It makes no access decisions, and stores no rows. Every connector
-//! must pass the suite in `conformance`.
+//! and streams Arrow batches with bounded memory. It makes no access decisions, and only `files::writing` stores rows.
+//! Every connector must pass the suite in `conformance`.
 //!
 //! INVARIANT: a stored value that does not fit its column's type is an error that names the column, never a NULL, a
 //! zero or another value.

@@ -28,6 +28,7 @@ pub fn record(node: Arc<Node>, closing: &CancellationToken) -> Result<Render> {
     Ok(Arc::new(move || {
         let ctx = node.ctx();
         metrics::bounds(&ctx.bounds.rows(ctx.node));
+        metrics::report_promises(&ctx.mesh.state(), ctx.environment.clock.unix_ms());
         recorder.render()
     }))
 }

@@ -72,6 +72,7 @@ fn proposer(command: &Command) -> Proposer {
         | Command::PutGrant { .. }
         | Command::RevokeGrant { .. }
         | Command::SetDraining { .. }
+        | Command::Run { .. }
         | Command::RaiseLevel { .. }
         | Command::Register { .. } => Proposer::Allowed(Coordinator),
         Command::Govern(command) => governor(command),

@@ -8,6 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::write::{WriteReply, WriteRequest};
 pub use crate::ipc::Compression;
 use crate::{
     ids::{AttemptId, Epoch, NodeId, SourceName, TraceId},
@@ -60,6 +61,12 @@ pub enum EdgeRequest {
     },
     ListFiles {
         source: SourceName,
+    },
+    /// Needs `Level::RESULTS`.
+    Write {
+        source: SourceName,
+        epoch: Epoch,
+        request: WriteRequest,
     },
 }
 
@@ -169,6 +176,7 @@ pub enum EdgeReply {
     /// In the order of the request; empty if the source has no versions.
     Pins(Vec<Pin>),
     Files(Vec<FileRow>),
+    Written(WriteReply),
 }
 
 /// Last frame of the response to `Query`. It shows that the stream is complete; TLS protects its content.

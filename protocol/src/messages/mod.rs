@@ -9,3 +9,4 @@ pub mod health;
 pub mod history;
 pub mod join;
 pub mod observed;
+pub mod write;

@@ -1,14 +1,19 @@
-//! Parses the coordinator's commands: `CREATE` and `DROP` of resources, `COMMENT ON`, `KILL QUERY`, and listings.
+//! Parses the coordinator's commands: `CREATE` and `DROP` of resources, `COMMENT ON`, `REFRESH`, `KILL QUERY`, and
+//! listings.
 
 use std::collections::BTreeMap;
 
 use super::{tokens::Token, words::Words};
 use crate::{
+    duration::{DURATION_FORM, parse_duration},
     error::{ErrorCode, MeshError, Result},
     ids::{QueryId, SourceName},
     name::dotted,
-    state::{Resource, ResourceId, SourceSpec, View},
+    state::{Extent, Materialization, Resource, ResourceId, SourceSpec, View},
 };
+
+const MATERIALIZED_FORM: &str =
+    "CREATE MATERIALIZED VIEW name [IN source] [REFRESH EVERY 5 minutes] [INCREMENTAL BY column] AS SELECT ...";
 
 /// A statement that stands for an administrator call.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,6 +33,10 @@ pub enum AdminCommand {
         on: Commented,
         name: Vec<String>,
         text: Option<String>,
+    },
+    Refresh {
+        view: String,
+        extent: Extent,
     },
 }
 
@@ -87,12 +96,15 @@ pub(super) fn parse_kill(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
 
 /// `DROP kind [IF EXISTS] name`. `None` if `kind` is not a kind of resource.
 pub(super) fn parse_drop(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
+    if words.take_keyword("materialized") && !words.peek().is_some_and(|token| token.is("view")) {
+        return Err(words.report_expected("VIEW"));
+    }
     let Some(kind) = ResourceId::NAMED_KINDS.into_iter().find(|kind| words.take_keyword(kind)) else {
         return Ok(None);
     };
     let if_exists = words.take_keyword("if") && words.take_keyword("exists");
     let name = match kind {
-        "description" => dotted(read_parts(&mut words)?.iter().map(String::as_str)),
+        "description" | "contract" => dotted(read_parts(&mut words)?.iter().map(String::as_str)),
         _ => read_resource_name(&mut words, kind)?,
     };
     let id = ResourceId::named(kind, &name)?;
@@ -100,12 +112,25 @@ pub(super) fn parse_drop(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
     Ok(Some(AdminCommand::Drop { id, if_exists }))
 }
 
-/// `CREATE [OR REPLACE] VIEW | SOURCE ...`. `None` for any other `CREATE`.
+/// `REFRESH MATERIALIZED VIEW [CONCURRENTLY] name [FULL]`. No refresh blocks a reader.
+pub(super) fn parse_refresh(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
+    if !(words.take_keyword("materialized") && words.take_keyword("view")) {
+        return Ok(None);
+    }
+    words.take_keyword("concurrently");
+    let view = read_resource_name(&mut words, "view")?;
+    let extent = if words.take_keyword("full") { Extent::Whole } else { Extent::AsDeclared };
+    check_end(words)?;
+    Ok(Some(AdminCommand::Refresh { view, extent }))
+}
+
+/// `CREATE [OR REPLACE] [MATERIALIZED] VIEW | SOURCE ...`. `None` for any other `CREATE`.
 pub(super) fn parse_create(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
     let replace = words.take_keyword("or") && words.take_keyword("replace");
+    let is_materialized = words.take_keyword("materialized");
     let resource = if words.take_keyword("view") {
-        Resource::View(Box::new(read_view(words)?))
-    } else if words.take_keyword("source") {
+        Resource::View(Box::new(read_view(words, is_materialized)?))
+    } else if !is_materialized && words.take_keyword("source") {
         Resource::Source(read_source(words)?)
     } else {
         return Ok(None);
@@ -162,16 +187,42 @@ fn read_resource_name(words: &mut Words<'_>, kind: &str) -> Result<String> {
 }
 
 /// `name [COMMENT 'text'] [MEASURES (revenue AS sum(price), ...)] AS query`
-fn read_view(mut words: Words<'_>) -> Result<View> {
+fn read_view(mut words: Words<'_>, is_materialized: bool) -> Result<View> {
     let name = read_resource_name(&mut words, "view")?;
+    let materialized = is_materialized.then(|| read_materialization(&mut words)).transpose()?;
     let description = words.take_keyword("comment").then(|| words.read_text("the comment")).transpose()?;
     let measures = if words.take_keyword("measures") { read_measures(&mut words)? } else { BTreeMap::new() };
     let Some(begin) = words.take_keyword_end("as") else {
         let form = "CREATE VIEW name [COMMENT 'text'] [MEASURES (name AS aggregate)] AS SELECT ...";
-        return Err(words.report_expected(form));
+        return Err(words.report_expected(if is_materialized { MATERIALIZED_FORM } else { form }));
     };
     let sql = words.sql[begin..].trim().trim_end_matches(';').trim_end().to_owned();
-    Ok(View { name, sql, description, measures, query: None })
+    Ok(View { name, sql, description, measures, query: None, materialized })
+}
+
+fn read_materialization(words: &mut Words<'_>) -> Result<Materialization> {
+    let mut found = Materialization::default();
+    loop {
+        if words.take_keyword("in") {
+            found.source = words.read_name("the name of a writable source")?;
+        } else if words.take_keyword("refresh") {
+            let begin = words.take_keyword_end("every").ok_or_else(|| words.report_expected("EVERY"))?;
+            found.every_ms = Some(read_interval(words, begin)?);
+        } else if words.take_keyword("incremental") {
+            words.take_keyword_end("by").ok_or_else(|| words.report_expected("BY"))?;
+            found.incremental_by = Some(words.read_name("the name of a column")?);
+        } else {
+            return Ok(found);
+        }
+    }
+}
+
+/// `5 minutes`, `'5m'` or `INTERVAL '5' minute`, in milliseconds.
+fn read_interval(words: &mut Words<'_>, begin: usize) -> Result<u64> {
+    let (begin, sql) = (words.take_keyword_end("interval").unwrap_or(begin), words.sql);
+    let found = words.take(2).find_map(|(_, _, end)| parse_duration(&sql[begin..end].replace('\'', "")));
+    let invalid = || MeshError::new(ErrorCode::Syntax, format!("what follows REFRESH EVERY must be {DURATION_FORM}"));
+    Ok(found.ok_or_else(invalid)?.as_millis() as u64)
 }
 
 /// `(name AS aggregate, ...)`

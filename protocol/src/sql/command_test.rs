@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     ErrorCode, QueryId,
-    state::{Resource, ResourceId},
+    state::{Materialization, Resource, ResourceId},
 };
 
 fn parse(sql: &str, handler: Handler) -> Command {
@@ -251,6 +251,7 @@ fn drop_takes_every_kind_of_named_resource() {
             ResourceId::Term(_) => "term",
             ResourceId::Description(_) => "description",
             ResourceId::Dashboard(_) => "dashboard",
+            ResourceId::Contract(_) => "contract",
             ResourceId::Governance => "governance",
         });
     }
@@ -326,5 +327,32 @@ proptest! {
             [Session, Connection, Coordinator].map(|handler| Command::parse(&sql, handler).map_err(|error| error.code));
         prop_assert!(session == Ok(None) || session == connection, "{}", sql);
         prop_assert!(coordinator == Ok(None) || connection == Ok(None), "{}", sql);
+    }
+}
+
+#[test]
+fn the_clauses_of_a_materialized_view_come_in_any_order() {
+    let expected =
+        Materialization { source: "store".into(), every_ms: Some(300_000), incremental_by: Some("Day".into()) };
+    for interval in ["5 minutes", "5m", "'5 Minutes'", "INTERVAL '5' MINUTE", "interval '300 seconds'"] {
+        let mut clauses = [&format!("REFRESH EVERY {interval}"), "IN store", "INCREMENTAL BY \"Day\""];
+        for _ in 0..clauses.len() {
+            clauses.rotate_left(1);
+            let sql = format!("CREATE MATERIALIZED VIEW views.v {} COMMENT 'c' AS SELECT 1;", clauses.join(" "));
+            let Command::Admin(AdminCommand::Create { resource: Resource::View(view), .. }) = parse(&sql, Coordinator)
+            else {
+                panic!("{sql}")
+            };
+            assert_eq!((&*view.name, &*view.sql, view.materialized.as_ref()), ("v", "SELECT 1", Some(&expected)));
+            for end in "CREATE MATERIALIZED VIEW".len()..sql.find(" AS ").unwrap() {
+                assert!(Command::parse(&sql[..end], Coordinator).is_err(), "{}", &sql[..end]);
+            }
+        }
+    }
+    for clause in ["REFRESH", "REFRESH EVERY 5", "REFRESH EVERY 1 month", "REFRESH EVERY 1h 5m", "INCREMENTAL n"] {
+        assert!(
+            Command::parse(&format!("CREATE MATERIALIZED VIEW v {clause} AS SELECT 1"), Coordinator).is_err(),
+            "{clause}"
+        );
     }
 }

@@ -160,6 +160,10 @@ pub enum Command {
         role: Role,
         desired: DesiredRole,
     },
+    Run {
+        subject: String,
+        command: super::RunCommand,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -231,6 +235,7 @@ impl fmt::Display for Command {
             Command::ReportRelease { node, release } => write!(f, "{node} supports level {}", release.level_max),
             Command::RaiseLevel { to } => write!(f, "raise the level to {to}"),
             Command::AddRole { role, .. } => write!(f, "add role {role}"),
+            Command::Run { subject, .. } => write!(f, "run of {subject}"),
         }
     }
 }

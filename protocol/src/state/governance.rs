@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{
-    ApiKey, AuditHead, BearerToken, ControlState, CredentialStatus, Dashboard, Description, GlossaryTerm, QuotaKey,
-    QuotaLedger, SourceSpec, View,
+    ApiKey, AuditHead, BearerToken, Contract, ControlState, CredentialStatus, Dashboard, Description, GlossaryTerm,
+    QuotaKey, QuotaLedger, SourceSpec, View,
 };
 use crate::{
     error::{ErrorCode, MeshError, Result},
@@ -50,6 +50,7 @@ pub enum Resource {
     Term(GlossaryTerm),
     Description(Description),
     Dashboard(Dashboard),
+    Contract(Box<Contract>),
 }
 
 /// Identifies a declared resource.
@@ -66,6 +67,7 @@ pub enum ResourceId {
     Term(String),
     Description(String),
     Dashboard(String),
+    Contract(String),
 }
 
 impl Resource {
@@ -81,6 +83,7 @@ impl Resource {
             Self::Term(term) => ResourceId::Term(term.name.clone()),
             Self::Description(description) => ResourceId::Description(description.name.clone()),
             Self::Dashboard(dashboard) => ResourceId::Dashboard(dashboard.name.clone()),
+            Self::Contract(contract) => ResourceId::Contract(contract.name.clone()),
         }
     }
 
@@ -92,7 +95,8 @@ impl Resource {
             Self::Source(_) => 2,
             Self::Tag { .. } => 3,
             Self::Policy { .. } => 4,
-            Self::Quota { .. } => 5,
+            // A contract has to be there for the first refresh of its view.
+            Self::Quota { .. } | Self::Contract(_) => 5,
             Self::View(_) => 6,
             Self::Term(_) => 7,
             Self::Description(_) => 8,
@@ -115,17 +119,29 @@ impl fmt::Display for ResourceId {
             Self::Term(name) => write!(f, "term {name}"),
             Self::Description(name) => write!(f, "description {name}"),
             Self::Dashboard(name) => write!(f, "dashboard {name}"),
+            Self::Contract(name) => write!(f, "contract {name}"),
         }
     }
 }
 
 impl ResourceId {
     /// The kinds whose resources have a name and can be dropped: all but `governance`.
-    pub const NAMED_KINDS: [&str; 9] =
-        ["source", "policy", "tag", "attribute", "quota", "view", "term", "description", "dashboard"];
+    pub const NAMED_KINDS: [&str; 10] =
+        ["source", "policy", "tag", "attribute", "quota", "view", "term", "description", "dashboard", "contract"];
 
-    pub const KINDS: [&str; 10] =
-        ["source", "policy", "tag", "attribute", "governance", "quota", "view", "term", "description", "dashboard"];
+    pub const KINDS: [&str; 11] = [
+        "source",
+        "policy",
+        "tag",
+        "attribute",
+        "governance",
+        "quota",
+        "view",
+        "term",
+        "description",
+        "dashboard",
+        "contract",
+    ];
 
     /// `kind` is one of [`Self::KINDS`]. A quota is named `ORGANISATION/PERIOD` or `ORGANISATION/AGENT/PERIOD`. GL6002
     /// for anything else.
@@ -141,6 +157,7 @@ impl ResourceId {
             "term" => Self::Term(name.to_owned()),
             "description" => Self::Description(name.to_owned()),
             "dashboard" => Self::Dashboard(name.to_owned()),
+            "contract" => Self::Contract(name.to_owned()),
             "quota" => Self::Quota(QuotaKey::named(name).ok_or_else(|| {
                 invalid(format!("`{name}` is not `ORGANISATION/PERIOD`; periods are second, hour, day and month"))
             })?),
@@ -158,7 +175,8 @@ impl ControlState {
             .chain(self.sources.keys().cloned().map(ResourceId::Source))
             .chain(tags.keys().cloned().map(ResourceId::Tag))
             .chain(policies.keys().cloned().map(ResourceId::Policy))
-            .chain(quotas.quotas.keys().cloned().map(ResourceId::Quota));
+            .chain(quotas.quotas.keys().cloned().map(ResourceId::Quota))
+            .chain(self.contracts.keys().cloned().map(ResourceId::Contract));
         // Views after those that they use.
         let mut views: Vec<&View> = self.views.values().map(|view| &view.value).collect();
         views.sort_by_key(|view| view.query.as_ref().map_or(0, |query| query.depth));
@@ -186,6 +204,7 @@ impl ControlState {
                 Resource::Description(self.metadata.descriptions.get(&name)?.value.clone())
             }
             ResourceId::Dashboard(name) => Resource::Dashboard(self.metadata.dashboards.get(&name)?.value.clone()),
+            ResourceId::Contract(name) => Resource::Contract(Box::new(self.contracts.get(&name)?.value.clone())),
         })
     }
 }

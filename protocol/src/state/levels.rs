@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Allowed, CACHE_TTL, Command, ControlState, DesiredRole, GovernCommand, Member, Period, QuotaCommand, RegisterOp,
-    Resource, ResourceId, Role, RoleCount,
+    Resource, ResourceId, Role, RoleCount, SourceSpec, WRITABLE,
 };
 use crate::{ErrorCode, MeshError, NodeId, Result, level::Level};
 
@@ -58,15 +58,23 @@ impl ResourceId {
             | Self::Quota(_)
             | Self::View(_) => Level::OLDEST,
             Self::Term(_) | Self::Description(_) | Self::Dashboard(_) => Level::CONSOLE,
+            Self::Contract(_) => Level::RESULTS,
         }
     }
 }
 
 impl Resource {
     pub fn level(&self) -> Level {
-        let Self::Source(source) = self else { return self.id().level() };
-        let is_new_kind = matches!(source.kind.as_str(), "rest" | "adbc" | "flight_sql");
-        if is_new_kind || source.options.contains_key(CACHE_TTL) { Level::RESULTS } else { Level::OLDEST }
+        let is_newer = |source: &SourceSpec| {
+            matches!(source.kind.as_str(), "rest" | "adbc" | "flight_sql")
+                || [CACHE_TTL, WRITABLE].iter().any(|option| source.options.contains_key(*option))
+        };
+        let is_materialized = matches!(self, Self::View(view) if view.materialized.is_some());
+        if is_materialized || matches!(self, Self::Source(source) if is_newer(source)) {
+            Level::RESULTS
+        } else {
+            self.id().level()
+        }
     }
 }
 
@@ -81,6 +89,7 @@ impl Command {
             Self::PutGrant { grant } => grant.allowed.iter().flatten().map(Allowed::level).max().unwrap_or_default(),
             Self::PutResource { resource, .. } => resource.level(),
             Self::DeleteResource { id, .. } => id.level(),
+            Self::Run { .. } => Level::RESULTS,
             Self::Form { .. }
             | Self::Admit { .. }
             | Self::Restore { .. }

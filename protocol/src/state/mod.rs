@@ -5,12 +5,14 @@ mod access;
 mod allowed;
 mod calendar;
 mod command;
+mod contract;
 mod governance;
 mod history;
 mod levels;
 mod metadata;
 mod quota;
 mod register;
+mod schedule;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +29,7 @@ pub use access::{ApiKey, AuditHead, BearerToken, CredentialStatus, Network, Scop
 pub use allowed::{Allowed, AllowedRoles};
 pub use calendar::{Period, utc_text};
 pub use command::{Command, Outcome, RoleChange};
+pub use contract::{Contract, Finding, PromiseKind, PromiseStatus};
 pub use governance::{
     AttributeKind, Budget, FOUNDING_POLICIES, GovernCommand, Governance, GovernanceSettings, Prices, Resource,
     ResourceId, StoredPolicy, TagPlace, Versioned,
@@ -36,7 +39,8 @@ pub use levels::list_standard_roles;
 pub use metadata::{Chart, Dashboard, Description, GlossaryTerm, Metadata, Panel};
 pub use quota::{Lease, LeaseId, PeriodUse, Quota, QuotaCommand, QuotaKey, QuotaLedger, QuotaOutcome};
 pub use register::{RecentChange, Register, RegisterExpect, RegisterOp, RegisterRequest, Registers};
-pub use view::{VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views};
+pub use schedule::{EndedRun, Extent, Input, OpenRun, Publication, RunCommand, Schedule, StoredVersion};
+pub use view::{Materialization, VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views, qualify_view};
 
 /// Version of the snapshot format. New fields and variants leave it alone: see [`crate::level`].
 pub const STATE_VERSION: u16 = 10;
@@ -81,6 +85,11 @@ pub struct ControlState {
     pub releases: BTreeMap<NodeId, Release>,
     #[serde(default, skip_serializing_if = "Metadata::is_empty")]
     pub metadata: Metadata,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub contracts: BTreeMap<String, Versioned<Contract>>,
+    /// One for each materialized view and each contract, by the full name of its subject.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub schedules: BTreeMap<String, Schedule>,
 }
 
 /// Facts about the mesh, set when it is founded.
@@ -186,8 +195,14 @@ skip_unknown_fields_of_nodes!(SourceSpec);
 pub const JOIN_KEYS: &str = "join_keys";
 /// The option of every source that says for how long cached results of it may be served.
 pub const CACHE_TTL: &str = "cache_ttl";
+/// The option of a `delta` source that lets the mesh store tables in it.
+pub const WRITABLE: &str = "writable";
 
 impl SourceSpec {
+    pub fn is_writable(&self) -> bool {
+        matches!(self.options.get(WRITABLE).map(String::as_str), Some("true" | "yes" | "on" | "1"))
+    }
+
     pub fn find_cache_ttl(&self) -> Option<std::time::Duration> {
         crate::duration::parse_duration(self.options.get(CACHE_TTL)?)
     }

@@ -26,6 +26,32 @@ pub struct View {
     pub measures: BTreeMap<String, String>,
     /// What the coordinator has found out about the query before storing it. `None` in documents.
     pub query: Option<ViewQuery>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub materialized: Option<Materialization>,
+}
+
+/// Where and when a view's rows are stored.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Materialization {
+    /// A writable source. The coordinator replaces an empty name by the only one.
+    pub source: String,
+    /// `None`: after the materialized views that it reads, and on request.
+    pub every_ms: Option<u64>,
+    /// A refresh replaces only the rows from the greatest value that this column has had.
+    pub incremental_by: Option<String>,
+}
+
+impl View {
+    /// The table that has its rows.
+    pub fn name_storage(&self) -> Option<TableName> {
+        let source = self.materialized.as_ref()?.source.clone();
+        Some(TableName { source, schema: "main".to_owned(), table: self.name.clone() })
+    }
+}
+
+/// `greylag.views.NAME`, as contracts and schedules name a view.
+pub fn qualify_view(name: &str) -> String {
+    format!("greylag.{VIEWS_SCHEMA}.{name}")
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@ mod bearers;
 mod keys;
 mod levels;
 mod made;
+mod materialized;
 mod members;
 mod metadata;
 pub mod policy_validator;
@@ -36,6 +37,7 @@ use crate::{NodeCtx, chaos};
 
 pub(super) use audit_copy::copy_audit;
 pub(super) use keys::check_principal;
+pub(super) use materialized::refresh_view;
 pub(super) use metadata::resolve_commented;
 pub(super) use sign_in::{sign_in, sign_out};
 

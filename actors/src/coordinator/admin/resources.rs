@@ -13,10 +13,10 @@ use greylag_protocol::{
     statement::{AdminReply, Session},
 };
 
-use super::{Beside, done, metadata, settings, sources, views};
+use super::{Beside, done, materialized, metadata, settings, sources, views};
 use crate::{
     NodeCtx,
-    coordinator::{Coordinator, admin::policy_validator::PolicyValidator},
+    coordinator::{Coordinator, admin::policy_validator::PolicyValidator, runs::validate_contract},
 };
 
 pub(super) async fn put(
@@ -29,7 +29,8 @@ pub(super) async fn put(
     let state = ctx.mesh.state();
     let resource = match resource {
         Resource::View(view) => {
-            let view = views::planned(ctx, &*coordinator?, session, state.views.clone(), &view).await?;
+            let mut view = views::planned(ctx, &*coordinator?, session, state.views.clone(), &view).await?;
+            materialized::complete_view(&state, &mut view)?;
             Resource::View(Box::new(view))
         }
         Resource::Dashboard(dashboard) => {
@@ -41,7 +42,12 @@ pub(super) async fn put(
         }
     };
     let (by, now_unix_ms) = (session.principal.id.clone(), ctx.environment.clock.unix_ms());
-    done(ctx.mesh.propose(Command::PutResource { resource, expect_version, by, now_unix_ms }).await?)
+    let command = Command::PutResource { resource: resource.clone(), expect_version, by, now_unix_ms };
+    let reply = done(ctx.mesh.propose(command).await?)?;
+    if let Resource::View(view) = &resource {
+        materialized::erase_former_table(ctx, &state, &view.name, Some(view)).await;
+    }
+    Ok(reply)
 }
 
 pub(super) async fn check(
@@ -66,7 +72,8 @@ pub(super) async fn check(
         }
     }
     if let Resource::View(view) = resource {
-        views::planned(ctx, &*coordinator?, session, state.views, view).await?;
+        let mut view = views::planned(ctx, &*coordinator?, session, state.views.clone(), view).await?;
+        materialized::complete_view(&state, &mut view)?;
         return Ok(AdminReply::Fits { tables: 0 });
     }
     if let Resource::Dashboard(dashboard) = resource {
@@ -94,12 +101,19 @@ pub(super) async fn delete(
         return Err(MeshError::new(ErrorCode::UnknownSource, format!("unknown source `{name}`")));
     }
     let policies_use_it = matches!(id, ResourceId::Tag(_) | ResourceId::Attribute(_));
-    let command =
-        Command::DeleteResource { id, by: session.principal.id.clone(), now_unix_ms: ctx.environment.clock.unix_ms() };
+    let command = Command::DeleteResource {
+        id: id.clone(),
+        by: session.principal.id.clone(),
+        now_unix_ms: ctx.environment.clock.unix_ms(),
+    };
     if policies_use_it {
         check_harmless(&coordinator?, &state, &command).await?;
     }
-    done(ctx.mesh.propose(command).await?)
+    let reply = done(ctx.mesh.propose(command).await?)?;
+    if let ResourceId::View(name) = &id {
+        materialized::erase_former_table(ctx, &state, name, None).await;
+    }
+    Ok(reply)
 }
 
 /// The name of the call that puts a resource, and of its subject, in the audit log.
@@ -118,6 +132,7 @@ pub(super) fn put_recorded(resource: &Resource) -> (&'static str, String) {
         Resource::Term(term) => ("put term", term.name.clone()),
         Resource::Description(description) => ("put description", description.name.clone()),
         Resource::Dashboard(dashboard) => ("put dashboard", dashboard.name.clone()),
+        Resource::Contract(contract) => ("put contract", contract.name.clone()),
     }
 }
 
@@ -134,6 +149,7 @@ pub(super) fn delete_recorded(id: &ResourceId) -> (&'static str, String) {
         ResourceId::Term(name) => ("drop term", name.clone()),
         ResourceId::Description(name) => ("drop description", name.clone()),
         ResourceId::Dashboard(name) => ("drop dashboard", name.clone()),
+        ResourceId::Contract(name) => ("drop contract", name.clone()),
     }
 }
 
@@ -153,6 +169,7 @@ pub(super) async fn validate(
         Resource::Tag { .. } | Resource::Attribute { .. } => {
             check_harmless(&coordinator?, state, &Command::put(resource.clone())).await?;
         }
+        Resource::Contract(contract) => validate_contract(ctx, contract).await?,
         Resource::Source(_)
         | Resource::Governance(_)
         | Resource::Quota { .. }
@@ -195,6 +212,7 @@ fn check_alone(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
         | Resource::Attribute { .. }
         | Resource::Quota { .. }
         | Resource::View(_)
+        | Resource::Contract(_)
         | Resource::Dashboard(_) => Ok(()),
     }
 }

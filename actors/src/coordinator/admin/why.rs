@@ -37,6 +37,8 @@ pub(super) async fn explain(
     let (resolver, session) = (coordinator.clone(), session.clone());
     let references = computed(&ctx.computing, Cores::One, "parsing", (), async move {
         let sql = resolver.translate(&session, &sql)?;
+        // A materialized view is explained as its query, not as the table that the administrator would get.
+        let sql = resolver.ctx.engine.expand(&sql, &resolver.ctx.mesh.state().views)?.unwrap_or(sql);
         let statement = catalog::parse(&resolver.ctx, &session, &resolver.catalog.view().catalog, &sql).await?;
         resolver.catalog.references(&statement, &session).await
     });

@@ -20,7 +20,7 @@ use greylag_protocol::{
 use crate::{
     NodeCtx,
     coordinator::query::decision::requested,
-    policy::port::visibility_of,
+    policy::port::{may_read_stored, visibility_of},
     ports::planner::{Catalog, ParsedStatement, References},
 };
 
@@ -65,7 +65,8 @@ fn with_search_path(catalog: &Arc<Catalog>, session: &Session) -> Arc<Catalog> {
 }
 
 /// Parses a statement, after putting the queries of views in the place of their names. To a principal that may not know
-/// of all tables of a view it is as if the view did not exist.
+/// of all tables of a view it is as if the view did not exist. One that may not read a materialized view's table gets
+/// its query.
 pub async fn parse(
     ctx: &Arc<NodeCtx>,
     session: &Session,
@@ -74,6 +75,15 @@ pub async fn parse(
 ) -> Result<Arc<dyn ParsedStatement>> {
     let state = ctx.mesh.state();
     let mut views = named_views(&state.views, sql);
+    for view in views.values_mut().map(|view| &mut view.value) {
+        if let Some(table) = view
+            .name_storage()
+            .filter(|table| state.is_writable(&table.source) && state.find_publication(table).is_some())
+            && may_read_stored(ctx, session, table).await?
+        {
+            point_at_storage(view, "");
+        }
+    }
     if !views.is_empty() && !session.principal.is_admin() {
         let tables = views.values().filter_map(|view| view.value.query.as_ref()).flat_map(|query| &query.tables);
         let tables: BTreeSet<TableName> = tables.cloned().collect();
@@ -86,6 +96,14 @@ pub async fn parse(
     }
     let expanded = if views.is_empty() { None } else { ctx.engine.expand(sql, &views)? };
     ctx.engine.parse(expanded.as_deref().unwrap_or(sql))
+}
+
+/// Makes a materialized view read its table, with `clause` after its name, in place of its query.
+pub fn point_at_storage(view: &mut View, clause: &str) {
+    if let (Some(TableName { source, schema, table }), Some(query)) = (view.name_storage(), &mut view.query) {
+        query.text = format!("SELECT * FROM \"{source}\".\"{schema}\".\"{table}\"{clause}");
+        query.tables.clear();
+    }
 }
 
 /// Whether the text may name a view. With the view's query in its place it may be much longer.

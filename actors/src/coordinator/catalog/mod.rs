@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-pub use self::known::{may_name_view, nothing, parse};
+pub use self::known::{may_name_view, nothing, parse, point_at_storage};
 use self::{
     actor::{CatalogActor, CatalogMessage, has_files},
     core::CatalogView,

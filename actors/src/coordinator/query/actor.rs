@@ -12,7 +12,6 @@ use ractor_cluster::RactorMessage;
 
 use super::{
     described::Described,
-    metering::Meter,
     pipeline,
     state::{Announced, Ending, Query, StatementRequest, caller_gone, lost},
 };
@@ -27,17 +26,17 @@ pub async fn start(
     coordinator: &Arc<Coordinator>,
     request: StatementRequest,
     described: Option<Described>,
-) -> Result<(Arc<Meter>, RunningStatement)> {
+) -> Result<(Arc<Query>, RunningStatement)> {
     let (query, announced) = Query::open(coordinator, request, described);
-    let (id, meter, digests) = (query.id, query.meter.clone(), query.digests.clone());
+    let (id, digests) = (query.id, query.digests.clone());
     let mut waiting = Waiting(Some(Arc::downgrade(&query)));
-    let actor = Actor::spawn_linked(None, QueryActor, query, coordinator.cell.clone()).await;
+    let actor = Actor::spawn_linked(None, QueryActor, query.clone(), coordinator.cell.clone()).await;
     actor.map_err(|error| {
         MeshError::new(ErrorCode::ShuttingDown, format!("the statement could not be started: {error}"))
     })?;
     let Announced { schema, rows } = announced.await.unwrap_or_else(|_| Err(lost(&coordinator.ctx)))?;
     waiting.0 = None;
-    Ok((meter, RunningStatement { query: id, schema, batches: Box::pin(rows), digests, correction: None }))
+    Ok((query, RunningStatement { query: id, schema, batches: Box::pin(rows), digests, correction: None }))
 }
 
 /// Ends a statement whose caller no longer waits for its plan.

@@ -1,7 +1,7 @@
 //! Whether a statement's result can be cached, under which key, and for how long.
 //!
-//! INVARIANT: statements with one key have the same query, values, options, row filters and masks, over the same versions
-//! of the same tables. A table without a version limits the result's age.
+//! INVARIANT: statements with one key have the same query, values, options, row filters and masks, over the same
+//! versions of the same tables. A table without a version limits the result's age.
 
 use greylag_protocol::{
     ipc::{Compression, Encoder},

@@ -140,6 +140,7 @@ pub async fn pin(query: &Query, references: &References, restarts: &Restarts) ->
         spread: query.id.0.as_u128() as u64,
     };
     let past = references.statement.past_tables(&references.catalog);
+    fix_published(query, &past, transaction.as_deref())?;
     let mut catalog: Option<Catalog> = None;
     partial::omit_known_losses(query, references);
     for source in list_sources(references) {
@@ -170,6 +171,23 @@ pub async fn pin(query: &Query, references: &References, restarts: &Restarts) ->
         catalog.get_or_insert_with(|| Catalog::clone(&references.catalog)).missing = missing;
     }
     Ok(catalog.map(|catalog| References { catalog: Arc::new(catalog), ..references.clone() }))
+}
+
+/// Other versions of a materialized view may have other inputs, or have failed their checks.
+fn fix_published(query: &Query, past: &[TableName], transaction: Option<&Kept>) -> Result<()> {
+    let published = query.findings.lock().grant.as_ref().map(|grant| grant.versions().to_vec());
+    for (table, version) in published.unwrap_or_default() {
+        if !past.iter().any(|past| past.source == table.source && AsOf::split_name(&past.table).0 == table.table) {
+            let kept = transaction.and_then(|transaction| transaction.get_version(&table));
+            query.pins.lock().fixed.entry(table).or_insert(kept.unwrap_or(version));
+        } else if !query.session.principal.is_admin() {
+            return Err(MeshError::new(
+                ErrorCode::Denied,
+                format!("only administrators may read other versions of `{table}`"),
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the tables whose descriptions differ from those in `source`.

@@ -125,8 +125,8 @@ async fn resolve_and_authorize(
     Ok(authorize(query, tables, &progress.restarts, progress.is_pinned).await?)
 }
 
-/// Gets the decision about a statement, and then, if it `pins`, the versions of its tables. If these have other columns,
-/// it is decided on again.
+/// Gets the decision about a statement, and then, if it `pins`, the versions of its tables. If these have other
+/// columns, it is decided on again.
 pub async fn authorize(query: &Query, tables: References, restarts: &Restarts, pins: bool) -> Result<Authorized> {
     let grant = query.step(Step::Decision, decision::authorize(query, &tables, restarts)).await?;
     let pinned = if pins { query.step(Step::Snapshot, pins::pin(query, &tables, restarts)).await? } else { None };

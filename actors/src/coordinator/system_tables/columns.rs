@@ -100,6 +100,7 @@ const COLUMNS: &[Column] = &[
     ("terms", Text, false),
     ("mask", Text, true),
     ("masked_by", Text, true),
+    ("logical_type", Text, true),
 ];
 const VIEWS: &[Column] = &[
     ("name", Text, false),
@@ -107,6 +108,29 @@ const VIEWS: &[Column] = &[
     ("description", Text, true),
     ("measures", Text, false),
     ("sql", Text, true),
+];
+const MATERIALIZED_VIEWS: &[Column] = &[
+    ("name", Text, false),
+    ("storage", Text, false),
+    ("refresh_every", Text, true),
+    ("incremental_by", Text, true),
+    ("state", Text, false),
+    ("node", Text, true),
+    ("started", Time, true),
+    ("published", Time, true),
+    ("due", Time, true),
+    ("version", Count, true),
+    ("rows", Count, true),
+    ("error", Text, true),
+];
+const CONTRACTS: &[Column] = &[
+    ("name", Text, false),
+    ("owner", Text, true),
+    ("kind", Text, false),
+    ("check_name", Text, true),
+    ("status", Text, false),
+    ("detail", Text, true),
+    ("checked", Time, true),
 ];
 const EVENTS: &[Column] = &[
     ("at", Time, false),
@@ -349,13 +373,15 @@ const DECISIONS: &[Column] = &[
 ];
 
 /// All system tables.
-pub const TABLES: [(&str, &[Column]); 33] = [
+pub const TABLES: [(&str, &[Column]); 35] = [
     ("nodes", NODES),
     ("roles", ROLES),
     ("sources", SOURCES),
     ("tables", TABLES_OF_SOURCES),
     ("columns", COLUMNS),
     ("views", VIEWS),
+    ("materialized_views", MATERIALIZED_VIEWS),
+    ("contracts", CONTRACTS),
     ("queries", QUERIES),
     ("subqueries", SUBQUERIES),
     ("actors", ACTORS),

@@ -7,8 +7,8 @@ use greylag_governance::policy::{TableFacts, Tagging};
 use greylag_protocol::{
     MeshError, Result, SourceName,
     messages::control::{RequestedTable, TableName, Visibility},
-    schema::{Dialect, NativeColumn, SourceSchema, TableSchema, WireSchema},
-    state::{Description, Metadata, VIEWS_SCHEMA, Views},
+    schema::{Dialect, LOGICAL_TYPE_MARK, NativeColumn, SourceSchema, TableSchema, WireSchema},
+    state::{ControlState, Description, VIEWS_SCHEMA, Views},
     statement::Session,
 };
 
@@ -35,10 +35,13 @@ impl KnownTable {
         self.of.as_ref().and_then(|(source, at)| source.tables.get(*at))
     }
 
-    fn add_descriptions(&mut self, metadata: &Metadata) {
+    fn add_descriptions(&mut self, state: &ControlState) {
         let name = self.name.to_string();
-        let own = metadata.descriptions.range(name.clone()..).take_while(|(other, _)| other.starts_with(&name));
+        let own = state.metadata.descriptions.range(name.clone()..).take_while(|(other, _)| other.starts_with(&name));
         self.descriptions = own.map(|(name, description)| (name.clone(), description.value.clone())).collect();
+        if let Some(owner) = state.contracts.get(&name).and_then(|contract| contract.value.owner.clone()) {
+            self.descriptions.entry(name).or_default().owner = Some(owner);
+        }
         self.comment = self.find_description(None).and_then(|own| own.text.clone()).or(self.comment.take());
     }
 
@@ -79,6 +82,12 @@ impl KnownTable {
         self.table().and_then(|table| table.native.get(at))
     }
 
+    /// Not of a masked column: the labels of an enum are its values.
+    pub fn find_logical_type(&self, at: usize) -> Option<String> {
+        let field = self.table()?.columns.0.fields().get(at)?;
+        field.metadata().get(LOGICAL_TYPE_MARK).filter(|_| !self.visibility.masked.contains(field.name())).cloned()
+    }
+
     /// The declared type of a column, if the source makes sure that its values have it.
     pub fn declared_type(&self, at: usize) -> Option<&str> {
         let is_enforced = self.of.as_ref().is_some_and(|(source, _)| source.dialect != Dialect::Sqlite);
@@ -93,10 +102,23 @@ impl KnownTable {
         }
     }
 
-    /// Tags of each column, in order.
-    pub fn tags(&self, tagging: &[Tagging]) -> Vec<String> {
+    /// Tags of each column, in order. Those of a materialized view inherit the tags of all that it has read.
+    pub fn tags(&self, tagging: &[Tagging], state: &ControlState) -> Vec<String> {
+        let storage = state.find_materialized(&self.name.to_string()).and_then(|view| view.name_storage());
+        let inputs =
+            state.find_publication(storage.as_ref().unwrap_or(&self.name)).into_iter().flat_map(|of| &of.inputs);
+        let inherited = inputs.flat_map(|input| {
+            let read = input.columns.0.fields().iter().filter(|field| input.read.contains(field.name()));
+            let facts = TableFacts::new(input.table.clone(), read.map(AsRef::as_ref), tagging);
+            facts.columns.into_iter().flat_map(|column| column.tags).chain(facts.tags)
+        });
+        let inherited = inherited.collect();
         let facts = TableFacts::new(self.name.clone(), self.columns.fields().iter().map(AsRef::as_ref), tagging);
-        facts.columns.into_iter().map(|column| column.tags.into_iter().collect::<Vec<_>>().join(",")).collect()
+        facts
+            .columns
+            .into_iter()
+            .map(|column| column.tags.union(&inherited).cloned().collect::<Vec<_>>().join(","))
+            .collect()
     }
 }
 
@@ -134,7 +156,7 @@ pub async fn known(coordinator: &Arc<Coordinator>, session: &Session) -> Result<
     let state = coordinator.ctx.mesh.state();
     let views = known_views(&state.views, &tables);
     tables.extend(views);
-    tables.iter_mut().for_each(|table| table.add_descriptions(&state.metadata));
+    tables.iter_mut().for_each(|table| table.add_descriptions(&state));
     let mut unavailable = view.catalog.unavailable.clone();
     unavailable.retain(|source, _| !view.pending.contains(source));
     Ok(Known { tables, unavailable })

@@ -18,6 +18,7 @@ mod reference_test;
 mod references;
 mod relations;
 mod resources;
+mod scheduled;
 
 use std::sync::Arc;
 
@@ -139,6 +140,8 @@ impl SystemTables for Tables {
             "terms" => declared::list_terms(&coordinator.ctx.mesh.state()),
             "dashboards" => declared::list_panels(&coordinator.ctx.mesh.state(), self.known().await?, reader),
             "relations" => relations::list_relations(&coordinator.ctx, self.known().await?, reader).await,
+            "materialized_views" => scheduled::list_views(&coordinator.ctx, self.known().await?, reader),
+            "contracts" => scheduled::list_promises(&coordinator.ctx, self.known().await?, reader),
             "quotas" => resources::quotas(coordinator),
             postgres::TIME_ZONES => postgres::list_time_zones(coordinator.ctx.environment.clock.unix_ms()),
             name if name.contains('.') => postgres::rows(name, &self.known().await?.tables, &self.session),

@@ -242,7 +242,7 @@ pub fn columns(coordinator: &Coordinator, known: &Known) -> Result<RecordBatch> 
         state.governance.tags.iter().flat_map(|(tag, places)| Tagging::of(tag, &places.value)).collect();
     let mut rows: Vec<Vec<Cell>> = Vec::new();
     for known in &known.tables {
-        let tags = known.tags(&tagging);
+        let tags = known.tags(&tagging, &state);
         let columns = known.columns.fields().iter().zip(tags).enumerate();
         let shown =
             columns.filter(|(_, (field, _))| !known.is_hidden(field.name()) && !is_unsupported(known, field.name()));
@@ -267,6 +267,7 @@ pub fn columns(coordinator: &Coordinator, known: &Known) -> Result<RecordBatch> 
                 list_terms(description).into(),
                 join_distinct(masks().map(|mask| &mask.mask)).into(),
                 join_distinct(masks().flat_map(|mask| &mask.policies)).into(),
+                known.find_logical_type(at).into(),
             ]);
         }
     }

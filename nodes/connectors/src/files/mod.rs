@@ -9,10 +9,11 @@
 //! | `parquet_files`, `keyed`, `text` | describe and scan files of one format |
 //! | `conform`, `partitions` | unite the columns of several files, and leave out files |
 //! | `session`, `run`, `views` | plan and run a sub-query |
+//! | `writing` | writes the Delta tables of materialized views |
 //!
-//! A sub-query has the memory limit of a query (`limits.query_memory_bytes_max`), and fails (GL5004) if it needs more. A
-//! Parquet file is read one row group at a time: each thread holds the requested columns of one row group as they are in
-//! the file, and there are only as many threads as fit. Batches of wide rows have fewer rows.
+//! A sub-query has the memory limit of a query (`limits.query_memory_bytes_max`), and fails (GL5004) if it needs more.
+//! A Parquet file is read one row group at a time: each thread holds the requested columns of one row group as they are
+//! in the file, and there are only as many threads as fit. Batches of wide rows have fewer rows.
 //!
 //! INVARIANT: each file of a table is read as it was listed, or the statement fails and names it. The order of a
 //! sub-query's rows depends only on the files and the statement.
@@ -35,6 +36,7 @@ pub(crate) mod store;
 pub(crate) mod table;
 pub(crate) mod text;
 mod views;
+mod writing;
 
 pub use store::{open_history_store, open_node_store};
 
@@ -59,6 +61,7 @@ use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
 use greylag_protocol::{
     MeshError, Result,
+    messages::write::{WriteReply, WriteRequest},
     schema::{Dialect, SourceSchema},
     state::SourceSpec,
     statement::BatchStream,
@@ -148,6 +151,10 @@ impl Connector for FilesConnector {
 
     async fn list_files(&self) -> Result<Vec<FileRow>> {
         self.source.list_files().await.map_err(|error| self.about(error))
+    }
+
+    async fn write(&self, request: WriteRequest, rows: BatchStream) -> Result<WriteReply> {
+        writing::take_step(&self.source.context, request, rows).await.map_err(|error| self.about(error))
     }
 
     fn computes(&self) -> bool {

@@ -1,9 +1,15 @@
 //! The options of a source of files or lake tables, parsed. docs/files.md explains them.
 
+use std::time::Duration;
+
 use encoding_rs::Encoding;
 use glob::Pattern;
 use greylag_actors::ports::edge::Options;
-use greylag_protocol::{Result, state::SourceSpec};
+use greylag_protocol::{
+    Result,
+    duration::{DURATION_FORM, parse_duration},
+    state::{SourceSpec, WRITABLE},
+};
 
 use super::{
     layout::Format,
@@ -49,12 +55,14 @@ pub(crate) struct Settings {
     pub text: TextOptions,
     /// The URL of an Iceberg REST catalog.
     pub catalog: Option<String>,
+    /// Set if the source is writable: how long replaced versions stay readable.
+    pub retention: Option<Duration>,
 }
 
 impl Settings {
     pub(crate) fn parse(spec: &SourceSpec, options: &Options) -> Result<Self> {
         let own: &[&str] = match spec.kind.as_str() {
-            "delta" => &[],
+            "delta" => &[WRITABLE, "retention"],
             "iceberg" => &CATALOG_OPTIONS,
             _ => &FILE_OPTIONS,
         };
@@ -72,9 +80,23 @@ impl Settings {
             types: DeclaredTypes::parse(reader.raw("types").unwrap_or_default())
                 .map_err(|error| reader.invalid(format!("option `types`: {error}")))?,
             text: parse_text_options(&reader, format == "tsv")?,
+            retention: parse_retention(&reader)?,
             catalog: store::parse_address(&reader, "catalog")?,
         })
     }
+}
+
+fn parse_retention(reader: &OptionReader<'_>) -> Result<Option<Duration>> {
+    if !reader.flag(WRITABLE, false)? {
+        return reader
+            .text("retention")
+            .map_or(Ok(None), |_| Err(reader.invalid("option `retention` needs `writable: true`")));
+    }
+    if reader.text("table").or(reader.text("ignore")).is_some() || reader.required("path")?.contains(['*', '?', '[']) {
+        return Err(reader.invalid("a writable source is a whole folder, without wildcards, `table` or `ignore`"));
+    }
+    let retention = parse_duration(reader.text("retention").unwrap_or("1 hour"));
+    retention.map(Some).ok_or_else(|| reader.invalid(format!("option `retention` must be {DURATION_FORM}")))
 }
 
 fn parse_text_options(reader: &OptionReader<'_>, is_tsv: bool) -> Result<TextOptions> {

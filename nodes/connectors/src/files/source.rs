@@ -60,6 +60,10 @@ pub(super) struct Source {
 impl Source {
     pub(super) fn new(spec: &SourceSpec, options: Options, memory: NodeMemory, permissions: Sources) -> Result<Self> {
         let settings = Settings::parse(spec, &options)?;
+        if settings.retention.is_some() && !permissions.allow_writes {
+            let message = "`writable: true` needs `sources.allow_writes` on the edge's node";
+            return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        }
         let store = Store::new(&settings.store, permissions)?;
         let context = Arc::new(Context { settings, store, memory, footers: Default::default() });
         let catalog = Catalog::connect(&context, &options, permissions)?;

@@ -1,4 +1,5 @@
-//! The result cache's benchmark: a dashboard's statement as a miss and as a hit, in turns with `SELECT 1` at the same node.
+//! The result cache's benchmark: a dashboard's statement as a miss and as a hit, in turns with `SELECT 1` at the same
+//! node.
 
 use std::{net::SocketAddr, path::Path, process::ExitCode, time::Instant};
 

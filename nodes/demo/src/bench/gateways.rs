@@ -1,5 +1,5 @@
-//! The gateways' benchmark: the same rows through each gateway, beside PostgreSQL and a bare Flight server. The rows are
-//! computed, not read, so that the difference is the protocol and what surrounds it.
+//! The gateways' benchmark: the same rows through each gateway, beside PostgreSQL and a bare Flight server. The rows
+//! are computed, not read, so that the difference is the protocol and what surrounds it.
 
 use std::{
     net::SocketAddr,

@@ -36,8 +36,8 @@ enum BenchCommand {
     Gateways(gateways::GatewaysArgs),
     /// Hits of the result cache in memory and on disk, as multiples of `SELECT 1`
     Cache(cache::CacheArgs),
-    /// The same statements in Greylag, DataFusion, DuckDB and Trino, over the same databases and files, as a Markdown table of
-    /// ratios
+    /// The same statements in Greylag, DataFusion, DuckDB and Trino, over the same databases and files, as a Markdown
+    /// table of ratios
     Peers(peers::PeersArgs),
 }
 

@@ -4,13 +4,10 @@ use std::{fmt::Display, mem::discriminant, sync::Arc};
 
 use arrow::datatypes::Field;
 use datafusion::error::DataFusionError;
-use greylag_protocol::{ErrorCode, MeshError};
+use greylag_protocol::{ErrorCode, MeshError, schema::LOGICAL_TYPE_MARK};
 use serde::{Deserialize, Serialize};
 
 use crate::error::external;
-
-/// The key in a field's metadata whose value is a [`LogicalType`] as JSON.
-const MARK: &str = "greylag.logical_type";
 
 /// The type of a text column, or of the elements of a list of texts.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -108,12 +105,12 @@ impl LogicalType {
 
     /// The field as a column of this type.
     pub fn mark_field(&self, field: Field) -> Field {
-        field.with_metadata([(MARK.to_owned(), serde_json::to_string(self).unwrap_or_default())].into())
+        field.with_metadata([(LOGICAL_TYPE_MARK.to_owned(), serde_json::to_string(self).unwrap_or_default())].into())
     }
 
     /// The type of a source's column. One that only a later release knows is opaque.
     pub fn read_mark(field: &Field) -> Option<Arc<Self>> {
-        let known = serde_json::from_str(field.metadata().get(MARK)?);
+        let known = serde_json::from_str(field.metadata().get(LOGICAL_TYPE_MARK)?);
         Some(Arc::new(known.unwrap_or_else(|_| Self::new("unknown", Rules::Opaque { is_canonical: false }))))
     }
 

@@ -102,7 +102,8 @@ fn configure_node(variables: impl Iterator<Item = (String, String)>) -> greylag_
     let mut config = NodeConfig { name: "local".into(), ..greylag_config::load(None, limits, &[])?.config };
     config.listen.set_port(0);
     // Whoever names the sources also runs the node.
-    config.sources = greylag_config::Sources { allow_http: true, allow_instance_credentials: true };
+    config.sources =
+        greylag_config::Sources { allow_http: true, allow_instance_credentials: true, allow_writes: false };
     config.audit.mode = AuditMode::Off;
     config.timing.statement_timeout_ms = STATEMENT_MS_MAX;
     config.timing.result_idle_ms = STATEMENT_MS_MAX;

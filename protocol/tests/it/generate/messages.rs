@@ -16,6 +16,7 @@ use greylag_protocol::{
     dialect::StatementDialect,
     filter::{Comparison, FilterNode, FilterValue, LikePart, RowFilter, Term},
     level::{Level, Release},
+    messages::write::*,
     messages::{authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*},
     obligation::{ColumnMask, DateUnit, HiddenColumn, Mask, MaskRule, MaskSalt, Notice, NoticeMode, TableObligation},
     owner::Owner,
@@ -95,7 +96,7 @@ macro_rules! numbers {
         })*
     };
 }
-numbers!(u16 u32 u64 u128 i32 i64);
+numbers!(u16 u32 u64 u128 usize i32 i64);
 
 macro_rules! newtypes {
     ($($t:ident)*) => { $(impl Each for $t { fn each(dice: &mut Dice) -> Vec<Self> { vec![Self(Roll::roll(dice))] } })* };
@@ -268,8 +269,14 @@ enums! {
         JobNoted { begun, cancelled }, Turns(_),
     }
     JobState { Running, Done, Failed(0) }
-    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source } }
-    EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0) }
+    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request } }
+    EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0) }
+    WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run } }
+    WriteReply { Version(0), Staged(0), Done }
+    RunCommand { Request { after, extent }, Claim { after, claims, node, now_unix_ms }, End { claims, run, published } }
+    Extent { AsDeclared, Whole }
+    PromiseKind { Columns, Check, Freshness }
+    PromiseStatus { Unchecked, Kept, Drifted, Breached, Failed }
     FileStatus { Failed, Skipped, Read }
     JoinBody { Hello(0), Enrol { candidate, csr } }
     JoinReplyBody { Fresh { me, others }, Formed { mesh, members }, Enrolled(0), AskOthers(0), Refused(0) }
@@ -303,7 +310,7 @@ enums! {
         ReportSourceHealth { node, source, version, reached, now_unix_ms }, ResetBackoff { node, source, tries },
         RotateAuthority { ca_certificate, rotation }, Certified { node, authority }, EndRotation { former_ca },
         Register { name, op, request }, Govern(0), Quota(0), ReportIdleRoles { node, roles },
-        ReportRelease { node, release }, RaiseLevel { to }, AddRole { role, desired },
+        ReportRelease { node, release }, RaiseLevel { to }, AddRole { role, desired }, Run { subject, command },
     }
     AdminCall {
         PutResource { resource, expect_version }, CheckResource { resource, beside }, DeleteResource { id },
@@ -323,10 +330,10 @@ enums! {
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
         Mesh(0), Levels(0), Trial(0), ChaosPlan(0), Chaos(0), ChaosStopped(0),
     }
-    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0) }
+    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0) }
     Resource {
         Source(0), Policy { id, text }, Tag { tag, places }, Attribute { name, kind }, Governance(0), Quota { key, limit }, View(0),
-        Term(0), Description(0), Dashboard(0),
+        Term(0), Description(0), Dashboard(0), Contract(0),
     }
     Chart { Table, Number, Line, Bar }
     HistoryKind { Queries, Subqueries, Events, Usage, Load, Requests, Audit }
@@ -423,7 +430,18 @@ structs! {
     Candidate { mesh_name, expect, uuid, name, address, labels, gateway, outbound_only, knows }
     Enrolment { mesh, node, certificate, ca_certificate, authority, members, rotation, epoch }
     Authority { ca_key, bearer_key }
-    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata }
+    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules }
+    Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms }
+    Finding { kind, name, status, detail }
+    Schedule { last_id, sequence, requested, open, last, published }
+    OpenRun { id, extent, began_unix_ms, node, claims }
+    EndedRun { id, began_unix_ms, ended_unix_ms, error, findings }
+    Publication { sequence, stored, inputs, fresh_unix_ms, published_unix_ms }
+    StoredVersion { number, name, run, fingerprint, watermark, rows }
+    Input { table, columns, read }
+    Materialization { source, every_ms, incremental_by }
+    WriteRequest { writer, table, step }
+    Staging { run, base, fingerprint, columns, growing, keeps_below }
     Metadata { descriptions, terms, dashboards }
     Description { name, text, owner, terms }
     GlossaryTerm { name, definition, owner }
@@ -438,7 +456,7 @@ structs! {
     MemberRelease { id, name, release, ceiling }
     Governance { decided_since, policies, tags, attributes, settings, keys, quotas, audit_heads, bearers }
     BearerToken { id, principal, created_by, created_unix_ms, expires_unix_ms, revoked_unix_ms, last_used_unix_ms }
-    View { name, sql, description, measures, query }
+    View { name, sql, description, measures, query, materialized }
     ViewQuery { text, tables, depth, columns }
     ResourceChange { id, by, at_unix_ms, resource }
     StoredPolicy { text, version, changed_by, changed_unix_ms }

@@ -89,7 +89,8 @@ async fn answer(ctx: &Arc<NodeCtx>, peer: NodeId, mut reader: FrameReader, write
     let session = Session { principal, client: None, gateway: gateway.into(), options, claims };
     let parameters = parameters.map(|(schema, values)| Decoder::new(&schema)?.batch(values.into())).transpose()?;
     let (coordinator, request) = Statements::new(ctx.clone()).request(&session, &sql, parameters).await?;
-    let (meter, mut running) = start(&coordinator, StatementRequest { moved: Some(agreed), ..request }, None).await?;
+    let started = start(&coordinator, StatementRequest { moved: Some(agreed), ..request }, None).await;
+    let (meter, mut running) = started.map(|(query, running)| (query.meter.clone(), running))?;
     let mut encoder = Encoder::new(running.schema, compression(ctx, peer))?;
     writer.write_frame(FrameKind::Schema, encoder.schema()?.into()).await?;
     let error = loop {

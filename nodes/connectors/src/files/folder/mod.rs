@@ -1,8 +1,8 @@
-//! The versions of a table of plain files: a version is the files as one listing has found them. Each file is looked into
-//! once, however many versions it is in.
+//! The versions of a table of plain files: a version is the files as one listing has found them. Each file is looked
+//! into once, however many versions it is in.
 //!
-//! A version is named by two digests and the time of its listing. One digest identifies the very files. The other is the
-//! same for copies, so that an edge with a copy can take over, if nothing in its own has changed since that time.
+//! A version is named by two digests and the time of its listing. One digest identifies the very files. The other is
+//! the same for copies, so that an edge with a copy can take over, if nothing in its own has changed since that time.
 
 use std::{
     collections::{BTreeMap, VecDeque},

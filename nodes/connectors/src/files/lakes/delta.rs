@@ -1,5 +1,5 @@
-//! Delta tables, by `delta_kernel`. It lists the files of a version. Plain ones are scanned like any Parquet files; with
-//! deletion vectors or mapped columns the kernel reads them too.
+//! Delta tables, by `delta_kernel`. It lists the files of a version. Plain ones are scanned like any Parquet files;
+//! with deletion vectors or mapped columns the kernel reads them too.
 //!
 //! The kernel blocks.
 
@@ -45,6 +45,7 @@ use crate::files::{
     pieces::{Divisible, Piece, PieceTable, Scan, assemble_batch, stream_blocking},
     store::{FileFacts, Place, join_path, refuse_count, translate_store_error},
     table::{Table, Version, Wanted},
+    writing::{find_run, open_staged},
 };
 
 pub(super) struct Delta {
@@ -68,7 +69,7 @@ impl Delta {
         let log = Log { engine, folder: self.folder.clone() };
         blocking(move || {
             let snapshot = log.open_snapshot(&wanted)?;
-            let name = format!("{}/{}", snapshot.table_configuration().metadata().id(), snapshot.version());
+            let name = name_version(&snapshot);
             if matches!(&wanted, Wanted::Pinned(pinned) if *pinned != name) {
                 return Err(report_replaced(&log.folder));
             }
@@ -93,6 +94,15 @@ impl Lake for Delta {
         {
             return Ok(Some(known));
         }
+        if let Wanted::Pinned(name) | Wanted::Past(AsOf::Reference(name)) = wanted
+            && self.context.settings.retention.is_some()
+            && find_run(name).is_some()
+        {
+            return open_staged(&self.context, &self.place, &self.folder, name)
+                .await
+                .inspect(|version| self.recent.keep(version))
+                .map(Some);
+        }
         let log = self.context.store.list_folder(&join_path(&self.folder, "_delta_log")).await?;
         if log.is_empty() {
             return Ok(None);
@@ -110,14 +120,18 @@ impl Lake for Delta {
     }
 }
 
+pub(crate) fn name_version(snapshot: &Snapshot) -> String {
+    format!("{}/{}", snapshot.table_configuration().metadata().id(), snapshot.version())
+}
+
 #[derive(Clone)]
-struct Log {
-    engine: Arc<dyn Engine>,
-    folder: String,
+pub(crate) struct Log {
+    pub engine: Arc<dyn Engine>,
+    pub folder: String,
 }
 
 impl Log {
-    fn translate(&self, error: KernelError) -> MeshError {
+    pub(crate) fn translate(&self, error: KernelError) -> MeshError {
         match error {
             KernelError::Backtraced { source, .. } => self.translate(*source),
             KernelError::ObjectStore(error) => translate_store_error(&self.folder, &error),
@@ -128,7 +142,7 @@ impl Log {
         }
     }
 
-    fn open_snapshot(&self, wanted: &Wanted) -> Result<SnapshotRef> {
+    pub(crate) fn open_snapshot(&self, wanted: &Wanted) -> Result<SnapshotRef> {
         let (engine, builder) = (self.engine.as_ref(), || Snapshot::builder_for(ROOT));
         let latest = || builder().build(engine).map_err(|error| self.translate(error));
         let version = match wanted {
@@ -152,7 +166,7 @@ impl Log {
     }
 
     /// The files of a scan, by path.
-    fn list_files(&self, scan: &KernelScan, most: usize) -> Result<Vec<ScanFile>> {
+    pub(crate) fn list_files(&self, scan: &KernelScan, most: usize) -> Result<Vec<ScanFile>> {
         let mut files = Vec::new();
         for batch in scan.scan_metadata(self.engine.as_ref()).map_err(|error| self.translate(error))? {
             files = batch

@@ -18,13 +18,13 @@ use url::Url;
 use crate::files::store::{Store, get_io_runtime};
 
 /// With this scheme, the kernel sorts listings, which disks and some stores return in any order.
-pub(super) const ROOT: &str = "file:///";
+pub(crate) const ROOT: &str = "file:///";
 
 #[derive(Clone)]
-pub(super) struct ConfinedEngine(Arc<dyn Engine>);
+pub(crate) struct ConfinedEngine(pub Arc<dyn Engine>);
 
 impl ConfinedEngine {
-    pub(super) fn new(store: &Store, folder: &str) -> Result<Self> {
+    pub(crate) fn new(store: &Store, folder: &str) -> Result<Self> {
         let executor = Arc::new(TokioMultiThreadExecutor::new(get_io_runtime()?.handle().clone()));
         Ok(Self(Arc::new(DefaultEngine::builder(store.confine_to(folder)?).with_task_executor(executor).build())))
     }

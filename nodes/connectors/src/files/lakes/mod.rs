@@ -4,8 +4,8 @@
 //! INVARIANT: a version never changes, and a feature that cannot be read is refused by its name.
 
 mod catalog;
-mod delta;
-mod delta_engine;
+pub(super) mod delta;
+pub(super) mod delta_engine;
 mod iceberg;
 mod iceberg_filter;
 mod iceberg_metadata;

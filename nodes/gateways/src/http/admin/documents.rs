@@ -95,6 +95,8 @@ pub(in crate::http) enum ResourceDocument {
         /// Aggregates over the view's columns, by name.
         #[serde(default)]
         measures: BTreeMap<String, String>,
+        /// Stores its rows, and refreshes them.
+        materialized: Option<MaterializedDocument>,
     },
     /// An entry of the glossary.
     #[schema(title = "Term")]
@@ -121,6 +123,37 @@ pub(in crate::http) enum ResourceDocument {
         #[schema(min_items = 1, max_items = 24)]
         panels: Vec<PanelDocument>,
     },
+    /// What is promised about a table or view.
+    #[schema(title = "Contract")]
+    Contract {
+        /// `source.schema.table`. A view is `greylag.views.name`.
+        name: String,
+        /// Whom to ask. It grants nothing.
+        owner: Option<String>,
+        /// Types in SQL, by column.
+        #[serde(default)]
+        columns: BTreeMap<String, String>,
+        /// By name: a condition that no row may contradict, or a query that must return none.
+        #[serde(default)]
+        checks: BTreeMap<String, String>,
+        /// The longest age of its rows, such as `2 hours`.
+        freshness: Option<String>,
+        /// The date or timestamp whose greatest value gives that age. A materialized view needs none.
+        freshness_column: Option<String>,
+        /// `1 hour` if absent. A materialized view is checked with each refresh instead.
+        #[serde(default)]
+        check_every: String,
+    },
+}
+
+#[derive(Deserialize, ToSchema)]
+pub(in crate::http) struct MaterializedDocument {
+    /// A writable source.
+    source: String,
+    /// Such as `5 minutes`. If absent: after the materialized views that it reads, and on request.
+    refresh_every: Option<String>,
+    /// A growing column. A refresh replaces only the rows from its greatest value on.
+    incremental_by: Option<String>,
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -1,0 +1,84 @@
+//! The statements of runs. They pass all steps like any other, as a principal of the mesh that outlives every
+//! credential.
+
+use std::sync::Arc;
+
+use arrow::{
+    array::AsArray,
+    compute::cast,
+    datatypes::{DataType, Int64Type},
+};
+use futures::TryStreamExt;
+use greylag_protocol::{
+    MeshError, Result,
+    principal::{Principal, PrincipalKind},
+    repair::RepairMode,
+    statement::{Delivery, RunningStatement, Session, SessionOptions},
+};
+
+use crate::{
+    NodeCtx,
+    coordinator::{
+        query::{self, Query, planning::Prepared},
+        service::{Statements, TIMEOUT_MAX},
+    },
+};
+
+/// Its principal's id, and its gateway in `system.queries`.
+const SCHEDULER: &str = "scheduler";
+
+pub(super) struct OwnStatements {
+    pub service: Statements,
+    session: Session,
+}
+
+impl OwnStatements {
+    pub(super) fn new(ctx: &Arc<NodeCtx>) -> Self {
+        let principal = Principal {
+            id: SCHEDULER.into(),
+            kind: PrincipalKind::Service,
+            roles: vec!["admin".into()],
+            attributes: [].into(),
+        };
+        let options = SessionOptions {
+            timeout: Some(TIMEOUT_MAX),
+            repair: RepairMode::Off,
+            delivery: Delivery::Eager,
+            skips_cache: true,
+            ..SessionOptions::default()
+        };
+        let session =
+            Session { principal, client: None, gateway: SCHEDULER.into(), options, claims: Default::default() };
+        Self { service: Statements::new(ctx.clone()), session }
+    }
+
+    pub(super) fn ctx(&self) -> &Arc<NodeCtx> {
+        &self.service.ctx
+    }
+
+    pub(super) async fn plan(&self, sql: &str) -> Result<Prepared> {
+        Ok(self.service.prepare(&self.session, sql, None).await?.1)
+    }
+
+    /// The query's findings say what it reads.
+    pub(super) async fn start(&self, sql: &str) -> Result<(Arc<Query>, RunningStatement)> {
+        let (coordinator, mut request) = self.service.request(&self.session, sql, None).await?;
+        request.admission = Some(self.ctx().audit.admit()?);
+        query::start(&coordinator, request, None).await
+    }
+
+    /// The only value of a result.
+    pub(super) async fn read_number(&self, sql: &str) -> Result<Option<i64>> {
+        let (mut batches, mut number) = (self.start(sql).await?.1.batches, None);
+        while let Some(batch) = batches.try_next().await? {
+            let column = batch.columns().first().and_then(|column| cast(column, &DataType::Int64).ok());
+            let column = column.ok_or_else(|| MeshError::internal("a check has returned no number"))?;
+            number = number.or(column.as_primitive::<Int64Type>().iter().flatten().next());
+        }
+        Ok(number)
+    }
+}
+
+pub(super) fn quote_name(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}

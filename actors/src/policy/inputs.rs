@@ -1,0 +1,63 @@
+//! A materialized view's table is decided on as the tables that its rows came from, with their policies and tags.
+//!
+//! INVARIANT: stored rows go only to a principal who may see every row and value that went into them, and only in the
+//! version whose inputs were decided on. What else lies in a writable source is for administrators.
+
+use std::collections::BTreeMap;
+
+use arrow::datatypes::Schema;
+use greylag_protocol::{
+    messages::control::{RequestedTable, TableName},
+    obligation::TableObligation,
+    principal::Principal,
+    schema::WireSchema,
+    state::{ControlState, Input},
+};
+
+pub(super) fn is_stored(state: &ControlState, table: &TableName) -> bool {
+    state.is_writable(&table.source) || state.find_publication(table).is_some()
+}
+
+/// The tables with the inputs of published ones in their place, sorted and each once.
+pub(super) fn substitute_inputs(state: &ControlState, tables: &[RequestedTable]) -> Vec<RequestedTable> {
+    let plain = tables.iter().filter(|requested| state.find_publication(&requested.table).is_none());
+    let mut all: BTreeMap<_, _> = plain.map(|requested| (requested.table.clone(), requested.columns.clone())).collect();
+    for input in
+        tables.iter().filter_map(|requested| state.find_publication(&requested.table)).flat_map(|of| &of.inputs)
+    {
+        add_columns(all.entry(input.table.clone()).or_insert_with(|| input.columns.clone()), &input.columns);
+    }
+    all.into_iter().map(|(table, columns)| RequestedTable { table, columns }).collect()
+}
+
+/// A column that was dropped since still has its policies.
+pub fn add_columns(WireSchema(known): &mut WireSchema, WireSchema(other): &WireSchema) {
+    let more = other.fields().iter().filter(|field| known.field_with_name(field.name()).is_err());
+    let fields: Vec<_> = known.fields().iter().chain(more).cloned().collect();
+    *known = Schema::new_with_metadata(fields, known.metadata().clone()).into();
+}
+
+/// Whether something is kept back of what was read.
+pub fn is_restricted(input: &Input, obligations: &[TableObligation]) -> bool {
+    obligations.iter().filter(|obligation| obligation.table == input.table).any(|obligation| {
+        let mut columns =
+            obligation.masks.iter().map(|mask| &mask.column).chain(obligation.hidden.iter().map(|of| &of.column));
+        obligation.filter.is_some() || columns.any(|column| input.read.contains(column))
+    })
+}
+
+/// Why a table may not be read although its inputs may.
+pub(super) fn find_refusal(
+    state: &ControlState,
+    reader: &Principal,
+    table: &TableName,
+    obligations: &[TableObligation],
+) -> Option<String> {
+    match state.find_publication(table) {
+        Some(published) => published.inputs.iter().any(|input| is_restricted(input, obligations)).then(|| {
+            format!("policies hide rows or values that went into `{table}`; read `views.{}` instead", table.table)
+        }),
+        None => (state.is_writable(&table.source) && !reader.is_admin())
+            .then(|| format!("no materialized view has published `{table}`")),
+    }
+}

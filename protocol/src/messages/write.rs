@@ -1,0 +1,85 @@
+//! What a coordinator asks of the edge of a writable source. Rows are staged, can then be read as the version of that
+//! name, and count only once they are committed: write, audit, publish. No edge holds anything between two steps.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use serde::{Deserialize, Serialize};
+
+use crate::{ErrorCode, MeshError, MeshId, Result, schema::WireSchema, state::StoredVersion};
+
+/// Digits after the point that a decimal of more than 38 digits keeps.
+const WIDE_SCALE_MAX: i8 = 20;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteRequest {
+    /// A table that another writer has created is never changed.
+    pub writer: MeshId,
+    pub table: String,
+    pub step: WriteStep,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WriteStep {
+    /// Returns the latest version, after creating the table with these columns if there is none.
+    Open(WireSchema),
+    /// Followed by `Batch` frames and an empty `Trailer`.
+    Stage(Staging),
+    /// Makes staged rows the version after their base. GL3017 if that exists.
+    Commit(String),
+    /// Deletes staged rows for which no `Commit` was ever sent.
+    Discard(String),
+    /// Deletes what only versions need that are past their retention and older than this one.
+    Clean { published: u64 },
+    /// Deletes the table, unless a later run has committed.
+    Erase { last_run: u64 },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Staging {
+    pub run: u64,
+    /// The version that the rows were computed for.
+    pub base: u64,
+    pub fingerprint: String,
+    pub columns: WireSchema,
+    /// The position of the growing column.
+    pub growing: Option<usize>,
+    /// The base's rows below this value stay. `None`: all are replaced.
+    pub keeps_below: Option<i64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WriteReply {
+    Version(StoredVersion),
+    /// Their name, for `FOR VERSION AS OF` and the later steps.
+    Staged(String),
+    Done,
+}
+
+/// The column as Delta can hold it. GL3006 if it cannot.
+pub fn choose_stored_field(field: &Field) -> Result<Field> {
+    let refuse = || {
+        let message =
+            format!("column `{}` is `{}`, which Delta cannot store; cast it to text", field.name(), field.data_type());
+        MeshError::new(ErrorCode::UnsupportedType, message)
+    };
+    Ok(Field::new(field.name(), choose_stored_type(field.data_type()).ok_or_else(refuse)?, true))
+}
+
+fn choose_stored_type(of: &DataType) -> Option<DataType> {
+    use DataType::*;
+    let nest = |name: &str, of: &FieldRef| Some(Field::new(name, choose_stored_type(of.data_type())?, true));
+    Some(match of {
+        Boolean | Int8 | Int16 | Int32 | Int64 | Float32 | Float64 | Date32 | Decimal128(_, 0..) => of.clone(),
+        UInt8 | UInt16 => Int32,
+        UInt32 => Int64,
+        UInt64 => Decimal128(20, 0),
+        Decimal256(_, scale @ 0..) => Decimal128(38, WIDE_SCALE_MAX.min(*scale)),
+        Null | Utf8 | LargeUtf8 | Utf8View => Utf8,
+        Binary | LargeBinary | BinaryView | FixedSizeBinary(_) => Binary,
+        Timestamp(_, zone) => Timestamp(TimeUnit::Microsecond, zone.as_ref().map(|_| "UTC".into())),
+        List(item) | LargeList(item) | FixedSizeList(item, _) => List(Arc::new(nest("element", item)?)),
+        Struct(fields) => Struct(fields.iter().map(|field| nest(field.name(), field)).collect::<Option<_>>()?),
+        _ => return None,
+    })
+}

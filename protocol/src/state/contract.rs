@@ -1,0 +1,120 @@
+//! Contracts: what is promised about a table or view, and what a run has found.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Schedule;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Contract {
+    /// `source.schema.table` or `greylag.views.NAME`, which need not exist yet.
+    pub name: String,
+    /// Whom to ask. It grants nothing.
+    pub owner: Option<String>,
+    /// Types in SQL, by column. Empty if none are promised.
+    pub columns: BTreeMap<String, String>,
+    /// By name: a condition that no row may contradict, or a query that must return none.
+    pub checks: BTreeMap<String, String>,
+    pub freshness_ms: Option<u64>,
+    /// Its greatest value says how fresh the rows are. Without it, a materialized view's last refresh does.
+    pub freshness_column: Option<String>,
+    /// A materialized view is checked with each refresh instead.
+    pub every_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PromiseKind {
+    Columns,
+    Check,
+    Freshness,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PromiseStatus {
+    Unchecked,
+    Kept,
+    /// There are further columns, which breaks no reader.
+    Drifted,
+    Breached,
+    /// The check itself cannot be run.
+    Failed,
+}
+
+/// The state of one promise. It contains no value of a row.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    pub kind: PromiseKind,
+    /// Of a check.
+    pub name: Option<String>,
+    pub status: PromiseStatus,
+    pub detail: Option<String>,
+}
+
+impl PromiseKind {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Columns => "columns",
+            Self::Check => "check",
+            Self::Freshness => "freshness",
+        }
+    }
+}
+
+impl PromiseStatus {
+    pub const ALL: [Self; 5] = [Self::Unchecked, Self::Kept, Self::Drifted, Self::Breached, Self::Failed];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Unchecked => "unchecked",
+            Self::Kept => "kept",
+            Self::Drifted => "drifted",
+            Self::Breached => "breached",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+impl Finding {
+    /// Stale rows are still better than older ones.
+    pub fn blocks_publishing(&self) -> bool {
+        self.kind != PromiseKind::Freshness && matches!(self.status, PromiseStatus::Breached | PromiseStatus::Failed)
+    }
+}
+
+impl Contract {
+    /// One for each promise. Published rows grow older between runs, so their freshness is judged now.
+    pub fn list_findings(&self, schedule: Option<&Schedule>, now_unix_ms: u64) -> Vec<Finding> {
+        let (last, published) = schedule.map_or((None, None), |of| (of.last.as_ref(), of.published.as_ref()));
+        let columns = (!self.columns.is_empty()).then_some((PromiseKind::Columns, None));
+        let checks = self.checks.keys().map(|name| (PromiseKind::Check, Some(name.clone())));
+        let find = |(kind, name)| {
+            let found = last.and_then(|run| run.findings.iter().find(|found| found.kind == kind && found.name == name));
+            let detail = last.and_then(|run| run.error.as_ref()).map(ToString::to_string);
+            let status = if detail.is_some() { PromiseStatus::Failed } else { PromiseStatus::Unchecked };
+            let fresh_unix_ms = published.and_then(|of| of.fresh_unix_ms).filter(|_| kind == PromiseKind::Freshness);
+            match fresh_unix_ms {
+                Some(_) => self.judge_freshness(fresh_unix_ms, now_unix_ms),
+                None => found.cloned().unwrap_or(Finding { kind, name, status, detail }),
+            }
+        };
+        columns
+            .into_iter()
+            .chain(checks)
+            .chain(self.freshness_ms.map(|_| (PromiseKind::Freshness, None)))
+            .map(find)
+            .collect()
+    }
+
+    /// `fresh_unix_ms` is `None` if no row has a time.
+    pub fn judge_freshness(&self, fresh_unix_ms: Option<u64>, now_unix_ms: u64) -> Finding {
+        let goal_ms = self.freshness_ms.unwrap_or(u64::MAX);
+        let detail = match fresh_unix_ms.map(|at| now_unix_ms.saturating_sub(at)) {
+            Some(age_ms) if age_ms <= goal_ms => None,
+            Some(_) => Some(format!("its rows are older than {}", crate::duration::write_duration(goal_ms))),
+            None => Some("no row has a time".to_owned()),
+        };
+        let status = if detail.is_some() { PromiseStatus::Breached } else { PromiseStatus::Kept };
+        Finding { kind: PromiseKind::Freshness, name: None, status, detail }
+    }
+}

@@ -1,0 +1,111 @@
+//! Scheduled runs in the log: refreshes of materialized views, and checks of contracts. They do not change the epoch.
+//!
+//! INVARIANT: a subject has at most one open run. It stays open until a node ends it or the subject is declared anew.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ControlState, Finding, View, qualify_view};
+use crate::{MeshError, NodeId, name::TableName, schema::WireSchema};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Schedule {
+    /// Of the run that began last. Ids follow the clock, so they also grow after a restore.
+    pub last_id: u64,
+    /// The greatest [`Publication::sequence`] when that run began.
+    pub sequence: u64,
+    pub requested: Option<Extent>,
+    pub open: Option<OpenRun>,
+    pub last: Option<EndedRun>,
+    pub published: Option<Publication>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Extent {
+    AsDeclared,
+    /// Also of an incremental view.
+    Whole,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenRun {
+    pub id: u64,
+    pub extent: Extent,
+    pub began_unix_ms: u64,
+    pub node: NodeId,
+    /// How often a node has taken it; 1 for the first.
+    pub claims: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndedRun {
+    pub id: u64,
+    pub began_unix_ms: u64,
+    pub ended_unix_ms: u64,
+    pub error: Option<MeshError>,
+    pub findings: Vec<Finding>,
+}
+
+/// The version of a materialized view's table that statements read, and what it was made of.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Publication {
+    /// Set by the log, which orders the publications of all views better than their nodes' clocks would.
+    pub sequence: u64,
+    pub stored: StoredVersion,
+    /// Also those behind other materialized views. Sorted.
+    pub inputs: Vec<Input>,
+    /// See `Contract::freshness_column`.
+    pub fresh_unix_ms: Option<u64>,
+    pub published_unix_ms: u64,
+}
+
+/// A committed version of a table in a writable source.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredVersion {
+    pub number: u64,
+    /// As in `Pin::version`.
+    pub name: String,
+    /// The run that has committed it; 0 for a new table.
+    pub run: u64,
+    /// A digest of its query and inputs. Rows are added only to rows of the same.
+    pub fingerprint: String,
+    /// The greatest value that the growing column has had: a number, days or microseconds.
+    pub watermark: Option<i64>,
+    pub rows: u64,
+}
+
+/// A table whose rows have gone into a materialized view. Policies are decided on it even while its source is away.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Input {
+    pub table: TableName,
+    pub columns: WireSchema,
+    /// The columns that were read, sorted.
+    pub read: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunCommand {
+    /// Makes a run due, unless one of this extent has begun since `after`.
+    Request { after: u64, extent: Extent },
+    /// Begins the run after `after` if `claims` is 0. Otherwise takes over that run, if it still has so many.
+    Claim { after: u64, claims: u32, node: NodeId, now_unix_ms: u64 },
+    /// Ignored unless the run is open with so many claims.
+    End { claims: u32, run: Box<EndedRun>, published: Option<Box<Publication>> },
+}
+
+impl ControlState {
+    /// The materialized view that is a schedule's subject.
+    pub fn find_materialized(&self, subject: &str) -> Option<&View> {
+        let view = &self.views.get(subject.strip_prefix(&qualify_view(""))?)?.value;
+        view.materialized.is_some().then_some(view)
+    }
+
+    /// What a materialized view has published in this table.
+    pub fn find_publication(&self, table: &TableName) -> Option<&Publication> {
+        self.views.get(&table.table)?.value.name_storage().filter(|storage| storage == table)?;
+        self.schedules.get(&qualify_view(&table.table))?.published.as_ref()
+    }
+
+    pub fn is_writable(&self, source: &str) -> bool {
+        self.sources.values().any(|known| known.spec.name.as_str() == source && known.spec.is_writable())
+    }
+}
