@@ -16,8 +16,9 @@ pub mod coverage {
     pub const RESULT_RESUMED: &str = "result resumed";
     pub const STAGES: &str = "stages on workers";
     pub const ACCESS_REVOKED: &str = "access revoked";
-    pub const OTHERS: [&str; 7] =
-        [NEW_LEADER, VOTERS_CHANGED, EDGE_MOVED, TORN_WRITE, RESULT_RESUMED, STAGES, ACCESS_REVOKED];
+    pub const VIEW_REFRESHED: &str = "view refreshed";
+    pub const OTHERS: [&str; 8] =
+        [NEW_LEADER, VOTERS_CHANGED, EDGE_MOVED, TORN_WRITE, RESULT_RESUMED, STAGES, ACCESS_REVOKED, VIEW_REFRESHED];
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -17,6 +17,8 @@ documents: |
   ---
   { kind: Source, name: shop, connector: files, labels: { site: shop } }
   ---
+  { kind: Source, name: marts, connector: delta, options: { writable: true }, replicas: 2 }
+  ---
   { kind: Attribute, name: region, type: text }
   ---
   { kind: Tag, name: personal, on: [{ tables: lake.main.customers, columns: name }] }

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, rc::Rc};
 
-use greylag_protocol::{ErrorCode, MeshError, NodeId};
+use greylag_protocol::{ErrorCode, MeshError, NodeId, state::StoredVersion};
 
 use super::*;
-use crate::{model::Answer, topology::Compare};
+use crate::{model::Answer, topology::Compare, world::stored::Content};
 
 fn split(rows: &str) -> Vec<String> {
     rows.chars().map(String::from).collect()
@@ -63,4 +63,24 @@ fn a_counter_is_exact_and_a_term_has_one_leader() {
     let mut leaders = one_leader::Leaders::default();
     let holds = [(1, 1), (2, 2), (1, 1), (2, 1)].map(|(term, node)| leaders.check_leader(term, NodeId(node)).is_ok());
     assert_eq!(holds, [true, true, true, false]);
+}
+
+#[test]
+fn a_run_commits_once_with_all_rows() {
+    let commit = |run, values: &[i64]| Content {
+        version: StoredVersion { run, ..StoredVersion::default() },
+        values: values.into(),
+    };
+    for (second, is_right) in [
+        (commit(6, &[1, 2]), true),
+        (commit(5, &[1, 2]), false),
+        (commit(6, &[1]), false),
+        (commit(6, &[1, 2, 2]), false),
+    ] {
+        assert_eq!(
+            refreshed_once::check_commits(&[commit(5, &[1, 2]), second.clone()], 2).is_ok(),
+            is_right,
+            "{second:?}"
+        );
+    }
 }

@@ -9,6 +9,7 @@ pub mod no_doubled_rows;
 pub mod no_panic;
 pub mod nothing_left;
 pub mod one_leader;
+pub mod refreshed_once;
 pub mod right_answers;
 pub mod sources_answer;
 

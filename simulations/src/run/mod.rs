@@ -9,6 +9,7 @@ mod measure;
 mod monitor;
 mod operator;
 mod phases;
+mod refresher;
 mod workload;
 
 use std::{

@@ -14,6 +14,7 @@ use super::{
     measure::measure_mesh,
     monitor::{name_nodes, watch_mesh},
     operator::{declare_resource, start_machines},
+    refresher::Refresher,
     workload::{CLIENTS, run_client, run_writer},
 };
 use crate::{
@@ -31,7 +32,7 @@ use crate::{
 /// Time for a mesh without faults to finish any one step.
 const PATIENCE_MS: u64 = 60_000;
 /// Longer than any fault lasts; and for each node, what a rolling upgrade may add.
-const FAULT_MS_MAX: u64 = 120_000;
+pub(super) const FAULT_MS_MAX: u64 = 120_000;
 const NODE_UPGRADE_MS_MAX: u64 = 20_000;
 /// Until the mesh has made its last members voters.
 const SETTLE_MS: u64 = 500;
@@ -43,9 +44,11 @@ pub async fn play_phases(run: &Rc<Run>) -> Result<(), Abort> {
     if run.job.measures {
         measure_mesh(&judge).await;
     } else {
+        let refresher = Refresher::create_view(run).await;
         run.has_load.set(true);
+        let refreshes = try_join_all(refresher.iter().map(Refresher::keep_refreshing));
         let clients = try_join_all((0..CLIENTS).map(|client| run_client(&judge, client)));
-        let load = async { tokio::try_join!(clients, run_writer(run)).map(drop) };
+        let load = async { tokio::try_join!(clients, run_writer(run), refreshes).map(drop) };
         let faults = async {
             play_faults(&judge).await?;
             run.has_load.set(false);
@@ -55,6 +58,10 @@ pub async fn play_phases(run: &Rc<Run>) -> Result<(), Abort> {
             biased;
             ended = load => ended?,
             ended = faults => ended?,
+        }
+        if let Some(refresher) = &refresher {
+            await_whole(run).await.map_err(|violation| add_context("after healing", violation.into()))?;
+            refresher.check_healed(PATIENCE_MS).await.or_else(|abort| blame_audit(run, abort))?;
         }
     }
     check_healed(&judge).await.map_err(|abort| add_context("after healing", abort))
@@ -199,8 +206,13 @@ async fn await_whole(run: &Run) -> Check {
 async fn await_all_sources(judge: &Judge<'_>) -> Result<(), Abort> {
     let gateways = judge.run.shuffle_gateways();
     let answered = try_join_all(gateways.iter().map(|machine| judge.await_sources(Some(machine), PATIENCE_MS))).await;
-    // A node whose chain is broken runs no statements, so that is the cause to report.
-    answered.map(drop).or_else(|abort| check_audit(judge.run).map_err(Abort::from).and(Err(abort)))
+    answered.map(drop).or_else(|abort| blame_audit(judge.run, abort))
+}
+
+/// A node whose chain is broken runs no statements, so that is the cause to report.
+fn blame_audit(run: &Run, abort: Abort) -> Result<(), Abort> {
+    check_audit(run)?;
+    Err(abort)
 }
 
 async fn finish_in_time<T>(

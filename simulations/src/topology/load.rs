@@ -107,8 +107,18 @@ fn read_resources(document: &Document, folder: &Path, outline: &Node) -> anyhow:
     declared
         .extend(parse_resources(&document.documents, &|name| read_text(&folder.join(name))).context("`documents`")?);
     // They affect no answer, and may be about tables that are not simulated.
-    declared
-        .retain(|resource| !matches!(resource, Resource::Term(_) | Resource::Description(_) | Resource::Dashboard(_)));
+    declared.retain(|resource| {
+        !matches!(
+            resource,
+            Resource::Term(_) | Resource::Description(_) | Resource::Dashboard(_) | Resource::Contract(_)
+        )
+    });
+    // The model knows no stored rows.
+    for resource in &mut declared {
+        if let Resource::View(view) = resource {
+            view.materialized = None;
+        }
+    }
     let last: BTreeMap<_, _> = declared.iter().enumerate().map(|(at, resource)| (resource.id(), at)).collect();
     let current = declared.into_iter().enumerate().filter(|(at, resource)| last[&resource.id()] == *at);
     let mut resources: Vec<Resource> = current.map(|(_, resource)| resource).collect();

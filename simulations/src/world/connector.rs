@@ -3,9 +3,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use arrow::array::RecordBatch;
+use arrow::{
+    array::{AsArray, RecordBatch},
+    datatypes::Int64Type,
+};
 use async_trait::async_trait;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use greylag_actors::ports::edge::{
     Basis, Connector, ConnectorFactory, ConnectorQuery, EdgeRows, HeldSnapshot, Secrets,
 };
@@ -13,7 +16,10 @@ use greylag_connectors::KINDS;
 use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    messages::edge::SharedSnapshot,
+    messages::{
+        edge::SharedSnapshot,
+        write::{WriteReply, WriteRequest},
+    },
     schema::{Dialect, SourceSchema},
     state::SourceSpec,
     statement::BatchStream,
@@ -113,6 +119,18 @@ impl Connector for SimConnector {
         let id = query.label.split([' ', '/']).nth(1).unwrap_or_default();
         self.source.readers.lock().entry(id.to_owned()).or_default().insert(self.machine);
         Ok(EdgeRows { rows: self.stream_rows(rows), snapshot: content, after_key: after.is_some() })
+    }
+
+    async fn write(&self, request: WriteRequest, mut rows: BatchStream) -> Result<WriteReply> {
+        let mut values = Vec::new();
+        while let Some(batch) = rows.try_next().await? {
+            values.extend(batch.column(0).as_primitive::<Int64Type>().values());
+        }
+        tokio::time::sleep(CHUNK_TIME).await;
+        let reply = self.source.stored.lock().take_step(request.step, values);
+        // Time for a fault between a commit and its reply.
+        tokio::time::sleep(CHUNK_TIME * 3).await;
+        reply
     }
 }
 

@@ -14,6 +14,7 @@ mod port;
 mod same;
 mod socket;
 pub(crate) mod source;
+pub(crate) mod stored;
 pub mod trace;
 mod work;
 

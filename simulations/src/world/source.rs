@@ -24,6 +24,7 @@ use greylag_protocol::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::stored::StoredTable;
 use crate::topology::{Table, Topology};
 
 /// Results that are kept, because planning them again would take most of a run's time.
@@ -45,6 +46,7 @@ pub struct SimSource {
     pub readers: Mutex<BTreeMap<String, BTreeSet<usize>>>,
     /// By their names, which are numbers. They last while they are held and the source does not die.
     pub(super) snapshots: Mutex<Vec<Weak<Version>>>,
+    pub stored: Mutex<StoredTable>,
     changes: Mutex<Vec<Change>>,
     results: Mutex<BTreeMap<(Version, String), RecordBatch>>,
 }
@@ -68,8 +70,8 @@ pub fn create_sources(topology: &Topology) -> Sources {
         let mut tables: Vec<Table> =
             topology.tables.iter().filter(|table| table.name.source == spec.name.as_str()).cloned().collect();
         tables.sort_by(|a, b| a.name.cmp(&b.name));
-        let (health, connection, readers, snapshots, changes, results) = Default::default();
-        SimSource { spec: spec.clone(), tables, health, connection, readers, snapshots, changes, results }
+        let (health, connection, readers, snapshots, stored, changes, results) = Default::default();
+        SimSource { spec: spec.clone(), tables, health, connection, readers, snapshots, stored, changes, results }
     };
     topology.list_sources().map(|spec| (spec.name.clone(), Arc::new(create(spec)))).collect()
 }
