@@ -1,6 +1,6 @@
 // A person's way through the console. The tests share one mesh, and each builds on those before it.
 import assert from "node:assert/strict";
-import { readFileSync, readdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import {
@@ -87,6 +87,26 @@ test("a source is added and tested in the page", async () => {
   await press("Add and test");
   await see(/shop has 6 tables, read at edge-., edge-./);
   await declareRest(mesh);
+});
+
+test("a materialized view is refreshed in the page, which shows breaches and drift", async () => {
+  const options = { path: join(mesh.folder, "marts"), writable: "true" };
+  mkdirSync(options.path);
+  await mesh.apply({ kind: "Source", name: "marts", connector: "delta", options, labels: { site: "rack" } });
+  await mesh.admin.query("CREATE MATERIALIZED VIEW goals AS SELECT * FROM plans.targets");
+  await visit(page, "catalog/pipelines");
+  await see("ready", page.getByRole("row", { name: "goals" }));
+  const name = "greylag.views.goals";
+  await mesh.apply({ kind: "Contract", name, columns: { region: "text" }, checks: { high: "target > 800000" } });
+  await see("1 row fails it", page.getByRole("row", { name: "check high breached" }));
+  await see("target is new", page.getByRole("row", { name: "columns drifted" }));
+  await checkAccessibility(page, "pipelines");
+  await mesh.admin.call("DELETE", `/v1/resources/contract/${name}`);
+  await press("Refresh");
+  await press("Refresh", page.getByRole("dialog"));
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+  assert.deepEqual(await mesh.select("SELECT error FROM system.materialized_views"), [{ error: null }]);
+  for (const what of ["VIEW goals", "SOURCE marts"]) await mesh.admin.query(`DROP ${what}`);
 });
 
 test("a federated query runs from the keyboard, and its plan shows each source's SQL", async () => {

@@ -58,7 +58,7 @@ export class Mesh {
         name,
         this.#seeds[at],
         "rack",
-        `expect = 3\njoin_token = "${token}"\n${gateways}[history]\nsample_ms = 1000\n`,
+        `expect = 3\nsources.allow_writes = true\njoin_token = "${token}"\n${gateways}[history]\nsample_ms = 1000\n`,
       );
     }
     this.token = await waitFor("the admin token", () =>

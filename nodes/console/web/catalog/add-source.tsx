@@ -22,6 +22,9 @@ const CONNECTORS = {
   files: ["Files: Parquet, CSV, JSON, workbooks", "path", "Path", "/srv/lake", PATH_HELP],
   delta: ["Delta Lake", "path", "Path", "/srv/lake/orders", PATH_HELP],
   iceberg: ["Iceberg", "path", "Path", "/srv/lake/orders", PATH_HELP],
+  rest: ["REST API", "endpoint", "Endpoint", "https://api.example.com/v1", "Each table needs an option `NAME.path`."],
+  adbc: ["ADBC", "driver", "Driver", "duckdb", "Its name in the configuration of the edge's node."],
+  flight_sql: ["Flight SQL", "endpoint", "Endpoint", "grpc+tls://mesh.example.com:50051", "Also another mesh."],
 } as const;
 
 const refuse = (message: string, hint: string): GreylagError => new GreylagError({ code: "GL6002", message, hint });

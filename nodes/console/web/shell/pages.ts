@@ -4,6 +4,7 @@ import { AuditProof } from "../audit/proof";
 import { AddSource } from "../catalog/add-source";
 import { Glossary } from "../catalog/glossary";
 import { Lineage } from "../catalog/lineage";
+import { Pipelines } from "../catalog/pipelines";
 import { Search } from "../catalog/search";
 import { Sources } from "../catalog/sources";
 import { TablePage } from "../catalog/table";
@@ -57,6 +58,7 @@ export const SECTIONS: Section[] = [
       { path: "table", title: "Table", View: TablePage, under: "" },
       { path: "sources", title: "Sources", View: Sources },
       { path: "source", title: "Add a source", View: AddSource, under: "sources" },
+      { path: "pipelines", title: "Pipelines", View: Pipelines },
       { path: "lineage", title: "Lineage", View: Lineage },
       { path: "glossary", title: "Glossary", View: Glossary },
     ],
