@@ -32,7 +32,7 @@ use crate::{
 
 const GREYLAG: &str = "Greylag";
 const MARKS_SQL: &str = "SELECT source, schema, \"table\", name, logical_type FROM greylag.system.columns \
-                         WHERE native_type IS NOT NULL AND NOT masked";
+                         WHERE source_type IS NOT NULL AND NOT masked";
 const LISTING_BYTES_MAX: u64 = 64 << 20;
 
 /// Its name and version.
@@ -80,7 +80,7 @@ async fn list_marks(client: &Arc<Client>, settings: &Settings) -> Result<BTreeMa
     let query = format!("{MARKS_SQL}{}", only.unwrap_or_default());
     let batches = match read_listing(client, CommandStatementQuery { query, transaction_id: None }).await {
         // An older release, or a credential that may not read this table.
-        Err(error) if !error.is_retryable() => Vec::new(),
+        Err(error) if error.code == ErrorCode::TablesChanged || !error.is_retryable() => Vec::new(),
         batches => batches?,
     };
     let mut marks = BTreeMap::new();
