@@ -42,9 +42,9 @@ def find_free_port() -> int:
         return port
 
 
-def wait_for(what: str, condition: Callable[[], T | None]) -> T:
+def wait_for(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_SECONDS) -> T:
     """The first true value of `condition`. An `OSError` means that a server is not ready yet."""
-    end = time.monotonic() + PATIENCE_SECONDS
+    end = time.monotonic() + seconds
     last: OSError | None = None
     while time.monotonic() < end:
         try:
@@ -53,7 +53,7 @@ def wait_for(what: str, condition: Callable[[], T | None]) -> T:
         except OSError as error:
             last = error
         time.sleep(POLL_SECONDS)
-    raise TimeoutError(f"{what}: not within {PATIENCE_SECONDS} s ({last})")
+    raise TimeoutError(f"{what}: not within {seconds} s ({last})")
 
 
 class Process:

@@ -17,6 +17,8 @@ from manual import list_examples
 from mesh import Refusal, Source
 from processes import PATIENCE_SECONDS, wait_for
 
+# The largest run writes 400 MB, with an unoptimised build on a busy machine.
+RUN_SECONDS = 400
 ORDERS = """
 CREATE TABLE orders (id INTEGER, day DATE, region TEXT, total INTEGER);
 INSERT INTO orders VALUES (1, '2020-01-01', 'north', 10), (2, '2020-01-02', 'south', 20), (3, '2020-01-02', 'north', 30);
@@ -65,7 +67,7 @@ def drop_all(mesh):
 def await_run(mesh, name):
     """Its error."""
     sql = f"SELECT error FROM system.materialized_views WHERE name = '{name}' AND state IN ('ready', 'failed')"
-    return wait_for(f"a run of {name}", lambda: mesh.column(sql))[0]
+    return wait_for(f"a run of {name}", lambda: mesh.column(sql), RUN_SECONDS)[0]
 
 
 def create(mesh, name, rest):
