@@ -18,7 +18,7 @@ from mesh import Refusal, Source
 from processes import PATIENCE_SECONDS, wait_for
 
 # The largest run writes 400 MB, with an unoptimised build on a busy machine.
-RUN_SECONDS = 400
+LARGE_RUN_SECONDS = 400
 ORDERS = """
 CREATE TABLE orders (id INTEGER, day DATE, region TEXT, total INTEGER);
 INSERT INTO orders VALUES (1, '2020-01-01', 'north', 10), (2, '2020-01-02', 'south', 20), (3, '2020-01-02', 'north', 30);
@@ -64,15 +64,15 @@ def drop_all(mesh):
         mesh.run("drop", "contract", name)
 
 
-def await_run(mesh, name):
+def await_run(mesh, name, seconds=PATIENCE_SECONDS):
     """Its error."""
     sql = f"SELECT error FROM system.materialized_views WHERE name = '{name}' AND state IN ('ready', 'failed')"
-    return wait_for(f"a run of {name}", lambda: mesh.column(sql), RUN_SECONDS)[0]
+    return wait_for(f"a run of {name}", lambda: mesh.column(sql), seconds)[0]
 
 
-def create(mesh, name, rest):
+def create(mesh, name, rest, seconds=PATIENCE_SECONDS):
     mesh.rows(f"CREATE OR REPLACE MATERIALIZED VIEW {name} {rest}")
-    assert await_run(mesh, name) is None
+    assert await_run(mesh, name, seconds) is None
 
 
 def read_delta(path, options=None):
@@ -263,7 +263,7 @@ def test_ten_times_the_rows_take_no_more_memory(mesh, marts, disk):
     peaks = []
     with mesh.declare(disk.source("noise", "files", "noise", table="noise")):
         for parts in (1, 10):
-            create(mesh, "v", f"AS SELECT * FROM noise.noise WHERE part < {parts}")
+            create(mesh, "v", f"AS SELECT * FROM noise.noise WHERE part < {parts}", LARGE_RUN_SECONDS)
             peaks.append([mesh.nodes[name].measure_peak_bytes() for name in ("node-1", "node-2", "node-3", "edge")])
         assert mesh.column("SELECT count(*) FROM marts.v") == [2_000_000]
         drop_all(mesh)

@@ -89,7 +89,7 @@ def duck(request, mesh, folder):
         options = {"endpoint": request.getfixturevalue("far").locate_flight(), "catalog": "duck"}
         source = Source("duck", "flight_sql", options | {"user": "near", "password": f"file:{folder}/token"}, "cloud")
     with mesh.declare(source, Source("plain", "files", {"path": f"{folder}/mixed.parquet"}, "disk")):
-        yield
+        yield request.param
 
 
 def test_what_is_pushed_down_gives_the_same_rows(mesh, duck):
@@ -126,7 +126,7 @@ def test_types_keep_their_meaning(mesh, duck):
     ]:
         assert mesh.column("SELECT " + sql.replace("@", "duck.odd")) == expected, sql
     assert "`h`" in mesh.error("SELECT h FROM duck.odd")
-    assert mesh.rows_or_error("SELECT bits FROM duck.unread", ["GL3006", "GL1002"]) is None
+    assert {"adbc": "GL3006", "flight_sql": "GL1002"}[duck] in mesh.error("SELECT bits FROM duck.unread")
     error = mesh.error("SELECT * FROM duck.failing")
     assert "GL3003" in error and "a4242" not in error
     assert "GL1002" in mesh.error("SELECT * FROM duck.outside")

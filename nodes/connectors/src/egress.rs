@@ -99,8 +99,12 @@ pub(crate) fn check_encryption(key: &str, url: &Url, permissions: Sources) -> Re
 /// Without the URL, which may contain a key.
 pub(crate) fn translate_request_error(error: reqwest::Error) -> MeshError {
     let error = error.without_url();
-    let root = || list_causes(&error).last().map(ToString::to_string).unwrap_or_default();
-    find_cause(&error).unwrap_or_else(|| report_unreachable(root()))
+    find_cause(&error).unwrap_or_else(|| report_unreachable(write_root(&error)))
+}
+
+/// The innermost cause.
+pub(crate) fn write_root(error: &(dyn std::error::Error + 'static)) -> String {
+    list_causes(error).last().map(ToString::to_string).unwrap_or_default()
 }
 
 pub(crate) fn report_unreachable(message: String) -> MeshError {

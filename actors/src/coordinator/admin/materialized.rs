@@ -26,9 +26,9 @@ const POLL: Duration = Duration::from_millis(50);
 pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()> {
     let (Some(how), Some(query)) = (&mut view.materialized, &view.query) else { return Ok(()) };
     let refuse = |why: &str| Err(MeshError::new(ErrorCode::InvalidResource, format!("view `{}`: {why}", view.name)));
-    let writable: Vec<_> = state.sources.keys().filter(|name| state.is_writable(name.as_str())).collect();
+    let writable: Vec<_> = state.sources.values().filter(|source| source.spec.is_writable()).collect();
     match (how.source.as_str(), &writable[..]) {
-        ("", [only]) => how.source = only.to_string(),
+        ("", [only]) => how.source = only.spec.name.to_string(),
         ("", [_, ..]) => return refuse("several sources are writable; choose one with `IN source`"),
         (name, _) if state.is_writable(name) => {}
         _ => return refuse("it can be stored only in a `delta` source with the option `writable: true`"),

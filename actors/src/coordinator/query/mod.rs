@@ -19,7 +19,7 @@ pub mod hosted;
 pub mod metering;
 pub mod moved;
 mod partial;
-mod pins;
+pub mod pins;
 pub mod pipeline;
 pub mod planning;
 mod quota;

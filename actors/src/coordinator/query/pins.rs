@@ -173,11 +173,15 @@ pub async fn pin(query: &Query, references: &References, restarts: &Restarts) ->
     Ok(catalog.map(|catalog| References { catalog: Arc::new(catalog), ..references.clone() }))
 }
 
+pub fn has_version_of(past: &[TableName], table: &TableName) -> bool {
+    past.iter().any(|past| past.source == table.source && AsOf::split_name(&past.table).0 == table.table)
+}
+
 /// Other versions of a materialized view may have other inputs, or have failed their checks.
 fn fix_published(query: &Query, past: &[TableName], transaction: Option<&Kept>) -> Result<()> {
     let published = query.findings.lock().grant.as_ref().map(|grant| grant.versions().to_vec());
     for (table, version) in published.unwrap_or_default() {
-        if !past.iter().any(|past| past.source == table.source && AsOf::split_name(&past.table).0 == table.table) {
+        if !has_version_of(past, &table) {
             let kept = transaction.and_then(|transaction| transaction.get_version(&table));
             query.pins.lock().fixed.entry(table).or_insert(kept.unwrap_or(version));
         } else if !query.session.principal.is_admin() {

@@ -96,11 +96,8 @@ pub(super) async fn check_contract(
         });
         findings.push(note_outcome(PromiseKind::Freshness, None, judged)?);
     } else if contract.freshness_ms.is_some() && candidate.is_none() {
-        findings.push(note_outcome(
-            PromiseKind::Freshness,
-            None,
-            Ok((PromiseStatus::Failed, Some(NO_COLUMN.to_owned()))),
-        )?);
+        let detail = Some(NO_COLUMN.to_owned());
+        findings.push(Finding { kind: PromiseKind::Freshness, name: None, status: PromiseStatus::Failed, detail });
     }
     Ok((findings, newest))
 }

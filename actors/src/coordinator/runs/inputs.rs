@@ -8,13 +8,12 @@ use greylag_protocol::{
     ids::RESERVED_NAMES,
     messages::write::choose_stored_field,
     state::{ControlState, Input},
-    versions::AsOf,
     wire,
 };
 use ring::digest::{SHA256, digest};
 
 use crate::{
-    coordinator::query::{Findings, decision::requested},
+    coordinator::query::{Findings, decision::requested, pins::has_version_of},
     policy::port::{add_columns, is_restricted},
 };
 
@@ -28,8 +27,7 @@ pub(super) fn list_inputs(state: &ControlState, findings: &Findings) -> Result<V
     };
     let (mut inputs, past) = (BTreeMap::new(), references.statement.past_tables(&references.catalog));
     for table in &references.tables {
-        let has_past =
-            past.iter().any(|past| past.source == table.source && AsOf::split_name(&past.table).0 == table.table);
+        let has_past = has_version_of(&past, table);
         let found = match state.find_publication(table) {
             Some(published) if !has_past => published.inputs.clone(),
             _ if has_past || table.source == RESERVED_NAMES[0] || state.is_writable(&table.source) => {

@@ -11,7 +11,7 @@ use arrow::{
 use futures::TryStreamExt;
 use greylag_protocol::{
     MeshError, Result,
-    principal::{Principal, PrincipalKind},
+    principal::{ADMIN_ROLE, Principal, PrincipalKind},
     repair::RepairMode,
     statement::{Delivery, RunningStatement, Session, SessionOptions},
 };
@@ -28,7 +28,7 @@ use crate::{
 const SCHEDULER: &str = "scheduler";
 
 pub(super) struct OwnStatements {
-    pub service: Statements,
+    service: Statements,
     session: Session,
 }
 
@@ -37,7 +37,7 @@ impl OwnStatements {
         let principal = Principal {
             id: SCHEDULER.into(),
             kind: PrincipalKind::Service,
-            roles: vec!["admin".into()],
+            roles: vec![ADMIN_ROLE.into()],
             attributes: [].into(),
         };
         let options = SessionOptions {

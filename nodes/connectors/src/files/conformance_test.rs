@@ -165,10 +165,6 @@ impl Subject for Folder {
         connector
     }
 
-    fn table(&self, name: &str) -> String {
-        format!("\"main\".\"{name}\"")
-    }
-
     fn delivered(&self, batch: RecordBatch) -> RecordBatch {
         if self.format == Format::Parquet {
             return batch;
@@ -211,10 +207,6 @@ impl Subject for Folder {
 
     fn endless(&self) -> String {
         "SELECT count(*) AS n FROM main.many a CROSS JOIN main.many b WHERE a.words || b.words = 'x'".into()
-    }
-
-    fn huge(&self, bytes: usize) -> String {
-        format!("SELECT repeat('x', {bytes}) AS words")
     }
 
     fn writes(&self) -> Vec<String> {

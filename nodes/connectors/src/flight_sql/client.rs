@@ -29,9 +29,9 @@ use tonic::{
 use url::Url;
 
 use crate::{
-    egress::CONNECT_MAX,
+    egress::{CONNECT_MAX, report_unreachable, write_root},
     files::{
-        fault::{find_cause, list_causes, refused},
+        fault::{find_cause, refused},
         store::get_io_runtime,
     },
     options::OptionReader,
@@ -172,7 +172,7 @@ impl Client {
     /// Only messages about the call itself are passed on: others may quote a row.
     fn translate(&self, status: &Status) -> MeshError {
         if std::error::Error::source(status).is_some() {
-            return MeshError::new(ErrorCode::SourceUnreachable, write_root(status));
+            return report_unreachable(write_root(status));
         }
         let options = reread_files(&self.spec, self.options.clone()).unwrap_or_else(|_| self.options.clone());
         let message = redact_message(status.message(), &options);
@@ -233,8 +233,4 @@ fn read_tls(reader: &OptionReader<'_>) -> Result<ClientTlsConfig> {
         Some(_) => tls.identity(Identity::from_pem(read("tls_cert")?, read("tls_key")?)),
         None => tls,
     })
-}
-
-fn write_root(error: &(dyn std::error::Error + 'static)) -> String {
-    list_causes(error).last().map(ToString::to_string).unwrap_or_default()
 }

@@ -108,10 +108,6 @@ impl Subject for File {
         connector
     }
 
-    fn table(&self, name: &str) -> String {
-        format!("\"main\".\"{name}\"")
-    }
-
     fn misfits(&self) -> Vec<(String, Field)> {
         let field = |name: &str, data_type| Field::new(name, data_type, true);
         let moment = DataType::Timestamp(TimeUnit::Microsecond, None);

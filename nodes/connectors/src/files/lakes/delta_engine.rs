@@ -18,7 +18,7 @@ use url::Url;
 use crate::files::store::{Store, get_io_runtime};
 
 /// With this scheme, the kernel sorts listings, which disks and some stores return in any order.
-pub(crate) const ROOT: &str = "file:///";
+pub(super) const ROOT: &str = "file:///";
 
 #[derive(Clone)]
 pub(crate) struct ConfinedEngine(pub Arc<dyn Engine>);
