@@ -11,6 +11,8 @@ use crate::demo::first_integer;
 
 /// Timeout that the attacker sets.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Of a statement that has to return its result, which a busy machine meets too.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Tolerance on a busy machine until the client receives the timeout error.
 const GRACE: Duration = Duration::from_secs(20);
 
@@ -111,13 +113,13 @@ pub async fn four_at_once(target: &Target) -> anyhow::Result<Got> {
 
 /// Sends the statement like `greylag sql`: with a client that fails over to another server.
 async fn send(target: &Target, sql: &str, due: Option<i64>) -> Got {
-    let began = Instant::now();
-    let options = SessionOptions { timeout: Some(TIMEOUT), resumable: true, ..SessionOptions::default() };
+    let (began, timeout) = (Instant::now(), if due.is_some() { ANSWER_TIMEOUT } else { TIMEOUT });
+    let options = SessionOptions { timeout: Some(timeout), resumable: true, ..SessionOptions::default() };
     let requested = async {
         let connection = Connection::with_options(&target.servers.join(","), &target.eve, options).await?;
         connection.query(sql).await
     };
-    let Ok(answer) = tokio::time::timeout(TIMEOUT + GRACE, requested).await else {
+    let Ok(answer) = tokio::time::timeout(timeout + GRACE, requested).await else {
         return Got::broken(format!("no reply {} s after the deadline", GRACE.as_secs()));
     };
     let took = began.elapsed().as_millis();
