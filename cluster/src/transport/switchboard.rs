@@ -214,6 +214,7 @@ impl Switchboard {
             connection.close(refusal::CODE_BYE.into(), b"no reply");
         })?;
         if !self.links.offer(peer, &connection, dialled_by, self.preferred_dialler(peer)) {
+            self.probe_link(peer).await;
             return Err(refusal::unreachable_peer("there is another connection"));
         }
         tracing::info!(%peer, dialled_by = %dialled_by, address = %connection.remote_address(), "link is up");
@@ -225,6 +226,16 @@ impl Switchboard {
             links.closed(peer, &connection, why);
         });
         Ok(())
+    }
+
+    /// A peer that dials although it has a link may have restarted. QUIC can take a minute to notice that: a stall of
+    /// this process counts as a round trip, and the idle timeout is at least three probe timeouts (RFC 9000, 10.1).
+    async fn probe_link(&self, peer: NodeId) {
+        if let Some(link) = self.links.connection(peer)
+            && calls::beat(&link).await.is_err()
+        {
+            link.close(refusal::CODE_BYE.into(), b"no reply");
+        }
     }
 
     /// GL4009 if the peer is too old for the mesh. Only the newer of two nodes learns the other's newest level.

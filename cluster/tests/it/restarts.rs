@@ -141,3 +141,19 @@ fn members_that_were_away_follow_a_leader_that_has_joined_meanwhile() {
         until("it has the log", || node.mesh.state().member(leader.id()).is_some());
     }
 }
+
+#[test]
+fn a_restarted_peer_is_linked_before_its_former_link_has_timed_out() {
+    let mut sites = founding_sites(2);
+    sites.iter_mut().for_each(|site| site.config.timing.idle_timeout_ms = 600_000);
+    let mut nodes = form(&sites);
+    // Whichever of the two dials.
+    for site in &sites {
+        nodes.remove(0).kill();
+        nodes.push(site.run());
+        for node in &nodes {
+            until("a majority", || node.block_on(node.mesh.catch_up()).is_ok());
+        }
+    }
+    nodes.into_iter().for_each(Node::kill);
+}
