@@ -274,7 +274,11 @@ async fn first_answer<T>(
     let until = Instant::now() + patience;
     loop {
         let mut reasons = Vec::new();
-        for node in in_order(ctx.node, peers.members(&Role::Policy)) {
+        let nodes = in_order(ctx.node, peers.members(&Role::Policy));
+        for &node in &nodes {
+            // On a busy machine all are slow, and nobody is left to ask after the last.
+            let patience =
+                if nodes.last() == Some(&node) { Duration::from_millis(ctx.timing.call_timeout_ms) } else { patience };
             let since = ctx.mesh.state().governance.decided_since;
             match peers.call(node, &Role::Policy, request.clone(), patience).await {
                 Ok(ControlReply::Error(error)) | Err(error) => reasons.push(format!("{node}: {}", error.code)),

@@ -16,7 +16,10 @@ use super::{
     edges,
 };
 use crate::{
-    coordinator::edges::{find_restart_grace, some_edge},
+    coordinator::{
+        edges::{find_restart_grace, some_edge},
+        query::lost,
+    },
     supervision::tree::{ActorState, TreeEntry},
     task::TaskGuard,
 };
@@ -47,9 +50,9 @@ pub struct SubqueryState {
 
 impl Drop for SubqueryState {
     fn drop(&mut self) {
-        let Subquery { core, plan, buffer, .. } = &self.subquery;
+        let Subquery { core, plan, buffer, run, .. } = &self.subquery;
         if !core.is_over() {
-            buffer.fail(MeshError::internal("a sub-query's actor was lost").of_source(plan.source.clone()));
+            buffer.fail(lost(&run.facts.ctx).of_source(plan.source.clone()));
         }
     }
 }
