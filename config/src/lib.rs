@@ -17,6 +17,7 @@ pub mod identity;
 mod load;
 mod nearest;
 mod node;
+mod organisation;
 mod outbound;
 mod places;
 mod resource;

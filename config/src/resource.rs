@@ -10,6 +10,7 @@
 //! | `Quota` | `organisation`, `agent`, `period`: `hour`, `day`, `month`; `credits` |
 //! | `View` | `name`, `description`, `sql`, `measures`: names with aggregates over the columns; `materialized` |
 //! | `Contract` | `name` of a table or view; `owner`, `columns`, `checks`, `freshness`, `freshness_column`, `check_every` |
+//! | `Organisation` | `name`, `prefix`, `paths`, `secrets`, `hosts`, `drivers`, `labels` |
 //! | `Term` | `name`, `definition`, `owner` |
 //! | `Description` | `name` of a source, table or column; `text`, `owner`, `terms` |
 //! | `Dashboard` | `name`, `title`, `description`, `panels`: a list of `{title, sql, chart, width}` |
@@ -29,6 +30,7 @@ use greylag_protocol::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    organisation::OrganisationDocument,
     scheduled::{Interval, MaterializedDocument},
     yaml::{self, Fault, Node},
 };
@@ -154,6 +156,7 @@ define_documents! {
         #[serde(default)]
         check_every: Interval,
     },
+    Organisation(OrganisationDocument),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -286,6 +289,7 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
             let sql = sql.trim().trim_end_matches(';').to_owned();
             Resource::View(Box::new(View { name, sql, description, measures, query: None, materialized }))
         }
+        Document::Organisation(document) => Resource::Organisation(Box::new(document.into())),
         Document::Term { name, definition, owner } => {
             Resource::Term(GlossaryTerm { name: named("name", name)?, definition, owner })
         }
@@ -341,6 +345,7 @@ impl From<&Resource> for WrittenDocument {
                 let (freshness, check_every) = (freshness_ms.map(Interval), Interval(every_ms));
                 Self::Contract { name, owner, columns, checks, freshness, freshness_column, check_every }
             }
+            Resource::Organisation(organisation) => Self::Organisation((*organisation).into()),
             Resource::Term(GlossaryTerm { name, definition, owner }) => Self::Term { name, definition, owner },
             Resource::Description(Description { name, text, owner, terms }) => {
                 Self::Description { name, text, owner, terms }

@@ -49,6 +49,7 @@ RESOURCES = [
     {"kind": "Quota", "organisation": "clinic", "agent": "scribe", "period": "day", "credits": 1.5},
     {"kind": "View", "name": "one", "description": "1", "sql": "SELECT 1 AS n", "measures": {"all": "sum(n)"}},
     {"kind": "Contract", "name": "greylag.views.one", "owner": "office", "checks": {"positive": "n > 0"}},
+    {"kind": "Organisation", "name": "Sales", "prefix": "sales", "paths": ["/srv/sales"], "hosts": ["db:5432"]},
     {"kind": "Term", "name": "ward", "definition": "A part of the clinic.", "owner": "office"},
     {
         "kind": "Description",

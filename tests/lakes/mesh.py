@@ -118,9 +118,9 @@ class Mesh:
     def locate_flight(self) -> str:
         return f"grpc://{HOST}:{self._flight_port}"
 
-    def run(self, *arguments: str) -> str:
-        """Runs a `greylag` command as the administrator."""
-        variables = {"GREYLAG_SERVER": f"{HOST}:{self._flight_port}", "GREYLAG_TOKEN": self._token}
+    def run(self, *arguments: str, token: str | None = None) -> str:
+        """Runs a `greylag` command, by default as the administrator."""
+        variables = {"GREYLAG_SERVER": f"{HOST}:{self._flight_port}", "GREYLAG_TOKEN": token or self._token}
         command = [self._binary, *arguments]
         done = subprocess.run(
             command, env=variables, capture_output=True, text=True, check=False, timeout=PATIENCE_SECONDS
@@ -129,9 +129,9 @@ class Mesh:
             raise Refusal(done.stderr)
         return done.stdout
 
-    def apply(self, name: str, text: str) -> None:
+    def apply(self, name: str, text: str, token: str | None = None) -> None:
         (self._folder / name).write_text(text)
-        self.run("apply", "-f", str(self._folder / name))
+        self.run("apply", "-f", str(self._folder / name), token=token)
 
     @contextmanager
     def declare(self, *sources: Source) -> Iterator[None]:
@@ -176,6 +176,9 @@ class Mesh:
         except Refusal as refusal:
             return str(refusal)
         raise AssertionError(f"`{sql}` should have failed, but returned {result[:1000]!r}")
+
+    def call_json(self, method: str, path: str, body: object = None, token: str | None = None) -> Any:
+        return json.loads(self._call(method, path, "" if body is None else json.dumps(body), token))
 
     def _call(self, method: str, path: str, body: str, token: str | None) -> bytes:
         try:

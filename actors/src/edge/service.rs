@@ -82,7 +82,14 @@ impl SourceService {
     fn declaration(&self) -> Result<Source> {
         let state = self.ctx.mesh.state();
         let none = || MeshError::new(ErrorCode::NoEdge, format!("`{}` is no longer declared", self.source));
-        state.sources.get(&self.source).cloned().ok_or_else(none)
+        let source = state.sources.get(&self.source).ok_or_else(none)?;
+        // At each call, since an organisation may be able to write to its folders.
+        let steps = state.find_organisation(self.source.as_str()).map(|owner| owner.list_path_steps(&source.spec));
+        if let Some(link) = steps.into_iter().flatten().find(|step| self.ctx.connectors.is_link(step)) {
+            let message = format!("`{link}` is a link, which an organisation's `path` cannot contain");
+            return Err(self.named(MeshError::new(ErrorCode::SourceRefused, message)));
+        }
+        Ok(source.clone())
     }
 
     async fn connector(&self) -> Result<Arc<dyn Connector>> {

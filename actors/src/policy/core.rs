@@ -98,14 +98,7 @@ impl PolicyEngines {
     }
 
     pub fn request_context(&self, origin: &str, claims: &Claims, now_unix_ms: u64) -> RequestContext {
-        let settings = &self.governance.settings.value;
-        RequestContext {
-            origin: origin.to_owned(),
-            environment: settings.environment.clone(),
-            now_unix_ms: i64::try_from(now_unix_ms).unwrap_or(i64::MAX),
-            utc_offset_minutes: settings.utc_offset_minutes,
-            claims: claims.clone(),
-        }
+        RequestContext::new(&self.governance.settings.value, origin, claims, now_unix_ms)
     }
 }
 

@@ -57,7 +57,7 @@ pub(super) fn find_refusal(
         Some(published) => published.inputs.iter().any(|input| is_restricted(input, obligations)).then(|| {
             format!("policies hide rows or values that went into `{table}`; read `views.{}` instead", table.table)
         }),
-        None => (state.is_writable(&table.source) && !reader.is_admin())
+        None => (state.is_writable(&table.source) && !state.shows_unpublished(&table.source, reader))
             .then(|| format!("no materialized view has published `{table}`")),
     }
 }

@@ -248,7 +248,7 @@ pub async fn visibility_of(
     let state = ctx.mesh.state();
     for (RequestedTable { table, .. }, visibility) in tables.iter().zip(&mut all) {
         if state.find_publication(table).is_some()
-            || (state.is_writable(&table.source) && !session.principal.is_admin())
+            || (state.is_writable(&table.source) && !state.shows_unpublished(&table.source, &session.principal))
         {
             let may = may_read_stored(ctx, session, table.clone()).await?;
             *visibility = Visibility { described: may, whole: may, readable: may, plain: may, ..Visibility::default() };

@@ -17,6 +17,8 @@ use greylag_protocol::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub use greylag_protocol::state::SECRET_OPTIONS;
+
 use crate::limits::bounds::Bound;
 
 /// One sub-query, as a connector sees it.
@@ -144,6 +146,10 @@ pub trait ConnectorFactory: Send + Sync + 'static {
     fn kinds(&self) -> Vec<&'static str>;
     /// Checks a source specification without opening anything: GL6002 naming the field.
     fn validate(&self, spec: &SourceSpec) -> Result<()>;
+    /// Whether this path of the node's disk is a symbolic link.
+    fn is_link(&self, _path: &str) -> bool {
+        false
+    }
     /// Opens a source. `secrets` resolves references of the form `env:NAME` and `file:/path`.
     async fn open(&self, spec: &SourceSpec, secrets: &dyn Secrets) -> Result<Arc<dyn Connector>>;
 }
@@ -153,20 +159,6 @@ pub trait Secrets: Send + Sync {
     /// Returns the value behind a reference. GL6002 if the value is not a reference or the reference has no target.
     fn resolve(&self, reference: &str) -> Result<String>;
 }
-
-/// Options that hold credentials and must therefore be references, for every kind of source.
-pub const SECRET_OPTIONS: [&str; 10] = [
-    "password",
-    "url",
-    "token",
-    "credential",
-    "access_key_id",
-    "secret_access_key",
-    "session_token",
-    "service_account_key",
-    "account_key",
-    "sas_token",
-];
 
 /// Options with resolved references, for the connector to parse.
 pub type Options = BTreeMap<String, String>;

@@ -15,7 +15,7 @@ use super::{
 };
 
 /// Tokens that expired longer ago than this are deleted when there is no room for new ones.
-const EXPIRED_KEPT_MS: u64 = 24 * 3_600_000;
+pub const EXPIRED_KEPT_MS: u64 = 24 * 3_600_000;
 
 /// Each token is listed once. A repeated request means that the reply was lost.
 pub(super) fn put(governance: &mut Governance, token: &BearerToken) -> Result<Change> {

@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Keys revoked longer ago than this are deleted when there is no room for new ones.
-const REVOKED_KEPT_MS: u64 = 30 * 24 * 3_600_000;
+pub const REVOKED_KEPT_MS: u64 = 30 * 24 * 3_600_000;
 
 pub(super) fn founding() -> Governance {
     let policies = FOUNDING_POLICIES.iter().map(|(id, text)| {

@@ -17,10 +17,10 @@ use super::{
 };
 
 /// The limits of one kind. Sizes are in bytes, and apply to one resource and to all together.
-struct Limits {
-    kind: &'static str,
-    count_max: usize,
-    bytes_max: usize,
+pub(super) struct Limits {
+    pub kind: &'static str,
+    pub count_max: usize,
+    pub bytes_max: usize,
 }
 
 const DESCRIPTIONS: Limits = Limits { kind: "description", count_max: 10_000, bytes_max: 8 << 10 };
@@ -63,7 +63,7 @@ pub(super) fn delete_named<T>(all: &mut BTreeMap<String, Versioned<T>>, name: &s
     Change::Source { version: removed.as_ref().map_or(0, |known| known.version), changed: removed.is_some() }
 }
 
-fn put_within<T: Clone + PartialEq + Serialize>(
+pub(super) fn put_within<T: Clone + PartialEq + Serialize>(
     &Limits { kind, count_max, bytes_max }: &Limits,
     all: &mut BTreeMap<String, Versioned<T>>,
     name: &str,

@@ -14,6 +14,7 @@ mod history;
 mod levels;
 mod members;
 mod metadata;
+mod organisations;
 mod part;
 mod registers;
 mod resources;
@@ -24,7 +25,8 @@ mod views;
 
 pub use apply::apply;
 pub use archive::Archive;
-pub use governance::is_founding_policy;
+pub use bearers::EXPIRED_KEPT_MS;
+pub use governance::{REVOKED_KEPT_MS, is_founding_policy};
 pub use part::part_for;
 pub use snapshot::{SNAPSHOT_BYTES_MAX, decode_snapshot, encode_snapshot};
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use greylag_protocol::{
     NodeId, SourceName,
     level::Level,
-    state::{Allowed, AllowedRoles, ControlState, Governance, Grant, Member, Role},
+    state::{Allowed, AllowedRoles, ControlState, Governance, Grant, Member, Organisation, Role, Versioned},
 };
 
 /// The part for an edge-only member: itself, the sources whose edges it holds, who coordinates, and how to reach the
@@ -39,6 +39,7 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
         metadata: _,
         contracts: _,
         schedules: _,
+        organisations,
     } = state;
     let understood = state.find_level_of(node);
     let mut part = ControlState {
@@ -58,6 +59,13 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
     let source_of = |role: &Role| if let Role::Edge(source) = role { Some(source.clone()) } else { None };
     let served: BTreeSet<SourceName> = part.held.keys().filter_map(source_of).collect();
     part.sources = sources.iter().filter(|(name, _)| served.contains(name)).map(owned).collect();
+    // It looks for links below their folders.
+    for (name, Versioned { version, value }) in organisations {
+        if served.iter().any(|source| value.owns_identifier(source.as_str())) {
+            let value = Organisation { prefix: value.prefix.clone(), paths: value.paths.clone(), ..Default::default() };
+            part.organisations.insert(name.clone(), Versioned { version: *version, value });
+        }
+    }
     // Its own failures to reach these sources.
     let own_failures = |nodes: &BTreeMap<NodeId, _>| nodes.get(&node).map(|failures| [(node, *failures)].into());
     let failures = unreached.iter().filter(|(name, _)| served.contains(name));

@@ -15,7 +15,7 @@ use super::{
     GOVERNANCE_NAME_BYTES_MAX,
     apply::{Change, refused},
     governance::{check_name, note_decisive},
-    history, metadata, schedules, sources, views,
+    history, metadata, organisations, schedules, sources, views,
 };
 
 /// Policies at a time.
@@ -41,6 +41,7 @@ pub(super) fn put(
     by: &str,
     now_unix_ms: u64,
 ) -> Result<Change> {
+    organisations::check_owned(state, resource)?;
     let id = resource.id();
     let before = state.resource(&id);
     let change = store(state, resource, expect_version, by, now_unix_ms)?;
@@ -68,6 +69,7 @@ fn store(
         Resource::Description(value) => return metadata::put_description(&mut state.metadata, value, expect_version),
         Resource::Dashboard(value) => return metadata::put_dashboard(&mut state.metadata, value, expect_version),
         Resource::Contract(value) => return metadata::put_contract(state, value, expect_version),
+        Resource::Organisation(value) => return organisations::put_organisation(state, value, expect_version),
         Resource::Quota { key, limit } => return put_quota(&mut governance.quotas, key, *limit, now_unix_ms),
         Resource::Policy { id, text } => {
             let (text, changed_by) = (text.clone(), by.to_owned());
@@ -99,6 +101,7 @@ fn remove(state: &mut ControlState, id: &ResourceId, now_unix_ms: u64) -> Result
         ResourceId::Description(name) => return Ok(metadata::delete_named(&mut state.metadata.descriptions, name)),
         ResourceId::Dashboard(name) => return Ok(metadata::delete_named(&mut state.metadata.dashboards, name)),
         ResourceId::Contract(name) => return Ok(metadata::delete_named(&mut state.contracts, name)),
+        ResourceId::Organisation(name) => return organisations::delete_organisation(state, name),
         ResourceId::Quota(key) => {
             return Ok(Change::QuotaLimit { changed: governance.quotas.set_limit(key, None, now_unix_ms) });
         }

@@ -179,8 +179,9 @@ impl<'de> de::VariantAccess<'de> for Tagged<'_> {
         Ok(())
     }
 
-    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, _: S) -> Result<S::Value, Fault> {
-        Err(de::Error::custom("only variants with named fields can be read"))
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Fault> {
+        let fields = Fields { rest: self.fields.iter().filter(|(key, _)| key != self.tag), current: None };
+        seed.deserialize(de::value::MapAccessDeserializer::new(fields))
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Fault> {

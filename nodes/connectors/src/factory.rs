@@ -88,6 +88,10 @@ impl ConnectorFactory for Connectors {
         }
     }
 
+    fn is_link(&self, path: &str) -> bool {
+        std::path::Path::new(path).is_symlink()
+    }
+
     async fn open(&self, spec: &SourceSpec, secrets: &dyn Secrets) -> Result<Arc<dyn Connector>> {
         self.validate(spec)?;
         let options = resolve_options(spec, secrets)?;

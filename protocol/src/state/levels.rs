@@ -58,7 +58,7 @@ impl ResourceId {
             | Self::Quota(_)
             | Self::View(_) => Level::OLDEST,
             Self::Term(_) | Self::Description(_) | Self::Dashboard(_) => Level::CONSOLE,
-            Self::Contract(_) => Level::RESULTS,
+            Self::Contract(_) | Self::Organisation(_) => Level::RESULTS,
         }
     }
 }

@@ -10,8 +10,10 @@ mod governance;
 mod history;
 mod levels;
 mod metadata;
+mod organisation;
 mod quota;
 mod register;
+mod resource;
 mod schedule;
 mod view;
 
@@ -31,15 +33,19 @@ pub use calendar::{Period, utc_text};
 pub use command::{Command, Outcome, RoleChange};
 pub use contract::{Contract, Finding, PromiseKind, PromiseStatus};
 pub use governance::{
-    AttributeKind, Budget, FOUNDING_POLICIES, GovernCommand, Governance, GovernanceSettings, Prices, Resource,
-    ResourceId, StoredPolicy, TagPlace, Versioned,
+    AttributeKind, Budget, FOUNDING_POLICIES, GovernCommand, Governance, GovernanceSettings, Prices, StoredPolicy,
+    TagPlace, Versioned,
 };
 pub use history::{History, ResourceChange};
 pub use levels::list_standard_roles;
 pub use metadata::{Chart, Dashboard, Description, GlossaryTerm, Metadata, Panel};
+pub use organisation::Organisation;
 pub use quota::{Lease, LeaseId, PeriodUse, Quota, QuotaCommand, QuotaKey, QuotaLedger, QuotaOutcome};
 pub use register::{RecentChange, Register, RegisterExpect, RegisterOp, RegisterRequest, Registers};
-pub use schedule::{EndedRun, Extent, Input, OpenRun, Publication, RunCommand, Schedule, StoredVersion};
+pub use resource::{Resource, ResourceId};
+pub use schedule::{
+    EndedRun, Extent, Input, OpenRun, Publication, RunCommand, SCHEDULER_CREDENTIAL, Schedule, StoredVersion,
+};
 pub use view::{Materialization, VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views, qualify_view};
 
 /// Version of the snapshot format. New fields and variants leave it alone: see [`crate::level`].
@@ -90,6 +96,8 @@ pub struct ControlState {
     /// One for each materialized view and each contract, by the full name of its subject.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub schedules: BTreeMap<String, Schedule>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub organisations: BTreeMap<String, Versioned<Organisation>>,
 }
 
 /// Facts about the mesh, set when it is founded.
@@ -197,6 +205,19 @@ pub const JOIN_KEYS: &str = "join_keys";
 pub const CACHE_TTL: &str = "cache_ttl";
 /// The option of a `delta` source that lets the mesh store tables in it.
 pub const WRITABLE: &str = "writable";
+/// Options that hold credentials and must therefore be references, for every kind of source.
+pub const SECRET_OPTIONS: [&str; 10] = [
+    "password",
+    "url",
+    "token",
+    "credential",
+    "access_key_id",
+    "secret_access_key",
+    "session_token",
+    "service_account_key",
+    "account_key",
+    "sas_token",
+];
 
 impl SourceSpec {
     pub fn is_writable(&self) -> bool {

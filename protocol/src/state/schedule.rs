@@ -5,7 +5,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ControlState, Finding, View, qualify_view};
-use crate::{MeshError, NodeId, name::TableName, schema::WireSchema};
+use crate::{
+    MeshError, NodeId,
+    name::TableName,
+    principal::{Principal, attribute},
+    schema::WireSchema,
+};
+
+/// The credential of an organisation's runs. No caller can choose its own.
+pub const SCHEDULER_CREDENTIAL: &str = "scheduler";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
@@ -103,6 +111,13 @@ impl ControlState {
     pub fn find_publication(&self, table: &TableName) -> Option<&Publication> {
         self.views.get(&table.table)?.value.name_storage().filter(|storage| storage == table)?;
         self.schedules.get(&qualify_view(&table.table))?.published.as_ref()
+    }
+
+    /// Whether the principal may read versions in this writable source that no view has published.
+    pub fn shows_unpublished(&self, source: &str, reader: &Principal) -> bool {
+        reader.is_admin()
+            || (reader.attribute(attribute::CREDENTIAL) == Some(SCHEDULER_CREDENTIAL)
+                && self.find_organisation(source).is_some_and(|owner| owner.has_member(reader)))
     }
 
     pub fn is_writable(&self, source: &str) -> bool {

@@ -7,13 +7,13 @@ use greylag_protocol::{
     statement::{AuditCopy, Session},
 };
 
-use super::{check_manages, members, recorded::recorded};
+use super::{check_admin, members, recorded::recorded};
 use crate::{NodeCtx, recorder::copy_chain};
 
 pub async fn copy_audit(ctx: &Arc<NodeCtx>, session: &Session, node: NodeId) -> Result<AuditCopy> {
     let (own, principal) = (ctx.clone(), session.principal.clone());
     recorded(ctx, session, ("copy audit log", node.to_string()), async move {
-        check_manages(&principal)?;
+        check_admin(&principal)?;
         members::check(&own, node)?;
         copy_chain(own, node).await
     })

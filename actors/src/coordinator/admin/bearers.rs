@@ -2,12 +2,13 @@
 
 use greylag_protocol::{Result, admin::KEYS_LISTED_MAX, state::GovernCommand, statement::AdminReply};
 
-use super::propose;
+use super::{Manager, propose};
 use crate::NodeCtx;
 
-pub(super) fn list(ctx: &NodeCtx, after: Option<&str>) -> AdminReply {
+pub(super) fn list(ctx: &NodeCtx, manager: &Manager, after: Option<&str>) -> AdminReply {
     let state = ctx.mesh.state();
-    let mut rest = state.governance.bearers.iter().filter(|(id, _)| after.is_none_or(|after| id.as_str() > after));
+    let rest = state.governance.bearers.iter().filter(|(id, _)| after.is_none_or(|after| id.as_str() > after));
+    let mut rest = rest.filter(|(_, of)| manager.manages_holder(&of.principal));
     let tokens = rest.by_ref().take(KEYS_LISTED_MAX).map(|(_, token)| token.clone()).collect();
     AdminReply::Bearers { tokens, more: rest.next().is_some() }
 }

@@ -13,7 +13,7 @@ use greylag_protocol::{
 };
 use ring::rand::{SecureRandom, SystemRandom};
 
-use super::{propose, ttl_ms};
+use super::{Manager, propose, ttl_ms};
 use crate::NodeCtx;
 
 /// Longest validity of a key that expires.
@@ -50,9 +50,10 @@ pub(super) async fn create(
     }
 }
 
-pub(super) fn list(ctx: &NodeCtx, after: Option<&str>) -> AdminReply {
+pub(super) fn list(ctx: &NodeCtx, manager: &Manager, after: Option<&str>) -> AdminReply {
     let state = ctx.mesh.state();
-    let mut rest = state.governance.keys.iter().filter(|(id, _)| after.is_none_or(|after| id.as_str() > after));
+    let rest = state.governance.keys.iter().filter(|(id, _)| after.is_none_or(|after| id.as_str() > after));
+    let mut rest = rest.filter(|(_, of)| manager.manages_holder(&of.principal));
     let keys = rest.by_ref().take(KEYS_LISTED_MAX).map(|(_, key)| KeyInfo::from(key)).collect();
     AdminReply::Keys { keys, more: rest.next().is_some() }
 }

@@ -5,12 +5,12 @@ use std::{sync::Arc, time::Duration};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     ids::RESERVED_NAMES,
-    state::{Command, ControlState, Extent, RunCommand, Schedule, View, qualify_view},
+    state::{Command, ControlState, Extent, ResourceId, RunCommand, Schedule, View, qualify_view},
     statement::Session,
 };
 use tokio::time::{sleep, timeout};
 
-use super::{check_manages, done, recorded::recorded};
+use super::{Manager, done, recorded::recorded};
 use crate::{
     NodeCtx,
     coordinator::{
@@ -26,12 +26,15 @@ const POLL: Duration = Duration::from_millis(50);
 pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()> {
     let (Some(how), Some(query)) = (&mut view.materialized, &view.query) else { return Ok(()) };
     let refuse = |why: &str| Err(MeshError::new(ErrorCode::InvalidResource, format!("view `{}`: {why}", view.name)));
-    let writable: Vec<_> = state.sources.values().filter(|source| source.spec.is_writable()).collect();
+    // An organisation can read and change the files of its sources.
+    let is_fit =
+        |name: &str| state.is_writable(name) && state.find_organisation(name) == state.find_organisation(&view.name);
+    let writable: Vec<_> = state.sources.values().filter(|source| is_fit(source.spec.name.as_str())).collect();
     match (how.source.as_str(), &writable[..]) {
         ("", [only]) => how.source = only.spec.name.to_string(),
         ("", [_, ..]) => return refuse("several sources are writable; choose one with `IN source`"),
-        (name, _) if state.is_writable(name) => {}
-        _ => return refuse("it can be stored only in a `delta` source with the option `writable: true`"),
+        (name, _) if is_fit(name) => {}
+        _ => return refuse("it can be stored only in a `delta` source of the same owner with `writable: true`"),
     }
     if how.every_ms.is_some_and(|ms| ms < INTERVAL_MS_MIN) {
         return refuse("it can be refreshed at most every second");
@@ -65,7 +68,8 @@ pub async fn refresh_view(ctx: &Arc<NodeCtx>, session: &Session, name: &str, ext
             MeshError::new(ErrorCode::InvalidResource, format!("there is no materialized view `{name}`"))
         })
     };
-    let after = check_manages(&session.principal).and_then(|()| find_schedule(&ctx.mesh.state())).map(|of| of.last_id);
+    let managed = Manager::identify(ctx, session).await.and_then(|of| of.check_id(&ResourceId::View(name.to_owned())));
+    let after = managed.and_then(|()| find_schedule(&ctx.mesh.state())).map(|of| of.last_id);
     let request = after
         .clone()
         .map(|after| Command::Run { subject: subject.clone(), command: RunCommand::Request { after, extent } });

@@ -8,11 +8,11 @@ use greylag_protocol::{
     messages::control::TableName,
     name::{dotted, read},
     sql::Commented,
-    state::{Dashboard, Description, GlossaryTerm, Panel, VIEWS_SCHEMA, Views},
+    state::{Dashboard, Description, GlossaryTerm, Panel, ResourceId, VIEWS_SCHEMA, Views},
     statement::{Session, StatementService},
 };
 
-use super::check_manages;
+use super::Manager;
 use crate::{
     coordinator::{Coordinator, query::decision::requested, service::Statements, system_tables::system_table},
     task::computed,
@@ -104,17 +104,20 @@ pub async fn resolve_commented(
     on: Commented,
     mut parts: Vec<String>,
 ) -> Result<String> {
-    check_manages(&session.principal)?;
+    let manager = Manager::identify(&coordinator.ctx, session).await?;
     let state = coordinator.ctx.mesh.state();
     if on == Commented::Source {
         let source = SourceName::new(parts.join("."))?;
+        manager.check_id(&ResourceId::Description(source.to_string()))?;
         let unknown = || MeshError::new(ErrorCode::UnknownSource, format!("unknown source `{source}`"));
         return state.sources.get(&source).map(|_| source.to_string()).ok_or_else(unknown);
     }
     let column = if on == Commented::Column { parts.pop() } else { None };
     let view = match &parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] => return Err(MeshError::new(ErrorCode::Syntax, "write the column with its table: `table.column`")),
-        [name] | [VIEWS_SCHEMA, name] | ["greylag", VIEWS_SCHEMA, name] => state.views.get(*name),
+        [name] | [VIEWS_SCHEMA, name] | ["greylag", VIEWS_SCHEMA, name] => {
+            state.views.get(*name).filter(|_| manager.get_organisation().is_none_or(|own| own.owns_identifier(name)))
+        }
         _ => None,
     };
     let (table, columns) = match view.and_then(|view| Some((&view.value.name, view.value.query.as_ref()?))) {
@@ -127,6 +130,7 @@ pub async fn resolve_commented(
             (table.clone(), requested(table, &references.catalog)?.columns)
         }
     };
+    manager.check_id(&ResourceId::Description(table.to_string()))?;
     match column {
         None => Ok(table.to_string()),
         Some(column) if columns.0.index_of(&column).is_ok() => Ok(table.column(&column)),

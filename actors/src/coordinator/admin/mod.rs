@@ -1,4 +1,4 @@
-//! Administrator calls: change resources, keys, tokens and membership, and query them. They require the role `admin`.
+//! Administrator calls: change resources, keys, tokens and membership, and query them. `manager` says who may.
 //! Everything checked here is checked before a command is proposed to the log, and no secret is ever written to it.
 
 mod audit_copy;
@@ -6,6 +6,7 @@ mod bearers;
 mod keys;
 mod levels;
 mod made;
+mod manager;
 mod materialized;
 mod members;
 mod metadata;
@@ -32,11 +33,13 @@ use greylag_protocol::{
 
 use tokio::time::timeout;
 
+use self::policy_validator::away;
 use super::Coordinator;
 use crate::{NodeCtx, chaos};
 
 pub(super) use audit_copy::copy_audit;
 pub(super) use keys::check_principal;
+pub(super) use manager::Manager;
 pub(super) use materialized::refresh_view;
 pub(super) use metadata::resolve_commented;
 pub(super) use sign_in::{sign_in, sign_out};
@@ -45,7 +48,7 @@ pub(super) use sign_in::{sign_in, sign_out};
 const OVERLAP_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Checks that the principal may administer the mesh and see its configuration.
-fn check_manages(principal: &Principal) -> Result<()> {
+fn check_admin(principal: &Principal) -> Result<()> {
     if principal.is_admin() {
         return Ok(());
     }
@@ -89,7 +92,8 @@ pub(super) fn record_call(ctx: &Arc<NodeCtx>, session: &Session, subject: (&'sta
 }
 
 async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call: AdminCall) -> Result<AdminReply> {
-    check_manages(&session.principal)?;
+    let manager = Manager::identify(ctx, session).await?;
+    manager.check_call(ctx, &session.principal, &call)?;
     match call {
         AdminCall::CreateJoinToken { uses, ttl_secs, allowed } => tokens::create(ctx, uses, ttl_secs, allowed).await,
         AdminCall::ListJoinTokens => Ok(AdminReply::Tokens(tokens::list(ctx))),
@@ -129,13 +133,19 @@ async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, c
         }
         AdminCall::PollChaos { id, seen } => chaos::poll_experiment(ctx, id, seen).map(AdminReply::Chaos),
         AdminCall::StopChaos { id } => Ok(AdminReply::ChaosStopped(chaos::stop_experiment(ctx, id).await)),
-        governing => govern(ctx, coordinator, session, governing).await,
+        governing => govern(ctx, coordinator, session, manager, governing).await,
     }
 }
 
 /// Calls about declared resources, access control and levels. Each first applies all that was committed before it.
 /// Otherwise a policy could be accepted although a tag that it conflicts with was set on another node a moment ago.
-async fn govern(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call: AdminCall) -> Result<AdminReply> {
+async fn govern(
+    ctx: &Arc<NodeCtx>,
+    coordinator: Beside,
+    session: &Session,
+    manager: Manager,
+    call: AdminCall,
+) -> Result<AdminReply> {
     ctx.mesh.catch_up().await?;
     let call = crate::deprecated::replace_call(&ctx.mesh.state(), call)?;
     match call {
@@ -147,7 +157,11 @@ async fn govern(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call
         }
         AdminCall::DeleteResource { id } => resources::delete(ctx, coordinator, session, id).await,
         AdminCall::ShowResource { of } => Ok(AdminReply::Resource(ctx.mesh.state().resource(&of))),
-        AdminCall::ListResources => Ok(AdminReply::Resources(ctx.mesh.state().resources())),
+        AdminCall::ListResources => {
+            let all = ctx.mesh.state().resources().into_iter();
+            away(ctx, move || AdminReply::Resources(all.filter(|of| manager.check_id(&of.id()).is_ok()).collect()))
+                .await
+        }
         AdminCall::ListHistory { of } => {
             let state = ctx.mesh.state();
             let changes = state.history.iter().filter(|(_, change)| change.id == of);
@@ -158,14 +172,14 @@ async fn govern(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call
             let networks = made::limit_networks(&ctx.mesh.state().governance, &session.principal, networks)?;
             keys::create(ctx, principal, scopes, networks, ttl_secs).await
         }
-        AdminCall::ListKeys { after } => Ok(keys::list(ctx, after.as_deref())),
+        AdminCall::ListKeys { after } => Ok(keys::list(ctx, &manager, after.as_deref())),
         AdminCall::RevokeKey { id } => keys::revoke(ctx, id).await,
-        AdminCall::ListBearers { after } => Ok(bearers::list(ctx, after.as_deref())),
+        AdminCall::ListBearers { after } => Ok(bearers::list(ctx, &manager, after.as_deref())),
         AdminCall::RevokeBearer { id } => bearers::revoke(ctx, id).await,
         AdminCall::DescribeLevels => Ok(AdminReply::Levels(levels::describe_levels(&ctx.mesh.state()))),
         AdminCall::RaiseLevel { to } => levels::raise_level(ctx, to).await,
         AdminCall::TryPolicies(request) => trial::try_changes(&coordinator?, *request).await.map(AdminReply::Trial),
-        AdminCall::Why(request) => why::explain(&coordinator?, session, *request).await,
+        AdminCall::Why(request) => why::explain(&coordinator?, session, manager, *request).await,
         other => {
             let message = format!("this coordinator does not support `{}`", recorded::subject(&other).0);
             Err(MeshError::new(ErrorCode::Unsupported, message))

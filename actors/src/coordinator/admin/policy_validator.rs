@@ -12,6 +12,7 @@ use greylag_protocol::{
     Epoch, ErrorCode, MeshError, Result,
     admin::{AccessSummary, Explanation, TableExplanation},
     claims::Claims,
+    level::Level,
     messages::control::{Action, TableName, Verdict},
     principal::Principal,
     schema::WireSchema,
@@ -69,6 +70,11 @@ impl PolicyValidator {
     /// Returns the number of tables a policy applies to if it is valid for all of them, else GL6003.
     pub async fn fits(self, id: &str, text: &str) -> Result<u64> {
         let policy = Policy::parse(id, text)?;
+        // An older node could not parse it, and would deny everything.
+        if policy.is_about_management() && self.ctx.mesh.state().level < Level::RESULTS {
+            let message = format!("policy `{id}`: `Managed` needs protocol level {}", Level::RESULTS);
+            return Err(MeshError::new(ErrorCode::LevelTooLow, message));
+        }
         if let Some(named) = policy.named().filter(|named| *named != id) {
             let message = format!("policy `{id}`: its `@id` is `{named}`");
             return Err(MeshError::new(ErrorCode::InvalidPolicy, message));
@@ -172,13 +178,7 @@ pub struct Decider {
 impl Decider {
     fn ask<T>(&self, asked: &Asked, answer: impl FnOnce(&PolicyEngine, &Question<'_>) -> T) -> T {
         let referenced = asked.tables.iter().map(|table| ReferencedTable { table: table.clone(), columns: None });
-        let request_context = &RequestContext {
-            origin: asked.origin.clone(),
-            environment: self.settings.environment.clone(),
-            now_unix_ms: i64::try_from(asked.at_unix_ms).unwrap_or(i64::MAX),
-            utc_offset_minutes: self.settings.utc_offset_minutes,
-            claims: asked.claims.clone(),
-        };
+        let request_context = &RequestContext::new(&self.settings, &asked.origin, &asked.claims, asked.at_unix_ms);
         let (principal, action, referenced) = (&asked.principal, asked.action, &referenced.collect::<Vec<_>>());
         answer(&self.engine, &Question { principal, action, referenced, request_context })
     }
@@ -219,7 +219,7 @@ pub struct Asked {
 }
 
 /// Runs long computations outside the async threads.
-async fn away<T: Send + 'static>(ctx: &NodeCtx, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+pub(super) async fn away<T: Send + 'static>(ctx: &NodeCtx, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     let (send, receive) = oneshot::channel();
     // If the caller is gone, the result is dropped.
     ctx.environment.blocking.run(Box::new(move || drop(send.send(work())))).await;

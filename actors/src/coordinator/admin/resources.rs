@@ -81,7 +81,7 @@ pub(super) async fn check(
         return Ok(AdminReply::Fits { tables: 0 });
     }
     let tables = validate(ctx, coordinator, &state, resource).await?;
-    if let Resource::Description(_) | Resource::Term(_) = resource {
+    if let Resource::Description(_) | Resource::Term(_) | Resource::Organisation(_) = resource {
         done(apply(&mut state, &Command::put(resource.clone())))?;
     }
     Ok(AdminReply::Fits { tables })
@@ -133,6 +133,7 @@ pub(super) fn put_recorded(resource: &Resource) -> (&'static str, String) {
         Resource::Description(description) => ("put description", description.name.clone()),
         Resource::Dashboard(dashboard) => ("put dashboard", dashboard.name.clone()),
         Resource::Contract(contract) => ("put contract", contract.name.clone()),
+        Resource::Organisation(organisation) => ("put organisation", organisation.name.clone()),
     }
 }
 
@@ -150,6 +151,7 @@ pub(super) fn delete_recorded(id: &ResourceId) -> (&'static str, String) {
         ResourceId::Description(name) => ("drop description", name.clone()),
         ResourceId::Dashboard(name) => ("drop dashboard", name.clone()),
         ResourceId::Contract(name) => ("drop contract", name.clone()),
+        ResourceId::Organisation(name) => ("drop organisation", name.clone()),
     }
 }
 
@@ -176,6 +178,7 @@ pub(super) async fn validate(
         | Resource::View(_)
         | Resource::Term(_)
         | Resource::Description(_)
+        | Resource::Organisation(_)
         | Resource::Dashboard(_) => {}
     }
     Ok(0)
@@ -213,6 +216,7 @@ fn check_alone(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
         | Resource::Quota { .. }
         | Resource::View(_)
         | Resource::Contract(_)
+        | Resource::Organisation(_)
         | Resource::Dashboard(_) => Ok(()),
     }
 }

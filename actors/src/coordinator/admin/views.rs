@@ -10,7 +10,9 @@ use greylag_protocol::{
     statement::{Session, StatementService},
 };
 
-use crate::{NodeCtx, coordinator::Coordinator, coordinator::service::Statements, task::computed};
+use crate::{
+    NodeCtx, coordinator::Coordinator, coordinator::service::Statements, ports::planner::Catalog, task::computed,
+};
 
 /// Longest name, bytes, as for sources.
 const NAME_BYTES_MAX: usize = 63;
@@ -30,7 +32,13 @@ pub(super) async fn planned(
         let message = format!("view `{name}`: a name has lower-case letters, digits and `_`, and no digit first");
         return Err(MeshError::new(ErrorCode::InvalidResource, message));
     }
-    let catalog = coordinator.catalog.view().catalog.clone();
+    let catalog = match ctx.mesh.state().find_organisation(name).filter(|_| !session.principal.is_admin()) {
+        Some(own) => {
+            views.retain(|name, _| own.owns_identifier(name));
+            narrow_catalog(coordinator, session, view.sql.clone(), views.clone()).await?
+        }
+        None => coordinator.catalog.view().catalog.clone(),
+    };
     let (engine, sql, known) = (ctx.engine.clone(), view.sql.clone(), views.clone());
     let parse = async move { engine.view(&sql, &catalog, &known) };
     let mut query = computed(&ctx.computing, Cores::One, "parsing", (), parse).await?;
@@ -61,6 +69,21 @@ pub(super) async fn planned(
     query.columns = WireSchema(described.schema);
     view.query = Some(query);
     Ok(view)
+}
+
+/// Finds the query's tables as a statement of this session would, so that no error reveals others.
+async fn narrow_catalog(
+    coordinator: &Coordinator,
+    session: &Session,
+    sql: String,
+    views: Views,
+) -> Result<Arc<Catalog>> {
+    let (engine, catalog, session) = (coordinator.ctx.engine.clone(), coordinator.catalog.clone(), session.clone());
+    let resolve = async move {
+        let statement = engine.parse(&engine.expand(&sql, &views)?.unwrap_or(sql))?;
+        Ok(catalog.references(&statement, &session).await?.catalog)
+    };
+    computed(&coordinator.ctx.computing, Cores::One, "parsing", (), resolve).await
 }
 
 fn uses_itself(name: &str, query: &ViewQuery, views: &Views) -> bool {

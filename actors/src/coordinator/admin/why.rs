@@ -13,7 +13,7 @@ use greylag_protocol::{
 };
 use uuid::Uuid;
 
-use super::check_principal;
+use super::{Manager, check_principal};
 use crate::{
     coordinator::{
         Coordinator,
@@ -29,20 +29,26 @@ use crate::{
 pub(super) async fn explain(
     coordinator: &Arc<Coordinator>,
     session: &Session,
+    manager: Manager,
     request: WhyRequest,
 ) -> Result<AdminReply> {
     let WhyRequest { principal, sql, origin, at_unix_ms, claims } = request;
     check_principal(&principal)?;
     let ctx = &coordinator.ctx;
     let (resolver, session) = (coordinator.clone(), session.clone());
+    let (own, mut views) = (manager.get_organisation(), ctx.mesh.state().views.clone());
+    views.retain(|name, _| own.is_none_or(|own| own.owns_identifier(name)));
     let references = computed(&ctx.computing, Cores::One, "parsing", (), async move {
         let sql = resolver.translate(&session, &sql)?;
         // A materialized view is explained as its query, not as the table that the administrator would get.
-        let sql = resolver.ctx.engine.expand(&sql, &resolver.ctx.mesh.state().views)?.unwrap_or(sql);
+        let sql = resolver.ctx.engine.expand(&sql, &views)?.unwrap_or(sql);
         let statement = catalog::parse(&resolver.ctx, &session, &resolver.catalog.view().catalog, &sql).await?;
         resolver.catalog.references(&statement, &session).await
     });
     let References { statement, catalog, tables: names } = references.await?;
+    if let Some(own) = own.filter(|own| names.iter().any(|table| !own.owns_identifier(&table.source))) {
+        return Err(own.refuse("you can ask only about your own sources"));
+    }
     let tables = names.iter().map(|table| requested(table, &catalog)).collect::<Result<Vec<_>>>()?;
     let state = ctx.mesh.state();
     let question = Asked {

@@ -75,6 +75,7 @@ pub async fn parse(
 ) -> Result<Arc<dyn ParsedStatement>> {
     let state = ctx.mesh.state();
     let mut views = named_views(&state.views, sql);
+    views.retain(|name, _| state.shows_view(name, &session.principal));
     for view in views.values_mut().map(|view| &mut view.value) {
         if let Some(table) = view
             .name_storage()

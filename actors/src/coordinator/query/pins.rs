@@ -184,7 +184,7 @@ fn fix_published(query: &Query, past: &[TableName], transaction: Option<&Kept>) 
         if !has_version_of(past, &table) {
             let kept = transaction.and_then(|transaction| transaction.get_version(&table));
             query.pins.lock().fixed.entry(table).or_insert(kept.unwrap_or(version));
-        } else if !query.session.principal.is_admin() {
+        } else if !query.ctx().mesh.state().shows_unpublished(&table.source, &query.session.principal) {
             return Err(MeshError::new(
                 ErrorCode::Denied,
                 format!("only administrators may read other versions of `{table}`"),

@@ -57,7 +57,7 @@ pub(super) fn list_inputs(state: &ControlState, findings: &Findings) -> Result<V
     // A column under a constant mask is not read at all.
     let is_masked = |input: &Input| grant.obligation(&input.table).is_some_and(|of| !of.masks.is_empty());
     if let Some(input) = inputs.values().find(|input| is_masked(input) || is_restricted(input, grant.obligations())) {
-        let message = format!("policies hide rows or values of `{}` from `Machine::\"scheduler\"`", input.table);
+        let message = format!("policies hide rows or values of `{}` from the scheduler", input.table);
         return Err(MeshError::new(ErrorCode::Denied, message));
     }
     let inputs: Vec<Input> = inputs.into_values().collect();

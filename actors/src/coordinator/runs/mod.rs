@@ -23,7 +23,7 @@ use greylag_protocol::{
 };
 use tokio::time::{sleep, timeout};
 
-use self::statements::OwnStatements;
+use self::statements::{OwnStatements, name_scheduler};
 pub(super) use self::{
     checks::{INTERVAL_MS_MIN, validate_contract},
     inputs::find_growing,
@@ -116,9 +116,10 @@ async fn repeat_attempts(ctx: &Arc<NodeCtx>, subject: &str, run: OpenRun) -> Res
     if run.claims > CLAIMS_MAX {
         return Err(MeshError::new(ErrorCode::NodesLost, format!("{CLAIMS_MAX} nodes were lost during this run")));
     }
-    let (statements, mut attempts) = (OwnStatements::new(ctx), 0);
+    let mut attempts = 0;
     loop {
         let state = ctx.mesh.state();
+        let statements = OwnStatements::new(ctx, name_scheduler(state.find_organisation(subject)));
         let contract = state.contracts.get(subject).map(|contract| contract.value.clone()).unwrap_or_default();
         let attempt = async {
             match state.find_materialized(subject) {

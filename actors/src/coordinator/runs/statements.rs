@@ -11,8 +11,9 @@ use arrow::{
 use futures::TryStreamExt;
 use greylag_protocol::{
     MeshError, Result,
-    principal::{ADMIN_ROLE, Principal, PrincipalKind},
+    principal::{ADMIN_ROLE, Principal, PrincipalKind, attribute},
     repair::RepairMode,
+    state::{Organisation, SCHEDULER_CREDENTIAL},
     statement::{Delivery, RunningStatement, Session, SessionOptions},
 };
 
@@ -32,14 +33,19 @@ pub(super) struct OwnStatements {
     session: Session,
 }
 
+/// An organisation writes the statements of its runs, so they have no more rights than a key that it could create.
+pub(super) fn name_scheduler(owner: Option<&Organisation>) -> Principal {
+    let kind = PrincipalKind::Service;
+    let Some(Organisation { name, prefix, .. }) = owner else {
+        return Principal { id: SCHEDULER.into(), kind, roles: vec![ADMIN_ROLE.into()], attributes: [].into() };
+    };
+    let attributes = [(attribute::ORGANISATION, name.as_str()), (attribute::CREDENTIAL, SCHEDULER_CREDENTIAL)];
+    let attributes = attributes.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    Principal { id: format!("{prefix}/{SCHEDULER}"), kind, roles: Vec::new(), attributes }
+}
+
 impl OwnStatements {
-    pub(super) fn new(ctx: &Arc<NodeCtx>) -> Self {
-        let principal = Principal {
-            id: SCHEDULER.into(),
-            kind: PrincipalKind::Service,
-            roles: vec![ADMIN_ROLE.into()],
-            attributes: [].into(),
-        };
+    pub(super) fn new(ctx: &Arc<NodeCtx>, principal: Principal) -> Self {
         let options = SessionOptions {
             timeout: Some(TIMEOUT_MAX),
             repair: RepairMode::Off,

@@ -66,6 +66,7 @@ const SOURCES: &[Column] = &[
     ("error", Text, true),
     ("comment", Text, true),
     ("owner", Text, true),
+    ("organisation", Text, true),
 ];
 const TABLES_OF_SOURCES: &[Column] = &[
     ("source", Text, false),

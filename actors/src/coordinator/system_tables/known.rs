@@ -155,7 +155,7 @@ pub async fn known(coordinator: &Arc<Coordinator>, session: &Session) -> Result<
     let mut tables: Vec<KnownTable> = tables.collect();
     let state = coordinator.ctx.mesh.state();
     let views = known_views(&state.views, &tables);
-    tables.extend(views);
+    tables.extend(views.into_iter().filter(|view| state.shows_view(&view.name.table, &session.principal)));
     tables.iter_mut().for_each(|table| table.add_descriptions(&state));
     let mut unavailable = view.catalog.unavailable.clone();
     unavailable.retain(|source, _| !view.pending.contains(source));

@@ -30,13 +30,14 @@ use greylag_protocol::{
     ids::RESERVED_NAMES,
     messages::control::TableName,
     schema::WireSchema,
+    state::ResourceId,
     statement::{BatchStream, Session},
 };
 
 use tokio::sync::OnceCell;
 
 use self::known::Known;
-use super::Coordinator;
+use super::{Coordinator, admin::Manager};
 use crate::ports::planner::{ScanConditions, SystemTables};
 
 pub use columns::TABLES;
@@ -64,6 +65,12 @@ pub struct Tables {
 impl Tables {
     pub fn new(coordinator: Arc<Coordinator>, session: Session) -> Self {
         Self { coordinator, session, known: OnceCell::new() }
+    }
+
+    /// Whether the reader manages a resource, and so sees its options and errors.
+    async fn identify_manager(&self) -> impl Fn(ResourceId) -> bool + Send + use<> {
+        let manager = Manager::identify(&self.coordinator.ctx, &self.session).await;
+        move |id| manager.as_ref().is_ok_and(|manager| manager.check_id(&id).is_ok())
     }
 
     async fn known(&self) -> Result<&Known> {
@@ -116,7 +123,7 @@ impl SystemTables for Tables {
             "roles" => resources::roles(coordinator),
             "sources" => {
                 coordinator.health.ping_new_edges().await;
-                resources::sources(coordinator, reader, &gather::circuits(coordinator).await)
+                resources::sources(coordinator, self.identify_manager().await, &gather::circuits(coordinator).await)
             }
             "tables" => resources::tables(self.known().await?, reader),
             "views" => resources::views(coordinator, self.known().await?, reader),
@@ -140,8 +147,12 @@ impl SystemTables for Tables {
             "terms" => declared::list_terms(&coordinator.ctx.mesh.state()),
             "dashboards" => declared::list_panels(&coordinator.ctx.mesh.state(), self.known().await?, reader),
             "relations" => relations::list_relations(&coordinator.ctx, self.known().await?, reader).await,
-            "materialized_views" => scheduled::list_views(&coordinator.ctx, self.known().await?, reader),
-            "contracts" => scheduled::list_promises(&coordinator.ctx, self.known().await?, reader),
+            "materialized_views" => {
+                scheduled::list_views(&coordinator.ctx, self.known().await?, self.identify_manager().await)
+            }
+            "contracts" => {
+                scheduled::list_promises(&coordinator.ctx, self.known().await?, self.identify_manager().await)
+            }
             "quotas" => resources::quotas(coordinator),
             postgres::TIME_ZONES => postgres::list_time_zones(coordinator.ctx.environment.clock.unix_ms()),
             name if name.contains('.') => postgres::rows(name, &self.known().await?.tables, &self.session),

@@ -11,7 +11,7 @@ use greylag_protocol::{
     messages::control::CircuitRow,
     principal::Principal,
     schema::TableSchema,
-    state::{Allowed, Description, MemberStatus, Role, RoleCount},
+    state::{Allowed, Description, MemberStatus, ResourceId, Role, RoleCount},
     state::{Period, Quota, QuotaKey},
 };
 
@@ -101,9 +101,13 @@ pub fn roles(coordinator: &Coordinator) -> Result<RecordBatch> {
     batch("roles", rows)
 }
 
-/// Only administrators see a source's options and errors, because both may contain host and file names. `circuits` are
+/// Only its managers see a source's options and errors, because both may contain host and file names. `circuits` are
 /// those of all coordinators: a source may answer pings and fail sub-queries.
-pub fn sources(coordinator: &Coordinator, reader: &Principal, circuits: &[CircuitRow]) -> Result<RecordBatch> {
+pub fn sources(
+    coordinator: &Coordinator,
+    manages: impl Fn(ResourceId) -> bool,
+    circuits: &[CircuitRow],
+) -> Result<RecordBatch> {
     let state = coordinator.ctx.mesh.state();
     let view = coordinator.catalog.view();
     let mut rows: Vec<Vec<Cell>> = Vec::new();
@@ -134,6 +138,7 @@ pub fn sources(coordinator: &Coordinator, reader: &Principal, circuits: &[Circui
         let error = failing.into_iter().next().or_else(|| failure.map(ToString::to_string));
         let description = state.metadata.descriptions.get(name.as_str()).map(|known| &known.value);
         let edges: Vec<String> = edges.iter().map(ToString::to_string).collect();
+        let is_managed = manages(ResourceId::Source(name.clone()));
         let shown: BTreeMap<String, String> = source
             .spec
             .options
@@ -149,11 +154,12 @@ pub fn sources(coordinator: &Coordinator, reader: &Principal, circuits: &[Circui
             edges.join(",").into(),
             status.into(),
             known.map(|schema| schema.tables.len() as u32).into(),
-            reader.is_admin().then(|| pairs(&shown)).into(),
+            is_managed.then(|| pairs(&shown)).into(),
             pairs(&source.spec.labels).into(),
-            error.filter(|_| reader.is_admin()).into(),
+            error.filter(|_| is_managed).into(),
             description.and_then(|description| description.text.clone()).into(),
             description.and_then(|description| description.owner.clone()).into(),
+            state.find_organisation(name.as_str()).map(|owner| owner.name.clone()).into(),
         ]);
     }
     batch("sources", rows)

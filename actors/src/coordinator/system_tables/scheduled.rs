@@ -1,8 +1,8 @@
-//! `system.materialized_views` and `system.contracts`. Others than administrators see only what they may list, and no
+//! `system.materialized_views` and `system.contracts`. Who does not manage one sees it only if it may list it, and no
 //! counts or errors, which are about all rows.
 
 use arrow::array::RecordBatch;
-use greylag_protocol::{Result, duration::write_duration, principal::Principal};
+use greylag_protocol::{Result, duration::write_duration, state::ResourceId};
 
 use super::{
     cells::{Cell, batch},
@@ -10,14 +10,18 @@ use super::{
 };
 use crate::{NodeCtx, coordinator::runs::core::find_due_time};
 
-fn is_listed(known: &Known, reader: &Principal, subject: &str) -> bool {
-    reader.is_admin() || known.tables.iter().any(|table| table.name.to_string() == subject)
+fn is_listed(known: &Known, subject: &str) -> bool {
+    known.tables.iter().any(|table| table.name.to_string() == subject)
 }
 
-pub fn list_views(ctx: &NodeCtx, known: &Known, reader: &Principal) -> Result<RecordBatch> {
+pub fn list_views(ctx: &NodeCtx, known: &Known, manages: impl Fn(ResourceId) -> bool) -> Result<RecordBatch> {
     let state = ctx.mesh.state();
     let rows = state.schedules.iter().filter_map(|(subject, schedule)| {
-        let view = state.find_materialized(subject).filter(|_| is_listed(known, reader, subject))?;
+        let view = state.find_materialized(subject)?;
+        let is_managed = manages(ResourceId::View(view.name.clone()));
+        if !is_managed && !is_listed(known, subject) {
+            return None;
+        }
         let (how, last, published) = (view.materialized.as_ref()?, schedule.last.as_ref(), schedule.published.as_ref());
         let error = last.and_then(|run| run.error.as_ref());
         let shown = match (schedule.open, error, published) {
@@ -37,17 +41,18 @@ pub fn list_views(ctx: &NodeCtx, known: &Known, reader: &Principal) -> Result<Re
             Cell::from_time(published.map(|of| of.published_unix_ms)),
             Cell::from_time(find_due_time(&state, subject, schedule).filter(|due| *due > 0 && schedule.open.is_none())),
             published.map(|of| of.stored.number).into(),
-            published.filter(|_| reader.is_admin()).map(|of| of.stored.rows).into(),
-            error.filter(|_| reader.is_admin()).map(ToString::to_string).into(),
+            published.filter(|_| is_managed).map(|of| of.stored.rows).into(),
+            error.filter(|_| is_managed).map(ToString::to_string).into(),
         ])
     });
     batch("materialized_views", rows)
 }
 
-pub fn list_promises(ctx: &NodeCtx, known: &Known, reader: &Principal) -> Result<RecordBatch> {
+pub fn list_promises(ctx: &NodeCtx, known: &Known, manages: impl Fn(ResourceId) -> bool) -> Result<RecordBatch> {
     let (state, now_unix_ms) = (ctx.mesh.state(), ctx.environment.clock.unix_ms());
-    let rows =
-        state.contracts.iter().filter(|(name, _)| is_listed(known, reader, name)).flat_map(|(name, contract)| {
+    let is_managed = |name: &str| manages(ResourceId::Contract(name.to_owned()));
+    let rows = state.contracts.iter().filter(|(name, _)| is_managed(name) || is_listed(known, name)).flat_map(
+        |(name, contract)| {
             let schedule = state.schedules.get(name);
             contract.value.list_findings(schedule, now_unix_ms).into_iter().map(move |finding| {
                 vec![
@@ -56,10 +61,11 @@ pub fn list_promises(ctx: &NodeCtx, known: &Known, reader: &Principal) -> Result
                     finding.kind.as_str().into(),
                     finding.name.into(),
                     finding.status.as_str().into(),
-                    finding.detail.filter(|_| reader.is_admin()).into(),
+                    finding.detail.filter(|_| is_managed(name)).into(),
                     Cell::from_time(schedule.and_then(|of| of.last.as_ref()).map(|run| run.ended_unix_ms)),
                 ]
             })
-        });
+        },
+    );
     batch("contracts", rows)
 }

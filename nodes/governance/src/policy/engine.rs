@@ -197,6 +197,9 @@ impl PolicyEngine {
                 format!("policy `{}`: the mesh already has {POLICIES_MAX} policies", policy.id),
             ));
         }
+        if policy.is_about_management() {
+            return super::management::validate_policy(policy, &self.declared).map(|()| 0);
+        }
         let mut reached = 0;
         let tables = self.tables.values().filter(|rules| rules.is_subject_to(policy));
         for rules in tables.chain([&self.mesh]) {

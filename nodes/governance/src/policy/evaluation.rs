@@ -205,7 +205,7 @@ fn resource_entity(
     request_context::entity(uid.clone(), attributes, ancestors, BTreeMap::new(), schema)
 }
 
-fn evaluate(policy: &Policy, request: &PartialRequest, entities: &PartialEntities, schema: &Schema) -> Outcome {
+pub fn evaluate(policy: &Policy, request: &PartialRequest, entities: &PartialEntities, schema: &Schema) -> Outcome {
     let response = match policy.alone().tpe(request, entities, schema) {
         Ok(response) => response,
         Err(error) => return Outcome::Unusable(format!("it does not fit the table: {error}")),

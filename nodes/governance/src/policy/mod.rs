@@ -25,7 +25,7 @@
 //!   null.
 //! - **Describe** is decided for the table and hides columns; **explain** requires `explain` on the table and
 //!   everything that `select` requires; **manage** is always allowed for administrators, otherwise decided for the
-//!   table or for `Mesh::"mesh"`.
+//!   table or for `Mesh::"mesh"`. [`ManagementRights`] decides it for what belongs to an organisation.
 //! - **Partitions** are evaluated under their own name and under that of each ancestor. Every forbid counts, but only
 //!   the permits of the root, so a partition never shows more than its root.
 //! - **Spellings.** A column of files is evaluated under each name that it has in one of them, and every forbid counts.
@@ -50,6 +50,7 @@ mod decision;
 mod deprecated;
 mod engine;
 mod evaluation;
+mod management;
 pub mod mask;
 #[cfg(test)]
 mod partition_test;
@@ -65,6 +66,7 @@ pub use cache::{DECISION_BYTES_MAX, DECISIONS_MAX, DecisionCache, DecisionKey};
 pub use catalog::{Catalog, ColumnFacts, TableFacts, Tagging, ValueKind};
 pub use engine::{POLICIES_MAX, PolicyDecision, PolicyEngine, Question, ReferencedTable};
 pub use greylag_protocol::state::AttributeKind;
+pub use management::ManagementRights;
 pub use pattern::{NamePattern, TablePattern};
 pub use request_context::RequestContext;
 pub use stored::{Mode, POLICY_BYTES_MAX, POLICY_DEPTH_MAX, Policy, parse_policies};

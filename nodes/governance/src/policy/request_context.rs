@@ -8,7 +8,7 @@ use greylag_protocol::{
     claims::Claims,
     messages::control::TableName,
     principal::{Principal, Priority, attribute},
-    state::AttributeKind,
+    state::{AttributeKind, GovernanceSettings},
 };
 
 use super::{
@@ -34,6 +34,16 @@ const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 
 impl RequestContext {
+    pub fn new(settings: &GovernanceSettings, origin: &str, claims: &Claims, now_unix_ms: u64) -> Self {
+        Self {
+            origin: origin.to_owned(),
+            environment: settings.environment.clone(),
+            now_unix_ms: i64::try_from(now_unix_ms).unwrap_or(i64::MAX),
+            utc_offset_minutes: settings.utc_offset_minutes,
+            claims: claims.clone(),
+        }
+    }
+
     /// Local hour (0 to 23), minute, and day of the week (1 is Monday).
     pub fn local_time(&self) -> (i64, i64, i64) {
         let local = self.now_unix_ms.saturating_add(i64::from(self.utc_offset_minutes) * MINUTE_MS);

@@ -17,7 +17,9 @@ use cedar_policy::{
     ResourceConstraint,
     pst::{Clause, Expr, Literal, Var},
 };
-use greylag_protocol::{ErrorCode, MeshError, Result, messages::control::TableName, name::listed, obligation::Mask};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result, messages::control::TableName, name::listed, obligation::Mask, state::Organisation,
+};
 use miette::Diagnostic;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +29,7 @@ use super::{
     mask,
     pattern::{NamePattern, TablePattern},
     residual,
-    vocabulary::{self, READ, Target, action_name},
+    vocabulary::{self, MANAGED, READ, Target, action_name},
 };
 
 /// Longest text of a policy, bytes.
@@ -180,6 +182,11 @@ impl Policy {
     }
 
     fn check_scope(&self) -> Result<(), String> {
+        if self.is_about_management() {
+            let is_plain = self.mask.is_none() && self.tables.is_none() && self.columns.is_none();
+            let why = "`Managed` goes with the action `manage`, and without `@tables`, `@mask` and `@columns`";
+            return if is_plain && self.admits_action(Target::ManageMesh) { Ok(()) } else { Err(why.into()) };
+        }
         let only =
             |resource_type: &str| Target::ALL.iter().all(|t| t.resource_type() == resource_type || !self.may_be(*t));
         if !Target::ALL.iter().any(|target| self.may_be(*target)) {
@@ -235,23 +242,52 @@ impl Policy {
 
     /// Whether its scope admits the target, judged by types alone.
     pub fn may_be(&self, target: Target) -> bool {
-        let of_type = |type_name: &cedar_policy::EntityTypeName| type_name.to_string() == target.resource_type();
-        let resource = match self.cedar.resource_constraint() {
-            ResourceConstraint::Any | ResourceConstraint::In(_) => true,
-            ResourceConstraint::Eq(uid) => of_type(uid.type_name()),
-            ResourceConstraint::Is(type_name) | ResourceConstraint::IsIn(type_name, _) => of_type(&type_name),
+        self.find_resource_type().is_none_or(|name| name == target.resource_type()) && self.admits_action(target)
+    }
+
+    pub fn is_about_management(&self) -> bool {
+        self.find_resource_type().is_some_and(|name| name == MANAGED)
+    }
+
+    /// GL2003 unless it is only about the organisation's tables, and permits nothing to others.
+    pub fn check_confined(&self, owner: &Organisation) -> Result<()> {
+        let Organisation { name, prefix, .. } = owner;
+        let refuse = |why: String| Err(owner.refuse(&format!("policy `{}`: {why}", self.id)));
+        let tables = listed(self.cedar.annotation("tables").unwrap_or("*"));
+        if !tables.into_iter().all(|pattern| owner.owns_identifier(pattern)) {
+            return refuse(format!("it needs `@tables` with own sources only, such as `{prefix}_*.*.*`"));
+        }
+        let is_own = |uid: &EntityUid| match uid.type_name().basename() {
+            "Organisation" => uid.id().unescaped() == name,
+            _ => owner.owns_name(uid.id().unescaped()),
         };
+        use PrincipalConstraint::{Eq, In, IsIn};
+        match self.cedar.principal_constraint() {
+            Eq(uid) | In(uid) | IsIn(_, uid) if is_own(&uid) => Ok(()),
+            _ if self.effect == Effect::Forbid => Ok(()),
+            _ => refuse(format!("its scope needs `principal in Organisation::{name:?}`, or a name `{prefix}/...`")),
+        }
+    }
+
+    fn find_resource_type(&self) -> Option<String> {
+        match self.cedar.resource_constraint() {
+            ResourceConstraint::Any | ResourceConstraint::In(_) => None,
+            ResourceConstraint::Eq(uid) => Some(uid.type_name().to_string()),
+            ResourceConstraint::Is(type_name) | ResourceConstraint::IsIn(type_name, _) => Some(type_name.to_string()),
+        }
+    }
+
+    fn admits_action(&self, target: Target) -> bool {
         let is_action = |uid: &EntityUid| {
             let name: &str = uid.id().as_ref();
             name == action_name(target.action())
                 || (name == READ && !matches!(target, Target::ManageMesh | Target::ManageTable))
         };
-        let action = match self.cedar.action_constraint() {
+        match self.cedar.action_constraint() {
             ActionConstraint::Any => true,
             ActionConstraint::In(uids) => uids.iter().any(is_action),
             ActionConstraint::Eq(uid) => is_action(&uid),
-        };
-        resource && action
+        }
     }
 
     /// Whether `@tables` includes the table.

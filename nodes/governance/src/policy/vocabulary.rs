@@ -10,6 +10,7 @@
 //! | `Column` | `Table`, `Schema`, `Source`, `Tag` | `name`, `table`, `type` |
 //! | `Table` | `Schema`, `Source`, `Tag` | `name`, `schema`, `source` |
 //! | `Mesh::"mesh"` | | |
+//! | `Managed` | `Organisation` | `kind`, `name` |
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -82,6 +83,9 @@ pub const fn action_name(action: Action) -> &'static str {
 /// Group of `select`, `describe` and `explain`.
 pub const READ: &str = "read";
 
+/// The type of an organisation's resources and credentials.
+pub const MANAGED: &str = "Managed";
+
 /// Built-in attributes of principals: name, Cedar type, whether always present.
 pub const PRINCIPAL: [(&str, &str, bool); 4] = [
     ("id", "String", true),
@@ -145,6 +149,7 @@ static TYPES: LazyLock<BTreeMap<&'static str, EntityTypeName>> = LazyLock::new(|
         "Column",
         "Group",
         "Machine",
+        MANAGED,
         "Mesh",
         "Organisation",
         "Role",
@@ -201,6 +206,14 @@ pub fn resource_uid(target: Target, table: &TableName, column: Option<&str>) -> 
 /// The Cedar schema for checking policies about this table; `None`: about the mesh itself. That one has no actions on
 /// rows, columns and tables, so that policies about them are not checked against a schema without columns.
 pub fn schema(table: Option<&TableFacts>, declared: &DeclaredAttributes) -> Result<Schema> {
+    build_schema(table, if table.is_some() { "Table" } else { "Mesh" }, declared)
+}
+
+pub fn build_management_schema(declared: &DeclaredAttributes) -> Result<Schema> {
+    build_schema(None, MANAGED, declared)
+}
+
+fn build_schema(table: Option<&TableFacts>, managed_type: &str, declared: &DeclaredAttributes) -> Result<Schema> {
     let mut row = Map::new();
     for column in table.iter().flat_map(|table| &table.columns) {
         if let Some(kind) = column.kind {
@@ -220,6 +233,7 @@ pub fn schema(table: Option<&TableFacts>, declared: &DeclaredAttributes) -> Resu
             json!({ "name": text(), "table": text(), "type": text() })
         ),
         "Row": resource(json!(["Table", "Schema", "Source", "Tag"]), Value::Object(row)),
+        MANAGED: resource(json!(["Organisation"]), json!({ "kind": text(), "name": text() })),
     });
     for kind in [PrincipalKind::Person, PrincipalKind::Agent, PrincipalKind::Service] {
         types[principal_type(kind)] = principal_schema(declared);
@@ -236,7 +250,7 @@ pub fn schema(table: Option<&TableFacts>, declared: &DeclaredAttributes) -> Resu
         "select": action(true, of_table(&["Row", "Column"])),
         "describe": action(true, of_table(&["Table", "Column"])),
         "explain": action(true, of_table(&["Table"])),
-        "manage": action(false, if table.is_some() { &["Table"] } else { &["Mesh"] }),
+        "manage": action(false, &[managed_type]),
     });
     Schema::from_json_value(json!({ "": { "entityTypes": types, "actions": actions } })).map_err(|e| {
         let name = table.map_or_else(|| "the mesh".to_owned(), |table| format!("table `{}`", table.name));

@@ -330,10 +330,10 @@ enums! {
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
         Mesh(0), Levels(0), Trial(0), ChaosPlan(0), Chaos(0), ChaosStopped(0),
     }
-    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0) }
+    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0) }
     Resource {
         Source(0), Policy { id, text }, Tag { tag, places }, Attribute { name, kind }, Governance(0), Quota { key, limit }, View(0),
-        Term(0), Description(0), Dashboard(0), Contract(0),
+        Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0),
     }
     Chart { Table, Number, Line, Bar }
     HistoryKind { Queries, Subqueries, Events, Usage, Load, Requests, Audit }
@@ -430,7 +430,8 @@ structs! {
     Candidate { mesh_name, expect, uuid, name, address, labels, gateway, outbound_only, knows }
     Enrolment { mesh, node, certificate, ca_certificate, authority, members, rotation, epoch }
     Authority { ca_key, bearer_key }
-    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules }
+    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules, organisations }
+    Organisation { name, prefix, paths, secrets, hosts, drivers, labels }
     Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms }
     Finding { kind, name, status, detail }
     Schedule { last_id, sequence, requested, open, last, published }

@@ -144,6 +144,29 @@ pub(in crate::http) enum ResourceDocument {
         #[serde(default)]
         check_every: String,
     },
+    /// A part of the mesh that an organisation manages itself, and what it may use.
+    #[schema(title = "Organisation")]
+    Organisation {
+        /// As in credentials.
+        name: String,
+        /// What the names of its resources begin with; its name if absent.
+        prefix: Option<String>,
+        /// Folders, on the edges' disks or as URLs of object stores.
+        #[serde(default)]
+        paths: Vec<String>,
+        /// `env:NAME`, `env:BEGINNING*`, or `file:` with a file or folder.
+        #[serde(default)]
+        secrets: Vec<String>,
+        /// `host` or `host:port`, exactly as it writes them.
+        #[serde(default)]
+        hosts: Vec<String>,
+        /// Of ADBC.
+        #[serde(default)]
+        drivers: Vec<String>,
+        /// Labels that each of its sources must have.
+        #[serde(default)]
+        labels: BTreeMap<String, String>,
+    },
 }
 
 #[derive(Deserialize, ToSchema)]
