@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use greylag_cluster::{Environment, Mesh};
 use greylag_config::{Limits, Timing};
-use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, repair::Repairer};
+use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, memories::Embedder, repair::Repairer};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -62,6 +62,8 @@ pub struct NodeCtx {
     pub tracer: Tracer,
     /// Set if the node has a model that corrects statements.
     pub repairer: OnceLock<Arc<dyn Repairer>>,
+    /// Unset while the node starts; then `None` if memories are found by their words.
+    pub embedder: OnceLock<Option<Arc<dyn Embedder>>>,
     /// Set if the node caches results.
     pub results: OnceLock<Arc<ResultCache>>,
     /// What runs in the roles of this node.

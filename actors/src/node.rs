@@ -255,6 +255,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
         history,
         tracer: Default::default(),
         repairer: Default::default(),
+        embedder: Default::default(),
         work: Work::default(),
         stopping: CancellationToken::new(),
         chaos: Default::default(),

@@ -22,6 +22,7 @@ mod outbound;
 mod places;
 mod resource;
 mod scheduled;
+mod trigger;
 pub mod yaml;
 
 pub use adbc::AdbcDriver;
@@ -33,7 +34,7 @@ pub use history::History;
 pub use load::{Loaded, Origin, flatten, load, parse_value};
 pub use nearest::{nearest, with_suggestion};
 pub use node::{Chaos, Limits, NodeConfig, Sources, Timing};
-pub use outbound::{Model, Traces};
+pub use outbound::{Embeddings, Model, Traces};
 pub use resource::{
     parse_declarations, parse_resources, parse_utc_offset, read_mesh_dashboard, resource_json, resource_yaml,
 };

@@ -214,6 +214,8 @@ pub(crate) fn known_keys() -> BTreeMap<String, Value> {
     whole.gateway = Gateway { certificate: path(), key: path(), client_ca: path(), ..Gateway::default() };
     whole.identity.certificates = Some(CertificatesConfig::default());
     (whole.audit.dir, whole.audit.keep_days, whole.audit.keep_bytes_max) = (path(), Some(0), Some(0));
+    (whole.embeddings.url, whole.embeddings.key, whole.embeddings.ca) =
+        (Some(String::new()), Some(String::new()), path());
     (whole.model.url, whole.model.key, whole.model.ca) = (Some(String::new()), Some(String::new()), path());
     whole.cache.key = Some(String::new());
     (whole.traces.url, whole.traces.ca) = (Some(String::new()), path());

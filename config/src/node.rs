@@ -17,7 +17,7 @@ use crate::{
     gateways::{FlightServer, GrpcWebServer, HttpServer, PostgresServer, validate_origins},
     history::History,
     identity::{Gateway, Identity},
-    outbound::{Model, Traces},
+    outbound::{Embeddings, Model, Traces},
 };
 
 /// Limits of `certificate_life_ms`: a few seconds, for tests, to one year.
@@ -80,6 +80,7 @@ pub struct NodeConfig {
     pub history: History,
     pub cache: Cache,
     pub model: Model,
+    pub embeddings: Embeddings,
     pub traces: Traces,
     pub chaos: Chaos,
 }
@@ -224,6 +225,7 @@ impl Default for NodeConfig {
             history: History::default(),
             cache: Cache::default(),
             model: Model::default(),
+            embeddings: Embeddings::default(),
             traces: Traces::default(),
             chaos: Chaos::default(),
         }

@@ -1,4 +1,4 @@
-//! Servers that a node calls by itself: `[model]` and `[traces]`. Both are off without a URL.
+//! Servers that a node calls by itself: `[model]`, `[embeddings]` and `[traces]`. Each is off without a URL.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -29,6 +29,18 @@ pub struct Model {
     pub steps_max: u32,
 }
 
+/// An OpenAI-style endpoint for the vectors of memories. The keys mean what they do in [`Model`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Embeddings {
+    /// What precedes `/embeddings`.
+    pub url: Option<String>,
+    pub name: String,
+    pub key: Option<String>,
+    pub ca: Option<PathBuf>,
+    pub allow_http: bool,
+}
+
 /// A collector that takes OTLP over HTTP.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -56,6 +68,12 @@ impl Default for Model {
             tasks_max: 8,
             steps_max: 8,
         }
+    }
+}
+
+impl Default for Embeddings {
+    fn default() -> Self {
+        Self { url: None, name: "default".into(), key: None, ca: None, allow_http: false }
     }
 }
 

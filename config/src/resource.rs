@@ -11,6 +11,7 @@
 //! | `View` | `name`, `description`, `sql`, `measures`: names with aggregates over the columns; `materialized` |
 //! | `Contract` | `name` of a table or view; `owner`, `columns`, `checks`, `freshness`, `freshness_column`, `check_every` |
 //! | `Organisation` | `name`, `prefix`, `paths`, `secrets`, `hosts`, `drivers`, `labels` |
+//! | `Trigger` | `name`; `sql`, or `similar_to` and `threshold`; `principal`, `check_every`, `url`, `secret`, `tls_ca` |
 //! | `Term` | `name`, `definition`, `owner` |
 //! | `Description` | `name` of a source, table or column; `text`, `owner`, `terms` |
 //! | `Dashboard` | `name`, `title`, `description`, `panels`: a list of `{title, sql, chart, width}` |
@@ -32,6 +33,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     organisation::OrganisationDocument,
     scheduled::{Interval, MaterializedDocument},
+    trigger::TriggerDocument,
     yaml::{self, Fault, Node},
 };
 
@@ -157,6 +159,7 @@ define_documents! {
         check_every: Interval,
     },
     Organisation(OrganisationDocument),
+    Trigger(TriggerDocument),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -271,16 +274,8 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
             let key = QuotaKey { organisation: named("organisation", organisation)?, agent, period };
             Resource::Quota { key, limit: read_limit(period, credits, statements)? }
         }
-        Document::Contract {
-            name,
-            owner,
-            columns,
-            checks,
-            freshness,
-            freshness_column,
-            check_every: Interval(every_ms),
-        } => {
-            let freshness_ms = freshness.map(|goal| goal.0);
+        Document::Contract { name, owner, columns, checks, freshness, freshness_column, check_every } => {
+            let (freshness_ms, every_ms) = (freshness.map(|goal| goal.0), check_every.0);
             let contract = Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms };
             Resource::Contract(Box::new(contract))
         }
@@ -290,6 +285,7 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
             Resource::View(Box::new(View { name, sql, description, measures, query: None, materialized }))
         }
         Document::Organisation(document) => Resource::Organisation(Box::new(document.into())),
+        Document::Trigger(document) => Resource::Trigger(Box::new(document.read_trigger()?)),
         Document::Term { name, definition, owner } => {
             Resource::Term(GlossaryTerm { name: named("name", name)?, definition, owner })
         }
@@ -346,6 +342,7 @@ impl From<&Resource> for WrittenDocument {
                 Self::Contract { name, owner, columns, checks, freshness, freshness_column, check_every }
             }
             Resource::Organisation(organisation) => Self::Organisation((*organisation).into()),
+            Resource::Trigger(trigger) => Self::Trigger((*trigger).into()),
             Resource::Term(GlossaryTerm { name, definition, owner }) => Self::Term { name, definition, owner },
             Resource::Description(Description { name, text, owner, terms }) => {
                 Self::Description { name, text, owner, terms }

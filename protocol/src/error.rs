@@ -106,7 +106,7 @@ codes! {
     SnapshotLost 3014 "40001" Transient "the snapshot that the statement reads no longer exists" "run the statement again";
     TablesChanged 3015 "40001" Transient "tables of the source have changed since the statement was planned" "run the statement again";
     ContractBreached 3016 "23514" Permanent "the rows of a refresh breach the view's contract, and were not published" "see system.contracts; correct the data or the contract";
-    WriteConflict 3017 "40001" Transient "a materialized view or its table has changed during a refresh" "refresh it again";
+    WriteConflict 3017 "40001" Transient "a table or its materialized view has changed while it was being written" "try again";
     // 4xxx: the mesh.
     NotAMember 4001 "28000" Permanent "the node is not a current member" "it was removed, or belongs to another mesh; to join again, start it with a new token from `greylag token create`";
     ForeignCertificate 4002 "28000" Permanent "the certificate was not issued by this mesh's CA" "check that the node's data directory belongs to this mesh";
@@ -137,7 +137,7 @@ codes! {
     Cancelled 5003 "57014" Permanent "the statement was cancelled" "run it again if that was not intended";
     Memory 5004 "53200" Overload "the query needs more memory than it may use" "narrow the statement or raise `limits.query_memory_bytes_max`";
     ShuttingDown 5005 "57P01" Transient "the node is shutting down" "connect to another node";
-    DiskFull 5006 "53100" Overload "the disk is full" "free space in the node's data directory";
+    DiskFull 5006 "53100" Overload "the disk is full" "free space in the folder that the message names, or else in the node's data directory";
     QuotaExceeded 5007 "53400" Permanent "the quota is used up (QUOTA_EXCEEDED)" "wait for the next period, or request a higher quota; see system.quotas";
     AuditUnavailable 5008 "58030" Transient "the audit log cannot be written, so statements are rejected" "see the node's log; `greylag audit verify` checks the files";
     GatewayFull 5009 "53300" Overload "too many client connections or requests" "close unused connections, use another node, or raise the limit that the message names";
@@ -150,8 +150,11 @@ codes! {
     InvalidPolicy 6003 "22023" Permanent "a policy is not valid" "see the named policy and position";
     // 7xxx: language models.
     NoModel 7001 "0A000" Permanent "the node has no language model" "set `model.url` in the node's configuration; see docs/models.md";
-    ModelFailed 7002 "58000" Transient "the model's endpoint gave no usable reply" "try again later; if it repeats, check `[model]` in the node's configuration";
+    ModelFailed 7002 "58000" Transient "the model's endpoint gave no usable reply" "try again later; if it repeats, check `[model]` or `[embeddings]` in the node's configuration";
     Unanswered 7003 "P0002" Permanent "the model found no statement that answers the question" "name the tables in the question, or write the SQL yourself";
+    NoMemorySource 7004 "0A000" Permanent "no source stores agents' memories" "give a writable source the option `memories: true`; see docs/agent-memory.md";
+    MemoriesFull 7005 "54000" Permanent "the principal has as many memories as it may have" "forget some, or replace them by their ids";
+    WebhookFailed 7006 "58000" Transient "a trigger's webhook was not accepted" "check its receiver; the delivery is repeated until it succeeds";
     // 9xxx: internal errors.
     Internal 9001 "XX000" Transient "internal error" "please report it with the log lines of the trace id";
 }

@@ -27,7 +27,8 @@ impl Level {
     pub const AGENTS: Self = Self(7);
     /// Nodes take part in chaos experiments.
     pub const CHAOS: Self = Self(8);
-    /// Sources can be REST, ADBC and Flight SQL, and can let results be cached; materialized views and contracts.
+    /// REST, ADBC and Flight SQL sources; cached results, materialized views, contracts, organisations, memories and
+    /// triggers.
     pub const RESULTS: Self = Self(9);
     pub const NEWEST: Self = Self::RESULTS;
 }

@@ -23,6 +23,7 @@ pub mod ipc;
 pub mod issuer;
 mod job;
 pub mod level;
+pub mod memories;
 pub mod messages;
 pub mod name;
 pub mod obligation;

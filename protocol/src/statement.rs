@@ -18,6 +18,7 @@ use crate::{
     dialect::StatementDialect,
     ids::{JobId, NodeId, QueryId, SourceName},
     level::Level,
+    memories::{MemoryCall, MemoryReply},
     messages::chaos::{ChaosPlan, ChaosProgress, ChaosSpec},
     options::RepairMode,
     preview::Preview,
@@ -418,6 +419,10 @@ pub trait StatementService: Send + Sync + 'static {
     async fn preview(&self, _session: &Session, _sql: &str, _parameters: Option<RecordBatch>) -> Result<Preview> {
         Err(MeshError::new(ErrorCode::Unsupported, "this service has no previews"))
     }
+    /// Changes or searches the memories of the session's principal.
+    async fn call_memory(&self, _session: &Session, _call: MemoryCall) -> Result<MemoryReply> {
+        Err(MeshError::new(ErrorCode::NoMemorySource, "this service has no memories"))
+    }
     /// Runs a resumable statement in the background under this id, and keeps its rows for a while. If this or another
     /// coordinator already knows the id, it is not started again.
     async fn submit(
@@ -449,6 +454,6 @@ pub trait StatementService: Send + Sync + 'static {
     async fn copy_audit_of(&self, _session: &Session, _node: NodeId) -> Result<AuditCopy> {
         Err(MeshError::new(ErrorCode::Unsupported, "this service copies only its own audit log"))
     }
-    /// For administrators only.
+    /// For administrators of the mesh, and in part for those of organisations.
     async fn admin(&self, session: &Session, call: AdminCall) -> Result<AdminReply>;
 }

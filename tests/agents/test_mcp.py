@@ -26,7 +26,7 @@ def scribe(mesh, keys):
 @pytest.mark.parametrize("mode", ["auto", "legacy"])
 def test_old_and_new_clients_query_over_both_transports(mesh, shopper, transport, mode):
     agent = Agent(mesh.racks[2], shopper, transport, mode)
-    assert len(agent.request("list_tools").tools) == 9
+    assert len(agent.request("list_tools").tools) == 12
     page = agent.call("query", sql="SELECT id, total FROM orders WHERE id = $1", parameters=[6])
     assert page["rows"] == [[6, 1.5]] and [column["type"] for column in page["columns"]] == [
         "bigint",

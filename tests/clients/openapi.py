@@ -202,6 +202,19 @@ def call_graphql(api: Api) -> None:
     api.call("readGraphQl", query="{ __typename }", variables="[]", status=400)
 
 
+def call_memories(api: Api) -> None:
+    """The trigger's condition never holds."""
+    (folder := api.node.folder / "notes").mkdir()
+    options = {"path": str(folder), "writable": True, "memories": True}
+    api.node.apply(json.dumps({"kind": "Source", "name": "notes", "connector": "delta", "options": options}))
+    api.call("storeMemory", api.get_example("storeMemory") | {"metadata": {"task": 7}})
+    assert api.call("recallMemories", api.get_example("recallMemories"))["memories"]
+    assert api.call("forgetMemories", api.get_example("forgetMemories")) == {"forgotten": 1}
+    (secret := api.node.folder / "secret").write_text("A" * 32)
+    trigger = {"kind": "Trigger", "name": "a", "similar_to": "a", "principal": {"id": "a", "roles": ["admin"]}}
+    api.call("applyResources", trigger | {"url": api.url, "secret": f"file:{secret}"})
+
+
 def call_resources(api: Api) -> None:
     api.node.apply(json.dumps(RESOURCES[0]))
     for resource in RESOURCES:
@@ -255,7 +268,7 @@ def call_nodes(api: Api) -> None:
 
 def check_results(api: Api) -> None:
     """Each operation has answered with each of its content types."""
-    for calls in [call_statements, call_graphql, call_resources, call_credentials, call_nodes]:
+    for calls in [call_statements, call_graphql, call_memories, call_resources, call_credentials, call_nodes]:
         calls(api)
     described = {
         (name, media_type)
@@ -337,6 +350,7 @@ def start_api(greylag: str) -> Iterator[Api]:
         threading.Thread(target=model.serve_forever, daemon=True).start()
         settings = f'metrics = "127.0.0.1:{node.free_port()}"\n'
         settings += f'[model]\nurl = "http://127.0.0.1:{model.server_port}/v1"\nrepair = false\n'
+        settings += '[sources]\nallow_writes = true\n[egress]\nallow = ["127.0.0.1"]\n'
         try:
             with node.started(greylag, settings) as started:
                 yield Api(started)

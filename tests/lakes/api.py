@@ -20,6 +20,7 @@ class Request:
     query: dict[str, str]
     headers: dict[str, str]
     at: float
+    body: bytes
 
 
 @dataclass(frozen=True)
@@ -55,7 +56,8 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         url, headers = urlsplit(self.path), {name.lower(): value for name, value in self.headers.items()}
-        request = Request(url.path, dict(parse_qsl(url.query)), headers, time.monotonic())
+        content = self.rfile.read(int(headers.get("content-length", 0)))
+        request = Request(url.path, dict(parse_qsl(url.query)), headers, time.monotonic(), content)
         self.server.requests.append(request)
         reply = self.server.answer(request)
         body = reply.body if isinstance(reply.body, bytes) else json.dumps(reply.body).encode()
@@ -65,6 +67,9 @@ class Handler(BaseHTTPRequestHandler):
                 self.send_header(name, value)
             self.end_headers()
             self.wfile.write(body)
+
+    def do_POST(self) -> None:
+        self.do_GET()
 
     def log_message(self, format: str, *args: Any) -> None:
         pass

@@ -191,6 +191,8 @@ class Mesh:
 
     def _send(self, method: str, path: str, body: str, token: str | None) -> tuple[int, bytes]:
         with closing(http.client.HTTPConnection(HOST, self._http_port, timeout=PATIENCE_SECONDS)) as connection:
-            connection.request(method, path, body.encode(), {"Authorization": f"Bearer {token or self._token}"})
+            headers = {"Content-Type": "application/json"} if body.startswith("{") else {}
+            headers["Authorization"] = f"Bearer {token or self._token}"
+            connection.request(method, path, body.encode(), headers)
             response = connection.getresponse()
             return response.status, response.read()

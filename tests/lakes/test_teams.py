@@ -60,6 +60,8 @@ def test_an_organisation_manages_its_views_policies_and_keys(mesh, teams):
     assert "GL2001" in mesh.error("SELECT 1", key)
     names = [resource["name"] for resource in mesh.call_json("GET", "/v1/resources", token=ada)]
     assert "sales_all" in names and all(name.startswith("sales") for name in names)
+    policies = mesh.run("policy", "list", token=ada)
+    assert "sales/mask" in policies and "hr/" not in policies
     assert mesh.rows("SHOW SOURCES", teams.hr) == [("hr_files", "files", "ready")]
     assert mesh.call_json("GET", "/v1/resources/organisation/sales", token=ada)["labels"] == LABELS
     mesh.rows("DROP VIEW sales_all", ada)
@@ -161,6 +163,9 @@ def test_its_runs_have_only_its_rights(mesh, teams):
     assert mesh.rows("SELECT rows FROM system.materialized_views", teams.hr) == []
     put(mesh, ada, "Contract", "greylag.views.sales_sum", checks={"spy": "SELECT 1 FROM hr_files.main.wages"})
     assert "GL1002" in mesh.error("REFRESH MATERIALIZED VIEW sales_sum", ada)
+    (folder / "sales_link").symlink_to(teams.root / "hr", target_is_directory=True)
+    mesh.rows("CREATE MATERIALIZED VIEW sales_link AS SELECT 1 AS n", ada)
+    assert "is a link" in mesh.error("REFRESH MATERIALIZED VIEW sales_link", ada)
     assert "same owner" in mesh.error("CREATE MATERIALIZED VIEW pay IN sales_marts AS SELECT * FROM wages")
 
 
@@ -178,7 +183,7 @@ def test_a_link_leads_nowhere(mesh, teams):
 
 
 def test_grants_and_names_in_use_stay(mesh, teams):
-    assert "drop that source first" in refusal(put, mesh, None, "Organisation", "hr")
+    assert "drop that first" in refusal(put, mesh, None, "Organisation", "hr")
     assert "it still has" in mesh.error("DROP ORGANISATION hr")
     assert "uses the prefix" in refusal(put, mesh, None, "Organisation", "People", prefix="hr")
     assert "needs a `prefix`" in refusal(put, mesh, None, "Organisation", "hr_eu")

@@ -186,7 +186,10 @@ pub(super) async fn write_table(
         }
         writer.send(FrameKind::Trailer, &()).await.or(Ok(()))
     };
-    match futures::future::try_join(reader.recv(FrameKind::Reply), sending).await? {
+    let replied =
+        timeout_at(Instant::now() + within, futures::future::try_join(reader.recv(FrameKind::Reply), sending));
+    let late = |_| MeshError::new(ErrorCode::Deadline, "the edge did not finish writing in time").at_node(edge);
+    match replied.await.map_err(late)?? {
         (EdgeReply::Written(reply), ()) => Ok(reply),
         _ => Err(reject_reply("Write", source, edge)),
     }

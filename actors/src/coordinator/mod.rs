@@ -3,7 +3,7 @@
 //! Owns: the admission queue, the actors of running statements (linked to its own), results of background statements,
 //! the catalog of schemas, the health and circuits of sources, and the scheduled runs that it has claimed.
 //! Calls: policy actors and other coordinators, through `Peers`; the planner of its node; edges, over data streams or
-//! directly on its node; workers, over stage streams.
+//! directly on its node; workers, over stage streams; the embedding endpoint, and the webhooks of triggers.
 //! Called by: the gateways of its node, through `StatementService`; the worker of its node, for the sub-queries of
 //! stages; other coordinators, to cancel and to observe statements, and to run those whose largest source is here.
 //! Lost on restart: running statements, whose readers get GL9001 or GL5005; results of background statements, which run
@@ -19,6 +19,7 @@ mod commands;
 mod edges;
 mod health;
 mod jobs;
+mod memories;
 mod preview;
 pub mod query;
 mod rates;
@@ -50,7 +51,7 @@ use greylag_protocol::{
 use parking_lot::Mutex;
 use ractor::ActorCell;
 use tokio::{
-    sync::mpsc,
+    sync::{Semaphore, mpsc},
     time::{Instant, timeout, timeout_at},
 };
 use uuid::Uuid;
@@ -115,6 +116,7 @@ pub struct Coordinator {
     rates: Rates,
     policy_problems: ProblemCache,
     snapshot_permits: SnapshotPermits,
+    memory_writes: Arc<Semaphore>,
     running: Mutex<BTreeMap<QueryId, Running>>,
 }
 
@@ -139,6 +141,7 @@ impl Coordinator {
             Arc::new(Bound::of(0)),
         );
         Self {
+            memory_writes: Arc::new(Semaphore::new(memories::WRITES_MAX)),
             statements,
             watched,
             cell,

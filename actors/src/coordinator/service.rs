@@ -9,6 +9,7 @@ use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, JobId, MeshError, NodeId, QueryId, Result,
     level::Level,
+    memories::{MemoryCall, MemoryReply},
     messages::control::{ControlReply, ControlRequest, JobNote},
     preview::Preview,
     resume::ResumePoint,
@@ -28,7 +29,7 @@ use super::{
         access::{self, AccessSlot},
         notes::Known,
     },
-    preview,
+    memories, preview,
     query::{self, Query, StatementRequest, lost, pipeline, planning::Prepared},
     repair, watch,
 };
@@ -211,6 +212,10 @@ impl StatementService for Statements {
 
     async fn preview(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<Preview> {
         preview::preview(self, session, sql, parameters).await
+    }
+
+    async fn call_memory(&self, session: &Session, call: MemoryCall) -> Result<MemoryReply> {
+        memories::run_call(self, session, call).await
     }
 
     async fn execute(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<RunningStatement> {

@@ -1,7 +1,7 @@
 //! A materialized view's table is decided on as the tables that its rows came from, with their policies and tags.
 //!
 //! INVARIANT: stored rows go only to a principal who may see every row and value that went into them, and only in the
-//! version whose inputs were decided on. What else lies in a writable source is for administrators.
+//! version whose inputs were decided on. What else lies in a writable source, but memories, is for administrators.
 
 use std::collections::BTreeMap;
 
@@ -57,6 +57,7 @@ pub(super) fn find_refusal(
         Some(published) => published.inputs.iter().any(|input| is_restricted(input, obligations)).then(|| {
             format!("policies hide rows or values that went into `{table}`; read `views.{}` instead", table.table)
         }),
+        None if state.is_memory_table(table) => None,
         None => (state.is_writable(&table.source) && !state.shows_unpublished(&table.source, reader))
             .then(|| format!("no materialized view has published `{table}`")),
     }

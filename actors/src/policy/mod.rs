@@ -9,6 +9,7 @@
 mod actor;
 mod core;
 mod inputs;
+mod memories;
 pub mod port;
 
 use std::sync::Arc;

@@ -23,7 +23,10 @@ use greylag_protocol::{
 use tokio::time::{Instant, sleep};
 
 pub use super::inputs::{add_columns, is_restricted};
-use super::inputs::{find_refusal, is_stored, substitute_inputs};
+use super::{
+    inputs::{find_refusal, is_stored, substitute_inputs},
+    memories::add_owner_filter,
+};
 use crate::{
     NodeCtx,
     disclosure::{VisibleMetrics, is_kept_back, visible_metrics},
@@ -177,6 +180,7 @@ pub async fn decide(ctx: &Arc<NodeCtx>, requesting: &AuthorizationRequest) -> Re
     let tables = substitute_inputs(&state, &requesting.tables);
     let mut answers = gather_answers(ctx, &AuthorizationRequest { tables, ..requesting.clone() }).await?;
     for (_, decision) in &mut answers {
+        add_owner_filter(&state, &requesting.principal, decision)?;
         if let Some(reason) =
             names().find_map(|table| find_refusal(&state, &requesting.principal, table, &decision.obligations))
         {
@@ -247,7 +251,9 @@ pub async fn visibility_of(
     }
     let state = ctx.mesh.state();
     for (RequestedTable { table, .. }, visibility) in tables.iter().zip(&mut all) {
-        if state.find_publication(table).is_some()
+        if state.is_memory_table(table) {
+            (visibility.whole, visibility.plain) = (false, false);
+        } else if state.find_publication(table).is_some()
             || (state.is_writable(&table.source) && !state.shows_unpublished(&table.source, &session.principal))
         {
             let may = may_read_stored(ctx, session, table.clone()).await?;

@@ -11,7 +11,7 @@ use greylag_protocol::{
     messages::write::{WriteReply, WriteRequest},
     resume::ResumePoint,
     schema::SourceSchema,
-    state::SourceSpec,
+    state::{Firing, SourceSpec, Trigger},
     statement::BatchStream,
     versions::{FileRow, Pin, PinRequest},
 };
@@ -152,6 +152,17 @@ pub trait ConnectorFactory: Send + Sync + 'static {
     }
     /// Opens a source. `secrets` resolves references of the form `env:NAME` and `file:/path`.
     async fn open(&self, spec: &SourceSpec, secrets: &dyn Secrets) -> Result<Arc<dyn Connector>>;
+    /// For coordinators. It sends nothing yet. GL6002 if this node lacks the secret, or may not call the address.
+    async fn open_webhook(&self, _trigger: &Trigger, _secrets: &dyn Secrets) -> Result<Box<dyn Receiver>> {
+        Err(MeshError::new(ErrorCode::Unsupported, "this node calls no webhooks"))
+    }
+}
+
+/// The webhook of a trigger.
+#[async_trait]
+pub trait Receiver: Send + Sync {
+    /// One attempt. GL7006 unless it was accepted.
+    async fn deliver_firing(&self, firing: &Firing) -> Result<()>;
 }
 
 /// Resolves credential references on this node.

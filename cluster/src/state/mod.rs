@@ -21,6 +21,7 @@ mod resources;
 mod schedules;
 mod snapshot;
 mod sources;
+mod triggers;
 mod views;
 
 pub use apply::apply;

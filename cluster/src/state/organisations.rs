@@ -1,6 +1,6 @@
 //! Organisations in the state.
 //!
-//! INVARIANT: an organisation's sources use only what it is granted, whoever declares them. What it has written never
+//! INVARIANT: an organisation's resources use only what it is granted, whoever declares them. What it has written never
 //! becomes the mesh's own, whose runs have an administrator's rights.
 
 use greylag_protocol::{
@@ -28,9 +28,9 @@ pub(super) fn put_organisation(state: &mut ControlState, new: &Organisation, exp
         former.map(|former| check_empty(state, former)).transpose()?;
         check_prefix_free(state, new)?;
     }
-    let mut owned = state.sources.values().filter(|source| new.owns_identifier(source.spec.name.as_str()));
-    owned.try_for_each(|source| new.check_source(&source.spec)).map_err(|error| {
-        MeshError::new(ErrorCode::InvalidResource, format!("{}; change or drop that source first", error.message))
+    let mut owned = state.resources().into_iter().filter(|resource| new.owns(&resource.id()));
+    owned.try_for_each(|resource| new.check_grants(&resource)).map_err(|error| {
+        MeshError::new(ErrorCode::InvalidResource, format!("{}; change or drop that first", error.message))
     })?;
     put_within(&ORGANISATIONS, &mut state.organisations, &new.name, new, expected)
 }
@@ -43,12 +43,12 @@ pub(super) fn delete_organisation(state: &mut ControlState, name: &str) -> Resul
 /// GL2003 if the resource is an organisation's, and goes beyond its grants or its share.
 pub(super) fn check_owned(state: &ControlState, resource: &Resource) -> Result<()> {
     let id = resource.id();
-    let Some(owner) = state.organisations.values().map(|known| &known.value).find(|known| known.owns(&id)) else {
+    let Some(owner) = state.find_owner(&id) else {
         return Ok(());
     };
+    owner.check_grants(resource)?;
     let count_max = match resource {
-        Resource::Source(spec) => owner.check_source(spec).map(|()| 100)?,
-        Resource::Tag { .. } => 16,
+        Resource::Tag { .. } | Resource::Trigger(_) => 16,
         Resource::Description(_) => 1_000,
         _ => 100,
     };

@@ -40,6 +40,8 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
         contracts: _,
         schedules: _,
         organisations,
+        triggers: _,
+        outboxes: _,
     } = state;
     let understood = state.find_level_of(node);
     let mut part = ControlState {
@@ -59,13 +61,7 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
     let source_of = |role: &Role| if let Role::Edge(source) = role { Some(source.clone()) } else { None };
     let served: BTreeSet<SourceName> = part.held.keys().filter_map(source_of).collect();
     part.sources = sources.iter().filter(|(name, _)| served.contains(name)).map(owned).collect();
-    // It looks for links below their folders.
-    for (name, Versioned { version, value }) in organisations {
-        if served.iter().any(|source| value.owns_identifier(source.as_str())) {
-            let value = Organisation { prefix: value.prefix.clone(), paths: value.paths.clone(), ..Default::default() };
-            part.organisations.insert(name.clone(), Versioned { version: *version, value });
-        }
-    }
+    part.organisations = outline_owners(organisations, &served);
     // Its own failures to reach these sources.
     let own_failures = |nodes: &BTreeMap<NodeId, _>| nodes.get(&node).map(|failures| [(node, *failures)].into());
     let failures = unreached.iter().filter(|(name, _)| served.contains(name));
@@ -86,6 +82,18 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
         ..Governance::default()
     };
     part
+}
+
+type Organisations = BTreeMap<String, Versioned<Organisation>>;
+
+/// Enough to look for links below their folders.
+fn outline_owners(all: &Organisations, served: &BTreeSet<SourceName>) -> Organisations {
+    let owners = all.iter().filter(|(_, of)| served.iter().any(|source| of.value.owns_identifier(source.as_str())));
+    let outlines = owners.map(|(name, Versioned { version, value })| {
+        let value = Organisation { prefix: value.prefix.clone(), paths: value.paths.clone(), ..Default::default() };
+        (name.clone(), Versioned { version: *version, value })
+    });
+    outlines.collect()
 }
 
 fn owned<K: Clone, V: Clone>((key, value): (&K, &V)) -> (K, V) {

@@ -6,8 +6,8 @@
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     state::{
-        AttributeKind, ControlState, Governance, GovernanceSettings, QuotaKey, QuotaLedger, Resource, ResourceId,
-        StoredPolicy, TagPlace, Versioned,
+        AttributeKind, ControlState, Governance, GovernanceSettings, MEMORIES, QuotaKey, QuotaLedger, Resource,
+        ResourceId, StoredPolicy, TagPlace, Versioned,
     },
 };
 
@@ -15,7 +15,7 @@ use super::{
     GOVERNANCE_NAME_BYTES_MAX,
     apply::{Change, refused},
     governance::{check_name, note_decisive},
-    history, metadata, organisations, schedules, sources, views,
+    history, metadata, organisations, schedules, sources, triggers, views,
 };
 
 /// Policies at a time.
@@ -42,12 +42,27 @@ pub(super) fn put(
     now_unix_ms: u64,
 ) -> Result<Change> {
     organisations::check_owned(state, resource)?;
+    check_memory_table(state, resource)?;
     let id = resource.id();
     let before = state.resource(&id);
     let change = store(state, resource, expect_version, by, now_unix_ms)?;
     schedules::follow_resource(state, &id, before.as_ref());
     history::note(state, id, before, by, now_unix_ms);
     Ok(change)
+}
+
+/// There is one, and no view is stored in its place.
+fn check_memory_table(state: &ControlState, resource: &Resource) -> Result<()> {
+    let why = match (resource, state.find_memory_table()) {
+        (Resource::Source(spec), Some(table)) if spec.has_memories() && table.source != spec.name.as_str() => {
+            format!("the source `{}` stores the memories already", table.source)
+        }
+        (Resource::View(view), _) if view.name == MEMORIES && view.materialized.is_some() => {
+            format!("a materialized view cannot be called `{MEMORIES}`")
+        }
+        _ => return Ok(()),
+    };
+    Err(MeshError::new(ErrorCode::InvalidResource, why))
 }
 
 fn store(
@@ -70,6 +85,7 @@ fn store(
         Resource::Dashboard(value) => return metadata::put_dashboard(&mut state.metadata, value, expect_version),
         Resource::Contract(value) => return metadata::put_contract(state, value, expect_version),
         Resource::Organisation(value) => return organisations::put_organisation(state, value, expect_version),
+        Resource::Trigger(value) => return triggers::put_trigger(state, value, expect_version, now_unix_ms),
         Resource::Quota { key, limit } => return put_quota(&mut governance.quotas, key, *limit, now_unix_ms),
         Resource::Policy { id, text } => {
             let (text, changed_by) = (text.clone(), by.to_owned());
@@ -102,6 +118,7 @@ fn remove(state: &mut ControlState, id: &ResourceId, now_unix_ms: u64) -> Result
         ResourceId::Dashboard(name) => return Ok(metadata::delete_named(&mut state.metadata.dashboards, name)),
         ResourceId::Contract(name) => return Ok(metadata::delete_named(&mut state.contracts, name)),
         ResourceId::Organisation(name) => return organisations::delete_organisation(state, name),
+        ResourceId::Trigger(name) => return Ok(triggers::delete_trigger(state, name)),
         ResourceId::Quota(key) => {
             return Ok(Change::QuotaLimit { changed: governance.quotas.set_limit(key, None, now_unix_ms) });
         }

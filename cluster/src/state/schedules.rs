@@ -4,12 +4,13 @@
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     state::{
-        ControlState, EndedRun, Extent, OpenRun, Publication, Resource, ResourceId, RunCommand, View, qualify_view,
+        ControlState, EndedRun, Extent, OpenRun, Publication, Resource, ResourceId, RunCommand, View,
+        name_trigger_subject, qualify_view,
     },
     wire,
 };
 
-use super::apply::refused;
+use super::{apply::refused, triggers::update_outbox};
 
 /// Of the inputs and findings of all schedules.
 const TOTAL_BYTES_MAX: usize = 4 << 20;
@@ -21,9 +22,13 @@ pub(super) fn follow_resource(state: &mut ControlState, id: &ResourceId, before:
         (_, Some(Resource::View(before)), Some(Resource::View(after))) if has_same_rows(before, &after) => return,
         (ResourceId::View(name), ..) => (qualify_view(name), false),
         (ResourceId::Contract(name), ..) => (name.clone(), true),
+        (ResourceId::Trigger(name), ..) => (name_trigger_subject(name), false),
         _ => return,
     };
-    if state.find_materialized(&subject).is_none() && !state.contracts.contains_key(&subject) {
+    if state.find_materialized(&subject).is_none()
+        && !state.contracts.contains_key(&subject)
+        && !state.outboxes.contains_key(&subject)
+    {
         state.schedules.remove(&subject);
         return;
     }
@@ -48,6 +53,7 @@ pub(super) fn apply_command(state: &mut ControlState, subject: &str, command: &R
     let sequence = sequences.max().unwrap_or_default();
     let schedule = state.schedules.get_mut(subject).ok_or_else(|| refused(format!("`{subject}` has no runs")))?;
     match *command {
+        RunCommand::Fire { .. } | RunCommand::Deliver { .. } => return update_outbox(state, subject, command),
         RunCommand::Request { after, extent } => {
             if schedule.last_id == after || schedule.open.map_or(Extent::AsDeclared, |run| run.extent) < extent {
                 schedule.requested = schedule.requested.max(Some(extent));

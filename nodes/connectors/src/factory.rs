@@ -5,12 +5,15 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use greylag_actors::{
     limits::bounds::Bounds,
-    ports::edge::{Connector, ConnectorFactory, Secrets},
+    ports::edge::{Connector, ConnectorFactory, Receiver, Secrets},
 };
 use greylag_config::{AdbcDriver, Egress, NodeConfig, Sources};
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
-use greylag_protocol::{ErrorCode, MeshError, MeshId, Result, state::SourceSpec};
+use greylag_protocol::{
+    ErrorCode, MeshError, MeshId, Result,
+    state::{SourceSpec, Trigger},
+};
 
 use crate::{
     adbc::{self, AdbcConnector},
@@ -23,6 +26,7 @@ use crate::{
     rest::{self, RestConnector},
     secrets::{check_references, resolve_options},
     sqlite::{self, SqliteConnector},
+    webhook::Webhook,
 };
 
 /// All kinds, in the order shown to users.
@@ -86,6 +90,11 @@ impl ConnectorFactory for Connectors {
             "flight_sql" => flight_sql::validate(spec),
             _ => Err(unknown_kind(spec)),
         }
+    }
+
+    async fn open_webhook(&self, trigger: &Trigger, secrets: &dyn Secrets) -> Result<Box<dyn Receiver>> {
+        let secret = secrets.resolve(&trigger.secret)?;
+        Ok(Box::new(Webhook::open(trigger, &secret, self.permissions, &self.egress).await?))
     }
 
     fn is_link(&self, path: &str) -> bool {

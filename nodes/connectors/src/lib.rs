@@ -27,6 +27,7 @@ mod secrets;
 mod server;
 mod sqlite;
 mod standard;
+mod webhook;
 
 #[cfg(test)]
 mod conformance;

@@ -13,6 +13,7 @@ pub mod http;
 pub mod identity;
 pub mod listener;
 pub mod mcp;
+mod memories;
 pub mod metrics;
 pub mod model;
 pub mod outbound;

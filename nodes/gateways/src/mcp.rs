@@ -69,7 +69,9 @@ impl Runner for Connection {
 struct Handler(Arc<dyn Runner>);
 
 fn describe_tool(tool: &Tool) -> model::Tool {
-    let annotations = ToolAnnotations::new().read_only(tool.name != "cancel_job").destructive(false).open_world(false);
+    let deletes = matches!(tool.name, "remember" | "forget");
+    let annotations =
+        ToolAnnotations::new().read_only(!deletes && tool.name != "cancel_job").destructive(deletes).open_world(false);
     model::Tool::new(tool.name, tool.description, tool.write_schema()).with_annotations(annotations)
 }
 

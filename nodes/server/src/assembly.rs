@@ -35,7 +35,7 @@ use crate::{
     gateways::{Gateways, Servers},
     identity::GatewayIdentity,
     metrics::{self, MetricsEndpoint},
-    model::open_model,
+    model::{open_embedder, open_model},
     process::measure_process,
     traces::{Collector, OtlpExporter},
 };
@@ -107,7 +107,8 @@ impl Greylag {
         let limits = config.limits.clone();
         let timing = config.timing.clone();
         let (model, collector) = (open_model(&config.model, &*secrets)?, Collector::find(&config, &*secrets)?);
-        let gateways = Gateways::of(&config, model.clone());
+        let (embedder, gateways) =
+            (open_embedder(&config.embeddings, &*secrets)?, Gateways::of(&config, model.clone()));
         let identity = GatewayIdentity::open(&config.gateway, &config.identity)?;
         let audit = AuditParts { config: config.audit.clone(), place: audit };
         let history = if is_durable { open_history(&config, &secrets)? } else { HistoryParts::off() };
@@ -142,6 +143,7 @@ impl Greylag {
         })
         .await?;
         let node = Arc::new(node);
+        node.ctx().embedder.get_or_init(|| Some(embedder? as _));
         if let Some(parts) = cache {
             let cache = ResultCache::open(parts, mesh.clone(), &node.ctx().bounds).await?;
             node.ctx().results.get_or_init(|| Arc::new(cache));

@@ -33,6 +33,25 @@ pub enum WriteStep {
     Clean { published: u64 },
     /// Deletes the table, unless a later run has committed.
     Erase { last_run: u64 },
+    /// Commits at once, to the table of memories. It can be repeated.
+    Change(MemoryChange),
+}
+
+/// Deletes the owner's memory with this id, or all of them, and then adds the new one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryChange {
+    pub owner: String,
+    pub id: Option<String>,
+    pub new: Option<MemoryContent>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryContent {
+    pub text: String,
+    pub metadata: Option<String>,
+    pub model: Option<String>,
+    /// The bits of each `f32`.
+    pub embedding: Option<Vec<u32>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,6 +73,9 @@ pub enum WriteReply {
     /// Their name, for `FOR VERSION AS OF` and the later steps.
     Staged(String),
     Done,
+    Changed {
+        deleted: u64,
+    },
 }
 
 /// The column as Delta can hold it. GL3006 if it cannot.

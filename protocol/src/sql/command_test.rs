@@ -252,6 +252,8 @@ fn drop_takes_every_kind_of_named_resource() {
             ResourceId::Description(_) => "description",
             ResourceId::Dashboard(_) => "dashboard",
             ResourceId::Contract(_) => "contract",
+            ResourceId::Organisation(_) => "organisation",
+            ResourceId::Trigger(_) => "trigger",
             ResourceId::Governance => "governance",
         });
     }

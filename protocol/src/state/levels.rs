@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Allowed, CACHE_TTL, Command, ControlState, DesiredRole, GovernCommand, Member, Period, QuotaCommand, RegisterOp,
-    Resource, ResourceId, Role, RoleCount, SourceSpec, WRITABLE,
+    Allowed, CACHE_TTL, Command, ControlState, DesiredRole, GovernCommand, MEMORIES, Member, Period, QuotaCommand,
+    RegisterOp, Resource, ResourceId, Role, RoleCount, SourceSpec, WRITABLE,
 };
 use crate::{ErrorCode, MeshError, NodeId, Result, level::Level};
 
@@ -58,7 +58,7 @@ impl ResourceId {
             | Self::Quota(_)
             | Self::View(_) => Level::OLDEST,
             Self::Term(_) | Self::Description(_) | Self::Dashboard(_) => Level::CONSOLE,
-            Self::Contract(_) | Self::Organisation(_) => Level::RESULTS,
+            Self::Contract(_) | Self::Organisation(_) | Self::Trigger(_) => Level::RESULTS,
         }
     }
 }
@@ -67,7 +67,7 @@ impl Resource {
     pub fn level(&self) -> Level {
         let is_newer = |source: &SourceSpec| {
             matches!(source.kind.as_str(), "rest" | "adbc" | "flight_sql")
-                || [CACHE_TTL, WRITABLE].iter().any(|option| source.options.contains_key(*option))
+                || [CACHE_TTL, WRITABLE, MEMORIES].iter().any(|option| source.options.contains_key(*option))
         };
         let is_materialized = matches!(self, Self::View(view) if view.materialized.is_some());
         if is_materialized || matches!(self, Self::Source(source) if is_newer(source)) {

@@ -15,6 +15,7 @@ mod quota;
 mod register;
 mod resource;
 mod schedule;
+mod trigger;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +47,7 @@ pub use resource::{Resource, ResourceId};
 pub use schedule::{
     EndedRun, Extent, Input, OpenRun, Publication, RunCommand, SCHEDULER_CREDENTIAL, Schedule, StoredVersion,
 };
+pub use trigger::{Condition, Firing, Outbox, PENDING_MAX, Trigger, name_trigger_subject};
 pub use view::{Materialization, VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views, qualify_view};
 
 /// Version of the snapshot format. New fields and variants leave it alone: see [`crate::level`].
@@ -93,11 +95,16 @@ pub struct ControlState {
     pub metadata: Metadata,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub contracts: BTreeMap<String, Versioned<Contract>>,
-    /// One for each materialized view and each contract, by the full name of its subject.
+    /// One for each materialized view, contract and trigger, by the full name of its subject.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub schedules: BTreeMap<String, Schedule>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub organisations: BTreeMap<String, Versioned<Organisation>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub triggers: BTreeMap<String, Versioned<Trigger>>,
+    /// One for each trigger, by the subject of its schedule.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub outboxes: BTreeMap<String, Outbox>,
 }
 
 /// Facts about the mesh, set when it is founded.
@@ -205,6 +212,8 @@ pub const JOIN_KEYS: &str = "join_keys";
 pub const CACHE_TTL: &str = "cache_ttl";
 /// The option of a `delta` source that lets the mesh store tables in it.
 pub const WRITABLE: &str = "writable";
+/// The table of agents' memories, and the option of the writable source that has it.
+pub const MEMORIES: &str = "memories";
 /// Options that hold credentials and must therefore be references, for every kind of source.
 pub const SECRET_OPTIONS: [&str; 10] = [
     "password",
@@ -221,7 +230,15 @@ pub const SECRET_OPTIONS: [&str; 10] = [
 
 impl SourceSpec {
     pub fn is_writable(&self) -> bool {
-        matches!(self.options.get(WRITABLE).map(String::as_str), Some("true" | "yes" | "on" | "1"))
+        self.has_flag(WRITABLE)
+    }
+
+    pub fn has_memories(&self) -> bool {
+        self.has_flag(MEMORIES)
+    }
+
+    fn has_flag(&self, option: &str) -> bool {
+        matches!(self.options.get(option).map(String::as_str), Some("true" | "yes" | "on" | "1"))
     }
 
     pub fn find_cache_ttl(&self) -> Option<std::time::Duration> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ControlState, ResourceId, SECRET_OPTIONS, SourceSpec, qualify_view};
+use super::{ControlState, MEMORIES, Resource, ResourceId, SECRET_OPTIONS, SourceSpec, Trigger, qualify_view};
 use crate::{ErrorCode, MeshError, Result, principal::Principal};
 
 const TLS_FILES: [&str; 3] = ["tls_ca", "tls_cert", "tls_key"];
@@ -39,7 +39,7 @@ impl Organisation {
         match id {
             ResourceId::Source(name) => self.owns_identifier(name.as_str()),
             ResourceId::View(name) => self.owns_identifier(name),
-            ResourceId::Policy(name) | ResourceId::Tag(name) => self.owns_name(name),
+            ResourceId::Policy(name) | ResourceId::Tag(name) | ResourceId::Trigger(name) => self.owns_name(name),
             ResourceId::Description(name) | ResourceId::Contract(name) => self.owns_subject(name),
             ResourceId::Attribute(_)
             | ResourceId::Governance
@@ -66,8 +66,24 @@ impl Organisation {
         self.owns_identifier(name.strip_prefix(&qualify_view("")).unwrap_or(name))
     }
 
-    /// GL2003 if the source would use something that was not granted.
-    pub fn check_source(&self, spec: &SourceSpec) -> Result<()> {
+    /// GL2003 if the resource would use something that was not granted.
+    pub fn check_grants(&self, resource: &Resource) -> Result<()> {
+        match resource {
+            Resource::Source(spec) => self.check_source(spec),
+            Resource::Trigger(trigger) => self.check_trigger(trigger),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_trigger(&self, Trigger { name, url, secret, tls_ca, .. }: &Trigger) -> Result<()> {
+        let grants_ca = tls_ca.as_ref().is_none_or(|path| self.grants_secret(&format!("file:{path}")));
+        if self.grants_url(url) && self.grants_secret(secret) && grants_ca {
+            return Ok(());
+        }
+        Err(self.refuse(&format!("trigger `{name}`: its webhook goes beyond the organisation's `hosts` or `secrets`")))
+    }
+
+    fn check_source(&self, spec: &SourceSpec) -> Result<()> {
         let refuse = |why: String| Err(self.refuse(&format!("source `{}`: {why}", spec.name)));
         if let Some((label, value)) = self.labels.iter().find(|(label, value)| spec.labels.get(*label) != Some(value)) {
             return refuse(format!("it needs the label `{label}: {value}`"));
@@ -83,6 +99,7 @@ impl Organisation {
                 "catalog" if spec.kind == "iceberg" => (self.grants_url(value), "hosts"),
                 "driver" => (self.drivers.contains(value), "drivers"),
                 "credentials" if value != "keys" => return refuse("it cannot use the machine's identity".into()),
+                MEMORIES => return refuse("only a source of the mesh can store memories".into()),
                 key if SECRET_OPTIONS.contains(&key) => (self.grants_secret(value), "secrets"),
                 key if TLS_FILES.contains(&key) => (self.grants_secret(&format!("file:{value}")), "secrets"),
                 _ => continue,
@@ -94,14 +111,14 @@ impl Organisation {
         Ok(())
     }
 
-    pub fn grants_secret(&self, reference: &str) -> bool {
+    fn grants_secret(&self, reference: &str) -> bool {
         self.secrets.iter().any(|granted| match granted.strip_suffix('*').filter(|_| granted.starts_with("env:")) {
             Some(beginning) => reference.starts_with(beginning),
             None => is_below(reference, granted),
         })
     }
 
-    pub fn grants_url(&self, url: &str) -> bool {
+    fn grants_url(&self, url: &str) -> bool {
         let is_scheme = |text: &str| text.chars().all(|c| c.is_ascii_lowercase() || c == '+');
         let rest = url.split_once("://").filter(|(scheme, _)| is_scheme(scheme)).map(|(_, rest)| rest);
         self.hosts.iter().any(|host| rest.and_then(|rest| rest.split('/').next()) == Some(host))
@@ -131,6 +148,10 @@ fn is_below(path: &str, root: &str) -> bool {
 }
 
 impl ControlState {
+    pub fn find_owner(&self, id: &ResourceId) -> Option<&Organisation> {
+        self.organisations.values().map(|known| &known.value).find(|known| known.owns(id))
+    }
+
     /// See [`Organisation::owns_subject`]. `None`: it is the mesh's own.
     pub fn find_organisation(&self, subject: &str) -> Option<&Organisation> {
         self.organisations.values().map(|known| &known.value).find(|known| known.owns_subject(subject))
@@ -176,7 +197,7 @@ mod tests {
             path=s3://lake/sales/.\t./hr path=/srv url=env:HR_DB token=env:ONE2 password=file:/keys/sales/../hr \
             tls_key=/keys/hr tls_ca=/srv/sales/ca host=db,port=1 host=api host=/run/postgresql endpoint=https://api \
             endpoint=https://db@other endpoint=https://db.other endpoint=https:other/://db catalog=https://other \
-            driver=snowflake credentials=instance";
+            driver=snowflake credentials=instance memories=true";
         for (cases, is_granted) in [(granted, true), (refused, false)] {
             for options in cases.split(' ') {
                 assert_eq!(build_sales().check_source(&build_source(options)).is_ok(), is_granted, "{options}");

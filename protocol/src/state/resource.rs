@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AttributeKind, Contract, ControlState, Dashboard, Description, GlossaryTerm, Governance, GovernanceSettings,
-    Organisation, QuotaKey, SourceSpec, TagPlace, View,
+    Organisation, QuotaKey, SourceSpec, TagPlace, Trigger, View,
 };
 use crate::{ErrorCode, MeshError, Result, SourceName};
 
@@ -42,6 +42,7 @@ pub enum Resource {
     Dashboard(Dashboard),
     Contract(Box<Contract>),
     Organisation(Box<Organisation>),
+    Trigger(Box<Trigger>),
 }
 
 /// Identifies a declared resource.
@@ -60,6 +61,7 @@ pub enum ResourceId {
     Dashboard(String),
     Contract(String),
     Organisation(String),
+    Trigger(String),
 }
 
 impl Resource {
@@ -77,6 +79,7 @@ impl Resource {
             Self::Dashboard(dashboard) => ResourceId::Dashboard(dashboard.name.clone()),
             Self::Contract(contract) => ResourceId::Contract(contract.name.clone()),
             Self::Organisation(organisation) => ResourceId::Organisation(organisation.name.clone()),
+            Self::Trigger(trigger) => ResourceId::Trigger(trigger.name.clone()),
         }
     }
 
@@ -93,7 +96,7 @@ impl Resource {
             Self::View(_) => 6,
             Self::Term(_) => 7,
             Self::Description(_) => 8,
-            Self::Dashboard(_) => 9,
+            Self::Dashboard(_) | Self::Trigger(_) => 9,
         }
     }
 }
@@ -110,7 +113,7 @@ impl fmt::Display for ResourceId {
 
 impl ResourceId {
     /// The kinds whose resources have a name and can be dropped: all but `governance`.
-    pub const NAMED_KINDS: [&str; 11] = [
+    pub const NAMED_KINDS: [&str; 12] = [
         "source",
         "policy",
         "tag",
@@ -122,9 +125,10 @@ impl ResourceId {
         "dashboard",
         "contract",
         "organisation",
+        "trigger",
     ];
 
-    pub const KINDS: [&str; 12] = [
+    pub const KINDS: [&str; 13] = [
         "source",
         "policy",
         "tag",
@@ -137,6 +141,7 @@ impl ResourceId {
         "dashboard",
         "contract",
         "organisation",
+        "trigger",
     ];
 
     /// One of [`Self::KINDS`].
@@ -158,6 +163,7 @@ impl ResourceId {
             Self::Dashboard(name) => ("dashboard", name),
             Self::Contract(name) => ("contract", name),
             Self::Organisation(name) => ("organisation", name),
+            Self::Trigger(name) => ("trigger", name),
         }
     }
 
@@ -177,6 +183,7 @@ impl ResourceId {
             "dashboard" => Self::Dashboard(name.to_owned()),
             "contract" => Self::Contract(name.to_owned()),
             "organisation" => Self::Organisation(name.to_owned()),
+            "trigger" => Self::Trigger(name.to_owned()),
             "quota" => Self::Quota(QuotaKey::named(name).ok_or_else(|| {
                 invalid(format!("`{name}` is not `ORGANISATION/PERIOD`; periods are second, hour, day and month"))
             })?),
@@ -204,7 +211,8 @@ impl ControlState {
         let ids = ids
             .chain(self.metadata.terms.keys().cloned().map(ResourceId::Term))
             .chain(self.metadata.descriptions.keys().cloned().map(ResourceId::Description))
-            .chain(self.metadata.dashboards.keys().cloned().map(ResourceId::Dashboard));
+            .chain(self.metadata.dashboards.keys().cloned().map(ResourceId::Dashboard))
+            .chain(self.triggers.keys().cloned().map(ResourceId::Trigger));
         ids.filter_map(|id| self.resource(&id)).collect()
     }
 
@@ -225,6 +233,7 @@ impl ControlState {
             }
             ResourceId::Dashboard(name) => Resource::Dashboard(self.metadata.dashboards.get(&name)?.value.clone()),
             ResourceId::Contract(name) => Resource::Contract(Box::new(self.contracts.get(&name)?.value.clone())),
+            ResourceId::Trigger(name) => Resource::Trigger(Box::new(self.triggers.get(&name)?.value.clone())),
             ResourceId::Organisation(name) => {
                 Resource::Organisation(Box::new(self.organisations.get(&name)?.value.clone()))
             }

@@ -1,10 +1,11 @@
-//! Scheduled runs in the log: refreshes of materialized views, and checks of contracts. They do not change the epoch.
+//! Scheduled runs in the log: refreshes of materialized views, and checks of contracts and triggers. They do not change
+//! the epoch.
 //!
 //! INVARIANT: a subject has at most one open run. It stays open until a node ends it or the subject is declared anew.
 
 use serde::{Deserialize, Serialize};
 
-use super::{ControlState, Finding, View, qualify_view};
+use super::{ControlState, Finding, Firing, View, qualify_view};
 use crate::{
     MeshError, NodeId,
     name::TableName,
@@ -98,6 +99,10 @@ pub enum RunCommand {
     Claim { after: u64, claims: u32, node: NodeId, now_unix_ms: u64 },
     /// Ignored unless the run is open with so many claims.
     End { claims: u32, run: Box<EndedRun>, published: Option<Box<Publication>> },
+    /// What a trigger's check has found. Ignored unless the run is open, and the outbox still has the mark `after`.
+    Fire { run: u64, after: u64, mark: u64, checked_unix_ms: u64, firings: Vec<Firing> },
+    /// The receiver has accepted this firing.
+    Deliver { id: String },
 }
 
 impl ControlState {

@@ -110,7 +110,12 @@ fn read_resources(document: &Document, folder: &Path, outline: &Node) -> anyhow:
     declared.retain(|resource| {
         !matches!(
             resource,
-            Resource::Term(_) | Resource::Description(_) | Resource::Dashboard(_) | Resource::Contract(_)
+            Resource::Term(_)
+                | Resource::Description(_)
+                | Resource::Dashboard(_)
+                | Resource::Contract(_)
+                | Resource::Trigger(_)
+                | Resource::Organisation(_)
         )
     });
     // The model knows no stored rows.

@@ -1,6 +1,7 @@
 //! The table that a writable source holds for the simulation's materialized view: one column of numbers. As in Delta, a
 //! commit succeeds if its version does not exist yet. Nothing else is checked here.
 
+use greylag_actors::ports::edge::refuse_writing;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     messages::write::{WriteReply, WriteStep},
@@ -46,6 +47,7 @@ impl StoredTable {
                 let next = staged.filter(|staged| staged.version.number > self.commits.len() as u64).cloned();
                 self.commits.push(next.ok_or_else(|| MeshError::new(ErrorCode::WriteConflict, "the version exists"))?);
             }
+            WriteStep::Change(_) => return Err(refuse_writing()),
             WriteStep::Discard(_) | WriteStep::Clean { .. } | WriteStep::Erase { .. } => return Ok(WriteReply::Done),
         }
         Ok(WriteReply::Version(self.commits.last().map(|commit| commit.version.clone()).unwrap_or_default()))

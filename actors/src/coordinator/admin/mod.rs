@@ -1,4 +1,4 @@
-//! Administrator calls: change resources, keys, tokens and membership, and query them. `manager` says who may.
+//! Administrator calls: change resources, keys, tokens and membership, and query them. `rights` says who may.
 //! Everything checked here is checked before a command is proposed to the log, and no secret is ever written to it.
 
 mod audit_copy;
@@ -6,13 +6,13 @@ mod bearers;
 mod keys;
 mod levels;
 mod made;
-mod manager;
 mod materialized;
 mod members;
 mod metadata;
 pub mod policy_validator;
 mod recorded;
 mod resources;
+mod rights;
 mod settings;
 mod sign_in;
 mod sources;
@@ -39,9 +39,10 @@ use crate::{NodeCtx, chaos};
 
 pub(super) use audit_copy::copy_audit;
 pub(super) use keys::check_principal;
-pub(super) use manager::Manager;
 pub(super) use materialized::refresh_view;
 pub(super) use metadata::resolve_commented;
+pub(super) use recorded::recorded;
+pub(super) use rights::Manager;
 pub(super) use sign_in::{sign_in, sign_out};
 
 /// Longest time for which the old and the new certificate authority are both trusted.

@@ -97,7 +97,7 @@ pub(super) fn subject(call: &AdminCall) -> (&'static str, String) {
 }
 
 /// Carries out a call, and records it even if its caller leaves meanwhile. Nothing begins that could not be recorded.
-pub(super) async fn recorded<T: Send + 'static>(
+pub async fn recorded<T: Send + 'static>(
     ctx: &Arc<NodeCtx>,
     session: &Session,
     subject: (&'static str, String),

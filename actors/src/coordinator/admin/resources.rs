@@ -16,7 +16,11 @@ use greylag_protocol::{
 use super::{Beside, done, materialized, metadata, settings, sources, views};
 use crate::{
     NodeCtx,
-    coordinator::{Coordinator, admin::policy_validator::PolicyValidator, runs::validate_contract},
+    coordinator::{
+        Coordinator,
+        admin::policy_validator::PolicyValidator,
+        runs::{validate_contract, validate_trigger},
+    },
 };
 
 pub(super) async fn put(
@@ -134,6 +138,7 @@ pub(super) fn put_recorded(resource: &Resource) -> (&'static str, String) {
         Resource::Dashboard(dashboard) => ("put dashboard", dashboard.name.clone()),
         Resource::Contract(contract) => ("put contract", contract.name.clone()),
         Resource::Organisation(organisation) => ("put organisation", organisation.name.clone()),
+        Resource::Trigger(trigger) => ("put trigger", trigger.name.clone()),
     }
 }
 
@@ -152,6 +157,7 @@ pub(super) fn delete_recorded(id: &ResourceId) -> (&'static str, String) {
         ResourceId::Dashboard(name) => ("drop dashboard", name.clone()),
         ResourceId::Contract(name) => ("drop contract", name.clone()),
         ResourceId::Organisation(name) => ("drop organisation", name.clone()),
+        ResourceId::Trigger(name) => ("drop trigger", name.clone()),
     }
 }
 
@@ -172,6 +178,10 @@ pub(super) async fn validate(
             check_harmless(&coordinator?, state, &Command::put(resource.clone())).await?;
         }
         Resource::Contract(contract) => validate_contract(ctx, contract).await?,
+        Resource::Trigger(trigger) => validate_trigger(ctx, trigger).await.map_err(|error| MeshError {
+            message: format!("trigger `{}`: {}", trigger.name, error.message),
+            ..error
+        })?,
         Resource::Source(_)
         | Resource::Governance(_)
         | Resource::Quota { .. }
@@ -217,6 +227,7 @@ fn check_alone(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
         | Resource::View(_)
         | Resource::Contract(_)
         | Resource::Organisation(_)
+        | Resource::Trigger(_)
         | Resource::Dashboard(_) => Ok(()),
     }
 }

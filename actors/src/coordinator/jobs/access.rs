@@ -52,7 +52,8 @@ pub struct ResultAccess {
 impl ResultAccess {
     /// Whether this principal may read the rows now. GL2004 if no policy actor is available.
     pub async fn holds(&self, ctx: &Arc<NodeCtx>, principal: &Principal, origin: &str) -> Result<bool> {
-        if !credential_holds(ctx, &self.request.principal) {
+        let has_memories = || self.request.tables.iter().any(|of| ctx.mesh.state().is_memory_table(&of.table));
+        if !credential_holds(ctx, &self.request.principal) || (!self.is_of(principal) && has_memories()) {
             return Ok(false);
         }
         let request =

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use greylag_protocol::{
     NodeId,
-    state::{ControlState, Role, RunCommand, Schedule, View, qualify_view},
+    state::{ControlState, EndedRun, Outbox, PENDING_MAX, Role, RunCommand, Schedule, Trigger, View, qualify_view},
 };
 
 /// Until a run that has failed for a passing reason is repeated, at most.
 const RETRY_MS: u64 = 60_000;
+/// Between two attempts to deliver a firing.
+const REDELIVERY_MS: [u64; 2] = [1_000, 300_000];
 
 /// What this node should claim now, the longest overdue first. It includes its own open runs, which a restart has lost.
 pub fn list_claims(state: &ControlState, node: NodeId, now_unix_ms: u64) -> Vec<(String, RunCommand)> {
@@ -40,6 +42,9 @@ pub fn list_claims(state: &ControlState, node: NodeId, now_unix_ms: u64) -> Vec<
 /// `None` if only a request or a view that it reads can make it due. Missed times are not made up for.
 pub fn find_due_time(state: &ControlState, subject: &str, schedule: &Schedule) -> Option<u64> {
     let Some(last) = schedule.last.as_ref().filter(|_| schedule.requested.is_none()) else { return Some(0) };
+    if let Some((trigger, outbox)) = state.find_trigger(subject) {
+        return find_trigger_time(trigger, outbox, last);
+    }
     let every_ms = match state.find_materialized(subject) {
         Some(view) => view.materialized.as_ref()?.every_ms,
         None => Some(state.contracts.get(subject)?.value.every_ms),
@@ -57,6 +62,17 @@ pub fn find_due_time(state: &ControlState, subject: &str, schedule: &Schedule) -
         .chain(every_ms.map(|ms| last.began_unix_ms + ms))
         .chain(is_passing.then_some(last.ended_unix_ms + RETRY_MS))
         .min()
+}
+
+/// A delivery is repeated after as long as its firing has waited already: exponential backoff, without a counter.
+fn find_trigger_time(trigger: &Trigger, outbox: &Outbox, last: &EndedRun) -> Option<u64> {
+    let ([least, most], ended) = (REDELIVERY_MS, last.ended_unix_ms);
+    let delivery = outbox.pending.first().map(|of| ended + ended.saturating_sub(of.at_unix_ms).clamp(least, most));
+    let check = match outbox.checked_unix_ms.saturating_add(trigger.every_ms) {
+        due if last.error.is_some() && due <= last.began_unix_ms => ended + trigger.every_ms.min(RETRY_MS),
+        due => due,
+    };
+    (outbox.pending.len() < PENDING_MAX).then_some(check).into_iter().chain(delivery).min()
 }
 
 /// Waits for views that it reads and that are about to run, unless they have news already: so a slow one starves
@@ -91,7 +107,7 @@ mod tests {
     use arrow::datatypes::Schema;
     use greylag_protocol::{
         ErrorCode, MeshError,
-        state::{EndedRun, Extent, Materialization, Publication, Versioned, ViewQuery},
+        state::{Extent, Materialization, Publication, Versioned, ViewQuery},
     };
 
     use super::*;

@@ -1,12 +1,13 @@
-//! Scheduled runs: refreshes of materialized views, and checks of contracts. Each coordinator claims those that `core`
-//! gives it through the log, runs them, and ends them there.
+//! Scheduled runs: refreshes of materialized views, and checks of contracts and triggers. Each coordinator claims those
+//! that `core` gives it through the log, runs them, and ends them there.
 //!
 //! | module | does |
 //! |---|---|
 //! | `core` | decides which run is due, and whose it is |
 //! | `refresh`, `inputs`, `table` | write a view's rows exactly once, and note what they were made of |
 //! | `checks` | compare a table with its contract |
-//! | `statements` | run the statements of both |
+//! | `triggers` | check a condition, and deliver its webhooks |
+//! | `statements` | run the statements of all these |
 
 mod checks;
 pub(super) mod core;
@@ -14,6 +15,7 @@ mod inputs;
 mod refresh;
 mod statements;
 mod table;
+mod triggers;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -28,6 +30,7 @@ pub(super) use self::{
     checks::{INTERVAL_MS_MIN, validate_contract},
     inputs::find_growing,
     table::erase_table,
+    triggers::validate_trigger,
 };
 use crate::{
     NodeCtx, metrics,
@@ -35,8 +38,9 @@ use crate::{
 };
 
 const TICK: Duration = Duration::from_millis(250);
-/// Runs of one node at a time.
+/// Runs of one node at a time. Triggers are counted apart, so that they do not wait for refreshes.
 const RUNS_MAX: usize = 2;
+const TRIGGER_RUNS_MAX: usize = 8;
 /// A run whose nodes keep dying may be the cause.
 const CLAIMS_MAX: u32 = 5;
 /// Of one node, for errors that may pass. The pause doubles.
@@ -59,10 +63,15 @@ pub(super) async fn keep_schedules(ctx: Arc<NodeCtx>) {
         own.retain(|subject, (run, _)| {
             state.schedules.get(subject).is_some_and(|schedule| schedule.open == Some(*run))
         });
+        let triggers = own.keys().filter(|subject| state.outboxes.contains_key(*subject)).count();
+        let has_room = |subject: &str| match state.outboxes.contains_key(subject) {
+            true => triggers < TRIGGER_RUNS_MAX,
+            false => own.len() - triggers < RUNS_MAX,
+        };
         let due = core::list_claims(&state, ctx.node, now_unix_ms)
             .into_iter()
-            .find(|(subject, _)| !own.contains_key(subject));
-        if let Some((subject, command)) = due.filter(|_| own.len() < RUNS_MAX)
+            .find(|(subject, _)| !own.contains_key(subject) && has_room(subject));
+        if let Some((subject, command)) = due
             && let Some(run) = claim_run(&ctx, &subject, command).await
         {
             own.insert(
@@ -115,6 +124,10 @@ async fn carry_out(ctx: Arc<NodeCtx>, subject: String, run: OpenRun) {
 async fn repeat_attempts(ctx: &Arc<NodeCtx>, subject: &str, run: OpenRun) -> Result<Report> {
     if run.claims > CLAIMS_MAX {
         return Err(MeshError::new(ErrorCode::NodesLost, format!("{CLAIMS_MAX} nodes were lost during this run")));
+    }
+    if ctx.mesh.state().find_trigger(subject).is_some() {
+        caught("a trigger", Box::pin(triggers::run_trigger(ctx, subject, run))).await?;
+        return Ok(Report { findings: Vec::new(), published: None });
     }
     let mut attempts = 0;
     loop {

@@ -29,8 +29,8 @@ use crate::{
 const SCHEDULER: &str = "scheduler";
 
 pub(super) struct OwnStatements {
-    service: Statements,
-    session: Session,
+    pub service: Statements,
+    pub session: Session,
 }
 
 /// An organisation writes the statements of its runs, so they have no more rights than a key that it could create.

@@ -133,6 +133,15 @@ const CONTRACTS: &[Column] = &[
     ("detail", Text, true),
     ("checked", Time, true),
 ];
+const TRIGGERS: &[Column] = &[
+    ("name", Text, false),
+    ("node", Text, true),
+    ("checked", Time, true),
+    ("due", Time, true),
+    ("pending", Count, false),
+    ("delivered", Count, false),
+    ("error", Text, true),
+];
 const EVENTS: &[Column] = &[
     ("at", Time, false),
     ("event", Text, false),
@@ -286,6 +295,7 @@ const POLICIES: &[Column] = &[
     ("changed", Time, false),
     ("text", Text, false),
     ("problem", Text, true),
+    ("organisation", Text, true),
 ];
 const TAGS: &[Column] =
     &[("tag", Text, false), ("version", Count, false), ("tables", Text, false), ("columns", Text, true)];
@@ -374,7 +384,7 @@ const DECISIONS: &[Column] = &[
 ];
 
 /// All system tables.
-pub const TABLES: [(&str, &[Column]); 35] = [
+pub const TABLES: [(&str, &[Column]); 36] = [
     ("nodes", NODES),
     ("roles", ROLES),
     ("sources", SOURCES),
@@ -383,6 +393,7 @@ pub const TABLES: [(&str, &[Column]); 35] = [
     ("views", VIEWS),
     ("materialized_views", MATERIALIZED_VIEWS),
     ("contracts", CONTRACTS),
+    ("triggers", TRIGGERS),
     ("queries", QUERIES),
     ("subqueries", SUBQUERIES),
     ("actors", ACTORS),

@@ -8,7 +8,7 @@ use greylag_governance::policy::Policy;
 use greylag_protocol::{
     Result,
     principal::attribute,
-    state::{ApiKey, AttributeKind},
+    state::{ApiKey, AttributeKind, ResourceId},
 };
 
 use super::cells::{Cell, batch};
@@ -32,6 +32,7 @@ pub async fn policies(coordinator: &Arc<Coordinator>) -> Result<RecordBatch> {
             Cell::Time(stored.changed_unix_ms),
             stored.text.clone().into(),
             problems.remove(id).map(|problem| problem.message).into(),
+            state.find_owner(&ResourceId::Policy(id.clone())).map(|owner| owner.name.clone()).into(),
         ]
     });
     batch("policies", rows.collect::<Vec<_>>())

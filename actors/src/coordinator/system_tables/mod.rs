@@ -153,6 +153,7 @@ impl SystemTables for Tables {
             "contracts" => {
                 scheduled::list_promises(&coordinator.ctx, self.known().await?, self.identify_manager().await)
             }
+            "triggers" => scheduled::list_triggers(&coordinator.ctx, self.identify_manager().await),
             "quotas" => resources::quotas(coordinator),
             postgres::TIME_ZONES => postgres::list_time_zones(coordinator.ctx.environment.clock.unix_ms()),
             name if name.contains('.') => postgres::rows(name, &self.known().await?.tables, &self.session),

@@ -1,5 +1,5 @@
-//! `system.materialized_views` and `system.contracts`. Who does not manage one sees it only if it may list it, and no
-//! counts or errors, which are about all rows.
+//! `system.materialized_views`, `system.contracts` and `system.triggers`. Who does not manage one sees it only if it
+//! may list its table, and no counts or errors, which are about all rows.
 
 use arrow::array::RecordBatch;
 use greylag_protocol::{Result, duration::write_duration, state::ResourceId};
@@ -68,4 +68,24 @@ pub fn list_promises(ctx: &NodeCtx, known: &Known, manages: impl Fn(ResourceId) 
         },
     );
     batch("contracts", rows)
+}
+
+pub fn list_triggers(ctx: &NodeCtx, manages: impl Fn(ResourceId) -> bool) -> Result<RecordBatch> {
+    let state = ctx.mesh.state();
+    let rows = state.schedules.iter().filter_map(|(subject, schedule)| {
+        let (trigger, outbox) =
+            state.find_trigger(subject).filter(|(of, _)| manages(ResourceId::Trigger(of.name.clone())))?;
+        let due =
+            find_due_time(&state, subject, schedule).filter(|due| *due > trigger.every_ms && schedule.open.is_none());
+        Some(vec![
+            trigger.name.clone().into(),
+            schedule.open.map(|run| run.node.to_string()).into(),
+            Cell::from_time(Some(outbox.checked_unix_ms).filter(|at| *at > 0)),
+            Cell::from_time(due),
+            (outbox.pending.len() as u64).into(),
+            outbox.delivered.into(),
+            schedule.last.as_ref().and_then(|run| run.error.as_ref()).map(ToString::to_string).into(),
+        ])
+    });
+    batch("triggers", rows)
 }

@@ -55,13 +55,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options};
+use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options, refuse_writing};
 use greylag_config::Sources;
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
 use greylag_protocol::{
     MeshError, Result,
-    messages::write::{WriteReply, WriteRequest},
+    messages::write::{WriteReply, WriteRequest, WriteStep},
     schema::{Dialect, SourceSchema},
     state::SourceSpec,
     statement::BatchStream,
@@ -72,6 +72,7 @@ pub(crate) use layout::{SCHEMA, TableKey};
 
 use self::{
     parquet_files::Footers, session::TableSet, settings::Settings, source::Source, store::Store, table::describe_table,
+    writing::MemoryTable,
 };
 
 /// Checks the options without touching any file.
@@ -91,6 +92,7 @@ pub(crate) struct Context {
 /// Connector for the files under one path.
 pub struct FilesConnector {
     source: Arc<Source>,
+    memories: Option<Arc<MemoryTable>>,
 }
 
 impl FilesConnector {
@@ -105,8 +107,11 @@ impl FilesConnector {
     }
 
     async fn connect(spec: &SourceSpec, options: Options, memory: NodeMemory, permissions: Sources) -> Result<Self> {
-        let connector = Self { source: Arc::new(Source::new(spec, options, memory, permissions)?) };
+        let mut connector = Self { source: Arc::new(Source::new(spec, options, memory, permissions)?), memories: None };
         connector.ping().await?;
+        if spec.has_memories() {
+            connector.memories = Some(MemoryTable::open(&connector.source.context).await?);
+        }
         Ok(connector)
     }
 
@@ -154,6 +159,10 @@ impl Connector for FilesConnector {
     }
 
     async fn write(&self, request: WriteRequest, rows: BatchStream) -> Result<WriteReply> {
+        if let WriteStep::Change(change) = request.step {
+            let deleted = self.memories.as_ref().ok_or_else(refuse_writing)?.apply_change(change).await;
+            return Ok(WriteReply::Changed { deleted: deleted.map_err(|error| self.about(error))? });
+        }
         writing::take_step(&self.source.context, request, rows).await.map_err(|error| self.about(error))
     }
 

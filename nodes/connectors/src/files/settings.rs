@@ -8,7 +8,7 @@ use greylag_actors::ports::edge::Options;
 use greylag_protocol::{
     Result,
     duration::{DURATION_FORM, parse_duration},
-    state::{SourceSpec, WRITABLE},
+    state::{MEMORIES, SourceSpec, WRITABLE},
 };
 
 use super::{
@@ -57,12 +57,13 @@ pub(crate) struct Settings {
     pub catalog: Option<String>,
     /// Set if the source is writable: how long replaced versions stay readable.
     pub retention: Option<Duration>,
+    pub has_memories: bool,
 }
 
 impl Settings {
     pub(crate) fn parse(spec: &SourceSpec, options: &Options) -> Result<Self> {
         let own: &[&str] = match spec.kind.as_str() {
-            "delta" => &[WRITABLE, "retention"],
+            "delta" => &[WRITABLE, MEMORIES, "retention"],
             "iceberg" => &CATALOG_OPTIONS,
             _ => &FILE_OPTIONS,
         };
@@ -81,6 +82,7 @@ impl Settings {
                 .map_err(|error| reader.invalid(format!("option `types`: {error}")))?,
             text: parse_text_options(&reader, format == "tsv")?,
             retention: parse_retention(&reader)?,
+            has_memories: reader.flag(MEMORIES, false)?,
             catalog: store::parse_address(&reader, "catalog")?,
         })
     }
@@ -88,9 +90,8 @@ impl Settings {
 
 fn parse_retention(reader: &OptionReader<'_>) -> Result<Option<Duration>> {
     if !reader.flag(WRITABLE, false)? {
-        return reader
-            .text("retention")
-            .map_or(Ok(None), |_| Err(reader.invalid("option `retention` needs `writable: true`")));
+        let given = ["retention", MEMORIES].into_iter().find(|key| reader.text(key).is_some());
+        return given.map_or(Ok(None), |key| Err(reader.invalid(format!("option `{key}` needs `writable: true`"))));
     }
     if reader.text("table").or(reader.text("ignore")).is_some() || reader.required("path")?.contains(['*', '?', '[']) {
         return Err(reader.invalid("a writable source is a whole folder, without wildcards, `table` or `ignore`"));

@@ -23,6 +23,7 @@ mod handler;
 mod health;
 mod jobs;
 mod mcp;
+mod memories;
 mod openapi;
 mod principal;
 mod routes;

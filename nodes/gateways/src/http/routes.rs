@@ -24,7 +24,7 @@ use super::{
     call::Call,
     console, fault, graphql,
     handler::Handler,
-    health, jobs,
+    health, jobs, memories,
     openapi::{self, Description},
     sql, watch,
 };
@@ -81,6 +81,12 @@ routes! {
         "Run a statement and stream its rows";
     POST "/v1/ask" Session askQuestion ask::ask
         "Have the node's model answer a question with SQL, and run that";
+    POST "/v1/memories" Session storeMemory memories::store_memory
+        "Remember a text that only the caller can recall";
+    POST "/v1/memories/recall" Session recallMemories memories::recall_memories
+        "The caller's memories that are most similar to a query";
+    POST "/v1/memories/forget" Session forgetMemories memories::forget_memories
+        "Delete one of the caller's memories, or all";
     POST "/graphql" Session runGraphQl graphql::run
         "Run a query in GraphQL over the tables that the caller may read";
     GET "/graphql" Session readGraphQl graphql::read

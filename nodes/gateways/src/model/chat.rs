@@ -69,7 +69,7 @@ impl Model {
         let usual = write(json!({ "temperature": 0, "max_tokens": REPLY_TOKENS_MAX }));
         // Some models refuse a temperature, and know the limit only by this name.
         let reply =
-            self.send_with_retries(usual, || write(json!({ "max_completion_tokens": REPLY_TOKENS_MAX }))).await?;
+            self.send_with_retries(usual, Some(write(json!({ "max_completion_tokens": REPLY_TOKENS_MAX })))).await?;
         let completion = serde_json::from_slice::<Completion>(&reply).ok();
         match completion.and_then(|completion| completion.choices.into_iter().next()) {
             None => Err(fail("its reply is not a chat completion".to_owned())),
@@ -82,8 +82,7 @@ impl Model {
     }
 
     /// `other` is sent if the endpoint rejects `body`.
-    async fn send_with_retries(&self, mut body: Bytes, other: impl FnOnce() -> Bytes) -> Result<Bytes> {
-        let mut other = Some(other);
+    pub(super) async fn send_with_retries(&self, mut body: Bytes, mut other: Option<Bytes>) -> Result<Bytes> {
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         headers.extend(self.authorization.clone().map(|key| (AUTHORIZATION, key)));
         let (until, mut left, mut tries) = (Instant::now() + self.settings.timeout, self.settings.timeout, 0);
@@ -94,7 +93,7 @@ impl Model {
                 return Ok(response.into_body());
             }
             if let Some(other) = other.take_if(|_| status == StatusCode::BAD_REQUEST) {
-                (body, left) = (other(), until.saturating_duration_since(Instant::now()));
+                (body, left) = (other, until.saturating_duration_since(Instant::now()));
                 continue;
             }
             let asked = response.headers().get(RETRY_AFTER).and_then(|after| after.to_str().ok()?.parse().ok());

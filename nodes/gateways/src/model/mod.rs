@@ -1,10 +1,12 @@
-//! A language model behind an OpenAI-style endpoint: `repair` has it correct a statement, `ask` answer a question.
+//! A language model behind an OpenAI-style endpoint: `repair` has it correct a statement, `ask` answer a question,
+//! `embed` turn a memory into a vector.
 //!
 //! INVARIANT: the model learns of the mesh only through the tools, with its caller's session. What it writes is
 //! untrusted text, which runs only as a query of that session, marked for the audit log.
 
 mod ask;
 mod chat;
+mod embed;
 mod redact;
 mod repair;
 
@@ -17,8 +19,9 @@ use parking_lot::Mutex;
 pub(crate) use self::ask::ask;
 use crate::outbound::Endpoint;
 
-/// The path below the endpoint's base URL.
+/// Paths below the endpoint's base URL.
 pub const CHAT_PATH: &str = "/chat/completions";
+pub const EMBEDDINGS_PATH: &str = "/embeddings";
 
 pub struct ModelSettings {
     pub endpoint: Endpoint,
@@ -47,8 +50,9 @@ impl Model {
     /// GL6001 for a key that cannot be sent.
     pub fn new(mut settings: ModelSettings) -> Result<Self> {
         let header = settings.key.take().map(|key| HeaderValue::try_from(format!("Bearer {}", key.trim()))).transpose();
-        let mut authorization =
-            header.map_err(|_| MeshError::new(ErrorCode::InvalidConfig, "`model.key` is not plain text"))?;
+        let mut authorization = header.map_err(|_| {
+            MeshError::new(ErrorCode::InvalidConfig, "`model.key` or `embeddings.key` is not plain text")
+        })?;
         authorization.iter_mut().for_each(|header| header.set_sensitive(true));
         Ok(Self { settings, authorization, tasks: Mutex::default(), corrections: Mutex::default() })
     }

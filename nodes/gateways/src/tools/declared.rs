@@ -1,6 +1,6 @@
 //! Names, descriptions and arguments of the tools, as models read them. The names are public and never change.
 
-use greylag_protocol::{Result, dialect::StatementDialect};
+use greylag_protocol::{Result, dialect::StatementDialect, memories::RECALLED_MAX};
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -18,7 +18,7 @@ pub(crate) struct Tool {
     optional: &'static [&'static str],
 }
 
-pub(crate) const TOOLS: [Tool; 9] = [
+pub(crate) const TOOLS: [Tool; 12] = [
     Tool {
         name: "search_catalog",
         description: "Finds the tables and views that you may know of by words in their names, columns, descriptions, \
@@ -87,6 +87,28 @@ pub(crate) const TOOLS: [Tool; 9] = [
         required: &["job"],
         optional: &[],
     },
+    Tool {
+        name: "remember",
+        description: "Stores a fact for your later tasks. Only you can recall it. With the `id` of a memory, it \
+                      replaces that one.",
+        reads_rows: true,
+        required: &["text"],
+        optional: &["id", "metadata"],
+    },
+    Tool {
+        name: "recall",
+        description: "Finds your memories that are most similar to `query`; without it, the latest.",
+        reads_rows: true,
+        required: &[],
+        optional: &["query", "limit"],
+    },
+    Tool {
+        name: "forget",
+        description: "Deletes your memory with this `id`, or with `all` every one of them.",
+        reads_rows: true,
+        required: &[],
+        optional: &["id", "all"],
+    },
 ];
 
 impl Tool {
@@ -100,7 +122,8 @@ impl Tool {
     /// The JSON Schema of its arguments.
     pub(crate) fn write_schema(&self) -> Map<String, Value> {
         let names = self.required.iter().chain(self.optional);
-        let properties: Map<String, Value> = names.map(|name| ((*name).to_owned(), describe_argument(name))).collect();
+        let properties: Map<String, Value> =
+            names.map(|name| ((*name).to_owned(), describe_argument(self.name, name))).collect();
         let members = [
             ("type", json!("object")),
             ("properties", properties.into()),
@@ -111,10 +134,14 @@ impl Tool {
     }
 }
 
-/// An argument means the same in every tool that has it.
-fn describe_argument(name: &str) -> Value {
+fn describe_argument(tool: &str, name: &str) -> Value {
     let text = |description: &str| json!({ "type": "string", "description": description });
     match name {
+        "text" if tool == "remember" => text("A few sentences that make sense alone."),
+        "id" => text("The name of a memory."),
+        "query" => text("What you want to know, in words."),
+        "metadata" => json!({ "type": "object", "description": "Returned with the memory, and not searched." }),
+        "limit" => json!({ "type": "integer", "minimum": 1, "maximum": RECALLED_MAX }),
         "text" => text("A few words, such as `customer orders`."),
         "table" => text("`source.schema.table`, or the end of that."),
         "join_to" => text("Another table, to which the shortest path of joins is wanted."),

@@ -1,7 +1,7 @@
 //! The tools that a language model gets: over MCP, and in the loop that answers a question. Each is a few statements of
 //! the caller's session, so policies, quotas and the audit log apply as to any client.
 //!
-//! INVARIANT: no tool changes anything, whatever its caller's rights. An answer has at most [`ANSWER_BYTES_MAX`], and
+//! INVARIANT: no tool changes anything but its caller's memories. An answer has at most [`ANSWER_BYTES_MAX`], and
 //! all text from sources is inside JSON strings, under a notice that it is data.
 
 mod catalog;
@@ -25,7 +25,10 @@ pub(crate) use self::{
     declared::{TOOLS, Tool},
     page::PageLimits,
 };
-use crate::identity::Need;
+use crate::{
+    identity::Need,
+    memories::{Memory, forget_memories, recall_memories, store_memory},
+};
 
 /// About 5,000 tokens.
 pub(crate) const ANSWER_BYTES_MAX: usize = 16 << 10;
@@ -56,6 +59,11 @@ impl Tools<'_> {
             "submit_job" => self.submit_job(read_arguments(arguments)?).await,
             "fetch_job" => self.fetch_job(read_arguments(arguments)?).await,
             "cancel_job" => self.cancel_job(read_arguments(arguments)?).await,
+            "remember" => Ok(json!(store_memory(self.service, self.session, read_arguments(arguments)?).await?)),
+            "recall" => Ok(fit_memories(
+                recall_memories(self.service, self.session, read_arguments(arguments)?).await?.memories,
+            )),
+            "forget" => Ok(json!(forget_memories(self.service, self.session, read_arguments(arguments)?).await?)),
             other => Err(MeshError::internal(format!("the tool `{other}` is only declared"))),
         }
     }
@@ -121,6 +129,19 @@ fn take_fitting(items: Vec<Value>, bytes_max: usize) -> (Vec<Value>, usize) {
     let fitting: Vec<Value> = items.into_iter().take_while(fits).collect();
     let left_out = all - fitting.len();
     (fitting, left_out)
+}
+
+/// A memory is cut only if its escapes make it too long for any answer.
+fn fit_memories(memories: Vec<Memory>) -> Value {
+    let bytes_max = ANSWER_BYTES_MAX - 2 * NOTICE.len();
+    let write = |mut memory: Memory| {
+        if write_visibly(&json!(memory)).len() >= bytes_max {
+            (memory.text, memory.metadata) = (cut_text(&memory.text, TEXT_CHARS_MAX), None);
+        }
+        json!(memory)
+    };
+    let (memories, left_out) = take_fitting(memories.into_iter().map(write).collect(), bytes_max);
+    json!({ "memories": memories, "left_out": left_out })
 }
 
 /// An object without the members that say nothing, each of which would cost a model tokens.

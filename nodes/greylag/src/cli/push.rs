@@ -81,9 +81,11 @@ impl Change {
     fn find_phase(&self) -> Phase {
         match self.after {
             Resource::Source(_) if self.before.is_none() => Phase::NewSources,
-            Resource::View(_) | Resource::Term(_) | Resource::Description(_) | Resource::Dashboard(_) => {
-                Phase::Dependants
-            }
+            Resource::View(_)
+            | Resource::Term(_)
+            | Resource::Description(_)
+            | Resource::Dashboard(_)
+            | Resource::Trigger(_) => Phase::Dependants,
             _ => Phase::Rules,
         }
     }

@@ -271,9 +271,10 @@ enums! {
     JobState { Running, Done, Failed(0) }
     EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request } }
     EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0) }
-    WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run } }
-    WriteReply { Version(0), Staged(0), Done }
-    RunCommand { Request { after, extent }, Claim { after, claims, node, now_unix_ms }, End { claims, run, published } }
+    WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0) }
+    WriteReply { Version(0), Staged(0), Done, Changed { deleted } }
+    RunCommand { Request { after, extent }, Claim { after, claims, node, now_unix_ms }, End { claims, run, published }, Fire { run, after, mark, checked_unix_ms, firings }, Deliver { id } }
+    Condition { Rows { sql }, Similar { text, threshold } }
     Extent { AsDeclared, Whole }
     PromiseKind { Columns, Check, Freshness }
     PromiseStatus { Unchecked, Kept, Drifted, Breached, Failed }
@@ -330,10 +331,10 @@ enums! {
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
         Mesh(0), Levels(0), Trial(0), ChaosPlan(0), Chaos(0), ChaosStopped(0),
     }
-    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0) }
+    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0) }
     Resource {
         Source(0), Policy { id, text }, Tag { tag, places }, Attribute { name, kind }, Governance(0), Quota { key, limit }, View(0),
-        Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0),
+        Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0),
     }
     Chart { Table, Number, Line, Bar }
     HistoryKind { Queries, Subqueries, Events, Usage, Load, Requests, Audit }
@@ -430,7 +431,12 @@ structs! {
     Candidate { mesh_name, expect, uuid, name, address, labels, gateway, outbound_only, knows }
     Enrolment { mesh, node, certificate, ca_certificate, authority, members, rotation, epoch }
     Authority { ca_key, bearer_key }
-    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules, organisations }
+    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules, organisations, triggers, outboxes }
+    Trigger { name, condition, principal, every_ms, url, secret, tls_ca }
+    Outbox { mark, checked_unix_ms, pending, delivered }
+    Firing { id, at_unix_ms, body }
+    MemoryChange { owner, id, new }
+    MemoryContent { text, metadata, model, embedding }
     Organisation { name, prefix, paths, secrets, hosts, drivers, labels }
     Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms }
     Finding { kind, name, status, detail }

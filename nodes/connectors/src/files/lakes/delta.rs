@@ -45,7 +45,7 @@ use crate::files::{
     pieces::{Divisible, Piece, PieceTable, Scan, assemble_batch, stream_blocking},
     store::{FileFacts, Place, join_path, refuse_count, translate_store_error},
     table::{Table, Version, Wanted},
-    writing::{find_run, open_staged},
+    writing::{check_privacy, find_run, open_staged},
 };
 
 pub(super) struct Delta {
@@ -181,6 +181,7 @@ impl Log {
     }
 
     fn build_table(&self, context: &Arc<Context>, place: &Place, snapshot: SnapshotRef) -> Result<Table> {
+        check_privacy(context, &self.folder, &snapshot)?;
         let scan = snapshot.clone().scan_builder().build().map_err(|error| self.translate(error))?;
         if let Some(column) =
             snapshot.schema().fields().find(|field| matches!(field.data_type(), KernelType::Variant(_)))

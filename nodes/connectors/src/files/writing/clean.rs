@@ -3,11 +3,7 @@
 //! INVARIANT: only files of runs and of the log are deleted. The published version stays, and so does each that was the
 //! latest within the source's retention.
 
-use std::{
-    collections::BTreeSet,
-    ops::Range,
-    time::{Duration, SystemTime},
-};
+use std::{collections::BTreeSet, ops::Range, time::SystemTime};
 
 use greylag_protocol::{Result, versions::AsOf};
 use object_store::ObjectMeta;
@@ -20,16 +16,11 @@ use super::{
 use crate::files::{fault::blocking, lakes::delta::Log, table::Wanted};
 
 /// Commits between two checkpoints.
-const CHECKPOINT_EVERY: u64 = 10;
+pub(super) const CHECKPOINT_EVERY: u64 = 10;
 const CHECKPOINT: &str = ".checkpoint.parquet";
 
-pub(super) async fn clean_table(
-    log: &TableLog,
-    latest: &TableVersion,
-    published: u64,
-    retention: Duration,
-) -> Result<()> {
-    let (entries, expiry) = (log.folder.list_files(LOG).await?, SystemTime::now() - retention);
+pub(super) async fn clean_table(log: &TableLog, latest: &TableVersion, published: u64) -> Result<()> {
+    let (entries, expiry) = (log.folder.list_files(LOG).await?, SystemTime::now() - log.retention);
     let list_numbers = |ending: &str, before: Option<SystemTime>| -> BTreeSet<u64> {
         let is_old = |entry: &&ObjectMeta| before.is_none_or(|time| SystemTime::from(entry.last_modified) <= time);
         entries.iter().filter(is_old).filter_map(|entry| read_name(entry).strip_suffix(ending)?.parse().ok()).collect()

@@ -52,8 +52,19 @@ impl TableFolder {
         .await
     }
 
+    /// GL3003 if this folder is a link, or a step from it to `name`. It could lead to the table of somebody else.
+    pub(super) fn check_unlinked(&self, name: &str) -> Result<()> {
+        let whole = Path::new(&self.path).join(name.trim_start_matches('/'));
+        let mut steps = whole.ancestors().take_while(|step| step.starts_with(&self.path));
+        match steps.find(|step| !self.context.store.is_remote() && step.is_symlink()) {
+            Some(link) => Err(refused(format!("`{}` is a link, which a written table cannot have", link.display()))),
+            None => Ok(()),
+        }
+    }
+
     /// GL3017 if it is gone.
     pub(super) async fn read_file(&self, name: String) -> Result<Bytes> {
+        self.check_unlinked(&name)?;
         self.request(async move |store| store.get(&name.into()).await?.bytes().await).await
     }
 
@@ -74,7 +85,7 @@ impl TableFolder {
         .await
     }
 
-    async fn request<T: Send + 'static, F>(&self, call: impl FnOnce(Arc<dyn ObjectStore>) -> F) -> Result<T>
+    pub(super) async fn request<T: Send + 'static, F>(&self, call: impl FnOnce(Arc<dyn ObjectStore>) -> F) -> Result<T>
     where
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {

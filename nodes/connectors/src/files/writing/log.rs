@@ -1,7 +1,11 @@
 //! The Delta log of a written table. A commit has its run as a transaction identifier, and in the table's properties
 //! its fingerprint, its watermark, and the files that have rows at the watermark.
 
-use std::{collections::BTreeMap, sync::Arc, time::UNIX_EPOCH};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use arrow::datatypes::{DataType, Schema};
 use delta_kernel::{engine::arrow_conversion::TryFromArrow, schema::StructType};
@@ -21,7 +25,7 @@ use crate::files::{
 };
 
 pub(super) const LOG: &str = "_delta_log";
-const FINGERPRINT: &str = "greylag.fingerprint";
+pub(super) const FINGERPRINT: &str = "greylag.fingerprint";
 const WATERMARK: &str = "greylag.watermark";
 const OPEN_FILES: &str = "greylag.openFiles";
 const VERSION: &str = "greylag.version";
@@ -44,6 +48,8 @@ pub(super) struct TableVersion {
 pub(super) struct TableLog {
     pub folder: TableFolder,
     pub application: String,
+    /// How long replaced versions stay readable.
+    pub retention: Duration,
 }
 
 impl TableLog {
@@ -53,6 +59,7 @@ impl TableLog {
 
     /// `None` if there is no table. GL3003 if the folder is somebody else's.
     pub(super) async fn read_latest(&self) -> Result<Option<TableVersion>> {
+        self.folder.check_unlinked(LOG)?;
         let TableFolder { context, path } = &self.folder;
         if context.store.list_folder(&join_path(path, LOG)).await?.iter().any(|(name, _)| !name.ends_with(".tmp")) {
             return self.read_version(None).await.map(Some);
@@ -96,8 +103,8 @@ impl TableLog {
     }
 
     /// Version 0, without rows.
-    pub(super) async fn create_table(&self, columns: &Schema) -> Result<TableVersion> {
-        let version = StoredVersion { name: uuid::Uuid::new_v4().to_string(), ..StoredVersion::default() };
+    pub(super) async fn create_table(&self, columns: &Schema, fingerprint: String) -> Result<TableVersion> {
+        let version = StoredVersion { name: uuid::Uuid::new_v4().to_string(), fingerprint, ..StoredVersion::default() };
         self.commit(0, self.write_actions(&version, columns, &[], &[])?).await
     }
 
@@ -124,7 +131,7 @@ impl TableLog {
             version.watermark.into_iter().flat_map(|at| [(WATERMARK, at.to_string()), (OPEN_FILES, open.join(","))]),
         );
         // Checkpoints list removed files for this long.
-        let retention = self.folder.context.settings.retention.unwrap_or_default().as_secs();
+        let retention = self.retention.as_secs();
         properties.insert("delta.deletedFileRetentionDuration", format!("interval {retention} seconds"));
         let mut actions = vec![
             json!({"commitInfo": {"timestamp": now, "operation": "WRITE", "engineInfo": "Greylag", "run": version.run}}),
@@ -150,10 +157,7 @@ impl TableLog {
     }
 
     fn refuse_foreign(&self) -> greylag_protocol::MeshError {
-        refused(format!(
-            "`{}` has files that this mesh has not written; move it away, or rename the view",
-            self.folder.path
-        ))
+        refused(format!("`{}` has files that this mesh has not written; move it away", self.folder.path))
     }
 }
 

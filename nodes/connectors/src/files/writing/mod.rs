@@ -1,10 +1,11 @@
-//! Writes the Delta tables of materialized views, one folder for each in a writable source.
+//! Writes the Delta tables of materialized views and of memories, one folder for each in a writable source.
 //!
 //! | module | does |
 //! |---|---|
-//! | `folder` | creates and deletes files, durably |
+//! | `folder`, `reader` | create and delete files, durably, and read them |
 //! | `log` | reads a version, and writes the actions of the next |
 //! | `stage` | writes rows as Parquet, with a manifest of the version that they would make |
+//! | `memories`, `segments` | commit changes of memories, in files by owner |
 //! | `clean` | checkpoints the log, and deletes what no kept version needs |
 //!
 //! The kernel reads the log and writes its checkpoints. Commits are written here: the kernel's transactions live in one
@@ -15,6 +16,9 @@
 mod clean;
 mod folder;
 mod log;
+mod memories;
+mod reader;
+mod segments;
 mod stage;
 
 use std::sync::Arc;
@@ -29,6 +33,7 @@ use greylag_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::memories::{MemoryTable, check_privacy};
 use self::{
     folder::TableFolder,
     log::{DataFile, TableLog},
@@ -61,10 +66,12 @@ pub(super) async fn take_step(context: &Arc<Context>, request: WriteRequest, row
         return Err(refused("the name of a written table has only letters, digits and `_`"));
     }
     let folder = TableFolder { context: context.clone(), path: join_path(context.store.get_path(), &table) };
-    let log = TableLog { folder, application: format!("greylag/{writer}") };
+    let log = TableLog { folder, application: format!("greylag/{writer}"), retention };
     let base = match (log.read_latest().await?, &step) {
         (Some(base), _) => base,
-        (None, WriteStep::Open(columns)) => log.create_table(&*stage::choose_columns(&columns.0)?).await?,
+        (None, WriteStep::Open(columns)) => {
+            log.create_table(&*stage::choose_columns(&columns.0)?, String::new()).await?
+        }
         (None, WriteStep::Stage(_) | WriteStep::Commit(_)) => return Err(report_conflict()),
         (None, _) => return Ok(WriteReply::Done),
     };
@@ -81,9 +88,9 @@ pub(super) async fn take_step(context: &Arc<Context>, request: WriteRequest, row
         WriteStep::Discard(name) if !base.files.iter().any(|file| file.path.starts_with(&name)) => {
             clean::delete_run_files(&log.folder, |file, _| file.starts_with(&name)).await?;
         }
-        WriteStep::Clean { published } => clean::clean_table(&log, &base, published, retention).await?,
+        WriteStep::Clean { published } => clean::clean_table(&log, &base, published).await?,
         WriteStep::Erase { last_run } if base.version.run <= last_run => clean::erase_table(&log.folder).await?,
-        WriteStep::Discard(_) | WriteStep::Erase { .. } => {}
+        WriteStep::Discard(_) | WriteStep::Erase { .. } | WriteStep::Change(_) => {}
     }
     Ok(WriteReply::Done)
 }

@@ -194,6 +194,6 @@ fn convert_exactly(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
     })
 }
 
-fn report_failure(error: impl std::fmt::Display) -> MeshError {
+pub(super) fn report_failure(error: impl std::fmt::Display) -> MeshError {
     MeshError::internal(format!("rows cannot be encoded as Parquet: {error}"))
 }

@@ -14,6 +14,8 @@ use greylag_protocol::{
 use serde::Deserialize;
 use utoipa::ToSchema;
 
+use crate::http::principal::WrittenPrincipal;
+
 /// A declared resource. It replaces the whole resource of its name: absent fields get their defaults. A body in YAML
 /// can have several, with `---` between them.
 #[derive(Deserialize, ToSchema)]
@@ -143,6 +145,26 @@ pub(in crate::http) enum ResourceDocument {
         /// `1 hour` if absent. A materialized view is checked with each refresh instead.
         #[serde(default)]
         check_every: String,
+    },
+    /// Calls a webhook when a query returns new rows, or a similar memory is stored.
+    #[schema(title = "Trigger")]
+    Trigger {
+        name: String,
+        /// It fires when this returns rows, and others than the last time.
+        sql: Option<String>,
+        /// Instead of `sql`: it fires for each new memory of `principal` that is similar to this text.
+        similar_to: Option<String>,
+        /// The least score, up to 1; 0.5 if absent.
+        threshold: Option<f64>,
+        /// Whose rights it has; those of the scheduler if absent.
+        principal: Option<WrittenPrincipal>,
+        /// `1 minute` if absent.
+        check_every: Option<String>,
+        url: String,
+        /// A reference to the key that signs: `env:NAME` or `file:/path`, on each coordinator.
+        secret: String,
+        /// A file of CAs for that server; the public ones if absent.
+        tls_ca: Option<String>,
     },
     /// A part of the mesh that an organisation manages itself, and what it may use.
     #[schema(title = "Organisation")]

@@ -42,7 +42,8 @@ fn write_description(schema: &Value) -> String {
 
 fn write_fields(document: &Value, schema: &Value, prefix: &str, page: &mut String) {
     let schema = resolve(document, schema);
-    for (name, field) in schema["properties"].as_object().into_iter().flatten().filter(|(name, _)| *name != "kind") {
+    let fields = schema["properties"].as_object().into_iter().flatten();
+    for (name, field) in fields.filter(|(name, _)| *name != "kind" || !prefix.is_empty()) {
         let is_required = schema["required"].as_array().is_some_and(|required| required.contains(&json!(name)));
         let (kind, required) = (name_type(document, field), if is_required { "yes" } else { "" });
         page.push_str(&format!("| `{prefix}{name}` | {kind} | {required} | {} |\n", write_description(field)));

@@ -57,9 +57,9 @@ impl Manager {
             false => Err(own.refuse("you manage no credential with this id")),
         };
         match call.clone().replace_deprecated() {
-            AdminCall::PutResource { resource, .. } => self.check_resource(&resource),
+            AdminCall::PutResource { resource, .. } => self.check_resource(caller, &resource),
             AdminCall::CheckResource { resource, beside } => {
-                beside.iter().chain([&resource]).try_for_each(|resource| self.check_resource(resource))
+                beside.iter().chain([&resource]).try_for_each(|resource| self.check_resource(caller, resource))
             }
             AdminCall::ShowResource { of: ResourceId::Organisation(name) } if name == own.name => Ok(()),
             AdminCall::DeleteResource { id }
@@ -84,8 +84,8 @@ impl Manager {
         let ((kind, name), prefix) = (id.split_name(), &own.prefix);
         if !own.owns(id) {
             return Err(own.refuse(&format!(
-                "the {id} is not yours: your sources and views are named `{prefix}_...`, and your policies and tags \
-                 `{prefix}/...`"
+                "the {id} is not yours: your sources and views are named `{prefix}_...`, and your policies, tags \
+                 and triggers `{prefix}/...`"
             )));
         }
         rights.check(kind, &name.to_string())
@@ -98,11 +98,12 @@ impl Manager {
         })
     }
 
-    fn check_resource(&self, resource: &Resource) -> Result<()> {
+    fn check_resource(&self, caller: &Principal, resource: &Resource) -> Result<()> {
         self.check_id(&resource.id())?;
         let Some(own) = self.get_organisation() else { return Ok(()) };
+        own.check_grants(resource)?;
         match resource {
-            Resource::Source(spec) => own.check_source(spec),
+            Resource::Trigger(trigger) => trigger.principal.iter().try_for_each(|of| self.check_holder(caller, of)),
             Resource::Policy { id, text } => Policy::parse(id, text)?.check_confined(own),
             Resource::Tag { tag, places } if places.iter().any(|place| !own.owns_identifier(&place.tables)) => {
                 Err(own.refuse(&format!("tag `{tag}`: it can be only on own sources")))

@@ -1,0 +1,83 @@
+//! Agent memory: texts that a principal stores in the mesh, and that only it can read.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
+use async_trait::async_trait;
+
+use crate::{
+    Result,
+    name::TableName,
+    owner::Owner,
+    principal::Principal,
+    state::{ControlState, MEMORIES},
+    text::json::quoted,
+};
+
+pub const OWNER_COLUMN: &str = "owner";
+/// Of one principal.
+pub const MEMORIES_MAX: u64 = 10_000;
+pub const RECALLED_MAX: usize = 100;
+
+pub enum MemoryCall {
+    /// Replaces the memory with this id. `metadata` is JSON.
+    Remember { id: Option<String>, text: String, metadata: Option<String> },
+    /// The most similar ones; without a query, the latest.
+    Recall { query: Option<String>, limit: usize },
+    /// `None`: all.
+    Forget { id: Option<String> },
+}
+
+pub enum MemoryReply {
+    Remembered { id: String },
+    Recalled(Vec<Recalled>),
+    Forgotten { count: u64 },
+}
+
+pub struct Recalled {
+    pub id: String,
+    pub text: String,
+    pub metadata: Option<String>,
+    pub created_unix_us: i64,
+    /// At most 1.
+    pub score: Option<f64>,
+}
+
+/// Turns texts into vectors.
+#[async_trait]
+pub trait Embedder: Send + Sync + 'static {
+    /// Only vectors of the same model are compared.
+    fn get_model(&self) -> &str;
+    /// Finite, and not all zero.
+    async fn embed(&self, text: &str) -> Result<Vec<f32>>;
+}
+
+/// `created` grows with each row that the mesh writes, so that triggers can resume after it.
+pub fn build_memory_schema() -> SchemaRef {
+    let texts = [OWNER_COLUMN, "id", "text", "metadata", "model"].map(|name| (name, DataType::Utf8));
+    let others = [
+        ("created", DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()))),
+        ("embedding", DataType::List(Arc::new(Field::new("element", DataType::Float32, true)))),
+    ];
+    Arc::new(Schema::new(
+        texts.into_iter().chain(others).map(|(name, of)| Field::new(name, of, true)).collect::<Vec<_>>(),
+    ))
+}
+
+/// The value of [`OWNER_COLUMN`]. It is stored, so its form never changes.
+pub fn write_owner(principal: &Principal) -> String {
+    let Owner { organisation, kind, id, acts_for } = Owner::from(principal);
+    let parts = [organisation.as_deref(), Some(kind.as_str()), Some(&id), acts_for.as_deref()];
+    format!("[{}]", parts.map(|part| part.map_or("null".to_owned(), quoted)).join(","))
+}
+
+impl ControlState {
+    pub fn find_memory_table(&self) -> Option<TableName> {
+        let source = self.sources.values().find(|source| source.spec.has_memories())?;
+        Some(TableName { source: source.spec.name.to_string(), schema: "main".into(), table: MEMORIES.into() })
+    }
+
+    pub fn is_memory_table(&self, table: &TableName) -> bool {
+        table.table == MEMORIES && self.find_memory_table().as_ref() == Some(table)
+    }
+}
