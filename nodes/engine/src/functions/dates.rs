@@ -112,7 +112,7 @@ fn as_part(part: &'static str, args: &[Expr], context: &SimplifyContext) -> Resu
     Ok(is_plain.then(|| date_part().call(vec![lit(part), value.clone()])))
 }
 
-/// `age(x)` counts from midnight today.
+/// `age(x)` counts from midnight today. `sql::clock` has to know each function that reads the time like this.
 fn since_today(args: &[Expr], info: &SimplifyContext) -> Result<Option<Expr>> {
     let ([born], Some(now)) = (args, info.query_execution_start_time()) else { return Ok(None) };
     let now =

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use datafusion::{
     execution::SessionState,
     logical_expr::Volatility,
-    sql::sqlparser::ast::{Expr, Statement},
+    sql::sqlparser::ast::{Expr, FunctionArguments, Statement},
 };
 
 use super::ast::function_name;
@@ -29,7 +29,9 @@ fn calls_function(statement: &Statement, state: &SessionState, sought: &[Volatil
             let name = function_name(&call.name);
             let function = state.scalar_functions().get(&name);
             let is_sought = function.is_some_and(|function| sought.contains(&function.signature().volatility));
-            match is_sought || connection::is_known(&name) {
+            let counts_from_today =
+                name == "age" && matches!(&call.args, FunctionArguments::List(of) if of.args.len() == 1);
+            match is_sought || counts_from_today || connection::is_known(&name) {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
             }
@@ -55,7 +57,8 @@ mod tests {
             ("SELECT NOW()", true),
             (r#"SELECT "now"()"#, true),
             ("SELECT 1 WHERE current_date > '2020-01-01'", true),
-            ("SELECT abs(1), 'now()'", false),
+            ("SELECT age(born) FROM t", true),
+            ("SELECT abs(1), 'now()', age(died, born) FROM t", false),
         ] {
             let statements = Parser::parse_sql(&PostgreSqlDialect {}, sql).unwrap();
             assert_eq!(is_read(&statements[0], &state), expected, "{sql}");
