@@ -90,7 +90,8 @@ def test_a_hit_asks_no_source_and_is_decided_charged_and_audited(mesh, api):
 
 
 def test_what_may_differ_is_not_kept(mesh, api):
-    for column in ["random()", "now()", "'today'::date", "(SELECT count(*) FROM system.nodes)", "repeat(name, 800000)"]:
+    clocks = ["now()", "'today'::date", "age(timestamp '2000-01-01')"]
+    for column in [*clocks, "random()", "(SELECT count(*) FROM system.nodes)", "repeat(name, 800000)"]:
         api.requests.clear()
         for _ in range(2):
             mesh.read(f"SELECT name, {column} FROM api.items")
@@ -101,6 +102,16 @@ def test_what_may_differ_is_not_kept(mesh, api):
             api.requests.clear()
             connection.execute(setting)
             assert connection.execute(SCAN).fetchall() and len(api.requests) == 1, setting
+
+
+def test_a_hit_through_a_view_follows_the_view_and_the_reader(mesh, api):
+    sql, stranger = "SELECT * FROM views.shown", mesh.issue_token("stranger")
+    for column, value in [("name", "confidential"), ("length(name)", 12)]:
+        mesh.rows(f"CREATE OR REPLACE VIEW shown AS SELECT {column} FROM api.items")
+        assert [mesh.column(sql) for _ in range(3)] == [[value]] * 3 and mesh.column(LAST) == ["memory"]
+        assert "GL1002" in mesh.error(sql, stranger)
+    mesh.rows("DROP VIEW shown")
+    assert "GL1002" in mesh.error(sql) and len(api.requests) == 2
 
 
 def test_a_result_lives_as_long_as_its_source_says(mesh):

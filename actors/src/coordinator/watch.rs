@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    Coordinator, catalog, credential_holds,
+    Coordinator, credential_holds,
     query::{Findings, admission, decision, facts, planning},
 };
 use crate::{
@@ -198,7 +198,7 @@ async fn result(
 ) -> Result<RecordBatch> {
     let ctx = &coordinator.ctx;
     let sql = coordinator.translate(session, sql)?;
-    let statement = catalog::parse(ctx, session, &coordinator.catalog.view().catalog, &sql).await?;
+    let statement = coordinator.catalog.parse_with_views(session, &sql).await?;
     let references = coordinator.catalog.references(&statement, session).await?;
     findings.lock().references = Some(references.clone());
     if let Some(table) = references.tables.iter().find(|table| table.source != RESERVED_NAMES[0]) {

@@ -18,7 +18,6 @@ use crate::{
     coordinator::{
         Coordinator,
         admin::policy_validator::{Asked, PolicyValidator},
-        catalog,
         query::decision::requested,
     },
     policy::port::{AuthorizationRequest, ask},
@@ -42,7 +41,7 @@ pub(super) async fn explain(
         let sql = resolver.translate(&session, &sql)?;
         // A materialized view is explained as its query, not as the table that the administrator would get.
         let sql = resolver.ctx.engine.expand(&sql, &views)?.unwrap_or(sql);
-        let statement = catalog::parse(&resolver.ctx, &session, &resolver.catalog.view().catalog, &sql).await?;
+        let statement = resolver.catalog.parse_with_views(&session, &sql).await?;
         resolver.catalog.references(&statement, &session).await
     });
     let References { statement, catalog, tables: names } = references.await?;

@@ -13,14 +13,13 @@ use greylag_protocol::{
     ids::RESERVED_NAMES,
     messages::control::{RequestedTable, TableName},
     schema::{SourceSchema, WireSchema},
-    state::{View, Views},
     statement::Session,
 };
 
 use crate::{
     NodeCtx,
     coordinator::query::decision::requested,
-    policy::port::{may_read_stored, visibility_of},
+    policy::port::visibility_of,
     ports::planner::{Catalog, ParsedStatement, References},
 };
 
@@ -64,77 +63,6 @@ fn with_search_path(catalog: &Arc<Catalog>, session: &Session) -> Arc<Catalog> {
     }
 }
 
-/// Parses a statement, after putting the queries of views in the place of their names. To a principal that may not know
-/// of all tables of a view it is as if the view did not exist. One that may not read a materialized view's table gets
-/// its query.
-pub async fn parse(
-    ctx: &Arc<NodeCtx>,
-    session: &Session,
-    catalog: &Catalog,
-    sql: &str,
-) -> Result<Arc<dyn ParsedStatement>> {
-    let state = ctx.mesh.state();
-    let mut views = named_views(&state.views, sql);
-    views.retain(|name, _| state.shows_view(name, &session.principal));
-    for view in views.values_mut().map(|view| &mut view.value) {
-        if let Some(table) = view
-            .name_storage()
-            .filter(|table| state.is_writable(&table.source) && state.find_publication(table).is_some())
-            && may_read_stored(ctx, session, table).await?
-        {
-            point_at_storage(view, "");
-        }
-    }
-    if !views.is_empty() && !session.principal.is_admin() {
-        let tables = views.values().filter_map(|view| view.value.query.as_ref()).flat_map(|query| &query.tables);
-        let tables: BTreeSet<TableName> = tables.cloned().collect();
-        let exists = |table: &TableName| is_own(table) || requested(table, catalog).is_ok();
-        let tables: Vec<TableName> = tables.into_iter().filter(exists).collect();
-        let known = known(ctx, session, &tables, catalog).await?;
-        let is_known =
-            |view: &View| view.query.iter().flat_map(|query| &query.tables).all(|table| known.contains(table));
-        views.retain(|_, view| is_known(&view.value));
-    }
-    let expanded = if views.is_empty() { None } else { ctx.engine.expand(sql, &views)? };
-    ctx.engine.parse(expanded.as_deref().unwrap_or(sql))
-}
-
-/// Makes a materialized view read its table, with `clause` after its name, in place of its query.
-pub fn point_at_storage(view: &mut View, clause: &str) {
-    if let (Some(TableName { source, schema, table }), Some(query)) = (view.name_storage(), &mut view.query) {
-        query.text = format!("SELECT * FROM \"{source}\".\"{schema}\".\"{table}\"{clause}");
-        query.tables.clear();
-    }
-}
-
-/// Whether the text may name a view. With the view's query in its place it may be much longer.
-pub fn may_name_view(views: &Views, sql: &str) -> bool {
-    !views.is_empty() && {
-        let text = sql.to_lowercase();
-        views.keys().any(|name| text.contains(name.as_str()))
-    }
-}
-
-/// Views that the text may name, and those that they use.
-fn named_views(views: &Views, sql: &str) -> Views {
-    if views.is_empty() {
-        return Views::new();
-    }
-    let text = sql.to_lowercase();
-    let mut named: Views =
-        views.iter().filter(|(name, _)| text.contains(name.as_str())).map(|(n, v)| (n.clone(), v.clone())).collect();
-    let mut open: Vec<String> = named.keys().cloned().collect();
-    while let Some(name) = open.pop() {
-        let Some(query) = views.get(&name).and_then(|view| view.value.query.as_ref()) else { continue };
-        for (name, view) in views.iter().filter(|(name, _)| query.uses(name)) {
-            if named.insert(name.clone(), view.clone()).is_none() {
-                open.push(name.clone());
-            }
-        }
-    }
-    named
-}
-
 /// Stands for a table that does not exist. Only a policy about all resources can permit anything on it.
 pub fn nothing() -> RequestedTable {
     let [source, schema, _] = RESERVED_NAMES;
@@ -148,12 +76,12 @@ fn is_about_names(error: &MeshError) -> bool {
 }
 
 /// System tables are documented, so they need no hiding.
-fn is_own(table: &TableName) -> bool {
+pub(super) fn is_own(table: &TableName) -> bool {
     table.source == RESERVED_NAMES[0]
 }
 
 /// Returns those of the tables that the principal may know of.
-async fn known(
+pub(super) async fn known(
     ctx: &Arc<NodeCtx>,
     session: &Session,
     tables: &[TableName],

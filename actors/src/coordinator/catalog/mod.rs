@@ -6,6 +6,7 @@ pub mod core;
 #[cfg(test)]
 mod core_test;
 mod known;
+mod views;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -20,11 +21,12 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-pub use self::known::{may_name_view, nothing, parse, point_at_storage};
 use self::{
     actor::{CatalogActor, CatalogMessage, has_files},
     core::CatalogView,
+    views::Expansions,
 };
+pub use self::{known::nothing, views::point_at_storage};
 use crate::{
     NodeCtx,
     ports::planner::{Catalog, ParsedStatement, References},
@@ -50,6 +52,7 @@ pub struct CatalogHandle {
     views: watch::Receiver<Arc<CatalogView>>,
     /// When each source was last read because a statement did not match its schema.
     doubted: Arc<Mutex<BTreeMap<SourceName, Instant>>>,
+    expansions: Arc<Expansions>,
 }
 
 impl CatalogHandle {
@@ -58,7 +61,7 @@ impl CatalogHandle {
         let (publish, views) = watch::channel(Arc::new(CatalogView::default()));
         let name = ctx.name("coordinator/catalog");
         let (actor, _) = Actor::spawn_linked(Some(name), CatalogActor, (ctx.clone(), publish), parent).await?;
-        Ok(Self { ctx: ctx.clone(), actor, views, doubted: Arc::default() })
+        Ok(Self { ctx: ctx.clone(), actor, views, doubted: Arc::default(), expansions: Arc::default() })
     }
 
     pub fn is(&self, cell: &ActorCell) -> bool {

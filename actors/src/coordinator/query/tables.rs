@@ -19,15 +19,13 @@ pub async fn resolve_on(query: &Query, changed: Option<SourceName>, cores: Cores
     if cores != Cores::Shared || query.findings.lock().references.is_some() {
         return resolve(query, changed).await.map(Some);
     }
-    if catalog::may_name_view(&query.ctx().mesh.state().views, query.get_native_sql()) {
-        return Ok(None);
-    }
     if let Some(source) = changed {
         query.coordinator.catalog.renew(source).await;
     }
-    let (ctx, sql) = (query.ctx(), query.get_native_sql());
-    let known = ctx.results.get().and_then(|cache| cache.find_statement(sql));
-    let Some(statement) = known.map_or_else(|| ctx.engine.parse_briefly(sql), |known| Ok(Some(known)))? else {
+    let expanding = query.coordinator.catalog.expand_briefly(&query.session, query.get_native_sql());
+    let (ctx, Some(sql)) = (query.ctx(), expanding.await?) else { return Ok(None) };
+    let known = ctx.results.get().and_then(|cache| cache.find_statement(&sql));
+    let Some(statement) = known.map_or_else(|| ctx.engine.parse_briefly(&sql), |known| Ok(Some(known)))? else {
         return Ok(None);
     };
     find_tables(query, statement).await.map(Some)
@@ -42,7 +40,7 @@ pub async fn resolve(query: &Query, changed: Option<SourceName>) -> Result<Refer
     let parsed = query.findings.lock().references.as_ref().map(|references| references.statement.clone());
     let statement = match parsed {
         Some(statement) => statement,
-        None => catalog::parse(query.ctx(), &query.session, &known.view().catalog, query.get_native_sql()).await?,
+        None => known.parse_with_views(&query.session, query.get_native_sql()).await?,
     };
     find_tables(query, statement).await
 }

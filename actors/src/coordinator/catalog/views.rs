@@ -1,0 +1,154 @@
+//! Puts the queries of views in the place of their names, and keeps the texts that this gives for short statements.
+//!
+//! INVARIANT: the views are chosen anew for each statement, by its principal's rights. A kept text is used only for the
+//! very views that it was made of.
+
+use std::{borrow::Cow, collections::BTreeSet, num::NonZeroUsize, sync::Arc};
+
+use greylag_protocol::{
+    Epoch, Result,
+    messages::control::TableName,
+    state::{ControlState, View, Views},
+    statement::Session,
+    wire,
+};
+use lru::LruCache;
+use parking_lot::Mutex;
+
+use super::{
+    CatalogHandle,
+    known::{is_own, known},
+};
+use crate::{coordinator::query::decision::requested, policy::port::may_read_stored, ports::planner::ParsedStatement};
+
+const STATEMENTS_MAX: NonZeroUsize = NonZeroUsize::new(256).unwrap();
+/// Of one statement: readers with other rights get other views.
+const EXPANSIONS_MAX: usize = 4;
+/// Of a kept statement, as written and expanded, and of the views that it may name. Shared threads work with these.
+const TEXT_BYTES_MAX: usize = 4 << 10;
+const VIEWS_BYTES_MAX: usize = 16 << 10;
+
+/// By the statement as written.
+pub(super) struct Expansions(Mutex<LruCache<String, Expanded>>);
+
+struct Expanded {
+    /// Of the state in which the statement may name these views.
+    epoch: Epoch,
+    named: Views,
+    /// The newest first, each with its chosen views.
+    texts: Vec<(Views, String)>,
+}
+
+impl Default for Expansions {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(STATEMENTS_MAX)))
+    }
+}
+
+impl Expansions {
+    fn find_named(&self, sql: &str, epoch: Epoch) -> Option<Views> {
+        self.0.lock().get(sql).filter(|kept| kept.epoch == epoch).map(|kept| kept.named.clone())
+    }
+
+    fn find_text(&self, sql: &str, chosen: &Views) -> Option<String> {
+        self.0.lock().peek(sql)?.texts.iter().find(|(views, _)| views == chosen).map(|(_, text)| text.clone())
+    }
+
+    fn keep_text(&self, sql: &str, epoch: Epoch, named: Views, chosen: Views, text: &str) {
+        let is_small = || wire::measure(&named).is_some_and(|bytes| bytes <= VIEWS_BYTES_MAX);
+        if named.is_empty() || sql.len().max(text.len()) > TEXT_BYTES_MAX || !is_small() {
+            return;
+        }
+        let mut all = self.0.lock();
+        let others = all.pop(sql).into_iter().flat_map(|kept| kept.texts).filter(|(views, _)| *views != chosen);
+        let mut texts: Vec<_> = others.take(EXPANSIONS_MAX - 1).collect();
+        texts.insert(0, (chosen, text.to_owned()));
+        all.put(sql.to_owned(), Expanded { epoch, named, texts });
+    }
+}
+
+impl CatalogHandle {
+    /// Parses a statement with the queries of its views in the place of their names.
+    pub async fn parse_with_views(&self, session: &Session, sql: &str) -> Result<Arc<dyn ParsedStatement>> {
+        let (state, engine) = (self.ctx.mesh.state(), &self.ctx.engine);
+        let named = list_named_views(&state.views, sql);
+        let chosen = self.choose_views(&state, session, named.clone()).await?;
+        let expanded = if chosen.is_empty() { None } else { engine.expand(sql, &chosen)? };
+        let text = expanded.as_deref().unwrap_or(sql);
+        self.expansions.keep_text(sql, state.epoch, named, chosen, text);
+        engine.parse(text)
+    }
+
+    /// The text that [`Self::parse_with_views`] would parse. `None` if it is not known, and may be much longer.
+    pub async fn expand_briefly<'a>(&self, session: &Session, sql: &'a str) -> Result<Option<Cow<'a, str>>> {
+        let state = self.ctx.mesh.state();
+        if !may_name_view(&state.views, sql) {
+            return Ok(Some(sql.into()));
+        }
+        let Some(named) = self.expansions.find_named(sql, state.epoch) else { return Ok(None) };
+        let chosen = Box::pin(self.choose_views(&state, session, named)).await?;
+        Ok(self.expansions.find_text(sql, &chosen).map(Cow::from))
+    }
+
+    /// To a principal that may not know of all tables of a view it is as if the view did not exist. One that may not
+    /// read a materialized view's table gets its query.
+    async fn choose_views(&self, state: &ControlState, session: &Session, mut views: Views) -> Result<Views> {
+        let (ctx, catalog) = (&self.ctx, &self.view().catalog);
+        views.retain(|name, _| state.shows_view(name, &session.principal));
+        for view in views.values_mut().map(|view| &mut view.value) {
+            if let Some(table) = view
+                .name_storage()
+                .filter(|table| state.is_writable(&table.source) && state.find_publication(table).is_some())
+                && may_read_stored(ctx, session, table).await?
+            {
+                point_at_storage(view, "");
+            }
+        }
+        if !views.is_empty() && !session.principal.is_admin() {
+            let tables = views.values().filter_map(|view| view.value.query.as_ref()).flat_map(|query| &query.tables);
+            let tables: BTreeSet<TableName> = tables.cloned().collect();
+            let exists = |table: &TableName| is_own(table) || requested(table, catalog).is_ok();
+            let tables: Vec<TableName> = tables.into_iter().filter(exists).collect();
+            let known = known(ctx, session, &tables, catalog).await?;
+            let is_known =
+                |view: &View| view.query.iter().flat_map(|query| &query.tables).all(|table| known.contains(table));
+            views.retain(|_, view| is_known(&view.value));
+        }
+        Ok(views)
+    }
+}
+
+/// Makes a materialized view read its table, with `clause` after its name, in place of its query.
+pub fn point_at_storage(view: &mut View, clause: &str) {
+    if let (Some(TableName { source, schema, table }), Some(query)) = (view.name_storage(), &mut view.query) {
+        query.text = format!("SELECT * FROM \"{source}\".\"{schema}\".\"{table}\"{clause}");
+        query.tables.clear();
+    }
+}
+
+fn may_name_view(views: &Views, sql: &str) -> bool {
+    !views.is_empty() && {
+        let text = sql.to_lowercase();
+        views.keys().any(|name| text.contains(name.as_str()))
+    }
+}
+
+/// Views that the text may name, and those that they use.
+fn list_named_views(views: &Views, sql: &str) -> Views {
+    if views.is_empty() {
+        return Views::new();
+    }
+    let text = sql.to_lowercase();
+    let mut named: Views =
+        views.iter().filter(|(name, _)| text.contains(name.as_str())).map(|(n, v)| (n.clone(), v.clone())).collect();
+    let mut open: Vec<String> = named.keys().cloned().collect();
+    while let Some(name) = open.pop() {
+        let Some(query) = views.get(&name).and_then(|view| view.value.query.as_ref()) else { continue };
+        for (name, view) in views.iter().filter(|(name, _)| query.uses(name)) {
+            if named.insert(name.clone(), view.clone()).is_none() {
+                open.push(name.clone());
+            }
+        }
+    }
+    named
+}
