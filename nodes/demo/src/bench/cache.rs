@@ -8,12 +8,16 @@ use clap::Args;
 use futures::TryStreamExt;
 use greylag_client::Connection;
 use greylag_config::{Cache, NodeConfig};
+use greylag_protocol::{state::Resource, statement::AdminCall};
 use greylag_server::admin_token::ADMIN_TOKEN_FILE;
 
-use super::gateways::started;
+use super::{gateways::started, governance::connect_analyst};
 use crate::demo::{NodeProcess, free_port};
 
 const ROWS: usize = 1_000_000;
+const ROW_FILTER: &str = r#"@tables("shop.main.orders")
+    permit (principal in Role::"analyst", action == Action::"select", resource is Row)
+    when { resource has region && resource.region != "r0" };"#;
 
 #[derive(Debug, Args)]
 pub struct CacheArgs {
@@ -26,7 +30,7 @@ pub async fn run(args: CacheArgs) -> anyhow::Result<ExitCode> {
     let folder = tempfile::tempdir()?;
     eprintln!("writing {ROWS} rows");
     write_tables(folder.path())?;
-    println!("| tier | source | first run | `SELECT 1` | hit | ratio |\n|---|---|---|---|---|---|");
+    println!("| tier | table | first run | `SELECT 1` | hit | ratio |\n|---|---|---|---|---|---|");
     for (tier, cache) in [("memory", Cache::default()), ("disk", Cache { disk_bytes_max: 64 << 20, ..Cache::off() })] {
         let [listen, flight] = [free_port()?, free_port()?].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let (name, data_dir) = (tier.to_owned(), folder.path().join(tier));
@@ -35,22 +39,43 @@ pub async fn run(args: CacheArgs) -> anyhow::Result<ExitCode> {
             NodeConfig { name, dev: true, listen, flight: flight.into(), data_dir, cache, ..NodeConfig::default() };
         let mut node = NodeProcess::prepare(config, &std::env::current_exe()?)?;
         node.start()?;
-        let (_, connection) = started(&token_file, flight).await?;
-        for (kind, file, options) in [("sqlite", "orders.db", ", cache_ttl = '1h'"), ("files", "orders.csv", "")] {
-            let path = folder.path().join(file).display().to_string().replace('\'', "''");
-            time_statement(&connection, &format!("CREATE SOURCE {kind} USING {kind} WITH (path = '{path}'{options})"))
-                .await?;
-            time_statement(&connection, &format!("DESCRIBE {kind}.orders")).await?;
-            let sql = format!(
-                "SELECT region, count(*), sum(total) FROM {kind}.orders WHERE total > 10 GROUP BY 1 ORDER BY 1"
-            );
-            let first = time_statement(&connection, &sql).await?;
-            let [one, hit] = measure_medians(&connection, ["SELECT 1", &sql], args.rounds).await?;
-            check_tier(&connection, tier).await?;
-            println!("| {tier} | {kind} | {first:.0} ms | {one:.3} ms | {hit:.3} ms | {:.2}x |", hit / one);
+        let (_, admin) = started(&token_file, flight).await?;
+        declare_tables(&admin, folder.path(), tier).await?;
+        let analyst = connect_analyst(&admin, &flight.to_string()).await?;
+        for (what, table, connection) in [
+            ("a database with `cache_ttl`", "shop.orders", &admin),
+            ("the same behind a row filter", "shop.orders", &analyst),
+            ("a CSV file", "export.orders", &admin),
+            ("a materialized view", "views.mirrored", &admin),
+        ] {
+            let sql =
+                format!("SELECT region, count(*), sum(total) FROM {table} WHERE total > 10 GROUP BY 1 ORDER BY 1");
+            let first = time_statement(connection, &sql).await?;
+            let [one, hit] = measure_medians(connection, ["SELECT 1", &sql], args.rounds).await?;
+            check_tier(&admin, tier).await?;
+            println!("| {tier} | {what} | {first:.0} ms | {one:.3} ms | {hit:.3} ms | {:.2}x |", hit / one);
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Each node gets a writable source of its own.
+async fn declare_tables(admin: &Connection, folder: &Path, node: &str) -> anyhow::Result<()> {
+    let marts = format!("marts-{node}");
+    std::fs::create_dir(folder.join(&marts))?;
+    let quote = |name: &str| folder.join(name).display().to_string().replace('\'', "''");
+    for sql in [
+        &format!("CREATE SOURCE shop USING sqlite WITH (path = '{}', cache_ttl = '1h')", quote("orders.db")),
+        &format!("CREATE SOURCE export USING files WITH (path = '{}')", quote("orders.csv")),
+        &format!("CREATE SOURCE marts USING delta WITH (path = '{}', writable = 'true')", quote(&marts)),
+        "DESCRIBE export.orders",
+        "CREATE MATERIALIZED VIEW mirrored AS SELECT * FROM shop.orders",
+        "REFRESH MATERIALIZED VIEW mirrored",
+    ] {
+        admin.query(sql).await?;
+    }
+    admin.admin(&AdminCall::put(Resource::Policy { id: "analysts".into(), text: ROW_FILTER.into() })).await?;
+    Ok(())
 }
 
 fn write_tables(folder: &Path) -> anyhow::Result<()> {

@@ -176,11 +176,10 @@ async fn analyst(mesh: &DemoMesh) -> anyhow::Result<Connection> {
     let key = QuotaKey { organisation: "bench".into(), agent: None, period: Period::Month };
     let resource = Resource::Quota { key, limit: u64::MAX / 4 };
     admin.admin(&AdminCall::put(resource)).await?;
-    connect_analyst(mesh).await
+    connect_analyst(&admin, &mesh.gateway(0)?).await
 }
 
-pub(super) async fn connect_analyst(mesh: &DemoMesh) -> anyhow::Result<Connection> {
-    let admin = mesh.connection(0).await?;
+pub(super) async fn connect_analyst(admin: &Connection, gateway: &str) -> anyhow::Result<Connection> {
     let principal = Principal {
         id: "ines".into(),
         kind: PrincipalKind::Person,
@@ -190,5 +189,5 @@ pub(super) async fn connect_analyst(mesh: &DemoMesh) -> anyhow::Result<Connectio
     let AdminReply::Token { token } = admin.admin(&AdminCall::IssueBearer { principal, ttl_secs: 3_600 }).await? else {
         anyhow::bail!("the server returned no token");
     };
-    Ok(Connection::with_options(&mesh.gateway(0)?, &token, SessionOptions::default()).await?)
+    Ok(Connection::with_options(gateway, &token, SessionOptions::default()).await?)
 }

@@ -115,7 +115,7 @@ impl Tpcds {
         let mut connection = mesh.connection(0).await?;
         if name == FILTERED {
             put_row_filters(&connection).await?;
-            connection = connect_analyst(&mesh).await?;
+            connection = connect_analyst(&connection, &mesh.gateway(0)?).await?;
         }
         Ok(Runner::Node { name, connection: Box::new(connection), _mesh: mesh })
     }
