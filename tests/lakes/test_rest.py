@@ -1,5 +1,7 @@
 """REST sources at a restricted edge."""
 
+import gzip
+import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
@@ -47,6 +49,14 @@ def test_each_row_comes_once(mesh, options):
         assert mesh.rows("SELECT count(*) FROM api.items") == [(23,)]
 
 
+def test_pages_may_be_compressed(mesh):
+    def answer(request):
+        return Reply(gzip.compress(json.dumps(ITEMS).encode()), headers={"Content-Encoding": "gzip"})
+
+    with Api(answer) as api, mesh.declare(api.source({})):
+        assert mesh.rows(SCAN) == ALL and api.requests[-1].headers["accept-encoding"] == "gzip"
+
+
 def test_filters_become_parameters_and_are_checked_again(mesh):
     with Api(list_items) as api, mesh.declare(api.source(BY_OFFSET | {"filters": "state=status, id>=from"})):
         for condition, expected, sent in [
@@ -81,6 +91,8 @@ def test_a_failed_page_fails_the_statement(mesh):
             (Reply({"data": [4242]}), "JSON object"),
             (Reply({"data": [{"id": 4242.5}]}), "items.id=text"),
             (Reply({"data": ITEMS * 20}), "`page_bytes_max`"),
+            (Reply(gzip.compress(b" " * 5001), headers={"Content-Encoding": "gzip"}), "`page_bytes_max`"),
+            (Reply(gzip.compress(b'{"data": []}')[:-4], headers={"Content-Encoding": "gzip"}), "not valid gzip"),
             (Reply({"data": []}, headers={"Link": "<?offset=5>; rel=next"}), "earlier page"),
             (Reply({"data": []}, headers={"Link": f"<{other.endpoint}>; rel=next"}), "another scheme, host or port"),
             (Reply({}, 302, {"Location": other.endpoint}), "another scheme, host or port"),

@@ -4,17 +4,19 @@
 
 use std::{
     fmt,
+    io::Read,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use chrono::DateTime;
+use flate2::read::MultiGzDecoder;
 use greylag_actors::ports::edge::Options;
 use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
 use parking_lot::Mutex;
 use reqwest::{
     RequestBuilder, Response, StatusCode,
-    header::{DATE, HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER},
+    header::{CONTENT_ENCODING, DATE, HeaderMap, HeaderName, HeaderValue, LOCATION, RETRY_AFTER},
 };
 use tokio::{
     sync::Semaphore,
@@ -25,7 +27,10 @@ use url::Url;
 use super::settings::Requests;
 use crate::{
     egress::{Origin, report_unreachable, translate_request_error},
-    files::{fault::refused, store::await_io},
+    files::{
+        fault::{blocking, refused},
+        store::await_io,
+    },
     secrets::reread_files,
 };
 
@@ -155,15 +160,27 @@ impl Api {
         let (mut body, most) = (Vec::new(), self.requests.page_bytes_max);
         let explain = |error| report_unreachable(format!("it breaks off: {}", translate_request_error(error).message));
         while let Some(chunk) = response.chunk().await.map_err(explain)? {
-            if body.len() + chunk.len() > most {
-                return Err(refused(format!(
-                    "it is over {most} bytes; request smaller pages, or raise `page_bytes_max`"
-                )));
-            }
+            check_size(body.len() + chunk.len(), most)?;
             body.extend_from_slice(&chunk);
         }
-        Ok(body)
+        match read_header(response.headers(), &CONTENT_ENCODING).map(str::to_ascii_lowercase).as_deref() {
+            Some("gzip" | "x-gzip") => blocking(move || inflate_body(&body, most)).await,
+            _ => Ok(body),
+        }
     }
+}
+
+fn inflate_body(packed: &[u8], most: usize) -> Result<Vec<u8>> {
+    let mut body = Vec::new();
+    let read = MultiGzDecoder::new(packed).take(most as u64 + 1).read_to_end(&mut body);
+    check_size(read.map_err(|error| refused(format!("it is not valid gzip: {error}")))?, most).map(|()| body)
+}
+
+fn check_size(bytes: usize, most: usize) -> Result<()> {
+    if bytes > most {
+        return Err(refused(format!("it is over {most} bytes; request smaller pages, or raise `page_bytes_max`")));
+    }
+    Ok(())
 }
 
 /// Replaces any value that it has. Other parameters keep their spelling, which a server may have signed.

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use arrow::datatypes::DataType;
 use greylag_actors::ports::edge::Options;
 use greylag_protocol::{Result, state::SourceSpec};
-use reqwest::header::{ACCEPT, HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{ACCEPT, ACCEPT_ENCODING, HeaderMap, HeaderName, HeaderValue};
 use url::Url;
 
 use super::{filters::Filter, json_path::Selector};
@@ -116,6 +116,7 @@ fn parse_requests(reader: &OptionReader<'_>) -> Result<Requests> {
     }
     let mut headers = reader.headers()?;
     headers.entry(ACCEPT).or_insert(HeaderValue::from_static("application/json"));
+    headers.entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static("gzip"));
     Ok(Requests {
         endpoint: parse_address(reader, "endpoint")?
             .and_then(|text| Url::parse(&text).ok())
