@@ -55,20 +55,20 @@ pub(super) async fn run(service: &Statements, session: &Session, command: AdminC
             }
             format!("{query} cancelled")
         }
-        AdminCommand::Create { mut resource, replace } => {
+        AdminCommand::Create { resource, replace } => {
             require(&session.principal, Scope::Manage)?;
-            if let Resource::View(view) = &mut resource {
-                view.sql = translate_view(service, session, view.sql.clone()).await?;
-            }
             let id = resource.id();
             if !replace && exists(service, session, &id).await? {
                 let message = format!("{id} exists already: use CREATE OR REPLACE to change it");
                 return Err(MeshError::new(ErrorCode::InvalidResource, message));
             }
-            match service.admin(session, AdminCall::put(resource)).await? {
-                AdminReply::Applied { changed: false, .. } => format!("{id} unchanged"),
-                AdminReply::Applied { version: 2.., .. } => format!("{id} changed"),
-                _ => format!("{id} created"),
+            put_resource(service, session, resource).await?
+        }
+        AdminCommand::CreateIfMissing(resource) => {
+            require(&session.principal, Scope::Manage)?;
+            match exists(service, session, &resource.id()).await? {
+                true => format!("{} exists already", resource.id()),
+                false => put_resource(service, session, resource).await?,
             }
         }
         AdminCommand::Comment { on, name, text } => {
@@ -97,6 +97,18 @@ pub(super) async fn run(service: &Statements, session: &Session, command: AdminC
     let row = RecordBatch::try_new(schema(), vec![result]).map_err(|e| MeshError::internal(e.to_string()))?;
     let batches = Box::pin(stream::iter([Ok(row)]));
     Ok(RunningStatement::new(QueryId(Uuid::new_v4()), schema(), batches))
+}
+
+async fn put_resource(service: &Statements, session: &Session, mut resource: Resource) -> Result<String> {
+    if let Resource::View(view) = &mut resource {
+        view.sql = translate_view(service, session, view.sql.clone()).await?;
+    }
+    let id = resource.id();
+    Ok(match service.admin(session, AdminCall::put(resource)).await? {
+        AdminReply::Applied { changed: false, .. } => format!("{id} unchanged"),
+        AdminReply::Applied { version: 2.., .. } => format!("{id} changed"),
+        _ => format!("{id} created"),
+    })
 }
 
 /// A view is stored in the engine's SQL, so that it means the same to sessions of every dialect.

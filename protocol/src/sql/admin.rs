@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{tokens::Token, words::Words};
+use super::{
+    tokens::Token,
+    words::{Words, report_unsupported},
+};
 use crate::{
     duration::{DURATION_FORM, parse_duration},
     error::{ErrorCode, MeshError, Result},
@@ -38,6 +41,8 @@ pub enum AdminCommand {
         view: String,
         extent: Extent,
     },
+    /// `IF NOT EXISTS`.
+    CreateIfMissing(Resource),
 }
 
 /// What `COMMENT ON` is about.
@@ -112,7 +117,7 @@ pub(super) fn parse_drop(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
     Ok(Some(AdminCommand::Drop { id, if_exists }))
 }
 
-/// `REFRESH MATERIALIZED VIEW [CONCURRENTLY] name [FULL]`. No refresh blocks a reader.
+/// `REFRESH MATERIALIZED VIEW [CONCURRENTLY] name [FULL] [WITH DATA]`. No refresh blocks a reader.
 pub(super) fn parse_refresh(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
     if !(words.take_keyword("materialized") && words.take_keyword("view")) {
         return Ok(None);
@@ -120,25 +125,35 @@ pub(super) fn parse_refresh(mut words: Words<'_>) -> Result<Option<AdminCommand>
     words.take_keyword("concurrently");
     let view = read_resource_name(&mut words, "view")?;
     let extent = if words.take_keyword("full") { Extent::Whole } else { Extent::AsDeclared };
+    words.take_keywords(&["with", "data"]);
     check_end(words)?;
     Ok(Some(AdminCommand::Refresh { view, extent }))
 }
 
-/// `CREATE [OR REPLACE] [MATERIALIZED] VIEW | SOURCE ...`. `None` for any other `CREATE`.
+/// `CREATE [OR REPLACE] [MATERIALIZED] VIEW | SOURCE [IF NOT EXISTS] ...`. `None` for any other `CREATE`.
 pub(super) fn parse_create(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
     let replace = words.take_keyword("or") && words.take_keyword("replace");
     let is_materialized = words.take_keyword("materialized");
-    let resource = if words.take_keyword("view") {
-        Resource::View(Box::new(read_view(words, is_materialized)?))
-    } else if !is_materialized && words.take_keyword("source") {
-        Resource::Source(read_source(words)?)
-    } else {
+    let is_view = words.take_keyword("view");
+    if !is_view && (is_materialized || !words.take_keyword("source")) {
         return Ok(None);
+    }
+    let if_missing = words.take_keywords(&["if", "not", "exists"]);
+    if replace && if_missing {
+        return Err(MeshError::new(ErrorCode::Syntax, "use either OR REPLACE or IF NOT EXISTS"));
+    }
+    let resource = match is_view {
+        true => Resource::View(Box::new(read_view(words, is_materialized)?)),
+        false => Resource::Source(read_source(words)?),
     };
-    Ok(Some(AdminCommand::Create { resource, replace }))
+    Ok(Some(if if_missing {
+        AdminCommand::CreateIfMissing(resource)
+    } else {
+        AdminCommand::Create { resource, replace }
+    }))
 }
 
-/// `COMMENT ON SOURCE | TABLE | VIEW | COLUMN name IS 'text' | NULL`. `None` for any other object.
+/// `COMMENT ON SOURCE | TABLE | [MATERIALIZED] VIEW | COLUMN name IS 'text' | NULL`. `None` for any other object.
 pub(super) fn parse_comment(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
     let kinds = [
         ("source", Commented::Source),
@@ -149,7 +164,9 @@ pub(super) fn parse_comment(mut words: Words<'_>) -> Result<Option<AdminCommand>
     if !words.take_keyword("on") {
         return Ok(None);
     }
-    let Some((_, on)) = kinds.into_iter().find(|(kind, _)| words.take_keyword(kind)) else { return Ok(None) };
+    let is_materialized = words.take_keyword("materialized");
+    let mut kinds = kinds.into_iter().filter(|(kind, _)| !is_materialized || *kind == "view");
+    let Some((_, on)) = kinds.find(|(kind, _)| words.take_keyword(kind)) else { return Ok(None) };
     let name = read_parts(&mut words)?;
     if !words.take_keyword("is") {
         return Err(words.report_expected("IS"));
@@ -196,8 +213,23 @@ fn read_view(mut words: Words<'_>, is_materialized: bool) -> Result<View> {
         let form = "CREATE VIEW name [COMMENT 'text'] [MEASURES (name AS aggregate)] AS SELECT ...";
         return Err(words.report_expected(if is_materialized { MATERIALIZED_FORM } else { form }));
     };
-    let sql = words.sql[begin..].trim().trim_end_matches(';').trim_end().to_owned();
+    let end = if is_materialized { find_query_end(words.clone())? } else { words.sql.len() };
+    let sql = words.sql[begin..end].trim().trim_end_matches(';').trim_end().to_owned();
     Ok(View { name, sql, description, measures, query: None, materialized })
+}
+
+/// PostgreSQL writes `WITH DATA` after the query of a materialized view.
+fn find_query_end(mut words: Words<'_>) -> Result<usize> {
+    while let Some((token, begin, _)) = words.next() {
+        let mut ahead = words.clone();
+        let is_empty = token.is("with") && ahead.take_keyword("no");
+        match token.is("with") && ahead.take_keyword("data") && ahead.is_at_end() {
+            true if is_empty => return Err(report_unsupported("WITH NO DATA")),
+            true => return Ok(begin),
+            false => {}
+        }
+    }
+    Ok(words.sql.len())
 }
 
 fn read_materialization(words: &mut Words<'_>) -> Result<Materialization> {

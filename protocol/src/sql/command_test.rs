@@ -358,3 +358,24 @@ fn the_clauses_of_a_materialized_view_come_in_any_order() {
         );
     }
 }
+
+#[test]
+fn the_spellings_of_other_systems_are_read() {
+    for (theirs, ours) in [
+        ("CREATE MATERIALIZED VIEW v AS SELECT 1 With Data; -- end", "CREATE MATERIALIZED VIEW v AS SELECT 1"),
+        ("REFRESH MATERIALIZED VIEW CONCURRENTLY v WITH DATA", "REFRESH MATERIALIZED VIEW v"),
+        ("COMMENT ON MATERIALIZED VIEW v IS 'c'", "COMMENT ON VIEW v IS 'c'"),
+    ] {
+        assert_eq!(parse(theirs, Coordinator), parse(ours, Coordinator));
+    }
+    let query = "WITH data AS (SELECT 1) SELECT 'with data' FROM data";
+    let created = parse(&format!("CREATE MATERIALIZED VIEW IF NOT EXISTS if AS {query}"), Coordinator);
+    let Command::Admin(AdminCommand::CreateIfMissing(Resource::View(view))) = created else { panic!("{created:?}") };
+    assert_eq!((&*view.name, &*view.sql), ("if", query));
+    for (sql, code) in [
+        ("CREATE MATERIALIZED VIEW v AS SELECT 1 WITH NO DATA", ErrorCode::Unsupported),
+        ("CREATE OR REPLACE VIEW IF NOT EXISTS v AS SELECT 1", ErrorCode::Syntax),
+    ] {
+        assert_eq!(Command::parse(sql, Coordinator).unwrap_err().code, code, "{sql}");
+    }
+}

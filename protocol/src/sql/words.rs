@@ -26,6 +26,16 @@ impl<'a> Words<'a> {
         self.tokens.next_if(|(token, ..)| token.is(keyword)).is_some()
     }
 
+    /// Moves on if all these keywords come next.
+    pub(super) fn take_keywords(&mut self, keywords: &[&str]) -> bool {
+        let mut ahead = self.clone();
+        let is_next = keywords.iter().all(|keyword| ahead.take_keyword(keyword));
+        if is_next {
+            *self = ahead;
+        }
+        is_next
+    }
+
     /// Moves on if this symbol comes next.
     pub(super) fn take_symbol(&mut self, symbol: char) -> bool {
         self.tokens.next_if(|(token, ..)| *token == Token::Symbol(symbol)).is_some()

@@ -100,7 +100,10 @@ impl Statement {
     /// Of `CREATE VIEW`, only the query is translated. Also returns the line on which that begins.
     fn translate(&self) -> (u64, Result<Translation>) {
         let view = match Command::parse(&self.text, Handler::Coordinator) {
-            Ok(Some(Command::Admin(AdminCommand::Create { resource: Resource::View(view), .. }))) => Some(view.sql),
+            Ok(Some(Command::Admin(
+                AdminCommand::Create { resource: Resource::View(view), .. }
+                | AdminCommand::CreateIfMissing(Resource::View(view)),
+            ))) => Some(view.sql),
             _ => None,
         };
         let query = view.as_deref().unwrap_or(&self.text);
