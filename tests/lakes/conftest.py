@@ -4,9 +4,10 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg
 import pytest
 
-from mesh import Mesh
+from mesh import Mesh, Source
 from places import Bucket, Disk, Place
 from proxy import Proxy
 from store import Store
@@ -90,3 +91,19 @@ def place(request: pytest.FixtureRequest) -> Place:
     """The fixture `disk` or `bucket`, by the test's parameter."""
     place: Place = request.getfixturevalue(request.param)
     return place
+
+
+@pytest.fixture(scope="module")
+def database(mesh: Mesh, tmp_path_factory: pytest.TempPathFactory) -> Iterator[psycopg.Connection]:
+    """A connection to PostgreSQL itself, whose table `counted` the mesh has as `db.lakes.counted`."""
+    if not (url := os.environ.get("GREYLAG_TEST_POSTGRES_URL")):
+        pytest.skip("GREYLAG_TEST_POSTGRES_URL is not set; `tests/databases start` prints it")
+    reference = tmp_path_factory.mktemp("database") / "url"
+    reference.write_text(url)
+    with psycopg.connect(url, autocommit=True) as connection:
+        connection.execute(
+            "DROP SCHEMA IF EXISTS lakes CASCADE; CREATE SCHEMA lakes; CREATE TABLE lakes.counted (n int)"
+        )
+        with mesh.declare(Source("db", "postgres", {"url": f"file:{reference}", "schemas": "lakes"}, "disk")):
+            yield connection
+        connection.execute("DROP SCHEMA lakes CASCADE")

@@ -6,7 +6,9 @@ import sqlite3
 import threading
 from contextlib import closing
 from datetime import date
+from decimal import Decimal
 
+import psycopg
 import pyarrow
 import pyarrow.parquet
 import pytest
@@ -22,6 +24,17 @@ LARGE_RUN_SECONDS = 400
 ORDERS = """
 CREATE TABLE orders (id INTEGER, day DATE, region TEXT, total INTEGER);
 INSERT INTO orders VALUES (1, '2020-01-01', 'north', 10), (2, '2020-01-02', 'south', 20), (3, '2020-01-02', 'north', 30);
+"""
+TICKETS = """
+SET search_path = lakes, public;
+CREATE EXTENSION IF NOT EXISTS citext;
+CREATE TYPE urgency AS ENUM ('low', 'medium', 'high');
+CREATE TABLE tickets (id int, e urgency, n numeric, c citext, u uuid, a inet, b jsonb, j json);
+ALTER TABLE tickets ADD m macaddr DEFAULT '08:00:2b:01:02:03';
+INSERT INTO tickets VALUES
+    (1, 'high', 1.5, 'Ada', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', '10.0.0.10', '{"a": 1.0}', '[1]'),
+    (2, 'low', 2, 'ADA', NULL, '10.0.0.9', '{"a": 1}', NULL),
+    (3, 'medium', 4.25, 'bob', 'ffffffff-0000-0000-0000-000000000000', NULL, '[]', '{"a": 2}');
 """
 POLICIES = """
 @id("mart-rows") @tables("shop.main.orders")
@@ -111,6 +124,50 @@ def test_values_are_stored_exactly(mesh, marts):
     assert mesh.rows("SELECT id FROM views.v") == read_delta(marts / "v") == []
 
 
+def test_a_quotient_is_rounded_while_its_significant_digits_remain(mesh, marts):
+    create(mesh, "v", "AS SELECT total::text::numeric / 30 AS n FROM shop.orders")
+    thirds = ["0.33333333333333333333", "0.66666666666666666667", "1"]
+    assert mesh.column("SELECT n::text AS third FROM views.v ORDER BY n") == thirds
+    assert read_delta(marts / "v") == [(Decimal(third),) for third in thirds]
+    for value in ["total::text::numeric / 30000000", "total::text::numeric * 100000000000000000"]:
+        mesh.rows(f"CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT {value} AS n FROM shop.orders")
+        assert "GL3011" in mesh.error("REFRESH MATERIALIZED VIEW v")
+
+
+def test_stored_values_compare_as_in_their_database(mesh, marts, database):
+    def compare(*statements):
+        for sql in statements:
+            expected = database.execute(sql.replace("@", "tickets"))
+            found = session.execute(sql.replace("@", "views.v"))
+            assert found.fetchall() == expected.fetchall(), sql
+
+    database.execute(TICKETS)
+    # A changed source has its tables read at once.
+    source = mesh.call_json("GET", "/v1/resources/source/db")
+    mesh.call_json("PUT", "/v1/resources", source | {"options": source["options"] | {"connections_max": "4"}})
+    wait_for("the table", lambda: mesh.rows_or_error("SELECT id FROM db.lakes.tickets", ["GL1002", "GL3001"]))
+    promises = "columns: {u: uuid, b: jsonb}, checks: {known: e >= 'low'}"
+    mesh.apply("contract.yaml", f"{{kind: Contract, name: greylag.views.v, {promises}}}")
+    create(mesh, "u", "INCREMENTAL BY id AS SELECT * FROM db.lakes.tickets")
+    create(mesh, "v", "AS SELECT id, coalesce(e, 'low') AS e, n, c, u, a, b, j, m FROM views.u")
+    assert DeltaTable(marts / "v").to_pyarrow_table()["e"].type == pyarrow.string()
+    with psycopg.connect(mesh.locate_postgres(), autocommit=True) as session:
+        compare(
+            "SELECT id, u, b, j, j ->> 'a' FROM @ ORDER BY e LIMIT 2",
+            "SELECT max(e)::text, count(DISTINCT c), count(DISTINCT b) FROM @",
+            "SELECT id FROM @ WHERE e > 'low' AND c = 'ada' AND m = '08:00:2b:01:02:03'",
+            "SELECT n::text FROM @ WHERE n > 1 ORDER BY a",
+            "SELECT id FROM @ WHERE u = 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11' OR e = 'medium' ORDER BY 1",
+            "SELECT x.id, y.id FROM @ x JOIN @ y ON x.c = y.c AND x.e < y.e",
+        )
+        database.execute("ALTER TYPE urgency RENAME VALUE 'high' TO 'burning'")
+        database.execute("ALTER TYPE urgency ADD VALUE 'soon' BEFORE 'medium'")
+        database.execute("INSERT INTO tickets (id, e) VALUES (4, 'soon')")
+        mesh.rows("REFRESH MATERIALIZED VIEW u")
+        mesh.rows("REFRESH MATERIALIZED VIEW v")
+        compare("SELECT e::text AS label FROM @ ORDER BY e")
+
+
 @pytest.mark.parametrize("column", ["id", "day::timestamp", "day::timestamptz"])
 def test_increments_begin_with_an_empty_table_and_follow_their_interval(mesh, shop, marts, column):
     query = f"SELECT {column} AS n, total FROM shop.orders WHERE id > 3"
@@ -145,11 +202,13 @@ def test_only_the_own_tables_of_a_writable_source_are_written(mesh, shop, marts,
         ("IN shop AS SELECT 1 AS n", "writable: true"),
         ("INCREMENTAL BY region AS SELECT * FROM shop.orders", "integer, date or timestamp"),
         ("AS SELECT interval '1 day' AS n", "cast it to text"),
+        ('AS SELECT 1 AS n, 2 AS "N"', "rename one"),
         ("AS SELECT * FROM system.audit", "cannot be materialized"),
     ]:
         assert words in mesh.error(f"CREATE MATERIALIZED VIEW v {rest}")
     write_deltalake(marts / "theirs", pyarrow.table({"n": [7]}))
-    mesh.rows("CREATE MATERIALIZED VIEW theirs AS SELECT 1 AS n")
+    for outcome in ("created", "exists already"):
+        assert outcome in mesh.column("CREATE MATERIALIZED VIEW IF NOT EXISTS theirs AS SELECT 1 AS n")[0]
     assert "has not written" in await_run(mesh, "theirs")
     assert "GL1006" in mesh.error("INSERT INTO marts.theirs VALUES (1)")
     drop_all(mesh)

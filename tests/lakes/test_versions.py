@@ -1,6 +1,5 @@
 """Past versions of lake tables, and transactions that keep lakes and PostgreSQL as they first found them."""
 
-import os
 import time
 from datetime import UTC, datetime
 
@@ -10,7 +9,7 @@ import pytest
 from comparison import assert_same_table
 from delta_tables import Delta, write_renamed
 from iceberg_tables import NAMESPACE, Iceberg, create_catalog
-from mesh import SHORT_AGE_SECONDS, Source
+from mesh import SHORT_AGE_SECONDS
 from samples import add_notes, generate_sales
 
 FIRST, SECOND = generate_sales(0, 6), generate_sales(6, 12)
@@ -166,22 +165,6 @@ class TestTransactions:
         disk.put("past", {"plain/2.csv": b"n\n2\n"})
         assert count_rows(session, "past.plain") == 2
         assert notices == ["`past.main.plain` cannot be pinned: each statement reads it as it is then"]
-
-
-@pytest.fixture(scope="module")
-def database(mesh, tmp_path_factory):
-    """A connection to PostgreSQL itself, whose table `counted` the mesh has as `db.lakes.counted`."""
-    if not (url := os.environ.get("GREYLAG_TEST_POSTGRES_URL")):
-        pytest.skip("GREYLAG_TEST_POSTGRES_URL is not set; `tests/databases start` prints it")
-    reference = tmp_path_factory.mktemp("database") / "url"
-    reference.write_text(url)
-    with psycopg.connect(url, autocommit=True) as connection:
-        connection.execute(
-            "DROP SCHEMA IF EXISTS lakes CASCADE; CREATE SCHEMA lakes; CREATE TABLE lakes.counted (n int)"
-        )
-        with mesh.declare(Source("db", "postgres", {"url": f"file:{reference}", "schemas": "lakes"}, "disk")):
-            yield connection
-        connection.execute("DROP SCHEMA lakes CASCADE")
 
 
 class TestPostgres:

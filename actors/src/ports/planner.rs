@@ -378,6 +378,11 @@ pub trait QueryEngine: Send + Sync + 'static {
     fn digest_query(&self, _statement: &dyn ParsedStatement) -> Option<[u8; 32]> {
         None
     }
+    /// For each column of a query's result that has a logical type, its position and its `LOGICAL_TYPE_MARK`. Results
+    /// themselves do not have these. It may compute for long.
+    fn list_logical_types(&self, _request: &PlanRequest) -> Result<Vec<(usize, String)>> {
+        Ok(Vec::new())
+    }
     /// Plans a statement that [`Self::parse`] has returned.
     async fn plan(&self, request: &PlanRequest) -> Result<Arc<dyn ExecutablePlan>>;
     /// Equal for engines that read each other's stages and compute the same hashes. `None` if it runs no stages.

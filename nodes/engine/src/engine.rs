@@ -225,6 +225,15 @@ impl QueryEngine for Engine {
         *parsed.digest.get_or_init(|| limits::with_room(digest))
     }
 
+    fn list_logical_types(&self, request: &PlanRequest) -> Result<Vec<(usize, String)>> {
+        let Command::Query(query) = &parsed(request)?.command else { return Ok(Vec::new()) };
+        limits::with_room(|| {
+            let (plan, _) = logical(&self.sessions.statement(request), request, query)?;
+            let types = analyzer::logical_types::list_result_types(plan).map_err(mesh_error)?;
+            Ok(types.into_iter().enumerate().filter_map(|(at, of)| Some((at, of?.write_mark()))).collect())
+        })
+    }
+
     fn get_build(&self) -> Option<&str> {
         Some(BUILD)
     }

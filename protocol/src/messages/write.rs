@@ -6,7 +6,18 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
 use serde::{Deserialize, Serialize};
 
-use crate::{ErrorCode, MeshError, MeshId, Result, schema::WireSchema, state::StoredVersion};
+use crate::{
+    ErrorCode, MeshError, MeshId, Result,
+    decimal::UNCONSTRAINED,
+    postgres::ColumnType,
+    schema::{LOGICAL_TYPE_MARK, WireSchema},
+    state::StoredVersion,
+};
+
+/// The key in a stored column's metadata that names a type which Delta lacks: [`NUMERIC`] or one of [`TEXT_TYPES`].
+pub const TYPE_MARK: &str = "greylag.type";
+pub const NUMERIC: &str = "numeric";
+pub const TEXT_TYPES: [&str; 3] = ["json", "jsonb", "uuid"];
 
 /// Digits after the point that a decimal of more than 38 digits keeps.
 const WIDE_SCALE_MAX: i8 = 20;
@@ -78,14 +89,21 @@ pub enum WriteReply {
     },
 }
 
-/// The column as Delta can hold it. GL3006 if it cannot.
+/// The column as Delta can hold it, with what Delta's type does not say in its metadata. GL3006 if it cannot.
 pub fn choose_stored_field(field: &Field) -> Result<Field> {
     let refuse = || {
         let message =
             format!("column `{}` is `{}`, which Delta cannot store; cast it to text", field.name(), field.data_type());
         MeshError::new(ErrorCode::UnsupportedType, message)
     };
-    Ok(Field::new(field.name(), choose_stored_type(field.data_type()).ok_or_else(refuse)?, true))
+    let name = match field.data_type() {
+        of if *of == UNCONSTRAINED => Some(NUMERIC),
+        of => Some(ColumnType::of(field).of.name).filter(|name| of.is_string() && TEXT_TYPES.contains(name)),
+    };
+    let marks = [(TYPE_MARK, name), (LOGICAL_TYPE_MARK, field.metadata().get(LOGICAL_TYPE_MARK).map(String::as_str))];
+    let marks = marks.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned())));
+    let stored = choose_stored_type(field.data_type()).ok_or_else(refuse)?;
+    Ok(Field::new(field.name(), stored, true).with_metadata(marks.collect()))
 }
 
 fn choose_stored_type(of: &DataType) -> Option<DataType> {

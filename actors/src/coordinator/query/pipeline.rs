@@ -131,6 +131,7 @@ pub async fn authorize(query: &Query, tables: References, restarts: &Restarts, p
     let grant = query.step(Step::Decision, decision::authorize(query, &tables, restarts)).await?;
     let pinned = if pins { query.step(Step::Snapshot, pins::pin(query, &tables, restarts)).await? } else { None };
     let Some(tables) = pinned else { return Ok((tables, grant)) };
+    query.findings.lock().references = Some(tables.clone());
     let grant = query.step(Step::Decision, decision::authorize(query, &tables, restarts)).await?;
     pins::check_past_columns(&tables, &grant)?;
     Ok((tables, grant))

@@ -1,12 +1,13 @@
 //! What the rows of a materialized view are made of.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use arrow::datatypes::{DataType, Schema};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     ids::RESERVED_NAMES,
     messages::write::choose_stored_field,
+    schema::LOGICAL_TYPE_MARK,
     state::{ControlState, Input},
     wire,
 };
@@ -67,14 +68,27 @@ pub(super) fn list_inputs(state: &ControlState, findings: &Findings) -> Result<V
 
 /// See `StoredVersion::fingerprint`. `upstream` are those of the materialized views that it reads.
 pub(super) fn take_fingerprint(text: &str, columns: &Schema, inputs: &[Input], upstream: &[&String]) -> String {
-    let columns: Vec<_> = columns.fields().iter().map(|field| (field.name(), field.data_type().to_string())).collect();
+    let types = columns.fields().iter().zip(list_marks(columns));
+    let columns: Vec<_> = types.map(|(field, mark)| (field.name(), format!("{}{mark}", field.data_type()))).collect();
     let inputs: Vec<_> = inputs.iter().map(|input| (input.table.to_string(), &input.read)).collect();
     hex::encode(digest(&SHA256, serde_json::json!([text, columns, inputs, upstream]).to_string().as_bytes()))
 }
 
-/// The position of the growing column. GL6002 if it has no such column, GL3006 if a column cannot be stored.
+/// The logical type of each column; empty for a plain one. An enum's has its labels.
+pub(super) fn list_marks(columns: &Schema) -> Vec<&str> {
+    columns.fields().iter().map(|field| field.metadata().get(LOGICAL_TYPE_MARK).map_or("", String::as_str)).collect()
+}
+
+/// The position of the growing column. GL6002 if it has no such column or a name twice, GL3006 if a column cannot be
+/// stored.
 pub fn find_growing(columns: &Schema, name: Option<&str>) -> Result<Option<usize>> {
     columns.fields().iter().try_for_each(|field| choose_stored_field(field).map(drop))?;
+    let mut names = BTreeSet::new();
+    if let Some(twice) = columns.fields().iter().find(|field| !names.insert(field.name().to_lowercase())) {
+        let message =
+            format!("two columns are named `{}`, in which Delta ignores case; rename one with AS", twice.name());
+        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+    }
     let grows = |of: &DataType| of.is_integer() || matches!(of, DataType::Date32 | DataType::Timestamp(..));
     let find = |name: &str| {
         let found = columns.fields().iter().position(|field| field.name() == name && grows(field.data_type()));

@@ -5,7 +5,7 @@
 
 use arrow::datatypes::{DataType, Field, SchemaRef};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    ErrorCode, MeshError, Result, SourceName,
     messages::write::{Staging, WriteStep},
     schema::WireSchema,
     state::{Contract, ControlState, Extent, Finding, Input, OpenRun, Publication, StoredVersion, View, qualify_view},
@@ -15,7 +15,7 @@ use super::{
     Report,
     checks::check_contract,
     core::list_upstream,
-    inputs::{find_growing, list_inputs, take_fingerprint},
+    inputs::{find_growing, list_inputs, list_marks, take_fingerprint},
     statements::{OwnStatements, quote_name},
     table::StoredTable,
 };
@@ -38,7 +38,10 @@ pub(super) async fn refresh_view(
     run: OpenRun,
 ) -> Result<Report> {
     let (ctx, subject) = (statements.ctx(), qualify_view(&view.name));
-    let name = view.name_storage().filter(|table| state.is_writable(&table.source)).ok_or_else(refuse_writing)?;
+    let name = view.name_storage().ok_or_else(report_conflict)?;
+    if !state.is_writable(&name.source) {
+        return Err(refuse_writing().of_source(SourceName::new(&name.source)?));
+    }
     let (table, before) = (StoredTable(ctx, &name), state.find_publication(&name).map(|of| &of.stored));
     let definition = define_rows(statements, state, view).await?;
     let mut stored = table.request_version(WriteStep::Open(WireSchema(definition.columns.clone()))).await?;
@@ -88,7 +91,8 @@ async fn define_rows(statements: &OwnStatements, state: &ControlState, view: &Vi
     let upstream = upstream.collect::<Result<Vec<_>>>()?;
     let sql = format!("SELECT * FROM ({}) AS {}", query.text, quote_name(&view.name));
     let prepared = statements.plan(&sql).await?;
-    let (columns, inputs) = (prepared.plan.schema(), list_inputs(state, &Findings::of(&prepared))?);
+    let inputs = list_inputs(state, &Findings::of(&prepared))?;
+    let columns = statements.mark_columns(&prepared.references, &prepared.grant, &prepared.plan.schema()).await?;
     let fingerprint = take_fingerprint(prepared.references.statement.text(), &columns, &inputs, &upstream);
     Ok(Definition {
         sql,
@@ -119,17 +123,29 @@ async fn stage_rows(
         run,
         base,
         fingerprint: fingerprint.clone(),
-        columns: WireSchema(rows.schema),
+        columns: WireSchema(columns.clone()),
         growing: *growing,
         keeps_below,
     };
     let name = table.stage_rows(staging, rows.batches).await?;
     // Views, tables and policies may have changed since the query was described.
-    let read = list_inputs(&statements.ctx().mesh.state(), &query.findings.lock())?;
+    let (read, decided) = {
+        let findings = query.findings.lock();
+        (
+            list_inputs(&statements.ctx().mesh.state(), &findings)?,
+            findings.references.clone().zip(findings.grant.clone()),
+        )
+    };
+    let (references, grant) = decided.ok_or_else(report_conflict)?;
+    let marked = statements.mark_columns(&references, &grant, &rows.schema).await?;
     let is_noted = |one: &Input| {
         inputs.iter().any(|of| of.table == one.table && one.read.iter().all(|name| of.read.contains(name)))
     };
-    if read.iter().all(is_noted) { Ok(name) } else { Err(report_conflict()) }
+    if read.iter().all(is_noted) && list_marks(&marked) == list_marks(columns) {
+        Ok(name)
+    } else {
+        Err(report_conflict())
+    }
 }
 
 fn write_condition(column: &Field, from: i64) -> String {

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use arrow::{
     array::AsArray,
     compute::cast,
-    datatypes::{DataType, Int64Type},
+    datatypes::{DataType, Int64Type, Schema, SchemaRef},
 };
 use futures::TryStreamExt;
+use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     MeshError, Result,
     principal::{ADMIN_ROLE, Principal, PrincipalKind, attribute},
     repair::RepairMode,
+    schema::LOGICAL_TYPE_MARK,
     state::{Organisation, SCHEDULER_CREDENTIAL},
     statement::{Delivery, RunningStatement, Session, SessionOptions},
 };
@@ -20,9 +22,14 @@ use greylag_protocol::{
 use crate::{
     NodeCtx,
     coordinator::{
-        query::{self, Query, planning::Prepared},
+        query::{
+            self, Query,
+            planning::{self, Prepared},
+        },
         service::{Statements, TIMEOUT_MAX},
     },
+    ports::planner::{Grant, References},
+    task::computed,
 };
 
 /// Its principal's id, and its gateway in `system.queries`.
@@ -64,6 +71,19 @@ impl OwnStatements {
 
     pub(super) async fn plan(&self, sql: &str) -> Result<Prepared> {
         Ok(self.service.prepare(&self.session, sql, None).await?.1)
+    }
+
+    /// The columns of a statement's result, marked with their logical types.
+    pub(super) async fn mark_columns(&self, references: &References, grant: &Grant, of: &Schema) -> Result<SchemaRef> {
+        let request = planning::request(&self.service.coordinator().await?, &self.session, references, grant);
+        let (engine, mut fields) = (self.ctx().engine.clone(), of.fields().to_vec());
+        let listing = async move { engine.list_logical_types(&request) };
+        for (at, mark) in computed(&self.ctx().computing, Cores::One, "planning", (), listing).await? {
+            if let Some(field) = fields.get_mut(at) {
+                Arc::make_mut(field).metadata_mut().insert(LOGICAL_TYPE_MARK.to_owned(), mark);
+            }
+        }
+        Ok(Arc::new(Schema::new(fields)))
     }
 
     /// The query's findings say what it reads.

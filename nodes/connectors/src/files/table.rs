@@ -25,6 +25,8 @@ pub(crate) enum Meaning {
     Json,
     /// With what to do about it.
     Ambiguous(String),
+    /// What a materialized view's query has returned: the name of the type, and how it compares.
+    Stored(Option<String>, Option<LogicalType>),
 }
 
 #[derive(Debug)]
@@ -47,6 +49,7 @@ impl Table {
     /// One without estimates. Columns after the last meaning are plain.
     pub(crate) fn new(provider: Arc<dyn TableProvider>, columns: &Schema, meanings: &[Meaning]) -> Self {
         static TABLES: AtomicU64 = AtomicU64::new(0);
+        let stored: Vec<_> = meanings.iter().enumerate().filter(|(_, of)| matches!(of, Meaning::Stored(..))).collect();
         let meanings = meanings.iter().chain(std::iter::repeat(&Meaning::Plain));
         let marked = columns.fields().iter().zip(meanings).map(|(field, meaning)| mark_column(field, meaning));
         let (fields, native): (Vec<_>, Vec<_>) = marked.unzip();
@@ -54,7 +57,11 @@ impl Table {
         Self {
             id: TABLES.fetch_add(1, Ordering::Relaxed),
             provider,
-            definition: hash_definition(&definition),
+            definition: if stored.is_empty() {
+                hash_definition(&definition)
+            } else {
+                hash_definition(&(definition, stored))
+            },
             columns: Arc::new(Schema::new(fields)),
             native,
             rows: None,
@@ -108,16 +115,18 @@ pub(crate) fn describe_table((schema, name): &TableKey, table: Option<&Table>) -
 }
 
 fn mark_column(field: &Field, meaning: &Meaning) -> (Field, NativeColumn) {
-    let (type_name, rules, comment) = match meaning {
-        Meaning::Plain => (field.data_type().to_string(), None, None),
-        Meaning::Uuid => ("uuid".to_owned(), Some(Rules::Uuid), None),
-        Meaning::Json => ("json".to_owned(), None, None),
-        Meaning::Ambiguous(advice) => {
-            (AMBIGUOUS_TEXT.to_owned(), Some(Rules::Ambiguous(advice.clone())), Some(advice.clone()))
+    let name_rules = |name: &str, rules| (name.to_owned(), Some(LogicalType::new(name, rules)));
+    let (type_name, logical) = match meaning {
+        Meaning::Plain => (field.data_type().to_string(), None),
+        Meaning::Uuid => name_rules("uuid", Rules::Uuid),
+        Meaning::Json => ("json".to_owned(), None),
+        Meaning::Ambiguous(advice) => name_rules(AMBIGUOUS_TEXT, Rules::Ambiguous(advice.clone())),
+        Meaning::Stored(name, logical) => {
+            (name.clone().unwrap_or_else(|| field.data_type().to_string()), logical.clone())
         }
     };
-    let field =
-        rules.map_or_else(|| field.clone(), |rules| LogicalType::new(&type_name, rules).mark_field(field.clone()));
+    let comment = if let Meaning::Ambiguous(advice) = meaning { Some(advice.clone()) } else { None };
+    let field = logical.iter().fold(field.clone(), |field, of| of.mark_field(field));
     // The edge itself compares with DataFusion.
     (field, NativeColumn { type_name, order_is_binary: true, comment, ..NativeColumn::default() })
 }

@@ -105,7 +105,11 @@ impl LogicalType {
 
     /// The field as a column of this type.
     pub fn mark_field(&self, field: Field) -> Field {
-        field.with_metadata([(LOGICAL_TYPE_MARK.to_owned(), serde_json::to_string(self).unwrap_or_default())].into())
+        field.with_metadata([(LOGICAL_TYPE_MARK.to_owned(), self.write_mark())].into())
+    }
+
+    pub(crate) fn write_mark(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
     }
 
     /// The type of a source's column. One that only a later release knows is opaque.

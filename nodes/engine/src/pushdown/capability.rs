@@ -61,7 +61,8 @@ impl Traits {
         match of.filter(|_| self.kind == Kind::Text).map(|of| (&of.rules, &of.operator_schema)) {
             Some((Rules::Uuid, _)) => Self::native(Kind::Uuid),
             Some((Rules::Enum(_), Some(_)) | (Rules::MariaDbUuid, _)) => Self::native(Kind::Label),
-            Some((Rules::MySqlEnum(_) | Rules::MySqlSet(_), _)) => {
+            // Outside of MySQL, as in a materialized view, they have no collation.
+            Some((Rules::MySqlEnum(_) | Rules::MySqlSet(_), _)) if self.agreement != Agreement::Native => {
                 Self { agreement: Agreement::Forced, null_agrees: true, ..self }
             }
             _ => self,

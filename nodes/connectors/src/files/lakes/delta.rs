@@ -35,7 +35,7 @@ use url::Url;
 use super::{
     Lake, Recent,
     delta_engine::{ConfinedEngine, ROOT},
-    find_moment, refuse_feature, report_replaced, simplify_column, translate,
+    find_moment, refuse_feature, report_replaced, translate,
 };
 use crate::files::{
     Context,
@@ -45,7 +45,7 @@ use crate::files::{
     pieces::{Divisible, Piece, PieceTable, Scan, assemble_batch, stream_blocking},
     store::{FileFacts, Place, join_path, refuse_count, translate_store_error},
     table::{Table, Version, Wanted},
-    writing::{check_privacy, find_run, open_staged},
+    writing::{check_privacy, find_run, open_staged, restore_columns},
 };
 
 pub(super) struct Delta {
@@ -190,8 +190,7 @@ impl Log {
         }
         let stated =
             Schema::try_from_kernel(snapshot.schema().as_ref()).map_err(|error| translate(&self.folder, &error))?;
-        let schema =
-            Arc::new(Schema::new(stated.fields().iter().map(|field| simplify_column(field)).collect::<Vec<_>>()));
+        let (schema, meanings) = restore_columns(&stated);
         let files = self.list_files(&scan, context.settings.files_max)?;
         let located = files
             .iter()
@@ -214,7 +213,7 @@ impl Log {
             Arc::new(ParquetTable::new(context, &schema, located, partitions, statistics, Footprint::default()))
         };
         let row_groups = Some(RowGroups { count: files.len() as u64, digest: scan.snapshot().version().into() });
-        Ok(Table { rows, bytes, row_groups, ..Table::new(provider, &schema, &[]) })
+        Ok(Table { rows, bytes, row_groups, ..Table::new(provider, &schema, &meanings) })
     }
 
     fn locate(&self, context: &Context, place: &Place, file: &ScanFile) -> Result<Arc<FileFacts>> {

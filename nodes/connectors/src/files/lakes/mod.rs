@@ -118,7 +118,7 @@ fn translate(table: &str, error: &(dyn Error + 'static)) -> MeshError {
 }
 
 /// The field with the types that tables of files have.
-fn simplify_column(field: &Field) -> Field {
+pub(super) fn simplify_column(field: &Field) -> Field {
     simplify_field(field, &mut |leaf| match leaf {
         DataType::LargeUtf8 => Some(DataType::Utf8),
         DataType::LargeBinary => Some(DataType::Binary),

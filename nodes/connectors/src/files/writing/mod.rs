@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `folder`, `reader` | create and delete files, durably, and read them |
 //! | `log` | reads a version, and writes the actions of the next |
+//! | `columns` | converts columns to Delta's types, and back |
 //! | `stage` | writes rows as Parquet, with a manifest of the version that they would make |
 //! | `memories`, `segments` | commit changes of memories, in files by owner |
 //! | `clean` | checkpoints the log, and deletes what no kept version needs |
@@ -14,6 +15,7 @@
 //! INVARIANT: a commit is one file that is created only if it is absent. Only tables that this mesh has created change.
 
 mod clean;
+mod columns;
 mod folder;
 mod log;
 mod memories;
@@ -33,7 +35,10 @@ use greylag_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::memories::{MemoryTable, check_privacy};
+pub(super) use self::{
+    columns::restore_columns,
+    memories::{MemoryTable, check_privacy},
+};
 use self::{
     folder::TableFolder,
     log::{DataFile, TableLog},
@@ -70,7 +75,7 @@ pub(super) async fn take_step(context: &Arc<Context>, request: WriteRequest, row
     let base = match (log.read_latest().await?, &step) {
         (Some(base), _) => base,
         (None, WriteStep::Open(columns)) => {
-            log.create_table(&*stage::choose_columns(&columns.0)?, String::new()).await?
+            log.create_table(&*columns::choose_columns(&columns.0)?, String::new()).await?
         }
         (None, WriteStep::Stage(_) | WriteStep::Commit(_)) => return Err(report_conflict()),
         (None, _) => return Ok(WriteReply::Done),
@@ -104,6 +109,7 @@ pub(super) fn find_run(name: &str) -> Option<u64> {
 pub(super) async fn open_staged(context: &Arc<Context>, place: &Place, path: &str, name: &str) -> Result<Version> {
     let folder = TableFolder { context: context.clone(), path: path.to_owned() };
     let Manifest { columns: WireSchema(columns), files, .. } = read_manifest(&folder, name).await?;
+    let (columns, meanings) = restore_columns(&columns);
     let locate =
         |file: &DataFile| Ok((context.store.locate(place, &join_path(path, &file.path), file.bytes)?, Some(file.rows)));
     let partitions = Partitions { constants: vec![Vec::new()], of_file: vec![0; files.len()], ..Partitions::default() };
@@ -111,7 +117,7 @@ pub(super) async fn open_staged(context: &Arc<Context>, place: &Place, path: &st
     let provider =
         Arc::new(ParquetTable::new(context, &columns, located, partitions, statistics, Footprint::default()));
     let (rows, bytes) = (Some(files.iter().map(|file| file.rows).sum()), files.iter().map(|file| file.bytes).sum());
-    let table = Arc::new(Table { rows, bytes, ..Table::new(provider, &columns, &[]) });
+    let table = Arc::new(Table { rows, bytes, ..Table::new(provider, &columns, &meanings) });
     Ok(Version { table, name: name.to_owned(), shown: "staged rows".to_owned(), is_lasting: true, content: None })
 }
 

@@ -3,19 +3,14 @@
 //! An increment replaces the rows from the watermark on, so it rewrites the files that have some. That also merges
 //! small increments: the last file grows with each until it is full.
 
-use std::{ops::RangeInclusive, sync::Arc};
-
 use arrow::{
-    array::{ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch},
-    compute::{cast, filter_record_batch, max, min},
-    datatypes::{DataType, Field, Int64Type, Schema, SchemaRef},
+    array::{AsArray, BooleanArray, Int64Array, RecordBatch},
+    compute::{cast, filter_record_batch, max},
+    datatypes::{DataType, Int64Type, SchemaRef},
 };
 use futures::TryStreamExt;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
-    messages::write::{Staging, choose_stored_field},
-    schema::WireSchema,
-    state::StoredVersion,
+    ErrorCode, MeshError, Result, messages::write::Staging, schema::WireSchema, state::StoredVersion,
     statement::BatchStream,
 };
 use parquet::{
@@ -27,11 +22,12 @@ use parquet::{
 use super::{
     Manifest,
     clean::{delete_run_files, delete_unfinished},
+    columns::{choose_columns, convert_for_storage},
     folder::TableFolder,
     log::{DataFile, TableLog, TableVersion},
     report_conflict,
 };
-use crate::files::{conform::convert, fault::refused};
+use crate::files::fault::refused;
 
 const FILE_BYTES: usize = 32 << 20;
 /// Of the first files of an increment, which the next may have to rewrite.
@@ -40,14 +36,6 @@ const SMALL_FILES_MAX: usize = 4;
 const ROW_GROUP_BYTES: usize = 8 << 20;
 /// More is rewritten after the new rows, whose statement would otherwise count as abandoned.
 const REWRITTEN_FIRST_BYTES_MAX: u64 = 64 << 20;
-/// From the year 1 to 9999.
-const DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
-const DAY_US: i64 = 86_400_000_000;
-
-pub(super) fn choose_columns(given: &Schema) -> Result<SchemaRef> {
-    let fields = given.fields().iter().map(|field| choose_stored_field(field));
-    Ok(Arc::new(Schema::new(fields.collect::<Result<Vec<_>>>()?)))
-}
 
 /// Returns their name. After an error, their files are deleted.
 pub(super) async fn stage_rows(
@@ -90,8 +78,11 @@ impl Writer<'_> {
         let (first, last) = removed.split_at(if is_little { removed.len() } else { 0 });
         self.rewrite_files(first).await?;
         while let Some(batch) = rows.try_next().await? {
-            let columns =
-                batch.columns().iter().zip(self.columns.fields()).map(|(column, field)| convert_exactly(column, field));
+            let columns = batch
+                .columns()
+                .iter()
+                .zip(self.columns.fields())
+                .map(|(column, field)| convert_for_storage(column, field));
             let columns = columns.collect::<Result<_>>()?;
             self.write_batch(RecordBatch::try_new(self.columns.clone(), columns).map_err(report_failure)?).await?;
         }
@@ -174,23 +165,6 @@ fn read_growing(batch: &RecordBatch, at: usize) -> Result<Int64Array> {
         values.filter(|values| values.null_count() == 0).map(|values| values.as_primitive::<Int64Type>().clone());
     values.ok_or_else(|| {
         MeshError::new(ErrorCode::ValueOutOfRange, "the column of INCREMENTAL BY is NULL or too large in a row")
-    })
-}
-
-/// GL3011 if a value would change, or is a date that Delta does not have.
-fn convert_exactly(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
-    let (from, to) = (column.data_type(), field.data_type());
-    let is_exact =
-        |stored: &ArrayRef| from == to || from.is_null() || convert(stored, from).is_ok_and(|back| *back == **column);
-    let is_in_range = |stored: &ArrayRef| {
-        let Some(Ok(ticks)) = to.is_temporal().then(|| cast(stored, &DataType::Int64)) else { return true };
-        let (ticks, day) = (ticks.as_primitive::<Int64Type>(), if *to == DataType::Date32 { 1 } else { DAY_US });
-        [min(ticks), max(ticks)].into_iter().flatten().all(|tick| DAYS.contains(&tick.div_euclid(day)))
-    };
-    convert(column, to).ok().filter(is_exact).filter(is_in_range).ok_or_else(|| {
-        let message =
-            format!("a value of column `{}` does not fit Delta's `{to}`; round or cast it in the view", field.name());
-        MeshError::new(ErrorCode::ValueOutOfRange, message)
     })
 }
 

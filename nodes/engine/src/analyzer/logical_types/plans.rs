@@ -24,7 +24,7 @@ use super::{
 use crate::{
     catalog::{
         SourceTable,
-        logical_type::{Relation, Rules},
+        logical_type::{LogicalType, Relation, Rules},
     },
     limits::stop::check,
     trees::rewriter,
@@ -43,6 +43,11 @@ impl AnalyzerRule for LogicalTypes {
     fn name(&self) -> &str {
         "logical_types"
     }
+}
+
+/// Of the columns of a plan that has not been analyzed.
+pub(crate) fn list_result_types(mut plan: LogicalPlan) -> Result<Vec<Option<Arc<LogicalType>>>> {
+    Ok(rewrite_plan(&mut plan, None)?.iter().map(|meaning| meaning.logical_type().cloned()).collect())
 }
 
 /// Returns the meaning of each column. The columns keep their names.
