@@ -81,7 +81,8 @@ async fn no_snapshot_outlives_its_statement_or_its_coordinator() {
         [1, 2].iter().for_each(|edge| world.source.tell(*edge, Act::HangAfter(100)));
         let running = world.run(&anybody(), "together a a").await.unwrap();
         world.source.hanging.notified().await;
-        assert_eq!(world.source.held.lock().unwrap().len(), 1);
+        // The notice may be that of the former statement's second sub-query.
+        until("one snapshot is held", || world.source.held.lock().unwrap().len() == 1).await;
         if dies {
             // Only the node is lost: the reader of the statement stays.
             let node = world.nodes[0].take().unwrap();
