@@ -113,6 +113,15 @@ def test_the_pipeline_of_the_manual(mesh, shop, marts):
     assert not list(marts.iterdir())
 
 
+def test_a_pipeline_follows_changed_columns_at_once(mesh, marts):
+    create(mesh, "u", "AS SELECT 1 AS n")
+    create(mesh, "v", "AS SELECT * FROM views.u")
+    for value in ["'one'", "true"]:
+        create(mesh, "u", f"AS SELECT {value} AS n")
+        mesh.rows("REFRESH MATERIALIZED VIEW v")
+        assert read_delta(marts / "v") == mesh.rows(f"SELECT {value}")
+
+
 def test_values_are_stored_exactly(mesh, marts):
     query = """SELECT true AS "a b", 1::smallint AS s, -9223372036854775807 AS n, 0.1::real AS r, 'inf'::float8 AS f,
         1234567890123456789.123456789::numeric(38, 9) AS d, 'é''\n' AS t, '\\x00ff'::bytea AS b, NULL AS nothing,

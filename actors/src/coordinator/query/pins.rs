@@ -119,9 +119,12 @@ pub fn list_described_sources(references: &References) -> Vec<&SourceName> {
     sources.map(|source| &source.source).filter(|name| past.iter().all(|table| table.source != name.as_str())).collect()
 }
 
-/// Whether even the columns of a statement's result are known only after [`pin`].
+/// Whether even the columns of a statement's result are known only after [`pin`]. The catalog does not follow what
+/// materialized views publish.
 pub fn needs_versions(query: &Query, references: &References) -> bool {
+    let state = query.ctx().mesh.state();
     references.statement.is_explain()
+        || references.tables.iter().any(|table| state.find_publication(table).is_some())
         || query.session.options.transaction.0.strong_count() > 0
         || !references.statement.past_tables(&references.catalog).is_empty()
         || list_sources(references).any(|source| has_bare_table(references, source))
