@@ -134,11 +134,11 @@ def test_values_are_stored_exactly(mesh, marts):
 
 
 def test_a_quotient_is_rounded_while_its_significant_digits_remain(mesh, marts):
-    create(mesh, "v", "AS SELECT total::text::numeric / 30 AS n FROM shop.orders")
+    create(mesh, "v", "AS SELECT total::numeric(76, 38) / 30 AS n FROM shop.orders")
     thirds = ["0.33333333333333333333", "0.66666666666666666667", "1"]
     assert mesh.column("SELECT n::text AS third FROM views.v ORDER BY n") == thirds
     assert read_delta(marts / "v") == [(Decimal(third),) for third in thirds]
-    for value in ["total::text::numeric / 30000000", "total::text::numeric * 100000000000000000"]:
+    for value in ["total::numeric(76, 38) / 30000000", "total::numeric(76, 38) * 100000000000000000"]:
         mesh.rows(f"CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT {value} AS n FROM shop.orders")
         assert "GL3011" in mesh.error("REFRESH MATERIALIZED VIEW v")
 
