@@ -13,17 +13,8 @@
 //! INVARIANT: no metric that depends on a row or value hidden by policies reaches a principal from whom it is hidden.
 //! `docs/governance.md` lists what cannot be withheld (how long a reply takes, when a quota is spent).
 
+pub use greylag_ports::VisibleMetrics;
 use greylag_protocol::{ErrorCode, MeshError, obligation::TableObligation, owner::Owner, principal::Principal};
-
-/// The metrics of a statement that a reader may see.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum VisibleMetrics {
-    None,
-    /// Rows and bytes of the result.
-    Returned,
-    /// Also rows and bytes read, cost and times.
-    All,
-}
 
 /// Whether policies hide rows or values of the statement's tables from its owner.
 pub fn is_kept_back(obligations: &[TableObligation]) -> bool {

@@ -1,5 +1,6 @@
-//! The actors of a node: supervision, role actors with their pure decision logic, and the interfaces for the query
-//! engine and the connectors. Does not depend on DataFusion.
+//! The actors of a node: supervision, the roles with their pure decision logic, and the features that are built
+//! on the coordinator. They reach the engine and the connectors through the traits of `greylag-ports`, so this crate
+//! does not depend on DataFusion.
 
 pub mod audit;
 mod chaos;
@@ -32,13 +33,13 @@ pub mod results;
 pub mod roles;
 pub mod rpc;
 pub mod spill;
-pub mod stop;
 pub mod supervision;
 pub mod task;
 pub mod trace;
 pub mod worker;
 
 pub use context::NodeCtx;
+pub use greylag_ports::stop;
 pub use node::{Node, NodeParts, PeersKind};
 pub use rpc::{Peers, RoleDirectory, RoleMessage, Wire};
 pub use supervision::tree::ActorTree;

@@ -11,8 +11,8 @@ use arrow::{
     datatypes::SchemaRef,
 };
 use bytes::Bytes;
-pub use greylag_cluster::cipher::Cipher;
 use greylag_cluster::environment::{Blocking, Scratch, ScratchFile};
+pub use greylag_ports::cipher::{Cipher, report_damage};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     ipc::{Decoder, Encoder},
@@ -171,10 +171,6 @@ impl Codec {
         RecordBatch::try_new_with_options(self.schema.clone(), batch.columns().to_vec(), &options)
             .map_err(|error| MeshError::internal(format!("a batch read from disk does not match its schema: {error}")))
     }
-}
-
-pub fn report_damage() -> MeshError {
-    MeshError::internal("a spill file has changed since it was written; check the node's disk")
 }
 
 fn refused(error: &io::Error) -> MeshError {

@@ -2,6 +2,7 @@
 //! statements and sub-queries.
 
 pub mod admission_queue;
-pub mod bounds;
 mod fair_queue;
 pub mod shares;
+
+pub use greylag_ports::bounds;

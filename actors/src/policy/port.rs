@@ -153,7 +153,9 @@ fn decided(answers: Vec<(DecideRequest, Decision)>, salt: &Arc<[u8]>) -> Result<
     let grant = grant.ok_or_else(|| MeshError::new(ErrorCode::NoDecision, "nothing was decided"))?;
     let kept_back = is_kept_back(&obligations);
     let reported = asker.map_or(VisibleMetrics::None, |asker| visible_metrics(&asker, &Owner::from(&asker), kept_back));
-    Ok(Decided::Permitted(grant.with_obligations(obligations, Arc::clone(salt)).on(reasons).telling(reported)))
+    Ok(Decided::Permitted(
+        grant.with_obligations(obligations, Arc::clone(salt)).with_reasons(reasons).with_visible_metrics(reported),
+    ))
 }
 
 /// The reason names the policies, unless there is none.

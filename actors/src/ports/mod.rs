@@ -1,9 +1,6 @@
-//! The interfaces to what other crates implement, one file for the role that calls it, and the handles that these roles
-//! offer to others on their node. They know neither the node nor its actors.
+//! The interfaces to what other crates implement, one module for the role that calls it. Those of the engine and the
+//! connectors are defined in `greylag-ports`.
 
 pub mod coordinator;
-pub mod edge;
-mod grant;
-pub mod history;
-pub mod planner;
-pub mod worker;
+
+pub use greylag_ports::{edge, history, planner, worker};

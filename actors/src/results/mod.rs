@@ -7,19 +7,14 @@ mod entry;
 mod flights;
 mod sealed;
 
-use std::{
-    hash::{Hash, Hasher},
-    num::NonZeroUsize,
-    path::PathBuf,
-    sync::Arc,
-};
+use std::{num::NonZeroUsize, path::PathBuf, sync::Arc};
 
 use foyer::{Cache, CacheBuilder, LruConfig};
 use greylag_cluster::Mesh;
+pub use greylag_ports::digest::digest_value;
 use greylag_protocol::Result;
 use lru::LruCache;
 use parking_lot::Mutex;
-use ring::digest::{Context, SHA256};
 
 pub(crate) use self::{
     entry::{CachedResult, Recording},
@@ -143,22 +138,4 @@ impl ResultCache {
             sealed.close().await;
         }
     }
-}
-
-/// SHA-256 of what `Hash` writes, which is the same only within one build.
-pub fn digest_value(value: &impl Hash) -> Key {
-    struct Sha256(Context);
-    impl Hasher for Sha256 {
-        fn write(&mut self, bytes: &[u8]) {
-            self.0.update(bytes);
-        }
-
-        fn finish(&self) -> u64 {
-            self.0.clone().finish().as_ref().first_chunk().copied().map_or(0, u64::from_le_bytes)
-        }
-    }
-    let mut hasher = Sha256(Context::new(&SHA256));
-    value.hash(&mut hasher);
-    let digest = hasher.0.finish();
-    std::array::from_fn(|at| digest.as_ref()[at])
 }

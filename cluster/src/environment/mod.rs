@@ -21,6 +21,7 @@ mod work;
 
 use clock::SystemClock;
 use disk::DataDir;
+pub use greylag_ports::Cores;
 use isolated::{NoNetwork, VolatileDisk};
 pub use lanes::{LANES_MAX, QUERY_STACK_BYTES};
 use mdns::MulticastDns;
@@ -184,15 +185,6 @@ pub trait QuerySpawner: Debug + Send + Sync + 'static {
             work.await;
         }))
     }
-}
-
-/// How many processor cores a computation can use at a time. Fewer are cheaper to wake up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Cores {
-    /// It computes so little that it may share its threads with other work.
-    Shared,
-    One,
-    All,
 }
 
 #[derive(Debug, Clone)]

@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use greylag_actors::{
-    limits::bounds::Bounds,
-    ports::edge::{Connector, ConnectorFactory, Receiver, Secrets},
-};
 use greylag_config::{AdbcDriver, Egress, NodeConfig, Sources};
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
+use greylag_ports::{
+    bounds::Bounds,
+    edge::{Connector, ConnectorFactory, Receiver, Secrets},
+};
 use greylag_protocol::{
     ErrorCode, MeshError, MeshId, Result,
     state::{SourceSpec, Trigger},

@@ -1,4 +1,4 @@
-//! Connectors: one module for each kind of source, behind the port `greylag_actors::ports::edge::Connector`.
+//! Connectors: one module for each kind of source, behind the port `greylag_ports::edge::Connector`.
 //!
 //! A connector opens its source read-only, reports its schema, runs one `SELECT` at a time in the source's own dialect
 //! and streams Arrow batches with bounded memory. It makes no access decisions, and only `files::writing` stores rows.

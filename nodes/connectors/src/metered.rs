@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::{StreamExt, future};
-use greylag_actors::{
-    limits::bounds::Bound,
-    ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot},
-};
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
+use greylag_ports::{
+    bounds::Bound,
+    edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot},
+};
 use greylag_protocol::{Result, SourceName, messages::edge::Keyset, schema::SourceSchema, statement::BatchStream};
 
 pub(crate) struct Metered {

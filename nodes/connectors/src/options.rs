@@ -5,8 +5,8 @@
 
 use std::{fmt::Display, ops::RangeInclusive, str::FromStr};
 
-use greylag_actors::ports::edge::Options;
 use greylag_config::nearest;
+use greylag_ports::edge::Options;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
     duration::{DURATION_FORM, parse_duration},

@@ -6,7 +6,7 @@
 
 use std::{fs::File, io::Read};
 
-use greylag_actors::ports::edge::{Options, SECRET_OPTIONS, Secrets};
+use greylag_ports::edge::{Options, SECRET_OPTIONS, Secrets};
 use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
 
 /// Largest file that a reference may name, bytes.

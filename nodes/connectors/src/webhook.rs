@@ -9,8 +9,8 @@ use std::{
 
 use async_trait::async_trait;
 use base64::{Engine, prelude::BASE64_STANDARD};
-use greylag_actors::ports::edge::Receiver;
 use greylag_config::{Egress, Sources};
+use greylag_ports::edge::Receiver;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     state::{Firing, Trigger},

@@ -9,16 +9,14 @@ use datafusion::{
     logical_expr::{LogicalPlan, Volatility},
     sql::{parser::Statement, planner::SqlToRel, sqlparser::ast::Statement as SqlStatement},
 };
-use greylag_actors::{
-    coordinator::system_tables::system_table,
-    disclosure::VisibleMetrics,
-    ports::{
-        planner::{Catalog, ExecutablePlan, GenericPlan, ParsedStatement, PlanRequest, QueryEngine, SubqueryOpener},
-        worker::{Exchange, TaskSet},
-    },
-    results::digest_value,
-};
 use greylag_macros::outline_futures;
+use greylag_ports::{
+    VisibleMetrics,
+    digest::digest_value,
+    planner::{Catalog, ExecutablePlan, GenericPlan, ParsedStatement, PlanRequest, QueryEngine, SubqueryOpener},
+    system_tables::system_table,
+    worker::{Exchange, TaskSet},
+};
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
     dialect::{StatementDialect, Translation},
@@ -165,7 +163,7 @@ fn plan_syntax(state: &SessionState, request: &PlanRequest, query: &SqlStatement
     let context = StatementContext::new(state, &request.catalog, &request.grant, &request.system);
     let planner = SqlToRel::new_with_options(&context, context.parser_options());
     let mut respelled = Box::new(query.clone());
-    respell_columns(&mut respelled, &request.catalog, &request.grant)?;
+    respell_columns(&mut respelled, request)?;
     replace_synonyms(&mut respelled, state);
     let plan = planner.statement_to_plan(Statement::Statement(respelled)).map_err(mesh_error)?;
     check_plan(&plan)?;

@@ -6,19 +6,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::tree::{assert_none, files, root};
 
 /// For each of our crates, those of ours that it may depend on. Crates with DataFusion may use `greylag-features`.
-const MAY_IMPORT: [(&str, &[&str]); 22] = [
+const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("greylag-protocol", &[]),
     ("greylag-features", &[]),
     ("greylag-macros", &[]),
     ("greylag-config", &["greylag-protocol"]),
-    ("greylag-cluster", &["greylag-protocol", "greylag-config"]),
+    ("greylag-ports", &["greylag-protocol"]),
+    ("greylag-cluster", &["greylag-protocol", "greylag-config", "greylag-ports"]),
     ("greylag-audit", &["greylag-protocol"]),
     ("greylag-governance", &["greylag-protocol", "greylag-audit"]),
     ("greylag-browser", &["greylag-protocol", "greylag-audit"]),
     ("greylag-console", &[]),
     (
         "greylag-actors",
-        &["greylag-macros", "greylag-protocol", "greylag-config", "greylag-cluster", "greylag-governance"],
+        &[
+            "greylag-macros",
+            "greylag-protocol",
+            "greylag-config",
+            "greylag-ports",
+            "greylag-cluster",
+            "greylag-governance",
+        ],
     ),
     ("greylag-dialects", &["greylag-features", "greylag-protocol"]),
     (
@@ -29,7 +37,7 @@ const MAY_IMPORT: [(&str, &[&str]); 22] = [
             "greylag-protocol",
             "greylag-dialects",
             "greylag-governance",
-            "greylag-actors",
+            "greylag-ports",
         ],
     ),
     (
@@ -39,7 +47,7 @@ const MAY_IMPORT: [(&str, &[&str]); 22] = [
             "greylag-macros",
             "greylag-protocol",
             "greylag-config",
-            "greylag-actors",
+            "greylag-ports",
             "greylag-engine",
         ],
     ),
@@ -137,7 +145,7 @@ fn manifests() -> BTreeMap<String, BTreeSet<String>> {
 
 #[test]
 fn ours_import_ours_only_downwards() {
-    let allowed: BTreeMap<_, _> = MAY_IMPORT.into_iter().collect();
+    let allowed: BTreeMap<_, _> = MAY_IMPORT.iter().copied().collect();
     let mut breaches = Vec::new();
     for (name, dependencies) in manifests() {
         let Some(may) = allowed.get(name.as_str()) else {

@@ -1,6 +1,6 @@
 //! The project's code rules, as tests of the source tree: which crates may depend on which, that modules do not import
-//! each other in circles, where DataFusion may appear, what pure decision code must not use, how long files and
-//! functions may be, and what the documents must contain. Needs no large crate, and runs in seconds.
+//! each other in circles, where DataFusion may appear, what pure decision code must not use, how files begin,
+//! and what the documents must contain. Needs no large crate, and runs in seconds.
 
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 

@@ -94,3 +94,12 @@ fn roles_do_not_import_each_other() {
     }
     assert_none("roles must communicate through messages, not imports", breaches);
 }
+
+#[test]
+fn only_the_policy_role_makes_grants() {
+    let builders = ["Grant::new(", ".with_obligations(", ".with_visible_metrics("];
+    let makes_grants = |file: &SourceFile| builders.iter().any(|builder| file.code().contains(builder));
+    let makers: Vec<String> =
+        files("rs").into_iter().filter(|file| !file.is_test() && makes_grants(file)).map(|file| file.path).collect();
+    assert_eq!(makers, ["actors/src/policy/port.rs"], "a grant must come from a policy decision");
+}

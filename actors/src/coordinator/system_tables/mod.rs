@@ -25,6 +25,7 @@ use std::sync::Arc;
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use async_trait::async_trait;
 use greylag_macros::outline_futures;
+pub use greylag_ports::system_tables::system_table;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     ids::RESERVED_NAMES,
@@ -45,13 +46,6 @@ pub use columns::TABLES;
 /// Names and schemas of the system tables. Those of `system` have no schema in their names.
 pub fn schemas() -> Vec<(&'static str, SchemaRef)> {
     TABLES.iter().map(|(name, columns)| (*name, columns::schema(name, columns))).chain(postgres::schemas()).collect()
-}
-
-/// The full name of a table of [`schemas`].
-pub fn system_table(name: &str) -> TableName {
-    let [source, system, _] = RESERVED_NAMES;
-    let (schema, table) = name.split_once('.').unwrap_or((system, name));
-    TableName { source: source.to_owned(), schema: schema.to_owned(), table: table.to_owned() }
 }
 
 /// The tables as one principal sees them.

@@ -13,8 +13,8 @@ use adbc_core::{
 };
 use adbc_driver_manager::{ManagedConnection, ManagedDatabase, ManagedDriver, ManagedStatement};
 use arrow::array::RecordBatch;
-use greylag_actors::ports::edge::Options;
 use greylag_config::AdbcDriver;
+use greylag_ports::edge::Options;
 use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
 use parking_lot::Mutex;
 

@@ -9,8 +9,8 @@ use adbc_core::{
 use adbc_driver_manager::ManagedDriver;
 use arrow::array::RecordBatchIterator;
 use async_trait::async_trait;
-use greylag_actors::ports::edge::Connector;
 use greylag_config::AdbcDriver;
+use greylag_ports::edge::Connector;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 

@@ -16,12 +16,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_actors::{
-    limits::bounds::Bound,
-    ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options},
-};
 use greylag_config::AdbcDriver;
 use greylag_macros::outline_futures;
+use greylag_ports::{
+    bounds::Bound,
+    edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options},
+};
 use greylag_protocol::{MeshError, Result, schema::SourceSchema, state::SourceSpec, statement::BatchStream};
 
 use self::driver::{Driver, Session, read_options};

@@ -13,7 +13,7 @@ use arrow::{
     datatypes::{DataType, Field, Int64Type, IntervalUnit, Schema, SchemaRef},
 };
 use futures::{StreamExt, TryStreamExt, future::join_all};
-use greylag_actors::ports::edge::{Connector, ConnectorQuery};
+use greylag_ports::edge::{Connector, ConnectorQuery};
 use greylag_protocol::{ErrorClass, ErrorCode, MeshError, Result, schema::TableSchema, statement::BatchStream};
 use tokio_util::sync::CancellationToken;
 

@@ -18,7 +18,7 @@ use arrow::{
     datatypes::{DataType, Field},
 };
 use async_trait::async_trait;
-use greylag_actors::ports::edge::Connector;
+use greylag_ports::edge::Connector;
 use greylag_protocol::{SourceName, state::SourceSpec};
 
 pub(crate) use fixture::Fixture;

@@ -7,7 +7,7 @@ use arrow::{
     util::display::{ArrayFormatter, FormatOptions},
 };
 use futures::TryStreamExt;
-use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery};
+use greylag_ports::edge::{Basis, Connector, ConnectorQuery};
 use greylag_protocol::{Result, schema::TableSchema};
 use tokio_util::sync::CancellationToken;
 

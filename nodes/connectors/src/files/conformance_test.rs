@@ -16,9 +16,9 @@ use arrow::{
     util::display::array_value_to_string,
 };
 use async_trait::async_trait;
-use greylag_actors::ports::edge::Connector;
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
+use greylag_ports::edge::Connector;
 use greylag_protocol::{Result, SourceName, state::SourceSpec};
 use parquet::{arrow::ArrowWriter, file::properties::WriterProperties};
 use tempfile::TempDir;

@@ -12,7 +12,7 @@ use arrow::{
     util::display::array_value_to_string,
 };
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery};
+use greylag_ports::edge::{Basis, Connector, ConnectorQuery};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     schema::TableSchema,

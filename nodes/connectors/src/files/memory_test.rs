@@ -14,8 +14,8 @@ use arrow::{
     datatypes::{DataType, Field, Schema, SchemaRef},
 };
 use futures::TryStreamExt;
-use greylag_actors::ports::edge::{Connector, ConnectorQuery};
 use greylag_engine::NodeMemory;
+use greylag_ports::edge::{Connector, ConnectorQuery};
 use greylag_protocol::{ErrorCode, Result, SourceName, state::SourceSpec};
 use parquet::{arrow::ArrowWriter, basic::Compression, file::properties::WriterProperties};
 use tokio_util::sync::CancellationToken;

@@ -55,10 +55,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options, refuse_writing};
 use greylag_config::Sources;
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
+use greylag_ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options, refuse_writing};
 use greylag_protocol::{
     MeshError, Result,
     messages::write::{WriteReply, WriteRequest, WriteStep},

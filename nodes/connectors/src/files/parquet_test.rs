@@ -11,7 +11,7 @@ use arrow::{
     array::{ArrayRef, AsArray, Float32Array, Float64Array, Int64Array, RecordBatch, StringArray},
     datatypes::{DataType, Field, Schema, TimeUnit, TimestampMicrosecondType},
 };
-use greylag_actors::ports::edge::Connector;
+use greylag_ports::edge::Connector;
 use parquet::{
     arrow::ArrowWriter,
     data_type::{Int96, Int96Type},

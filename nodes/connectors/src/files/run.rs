@@ -21,11 +21,11 @@ use datafusion::{
     physical_plan::{ExecutionPlan, ExecutionPlanProperties},
 };
 use futures::{Stream, StreamExt};
-use greylag_actors::{
-    ports::edge::{Basis, ConnectorQuery},
+use greylag_engine::{QueryMemory, session::files::SubquerySession, stop::stoppable};
+use greylag_ports::{
+    edge::{Basis, ConnectorQuery},
     stop::Stop,
 };
-use greylag_engine::{QueryMemory, session::files::SubquerySession, stop::stoppable};
 use greylag_protocol::{ErrorCode, MeshError, Result, statement::BatchStream};
 use tokio::{sync::mpsc, task::JoinSet, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -14,11 +14,11 @@ use datafusion::{
     execution::{SessionState, context::SQLOptions},
     logical_expr::LogicalPlan,
 };
-use greylag_actors::ports::edge::Basis;
 use greylag_engine::{
     NodeMemory,
     session::files::{FilesConfig, for_files},
 };
+use greylag_ports::edge::Basis;
 use greylag_protocol::{ErrorCode, MeshError, Result, versions::parse_snapshot};
 use lru::LruCache;
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use encoding_rs::Encoding;
 use glob::Pattern;
-use greylag_actors::ports::edge::Options;
+use greylag_ports::edge::Options;
 use greylag_protocol::{
     Result,
     duration::{DURATION_FORM, parse_duration},

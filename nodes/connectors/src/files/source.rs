@@ -6,10 +6,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use futures::{StreamExt, stream};
-use greylag_actors::ports::edge::Options;
 use greylag_config::Sources;
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
+use greylag_ports::edge::Options;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     schema::TableSchema,

@@ -11,7 +11,7 @@ use arrow_flight::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_actors::ports::edge::Options;
+use greylag_ports::edge::Options;
 use greylag_protocol::{
     ErrorCode, MeshError, MeshId, Result,
     frame::MESH_HEADER,

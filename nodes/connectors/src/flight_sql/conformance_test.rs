@@ -14,8 +14,8 @@ use arrow_flight::{
 use async_trait::async_trait;
 use datafusion::{catalog::MemTable, prelude::SessionContext};
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_actors::ports::edge::Connector;
 use greylag_config::Sources;
+use greylag_ports::edge::Connector;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::{net::TcpListener, runtime::Runtime};

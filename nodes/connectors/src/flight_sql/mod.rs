@@ -10,12 +10,12 @@ use std::sync::Arc;
 use arrow_flight::sql::CommandStatementQuery;
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_actors::{
-    limits::bounds::Bound,
-    ports::edge::{Connector, ConnectorQuery, Options},
-};
 use greylag_config::Sources;
 use greylag_macros::outline_futures;
+use greylag_ports::{
+    bounds::Bound,
+    edge::{Connector, ConnectorQuery, Options},
+};
 use greylag_protocol::{MeshError, MeshId, Result, schema::SourceSchema, state::SourceSpec, statement::BatchStream};
 
 use self::client::{Client, parse_endpoint};

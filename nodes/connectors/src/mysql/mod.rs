@@ -31,11 +31,11 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::TryStreamExt;
-use greylag_actors::{
-    limits::bounds::Bound,
-    ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot, Options},
-};
 use greylag_macros::outline_futures;
+use greylag_ports::{
+    bounds::Bound,
+    edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot, Options},
+};
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName, schema::SourceSchema, state::SourceSpec, statement::BatchStream,
 };

@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use greylag_actors::ports::edge::HeldSnapshot;
+use greylag_ports::edge::HeldSnapshot;
 use greylag_protocol::{ErrorCode, MeshError, Result, messages::edge::SharedSnapshot};
 use parking_lot::Mutex;
 use tokio::{

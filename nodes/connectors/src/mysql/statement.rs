@@ -8,7 +8,7 @@
 use std::{sync::Arc, time::Duration};
 
 use arrow::array::RecordBatch;
-use greylag_actors::ports::edge::ConnectorQuery;
+use greylag_ports::edge::ConnectorQuery;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use mysql_async::{BinaryProtocol, Column, QueryResult, Row, consts::ColumnType, prelude::Queryable};
 use tokio::runtime::Handle;

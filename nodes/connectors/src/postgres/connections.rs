@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use greylag_actors::limits::bounds::Bound;
+use greylag_ports::bounds::Bound;
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName};
 use parking_lot::Mutex;
 use tokio::{

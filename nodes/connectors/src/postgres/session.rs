@@ -1,7 +1,7 @@
 //! One authenticated connection to a PostgreSQL server or a pooler: start-up, small internal queries, cancelling.
 
 use bytes::BytesMut;
-use greylag_actors::limits::bounds::Taken;
+use greylag_ports::bounds::Taken;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use postgres_protocol::message::frontend;
 use tokio::{

@@ -15,7 +15,7 @@
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use bytes::BytesMut;
-use greylag_actors::ports::edge::ConnectorQuery;
+use greylag_ports::edge::ConnectorQuery;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use postgres_protocol::{IsNull, message::frontend};
 

@@ -11,7 +11,7 @@ use std::{
 
 use chrono::DateTime;
 use flate2::read::MultiGzDecoder;
-use greylag_actors::ports::edge::Options;
+use greylag_ports::edge::Options;
 use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
 use parking_lot::Mutex;
 use reqwest::{

@@ -12,9 +12,9 @@ use arrow::{
 };
 use async_trait::async_trait;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use greylag_actors::ports::edge::Connector;
 use greylag_config::{Egress, Sources};
 use greylag_engine::NodeMemory;
+use greylag_ports::edge::Connector;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},

@@ -25,10 +25,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, future::join_all};
-use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options};
 use greylag_config::{Egress, Sources};
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
+use greylag_ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options};
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
     schema::{Dialect, SourceSchema},

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use arrow::datatypes::DataType;
-use greylag_actors::ports::edge::Options;
+use greylag_ports::edge::Options;
 use greylag_protocol::{Result, state::SourceSpec};
 use reqwest::header::{ACCEPT, ACCEPT_ENCODING, HeaderMap, HeaderName, HeaderValue};
 use url::Url;

@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use greylag_actors::ports::edge::Options;
+use greylag_ports::edge::Options;
 use greylag_protocol::{Result, state::SourceSpec};
 
 use crate::options::OptionReader;

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use greylag_actors::limits::bounds::{Bound, Taken};
+use greylag_ports::bounds::{Bound, Taken};
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName};
 use parking_lot::Mutex;
 use tokio::{
@@ -125,7 +125,7 @@ impl<C> Lease<C> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use greylag_actors::limits::bounds::Bounds;
+    use greylag_ports::bounds::Bounds;
     use greylag_protocol::NodeId;
 
     use super::*;

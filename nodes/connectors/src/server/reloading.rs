@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use greylag_actors::ports::edge::Options;
+use greylag_ports::edge::Options;
 use greylag_protocol::{Result, state::SourceSpec};
 use parking_lot::Mutex;
 

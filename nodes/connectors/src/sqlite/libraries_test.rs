@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use greylag_actors::ports::edge::Connector;
+use greylag_ports::edge::Connector;
 use greylag_protocol::{ErrorCode, Result};
 
 use super::conformance_test::{File, series};

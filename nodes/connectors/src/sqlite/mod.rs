@@ -49,11 +49,11 @@ mod sqlite_test;
 use std::{path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
-use greylag_actors::{
-    limits::bounds::Bound,
-    ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options},
-};
 use greylag_macros::outline_futures;
+use greylag_ports::{
+    bounds::Bound,
+    edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options},
+};
 use greylag_protocol::{
     MeshError, Result, SourceName,
     schema::{Dialect, SourceSchema},

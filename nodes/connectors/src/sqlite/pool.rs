@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use greylag_actors::limits::bounds::{Bound, Taken};
+use greylag_ports::bounds::{Bound, Taken};
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

@@ -10,7 +10,7 @@ use arrow::{
     util::display::array_value_to_string,
 };
 use futures::TryStreamExt;
-use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery};
+use greylag_ports::edge::{Basis, Connector, ConnectorQuery};
 use greylag_protocol::{
     ErrorCode, Result,
     schema::{NativeColumn, TableSchema},

@@ -4,7 +4,7 @@ pub(crate) mod catalog;
 pub(crate) mod rows;
 pub(crate) mod sql;
 
-use greylag_actors::ports::edge::{Options, SECRET_OPTIONS};
+use greylag_ports::edge::{Options, SECRET_OPTIONS};
 use greylag_protocol::Result;
 
 use crate::{files::fault::shortened, options::OptionReader};

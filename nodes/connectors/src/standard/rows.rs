@@ -7,7 +7,7 @@ use arrow::{
     datatypes::{DataType, Decimal128Type, Field, Schema, SchemaRef},
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_actors::ports::edge::ConnectorQuery;
+use greylag_ports::edge::ConnectorQuery;
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName, statement::BatchStream};
 
 use super::catalog::describe_column;

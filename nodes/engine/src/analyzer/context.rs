@@ -20,7 +20,7 @@ use datafusion::{
     optimizer::simplify_expressions::ExprSimplifier,
     sql::planner::ParserOptions,
 };
-use greylag_actors::ports::planner::{Catalog, Grant, SystemTables};
+use greylag_ports::planner::{Catalog, Grant, SystemTables};
 use greylag_protocol::{ErrorCode, MeshError, step::StepTimes};
 use parking_lot::Mutex;
 

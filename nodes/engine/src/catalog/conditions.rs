@@ -7,7 +7,7 @@ use datafusion::{
     common::ScalarValue,
     logical_expr::{BinaryExpr, Expr, Operator, utils::split_conjunction},
 };
-use greylag_actors::ports::planner::ScanConditions;
+use greylag_ports::planner::ScanConditions;
 use greylag_protocol::messages::history::Span;
 
 pub(super) fn find_conditions(filters: &[Expr]) -> ScanConditions {

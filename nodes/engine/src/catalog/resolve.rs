@@ -8,9 +8,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use datafusion::common::TableReference;
-use greylag_actors::{
-    coordinator::system_tables::{self, postgres::schema_of, system_table},
-    ports::planner::Catalog,
+use greylag_ports::{
+    planner::Catalog,
+    postgres_catalog::schema_of,
+    system_tables::{self, system_table},
 };
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
@@ -109,7 +110,7 @@ fn in_search_path(catalog: &Catalog, table: &str) -> Result<Option<Resolved>> {
         let is_source = SourceName::new(schema.split('.').next().unwrap_or_default())
             .is_ok_and(|source| catalog.unavailable.contains_key(&source));
         match resolve(catalog, &TableReference::partial(schema.as_str(), table)) {
-            Ok(Resolved::System(name)) if system_tables::schema_of(&system_table(&name)).is_none() => {}
+            Ok(Resolved::System(name)) if !system_tables::exists(&name) => {}
             Ok(found) => return Ok(Some(found)),
             Err(error) if is_source => return Err(error),
             Err(_) => {}

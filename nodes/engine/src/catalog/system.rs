@@ -18,8 +18,8 @@ use datafusion::{
     },
 };
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::planner::{ScanConditions, SystemTables};
 use greylag_macros::outline_futures;
+use greylag_ports::planner::{ScanConditions, SystemTables};
 
 use super::{conditions::find_conditions, conform::conform};
 use crate::error::external;

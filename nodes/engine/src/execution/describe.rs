@@ -6,7 +6,7 @@ use arrow::{
     array::{ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray},
     datatypes::{DataType, Field, Schema},
 };
-use greylag_actors::ports::planner::SystemTables;
+use greylag_ports::planner::SystemTables;
 use greylag_protocol::{ErrorCode, MeshError, Result, obligation::TableObligation};
 
 use super::plan::FixedPlan;

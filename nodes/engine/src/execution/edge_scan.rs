@@ -33,7 +33,7 @@ use datafusion::{
     },
 };
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::planner::{SubqueryOpener, SubqueryPlan};
+use greylag_ports::planner::{SubqueryOpener, SubqueryPlan};
 use greylag_protocol::{ErrorCode, MeshError};
 
 use super::{

@@ -17,8 +17,8 @@ use datafusion::{
     logical_expr::{Expr, LogicalPlan},
     scalar::ScalarValue,
 };
-use greylag_actors::ports::planner::{Cores, ExecutablePlan, GenericPlan, PlanRequest};
 use greylag_macros::outline_futures;
+use greylag_ports::planner::{Cores, ExecutablePlan, GenericPlan, PlanRequest};
 use greylag_protocol::{Result, step::StepTimes};
 
 use super::{

@@ -19,7 +19,7 @@ use datafusion::{
     },
 };
 use futures::{Stream, StreamExt, stream};
-use greylag_actors::ports::planner::MergeOrder;
+use greylag_ports::planner::MergeOrder;
 
 /// Batches whose order is noted. Later ones cannot be reproduced.
 const NOTED_MAX: usize = 1 << 20;

@@ -14,8 +14,8 @@ use datafusion::{
     physical_plan::{ExecutionPlan, coop::CooperativeExec, execution_plan::reset_plan_states, joins::HashJoinExec},
 };
 use futures::{StreamExt, TryStreamExt, future, stream};
-use greylag_actors::{
-    ports::planner::{ColumnsRead, Cores, ExecutablePlan, PlanRequest, SubqueryOpener, SubqueryPlan},
+use greylag_ports::{
+    planner::{ColumnsRead, Cores, ExecutablePlan, PlanRequest, SubqueryOpener, SubqueryPlan},
     stop::Stop,
 };
 use greylag_protocol::{

@@ -17,7 +17,7 @@ use futures::{
     FutureExt, TryStreamExt,
     future::{BoxFuture, Shared},
 };
-use greylag_actors::ports::planner::{SubqueryOpener, SubqueryPlan};
+use greylag_ports::planner::{SubqueryOpener, SubqueryPlan};
 use greylag_protocol::{MeshError, Result};
 
 use super::edge_scan::Run;

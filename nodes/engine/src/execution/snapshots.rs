@@ -8,7 +8,7 @@ use std::{
 };
 
 use datafusion::physical_plan::ExecutionPlan;
-use greylag_actors::ports::planner::{Openings, SubqueryPlan};
+use greylag_ports::planner::{Openings, SubqueryPlan};
 use greylag_protocol::SourceName;
 
 use super::edge_scan::EdgeScanExec;

@@ -11,7 +11,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
 };
 
-use greylag_actors::stop;
+use greylag_ports::stop;
 use greylag_protocol::{MeshError, Result};
 
 use super::{too_much, with_room};
@@ -67,7 +67,7 @@ pub(crate) fn run_metered<T>(text_bytes: usize, work: impl FnOnce() -> Result<T>
 
 #[cfg(test)]
 mod tests {
-    use greylag_actors::stop::Stop;
+    use greylag_ports::stop::Stop;
     use greylag_protocol::ErrorCode;
 
     use super::*;

@@ -36,7 +36,7 @@ use datafusion::{
     },
 };
 use futures::{Stream, StreamExt};
-use greylag_actors::stop::{self, Stop};
+use greylag_ports::stop::{self, Stop};
 use greylag_protocol::MeshError;
 
 use crate::error::external;

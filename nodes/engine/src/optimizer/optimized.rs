@@ -1,7 +1,7 @@
 //! Optimised plans before the push-down, and what is known of them.
 
 use datafusion::{execution::SessionState, logical_expr::LogicalPlan, sql::sqlparser::ast::Statement};
-use greylag_actors::ports::planner::{ColumnsRead, Fallback};
+use greylag_ports::planner::{ColumnsRead, Fallback};
 use greylag_protocol::Result;
 
 use super::{common_tables::optimize_shared, reads};

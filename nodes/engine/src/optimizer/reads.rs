@@ -6,7 +6,7 @@ use datafusion::{
     common::{Result, tree_node::TreeNodeRecursion},
     logical_expr::{LogicalPlan, TableScan},
 };
-use greylag_actors::{coordinator::system_tables::system_table, ports::planner::ColumnsRead};
+use greylag_ports::{planner::ColumnsRead, system_tables::system_table};
 use greylag_protocol::messages::control::TableName;
 
 use crate::catalog::{SourceTable, name_table, system};

@@ -15,7 +15,7 @@ use datafusion::{
     common::DFSchemaRef,
     logical_expr::{LogicalPlan, Union},
 };
-use greylag_actors::ports::worker::WorkerLayout;
+use greylag_ports::worker::WorkerLayout;
 use greylag_protocol::{
     SourceName,
     messages::edge::TablePart,

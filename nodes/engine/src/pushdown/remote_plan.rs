@@ -17,7 +17,7 @@ use datafusion::{
     },
     logical_expr::{Expr, Extension, Filter, LogicalPlan, Projection, TableScan, utils::conjunction},
 };
-use greylag_actors::ports::planner::KeysetPlan;
+use greylag_ports::planner::KeysetPlan;
 use greylag_protocol::{
     messages::edge::TablePart,
     schema::{RowGroups, SourceSchema},

@@ -16,7 +16,7 @@ use datafusion::{
         TableScan, utils::split_conjunction_owned,
     },
 };
-use greylag_actors::ports::planner::PlanRequest;
+use greylag_ports::planner::PlanRequest;
 use greylag_protocol::schema::Dialect;
 
 use super::{

@@ -12,7 +12,7 @@ use datafusion::{
     common::{DFSchemaRef, Result},
     logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore},
 };
-use greylag_actors::ports::planner::{Estimate, KeysetPlan, Openings, SubqueryPlan, Undivided};
+use greylag_ports::planner::{Estimate, KeysetPlan, Openings, SubqueryPlan, Undivided};
 use greylag_protocol::{SourceName, messages::edge::TablePart, schema::Dialect};
 use serde::{Deserialize, Serialize};
 

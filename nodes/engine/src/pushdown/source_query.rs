@@ -7,7 +7,7 @@ use datafusion::{
     common::ScalarValue,
     logical_expr::{Expr, Operator, binary_expr, expr::InList, lit},
 };
-use greylag_actors::ports::planner::{KeysetPlan, RestAfter, SubqueryPlan};
+use greylag_ports::planner::{KeysetPlan, RestAfter, SubqueryPlan};
 use greylag_protocol::{Result, schema::Dialect};
 use serde::{Deserialize, Serialize};
 

@@ -10,10 +10,7 @@ use datafusion::sql::{
     planner::object_name_to_table_reference,
     sqlparser::ast::{Expr, Ident, ObjectName, Select, Statement},
 };
-use greylag_actors::{
-    coordinator::system_tables,
-    ports::planner::{Catalog, Grant},
-};
+use greylag_ports::planner::{Catalog, Grant, PlanRequest, SystemTables};
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
 use super::{
@@ -28,13 +25,21 @@ use crate::{
 };
 
 /// Writes names as their columns spell them. Returns GL1004 for a name that fits several spellings.
-pub(crate) fn respell_columns(statement: &mut Statement, catalog: &Catalog, grant: &Grant) -> Result<()> {
-    bind_names(statement, &mut Spelling { catalog, grant, in_files: BTreeSet::new(), has_respelled: false })
+pub(crate) fn respell_columns(statement: &mut Statement, request: &PlanRequest) -> Result<()> {
+    let mut spelling = Spelling {
+        catalog: &request.catalog,
+        grant: &request.grant,
+        system: request.system.as_ref(),
+        in_files: BTreeSet::new(),
+        has_respelled: false,
+    };
+    bind_names(statement, &mut spelling)
 }
 
 struct Spelling<'a> {
     catalog: &'a Catalog,
     grant: &'a Grant,
+    system: &'a dyn SystemTables,
     /// Pairs of a column and another spelling, of the tables seen so far.
     in_files: BTreeSet<[String; 2]>,
     has_respelled: bool,
@@ -50,7 +55,10 @@ impl Spelling<'_> {
                 self.in_files.extend(table.columns.list_spellings());
                 (table.columns.0.clone(), table.unsupported.as_slice())
             }
-            Resolved::System(_) => (system_tables::schema_of(&full)?, [].as_slice()),
+            Resolved::System(name) => {
+                let (_, schema) = self.system.schemas().into_iter().find(|(known, _)| known == name)?;
+                (schema, [].as_slice())
+            }
         };
         let hidden = self.grant.obligation(&full).map_or([].as_slice(), |obligation| &obligation.hidden);
         let names = schema.fields().iter().map(|field| field.name()).chain(unsupported.iter().map(|(name, _)| name));

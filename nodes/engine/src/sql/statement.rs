@@ -20,7 +20,7 @@ use datafusion::{
         },
     },
 };
-use greylag_actors::ports::planner::{Catalog, ParsedStatement, PlanRequest};
+use greylag_ports::planner::{Catalog, ParsedStatement, PlanRequest};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     messages::control::{Action, TableName},

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
-use greylag_actors::stop::Stop;
+use greylag_ports::stop::Stop;
 use greylag_protocol::{ErrorCode, Result, schema::Dialect::Sqlite};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;

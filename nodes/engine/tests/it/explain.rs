@@ -2,7 +2,7 @@
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
-use greylag_actors::ports::planner::Openings;
+use greylag_ports::planner::Openings;
 use greylag_protocol::{
     schema::Dialect::{DataFusion, MySql, Postgres, Sqlite},
     statement::{Delivery, SessionOptions},

@@ -1,7 +1,7 @@
 //! Generic plans: which statements leave one, and for which values it is used. That they return the right rows is
 //! tested everywhere, since [`World::plan`] returns them where it can.
 
-use greylag_actors::ports::planner::GenericPlan;
+use greylag_ports::planner::GenericPlan;
 use greylag_protocol::{schema::Dialect::Sqlite, statement::SessionOptions};
 
 use crate::{
@@ -17,7 +17,7 @@ async fn left_by(world: &World, sql: &str) -> Option<std::sync::Arc<dyn GenericP
     world.generic(&request(world, sql)).await
 }
 
-fn request(world: &World, sql: &str) -> greylag_actors::ports::planner::PlanRequest {
+fn request(world: &World, sql: &str) -> greylag_ports::planner::PlanRequest {
     let references = world.references(sql).unwrap();
     world.request(references.statement, grant(references.tables), None, SessionOptions::default())
 }

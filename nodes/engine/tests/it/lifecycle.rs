@@ -11,8 +11,8 @@ use arrow::{
 };
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_actors::ports::planner::{SubqueryOpener, SubqueryPlan};
 use greylag_engine::EngineConfig;
+use greylag_ports::planner::{SubqueryOpener, SubqueryPlan};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     schema::Dialect::{DataFusion, Sqlite},

@@ -1,6 +1,6 @@
 //! Table names, access without a grant, and columns of unsupported types.
 
-use greylag_actors::ports::planner::QueryEngine as _;
+use greylag_ports::planner::QueryEngine as _;
 use greylag_protocol::{
     ErrorCode,
     messages::control::{Action, TableName},

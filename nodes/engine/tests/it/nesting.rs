@@ -8,7 +8,7 @@ use std::{
 
 use arrow::array::Int64Array;
 use futures::TryStreamExt;
-use greylag_actors::{ports::planner::QueryEngine, stop::Stop};
+use greylag_ports::{planner::QueryEngine, stop::Stop};
 use greylag_protocol::{ErrorCode, Result, schema::Dialect::Sqlite, statement::SessionOptions};
 use proptest::{
     collection::vec,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
-use greylag_actors::ports::planner::QueryEngine;
+use greylag_ports::planner::QueryEngine;
 use greylag_protocol::{ErrorCode, SourceName, schema::Dialect, statement::SessionOptions};
 
 use crate::{compare::rows, data::Table, world::World};

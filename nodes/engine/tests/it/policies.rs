@@ -15,11 +15,11 @@ use arrow::{
     compute::{filter_record_batch, nullif},
     datatypes::{DataType, Field, Schema},
 };
-use greylag_actors::ports::planner::Catalog;
 use greylag_governance::policy::{
     self, Mode, Policy, PolicyEngine, Question, ReferencedTable, TableFacts, mask,
     reference::{Reference, Row, Subject},
 };
+use greylag_ports::planner::Catalog;
 use greylag_protocol::{
     Epoch,
     filter::FilterValue,

@@ -19,13 +19,6 @@ use datafusion::{
     catalog::MemorySchemaProvider, datasource::MemTable, execution::context::SQLOptions, prelude::SessionContext,
 };
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::{
-    policy,
-    ports::planner::{
-        Catalog, EdgeDirectory, ExecutablePlan, GenericPlan, Grant, ParsedStatement, PlanRequest, QueryEngine,
-        References, SubqueryOpener, SubqueryPlan, SystemTables,
-    },
-};
 use greylag_engine::{
     Engine, EngineConfig,
     session::{
@@ -34,12 +27,18 @@ use greylag_engine::{
     },
 };
 use greylag_macros::outline_futures;
+use greylag_ports::{
+    VisibleMetrics,
+    planner::{
+        Catalog, EdgeDirectory, ExecutablePlan, GenericPlan, Grant, ParsedStatement, PlanRequest, QueryEngine, Reasons,
+        References, SubqueryOpener, SubqueryPlan, SystemTables,
+    },
+};
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, QueryId, Result, SourceName,
-    messages::control::{Action, DecideRequest, Decision, RequestedTable, TableName, Verdict},
+    messages::control::TableName,
     obligation::TableObligation,
-    principal::{Principal, PrincipalKind},
-    schema::{Dialect, NativeColumn, SourceSchema, TableSchema, WireSchema},
+    schema::{Dialect, NativeColumn, SourceSchema, TableSchema},
     statement::{BatchStream, SessionOptions},
 };
 
@@ -241,16 +240,15 @@ pub fn grant(tables: Vec<TableName>) -> Grant {
 /// As [`grant`], with obligations for those tables.
 fn grant_with(tables: Vec<TableName>, obligations: &[TableObligation]) -> Grant {
     let query = QueryId(uuid::Uuid::from_u128(1));
-    let principal =
-        Principal { id: "ada".into(), kind: PrincipalKind::Person, roles: vec![], attributes: BTreeMap::new() };
-    let columns = || WireSchema(Arc::new(Schema::empty()));
-    let requested = tables.iter().map(|table| RequestedTable { table: table.clone(), columns: columns() }).collect();
-    let origin = "test".to_owned();
-    let (action, claims) = (Action::Select, Default::default());
-    let requested = DecideRequest { query, principal, action, origin, tables, requested, claims };
-    let obligations = obligations.iter().filter(|o| requested.tables.contains(&o.table)).cloned().collect();
-    let decision = Decision { obligations, ..Decision::plain(requested.clone(), Verdict::Permit, Epoch(1), NodeId(1)) };
-    policy::port::grant(vec![(requested, decision)], &Arc::from(SALT)).unwrap()
+    let mut obligations: Vec<_> = obligations.iter().filter(|o| tables.contains(&o.table)).cloned().collect();
+    obligations.sort_by(|a, b| a.table.cmp(&b.table));
+    let hides_data = obligations.iter().any(|o| o.filter.is_some() || !o.masks.is_empty());
+    let visible_metrics = if hides_data { VisibleMetrics::Returned } else { VisibleMetrics::All };
+    let reasons = Reasons { decided_by: vec![NodeId(1)], ..Reasons::default() };
+    Grant::new(query, Epoch(1), tables)
+        .with_obligations(obligations, Arc::from(SALT))
+        .with_reasons(reasons)
+        .with_visible_metrics(visible_metrics)
 }
 
 fn describe(name: &SourceName, dialect: Dialect, tables: &[Table]) -> SourceSchema {

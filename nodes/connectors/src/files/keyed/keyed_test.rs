@@ -11,8 +11,8 @@ use arrow::{
 };
 use bytes::Bytes;
 use futures::TryStreamExt;
-use greylag_actors::ports::edge::{Basis, Connector};
 use greylag_engine::key_condition;
+use greylag_ports::edge::{Basis, Connector};
 use greylag_protocol::{ErrorCode, Result, messages::edge::TablePart};
 use parquet::{
     arrow::ArrowWriter,

@@ -4,9 +4,9 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use greylag_actors::ports::edge::Options;
 use greylag_config::Sources;
 use greylag_macros::outline_futures;
+use greylag_ports::edge::Options;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use iceberg::{Catalog as _, CatalogBuilder, ErrorKind, NamespaceIdent, Runtime, TableIdent, spec::TableMetadata};
 use iceberg_catalog_rest::{RestCatalog, RestCatalogBuilder};

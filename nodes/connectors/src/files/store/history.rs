@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::{edge::Secrets, history::HistoryStore};
 use greylag_config::Sources;
+use greylag_ports::{edge::Secrets, history::HistoryStore};
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName, state::SourceSpec};
 use object_store::ObjectStoreExt;
 

@@ -26,7 +26,7 @@ mod stage;
 use std::sync::Arc;
 
 use datafusion::common::Statistics;
-use greylag_actors::ports::edge::refuse_writing;
+use greylag_ports::edge::refuse_writing;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     messages::write::{WriteReply, WriteRequest, WriteStep},

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use greylag_actors::ports::edge::{Basis, Connector};
+use greylag_ports::edge::{Basis, Connector};
 use greylag_protocol::{ErrorCode, SourceName, state::SourceSpec};
 use mysql_async::{Conn, prelude::Queryable};
 

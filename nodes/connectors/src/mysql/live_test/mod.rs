@@ -16,8 +16,8 @@ use arrow::{
     util::display::array_value_to_string,
 };
 use async_trait::async_trait;
-use greylag_actors::ports::edge::Connector;
 use greylag_macros::outline_futures;
+use greylag_ports::edge::Connector;
 use greylag_protocol::{SourceName, state::SourceSpec};
 use mysql_async::{Conn, Opts, Value, prelude::Queryable};
 

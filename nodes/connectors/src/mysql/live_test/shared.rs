@@ -13,7 +13,7 @@ use arrow::{
     datatypes::{DataType, Field, Int64Type, Schema},
 };
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot};
+use greylag_ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot};
 use greylag_protocol::{ErrorCode, Result};
 use mysql_async::prelude::Queryable;
 use tokio_util::sync::CancellationToken;

@@ -11,7 +11,7 @@ use arrow::{
     datatypes::{DataType, SchemaRef},
 };
 use futures::TryStreamExt;
-use greylag_actors::ports::edge::ConnectorQuery;
+use greylag_ports::edge::ConnectorQuery;
 use greylag_protocol::{ErrorCode, Result, schema::TableSchema};
 use tokio_util::sync::CancellationToken;
 

@@ -2,7 +2,7 @@
 
 use arrow::datatypes::DataType;
 use futures::future::join_all;
-use greylag_actors::ports::edge::Basis;
+use greylag_ports::edge::Basis;
 use greylag_protocol::{ErrorCode, messages::edge::Keyset};
 
 use super::{

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use arrow::{array::AsArray, datatypes::DataType};
 use futures::TryStreamExt;
-use greylag_actors::ports::edge::{Basis, Connector, HeldSnapshot};
+use greylag_ports::edge::{Basis, Connector, HeldSnapshot};
 use greylag_protocol::Result;
 use tokio_postgres::{Client, Config, SimpleQueryMessage};
 

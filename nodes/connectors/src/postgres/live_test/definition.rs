@@ -2,7 +2,7 @@
 
 use arrow::datatypes::DataType;
 use futures::TryStreamExt;
-use greylag_actors::ports::edge::Basis;
+use greylag_ports::edge::Basis;
 use greylag_protocol::{ErrorCode, Result};
 
 use super::{Fixture, query, schema_of};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use arrow::datatypes::DataType;
 use futures::StreamExt;
-use greylag_actors::ports::edge::ConnectorQuery;
+use greylag_ports::edge::ConnectorQuery;
 use greylag_protocol::{ErrorClass, ErrorCode};
 
 use super::{Fixture, failure, query, schema_of};

@@ -25,7 +25,7 @@ use arrow::{
     datatypes::{DataType, Field, Schema, SchemaRef},
 };
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::edge::{Connector, ConnectorQuery, Options};
+use greylag_ports::edge::{Connector, ConnectorQuery, Options};
 use greylag_protocol::{MeshError, Result, SourceName, state::SourceSpec};
 use tokio_util::sync::CancellationToken;
 

@@ -1,6 +1,6 @@
 //! A table that is locked, restricted or badly encoded does not keep the others from being read.
 
-use greylag_actors::ports::edge::Basis;
+use greylag_ports::edge::Basis;
 
 use super::database::{Database, ask, open, plan_basis, read, take_snapshot};
 

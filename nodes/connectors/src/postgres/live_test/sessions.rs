@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use arrow::{array::StringArray, datatypes::DataType};
 use futures::StreamExt;
-use greylag_actors::ports::edge::ConnectorQuery;
+use greylag_ports::edge::ConnectorQuery;
 use greylag_protocol::ErrorCode;
 
 use super::{Fixture, connector, failure, query, schema_of, url};

@@ -14,7 +14,7 @@ use arrow::{
     datatypes::{DataType, Int64Type},
 };
 use futures::TryStreamExt;
-use greylag_actors::ports::edge::{Basis, EdgeRows, HeldSnapshot};
+use greylag_ports::edge::{Basis, EdgeRows, HeldSnapshot};
 use greylag_protocol::{
     ErrorCode, Result,
     messages::edge::{AfterKey, Keyset},

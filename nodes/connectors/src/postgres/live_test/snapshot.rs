@@ -7,7 +7,7 @@ use arrow::{
     datatypes::{DataType, Int64Type},
 };
 use futures::{StreamExt, TryStreamExt};
-use greylag_actors::ports::edge::EdgeRows;
+use greylag_ports::edge::EdgeRows;
 use greylag_protocol::messages::edge::{AfterKey, Keyset};
 
 use super::{Fixture, query, schema_of};
@@ -134,7 +134,7 @@ async fn time_limits_hold_after_a_transaction_was_rolled_back() {
     for _ in 0..3 {
         assert_eq!(fixture.ids("t", None).await.0.len(), 20_000);
         let sleep = "SELECT pg_sleep(20)::text";
-        let short = greylag_actors::ports::edge::ConnectorQuery {
+        let short = greylag_ports::edge::ConnectorQuery {
             timeout: Duration::from_millis(300),
             ..query(sleep, schema_of(&[DataType::Utf8]))
         };

@@ -10,8 +10,8 @@ use arrow::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::SinkExt;
-use greylag_actors::ports::edge::Connector;
 use greylag_macros::outline_futures;
+use greylag_ports::edge::Connector;
 
 use super::{admin, connector, url};
 use crate::conformance::{Fixture, Loss, Subject, conformance};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use greylag_actors::ports::edge::Basis;
+use greylag_ports::edge::Basis;
 use greylag_protocol::Result;
 use tokio::{io::AsyncWriteExt, net::TcpListener};
 

@@ -17,11 +17,11 @@ use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use greylag_actors::ports::{
+use greylag_macros::outline_futures;
+use greylag_ports::{
     planner::SubqueryPlan,
     worker::{TaskId, TaskSet, Workers},
 };
-use greylag_macros::outline_futures;
 use greylag_protocol::{ErrorCode, MeshError, NodeId};
 use http::HeaderMap;
 use tokio::sync::SetOnce;

@@ -10,7 +10,7 @@ use datafusion::{
     },
     logical_expr::{EmptyRelation, LogicalPlan, Union},
 };
-use greylag_actors::ports::planner::PlanRequest;
+use greylag_ports::planner::PlanRequest;
 use greylag_protocol::statement::Distribution;
 
 use crate::{

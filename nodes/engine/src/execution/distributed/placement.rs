@@ -18,7 +18,7 @@ use datafusion::{
     },
 };
 use datafusion_distributed::{DesiredTaskCountEventResponse as TaskCount, NetworkBoundaryExt};
-use greylag_actors::ports::planner::EdgeDirectory;
+use greylag_ports::planner::EdgeDirectory;
 use greylag_protocol::{NodeId, SourceName};
 
 use super::{ISOLATING, choice::has_enough_workers};

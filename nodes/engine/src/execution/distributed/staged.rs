@@ -24,12 +24,10 @@ use datafusion::{
 };
 use datafusion_distributed::{DistributedExec, DistributedExt};
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_actors::{
-    ports::{
-        planner::EdgeDirectory,
-        worker::{TaskFigures, Workers},
-    },
+use greylag_ports::{
+    planner::EdgeDirectory,
     stop::Stop,
+    worker::{TaskFigures, Workers},
 };
 use tokio::sync::{OnceCell, SetOnce};
 

@@ -19,14 +19,12 @@ use datafusion::{
 };
 use datafusion_distributed::{DistributedExt, DistributedTaskContext};
 use futures::TryStreamExt;
-use greylag_actors::{
-    ports::{
-        planner::{Openings, SubqueryOpener, SubqueryPlan, Undivided},
-        worker::{Exchange, TaskFigures, TaskId, TaskSet},
-    },
-    stop::Stop,
-};
 use greylag_macros::outline_futures;
+use greylag_ports::{
+    planner::{Openings, SubqueryOpener, SubqueryPlan, Undivided},
+    stop::Stop,
+    worker::{Exchange, TaskFigures, TaskId, TaskSet},
+};
 use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, row_bytes::batch_bytes, statement::BatchStream};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

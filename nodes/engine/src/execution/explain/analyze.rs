@@ -8,7 +8,7 @@ use datafusion::{
     physical_plan::{ExecutionPlan, display::DisplayableExecutionPlan},
 };
 use futures::{TryStreamExt, future, stream};
-use greylag_actors::ports::planner::{
+use greylag_ports::planner::{
     AttemptFigures, ColumnsRead, Cores, EdgeDirectory, ExecutablePlan, SubqueryOpener, SubqueryPlan,
 };
 use greylag_protocol::{

@@ -13,9 +13,9 @@ use arrow::{
     datatypes::{DataType, Field, Schema, SchemaRef},
 };
 use datafusion::physical_plan::{ExecutionPlan, displayable};
-use greylag_actors::{
-    disclosure::VisibleMetrics,
-    ports::planner::{EdgeDirectory, Estimate, ExecutablePlan, Grant, PlanRequest, SubqueryPlan},
+use greylag_ports::{
+    VisibleMetrics,
+    planner::{EdgeDirectory, Estimate, ExecutablePlan, Grant, PlanRequest, SubqueryPlan},
 };
 use greylag_protocol::{
     MeshError, Result, SourceName,

@@ -11,7 +11,7 @@ use datafusion::{
     execution::TaskContext,
     physical_plan::ExecutionPlan,
 };
-use greylag_actors::ports::{planner::EdgeDirectory, worker::TaskFigures};
+use greylag_ports::{planner::EdgeDirectory, worker::TaskFigures};
 use greylag_protocol::NodeId;
 
 use super::{Line, tree};

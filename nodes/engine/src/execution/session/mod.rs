@@ -20,7 +20,7 @@ use datafusion::{
     prelude::{SessionConfig, SessionContext},
 };
 use datafusion_distributed::SessionStateBuilderExt;
-use greylag_actors::ports::planner::PlanRequest;
+use greylag_ports::planner::PlanRequest;
 use greylag_protocol::{MeshError, Result};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -21,7 +21,7 @@ use datafusion::{
     },
 };
 use futures::{StreamExt, TryStreamExt, stream, stream::BoxStream};
-use greylag_actors::spill::{Cipher, report_damage};
+use greylag_ports::cipher::{Cipher, report_damage};
 
 use crate::error::external;
 

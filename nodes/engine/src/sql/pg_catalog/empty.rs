@@ -7,7 +7,7 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, GroupByExpr, Ident, Join, JoinOperator, Query, Select, SelectItem, SetExpr, TableFactor,
     TableWithJoins, Value, Visitor,
 };
-use greylag_actors::coordinator::system_tables::postgres::is_empty;
+use greylag_ports::postgres_catalog::is_empty;
 
 use super::{
     origins::{Origin, Origins},

@@ -11,7 +11,7 @@ use datafusion::sql::sqlparser::{
     dialect::GenericDialect,
     parser::Parser,
 };
-use greylag_actors::coordinator::system_tables::postgres::schema_of;
+use greylag_ports::postgres_catalog::schema_of;
 
 use super::{
     SCHEMAS,

@@ -10,7 +10,7 @@ use datafusion::sql::{
         tokenizer::Span,
     },
 };
-use greylag_actors::coordinator::system_tables::postgres::schema_of;
+use greylag_ports::postgres_catalog::schema_of;
 use greylag_protocol::Result;
 
 use super::own_name;

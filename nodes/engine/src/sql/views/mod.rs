@@ -17,7 +17,7 @@ use datafusion::sql::{
         VisitorMut,
     },
 };
-use greylag_actors::ports::planner::Catalog;
+use greylag_ports::planner::Catalog;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     messages::control::TableName,

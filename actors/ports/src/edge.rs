@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use greylag_protocol::state::SECRET_OPTIONS;
 
-use crate::limits::bounds::Bound;
+use crate::bounds::Bound;
 
 /// One sub-query, as a connector sees it.
 #[derive(Debug, Clone)]

@@ -8,9 +8,17 @@ use greylag_protocol::{
     obligation::{Notice, TableObligation},
 };
 
-use crate::disclosure::VisibleMetrics;
+/// The metrics of a statement that a reader may see.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VisibleMetrics {
+    None,
+    /// Rows and bytes of the result.
+    Returned,
+    /// Also rows and bytes read, cost and times.
+    All,
+}
 
-/// Proof that a policy actor permitted this statement. Only the policy role can make one; the engine refuses
+/// Proof that a policy actor permitted this statement. Only the policy role makes one, which `tests/tidy` checks; the engine refuses
 /// (GL2005) to plan a table that it does not list.
 #[derive(Debug, Clone)]
 pub struct Grant {
@@ -19,7 +27,7 @@ pub struct Grant {
     tables: Vec<TableName>,
     /// Sorted by table.
     obligations: Vec<TableObligation>,
-    /// For masks that keep equal values equal.
+    /// The salt of masks that keep equal values equal.
     salt: Arc<[u8]>,
     reasons: Arc<Reasons>,
     visible_metrics: VisibleMetrics,
@@ -38,8 +46,8 @@ pub struct Reasons {
 }
 
 impl Reasons {
-    /// The grounds of one more decision about the same statement.
-    pub(crate) fn add(&mut self, decision: &Decision) {
+    /// Adds the reasons of one more decision about the same statement.
+    pub fn add(&mut self, decision: &Decision) {
         if !self.decided_by.contains(&decision.decided_by) {
             self.decided_by.push(decision.decided_by);
         }
@@ -50,39 +58,46 @@ impl Reasons {
     }
 }
 
+/// The policy role builds a grant with these functions.
+#[doc(hidden)]
 impl Grant {
-    /// Crate-private on purpose: see `policy`.
-    pub(crate) fn new(query: QueryId, epoch: Epoch, tables: Vec<TableName>) -> Self {
-        let (obligations, salt, reasons) = (Vec::new(), Arc::from([]), Arc::default());
+    pub fn new(query: QueryId, epoch: Epoch, tables: Vec<TableName>) -> Self {
         Self {
             query,
             epoch,
             tables,
-            obligations,
-            salt,
-            reasons,
+            obligations: Vec::new(),
+            salt: Arc::from([]),
+            reasons: Arc::default(),
             visible_metrics: VisibleMetrics::All,
             versions: Vec::new(),
         }
     }
-    /// With what is asked of the statement's tables.
-    pub(crate) fn with_obligations(self, obligations: Vec<TableObligation>, salt: Arc<[u8]>) -> Self {
+
+    /// Adds the row filters and masks of the statement's tables.
+    pub fn with_obligations(self, obligations: Vec<TableObligation>, salt: Arc<[u8]>) -> Self {
         Self { obligations, salt, ..self }
     }
-    /// For the tables that a statement names, after a decision about the inputs of those with `versions`.
-    pub(crate) fn with_versions(mut self, tables: Vec<TableName>, versions: Vec<(TableName, String)>) -> Self {
+
+    /// Turns a grant for the inputs of materialized views into one for the `tables` that the statement names.
+    pub fn with_versions(mut self, tables: Vec<TableName>, versions: Vec<(TableName, String)>) -> Self {
         self.obligations.retain(|obligation| tables.contains(&obligation.table));
         Self { tables, versions, ..self }
     }
-    /// It covers the tables of materialized views only in these versions.
-    pub fn versions(&self) -> &[(TableName, String)] {
-        &self.versions
-    }
-    pub(crate) fn on(self, reasons: Reasons) -> Self {
+
+    pub fn with_reasons(self, reasons: Reasons) -> Self {
         Self { reasons: Arc::new(reasons), ..self }
     }
-    pub(crate) fn telling(self, visible_metrics: VisibleMetrics) -> Self {
+
+    pub fn with_visible_metrics(self, visible_metrics: VisibleMetrics) -> Self {
         Self { visible_metrics, ..self }
+    }
+}
+
+impl Grant {
+    /// The grant covers the tables of materialized views only in these versions.
+    pub fn versions(&self) -> &[(TableName, String)] {
+        &self.versions
     }
     /// Which figures of the statement its principal may have.
     pub fn visible_metrics(&self) -> VisibleMetrics {

@@ -8,14 +8,14 @@ use async_trait::async_trait;
 use greylag_protocol::{NodeId, QueryId, Result, SourceName, statement::BatchStream};
 use serde::{Deserialize, Serialize};
 
-use super::planner::EdgeDirectory;
+use crate::edge_directory::EdgeDirectory;
 
 /// The workers that a plan may count on. Those that are down count too, so that a loss changes no plan: another
 /// coordinator may have to reproduce its rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WorkerLayout {
     pub count: usize,
-    /// How many of them have an edge of each of the statement's sources.
+    /// How many workers have an edge of each of the statement's sources.
     pub edges: BTreeMap<SourceName, usize>,
     /// Whether the principal may read only so much from edges. Work that an edge can do then stays there.
     pub has_budget: bool,
@@ -31,9 +31,9 @@ pub struct RunId {
 /// One of the copies of a stage, each with a share of its rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TaskId {
-    /// From 1.
+    /// Stages are numbered from 1.
     pub stage: u32,
-    /// From 0.
+    /// The tasks of a stage are numbered from 0.
     pub task: u32,
 }
 
@@ -48,12 +48,12 @@ impl fmt::Display for TaskId {
 pub struct TaskFigures {
     pub id: TaskId,
     pub node: NodeId,
-    /// Of its output.
+    /// Rows that the task has returned.
     pub rows: u64,
     pub bytes: u64,
     pub compute: Duration,
     pub spilled_bytes: u64,
-    /// Its operators with their figures, for `EXPLAIN ANALYZE`.
+    /// The task's operators with their metrics, for `EXPLAIN ANALYZE`.
     pub operators: Option<String>,
 }
 

@@ -26,9 +26,12 @@ use greylag_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-pub use super::grant::{Grant, Reasons};
-use super::worker::{Exchange, TaskSet, WorkerLayout, Workers};
-pub use greylag_cluster::environment::Cores;
+use crate::worker::{Exchange, TaskSet, WorkerLayout, Workers};
+pub use crate::{
+    cores::Cores,
+    edge_directory::EdgeDirectory,
+    grant::{Grant, Reasons},
+};
 
 /// What all sources offer, as one statement sees it from its first step to its last.
 #[derive(Debug, Clone, Default)]
@@ -112,7 +115,7 @@ pub struct Fallback {
     pub whole_tables: bool,
     /// A resumable statement returns the same rows in each run, even if that keeps it from the workers.
     pub repeats_rows: bool,
-    /// Each use of a common table computes only what it needs of it.
+    /// Each use of a CTE computes only what it needs of it.
     pub copies_common_tables: bool,
     /// No stages run on workers.
     pub one_node: bool,
@@ -165,7 +168,7 @@ pub enum Undivided {
 }
 
 impl SubqueryPlan {
-    /// Its SQL for people to read.
+    /// The sub-query's SQL for people to read.
     pub fn text(&self) -> String {
         let sql = self.shown.as_ref().unwrap_or(&self.sql);
         match self.part {
@@ -179,7 +182,7 @@ impl SubqueryPlan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Openings {
     Once,
-    /// It is part of a recursion.
+    /// The sub-query is part of a recursion.
     Repeated,
 }
 
@@ -265,16 +268,6 @@ pub struct ScanConditions {
     pub times: BTreeMap<String, Span>,
 }
 
-/// Who would serve a source now, and who would run stages.
-pub trait EdgeDirectory: Send + Sync {
-    fn edges(&self, source: &SourceName) -> Vec<NodeId>;
-
-    /// The first is this node, if it is one of them.
-    fn list_workers(&self) -> Vec<NodeId> {
-        Vec::new()
-    }
-}
-
 /// Columns of one table that a plan reads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ColumnsRead {
@@ -290,7 +283,7 @@ pub trait ExecutablePlan: Any + Send + Sync {
     fn subqueries(&self) -> Vec<SubqueryPlan>;
     /// About how much memory it takes with its operators, bytes.
     fn bytes(&self) -> usize;
-    /// Its operators, as `plan` of `system.queries` shows them. It contains no value of the statement.
+    /// The plan's operators, as `plan` of `system.queries` shows them. It contains no value of the statement.
     fn get_outline(&self) -> Option<Arc<str>> {
         None
     }
@@ -320,7 +313,7 @@ pub trait ExecutablePlan: Any + Send + Sync {
     fn largest_source(&self) -> Option<&SourceName> {
         None
     }
-    /// Whether it computes common tables once for all their uses. That takes memory, and may compute a column for rows
+    /// Whether the plan computes CTEs once for all their uses. That takes memory, and may compute a column for rows
     /// that only another use needs, and fail on them: see [`Fallback::copies_common_tables`].
     fn keeps_common_tables(&self) -> bool {
         false
@@ -373,7 +366,7 @@ pub trait QueryEngine: Send + Sync + 'static {
     fn view(&self, _sql: &str, _catalog: &Catalog, _views: &Views) -> Result<ViewQuery> {
         Err(MeshError::new(ErrorCode::Unsupported, "this engine has no views"))
     }
-    /// A digest of the query that a statement runs or explains, whatever its blanks and comments. `None` if its rows
+    /// A digest of the query that a statement runs or explains, whatever its whitespace and comments. `None` if its rows
     /// depend on more than its tables: on the clock, chance or the connection.
     fn digest_query(&self, _statement: &dyn ParsedStatement) -> Option<[u8; 32]> {
         None
