@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use greylag_cluster::{Environment, Mesh};
 use greylag_config::{Limits, Timing};
 use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, memories::Embedder, repair::Repairer};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -20,7 +21,7 @@ use crate::{
         planner::QueryEngine,
     },
     quota::Quotas,
-    results::ResultCache,
+    result_cache::ResultCache,
     roles::drain::Work,
     rpc::{Peers, RoleDirectory},
     spill::SpillSpace,
@@ -70,6 +71,8 @@ pub struct NodeCtx {
     pub work: Work,
     /// Fires when the node shuts down. Tasks that are no actors end on it.
     pub stopping: CancellationToken,
+    /// Permits for the calls that store or delete memories.
+    pub(crate) memory_writes: Arc<Semaphore>,
     pub(crate) chaos: Chaos,
     pub(crate) peers: OnceLock<Arc<dyn Peers>>,
 }

@@ -2,6 +2,7 @@
 //! on the coordinator. They reach the engine and the connectors through the traits of `greylag-ports`, so this crate
 //! does not depend on DataFusion.
 
+mod admin;
 pub mod audit;
 mod chaos;
 #[cfg(test)]
@@ -18,6 +19,8 @@ mod faults;
 mod fixture;
 pub mod history;
 pub mod limits;
+mod management;
+mod memories;
 pub mod metrics;
 pub mod node;
 #[cfg(test)]
@@ -29,11 +32,15 @@ pub mod ports;
 pub mod quota;
 mod rebatch;
 mod recorder;
-pub mod results;
+pub mod result_cache;
 pub mod roles;
 pub mod rpc;
+mod scheduler;
+pub mod service;
 pub mod spill;
 pub mod supervision;
+mod system_catalog;
+pub mod system_tables;
 pub mod task;
 pub mod trace;
 pub mod worker;
@@ -41,6 +48,8 @@ pub mod worker;
 pub use context::NodeCtx;
 pub use greylag_ports::stop;
 pub use node::{Node, NodeParts, PeersKind};
+#[doc(hidden)]
+pub use result_cache as results;
 pub use rpc::{Peers, RoleDirectory, RoleMessage, Wire};
 pub use supervision::tree::ActorTree;
 pub use supervision::{ActorHome, Budget, ChildSpec, Restart, Strategy, Supervisor, SupervisorRef};

@@ -25,7 +25,7 @@ use std::{sync::Arc, time::Duration};
 use greylag_cluster::Mesh;
 use greylag_config::{Limits, Timing};
 use greylag_protocol::{MeshError, Result, frame::StreamTag, state::Role, statement::StatementService};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -36,7 +36,7 @@ use crate::{
     events::Events,
     history::{History, HistoryParts},
     limits::bounds::Bounds,
-    planner, policy,
+    memories, planner, policy,
     ports::{
         coordinator::BearerIssuer,
         edge::{ConnectorFactory, Secrets},
@@ -50,6 +50,7 @@ use crate::{
         source_health,
     },
     rpc::{ClusterPeers, Peers, RoleDirectory, StreamPeers},
+    service,
     spill::SpillSpace,
     supervision::{ActorHome, Budget, ChildSpec, Strategy, Supervisor, SupervisorRef},
     task::Computing,
@@ -148,9 +149,9 @@ impl Node {
     }
 
     /// Executes statements through the coordinator of this node, which is looked up at each call: see
-    /// [`coordinator::statements`].
+    /// [`service::statements`].
     pub fn statements(&self) -> Arc<dyn StatementService> {
-        coordinator::statements(&self.ctx)
+        service::statements(&self.ctx)
     }
 
     /// Why statements cannot start on this node at the moment, for orchestrators and load balancers. Empty if they can.
@@ -211,7 +212,7 @@ impl Drop for Node {
 pub(crate) fn role_specs(ctx: &Arc<NodeCtx>) -> RoleSpecs {
     let ctx = ctx.clone();
     Arc::new(move |role| match role {
-        Role::Coordinator => coordinator::child_spec(&ctx),
+        Role::Coordinator => service::coordinator_spec(&ctx),
         Role::Planner => planner::child_spec(&ctx),
         Role::Policy => policy::child_spec(&ctx),
         Role::Edge(source) => edge::child_spec(&ctx, source.clone()),
@@ -258,6 +259,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
         embedder: Default::default(),
         work: Work::default(),
         stopping: CancellationToken::new(),
+        memory_writes: Arc::new(Semaphore::new(memories::WRITES_MAX)),
         chaos: Default::default(),
         peers: std::sync::OnceLock::new(),
     })

@@ -82,7 +82,8 @@ async fn the_planner_plans_nothing_that_no_decision_covers() {
     world.rows(&anybody(), "stream a").await.unwrap();
     let ctx = world.node(0).ctx().clone();
     let planner = ctx.directory.handle::<dyn Planner>(&Role::Planner).unwrap();
-    let schema = crate::coordinator::get_schema(&ctx, &SourceName::new("a").unwrap(), world.id(1), PATIENCE).await;
+    let schema =
+        crate::coordinator::edges::get_schema(&ctx, &SourceName::new("a").unwrap(), world.id(1), PATIENCE).await;
     let sources = BTreeMap::from([(SourceName::new("a").unwrap(), Arc::new(schema.unwrap()))]);
     let catalog = Arc::new(Catalog { sources, ..Catalog::default() });
     let [requested, other] = [1, 2].map(|n| QueryId(uuid::Uuid::from_u128(n)));

@@ -12,18 +12,20 @@ use greylag_protocol::{
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent};
 use tokio::time::Instant;
 
-use super::{Coordinator, catalog::CatalogHandle, jobs::notes::Known, watch_revocations};
+use super::{Coordinator, Features, catalog::CatalogHandle, jobs::notes::Known, watch_revocations};
 use crate::{
     NodeCtx, RoleMessage, Wire, observation, ports::coordinator::SubqueryHost, rpc::RoleGuard, task::TaskGuard,
 };
 
-pub struct CoordinatorActor;
+pub struct CoordinatorActor {
+    pub features: Arc<dyn Features>,
+}
 
 pub struct State {
     coordinator: Arc<Coordinator>,
     _revocations: TaskGuard,
     _pings: TaskGuard,
-    _runs: TaskGuard,
+    _schedules: TaskGuard,
     /// Dropped with the actor: gateways find no coordinator then.
     _guards: [RoleGuard; 3],
 }
@@ -41,14 +43,14 @@ impl Actor for CoordinatorActor {
 
     async fn pre_start(&self, myself: ActorRef<RoleMessage>, ctx: Arc<NodeCtx>) -> Result<State, ActorProcessingErr> {
         let catalog = CatalogHandle::spawn(&ctx, myself.get_cell()).await?;
-        let coordinator = Arc::new(Coordinator::new(ctx.clone(), myself.get_cell(), catalog));
+        let coordinator = Arc::new(Coordinator::new(ctx.clone(), myself.get_cell(), catalog, self.features.clone()));
         let offered = ctx.directory.offer(Role::Coordinator, coordinator.clone());
         let hosting = ctx.directory.offer::<dyn SubqueryHost>(Role::Coordinator, coordinator.clone());
         let entered = ctx.directory.enter(Role::Coordinator, myself);
         let watching = watch_revocations(Arc::downgrade(&coordinator), ctx.clone());
         let pings = TaskGuard::control(coordinator.health.clone().watch_edges());
         Ok(State {
-            _runs: TaskGuard::control(super::runs::keep_schedules(ctx)),
+            _schedules: TaskGuard::control(self.features.keep_schedules(ctx)),
             coordinator,
             _pings: pings,
             _revocations: TaskGuard::control(watching),
@@ -146,7 +148,9 @@ impl State {
             ControlRequest::ReserveTurns { key, count } => {
                 ControlReply::Turns(self.coordinator.rates.reserve_turns(&key, count))
             }
-            ControlRequest::IssueBearer(request) => super::bearer::answer(&self.coordinator.ctx, &request),
+            ControlRequest::IssueBearer(request) => {
+                self.coordinator.features.sign_bearer(&self.coordinator.ctx, &request)
+            }
             request => observation::answer_or_refuse(&self.coordinator.ctx, &request, "a coordinator decides nothing"),
         }
     }

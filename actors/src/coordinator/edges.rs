@@ -64,7 +64,7 @@ pub async fn some_edge(ctx: &NodeCtx, source: &SourceName) {
 
 /// How much longer an edge of the source is expected back. A node that stops cleanly is usually being restarted, and
 /// keeps the role only if no other node can take it.
-pub(super) fn find_restart_grace(ctx: &NodeCtx, source: &SourceName) -> Duration {
+pub fn find_restart_grace(ctx: &NodeCtx, source: &SourceName) -> Duration {
     let state = ctx.mesh.state();
     let holders = state.held.get(&Role::Edge(source.clone())).into_iter().flatten();
     let stopped = holders.filter_map(|node| ctx.mesh.find_clean_stop(*node)).max();
@@ -112,7 +112,7 @@ pub async fn get_schema(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within
 }
 
 /// Has one edge make a round trip to its source.
-pub(super) async fn ping_edge(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within: Duration) -> Result<()> {
+pub async fn ping_edge(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within: Duration) -> Result<()> {
     if edge == ctx.node {
         return local_edge(ctx, source)?.ping(within).await.map(drop);
     }
@@ -124,7 +124,7 @@ pub(super) async fn ping_edge(ctx: &NodeCtx, source: &SourceName, edge: NodeId, 
 }
 
 /// Has one edge choose a version of each table.
-pub(super) async fn pin_tables(
+pub async fn pin_tables(
     ctx: &NodeCtx,
     source: &SourceName,
     edge: NodeId,
@@ -141,12 +141,7 @@ pub(super) async fn pin_tables(
     }
 }
 
-pub(super) async fn list_files(
-    ctx: &NodeCtx,
-    source: &SourceName,
-    edge: NodeId,
-    within: Duration,
-) -> Result<Vec<FileRow>> {
+pub async fn list_files(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within: Duration) -> Result<Vec<FileRow>> {
     if edge == ctx.node {
         return local_edge(ctx, source)?.list_files(within).await;
     }
@@ -157,7 +152,7 @@ pub(super) async fn list_files(
 }
 
 /// Has the nearest edge take one step of writing.
-pub(super) async fn write_table(
+pub async fn write_table(
     ctx: &NodeCtx,
     source: &SourceName,
     request: WriteRequest,

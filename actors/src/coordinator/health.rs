@@ -31,13 +31,13 @@ const FIRST_PINGS_MAX: usize = 16;
 
 /// One way to a source.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Route {
+pub struct Route {
     pub source: SourceName,
     pub version: u64,
     pub edge: NodeId,
 }
 
-pub(super) struct SourceHealth {
+pub struct SourceHealth {
     ctx: Arc<NodeCtx>,
     catalog: CatalogHandle,
     circuits: Arc<Circuits>,

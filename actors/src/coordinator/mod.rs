@@ -1,36 +1,31 @@
 //! The coordinator role: runs statements for the gateways of its node.
 //!
 //! Owns: the admission queue, the actors of running statements (linked to its own), results of background statements,
-//! the catalog of schemas, the health and circuits of sources, and the scheduled runs that it has claimed.
+//! the catalog of schemas, the health and circuits of sources, and the task of the scheduler.
 //! Calls: policy actors and other coordinators, through `Peers`; the planner of its node; edges, over data streams or
-//! directly on its node; workers, over stage streams; the embedding endpoint, and the webhooks of triggers.
-//! Called by: the gateways of its node, through `StatementService`; the worker of its node, for the sub-queries of
-//! stages; other coordinators, to cancel and to observe statements, and to run those whose largest source is here.
+//! directly on its node; workers, over stage streams; its neighbours, through `Features`.
+//! Called by: the gateways of its node and its neighbours, through `Statements`; the worker of its node, for the
+//! sub-queries of stages; other coordinators, to cancel and to observe statements, and to run those whose largest source
+//! is here.
 //! Lost on restart: running statements, whose readers get GL9001 or GL5005; results of background statements, which run
 //! again at the next poll; circuits.
 //! Recovered on restart: the catalog, from the replicated state and the edges; open runs, from that state.
 
 mod actor;
-mod admin;
-mod bearer;
-mod catalog;
+mod background;
+pub(crate) mod catalog;
 mod circuits;
-mod commands;
-mod edges;
-mod health;
+pub(crate) mod edges;
+pub(crate) mod health;
 mod jobs;
-mod memories;
-mod preview;
 pub mod query;
 mod rates;
-mod repair;
+pub(crate) mod repair_mode;
 pub mod replay_buffer;
-mod runs;
-mod service;
+pub(crate) mod statements;
 pub mod subquery;
-pub mod system_tables;
 mod translations;
-mod watch;
+pub(crate) mod watch;
 
 use std::{
     collections::BTreeMap,
@@ -38,28 +33,7 @@ use std::{
     time::Duration,
 };
 
-use greylag_cluster::Incoming;
-use greylag_protocol::{
-    ErrorCode, JobId, MeshError, QueryId, Result,
-    dialect::StatementDialect,
-    messages::control::JobNote,
-    owner::Owner,
-    principal::Principal,
-    state::{CredentialStatus, Governance, Role},
-    statement::{Session, StatementService},
-};
-use parking_lot::Mutex;
-use ractor::ActorCell;
-use tokio::{
-    sync::{Semaphore, mpsc},
-    time::{Instant, timeout, timeout_at},
-};
-use uuid::Uuid;
-
-#[cfg(test)]
-pub(crate) use self::edges::get_schema;
 use self::{
-    admin::policy_validator::ProblemCache,
     catalog::CatalogHandle,
     circuits::Circuits,
     health::SourceHealth,
@@ -68,10 +42,37 @@ use self::{
     rates::Rates,
     translations::Translations,
 };
+use futures::future::BoxFuture;
+use greylag_cluster::Incoming;
+use greylag_protocol::{
+    ErrorCode, JobId, MeshError, QueryId, Result,
+    dialect::StatementDialect,
+    messages::control::{BearerRequest, ControlReply, JobNote},
+    owner::Owner,
+    principal::Principal,
+    state::{CredentialStatus, Governance, Role},
+    statement::Session,
+};
+use parking_lot::Mutex;
+use ractor::ActorCell;
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout, timeout_at},
+};
+use uuid::Uuid;
+
 use crate::{
     ChildSpec, NodeCtx,
     history::QueryHistory,
     limits::{admission_queue::AdmissionQueue, bounds::Bound},
+    ports::planner::SystemTables,
+};
+
+// These items have moved, and programs may still name them here.
+#[doc(hidden)]
+pub use crate::{
+    service::{coordinator_spec as child_spec, statements},
+    system_tables,
 };
 
 /// Longest wait for a role of this node that is being restarted.
@@ -79,22 +80,29 @@ pub const HANDLE_WAIT_MAX: Duration = Duration::from_millis(1_000);
 /// Longest time until a statement is stopped whose key has expired.
 const REVOCATION_LOOK: Duration = Duration::from_millis(1_000);
 
-/// The role's actor, for the supervisor of roles. One on a node.
-pub fn child_spec(ctx: &Arc<NodeCtx>) -> ChildSpec {
+/// What the coordinator needs of its neighbours. They import the coordinator, so it reaches them only through this.
+pub(crate) trait Features: Send + Sync + 'static {
+    /// Returns the system tables as the session's principal sees them.
+    fn open_system_tables(&self, coordinator: Arc<Coordinator>, session: Session) -> Arc<dyn SystemTables>;
+    /// Runs the scheduled jobs that this node claims, until the future is dropped.
+    fn keep_schedules(&self, ctx: Arc<NodeCtx>) -> BoxFuture<'static, ()>;
+    /// Answers a coordinator that needs a bearer token signed, and does not hold the key.
+    fn sign_bearer(&self, ctx: &Arc<NodeCtx>, request: &BearerRequest) -> ControlReply;
+}
+
+/// Describes the role's actor, for the supervisor of roles.
+pub(crate) fn spec_with(ctx: &Arc<NodeCtx>, features: Arc<dyn Features>) -> ChildSpec {
     let name = Role::Coordinator.to_string();
-    let (full, ctx) = (ctx.name(&name), ctx.clone());
-    ChildSpec::of(name, full, move || (actor::CoordinatorActor, ctx.clone()))
+    let full_name = ctx.name(&name);
+    let ctx = ctx.clone();
+    ChildSpec::of(name, full_name, move || (actor::CoordinatorActor { features: features.clone() }, ctx.clone()))
 }
 
 /// The task that accepts statements of other coordinators. Every node runs it; one without the role declines them.
 pub fn moved_spec(ctx: &Arc<NodeCtx>, streams: mpsc::Receiver<Incoming>) -> ChildSpec {
-    let (node, streams) = (ctx.clone(), Arc::new(tokio::sync::Mutex::new(streams)));
+    let node = ctx.clone();
+    let streams = Arc::new(tokio::sync::Mutex::new(streams));
     ChildSpec::task(&ctx.home, "moved-accept", move || query::moved::accept(node.clone(), streams.clone()))
-}
-
-/// The coordinator of this node as gateways see it: it outlives the role's actor, and answers GL5005 while none runs.
-pub fn statements(ctx: &Arc<NodeCtx>) -> Arc<dyn StatementService> {
-    Arc::new(service::Statements::new(ctx.clone()))
 }
 
 /// What the role's actor, its statements and the gateways share while the actor lives.
@@ -105,18 +113,17 @@ pub struct Coordinator {
     statements: AdmissionQueue,
     /// Watched statements. Nobody waits for a place among them.
     watched: AdmissionQueue,
-    history: QueryHistory,
-    circuits: Arc<Circuits>,
-    health: Arc<SourceHealth>,
+    pub(crate) history: QueryHistory,
+    pub(crate) circuits: Arc<Circuits>,
+    pub(crate) health: Arc<SourceHealth>,
     jobs: Jobs,
     notes: JobNotes,
-    catalog: CatalogHandle,
+    pub(crate) catalog: CatalogHandle,
     described: DescribedQueries,
     translations: Translations,
     rates: Rates,
-    policy_problems: ProblemCache,
+    features: Arc<dyn Features>,
     snapshot_permits: SnapshotPermits,
-    memory_writes: Arc<Semaphore>,
     running: Mutex<BTreeMap<QueryId, Running>>,
 }
 
@@ -128,7 +135,7 @@ struct Running {
 }
 
 impl Coordinator {
-    fn new(ctx: Arc<NodeCtx>, cell: ActorCell, catalog: CatalogHandle) -> Self {
+    fn new(ctx: Arc<NodeCtx>, cell: ActorCell, catalog: CatalogHandle, features: Arc<dyn Features>) -> Self {
         let circuits = Arc::<Circuits>::default();
         let health = SourceHealth::new(ctx.clone(), catalog.clone(), circuits.clone());
         let limits = &ctx.limits;
@@ -141,7 +148,6 @@ impl Coordinator {
             Arc::new(Bound::of(0)),
         );
         Self {
-            memory_writes: Arc::new(Semaphore::new(memories::WRITES_MAX)),
             statements,
             watched,
             cell,
@@ -154,7 +160,7 @@ impl Coordinator {
             described: DescribedQueries::default(),
             translations: Translations::default(),
             rates: Rates::new(&ctx),
-            policy_problems: ProblemCache::default(),
+            features,
             snapshot_permits: Default::default(),
             running: Mutex::default(),
             ctx,
@@ -167,7 +173,7 @@ impl Coordinator {
     }
 
     /// A text of the session's dialect in the engine's SQL. This may compute for long.
-    fn translate(&self, session: &Session, sql: &str) -> Result<String> {
+    pub(crate) fn translate(&self, session: &Session, sql: &str) -> Result<String> {
         match session.options.dialect {
             StatementDialect::PostgreSql => Ok(sql.to_owned()),
             other => Ok(self.translations.translate(self.ctx.engine.as_ref(), other, sql)?.sql.clone()),
@@ -181,7 +187,8 @@ impl Coordinator {
 
     /// An id that sorts by time.
     fn query_id(&self) -> QueryId {
-        let (random, mut tail) = (Uuid::new_v4(), [0; 10]);
+        let random = Uuid::new_v4();
+        let mut tail = [0; 10];
         tail.copy_from_slice(&random.as_bytes()[..10]);
         QueryId(uuid::Builder::from_unix_timestamp_millis(self.ctx.environment.clock.unix_ms(), &tail).into_uuid())
     }
@@ -239,7 +246,8 @@ impl Coordinator {
 
 /// Whether the credentials that have named this principal are still good.
 fn credential_holds(ctx: &NodeCtx, principal: &Principal) -> bool {
-    let (state, now_unix_ms) = (ctx.mesh.state(), ctx.environment.clock.unix_ms());
+    let state = ctx.mesh.state();
+    let now_unix_ms = ctx.environment.clock.unix_ms();
     principal.credentials().all(|credential| state.governance.status(credential, now_unix_ms) != CredentialStatus::Over)
 }
 

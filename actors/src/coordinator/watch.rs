@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// Watched statements of a node. Each keeps room for its last record, and the others need some too.
-pub(super) const WATCHED_MAX: u64 = WAITING_RECORDS_MAX / 2;
+pub const WATCHED_MAX: u64 = WAITING_RECORDS_MAX / 2;
 /// Longest time for one run, the wait for its turn included.
 const RUN_MAX: Duration = Duration::from_secs(10);
 /// After this time without a successful run, the watch ends: nobody should take an old result for the current one.
@@ -60,7 +60,7 @@ struct Watch {
 }
 
 /// Begins to watch. GL1005 for a statement that reads a source; otherwise errors as of any other statement.
-pub(super) async fn watch(
+pub async fn watch(
     coordinator: Arc<Coordinator>,
     session: &Session,
     sql: &str,

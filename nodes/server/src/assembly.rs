@@ -16,7 +16,7 @@ use greylag_actors::{
         coordinator::BearerIssuer,
         edge::{ConnectorFactory, Secrets},
     },
-    results::{CacheParts, ResultCache},
+    result_cache::{CacheParts, ResultCache},
 };
 use greylag_cluster::{Environment, Mesh, MeshStart};
 use greylag_config::{Limits, NodeConfig};

@@ -16,9 +16,9 @@ use greylag_protocol::{
     statement::Session,
 };
 
+use super::requested;
 use crate::{
     NodeCtx,
-    coordinator::query::decision::requested,
     policy::port::visibility_of,
     ports::planner::{Catalog, ParsedStatement, References},
 };

@@ -6,6 +6,7 @@ pub mod core;
 #[cfg(test)]
 mod core_test;
 mod known;
+mod requested;
 mod views;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -21,6 +22,7 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
+pub use self::requested::requested;
 use self::{
     actor::{CatalogActor, CatalogMessage, has_files},
     core::CatalogView,

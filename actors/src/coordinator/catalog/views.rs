@@ -18,8 +18,9 @@ use parking_lot::Mutex;
 use super::{
     CatalogHandle,
     known::{is_own, known},
+    requested,
 };
-use crate::{coordinator::query::decision::requested, policy::port::may_read_stored, ports::planner::ParsedStatement};
+use crate::{policy::port::may_read_stored, ports::planner::ParsedStatement};
 
 const STATEMENTS_MAX: NonZeroUsize = NonZeroUsize::new(256).unwrap();
 /// Of one statement: readers with other rights get other views.

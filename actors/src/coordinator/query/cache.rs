@@ -16,7 +16,7 @@ use super::{
 use crate::{
     NodeCtx,
     ports::planner::{ExecutablePlan, Grant, References},
-    results::{CachedResult, Hit, Key, Landing, Lead, Recording, ResultCache, Tier},
+    result_cache::{CachedResult, Hit, Key, Landing, Lead, Recording, ResultCache, Tier},
 };
 
 /// Equal statements that a statement waits for, one after the other, before it runs beside them.

@@ -13,7 +13,7 @@ use greylag_protocol::{
 use super::state::Query;
 use crate::{
     ports::planner::{Grant, References},
-    results::{Key, digest_value},
+    result_cache::{Key, digest_value},
 };
 
 const OBLIGATIONS_BYTES_MAX: usize = 1 << 20;

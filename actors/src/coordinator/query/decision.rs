@@ -1,25 +1,18 @@
 //! Decision: whether the statement is permitted, and which row filters and masks apply. The request holds the tables'
 //! columns as the plan will see them, so that nothing is planned that was not decided about.
 
-use std::{sync::Arc, time::Duration};
-
-use arrow::datatypes::{Schema, SchemaRef};
-use greylag_protocol::{
-    ErrorCode, MeshError, QueryId, Result, SourceName,
-    messages::control::{RequestedTable, TableName},
-    schema::{Dialect, SourceSchema, TableSchema, WireSchema},
-    statement::Session,
-    versions::AsOf,
+use crate::{
+    coordinator::catalog::requested,
+    disclosure::is_kept_back,
+    policy::port::{AuthorizationRequest, Decided, decide},
+    ports::planner::{Grant, References},
 };
+use greylag_protocol::{QueryId, Result, statement::Session};
+use std::time::Duration;
+
 use tokio::time::timeout;
 
 use super::{restart::Restarts, state::Query};
-use crate::{
-    coordinator::system_tables,
-    disclosure::is_kept_back,
-    policy::port::{AuthorizationRequest, Decided, decide},
-    ports::planner::{Catalog, Grant, References},
-};
 
 /// Longest wait for log entries that this node lacks, after an edge has refused a decision as outdated.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
@@ -57,32 +50,4 @@ pub fn request(query: QueryId, session: &Session, references: &References) -> Re
     let Session { principal, claims, .. } = session.clone();
     let action = references.statement.action();
     Ok(AuthorizationRequest { query, principal, action, origin: session.gateway.to_string(), tables, claims })
-}
-
-/// A table as a plan over this catalog would see it.
-pub fn requested(table: &TableName, catalog: &Catalog) -> Result<RequestedTable> {
-    let columns = match system_tables::schema_of(table) {
-        Some(schema) => Some(schema),
-        None => SourceName::new(table.source.clone()).ok().and_then(|source| {
-            let source = catalog.sources.get(&source)?;
-            let found = source.tables.iter().find(|t| t.schema == table.schema && t.name == table.table)?;
-            Some(add_past_columns(found, source))
-        }),
-    };
-    let gone = || MeshError::new(ErrorCode::UnknownTable, format!("table `{table}` is not known"));
-    Ok(RequestedTable { table: table.clone(), columns: WireSchema(columns.ok_or_else(gone)?) })
-}
-
-/// The columns of a table, and those that only its past versions in the catalog have.
-fn add_past_columns(table: &TableSchema, source: &SourceSchema) -> SchemaRef {
-    let mut columns = table.every_column();
-    let is_past = |other: &&TableSchema| {
-        other.schema == table.schema && matches!(AsOf::split_name(&other.name), (name, Some(_)) if name == table.name)
-    };
-    let versions = source.tables.iter().take_while(|_| source.dialect == Dialect::DataFusion).filter(is_past);
-    for past in versions.map(TableSchema::every_column) {
-        let more = past.fields().iter().filter(|field| columns.field_with_name(field.name()).is_err());
-        columns = Arc::new(Schema::new(columns.fields().iter().chain(more).cloned().collect::<Vec<_>>()));
-    }
-    columns
 }

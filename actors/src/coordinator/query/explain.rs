@@ -4,7 +4,7 @@ use greylag_protocol::step::Step;
 
 use super::{admission, cache, cost, dialect, state::Query};
 use crate::{
-    coordinator::repair,
+    coordinator::repair_mode,
     ports::planner::{Grant, References},
 };
 
@@ -35,7 +35,7 @@ pub async fn steps(query: &Query, references: &References, grant: &Grant) -> Vec
         (Step::Dialect, dialect::describe(query)),
         (Step::Snapshot, listed(query.pins.lock().describe(references).iter())),
         (Step::Execution, "sub-queries as above, the rest at a coordinator".to_owned() + &cache.unwrap_or_default()),
-        (Step::Repair, repair::describe(ctx, &query.session).to_owned()),
+        (Step::Repair, repair_mode::describe(ctx, &query.session).to_owned()),
         (Step::Metering, "charged before rows leave, by the prices of the settings".to_owned()),
         (Step::Audit, format!("mode {}", ctx.audit.mode().as_str())),
     ]

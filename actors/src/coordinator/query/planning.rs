@@ -9,7 +9,7 @@ use greylag_protocol::{ErrorCode, MeshError, Result, state::Role, statement::Ses
 use super::{crew::count_workers, explain, restart::Restarts, state::Query};
 use crate::{
     NodeCtx,
-    coordinator::{Coordinator, HANDLE_WAIT_MAX, edges::LiveEdges, handle_within, system_tables::Tables},
+    coordinator::{Coordinator, HANDLE_WAIT_MAX, edges::LiveEdges, handle_within},
     ports::planner::{ExecutablePlan, Grant, PlanRequest, Planner, References},
 };
 
@@ -53,7 +53,7 @@ pub fn request(
         workers: count_workers(&coordinator.ctx, &session.principal, grant.tables()),
         catalog: references.catalog.clone(),
         options: session.options.clone(),
-        system: Arc::new(Tables::new(coordinator.clone(), session.clone())),
+        system: coordinator.features.open_system_tables(coordinator.clone(), session.clone()),
         edges: Arc::new(LiveEdges(coordinator.ctx.clone())),
         steps: Vec::new(),
     }

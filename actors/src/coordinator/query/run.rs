@@ -33,7 +33,7 @@ use crate::{
         Coordinator,
         circuits::Circuits,
         replay_buffer::{Room, core::Buffering},
-        service::TIMEOUT_MAX,
+        statements::TIMEOUT_MAX,
         subquery::{self, Budget, LostEdges, Opening},
     },
     disclosure::is_kept_back,

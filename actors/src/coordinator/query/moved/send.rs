@@ -30,12 +30,12 @@ use crate::{
             core::{BufferedBatch, Buffering},
         },
         subquery::core::Rule,
-        system_tables,
     },
     disclosure::is_kept_back,
     exchange::node_lost,
     history::Attempt,
     ports::planner::Undivided,
+    system_catalog,
 };
 
 /// A statement is moved once.
@@ -46,7 +46,7 @@ const ATTEMPT: u32 = 1;
 pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restarts) -> Option<Result<BatchStream>> {
     let source = prepared.plan.largest_source().filter(|_| restarts.run() == 1 && query.moved.is_none())?;
     // Some of these show what only this node knows.
-    if prepared.grant.tables().iter().any(|table| system_tables::schema_of(table).is_some()) {
+    if prepared.grant.tables().iter().any(|table| system_catalog::schema_of(table).is_some()) {
         return None;
     }
     // Only this node knows which sources are left out.

@@ -36,7 +36,7 @@ use crate::{
             state::{Query, StatementRequest},
             tables,
         },
-        service::{Statements, TIMEOUT_MAX},
+        statements::{Statements, TIMEOUT_MAX},
     },
     exchange::compression,
     task::computed,

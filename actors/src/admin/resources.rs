@@ -1,0 +1,227 @@
+//! Declared resources: validates them, proposes them to the log, and names them in the audit log. A change is rejected
+//! if it would make a policy invalid for a table that this coordinator knows, because everything an invalid policy
+//! applies to is denied.
+
+use std::sync::Arc;
+
+use greylag_cluster::state::apply;
+use greylag_governance::policy::{NamePattern, TablePattern, is_built_in};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    principal::attribute,
+    state::{Command, ControlState, Outcome, Resource, ResourceId, TagPlace},
+    statement::{AdminReply, Session},
+};
+
+use super::{Beside, done, materialized, metadata, settings, sources, views};
+use crate::{
+    NodeCtx,
+    coordinator::Coordinator,
+    management::policy_validator::PolicyValidator,
+    scheduler::{validate_contract, validate_trigger},
+};
+
+pub(super) async fn put(
+    ctx: &Arc<NodeCtx>,
+    coordinator: Beside,
+    session: &Session,
+    resource: Resource,
+    expect_version: Option<u64>,
+) -> Result<AdminReply> {
+    let state = ctx.mesh.state();
+    let resource = match resource {
+        Resource::View(view) => {
+            let mut view = views::planned(ctx, &*coordinator?, session, state.views.clone(), &view).await?;
+            materialized::complete_view(&state, &mut view)?;
+            Resource::View(Box::new(view))
+        }
+        Resource::Dashboard(dashboard) => {
+            Resource::Dashboard(metadata::plan_dashboard(&coordinator?, session, &state.views, dashboard).await?)
+        }
+        other => {
+            validate(ctx, coordinator, &state, &other).await?;
+            other
+        }
+    };
+    let (by, now_unix_ms) = (session.principal.id.clone(), ctx.environment.clock.unix_ms());
+    let command = Command::PutResource { resource: resource.clone(), expect_version, by, now_unix_ms };
+    let reply = done(ctx.mesh.propose(command).await?)?;
+    if let Resource::View(view) = &resource {
+        materialized::erase_former_table(ctx, &state, &view.name, Some(view)).await;
+    }
+    Ok(reply)
+}
+
+pub(super) async fn check(
+    ctx: &Arc<NodeCtx>,
+    coordinator: Beside,
+    session: &Session,
+    resource: &Resource,
+    beside: Vec<Resource>,
+) -> Result<AdminReply> {
+    let mut state = (*ctx.mesh.state()).clone();
+    for other in beside {
+        check_alone(ctx, &other)?;
+        // Later views and panels may name it.
+        let other = match (other, resource) {
+            (Resource::View(view), Resource::View(_) | Resource::Dashboard(_)) => Resource::View(Box::new(
+                views::planned(ctx, &*coordinator.clone()?, session, state.views.clone(), &view).await?,
+            )),
+            (other, _) => other,
+        };
+        if let Outcome::Refused(error) = apply(&mut state, &Command::put(other)) {
+            return Err(error);
+        }
+    }
+    if let Resource::View(view) = resource {
+        let mut view = views::planned(ctx, &*coordinator?, session, state.views.clone(), view).await?;
+        materialized::complete_view(&state, &mut view)?;
+        return Ok(AdminReply::Fits { tables: 0 });
+    }
+    if let Resource::Dashboard(dashboard) = resource {
+        metadata::plan_dashboard(&coordinator?, session, &state.views, dashboard.clone()).await?;
+        return Ok(AdminReply::Fits { tables: 0 });
+    }
+    let tables = validate(ctx, coordinator, &state, resource).await?;
+    if let Resource::Description(_) | Resource::Term(_) | Resource::Organisation(_) = resource {
+        done(apply(&mut state, &Command::put(resource.clone())))?;
+    }
+    Ok(AdminReply::Fits { tables })
+}
+
+pub(super) async fn delete(
+    ctx: &NodeCtx,
+    coordinator: Beside,
+    session: &Session,
+    id: ResourceId,
+) -> Result<AdminReply> {
+    let state = ctx.mesh.state();
+    check_id(&id)?;
+    if let ResourceId::Source(name) = &id
+        && !state.sources.contains_key(name)
+    {
+        return Err(MeshError::new(ErrorCode::UnknownSource, format!("unknown source `{name}`")));
+    }
+    let policies_use_it = matches!(id, ResourceId::Tag(_) | ResourceId::Attribute(_));
+    let command = Command::DeleteResource {
+        id: id.clone(),
+        by: session.principal.id.clone(),
+        now_unix_ms: ctx.environment.clock.unix_ms(),
+    };
+    if policies_use_it {
+        check_harmless(&coordinator?, &state, &command).await?;
+    }
+    let reply = done(ctx.mesh.propose(command).await?)?;
+    if let ResourceId::View(name) = &id {
+        materialized::erase_former_table(ctx, &state, name, None).await;
+    }
+    Ok(reply)
+}
+
+/// Checks whether a resource could be put into this state. Returns the number of tables that a policy applies to.
+pub(super) async fn validate(
+    ctx: &NodeCtx,
+    coordinator: Beside,
+    state: &ControlState,
+    resource: &Resource,
+) -> Result<u64> {
+    check_alone(ctx, resource)?;
+    match resource {
+        Resource::Policy { id, text } => {
+            let coordinator = coordinator?;
+            return PolicyValidator::of(&coordinator, state.governance.clone()).fits(id, text).await;
+        }
+        Resource::Tag { .. } | Resource::Attribute { .. } => {
+            check_harmless(&coordinator?, state, &Command::put(resource.clone())).await?;
+        }
+        Resource::Contract(contract) => validate_contract(ctx, contract).await?,
+        Resource::Trigger(trigger) => validate_trigger(ctx, trigger).await.map_err(|error| MeshError {
+            message: format!("trigger `{}`: {}", trigger.name, error.message),
+            ..error
+        })?,
+        Resource::Source(_)
+        | Resource::Governance(_)
+        | Resource::Quota { .. }
+        | Resource::View(_)
+        | Resource::Term(_)
+        | Resource::Description(_)
+        | Resource::Organisation(_)
+        | Resource::Dashboard(_) => {}
+    }
+    Ok(0)
+}
+
+/// GL6003 with the first policy that is valid now and would be invalid after the change.
+async fn check_harmless(coordinator: &Arc<Coordinator>, state: &ControlState, change: &Command) -> Result<()> {
+    let mut changed = state.clone();
+    apply(&mut changed, change);
+    if changed.governance == state.governance {
+        return Ok(());
+    }
+    let after = PolicyValidator::of(coordinator, changed.governance).problems().await?;
+    if after.is_empty() {
+        return Ok(());
+    }
+    let before = PolicyValidator::of(coordinator, state.governance.clone()).problems().await?;
+    match after.into_iter().find(|(id, _)| !before.contains_key(id)) {
+        Some((_, problem)) => Err(problem),
+        None => Ok(()),
+    }
+}
+
+/// Checks what does not depend on other resources.
+fn check_alone(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
+    check_id(&resource.id())?;
+    match resource {
+        Resource::Source(spec) => sources::check(ctx, spec),
+        Resource::Tag { tag, places } => check_places(tag, places),
+        Resource::Governance(settings) => settings::check(settings),
+        Resource::Term(term) => metadata::check_term(term),
+        Resource::Description(description) => metadata::check_description(description),
+        Resource::Policy { .. }
+        | Resource::Attribute { .. }
+        | Resource::Quota { .. }
+        | Resource::View(_)
+        | Resource::Contract(_)
+        | Resource::Organisation(_)
+        | Resource::Trigger(_)
+        | Resource::Dashboard(_) => Ok(()),
+    }
+}
+
+fn check_id(id: &ResourceId) -> Result<()> {
+    let wrong = |why: String| Err(MeshError::new(ErrorCode::InvalidResource, why));
+    match id {
+        ResourceId::Tag(tag) if tag.trim().is_empty() => wrong(format!("tag `{tag}`: the name is empty")),
+        ResourceId::Attribute(name) if name.trim().is_empty() => wrong(format!("attribute `{name}` needs a name")),
+        ResourceId::Attribute(name) if is_built_in(name) || attribute::is_reserved(name) => {
+            wrong(format!("attribute `{name}` is built in and cannot be declared"))
+        }
+        ResourceId::Quota(key) if key.organisation.trim().is_empty() => {
+            wrong("a quota needs an organisation that is not empty".into())
+        }
+        ResourceId::Quota(key) if key.agent.as_ref().is_some_and(|agent| agent.trim().is_empty()) => {
+            wrong("a quota needs an agent that is not empty".into())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_places(tag: &str, places: &[TagPlace]) -> Result<()> {
+    let wrong = |why: String| Err(MeshError::new(ErrorCode::InvalidResource, format!("tag `{tag}`: {why}")));
+    if places.is_empty() {
+        return wrong("it has no places".into());
+    }
+    for place in places {
+        if TablePattern::parse(&place.tables).is_none() {
+            return wrong(format!(
+                "`{}` is not a table pattern such as `source.schema.*` or `source.schema.\"a.b\"`",
+                place.tables
+            ));
+        }
+        if place.columns.as_deref().is_some_and(|columns| NamePattern::new(columns.trim()).as_str().is_empty()) {
+            return wrong("the column pattern is empty".into());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,223 @@
+//! Checks policies against the tables that this coordinator knows, and explains them to administrators. It does not
+//! authorize statements: the policy role does.
+//!
+//! INVARIANT: every catalog table and system table is checked, each with the columns that the catalog has at that time.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use greylag_governance::policy::{
+    Catalog, Policy, PolicyDecision, PolicyEngine, Question, ReferencedTable, RequestContext, Tagging,
+};
+use greylag_protocol::{
+    Epoch, ErrorCode, MeshError, Result,
+    admin::{AccessSummary, Explanation, TableExplanation},
+    claims::Claims,
+    level::Level,
+    messages::control::{Action, TableName, Verdict},
+    principal::Principal,
+    schema::WireSchema,
+    state::{Governance, GovernanceSettings},
+};
+use tokio::sync::{Mutex, oneshot};
+
+use crate::{NodeCtx, coordinator::Coordinator, ports::planner, system_catalog};
+
+/// Why policies are invalid, by their ids.
+pub type Problems = BTreeMap<String, MeshError>;
+
+/// The problems of the stored policies. Finding them takes Cedar seconds with thousands of tables.
+#[derive(Default)]
+pub struct ProblemCache(Mutex<Option<(Epoch, Arc<planner::Catalog>, Problems)>>);
+
+impl ProblemCache {
+    /// `governance` must come from the log: a proposed change can have the epoch of another.
+    pub async fn find_problems(&self, coordinator: &Coordinator, governance: &Governance) -> Result<Problems> {
+        let catalog = coordinator.catalog.view().catalog.clone();
+        // Locked during the check, so that concurrent readers share it.
+        let mut cached = self.0.lock().await;
+        if let Some((since, checked, problems)) = &*cached
+            && (*since, &checked.sources) == (governance.decided_since, &catalog.sources)
+        {
+            return Ok(problems.clone());
+        }
+        let problems = PolicyValidator::over(&coordinator.ctx, catalog.clone(), governance.clone()).problems().await?;
+        *cached = Some((governance.decided_since, catalog, problems.clone()));
+        Ok(problems)
+    }
+}
+
+/// Policies, tags and attributes, with the tables to check them against.
+pub struct PolicyValidator {
+    ctx: Arc<NodeCtx>,
+    sources: Arc<planner::Catalog>,
+    governance: Governance,
+}
+
+impl PolicyValidator {
+    pub fn of(coordinator: &Coordinator, governance: Governance) -> Self {
+        Self::over(&coordinator.ctx, coordinator.catalog.view().catalog.clone(), governance)
+    }
+
+    /// Checks against the tables that one statement can see.
+    pub fn over(ctx: &Arc<NodeCtx>, sources: Arc<planner::Catalog>, governance: Governance) -> Self {
+        Self { ctx: ctx.clone(), sources, governance }
+    }
+
+    /// Returns the number of tables a policy applies to if it is valid for all of them, else GL6003.
+    pub async fn fits(self, id: &str, text: &str) -> Result<u64> {
+        let policy = Policy::parse(id, text)?;
+        // An older node could not parse it, and would deny everything.
+        if policy.is_about_management() && self.ctx.mesh.state().level < Level::RESULTS {
+            let message = format!("policy `{id}`: `Managed` needs protocol level {}", Level::RESULTS);
+            return Err(MeshError::new(ErrorCode::LevelTooLow, message));
+        }
+        if let Some(named) = policy.named().filter(|named| *named != id) {
+            let message = format!("policy `{id}`: its `@id` is `{named}`");
+            return Err(MeshError::new(ErrorCode::InvalidPolicy, message));
+        }
+        let ctx = self.ctx.clone();
+        away(&ctx, move || self.engine().0.check(&policy).map(|reached| reached as u64)).await?
+    }
+
+    /// Returns the policies that are invalid for some table, with the reason.
+    pub async fn problems(self) -> Result<Problems> {
+        let ctx = self.ctx.clone();
+        away(&ctx, move || {
+            let (engine, mut problems) = self.engine();
+            for policy in engine.policies() {
+                if let Err(problem) = engine.check(policy) {
+                    problems.insert(policy.id.clone(), problem);
+                }
+            }
+            problems
+        })
+        .await
+    }
+
+    /// Returns the decision for a statement that references these tables, and the result of each policy.
+    pub async fn explain(self, epoch: Epoch, requested: Asked) -> Result<Explanation> {
+        let ctx = self.ctx.clone();
+        away(&ctx, move || {
+            let decider = self.build_decider();
+            let PolicyDecision { verdict, obligations, policies, notices } = decider.decide(&requested);
+            let mut tables = Vec::new();
+            if !requested.tables.is_empty() {
+                for (table, words) in decider.ask(&requested, PolicyEngine::words)? {
+                    let of = obligations.iter().find(|obligation| obligation.table == table).cloned();
+                    let (filter, masks, hidden) = of.map(|o| (o.filter, o.masks, o.hidden)).unwrap_or_default();
+                    tables.push(TableExplanation { table, filter, masks, hidden, words });
+                }
+            }
+            let Asked { action, at_unix_ms, .. } = requested;
+            Ok(Explanation { action, verdict, epoch, at_unix_ms, policies, tables, notices })
+        })
+        .await?
+    }
+
+    /// For many questions about the same policies.
+    pub async fn into_decider(self) -> Result<Decider> {
+        let ctx = self.ctx.clone();
+        away(&ctx, move || self.build_decider()).await
+    }
+
+    fn build_decider(&self) -> Decider {
+        let (engine, unreadable) = self.engine();
+        Decider {
+            engine,
+            unreadable: unreadable.into_values().next(),
+            settings: self.governance.settings.value.clone(),
+        }
+    }
+
+    /// Also returns the policies that cannot be parsed: an older release may have accepted them.
+    fn engine(&self) -> (PolicyEngine, Problems) {
+        let mut unreadable = BTreeMap::new();
+        let mut policies = Vec::new();
+        for (id, stored) in &self.governance.policies {
+            match Policy::parse_stored(id, &stored.text) {
+                Ok(policy) => policies.push(policy),
+                Err(error) => {
+                    unreadable.insert(id.clone(), error);
+                }
+            }
+        }
+        let catalog = self.catalog();
+        (PolicyEngine::new(Epoch(0), policies, &catalog, self.governance.attributes.clone()), unreadable)
+    }
+
+    fn catalog(&self) -> Catalog {
+        let tags: Vec<Tagging> = self.governance.tags.iter().flat_map(|(tag, t)| Tagging::of(tag, &t.value)).collect();
+        let mut catalog = Catalog::default();
+        for (source, schema) in &self.sources.sources {
+            for table in &schema.tables {
+                let (schema, table_name) = (table.schema.clone(), table.name.clone());
+                let name = TableName { source: source.to_string(), schema, table: table_name };
+                catalog.add_table(name, &WireSchema(table.every_column()), &tags);
+            }
+        }
+        for (table, columns) in system_catalog::schemas() {
+            let name = system_catalog::system_table(table);
+            let columns = WireSchema(system_catalog::schema_of(&name).unwrap_or(columns));
+            catalog.add_table(name, &columns, &tags);
+        }
+        catalog
+    }
+}
+
+/// Decides as a policy actor would. Its decisions grant nothing.
+pub struct Decider {
+    engine: PolicyEngine,
+    unreadable: Option<MeshError>,
+    settings: GovernanceSettings,
+}
+
+impl Decider {
+    fn ask<T>(&self, asked: &Asked, answer: impl FnOnce(&PolicyEngine, &Question<'_>) -> T) -> T {
+        let referenced = asked.tables.iter().map(|table| ReferencedTable { table: table.clone(), columns: None });
+        let request_context = &RequestContext::new(&self.settings, &asked.origin, &asked.claims, asked.at_unix_ms);
+        let (principal, action, referenced) = (&asked.principal, asked.action, &referenced.collect::<Vec<_>>());
+        answer(&self.engine, &Question { principal, action, referenced, request_context })
+    }
+
+    fn decide(&self, asked: &Asked) -> PolicyDecision {
+        let mut decision = self.ask(asked, PolicyEngine::decide);
+        // An unreadable policy might forbid anything, so policy actors deny everything.
+        if let Some(error) = &self.unreadable {
+            decision.verdict = Verdict::Deny { reason: error.message.clone() };
+        }
+        decision
+    }
+
+    pub fn summarize(&self, asked: &Asked) -> AccessSummary {
+        let PolicyDecision { verdict, obligations, policies, .. } = self.decide(asked);
+        let mut summary = AccessSummary { policies, ..AccessSummary::default() };
+        if let Verdict::Deny { reason } = verdict {
+            return AccessSummary { denial: Some(reason), ..summary };
+        }
+        for obligation in &obligations {
+            let table = &obligation.table;
+            summary.row_filters.extend(obligation.filter.iter().map(|filter| format!("{table}: {filter}")));
+            summary.masks.extend(obligation.masks.iter().map(|mask| format!("{}: {mask}", table.column(&mask.column))));
+            summary.hidden.extend(obligation.hidden.iter().map(|hidden| table.column(&hidden.column)));
+        }
+        summary
+    }
+}
+
+/// A request to explain a decision.
+pub struct Asked {
+    pub principal: Principal,
+    pub action: Action,
+    pub tables: Vec<TableName>,
+    pub origin: String,
+    pub at_unix_ms: u64,
+    pub claims: Claims,
+}
+
+/// Runs long computations outside the async threads.
+pub async fn away<T: Send + 'static>(ctx: &NodeCtx, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    let (send, receive) = oneshot::channel();
+    // If the caller is gone, the result is dropped.
+    ctx.environment.blocking.run(Box::new(move || drop(send.send(work())))).await;
+    receive.await.map_err(|_| MeshError::internal("a policy check ended without a result"))
+}

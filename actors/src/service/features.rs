@@ -1,0 +1,43 @@
+//! Connects the coordinator to the neighbours that it calls, but must not import.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use greylag_protocol::{
+    messages::control::{BearerRequest, ControlReply},
+    statement::Session,
+};
+
+use crate::{
+    ChildSpec, NodeCtx,
+    admin::bearer,
+    coordinator::{self, Coordinator, Features},
+    management::policy_validator::ProblemCache,
+    ports::planner::SystemTables,
+    scheduler,
+    system_tables::Tables,
+};
+
+/// Describes the coordinator's actor with all its neighbours, for the supervisor of roles. A node has at most one.
+pub fn coordinator_spec(ctx: &Arc<NodeCtx>) -> ChildSpec {
+    coordinator::spec_with(ctx, Arc::new(Neighbours::default()))
+}
+
+#[derive(Default)]
+struct Neighbours {
+    policy_problems: Arc<ProblemCache>,
+}
+
+impl Features for Neighbours {
+    fn open_system_tables(&self, coordinator: Arc<Coordinator>, session: Session) -> Arc<dyn SystemTables> {
+        Arc::new(Tables::new(coordinator, session).with_problem_cache(self.policy_problems.clone()))
+    }
+
+    fn keep_schedules(&self, ctx: Arc<NodeCtx>) -> BoxFuture<'static, ()> {
+        Box::pin(scheduler::keep_schedules(ctx))
+    }
+
+    fn sign_bearer(&self, ctx: &Arc<NodeCtx>, request: &BearerRequest) -> ControlReply {
+        bearer::answer(ctx, request)
+    }
+}

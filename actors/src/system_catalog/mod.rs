@@ -1,0 +1,3 @@
+//! The names and columns of the system tables.
+
+pub use crate::system_tables::{schema_of, schemas, system_table};
