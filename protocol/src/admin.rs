@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     claims::Claims,
     filter::RowFilter,
     ids::{Epoch, NodeId, QueryId},
@@ -61,7 +61,7 @@ impl MeshOverview {
                 format!("several members have the name `{name}`: use one of the ids {}", ids.join(", "))
             }
         };
-        Err(MeshError::new(ErrorCode::InvalidResource, message))
+        Err(MeshError::invalid_resource(message))
     }
 }
 

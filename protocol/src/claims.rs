@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use crate::{
     Result,
-    error::{ErrorCode, MeshError},
+    error::MeshError,
     principal::{Principal, PrincipalKind, Priority, attribute},
     wire::unknown_fields::skip_unknown_fields_of_nodes,
 };
@@ -117,7 +117,7 @@ impl Principal {
             (listed, _) => {
                 let message =
                     format!("the credential requires the header `{header}` with one of: {}", listed.join(", "));
-                return Err(MeshError::new(ErrorCode::Denied, message));
+                return Err(MeshError::denied(message));
             }
         };
         self.attributes.insert(name.to_owned(), chosen);
@@ -131,7 +131,7 @@ impl Principal {
                 "the credential of `{}` does not allow acting for `{person}`: create one with `--may-act-for {person}`",
                 self.id
             );
-            return Err(MeshError::new(ErrorCode::Denied, message));
+            return Err(MeshError::denied(message));
         }
         if listed {
             self.attributes.insert(attribute::ACTS_FOR.into(), person.to_owned());
@@ -144,6 +144,7 @@ impl Principal {
 #[expect(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
 
     fn principal(kind: PrincipalKind, attributes: &[(&str, &str)]) -> Principal {
         let attributes = attributes.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();

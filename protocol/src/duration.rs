@@ -1,15 +1,26 @@
-//! Lengths of time as people declare them: `30s`, `5 minutes`, `1 day`.
+//! The length of a day, and lengths of time as people declare them: `30s`, `5 minutes`, `1 day`.
 
 use std::time::Duration;
+
+/// A day in UTC. Unix time has no leap seconds, so all days are equally long.
+pub const DAY: Duration = Duration::from_secs(86_400);
+/// Milliseconds of a day, for clock readings and limits, which are unsigned.
+pub const DAY_MS: u64 = DAY.as_secs() * 1_000;
+/// Seconds of a day, for values of SQL, which are signed.
+pub const DAY_SECONDS: i64 = DAY.as_secs() as i64;
+/// Milliseconds of a day, for values of SQL.
+pub const DAY_MILLIS: i64 = DAY_SECONDS * 1_000;
+/// Microseconds of a day, for values of SQL. Nanoseconds are in [`DAY_NANOS`](crate::text::calendar::DAY_NANOS).
+pub const DAY_MICROS: i64 = DAY_MILLIS * 1_000;
 
 /// Completes "must be".
 pub const DURATION_FORM: &str = "a number and a unit, such as `30s`, `5 minutes` or `1 day`, of at most 366 days";
 
-const DURATION_MS_MAX: u64 = 366 * 86_400_000;
+const DURATION_MS_MAX: u64 = 366 * DAY_MS;
 /// The longest first.
 const UNITS: [(u64, &str, &[&str]); 6] = [
-    (7 * 86_400_000, "week", &["w"]),
-    (86_400_000, "day", &["d"]),
+    (7 * DAY_MS, "week", &["w"]),
+    (DAY_MS, "day", &["d"]),
     (3_600_000, "hour", &["h"]),
     (60_000, "minute", &["m", "min"]),
     (1_000, "second", &["s", "sec"]),
@@ -39,6 +50,15 @@ pub fn write_duration(ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::text::calendar::DAY_NANOS;
+
+    #[test]
+    fn a_day_is_equally_long_in_all_units() {
+        assert_eq!(DAY_MS, 86_400_000);
+        assert_eq!(DAY_SECONDS, 86_400);
+        assert_eq!(DAY_MILLIS, 86_400_000);
+        assert_eq!(DAY_MICROS * 1_000, DAY_NANOS);
+    }
 
     #[test]
     fn a_duration_is_a_whole_number_and_a_unit() {

@@ -22,7 +22,10 @@ use utoipa::{
     openapi::{ArrayBuilder, Ref, RefOr, Schema},
 };
 
-use crate::error::{ErrorCode, MeshError, Result};
+use crate::{
+    error::{MeshError, Result},
+    name::quote_identifier,
+};
 
 /// Maximum number of nodes in a filter. Each value of a list counts as one.
 pub const FILTER_NODES_MAX: usize = 4_096;
@@ -129,7 +132,7 @@ impl TryFrom<Vec<FilterNode>> for RowFilter {
 
     /// Validates the nodes. GL4011 if they are not well formed.
     fn try_from(nodes: Vec<FilterNode>) -> Result<Self> {
-        let malformed = |what: &str| Err(MeshError::new(ErrorCode::MalformedFrame, format!("a row filter {what}")));
+        let malformed = |what: &str| Err(MeshError::malformed_frame(format!("a row filter {what}")));
         let size: usize = nodes.iter().map(size_of_node).sum();
         if nodes.is_empty() || size > FILTER_NODES_MAX {
             return malformed("is empty or too long");
@@ -310,14 +313,10 @@ impl fmt::Display for FilterValue {
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Term::Column(column) => write!(f, "{}", quoted(column)),
+            Term::Column(column) => write!(f, "{}", quote_identifier(column)),
             Term::Value(value) => write!(f, "{value}"),
         }
     }
-}
-
-fn quoted(column: &str) -> String {
-    format!("\"{}\"", column.replace('"', "\"\""))
 }
 
 /// Readable, SQL-like text for audit, EXPLAIN and `policy why`. Never parsed.
@@ -332,8 +331,8 @@ impl fmt::Display for RowFilter {
             };
             texts.push(match node {
                 FilterNode::Constant(constant) => constant.to_string(),
-                FilterNode::IsNull(column) => format!("{} IS NULL", quoted(column)),
-                FilterNode::IsNotNull(column) => format!("{} IS NOT NULL", quoted(column)),
+                FilterNode::IsNull(column) => format!("{} IS NULL", quote_identifier(column)),
+                FilterNode::IsNotNull(column) => format!("{} IS NOT NULL", quote_identifier(column)),
                 FilterNode::Compare { op, left, right } => {
                     let op = match op {
                         Comparison::Equal => "=",
@@ -345,7 +344,7 @@ impl fmt::Display for RowFilter {
                 }
                 FilterNode::In { column, values } => {
                     let values: Vec<String> = values.iter().map(ToString::to_string).collect();
-                    format!("{} IN ({})", quoted(column), values.join(", "))
+                    format!("{} IN ({})", quote_identifier(column), values.join(", "))
                 }
                 FilterNode::Like { column, pattern } => {
                     let parts = pattern.iter().map(|part| match part {
@@ -354,7 +353,7 @@ impl fmt::Display for RowFilter {
                             text.replace('\\', "\\\\").replace('%', "\\%").replace('_', "\\_").replace('\'', "''")
                         }
                     });
-                    format!("{} LIKE '{}'", quoted(column), parts.collect::<String>())
+                    format!("{} LIKE '{}'", quote_identifier(column), parts.collect::<String>())
                 }
                 FilterNode::Not(at) => format!("NOT {}", operand(at)),
                 FilterNode::And(all) => joined(all, " AND ", "true"),
@@ -369,6 +368,7 @@ impl fmt::Display for RowFilter {
 #[expect(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
 
     fn text(s: &str) -> FilterValue {
         FilterValue::Text(s.into())

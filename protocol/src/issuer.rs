@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::principal::attribute;
+
 /// Default for how much the clocks of issuer and node may differ, seconds.
 pub const LEEWAY_SECS: u64 = 30;
 /// Maximum leeway, seconds. With more, expiry would mean little.
@@ -20,4 +22,46 @@ pub enum SigningAlgorithm {
     ES384,
     #[serde(rename = "EdDSA")]
     EdDsa,
+}
+
+/// Names of the claims to read; dots separate nested objects.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ClaimsConfig {
+    pub subject: String,
+    pub roles: String,
+    pub groups: String,
+    pub organisation: String,
+    pub agent_id: String,
+    pub framework: String,
+    /// The highest priority that the token's holder may request.
+    pub priority: String,
+    /// Lists of the persons, agents and frameworks among which the holder may choose per call.
+    pub may_act_for: String,
+    pub may_be_agent: String,
+    pub may_use_framework: String,
+    pub kind: String,
+    pub scope: String,
+    /// Further claims to copy into attributes of the same name.
+    pub attributes: Vec<String>,
+}
+
+impl Default for ClaimsConfig {
+    fn default() -> Self {
+        Self {
+            subject: "sub".into(),
+            roles: "roles".into(),
+            groups: "groups".into(),
+            organisation: attribute::ORGANISATION.into(),
+            agent_id: attribute::AGENT_ID.into(),
+            framework: attribute::FRAMEWORK.into(),
+            priority: attribute::PRIORITY.into(),
+            may_act_for: "may_act_for".into(),
+            may_be_agent: "may_be_agent".into(),
+            may_use_framework: "may_use_framework".into(),
+            kind: "kind".into(),
+            scope: "scope".into(),
+            attributes: Vec::new(),
+        }
+    }
 }

@@ -50,7 +50,12 @@ pub fn part(name: &str) -> Cow<'_, str> {
     if !name.is_empty() && name.trim() == name && !name.contains(MARKS) {
         return Cow::Borrowed(name);
     }
-    Cow::Owned(format!("\"{}\"", name.replace('"', "\"\"")))
+    Cow::Owned(quote_identifier(name))
+}
+
+/// Writes a name as a quoted identifier of SQL: always between double quotes, with the quotes inside it doubled.
+pub fn quote_identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// Writes all parts, separated by dots.
@@ -136,6 +141,13 @@ mod tests {
             assert_eq!(read(wrong), None, "{wrong}");
         }
         assert_eq!(listed(" a.*.b , ,\"x,y\".\"\"\",\".c,"), ["a.*.b", "\"x,y\".\"\"\",\".c"]);
+    }
+
+    #[test]
+    fn an_identifier_is_always_quoted() {
+        assert_eq!(quote_identifier("orders"), r#""orders""#);
+        assert_eq!(quote_identifier(""), r#""""#);
+        assert_eq!(quote_identifier(r#"a"b\"#), r#""a""b\""#);
     }
 
     /// Names that contain special characters.

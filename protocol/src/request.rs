@@ -35,7 +35,7 @@ pub trait Request: Serialize + DeserializeOwned {
     /// GL4009 for an older version, whatever follows it. GL4011 for invalid data.
     fn decode(payload: &[u8]) -> Result<Self> {
         let Some((version, request)) = payload.split_first_chunk() else {
-            return Err(MeshError::new(ErrorCode::MalformedFrame, "a request has no version"));
+            return Err(MeshError::malformed_frame("a request has no version"));
         };
         check_version(u16::from_le_bytes(*version), Self::VERSION)?;
         wire::decode(request, Self::FRAME.limit())

@@ -63,7 +63,7 @@ impl FromStr for ResumePoint {
     type Err = MeshError;
 
     fn from_str(text: &str) -> Result<Self> {
-        let wrong = || MeshError::new(ErrorCode::MalformedFrame, "a resume point must be `batches:rows:digest`");
+        let wrong = || MeshError::malformed_frame("a resume point must be `batches:rows:digest`");
         let mut parts = text.splitn(3, ':');
         let mut part = || parts.next().ok_or_else(wrong);
         let (batches, rows, digest) = (part()?, part()?, part()?);

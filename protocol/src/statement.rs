@@ -417,7 +417,7 @@ pub trait StatementService: Send + Sync + 'static {
     async fn execute(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<RunningStatement>;
     /// Tells the session's principal what would happen to a statement, and which policies decide that.
     async fn preview(&self, _session: &Session, _sql: &str, _parameters: Option<RecordBatch>) -> Result<Preview> {
-        Err(MeshError::new(ErrorCode::Unsupported, "this service has no previews"))
+        Err(MeshError::unsupported("this service has no previews"))
     }
     /// Changes or searches the memories of the session's principal.
     async fn call_memory(&self, _session: &Session, _call: MemoryCall) -> Result<MemoryReply> {
@@ -452,7 +452,7 @@ pub trait StatementService: Send + Sync + 'static {
     async fn copy_audit(&self, session: &Session) -> Result<AuditCopy>;
     /// The same for any member.
     async fn copy_audit_of(&self, _session: &Session, _node: NodeId) -> Result<AuditCopy> {
-        Err(MeshError::new(ErrorCode::Unsupported, "this service copies only its own audit log"))
+        Err(MeshError::unsupported("this service copies only its own audit log"))
     }
     /// For administrators of the mesh, and in part for those of organisations.
     async fn admin(&self, session: &Session, call: AdminCall) -> Result<AdminReply>;

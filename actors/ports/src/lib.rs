@@ -5,6 +5,7 @@
 //! to a role compiles neither the engine nor the connectors.
 
 pub mod bounds;
+mod byte_lru;
 pub mod cipher;
 mod cores;
 pub mod digest;
@@ -18,5 +19,6 @@ pub mod stop;
 pub mod system_tables;
 pub mod worker;
 
+pub use byte_lru::ByteLru;
 pub use cores::Cores;
 pub use grant::{Grant, Reasons, VisibleMetrics};

@@ -116,24 +116,9 @@ fn issuer(config: &IssuerConfig) -> Result<IssuerKeys> {
     let algorithms = config.algorithms.iter().copied();
     let mut trusted = TrustedIssuer::new(&config.issuer, config.audience.iter().cloned(), algorithms)?;
     trusted.leeway_secs = config.leeway_secs;
-    let names = config.claims.clone();
-    trusted.claims = ClaimNames {
-        subject: names.subject,
-        roles: names.roles,
-        groups: names.groups,
-        organisation: names.organisation,
-        agent_id: names.agent_id,
-        framework: names.framework,
-        priority: names.priority,
-        may_act_for: names.may_act_for,
-        may_be_agent: names.may_be_agent,
-        may_use_framework: names.may_use_framework,
-        kind: names.kind,
-        scope: names.scope,
-        scopes_limit: config.scopes_limit,
-        attributes: names.attributes.into_iter().collect(),
-        role_map: config.role_map.clone(),
-    };
+    trusted.claims = ClaimNames::from(config.claims.clone());
+    trusted.claims.scopes_limit = config.scopes_limit;
+    trusted.claims.role_map = config.role_map.clone();
     trusted.validate()?;
     let source: Arc<dyn KeySource> = match FileKeys::from_url(&config.jwks) {
         Some(file) => Arc::new(file),

@@ -6,9 +6,9 @@ use std::{collections::BTreeSet, fmt};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{ErrorCode, MeshError, NodeId, Result, SourceName, state::Role};
+use crate::{MeshError, NodeId, Result, SourceName, duration::DAY_MS, state::Role};
 
-const DURATION_MS_MAX: u64 = 24 * 3_600_000;
+const DURATION_MS_MAX: u64 = DAY_MS;
 const FAULTS_MAX: u64 = 1_000;
 const CONCURRENT_MAX: u64 = 16;
 /// Longest life of one fault.
@@ -50,7 +50,7 @@ impl ChaosSpec {
         ] {
             if !(min..=max).contains(&value) {
                 let message = format!("the {name} must be between {min} and {max}{unit}, not `{value}`");
-                return Err(MeshError::new(ErrorCode::InvalidResource, message));
+                return Err(MeshError::invalid_resource(message));
             }
         }
         Ok(())

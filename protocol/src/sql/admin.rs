@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     duration::{DURATION_FORM, parse_duration},
-    error::{ErrorCode, MeshError, Result},
+    error::{MeshError, Result},
     ids::{QueryId, SourceName},
     name::dotted,
     state::{Extent, Materialization, Resource, ResourceId, SourceSpec, View},
@@ -92,8 +92,7 @@ pub(super) fn parse_kill(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
         Some((Token::Text(id) | Token::Word(id), ..)) => id,
         _ => String::new(),
     };
-    let invalid =
-        |_| MeshError::new(ErrorCode::Syntax, format!("`{id}` is not the id of a query: use KILL QUERY 'id'"));
+    let invalid = |_| MeshError::syntax(format!("`{id}` is not the id of a query: use KILL QUERY 'id'"));
     let id = id.parse().map_err(invalid)?;
     check_end(words)?;
     Ok(Some(AdminCommand::Kill(QueryId(id))))
@@ -140,7 +139,7 @@ pub(super) fn parse_create(mut words: Words<'_>) -> Result<Option<AdminCommand>>
     }
     let if_missing = words.take_keywords(&["if", "not", "exists"]);
     if replace && if_missing {
-        return Err(MeshError::new(ErrorCode::Syntax, "use either OR REPLACE or IF NOT EXISTS"));
+        return Err(MeshError::syntax("use either OR REPLACE or IF NOT EXISTS"));
     }
     let resource = match is_view {
         true => Resource::View(Box::new(read_view(words, is_materialized)?)),
@@ -253,7 +252,7 @@ fn read_materialization(words: &mut Words<'_>) -> Result<Materialization> {
 fn read_interval(words: &mut Words<'_>, begin: usize) -> Result<u64> {
     let (begin, sql) = (words.take_keyword_end("interval").unwrap_or(begin), words.sql);
     let found = words.take(2).find_map(|(_, _, end)| parse_duration(&sql[begin..end].replace('\'', "")));
-    let invalid = || MeshError::new(ErrorCode::Syntax, format!("what follows REFRESH EVERY must be {DURATION_FORM}"));
+    let invalid = || MeshError::syntax(format!("what follows REFRESH EVERY must be {DURATION_FORM}"));
     Ok(found.ok_or_else(invalid)?.as_millis() as u64)
 }
 
@@ -291,7 +290,7 @@ fn skip_list_item(words: &mut Words<'_>) -> Option<(char, usize)> {
 /// `name USING connector [WITH (option = 'value', ...)]`
 fn read_source(mut words: Words<'_>) -> Result<SourceSpec> {
     // An option's value may be a secret, so errors here do not quote what they find.
-    let expected = |what: &str| MeshError::new(ErrorCode::Syntax, format!("expected {what}"));
+    let expected = |what: &str| MeshError::syntax(format!("expected {what}"));
     let name = SourceName::new(words.read_name("the name of a source")?)?;
     if !words.take_keyword("using") {
         return Err(expected("CREATE SOURCE name USING connector WITH (option = 'value')"));

@@ -115,5 +115,5 @@ impl CopyFormat {
 }
 
 fn refuse_option(message: String) -> MeshError {
-    MeshError::new(ErrorCode::Unsupported, format!("COPY: {message}"))
+    MeshError::unsupported(format!("COPY: {message}"))
 }

@@ -3,7 +3,7 @@
 use std::{fmt::Display, iter::Peekable};
 
 use super::tokens::{Placed, Token, Tokens};
-use crate::error::{ErrorCode, MeshError, Result};
+use crate::error::{MeshError, Result};
 
 /// The tokens of a statement that have not been read yet. A clone looks ahead.
 #[derive(Clone)]
@@ -83,7 +83,7 @@ impl<'a> Words<'a> {
             Some((_, begin, end)) => format!("`{}`", &self.sql[*begin..*end]),
             None => "the end".to_owned(),
         };
-        MeshError::new(ErrorCode::Syntax, format!("expected {expected}, found {found}"))
+        MeshError::syntax(format!("expected {expected}, found {found}"))
     }
 }
 
@@ -96,5 +96,5 @@ impl Iterator for Words<'_> {
 }
 
 pub(super) fn report_unsupported(what: impl Display) -> MeshError {
-    MeshError::new(ErrorCode::Unsupported, format!("{what} is not supported"))
+    MeshError::unsupported(format!("{what} is not supported"))
 }

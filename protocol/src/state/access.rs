@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
-    error::{ErrorCode, MeshError},
+    error::MeshError,
     ids::NodeId,
     principal::{Principal, attribute},
 };
@@ -52,10 +52,7 @@ impl FromStr for Scope {
     type Err = MeshError;
     fn from_str(word: &str) -> Result<Self, MeshError> {
         Self::ALL.into_iter().find(|s| s.as_str() == word).ok_or_else(|| {
-            MeshError::new(
-                ErrorCode::InvalidResource,
-                format!("`{word}` is not a scope: expected query, describe, manage or metrics"),
-            )
+            MeshError::invalid_resource(format!("`{word}` is not a scope: expected query, describe, manage or metrics"))
         })
     }
 }
@@ -163,7 +160,7 @@ impl Network {
 impl FromStr for Network {
     type Err = MeshError;
     fn from_str(text: &str) -> Result<Self, MeshError> {
-        let wrong = |why: &str| MeshError::new(ErrorCode::InvalidResource, format!("network `{text}` {why}"));
+        let wrong = |why: &str| MeshError::invalid_resource(format!("network `{text}` {why}"));
         let (address, length) = text.split_once('/').map_or((text, None), |(a, l)| (a, Some(l)));
         // ipnet's own parser accepts `010.0.0.0`, which other programs read as octal, and refuses a single address.
         let address: IpAddr = address.parse().map_err(|_| wrong("has no valid address"))?;

@@ -6,10 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Grant, Member, Role};
-use crate::{
-    error::{ErrorCode, MeshError},
-    ids::SourceName,
-};
+use crate::{error::MeshError, ids::SourceName};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 pub enum Allowed {
@@ -88,10 +85,9 @@ impl FromStr for Allowed {
             "voter" => Ok(Self::Voter),
             other => match other.strip_prefix("edge:") {
                 Some(source) => SourceName::new(source).map(Self::Edge),
-                None => Err(MeshError::new(
-                    ErrorCode::InvalidResource,
-                    format!("`{other}` is not one of `coordinator`, `policy`, `edge`, `edge:SOURCE`, `voter`"),
-                )),
+                None => Err(MeshError::invalid_resource(format!(
+                    "`{other}` is not one of `coordinator`, `policy`, `edge`, `edge:SOURCE`, `voter`"
+                ))),
             },
         }
     }
@@ -101,6 +97,7 @@ impl FromStr for Allowed {
 mod tests {
     #![expect(clippy::unwrap_used)]
     use super::*;
+    use crate::error::ErrorCode;
 
     #[test]
     fn each_is_read_as_it_is_written() {

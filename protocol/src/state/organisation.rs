@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{ControlState, MEMORIES, Resource, ResourceId, SECRET_OPTIONS, SourceSpec, Trigger, qualify_view};
-use crate::{ErrorCode, MeshError, Result, principal::Principal};
+use crate::{MeshError, Result, principal::Principal};
 
 const TLS_FILES: [&str; 3] = ["tls_ca", "tls_cert", "tls_key"];
 
@@ -134,7 +134,7 @@ impl Organisation {
     }
 
     pub fn refuse(&self, why: &str) -> MeshError {
-        MeshError::new(ErrorCode::Denied, format!("{why} (organisation `{}`)", self.name))
+        MeshError::denied(format!("{why} (organisation `{}`)", self.name))
     }
 }
 

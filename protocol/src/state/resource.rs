@@ -8,7 +8,7 @@ use super::{
     AttributeKind, Contract, ControlState, Dashboard, Description, GlossaryTerm, Governance, GovernanceSettings,
     Organisation, QuotaKey, SourceSpec, TagPlace, Trigger, View,
 };
-use crate::{ErrorCode, MeshError, Result, SourceName};
+use crate::{MeshError, Result, SourceName};
 
 /// A declared resource with its whole content, current or desired. All of them are put, checked, deleted and shown in
 /// the same way. API keys and tokens are not among them, because the mesh creates their secrets, and registers are not,
@@ -170,7 +170,6 @@ impl ResourceId {
     /// `kind` is one of [`Self::KINDS`]. A quota is named `ORGANISATION/PERIOD` or `ORGANISATION/AGENT/PERIOD`. GL6002
     /// for anything else.
     pub fn named(kind: &str, name: &str) -> Result<Self> {
-        let invalid = |message: String| MeshError::new(ErrorCode::InvalidResource, message);
         Ok(match kind {
             "source" => Self::Source(SourceName::new(name)?),
             "policy" => Self::Policy(name.to_owned()),
@@ -185,9 +184,11 @@ impl ResourceId {
             "organisation" => Self::Organisation(name.to_owned()),
             "trigger" => Self::Trigger(name.to_owned()),
             "quota" => Self::Quota(QuotaKey::named(name).ok_or_else(|| {
-                invalid(format!("`{name}` is not `ORGANISATION/PERIOD`; periods are second, hour, day and month"))
+                MeshError::invalid_resource(format!(
+                    "`{name}` is not `ORGANISATION/PERIOD`; periods are second, hour, day and month"
+                ))
             })?),
-            other => return Err(invalid(format!("there are no resources of kind `{other}`"))),
+            other => return Err(MeshError::invalid_resource(format!("there are no resources of kind `{other}`"))),
         })
     }
 }

@@ -40,7 +40,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T> {
     // The reader does not tell its position, but only at the end is there no first byte of another value.
     match bool::deserialize(&mut reader) {
         Err(Error::InvalidMarkerRead(_)) => Ok(value),
-        _ => Err(MeshError::new(ErrorCode::MalformedFrame, "a message has trailing bytes")),
+        _ => Err(MeshError::malformed_frame("a message has trailing bytes")),
     }
 }
 
@@ -64,7 +64,7 @@ fn explain_failure(error: Error) -> MeshError {
         },
         other => other.to_string(),
     };
-    MeshError::new(ErrorCode::MalformedFrame, format!("a message could not be decoded: {why}"))
+    MeshError::malformed_frame(format!("a message could not be decoded: {why}"))
 }
 
 fn check_length(bytes: &[u8], limit: usize) -> Result<()> {

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     claims::Choices,
+    issuer::ClaimsConfig,
     principal::{Principal, PrincipalKind, attribute},
 };
 use serde_json::{Map, Value};
@@ -55,21 +56,27 @@ pub struct ClaimNames {
 
 impl Default for ClaimNames {
     fn default() -> Self {
+        ClaimsConfig::default().into()
+    }
+}
+
+impl From<ClaimsConfig> for ClaimNames {
+    fn from(names: ClaimsConfig) -> Self {
         Self {
-            subject: "sub".into(),
-            roles: "roles".into(),
-            groups: "groups".into(),
-            organisation: "organisation".into(),
-            agent_id: "agent_id".into(),
-            framework: "framework".into(),
-            priority: "priority".into(),
-            may_act_for: "may_act_for".into(),
-            may_be_agent: "may_be_agent".into(),
-            may_use_framework: "may_use_framework".into(),
-            kind: "kind".into(),
-            scope: "scope".into(),
+            subject: names.subject,
+            roles: names.roles,
+            groups: names.groups,
+            organisation: names.organisation,
+            agent_id: names.agent_id,
+            framework: names.framework,
+            priority: names.priority,
+            may_act_for: names.may_act_for,
+            may_be_agent: names.may_be_agent,
+            may_use_framework: names.may_use_framework,
+            kind: names.kind,
+            scope: names.scope,
             scopes_limit: false,
-            attributes: BTreeSet::new(),
+            attributes: names.attributes.into_iter().collect(),
             role_map: None,
         }
     }
