@@ -174,3 +174,38 @@ async fn a_kept_result_is_its_whole_owners_and_is_decided_about_when_it_is_given
     drop((here, there, reading));
     world.stop().await;
 }
+
+/// The `comment` that `system.columns` shows for a column of a system table, or `None` if it does not list the column.
+async fn find_description(world: &World, reader: &Session, table: &str, column: &str) -> Option<String> {
+    let batches = world.rows(reader, "system columns").await.unwrap();
+    let batch = arrow::compute::concat_batches(batches[0].schema_ref(), &batches).unwrap();
+    let schemas = texts(&batch, "schema");
+    let tables = texts(&batch, "table");
+    let names = texts(&batch, "name");
+    let row = (0..batch.num_rows()).find(|&row| {
+        schemas[row].as_deref() == Some("system")
+            && tables[row].as_deref() == Some(table)
+            && names[row].as_deref() == Some(column)
+    })?;
+    Some(texts(&batch, "comment").remove(row).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn system_columns_are_described_to_readers_who_may_know_of_them() {
+    let world = World::with_edges(1, 100, Limits::default()).await;
+    world.drop_policy("anybody-reads").await;
+    let hides_plan = r#"@tables("greylag.system.queries")
+        forbid (principal, action, resource == Column::"greylag.system.queries.plan");"#;
+    world.put_policy("hides-plan", hides_plan).await;
+
+    let status = find_description(&world, &admin(), "nodes", "status").await.unwrap();
+    assert_eq!(status, "The node's membership status: `up`, `down` or `draining`.");
+    let door = find_description(&world, &admin(), "nodes", "door").await.unwrap();
+    assert_eq!(door, "This column is a deprecated name of `gateway`.");
+    let state = find_description(&world, &admin(), "query_history", "state").await.unwrap();
+    assert_eq!(find_description(&world, &anybody(), "queries", "state").await, Some(state));
+
+    assert_eq!(find_description(&world, &anybody(), "nodes", "status").await, None);
+    assert_eq!(find_description(&world, &anybody(), "queries", "plan").await, None);
+    world.stop().await;
+}

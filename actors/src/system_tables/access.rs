@@ -1,11 +1,14 @@
-//! `system.access`: what each principal that the mesh knows of may select from each table of the sources, now and over
-//! HTTP. It names all tables and the conditions of policies, so only administrators get rows.
+//! Makes the rows of `system.access`: what each principal that the mesh knows of may select from each table of the
+//! sources, now and over HTTP.
+//!
+//! INVARIANT: only administrators get rows, because the rows name all tables and the conditions of policies.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    claims::Claims,
     messages::{
         control::{Action, TableName},
         history::{Selection, Span},
@@ -16,141 +19,171 @@ use greylag_protocol::{
 };
 use serde_json::json;
 
-use super::{
-    cells::{Cell, batch},
-    columns::{
-        Column,
-        Kind::{Flag, Text},
-    },
-};
 use crate::{
+    NodeCtx,
     coordinator::Coordinator,
     history::RequestRecord,
     management::policy_validator::{Asked, Decider, PolicyValidator},
     ports::planner::ScanConditions,
     recorder::scan_records,
+    system_catalog::governance::{ACCESS, AccessRow},
 };
 
-pub const ACCESS: &[Column] = &[
-    ("principal", Text, false),
-    ("kind", Text, false),
-    ("organisation", Text, true),
-    ("roles", Text, false),
-    ("attributes", Text, false),
-    ("known_from", Text, false),
-    ("source", Text, false),
-    ("schema", Text, false),
-    ("table", Text, false),
-    ("permitted", Flag, false),
-    ("reason", Text, true),
-    ("row_filter", Text, true),
-    ("masks", Text, false),
-    ("hidden", Text, false),
-    ("policies", Text, false),
-];
-
 const PRINCIPALS_MAX: usize = 10_000;
-/// Tables decided about between two looks at whether the statement has been stopped.
+/// The number of decisions in one batch. The statement can be stopped between two batches.
 const BATCH_ROWS: usize = 64;
 
 pub async fn scan_access(
-    coordinator: &Arc<Coordinator>,
+    coordinator: &Coordinator,
     reader: &Principal,
     conditions: &ScanConditions,
 ) -> Result<BatchStream> {
     if !reader.is_admin() {
         return Ok(stream::empty().boxed());
     }
-    let fits = |column: &str, value: &str| conditions.texts.get(column).is_none_or(|wanted| wanted == value);
-    let principals = list_principals(coordinator, conditions.texts.get("principal")).await?;
-    let mut tables = Vec::new();
-    for (source, schema) in
-        coordinator.catalog.view().catalog.sources.iter().filter(|(name, _)| fits("source", name.as_str()))
-    {
-        let named = schema.tables.iter().filter(|table| fits("schema", &table.schema) && fits("table", &table.name));
-        tables.extend(named.map(|t| TableName {
-            source: source.to_string(),
-            schema: t.schema.clone(),
-            table: t.name.clone(),
-        }));
-    }
-    let decider =
-        PolicyValidator::of(coordinator, coordinator.ctx.mesh.state().governance.clone()).into_decider().await?;
-    let (now_unix_ms, count) = (coordinator.ctx.environment.clock.unix_ms(), tables.len().div_ceil(BATCH_ROWS));
-    let batches = (0..principals.len() * count).map(move |at| {
-        let tables = tables.chunks(BATCH_ROWS).nth(at % count).unwrap_or_default();
-        batch(
-            "access",
-            tables.iter().map(|table| describe_access(&decider, &principals[at / count], table, now_unix_ms)),
-        )
+    let ctx = &coordinator.ctx;
+    let principals = list_principals(ctx, conditions.texts.get("principal")).await?;
+    let tables = list_tables(coordinator, conditions);
+    let validator = PolicyValidator::of(coordinator, ctx.mesh.state().governance.clone());
+    let decider = validator.into_decider().await?;
+    let now_unix_ms = ctx.environment.clock.unix_ms();
+    let batches_per_principal = tables.len().div_ceil(BATCH_ROWS);
+    let batches = (0..principals.len() * batches_per_principal).map(move |batch| {
+        let principal = &principals[batch / batches_per_principal];
+        let tables = tables.chunks(BATCH_ROWS).nth(batch % batches_per_principal).unwrap_or_default();
+        ACCESS.build_batch(tables.iter().map(|table| describe_access(&decider, principal, table, now_unix_ms)))
     });
     Ok(stream::iter(batches).boxed())
 }
 
-fn describe_access(
-    decider: &Decider,
-    (principal, known_from): &(Principal, &str),
-    table: &TableName,
-    at_unix_ms: u64,
-) -> Vec<Cell> {
-    let (tables, origin, claims) = (vec![table.clone()], "http".to_owned(), Default::default());
-    let asked = Asked { principal: principal.clone(), action: Action::Select, tables, origin, at_unix_ms, claims };
-    let access = decider.summarize(&asked);
-    // The table has columns of its own here.
-    let (name, join) = (table.to_string(), |texts: &[String], table: &str| {
-        let short =
-            texts.iter().map(|text| text.strip_prefix(table).unwrap_or(text).trim_start_matches(['.', ':', ' ']));
-        short.collect::<Vec<_>>().join(", ")
-    });
-    vec![
-        principal.id.clone().into(),
-        principal.kind.as_str().into(),
-        principal.organisation().map(str::to_owned).into(),
-        principal.roles.join(",").into(),
-        json!(principal.attributes).to_string().into(),
-        (*known_from).into(),
-        table.source.clone().into(),
-        table.schema.clone().into(),
-        table.table.clone().into(),
-        access.denial.is_none().into(),
-        access.denial.into(),
-        (!access.row_filters.is_empty()).then(|| join(&access.row_filters, &name)).into(),
-        join(&access.masks, &name).into(),
-        join(&access.hidden, &name).into(),
-        access.policies.join(", ").into(),
-    ]
+/// Lists the tables of all sources, as far as the scan's conditions select them.
+fn list_tables(coordinator: &Coordinator, conditions: &ScanConditions) -> Vec<TableName> {
+    let is_selected = |column: &str, value: &str| conditions.texts.get(column).is_none_or(|wanted| wanted == value);
+    let mut tables = Vec::new();
+    for (source, schema) in &coordinator.catalog.view().catalog.sources {
+        if !is_selected("source", source.as_str()) {
+            continue;
+        }
+        for table in &schema.tables {
+            if is_selected("schema", &table.schema) && is_selected("table", &table.name) {
+                tables.push(TableName {
+                    source: source.to_string(),
+                    schema: table.schema.clone(),
+                    table: table.name.clone(),
+                });
+            }
+        }
+    }
+    tables
 }
 
-/// Those of valid keys, of the statements in the history, and of valid tokens. The log has no attributes of a token, so
-/// that counts only until its principal is known otherwise.
-async fn list_principals(coordinator: &Coordinator, id: Option<&String>) -> Result<Vec<(Principal, &'static str)>> {
-    let (ctx, mut found) = (&coordinator.ctx, BTreeMap::new());
-    let (state, now_unix_ms) = (ctx.mesh.state(), ctx.environment.clock.unix_ms());
-    let add = |found: &mut BTreeMap<_, _>, mut principal: Principal, known_from| {
-        principal.attributes.remove(attribute::SCOPES);
-        if id.is_none_or(|id| *id == principal.id) {
-            let key =
-                (principal.id.clone(), principal.kind as u8, principal.roles.clone(), principal.attributes.clone());
-            found.entry(key).or_insert((principal, known_from));
-        }
-        let message = || format!("there are more than {PRINCIPALS_MAX} principals: add `principal = '...'`");
-        if found.len() > PRINCIPALS_MAX { Err(MeshError::new(ErrorCode::Memory, message())) } else { Ok(()) }
-    };
+fn describe_access(decider: &Decider, known: &KnownPrincipal, table: &TableName, at_unix_ms: u64) -> AccessRow {
+    let principal = &known.principal;
+    let access = decider.summarize(&Asked {
+        principal: principal.clone(),
+        action: Action::Select,
+        tables: vec![table.clone()],
+        origin: "http".to_owned(),
+        at_unix_ms,
+        claims: Claims::default(),
+    });
+    let table_name = table.to_string();
+    let has_row_filter = !access.row_filters.is_empty();
+    AccessRow {
+        principal: principal.id.clone(),
+        kind: principal.kind.as_str(),
+        organisation: principal.organisation().map(str::to_owned),
+        roles: principal.roles.join(","),
+        attributes: json!(principal.attributes).to_string(),
+        known_from: known.known_from,
+        source: table.source.clone(),
+        schema: table.schema.clone(),
+        table: table.table.clone(),
+        permitted: access.denial.is_none(),
+        reason: access.denial,
+        row_filter: has_row_filter.then(|| join_without_table(&access.row_filters, &table_name)),
+        masks: join_without_table(&access.masks, &table_name),
+        hidden: join_without_table(&access.hidden, &table_name),
+        policies: access.policies.join(", "),
+    }
+}
+
+/// Joins items that begin with a table's name. The name is removed, because the row has it in other columns.
+fn join_without_table(items: &[String], table: &str) -> String {
+    let shortened = items.iter().map(|item| item.strip_prefix(table).unwrap_or(item));
+    let shortened: Vec<&str> = shortened.map(|item| item.trim_start_matches(['.', ':', ' '])).collect();
+    shortened.join(", ")
+}
+
+/// Lists the principals of valid keys, of the statements in the history, and of valid tokens. The replicated state has
+/// no attributes of a token, so a token counts only if its principal is not known from elsewhere.
+async fn list_principals(ctx: &Arc<NodeCtx>, selected_id: Option<&String>) -> Result<Vec<KnownPrincipal>> {
+    let state = ctx.mesh.state();
+    let now_unix_ms = ctx.environment.clock.unix_ms();
+    let mut principals = Principals { selected_id, found: BTreeMap::new() };
     for key in state.governance.keys.values() {
         if state.governance.status(&format!("key:{}", key.id), now_unix_ms) == CredentialStatus::Good {
-            add(&mut found, key.principal.clone(), "key")?;
+            principals.add(key.principal.clone(), "key")?;
         }
     }
     let mut scan = scan_records::<RequestRecord>(ctx.clone(), Selection { span: Span::ALL, query: None });
     while let Some(requests) = scan.try_next().await? {
-        requests.into_iter().try_for_each(|request| add(&mut found, request.principal, "statement"))?;
-    }
-    for token in state.governance.bearers.values() {
-        let Principal { id, roles, .. } = &token.principal;
-        let is_known = found.keys().any(|(other, _, other_roles, _)| other == id && other_roles == roles);
-        if token.revoked_unix_ms.is_none() && now_unix_ms < token.expires_unix_ms && !is_known {
-            add(&mut found, token.principal.clone(), "token")?;
+        for request in requests {
+            principals.add(request.principal, "statement")?;
         }
     }
-    Ok(found.into_values().collect())
+    for token in state.governance.bearers.values() {
+        let is_valid = token.revoked_unix_ms.is_none() && now_unix_ms < token.expires_unix_ms;
+        if is_valid && !principals.has_id_and_roles(&token.principal) {
+            principals.add(token.principal.clone(), "token")?;
+        }
+    }
+    Ok(principals.found.into_values().collect())
+}
+
+struct KnownPrincipal {
+    principal: Principal,
+    /// The place where the principal was found first: `key`, `statement` or `token`.
+    known_from: &'static str,
+}
+
+/// All that policies can see of a principal. The order of the fields is the order of the rows.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Identity {
+    id: String,
+    kind: u8,
+    roles: Vec<String>,
+    attributes: BTreeMap<String, String>,
+}
+
+/// Collects distinct principals.
+struct Principals<'a> {
+    /// The only id that the scan selects, if it has such a condition.
+    selected_id: Option<&'a String>,
+    found: BTreeMap<Identity, KnownPrincipal>,
+}
+
+impl Principals<'_> {
+    fn add(&mut self, mut principal: Principal, known_from: &'static str) -> Result<()> {
+        if self.selected_id.is_some_and(|id| *id != principal.id) {
+            return Ok(());
+        }
+        principal.attributes.remove(attribute::SCOPES);
+        let identity = Identity {
+            id: principal.id.clone(),
+            kind: principal.kind as u8,
+            roles: principal.roles.clone(),
+            attributes: principal.attributes.clone(),
+        };
+        self.found.entry(identity).or_insert(KnownPrincipal { principal, known_from });
+        if self.found.len() > PRINCIPALS_MAX {
+            let message = format!("there are more than {PRINCIPALS_MAX} principals: add `principal = '...'`");
+            return Err(MeshError::new(ErrorCode::Memory, message));
+        }
+        Ok(())
+    }
+
+    fn has_id_and_roles(&self, principal: &Principal) -> bool {
+        self.found.keys().any(|known| known.id == principal.id && known.roles == principal.roles)
+    }
 }

@@ -1,71 +1,74 @@
-//! `system.files`: what the edges of file sources read, skip and guess. Only administrators get rows, since paths
-//! contain the values of partitions.
+//! Makes the rows of `system.files` from what the edges of file sources report.
+//!
+//! INVARIANT: only administrators get rows, because paths contain the values of partitions.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use arrow::array::RecordBatch;
+use futures::future::join_all;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName,
+    ErrorCode, MeshError, NodeId, Result, SourceName,
     level::Level,
     principal::Principal,
     schema::Dialect,
     versions::{FileRow, FileStatus},
 };
 
-use super::{
-    cells::{Cell, batch},
-    columns::{Column, Kind},
-};
-use crate::coordinator::{
-    Coordinator,
-    edges::{list_files, nearest},
+use crate::{
+    NodeCtx,
+    coordinator::{Coordinator, edges},
+    system_catalog::sources::{FILES, FilesRow},
 };
 
-pub const FILES: &[Column] = &[
-    ("source", Kind::Text, false),
-    ("table_name", Kind::Text, true),
-    ("path", Kind::Text, true),
-    ("status", Kind::Text, false),
-    ("format", Kind::Text, true),
-    ("bytes", Kind::Count, true),
-    ("guessed", Kind::Text, true),
-    ("reason", Kind::Text, true),
-];
-
-/// Longest wait for the list of one source.
+/// The longest wait for the list of one source.
 const LIST_MAX: Duration = Duration::from_secs(120);
 
-pub async fn gather_files(coordinator: &Coordinator, reader: &Principal) -> Result<RecordBatch> {
-    let view = coordinator.catalog.view();
-    let sources = view.catalog.sources.values().filter(|s| s.dialect == Dialect::DataFusion && reader.is_admin());
-    let lists = sources.map(async |source| (&source.source, ask_edge(coordinator, &source.source).await));
-    let mut rows = Vec::new();
-    for (source, list) in futures::future::join_all(lists).await {
-        let failed = |error: MeshError| {
-            let (table, path, format, bytes, guessed) = Default::default();
-            let reason = Some(error.to_string());
-            vec![FileRow { table, path, status: FileStatus::Failed, format, bytes, guessed, reason }]
-        };
-        rows.extend(list.unwrap_or_else(failed).into_iter().map(|file| -> Vec<Cell> {
-            vec![
-                source.to_string().into(),
-                file.table.into(),
-                Some(file.path).filter(|path| !path.is_empty()).into(),
-                file.status.as_str().to_owned().into(),
-                file.format.into(),
-                file.bytes.into(),
-                file.guessed.into(),
-                file.reason.into(),
-            ]
-        }));
+pub async fn list_files(coordinator: &Coordinator, reader: &Principal) -> Result<RecordBatch> {
+    if !reader.is_admin() {
+        return FILES.build_batch([]);
     }
-    batch("files", rows)
+    let view = coordinator.catalog.view();
+    let file_sources = view.catalog.sources.values().filter(|schema| schema.dialect == Dialect::DataFusion);
+    let lists = join_all(file_sources.map(|schema| list_source(coordinator, &schema.source))).await;
+    FILES.build_batch(lists.into_iter().flatten())
 }
 
-async fn ask_edge(coordinator: &Coordinator, source: &SourceName) -> Result<Vec<FileRow>> {
-    let (ctx, state) = (&coordinator.ctx, coordinator.ctx.mesh.state());
-    let mut edges = nearest(ctx, source).into_iter();
-    let edge = edges.find(|edge| *edge == ctx.node || state.find_level_of(*edge) >= Level::VERSIONS);
-    let none = || MeshError::new(ErrorCode::NoEdge, format!("no live edge at protocol level {}", Level::VERSIONS));
-    list_files(ctx, source, edge.ok_or_else(none)?, LIST_MAX).await
+/// Lists the files of one source. If its edge cannot list them, one row has the reason.
+async fn list_source(coordinator: &Coordinator, source: &SourceName) -> Vec<FilesRow> {
+    match ask_edge(&coordinator.ctx, source).await {
+        Ok(files) => files.into_iter().map(|file| describe_file(source, file)).collect(),
+        Err(error) => vec![FilesRow {
+            source: source.to_string(),
+            table_name: None,
+            path: None,
+            status: FileStatus::Failed.as_str(),
+            format: None,
+            bytes: None,
+            guessed: None,
+            reason: Some(error.to_string()),
+        }],
+    }
+}
+
+fn describe_file(source: &SourceName, file: FileRow) -> FilesRow {
+    FilesRow {
+        source: source.to_string(),
+        table_name: file.table,
+        path: if file.path.is_empty() { None } else { Some(file.path) },
+        status: file.status.as_str(),
+        format: file.format,
+        bytes: file.bytes,
+        guessed: file.guessed,
+        reason: file.reason,
+    }
+}
+
+/// Asks the nearest edge that knows the request.
+async fn ask_edge(ctx: &Arc<NodeCtx>, source: &SourceName) -> Result<Vec<FileRow>> {
+    let state = ctx.mesh.state();
+    let knows_request = |edge: &NodeId| *edge == ctx.node || state.find_level_of(*edge) >= Level::VERSIONS;
+    let Some(edge) = edges::nearest(ctx, source).into_iter().find(knows_request) else {
+        return Err(MeshError::new(ErrorCode::NoEdge, format!("no live edge at protocol level {}", Level::VERSIONS)));
+    };
+    edges::list_files(ctx, source, edge, LIST_MAX).await
 }

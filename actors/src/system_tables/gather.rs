@@ -1,8 +1,9 @@
 //! Collects observations from all live nodes: directly from this node, and with one control call from each of the
 //! others.
 
-use std::{sync::Arc, time::Duration};
+use std::{cmp::Reverse, sync::Arc, time::Duration};
 
+use futures::future::join_all;
 use greylag_protocol::{
     NodeId,
     messages::control::{
@@ -12,18 +13,17 @@ use greylag_protocol::{
     principal::Principal,
     state::{MemberStatus, Role},
 };
-
 use tokio::time::Instant;
 
 use crate::coordinator::Coordinator;
 
-/// Longest wait for other nodes.
+/// The longest wait for other nodes.
 const OBSERVE_MAX: Duration = Duration::from_millis(1_000);
 
 pub async fn queries(coordinator: &Arc<Coordinator>, reader: &Principal) -> Vec<QueryRow> {
     let mut all = coordinator.history.queries(reader);
     let request = ControlRequest::ObserveQueries { reader: reader.clone() };
-    for reply in from_others(coordinator, request, |_| Some(Role::Coordinator)).await {
+    for reply in call_others(coordinator, request, |_| Some(Role::Coordinator)).await {
         if let ControlReply::Queries { rows, .. } = reply {
             all.extend(rows);
         }
@@ -34,7 +34,7 @@ pub async fn queries(coordinator: &Arc<Coordinator>, reader: &Principal) -> Vec<
 pub async fn subqueries(coordinator: &Arc<Coordinator>, reader: &Principal) -> Vec<SubqueryRow> {
     let mut all = coordinator.history.attempts(reader);
     let request = ControlRequest::ObserveSubqueries { reader: reader.clone() };
-    for reply in from_others(coordinator, request, |_| Some(Role::Coordinator)).await {
+    for reply in call_others(coordinator, request, |_| Some(Role::Coordinator)).await {
         if let ControlReply::Subqueries { rows, .. } = reply {
             all.extend(rows);
         }
@@ -42,10 +42,10 @@ pub async fn subqueries(coordinator: &Arc<Coordinator>, reader: &Principal) -> V
     all
 }
 
-/// Any role actor can report on its node, so nodes without a role are missing.
+/// Collects the actors of all nodes that hold a role, because only the actor of a role can answer the call.
 pub async fn actors(coordinator: &Arc<Coordinator>) -> Vec<ActorRow> {
     let mut all = coordinator.ctx.tree().snapshot();
-    for reply in from_others(coordinator, ControlRequest::ObserveActors, some_role(coordinator)).await {
+    for reply in call_others(coordinator, ControlRequest::ObserveActors, choose_any_role(coordinator)).await {
         if let ControlReply::Actors { rows, .. } = reply {
             all.extend(rows);
         }
@@ -55,7 +55,7 @@ pub async fn actors(coordinator: &Arc<Coordinator>) -> Vec<ActorRow> {
 
 pub async fn bounds(coordinator: &Arc<Coordinator>) -> Vec<BoundRow> {
     let mut all = coordinator.ctx.bounds.rows(coordinator.ctx.node);
-    for reply in from_others(coordinator, ControlRequest::ObserveBounds, some_role(coordinator)).await {
+    for reply in call_others(coordinator, ControlRequest::ObserveBounds, choose_any_role(coordinator)).await {
         if let ControlReply::Bounds { rows, .. } = reply {
             all.extend(rows);
         }
@@ -65,7 +65,7 @@ pub async fn bounds(coordinator: &Arc<Coordinator>) -> Vec<BoundRow> {
 
 pub async fn circuits(coordinator: &Arc<Coordinator>) -> Vec<CircuitRow> {
     let mut all = coordinator.circuits.rows(coordinator.ctx.node, Instant::now());
-    for reply in from_others(coordinator, ControlRequest::ObserveCircuits, |_| Some(Role::Coordinator)).await {
+    for reply in call_others(coordinator, ControlRequest::ObserveCircuits, |_| Some(Role::Coordinator)).await {
         if let ControlReply::Circuits { rows, .. } = reply {
             all.extend(rows);
         }
@@ -75,7 +75,7 @@ pub async fn circuits(coordinator: &Arc<Coordinator>) -> Vec<CircuitRow> {
 
 pub async fn usage(coordinator: &Arc<Coordinator>) -> Vec<UsageRow> {
     let mut all = coordinator.ctx.quota.usage();
-    for reply in from_others(coordinator, ControlRequest::ObserveUsage, |_| Some(Role::Coordinator)).await {
+    for reply in call_others(coordinator, ControlRequest::ObserveUsage, |_| Some(Role::Coordinator)).await {
         if let ControlReply::Usage { rows, .. } = reply {
             all.extend(rows);
         }
@@ -83,49 +83,55 @@ pub async fn usage(coordinator: &Arc<Coordinator>) -> Vec<UsageRow> {
     all
 }
 
-/// The latest first.
+/// Collects the events of all coordinators, the latest first.
 pub async fn events(coordinator: &Arc<Coordinator>) -> Vec<EventRow> {
     let mut all = coordinator.ctx.events.rows();
-    for reply in from_others(coordinator, ControlRequest::ObserveEvents, |_| Some(Role::Coordinator)).await {
+    for reply in call_others(coordinator, ControlRequest::ObserveEvents, |_| Some(Role::Coordinator)).await {
         if let ControlReply::Events { rows, .. } = reply {
             all.extend(rows);
         }
     }
-    all.sort_by_key(|row| std::cmp::Reverse(row.at_unix_ms));
+    all.sort_by_key(|row| Reverse(row.at_unix_ms));
     all
 }
 
+/// Collects the recent audit records of all nodes that hold a role, the latest first.
 pub async fn audit(coordinator: &Arc<Coordinator>) -> Vec<AuditRow> {
     let mut all = coordinator.ctx.audit.rows(coordinator.ctx.node);
-    for reply in from_others(coordinator, ControlRequest::ObserveAudit, some_role(coordinator)).await {
+    for reply in call_others(coordinator, ControlRequest::ObserveAudit, choose_any_role(coordinator)).await {
         if let ControlReply::Audit { rows, .. } = reply {
             all.extend(rows);
         }
     }
-    all.sort_by_key(|row| (std::cmp::Reverse(row.at_unix_ms), row.node, std::cmp::Reverse(row.sequence)));
+    all.sort_by_key(|row| (Reverse(row.at_unix_ms), row.node, Reverse(row.sequence)));
     all
 }
 
-/// Any role that a node holds.
-fn some_role(coordinator: &Coordinator) -> impl Fn(NodeId) -> Option<Role> {
+/// Returns a function that chooses any role that a node holds.
+fn choose_any_role(coordinator: &Coordinator) -> impl Fn(NodeId) -> Option<Role> {
     let state = coordinator.ctx.mesh.state();
     move |node| state.roles_of(node).into_iter().next()
 }
 
-/// Calls the role that `role_of` returns on each other live node, and returns the replies in order of node.
-async fn from_others(
+/// Calls the role that `choose_role` returns on each other live node, and returns the replies in order of node.
+async fn call_others(
     coordinator: &Arc<Coordinator>,
     request: ControlRequest,
-    role_of: impl Fn(NodeId) -> Option<Role>,
+    choose_role: impl Fn(NodeId) -> Option<Role>,
 ) -> Vec<ControlReply> {
     let ctx = &coordinator.ctx;
     let Ok(peers) = ctx.peers() else { return Vec::new() };
     let state = ctx.mesh.state();
-    let live = state.members.values().filter(|m| m.id != ctx.node && m.status != MemberStatus::Down);
-    let requested = live.filter_map(|member| {
-        let role = role_of(member.id).filter(|role| state.holds(member.id, role))?;
-        let (peers, request, node) = (peers.clone(), request.clone(), member.id);
-        Some(async move { peers.call(node, &role, request, OBSERVE_MAX).await })
-    });
-    futures::future::join_all(requested).await.into_iter().flatten().collect()
+    let mut calls = Vec::new();
+    for member in state.members.values() {
+        let node = member.id;
+        if node == ctx.node || member.status == MemberStatus::Down {
+            continue;
+        }
+        let Some(role) = choose_role(node).filter(|role| state.holds(node, role)) else { continue };
+        let peers = peers.clone();
+        let request = request.clone();
+        calls.push(async move { peers.call(node, &role, request, OBSERVE_MAX).await });
+    }
+    join_all(calls).await.into_iter().flatten().collect()
 }

@@ -1,6 +1,9 @@
-//! Tables as far as one principal may know of them, for all system tables that list tables or columns.
+//! Lists the tables that one principal may know of, for all system tables that are about tables or columns.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::datatypes::SchemaRef;
 use greylag_governance::policy::{TableFacts, Tagging};
@@ -8,190 +11,274 @@ use greylag_protocol::{
     MeshError, Result, SourceName,
     messages::control::{RequestedTable, TableName, Visibility},
     schema::{Dialect, LOGICAL_TYPE_MARK, NativeColumn, SourceSchema, TableSchema, WireSchema},
-    state::{ControlState, Description, VIEWS_SCHEMA, Views},
+    state::{ControlState, Description, VIEWS_SCHEMA, View, Views},
     statement::Session,
 };
 
-use super::{columns::TABLES, schema_of, system_table};
-use crate::{coordinator::Coordinator, policy::port::visibility_of};
+use super::lists::join_items;
+use crate::{
+    coordinator::Coordinator,
+    policy::port::visibility_of,
+    system_catalog::{SystemTable, schema_of, system_table},
+};
 
-/// A table that the reader may list.
+/// The tables that a principal may know of, and the sources whose tables could not be read.
+pub struct Known {
+    pub tables: Vec<KnownTable>,
+    pub unavailable: BTreeMap<SourceName, MeshError>,
+}
+
+impl Known {
+    /// Asks a policy actor which tables the session's principal may know of. The tables of sources come first, then the
+    /// system tables, then the views.
+    pub async fn list(coordinator: &Arc<Coordinator>, session: &Session) -> Result<Self> {
+        let catalog_view = coordinator.catalog.view();
+        let mut requested = Vec::new();
+        let mut origins = Vec::new();
+        for (source, schema) in &catalog_view.catalog.sources {
+            for (index, table) in schema.tables.iter().enumerate() {
+                let name =
+                    TableName { source: source.to_string(), schema: table.schema.clone(), table: table.name.clone() };
+                requested.push(RequestedTable { table: name, columns: WireSchema(table.every_column()) });
+                origins.push(Origin::Source { schema: schema.clone(), index });
+            }
+        }
+        for &table in SystemTable::ALL {
+            let name = system_table(table.name());
+            let Some(columns) = schema_of(&name) else { continue };
+            requested.push(RequestedTable { table: name, columns: WireSchema(columns) });
+            origins.push(Origin::System(table));
+        }
+
+        let visibilities = visibility_of(&coordinator.ctx, session, &requested).await?;
+        let mut tables = Vec::new();
+        for ((table, origin), visibility) in requested.into_iter().zip(origins).zip(visibilities) {
+            if visibility.described {
+                tables.push(KnownTable::new(table, origin, visibility));
+            }
+        }
+
+        let state = coordinator.ctx.mesh.state();
+        let views = list_views(&state.views, &tables);
+        tables.extend(views.into_iter().filter(|view| state.shows_view(&view.name.table, &session.principal)));
+        for table in &mut tables {
+            table.add_descriptions(&state);
+        }
+
+        let mut unavailable = catalog_view.catalog.unavailable.clone();
+        unavailable.retain(|source, _| !catalog_view.pending.contains(source));
+        Ok(Self { tables, unavailable })
+    }
+}
+
+/// A table, view or system table that the reader may know of.
 pub struct KnownTable {
     pub name: TableName,
     /// All columns, including hidden ones and those of unsupported types.
     pub columns: SchemaRef,
     pub visibility: Visibility,
-    /// Its declared description; without one, what its source or its view says about it.
+    /// The table's declared description, or else the comment of its source or view.
     pub comment: Option<String>,
-    /// Those of the table and of its columns, by their full names.
+    /// The declared descriptions of the table and of its columns, by their full names.
     descriptions: BTreeMap<String, Description>,
-    /// The source's schema, and the table's position in it. `None`: a view or a system table.
-    of: Option<(Arc<SourceSchema>, usize)>,
+    origin: Origin,
+}
+
+/// The place where a table is defined.
+enum Origin {
+    /// The table is at this index of a source's schema.
+    Source {
+        schema: Arc<SourceSchema>,
+        index: usize,
+    },
+    View,
+    System(SystemTable),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TableKind {
+    Table,
+    View,
+    System,
+}
+
+impl TableKind {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Table => "table",
+            Self::View => "view",
+            Self::System => "system",
+        }
+    }
 }
 
 impl KnownTable {
-    /// `None` for a system table.
-    pub fn table(&self) -> Option<&TableSchema> {
-        self.of.as_ref().and_then(|(source, at)| source.tables.get(*at))
+    fn new(requested: RequestedTable, origin: Origin, visibility: Visibility) -> Self {
+        let mut table = Self {
+            name: requested.table,
+            columns: requested.columns.0,
+            visibility,
+            comment: None,
+            descriptions: BTreeMap::new(),
+            origin,
+        };
+        table.comment = table.get_schema().and_then(|schema| schema.comment.clone());
+        table
     }
 
-    fn add_descriptions(&mut self, state: &ControlState) {
-        let name = self.name.to_string();
-        let own = state.metadata.descriptions.range(name.clone()..).take_while(|(other, _)| other.starts_with(&name));
-        self.descriptions = own.map(|(name, description)| (name.clone(), description.value.clone())).collect();
-        if let Some(owner) = state.contracts.get(&name).and_then(|contract| contract.value.owner.clone()) {
-            self.descriptions.entry(name).or_default().owner = Some(owner);
-        }
-        self.comment = self.find_description(None).and_then(|own| own.text.clone()).or(self.comment.take());
-    }
-
-    /// That of a column, or of the table itself.
-    pub fn find_description(&self, column: Option<&str>) -> Option<&Description> {
-        if self.descriptions.is_empty() {
-            return None;
-        }
-        self.descriptions.get(&column.map_or_else(|| self.name.to_string(), |column| self.name.column(column)))
-    }
-
-    /// A column's declared description, or else its source's comment.
-    pub fn find_comment(&self, at: usize) -> Option<String> {
-        let declared = self.find_description(Some(self.columns.fields().get(at)?.name()));
-        declared.and_then(|declared| declared.text.clone()).or_else(|| self.native(at)?.comment.clone())
-    }
-
-    /// `table`, `view` or `system`.
-    pub fn kind(&self) -> &'static str {
-        match &self.of {
-            Some(_) => "table",
-            None if self.name.schema == VIEWS_SCHEMA => "view",
-            None => "system",
+    pub fn kind(&self) -> TableKind {
+        match self.origin {
+            Origin::Source { .. } => TableKind::Table,
+            Origin::View => TableKind::View,
+            Origin::System(_) => TableKind::System,
         }
     }
 
-    /// Whether `source.table` names it.
+    /// Returns what the source reports about the table, or `None` for a view or a system table.
+    pub fn get_schema(&self) -> Option<&TableSchema> {
+        let Origin::Source { schema, index } = &self.origin else { return None };
+        schema.tables.get(*index)
+    }
+
+    /// Returns what the source reports about a column, if the column's type is supported.
+    pub fn get_native_column(&self, index: usize) -> Option<&NativeColumn> {
+        self.get_schema()?.native.get(index)
+    }
+
+    /// Whether the table is in its source's default schema, so that `source.table` names it.
     pub fn is_in_default_schema(&self) -> bool {
-        self.of.as_ref().is_some_and(|(source, _)| source.default_schema == self.name.schema)
+        matches!(&self.origin, Origin::Source { schema, .. } if schema.default_schema == self.name.schema)
     }
 
     pub fn is_hidden(&self, column: &str) -> bool {
         self.visibility.hidden.iter().any(|hidden| hidden == column)
     }
 
-    /// What the source knows of a column, if its type is supported.
-    pub fn native(&self, at: usize) -> Option<&NativeColumn> {
-        self.table().and_then(|table| table.native.get(at))
+    /// Whether a statement of the reader can name a column, which must be neither hidden nor of an unsupported type.
+    pub fn can_name(&self, column: &str) -> bool {
+        let is_unsupported =
+            self.get_schema().is_some_and(|schema| schema.unsupported.iter().any(|(name, _)| name == column));
+        !self.is_hidden(column) && !is_unsupported
     }
 
-    /// Not of a masked column: the labels of an enum are its values.
-    pub fn find_logical_type(&self, at: usize) -> Option<String> {
-        let field = self.table()?.columns.0.fields().get(at)?;
-        field.metadata().get(LOGICAL_TYPE_MARK).filter(|_| !self.visibility.masked.contains(field.name())).cloned()
-    }
-
-    /// The declared type of a column, if the source makes sure that its values have it.
-    pub fn declared_type(&self, at: usize) -> Option<&str> {
-        let is_enforced = self.of.as_ref().is_some_and(|(source, _)| source.dialect != Dialect::Sqlite);
-        self.native(at).filter(|_| is_enforced).map(|native| native.type_name.as_str())
-    }
-
-    /// Columns of the primary key, unless one of them is hidden.
+    /// Returns the columns of the primary key, or none if one of them is hidden.
     pub fn primary_key(&self) -> &[String] {
-        match self.table() {
-            Some(table) if table.primary_key.iter().all(|column| !self.is_hidden(column)) => &table.primary_key,
+        match self.get_schema() {
+            Some(schema) if schema.primary_key.iter().all(|column| !self.is_hidden(column)) => &schema.primary_key,
             _ => &[],
         }
     }
 
-    /// Tags of each column, in order. Those of a materialized view inherit the tags of all that it has read.
-    pub fn tags(&self, tagging: &[Tagging], state: &ControlState) -> Vec<String> {
-        let storage = state.find_materialized(&self.name.to_string()).and_then(|view| view.name_storage());
-        let inputs =
-            state.find_publication(storage.as_ref().unwrap_or(&self.name)).into_iter().flat_map(|of| &of.inputs);
-        let inherited = inputs.flat_map(|input| {
+    /// Finds the declared description of a column, or with `None` that of the table itself.
+    pub fn find_description(&self, column: Option<&str>) -> Option<&Description> {
+        if self.descriptions.is_empty() {
+            return None;
+        }
+        let name = match column {
+            Some(column) => self.name.column(column),
+            None => self.name.to_string(),
+        };
+        self.descriptions.get(&name)
+    }
+
+    /// Finds a column's declared description, or else its source's comment.
+    pub fn find_comment(&self, index: usize) -> Option<String> {
+        let field = self.columns.fields().get(index)?;
+        let declared = self.find_description(Some(field.name())).and_then(|description| description.text.clone());
+        declared.or_else(|| self.get_native_column(index)?.comment.clone())
+    }
+
+    /// Returns the built-in description of a column, if this is a system table.
+    pub fn describe_system_column(&self, column: &str) -> Option<String> {
+        let Origin::System(table) = self.origin else { return None };
+        table.get_declaration().describe_column(column)
+    }
+
+    /// Finds a column's logical type. A masked column shows none, because the labels of an enum are its values.
+    pub fn find_logical_type(&self, index: usize) -> Option<String> {
+        let field = self.get_schema()?.columns.0.fields().get(index)?;
+        if self.visibility.masked.contains(field.name()) {
+            return None;
+        }
+        field.metadata().get(LOGICAL_TYPE_MARK).cloned()
+    }
+
+    /// Finds the type with which the source declares a column, if the source enforces it. SQLite does not.
+    pub fn find_declared_type(&self, index: usize) -> Option<&str> {
+        let Origin::Source { schema, .. } = &self.origin else { return None };
+        if schema.dialect == Dialect::Sqlite {
+            return None;
+        }
+        self.get_native_column(index).map(|native| native.type_name.as_str())
+    }
+
+    /// Lists the tags of each column, joined with commas, in the order of the columns.
+    pub fn list_tags(&self, tagging: &[Tagging], state: &ControlState) -> Vec<String> {
+        let inherited = self.list_inherited_tags(tagging, state);
+        let facts = TableFacts::new(self.name.clone(), self.columns.fields().iter().map(AsRef::as_ref), tagging);
+        facts.columns.iter().map(|column| join_items(column.tags.union(&inherited))).collect()
+    }
+
+    /// Lists the tags of all that a materialized view has read. The view and its storage table inherit them.
+    fn list_inherited_tags(&self, tagging: &[Tagging], state: &ControlState) -> BTreeSet<String> {
+        let mut inherited = BTreeSet::new();
+        let storage = state.find_materialized(&self.name.to_string()).and_then(View::name_storage);
+        let Some(publication) = state.find_publication(storage.as_ref().unwrap_or(&self.name)) else {
+            return inherited;
+        };
+        for input in &publication.inputs {
             let read = input.columns.0.fields().iter().filter(|field| input.read.contains(field.name()));
             let facts = TableFacts::new(input.table.clone(), read.map(AsRef::as_ref), tagging);
-            facts.columns.into_iter().flat_map(|column| column.tags).chain(facts.tags)
-        });
-        let inherited = inherited.collect();
-        let facts = TableFacts::new(self.name.clone(), self.columns.fields().iter().map(AsRef::as_ref), tagging);
-        facts
-            .columns
-            .into_iter()
-            .map(|column| column.tags.union(&inherited).cloned().collect::<Vec<_>>().join(","))
-            .collect()
+            inherited.extend(facts.columns.into_iter().flat_map(|column| column.tags));
+            inherited.extend(facts.tags);
+        }
+        inherited
     }
-}
 
-/// What the session's principal can list, and the sources whose tables could not be read.
-pub struct Known {
-    pub tables: Vec<KnownTable>,
-    pub unavailable: BTreeMap<SourceName, MeshError>,
-}
-
-/// Tables of all sources, and the system tables.
-pub async fn known(coordinator: &Arc<Coordinator>, session: &Session) -> Result<Known> {
-    let view = coordinator.catalog.view();
-    let (mut requested, mut of) = (Vec::new(), Vec::new());
-    for (name, source) in &view.catalog.sources {
-        for (at, table) in source.tables.iter().enumerate() {
-            let full = TableName { source: name.to_string(), schema: table.schema.clone(), table: table.name.clone() };
-            requested.push(RequestedTable { table: full, columns: WireSchema(table.every_column()) });
-            of.push(Some((source.clone(), at)));
+    /// Copies the declared descriptions from the state. The owner in a contract replaces that in a description.
+    fn add_descriptions(&mut self, state: &ControlState) {
+        let name = self.name.to_string();
+        let from_name = state.metadata.descriptions.range(name.clone()..);
+        let own = from_name.take_while(|(described, _)| described.starts_with(&name));
+        self.descriptions = own.map(|(described, stored)| (described.clone(), stored.value.clone())).collect();
+        if let Some(owner) = state.contracts.get(&name).and_then(|contract| contract.value.owner.clone()) {
+            self.descriptions.entry(name).or_default().owner = Some(owner);
+        }
+        if let Some(text) = self.find_description(None).and_then(|description| description.text.clone()) {
+            self.comment = Some(text);
         }
     }
-    for table in TABLES.map(|(name, _)| system_table(name)) {
-        let Some(columns) = schema_of(&table).map(WireSchema) else { continue };
-        requested.push(RequestedTable { table, columns });
-        of.push(None);
-    }
-    let visible = visibility_of(&coordinator.ctx, session, &requested).await?;
-    let tables = requested.into_iter().zip(of).zip(visible).filter(|(_, visibility)| visibility.described);
-    let tables = tables.map(|((requested, of), visibility)| {
-        let (name, columns, descriptions) = (requested.table, requested.columns.0, BTreeMap::new());
-        let mut table = KnownTable { name, columns, visibility, comment: None, descriptions, of };
-        table.comment = table.table().and_then(|table| table.comment.clone());
-        table
-    });
-    let mut tables: Vec<KnownTable> = tables.collect();
-    let state = coordinator.ctx.mesh.state();
-    let views = known_views(&state.views, &tables);
-    tables.extend(views.into_iter().filter(|view| state.shows_view(&view.name.table, &session.principal)));
-    tables.iter_mut().for_each(|table| table.add_descriptions(&state));
-    let mut unavailable = view.catalog.unavailable.clone();
-    unavailable.retain(|source, _| !view.pending.contains(source));
-    Ok(Known { tables, unavailable })
 }
 
-/// Views of which the reader may know every table. Columns called like a hidden one stay hidden, and those
-/// called like a masked one count as masked.
-fn known_views(views: &Views, tables: &[KnownTable]) -> Vec<KnownTable> {
+/// Lists the views of which the reader may know every table.
+fn list_views(views: &Views, tables: &[KnownTable]) -> Vec<KnownTable> {
     if views.is_empty() {
         return Vec::new();
     }
     let tables: BTreeMap<&TableName, &KnownTable> = tables.iter().map(|table| (&table.name, table)).collect();
-    let known = views.values().filter_map(|view| {
-        let query = view.value.query.as_ref()?;
-        let used: Vec<&KnownTable> =
-            query.tables.iter().map(|name| tables.get(name).copied()).collect::<Option<_>>()?;
-        let mut hidden: Vec<String> = used.iter().flat_map(|table| table.visibility.hidden.clone()).collect();
-        hidden.sort();
-        let readable = used.iter().all(|table| table.visibility.readable);
-        let mut visibility = Visibility { described: true, hidden, readable, ..Visibility::default() };
-        for used in used.iter().map(|table| table.visibility.clone()) {
-            visibility.masked.extend(used.masked);
-            visibility.masks.extend(used.masks);
-            visibility.filtered_by.extend(used.filtered_by);
-        }
-        let name = system_table(&format!("{VIEWS_SCHEMA}.{}", view.value.name));
-        let comment = view.value.description.clone();
-        Some(KnownTable {
-            name,
-            columns: query.columns.0.clone(),
-            visibility,
-            comment,
-            descriptions: BTreeMap::new(),
-            of: None,
-        })
-    });
-    known.collect()
+    views.values().filter_map(|stored| describe_view(&stored.value, &tables)).collect()
+}
+
+/// Describes a view, or returns `None` if one of its tables is not known. A column is hidden or counts as masked if one
+/// of its tables has such a column with the same name.
+fn describe_view(view: &View, tables: &BTreeMap<&TableName, &KnownTable>) -> Option<KnownTable> {
+    let query = view.query.as_ref()?;
+    let mut visibility = Visibility { described: true, readable: true, ..Visibility::default() };
+    for name in &query.tables {
+        let used = tables.get(name)?.visibility.clone();
+        visibility.readable &= used.readable;
+        visibility.hidden.extend(used.hidden);
+        visibility.masked.extend(used.masked);
+        visibility.masks.extend(used.masks);
+        visibility.filtered_by.extend(used.filtered_by);
+    }
+    visibility.hidden.sort();
+    Some(KnownTable {
+        name: system_table(&format!("{VIEWS_SCHEMA}.{}", view.name)),
+        columns: query.columns.0.clone(),
+        visibility,
+        comment: view.description.clone(),
+        descriptions: BTreeMap::new(),
+        origin: Origin::View,
+    })
 }

@@ -1,4 +1,4 @@
-//! The foreign keys that a reader may know of.
+//! Lists the foreign keys that a reader may know of.
 //!
 //! INVARIANT: a key is shown only if the reader may know of both tables and of all its columns.
 
@@ -8,26 +8,33 @@ use greylag_protocol::schema::ForeignKey;
 
 use super::known::KnownTable;
 
-/// A foreign key, with the positions of its two tables among the known ones.
+/// A foreign key between two known tables.
 pub(super) struct Reference<'a> {
     pub(super) key: &'a ForeignKey,
+    /// The index of the table that has the key.
     pub(super) from: usize,
+    /// The index of the table that the key refers to.
     pub(super) to: usize,
 }
 
 pub(super) fn list_references(tables: &[KnownTable]) -> Vec<Reference<'_>> {
-    let names = tables.iter().map(|table| [&table.name.source, &table.name.schema, &table.name.table]);
-    let positions: BTreeMap<_, _> = names.zip(0..).collect();
-    let shows = |table: &KnownTable, column: &str| table.columns.index_of(column).is_ok() && !table.is_hidden(column);
+    let names = tables.iter().map(|table| (&table.name.source, &table.name.schema, &table.name.table));
+    let indexes: BTreeMap<_, usize> = names.zip(0..).collect();
     let mut references = Vec::new();
     for (from, table) in tables.iter().enumerate() {
-        for key in table.table().iter().flat_map(|table| &table.foreign_keys) {
-            if let Some(&to) = positions.get(&[&table.name.source, &key.referenced_schema, &key.referenced_table])
-                && key.columns.iter().all(|(own, referenced)| shows(table, own) && shows(&tables[to], referenced))
-            {
+        let Some(schema) = table.get_schema() else { continue };
+        for key in &schema.foreign_keys {
+            let referenced_name = (&table.name.source, &key.referenced_schema, &key.referenced_table);
+            let Some(&to) = indexes.get(&referenced_name) else { continue };
+            if key.columns.iter().all(|(own, referenced)| shows(table, own) && shows(&tables[to], referenced)) {
                 references.push(Reference { key, from, to });
             }
         }
     }
     references
+}
+
+/// Whether the table has the column, and the reader may know of it.
+fn shows(table: &KnownTable, column: &str) -> bool {
+    table.columns.index_of(column).is_ok() && !table.is_hidden(column)
 }

@@ -1,5 +1,5 @@
-//! `system.relations`: one graph of sources, tables, keys, views, dashboards, terms and readers. An edge leads from what
-//! is used to what uses it.
+//! Makes the rows of `system.relations`: one graph of sources, tables, keys, views, dashboards, terms and readers. An
+//! edge leads from what is used to what uses it.
 //!
 //! INVARIANT: the reader may know of both ends of every edge. Only administrators see who else has read a table.
 
@@ -16,139 +16,221 @@ use greylag_protocol::{
         control::{Action, TableName},
         history::{Selection, Span},
     },
-    name::part,
+    name::{part, quote_identifier},
     owner::Owner,
     principal::Principal,
     state::{ControlState, ViewQuery},
 };
 
 use super::{
-    cells::{Cell, batch},
-    columns::{
-        Column,
-        Kind::{Text, Time},
-    },
-    declared::{list_dashboards, may_show},
-    known::{Known, KnownTable},
+    dashboards::{list_dashboards, may_show},
+    known::{Known, KnownTable, TableKind},
     references::list_references,
 };
-use crate::{NodeCtx, history::RequestRecord, recorder::scan_records};
+use crate::{
+    NodeCtx,
+    history::RequestRecord,
+    recorder::scan_records,
+    system_catalog::{
+        UnixMs,
+        catalog::{RELATIONS, RelationsRow},
+    },
+};
 
-pub const RELATIONS: &[Column] = &[
-    ("from_kind", Text, false),
-    ("from_name", Text, false),
-    ("relation", Text, false),
-    ("to_kind", Text, false),
-    ("to_name", Text, false),
-    ("detail", Text, true),
-    ("at", Time, true),
-];
-
-/// Pairs of a table and a reader; further ones are left out.
+/// The most pairs of a table and a reader that are shown. Further ones are left out.
 const READS_MAX: usize = 100_000;
 
-/// Kind and name.
-type End = (&'static str, String);
-type Tables<'a> = BTreeMap<&'a TableName, &'a KnownTable>;
-
-#[derive(Default)]
-struct Graph(Vec<Vec<Cell>>);
-
 pub async fn list_relations(ctx: &Arc<NodeCtx>, known: &Known, reader: &Principal) -> Result<RecordBatch> {
-    let (state, mut graph) = (ctx.mesh.state(), Graph::default());
-    let tables: Tables<'_> = known.tables.iter().map(|table| (&table.name, table)).collect();
+    let state = ctx.mesh.state();
+    let tables = known.tables.iter().map(|table| (&table.name, table)).collect();
+    let mut graph = Graph { state: &state, known, tables, edges: Vec::new() };
     for table in &known.tables {
         match table.kind() {
-            "table" => graph.add(("source", table.name.source.clone()), "contains", name_table(table), None),
-            "view" => graph.add_view(table, &state, &tables),
-            _ => {}
+            TableKind::Table => graph.add(Vertex::new("source", &table.name.source), "contains", table.into(), None),
+            TableKind::View => graph.add_view_inputs(table),
+            TableKind::System => {}
         }
-        graph.add_terms(table);
+        graph.add_table_terms(table);
     }
-    let sources: BTreeSet<&String> = known.tables.iter().map(|table| &table.name.source).collect();
-    for description in sources.into_iter().filter_map(|source| state.metadata.descriptions.get(source)) {
-        for term in &description.value.terms {
-            graph.add(("term", term.clone()), "describes", ("source", description.value.name.clone()), None);
-        }
-    }
-    for reference in list_references(&known.tables) {
-        let pairs = reference.key.columns.iter().map(|(own, key)| format!("{} = {}", part(key), part(own)));
-        let (key, user) = (name_table(&known.tables[reference.to]), name_table(&known.tables[reference.from]));
-        graph.add(key, "referenced by", user, Some(pairs.collect::<Vec<_>>().join(", ")));
-    }
-    for (dashboard, _) in list_dashboards(&state) {
-        let panels = dashboard.panels.iter().filter(|panel| may_show(panel, known, reader));
-        let shown: BTreeSet<&TableName> = panels.flat_map(|panel| &panel.tables).collect();
-        for table in shown.into_iter().filter_map(|name| tables.get(name)) {
-            graph.add(name_table(table), "shown in", ("dashboard", dashboard.name.clone()), None);
-        }
-    }
-    graph.add_readers(ctx, &tables, reader).await?;
-    batch("relations", graph.0)
+    graph.add_source_terms();
+    graph.add_foreign_keys();
+    graph.add_dashboards(reader);
+    graph.add_readers(ctx, reader).await?;
+    RELATIONS.build_batch(graph.edges)
 }
 
-fn name_table(table: &KnownTable) -> End {
-    (table.kind(), table.name.to_string())
+/// An object at one end of an edge.
+struct Vertex {
+    kind: &'static str,
+    name: String,
 }
 
-impl Graph {
-    fn add(&mut self, from: End, relation: &str, to: End, detail: Option<String>) {
-        self.add_at(from, relation, to, detail, None);
+impl Vertex {
+    fn new(kind: &'static str, name: &str) -> Self {
+        Self { kind, name: name.to_owned() }
+    }
+}
+
+impl From<&KnownTable> for Vertex {
+    fn from(table: &KnownTable) -> Self {
+        Self { kind: table.kind().as_str(), name: table.name.to_string() }
+    }
+}
+
+/// A table, and a principal that has read it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Read {
+    table: String,
+    principal: String,
+    organisation: Option<String>,
+}
+
+struct Graph<'a> {
+    state: &'a ControlState,
+    known: &'a Known,
+    /// The known tables by their names.
+    tables: BTreeMap<&'a TableName, &'a KnownTable>,
+    edges: Vec<RelationsRow>,
+}
+
+impl<'a> Graph<'a> {
+    fn add(&mut self, from: Vertex, relation: &'static str, to: Vertex, detail: Option<String>) {
+        self.edges.push(RelationsRow {
+            from_kind: from.kind,
+            from_name: from.name,
+            relation,
+            to_kind: to.kind,
+            to_name: to.name,
+            detail,
+            at: None,
+        });
     }
 
-    fn add_at(&mut self, from: End, relation: &str, to: End, detail: Option<String>, at_unix_ms: Option<u64>) {
-        let ends = [from.0.into(), from.1.into(), relation.into(), to.0.into(), to.1.into()];
-        self.0.push(ends.into_iter().chain([detail.into(), Cell::from_time(at_unix_ms)]).collect());
+    fn find_table(&self, name: &TableName) -> Option<&'a KnownTable> {
+        self.tables.get(name).copied()
     }
 
-    /// The tables and views that it names itself.
-    fn add_view(&mut self, view: &KnownTable, state: &ControlState, tables: &Tables<'_>) {
-        let find_query = |view: &KnownTable| state.views.get(&view.name.table)?.value.query.as_ref();
-        let Some(query) = find_query(view) else { return };
-        let inner = tables.values().filter(|other| other.kind() == "view" && query.uses(&other.name.table));
-        let inner: Vec<&KnownTable> = inner.copied().collect();
-        let is_through_view =
-            |table| inner.iter().filter_map(|view| find_query(view)).any(|q| q.tables.contains(table));
-        let own = query.tables.iter().filter(|table| names_table(query, table) || !is_through_view(table));
-        for used in own.filter_map(|table| tables.get(table)).chain(&inner) {
-            self.add(name_table(used), "feeds", name_table(view), None);
+    fn find_query(&self, view: &KnownTable) -> Option<&'a ViewQuery> {
+        self.state.views.get(&view.name.table)?.value.query.as_ref()
+    }
+
+    /// Adds the tables and views that a view names itself, but not the tables that it only reads through other views.
+    fn add_view_inputs(&mut self, view: &KnownTable) {
+        let Some(query) = self.find_query(view) else { return };
+        let mut inner_views: Vec<&KnownTable> = self.tables.values().copied().collect();
+        inner_views.retain(|other| other.kind() == TableKind::View && query.uses(&other.name.table));
+        let inner_queries: Vec<&ViewQuery> = inner_views.iter().filter_map(|inner| self.find_query(inner)).collect();
+        for name in &query.tables {
+            let is_read_by_inner_view = inner_queries.iter().any(|inner| inner.tables.contains(name));
+            if is_read_by_inner_view && !names_table(query, name) {
+                continue;
+            }
+            if let Some(table) = self.find_table(name) {
+                self.add(table.into(), "feeds", view.into(), None);
+            }
+        }
+        for inner in inner_views {
+            self.add(inner.into(), "feeds", view.into(), None);
         }
     }
 
-    /// `detail` is the column, if a term is about one.
-    fn add_terms(&mut self, table: &KnownTable) {
-        let columns = table.columns.fields().iter().map(|field| field.name().as_str());
-        for column in columns.filter(|column| !table.is_hidden(column)).map(Some).chain([None]) {
-            for term in table.find_description(column).iter().flat_map(|description| &description.terms) {
-                self.add(("term", term.clone()), "describes", name_table(table), column.map(str::to_owned));
+    /// Adds the terms of a table's columns, and then those of the table itself.
+    fn add_table_terms(&mut self, table: &KnownTable) {
+        for field in table.columns.fields() {
+            if !table.is_hidden(field.name()) {
+                self.add_terms(table, Some(field.name()));
+            }
+        }
+        self.add_terms(table, None);
+    }
+
+    fn add_terms(&mut self, table: &KnownTable, column: Option<&str>) {
+        let Some(description) = table.find_description(column) else { return };
+        for term in &description.terms {
+            self.add(Vertex::new("term", term), "describes", table.into(), column.map(str::to_owned));
+        }
+    }
+
+    /// Adds the terms of each source of which the reader may know a table.
+    fn add_source_terms(&mut self) {
+        let sources: BTreeSet<&String> = self.known.tables.iter().map(|table| &table.name.source).collect();
+        for source in sources {
+            let Some(description) = self.state.metadata.descriptions.get(source) else { continue };
+            for term in &description.value.terms {
+                self.add(Vertex::new("term", term), "describes", Vertex::new("source", &description.value.name), None);
             }
         }
     }
 
-    async fn add_readers(&mut self, ctx: &Arc<NodeCtx>, tables: &Tables<'_>, reader: &Principal) -> Result<()> {
-        let mut latest: BTreeMap<(End, String, Option<String>), u64> = BTreeMap::new();
-        let mut scan = scan_records::<RequestRecord>(ctx.clone(), Selection { span: Span::ALL, query: None });
-        while let Some(requests) = scan.try_next().await? {
-            let reads = requests.iter().filter(|request| request.permitted && request.action == Action::Select);
-            for read in reads.filter(|read| Owner::from(&read.principal).admits(reader)) {
-                for table in read.tables.iter().filter_map(|name| tables.get(name)).filter(|t| t.kind() == "table") {
-                    let key =
-                        (name_table(table), read.principal.id.clone(), read.principal.organisation().map(Into::into));
-                    if latest.len() < READS_MAX || latest.contains_key(&key) {
-                        latest.entry(key).and_modify(|at| *at = read.at_unix_ms.max(*at)).or_insert(read.at_unix_ms);
-                    }
+    fn add_foreign_keys(&mut self) {
+        let tables = &self.known.tables;
+        for reference in list_references(tables) {
+            let pairs = reference.key.columns.iter();
+            let conditions: Vec<String> = pairs.map(|(own, key)| format!("{} = {}", part(key), part(own))).collect();
+            let referenced = &tables[reference.to];
+            let referring = &tables[reference.from];
+            self.add(referenced.into(), "referenced by", referring.into(), Some(conditions.join(", ")));
+        }
+    }
+
+    fn add_dashboards(&mut self, reader: &Principal) {
+        for (dashboard, _) in list_dashboards(self.state) {
+            let panels = dashboard.panels.iter().filter(|panel| may_show(panel, self.known, reader));
+            let shown: BTreeSet<&TableName> = panels.flat_map(|panel| &panel.tables).collect();
+            for name in shown {
+                if let Some(table) = self.find_table(name) {
+                    self.add(table.into(), "shown in", Vertex::new("dashboard", &dashboard.name), None);
                 }
             }
         }
-        for ((table, principal, organisation), at) in latest {
-            self.add_at(table, "read by", ("principal", principal), organisation, Some(at));
+    }
+
+    /// Adds the principals that have selected from the tables of sources, according to the history.
+    async fn add_readers(&mut self, ctx: &Arc<NodeCtx>, reader: &Principal) -> Result<()> {
+        let mut latest_reads = BTreeMap::new();
+        let mut scan = scan_records::<RequestRecord>(ctx.clone(), Selection { span: Span::ALL, query: None });
+        while let Some(requests) = scan.try_next().await? {
+            for request in requests {
+                let is_read = request.permitted && request.action == Action::Select;
+                if is_read && Owner::from(&request.principal).admits(reader) {
+                    self.note_reads(&request, &mut latest_reads);
+                }
+            }
+        }
+        for (read, at_unix_ms) in latest_reads {
+            self.edges.push(RelationsRow {
+                from_kind: TableKind::Table.as_str(),
+                from_name: read.table,
+                relation: "read by",
+                to_kind: "principal",
+                to_name: read.principal,
+                detail: read.organisation,
+                at: Some(UnixMs(at_unix_ms)),
+            });
         }
         Ok(())
     }
+
+    /// Keeps the time of the request for each of its tables, unless a later read is known.
+    fn note_reads(&self, request: &RequestRecord, latest_reads: &mut BTreeMap<Read, u64>) {
+        let tables = request.tables.iter().filter_map(|name| self.find_table(name));
+        for table in tables.filter(|table| table.kind() == TableKind::Table) {
+            let read = Read {
+                table: table.name.to_string(),
+                principal: request.principal.id.clone(),
+                organisation: request.principal.organisation().map(str::to_owned),
+            };
+            if let Some(at_unix_ms) = latest_reads.get_mut(&read) {
+                *at_unix_ms = request.at_unix_ms.max(*at_unix_ms);
+            } else if latest_reads.len() < READS_MAX {
+                latest_reads.insert(read, request.at_unix_ms);
+            }
+        }
+    }
 }
 
-/// A view's text has the full names of its tables, in quotes.
+/// Whether the view's own text names the table. That text has the full names of its tables, in quotes.
 fn names_table(query: &ViewQuery, table: &TableName) -> bool {
-    let parts = [&table.source, &table.schema, &table.table].map(|part| format!("\"{}\"", part.replace('"', "\"\"")));
+    let parts = [&table.source, &table.schema, &table.table].map(|part| quote_identifier(part));
     query.text.contains(&parts.join("."))
 }

@@ -1,91 +1,135 @@
-//! `system.materialized_views`, `system.contracts` and `system.triggers`. Who does not manage one sees it only if it
-//! may list its table, and no counts or errors, which are about all rows.
+//! Makes the rows of `system.materialized_views`, `system.contracts` and `system.triggers`.
+//!
+//! INVARIANT: a reader who does not manage a view or contract sees it only if it may know of its table. Such a reader
+//! sees no counts or errors, because they are about all rows. Only its managers see a trigger.
 
 use arrow::array::RecordBatch;
-use greylag_protocol::{Result, duration::write_duration, state::ResourceId};
-
-use super::{
-    cells::{Cell, batch},
-    known::Known,
+use greylag_protocol::{
+    Result,
+    duration::write_duration,
+    state::{ControlState, ResourceId, Schedule},
 };
-use crate::{NodeCtx, scheduler::core::find_due_time};
 
-fn is_listed(known: &Known, subject: &str) -> bool {
-    known.tables.iter().any(|table| table.name.to_string() == subject)
-}
+use super::known::Known;
+use crate::{
+    NodeCtx,
+    scheduler::core::find_due_time,
+    system_catalog::{
+        UnixMs,
+        scheduled::{CONTRACTS, ContractsRow, MATERIALIZED_VIEWS, MaterializedViewsRow, TRIGGERS, TriggersRow},
+    },
+};
 
 pub fn list_views(ctx: &NodeCtx, known: &Known, manages: impl Fn(ResourceId) -> bool) -> Result<RecordBatch> {
     let state = ctx.mesh.state();
-    let rows = state.schedules.iter().filter_map(|(subject, schedule)| {
-        let view = state.find_materialized(subject)?;
+    let mut rows = Vec::new();
+    for (subject, schedule) in &state.schedules {
+        let Some(view) = state.find_materialized(subject) else { continue };
         let is_managed = manages(ResourceId::View(view.name.clone()));
-        if !is_managed && !is_listed(known, subject) {
-            return None;
+        if !is_managed && !is_known(known, subject) {
+            continue;
         }
-        let (how, last, published) = (view.materialized.as_ref()?, schedule.last.as_ref(), schedule.published.as_ref());
-        let error = last.and_then(|run| run.error.as_ref());
-        let shown = match (schedule.open, error, published) {
-            (Some(_), ..) => "running",
-            (_, Some(_), _) => "failed",
-            (.., Some(_)) => "ready",
-            (.., None) => "waiting",
-        };
-        Some(vec![
-            view.name.clone().into(),
-            view.name_storage()?.to_string().into(),
-            how.every_ms.map(write_duration).into(),
-            how.incremental_by.clone().into(),
-            shown.into(),
-            schedule.open.map(|run| run.node.to_string()).into(),
-            Cell::from_time(schedule.open.map(|run| run.began_unix_ms).or(last.map(|run| run.began_unix_ms))),
-            Cell::from_time(published.map(|of| of.published_unix_ms)),
-            Cell::from_time(find_due_time(&state, subject, schedule).filter(|due| *due > 0 && schedule.open.is_none())),
-            published.map(|of| of.stored.number).into(),
-            published.filter(|_| is_managed).map(|of| of.stored.rows).into(),
-            error.filter(|_| is_managed).map(ToString::to_string).into(),
-        ])
-    });
-    batch("materialized_views", rows)
+        let Some(materialization) = &view.materialized else { continue };
+        let Some(storage) = view.name_storage() else { continue };
+        let open_began = schedule.open.map(|run| run.began_unix_ms);
+        let last_began = schedule.last.as_ref().map(|run| run.began_unix_ms);
+        // A due time of 0 stands for "at once".
+        let due = find_next_run(&state, subject, schedule).filter(|due| *due > 0);
+        let published = schedule.published.as_ref();
+        let published_rows = published.map(|publication| publication.stored.rows);
+        rows.push(MaterializedViewsRow {
+            name: view.name.clone(),
+            storage: storage.to_string(),
+            refresh_every: materialization.every_ms.map(write_duration),
+            incremental_by: materialization.incremental_by.clone(),
+            state: name_view_state(schedule),
+            node: schedule.open.map(|run| run.node.to_string()),
+            started: open_began.or(last_began).map(UnixMs),
+            published: published.map(|publication| UnixMs(publication.published_unix_ms)),
+            due: due.map(UnixMs),
+            version: published.map(|publication| publication.stored.number),
+            rows: if is_managed { published_rows } else { None },
+            error: if is_managed { write_last_error(schedule) } else { None },
+        });
+    }
+    MATERIALIZED_VIEWS.build_batch(rows)
+}
+
+fn name_view_state(schedule: &Schedule) -> &'static str {
+    if schedule.open.is_some() {
+        "running"
+    } else if schedule.last.as_ref().is_some_and(|run| run.error.is_some()) {
+        "failed"
+    } else if schedule.published.is_some() {
+        "ready"
+    } else {
+        "waiting"
+    }
 }
 
 pub fn list_promises(ctx: &NodeCtx, known: &Known, manages: impl Fn(ResourceId) -> bool) -> Result<RecordBatch> {
-    let (state, now_unix_ms) = (ctx.mesh.state(), ctx.environment.clock.unix_ms());
-    let is_managed = |name: &str| manages(ResourceId::Contract(name.to_owned()));
-    let rows = state.contracts.iter().filter(|(name, _)| is_managed(name) || is_listed(known, name)).flat_map(
-        |(name, contract)| {
-            let schedule = state.schedules.get(name);
-            contract.value.list_findings(schedule, now_unix_ms).into_iter().map(move |finding| {
-                vec![
-                    name.clone().into(),
-                    contract.value.owner.clone().into(),
-                    finding.kind.as_str().into(),
-                    finding.name.into(),
-                    finding.status.as_str().into(),
-                    finding.detail.filter(|_| is_managed(name)).into(),
-                    Cell::from_time(schedule.and_then(|of| of.last.as_ref()).map(|run| run.ended_unix_ms)),
-                ]
-            })
-        },
-    );
-    batch("contracts", rows)
+    let state = ctx.mesh.state();
+    let now_unix_ms = ctx.environment.clock.unix_ms();
+    let mut rows = Vec::new();
+    for (name, contract) in &state.contracts {
+        let is_managed = manages(ResourceId::Contract(name.clone()));
+        if !is_managed && !is_known(known, name) {
+            continue;
+        }
+        let schedule = state.schedules.get(name);
+        let last_run = schedule.and_then(|schedule| schedule.last.as_ref());
+        for finding in contract.value.list_findings(schedule, now_unix_ms) {
+            rows.push(ContractsRow {
+                name: name.clone(),
+                owner: contract.value.owner.clone(),
+                kind: finding.kind.as_str(),
+                check_name: finding.name,
+                status: finding.status.as_str(),
+                detail: if is_managed { finding.detail } else { None },
+                checked: last_run.map(|run| UnixMs(run.ended_unix_ms)),
+            });
+        }
+    }
+    CONTRACTS.build_batch(rows)
 }
 
 pub fn list_triggers(ctx: &NodeCtx, manages: impl Fn(ResourceId) -> bool) -> Result<RecordBatch> {
     let state = ctx.mesh.state();
-    let rows = state.schedules.iter().filter_map(|(subject, schedule)| {
-        let (trigger, outbox) =
-            state.find_trigger(subject).filter(|(of, _)| manages(ResourceId::Trigger(of.name.clone())))?;
-        let due =
-            find_due_time(&state, subject, schedule).filter(|due| *due > trigger.every_ms && schedule.open.is_none());
-        Some(vec![
-            trigger.name.clone().into(),
-            schedule.open.map(|run| run.node.to_string()).into(),
-            Cell::from_time(Some(outbox.checked_unix_ms).filter(|at| *at > 0)),
-            Cell::from_time(due),
-            (outbox.pending.len() as u64).into(),
-            outbox.delivered.into(),
-            schedule.last.as_ref().and_then(|run| run.error.as_ref()).map(ToString::to_string).into(),
-        ])
-    });
-    batch("triggers", rows)
+    let mut rows = Vec::new();
+    for (subject, schedule) in &state.schedules {
+        let Some((trigger, outbox)) = state.find_trigger(subject) else { continue };
+        if !manages(ResourceId::Trigger(trigger.name.clone())) {
+            continue;
+        }
+        // A trigger that is due at once has a check time of 0, so its due time is at most its interval.
+        let is_checked = outbox.checked_unix_ms > 0;
+        let due = find_next_run(&state, subject, schedule).filter(|due| *due > trigger.every_ms);
+        rows.push(TriggersRow {
+            name: trigger.name.clone(),
+            node: schedule.open.map(|run| run.node.to_string()),
+            checked: is_checked.then_some(UnixMs(outbox.checked_unix_ms)),
+            due: due.map(UnixMs),
+            pending: outbox.pending.len() as u64,
+            delivered: outbox.delivered,
+            error: write_last_error(schedule),
+        });
+    }
+    TRIGGERS.build_batch(rows)
+}
+
+/// Whether the reader may know of the table or view with this full name.
+fn is_known(known: &Known, name: &str) -> bool {
+    known.tables.iter().any(|table| table.name.to_string() == name)
+}
+
+/// Finds the time at which the next run is due. There is none while a run is open.
+fn find_next_run(state: &ControlState, subject: &str, schedule: &Schedule) -> Option<u64> {
+    if schedule.open.is_some() {
+        return None;
+    }
+    find_due_time(state, subject, schedule)
+}
+
+fn write_last_error(schedule: &Schedule) -> Option<String> {
+    schedule.last.as_ref()?.error.as_ref().map(ToString::to_string)
 }

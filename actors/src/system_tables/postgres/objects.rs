@@ -1,41 +1,42 @@
-//! Schemas, tables and keys with their oids.
-//!
-//! An oid is a hash of the object's name, so that it is the same on every node and after a restart. If two names have
-//! the same hash, the later one gets the next free number.
+//! The schemas, tables, columns and keys that a reader may know of, as PostgreSQL's clients see them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use greylag_protocol::{name, postgres::ColumnType};
+use greylag_protocol::{name::part, postgres::ColumnType};
 
-use super::super::references::{Reference, list_references};
-use crate::system_tables::known::KnownTable;
+use super::oids::Oids;
+use crate::system_tables::{
+    known::{KnownTable, TableKind},
+    references::{Reference, list_references},
+};
 
-/// PostgreSQL's own oids of schemas.
+/// PostgreSQL's oid of the schema `pg_catalog`.
 pub(super) const PG_CATALOG: i64 = 11;
+/// The oid of the schema `information_schema`.
 const INFORMATION_SCHEMA: i64 = 13_000;
-/// PostgreSQL numbers the objects of users from here on.
-const FIRST: u32 = 16_384;
 
+pub(super) struct Objects<'a> {
+    /// The oids of the schemas by their names.
+    pub(super) namespaces: BTreeMap<String, i64>,
+    pub(super) tables: Vec<Object<'a>>,
+    pub(super) foreign_keys: Vec<Constraint<'a>>,
+}
+
+/// A table, view or system table.
 pub(super) struct Object<'a> {
     pub(super) oid: i64,
+    /// The oid of the table's schema.
     pub(super) namespace: i64,
     pub(super) schema: String,
     pub(super) known: &'a KnownTable,
     pub(super) columns: Vec<ObjectColumn>,
     pub(super) keys: Vec<Key>,
-    /// Whether a foreign key begins or ends here.
+    /// Whether a foreign key begins or ends at this table.
     pub(super) is_linked: bool,
 }
 
-pub(super) struct Constraint<'a> {
-    pub(super) oid: i64,
-    pub(super) reference: Reference<'a>,
-    /// Of the columns that refer, and of those that they refer to.
-    pub(super) numbers: [Vec<i64>; 2],
-}
-
 pub(super) struct ObjectColumn {
-    /// Starts with 1.
+    /// The column's position, starting at 1.
     pub(super) number: i64,
     pub(super) name: String,
     pub(super) kind: ColumnType,
@@ -49,152 +50,175 @@ pub(super) struct Key {
     pub(super) constraint_oid: i64,
     pub(super) name: String,
     pub(super) is_primary: bool,
-    /// Numbers and names.
-    pub(super) columns: Vec<(i64, String)>,
+    pub(super) columns: Vec<KeyColumn>,
 }
 
-pub(super) struct Objects<'a> {
-    /// Oids of the schemas by name.
-    pub(super) namespaces: BTreeMap<String, i64>,
-    pub(super) tables: Vec<Object<'a>>,
-    pub(super) foreign_keys: Vec<Constraint<'a>>,
+pub(super) struct KeyColumn {
+    /// The column's position in its table, starting at 1.
+    pub(super) number: i64,
+    pub(super) name: String,
+}
+
+/// A foreign key.
+pub(super) struct Constraint<'a> {
+    pub(super) oid: i64,
+    pub(super) reference: Reference<'a>,
+    /// The numbers of the key's own columns.
+    pub(super) own_numbers: Vec<i64>,
+    /// The numbers of the columns that the key refers to.
+    pub(super) referenced_numbers: Vec<i64>,
 }
 
 impl<'a> Objects<'a> {
-    pub(super) fn of(known: &'a [KnownTable]) -> Self {
+    /// Assigns oids to the schemas, then to each table and its keys, then to the foreign keys. This order decides
+    /// between names with the same hash.
+    pub(super) fn new(known: &'a [KnownTable]) -> Self {
         let mut oids = Oids::default();
-        let mut namespaces: BTreeMap<String, i64> = known.iter().map(|table| (schema_name(table), 0)).collect();
+        let mut namespaces: BTreeMap<String, i64> = known.iter().map(|table| (name_schema(table), 0)).collect();
         for (name, oid) in &mut namespaces {
-            *oid = oids.next(&["schema", name]);
+            *oid = oids.assign(&["schema", name]);
         }
         namespaces.insert("pg_catalog".into(), PG_CATALOG);
         namespaces.insert("information_schema".into(), INFORMATION_SCHEMA);
-        let tables = known.iter().map(|known| {
-            let schema = schema_name(known);
-            let name = &known.name.table;
-            let oid = oids.next(&["table", &schema, name]);
-            let columns = columns(known);
-            let keys = keys(known, &columns, |name| {
-                [oids.next(&["index", &schema, name]), oids.next(&["constraint", &schema, name])]
-            });
-            Object {
-                oid,
-                namespace: namespaces.get(&schema).copied().unwrap_or_default(),
-                schema,
-                known,
-                columns,
-                keys,
-                is_linked: false,
-            }
-        });
-        let mut tables: Vec<Object> = tables.collect();
-        let foreign_keys = list_references(known).into_iter().filter_map(|reference| {
-            let Reference { key, from, to } = reference;
-            let pairs =
-                key.columns.iter().map(|(own, other)| tables[from].find_number(own).zip(tables[to].find_number(other)));
-            let (own, referenced) = pairs.collect::<Option<(Vec<_>, Vec<_>)>>()?;
-            (tables[from].is_linked, tables[to].is_linked) = (true, true);
-            let oid = oids.next(&["foreign key", &tables[from].schema, &known[from].name.table, &key.name]);
-            Some(Constraint { oid, reference, numbers: [own, referenced] })
-        });
-        Self { namespaces, foreign_keys: foreign_keys.collect(), tables }
+
+        let tables = known.iter().map(|table| Object::new(table, &namespaces, &mut oids)).collect();
+        let mut objects = Self { namespaces, tables, foreign_keys: Vec::new() };
+        for reference in list_references(known) {
+            objects.add_foreign_key(reference, &mut oids);
+        }
+        objects
     }
 
-    /// Schemas of sources.
-    pub(super) fn search_path(&self) -> Vec<&str> {
+    /// Lists the primary and unique keys of all tables.
+    pub(super) fn list_keys(&self) -> Vec<(&Object<'a>, &Key)> {
+        let mut keys = Vec::new();
+        for table in &self.tables {
+            keys.extend(table.keys.iter().map(|key| (table, key)));
+        }
+        keys
+    }
+
+    /// Lists the schemas that are searched unless the session chooses others: all but the system's own.
+    pub(super) fn list_default_search_path(&self) -> Vec<&str> {
         let own = ["pg_catalog", "information_schema", "system"];
         self.namespaces.keys().map(String::as_str).filter(|name| !own.contains(name)).collect()
     }
-}
 
-impl Object<'_> {
-    fn find_number(&self, column: &str) -> Option<i64> {
-        self.columns.iter().find(|known| known.name == column).map(|known| known.number)
+    /// Adds a foreign key, unless a statement cannot read one of its columns.
+    fn add_foreign_key(&mut self, reference: Reference<'a>, oids: &mut Oids) {
+        let from = &self.tables[reference.from];
+        let to = &self.tables[reference.to];
+        let mut own_numbers = Vec::new();
+        let mut referenced_numbers = Vec::new();
+        for (own, referenced) in &reference.key.columns {
+            let Some(own_number) = from.find_number(own) else { return };
+            let Some(referenced_number) = to.find_number(referenced) else { return };
+            own_numbers.push(own_number);
+            referenced_numbers.push(referenced_number);
+        }
+        let oid = oids.assign(&["foreign key", &from.schema, from.name(), &reference.key.name]);
+        self.tables[reference.from].is_linked = true;
+        self.tables[reference.to].is_linked = true;
+        self.foreign_keys.push(Constraint { oid, reference, own_numbers, referenced_numbers });
     }
 }
 
-/// The schema in which clients find a table.
-fn schema_name(table: &KnownTable) -> String {
-    match table.table() {
-        None => table.name.schema.clone(),
-        Some(_) if table.is_in_default_schema() => table.name.source.clone(),
-        Some(_) => format!("{}.{}", table.name.source, table.name.schema),
+impl<'a> Object<'a> {
+    fn new(known: &'a KnownTable, namespaces: &BTreeMap<String, i64>, oids: &mut Oids) -> Self {
+        let schema = name_schema(known);
+        let mut object = Self {
+            oid: oids.assign(&["table", &schema, &known.name.table]),
+            namespace: namespaces.get(&schema).copied().unwrap_or_default(),
+            schema,
+            known,
+            columns: list_columns(known),
+            keys: Vec::new(),
+            is_linked: false,
+        };
+        let Some(table) = known.get_schema() else { return object };
+        if !table.primary_key.is_empty() {
+            object.add_key(format!("{}_pkey", table.name), &table.primary_key, true, oids);
+        }
+        for columns in &table.unique {
+            object.add_key(format!("{}_{}_key", table.name, columns.join("_")), columns, false, oids);
+        }
+        object
     }
-}
 
-/// Columns that a statement can read.
-fn columns(known: &KnownTable) -> Vec<ObjectColumn> {
-    let supported = known.table().map_or(known.columns.fields().len(), |table| table.columns.0.fields().len());
-    let fields = known.columns.fields().iter().take(supported).enumerate();
-    let shown = fields.filter(|(_, field)| !known.is_hidden(field.name()));
-    let column = |(number, (at, field)): (i64, (usize, &std::sync::Arc<arrow::datatypes::Field>))| {
-        let comment = known.find_comment(at);
-        let kind = ColumnType::declared(field, known.declared_type(at));
-        ObjectColumn { number, name: field.name().clone(), kind, nullable: field.is_nullable(), comment }
-    };
-    (1..).zip(shown).map(column).collect()
-}
+    pub(super) fn name(&self) -> &str {
+        &self.known.name.table
+    }
 
-fn keys(known: &KnownTable, columns: &[ObjectColumn], mut oids: impl FnMut(&str) -> [i64; 2]) -> Vec<Key> {
-    let Some(table) = known.table() else { return Vec::new() };
-    let primary = std::iter::once((true, &table.primary_key)).filter(|(_, key)| !key.is_empty());
-    let all = primary.chain(table.unique.iter().map(|key| (false, key)));
-    let keys = all.filter_map(|(is_primary, key)| {
-        let number = |name: &String| {
-            columns.iter().find(|column| column.name == *name).map(|column| (column.number, name.clone()))
-        };
-        let columns: Vec<(i64, String)> = key.iter().map(number).collect::<Option<_>>()?;
-        let name = match is_primary {
-            true => format!("{}_pkey", table.name),
-            false => format!("{}_{}_key", table.name, key.join("_")),
-        };
-        let [index_oid, constraint_oid] = oids(&name);
-        Some(Key { index_oid, constraint_oid, name, is_primary, columns })
-    });
-    keys.collect()
+    /// Whether this is a table of a source. Clients see views and system tables as views.
+    pub(super) fn is_base_table(&self) -> bool {
+        self.known.kind() == TableKind::Table
+    }
+
+    fn find_number(&self, name: &str) -> Option<i64> {
+        self.columns.iter().find(|column| column.name == name).map(|column| column.number)
+    }
+
+    /// Adds a key, unless a statement cannot read one of its columns.
+    fn add_key(&mut self, name: String, column_names: &[String], is_primary: bool, oids: &mut Oids) {
+        let mut columns = Vec::new();
+        for column in column_names {
+            let Some(number) = self.find_number(column) else { return };
+            columns.push(KeyColumn { number, name: column.clone() });
+        }
+        let index_oid = oids.assign(&["index", &self.schema, &name]);
+        let constraint_oid = oids.assign(&["constraint", &self.schema, &name]);
+        self.keys.push(Key { index_oid, constraint_oid, name, is_primary, columns });
+    }
 }
 
 impl Key {
-    /// As in `CREATE TABLE`.
-    pub(super) fn definition(&self) -> String {
-        let kind = if self.is_primary { "PRIMARY KEY" } else { "UNIQUE" };
-        format!("{kind} ({})", self.names())
+    /// Returns the words with which SQL declares such a key.
+    pub(super) fn name_kind(&self) -> &'static str {
+        if self.is_primary { "PRIMARY KEY" } else { "UNIQUE" }
     }
 
-    pub(super) fn names(&self) -> String {
-        self.columns.iter().map(|(_, column)| name::dotted([column.as_str()])).collect::<Vec<_>>().join(", ")
+    /// Writes the key as in `CREATE TABLE`.
+    pub(super) fn write_definition(&self) -> String {
+        format!("{} ({})", self.name_kind(), self.write_columns())
+    }
+
+    pub(super) fn write_columns(&self) -> String {
+        let names: Vec<_> = self.columns.iter().map(|column| part(&column.name)).collect();
+        names.join(", ")
+    }
+
+    pub(super) fn list_numbers(&self) -> Vec<i64> {
+        self.columns.iter().map(|column| column.number).collect()
     }
 }
 
-/// Hands out oids.
-#[derive(Default)]
-struct Oids(BTreeSet<u32>);
+/// Names the schema in which clients find a table.
+fn name_schema(table: &KnownTable) -> String {
+    if table.kind() != TableKind::Table {
+        table.name.schema.clone()
+    } else if table.is_in_default_schema() {
+        table.name.source.clone()
+    } else {
+        format!("{}.{}", table.name.source, table.name.schema)
+    }
+}
 
-impl Oids {
-    /// FNV-1a over the parts of a name, in the range that fits a signed number of 32 bits.
-    fn next(&mut self, name: &[&str]) -> i64 {
-        let bytes = name.iter().flat_map(|part| part.bytes().chain([0]));
-        let hash =
-            bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
-        let mut oid = FIRST + ((hash ^ (hash >> 32)) as u32) % (i32::MAX as u32 - FIRST);
-        while !self.0.insert(oid) {
-            oid = FIRST + (oid - FIRST + 1) % (i32::MAX as u32 - FIRST);
+/// Lists the columns that a statement can read. Columns of unsupported types come last in a known table.
+fn list_columns(table: &KnownTable) -> Vec<ObjectColumn> {
+    let fields = table.columns.fields();
+    let supported = table.get_schema().map_or(fields.len(), |schema| schema.columns.0.fields().len());
+    let mut columns = Vec::new();
+    for (index, field) in fields.iter().take(supported).enumerate() {
+        if table.is_hidden(field.name()) {
+            continue;
         }
-        oid.into()
+        columns.push(ObjectColumn {
+            number: columns.len() as i64 + 1,
+            name: field.name().clone(),
+            kind: ColumnType::declared(field, table.find_declared_type(index)),
+            nullable: field.is_nullable(),
+            comment: table.find_comment(index),
+        });
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_oid_depends_on_the_name_and_is_given_once() {
-        let (mut oids, mut others) = (Oids::default(), Oids::default());
-        let first = oids.next(&["table", "a", "bc"]);
-        assert!(first >= FIRST.into() && first <= i32::MAX.into());
-        assert_ne!(oids.next(&["table", "ab", "c"]), first);
-        assert_eq!(oids.next(&["table", "a", "bc"]), first + 1);
-        assert_eq!(others.next(&["table", "a", "bc"]), first);
-    }
+    columns
 }

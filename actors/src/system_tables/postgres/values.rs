@@ -1,5 +1,5 @@
-//! Rows by column name: a column that a row does not mention has its type's usual value, as most of PostgreSQL's
-//! columns are about things that the mesh does not have.
+//! Builds batches from rows that name their columns. A column that a row leaves out gets the default of its type,
+//! because most of PostgreSQL's columns are about things that the mesh does not have.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,6 +18,22 @@ pub(super) enum Value {
     Text(String),
     Texts(Vec<&'static str>),
     Flag(bool),
+}
+
+impl Value {
+    fn as_number(&self) -> Option<i64> {
+        match self {
+            Self::Number(number) => Some(*number),
+            _ => None,
+        }
+    }
+
+    pub(super) fn as_text(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) => Some(text),
+            _ => None,
+        }
+    }
 }
 
 impl From<i64> for Value {
@@ -58,7 +74,7 @@ impl From<bool> for Value {
 
 pub(super) type Row = BTreeMap<&'static str, Value>;
 
-/// A row with these columns.
+/// Makes a row with these columns.
 macro_rules! row {
     ($($column:ident: $value:expr),* $(,)?) => {
         std::collections::BTreeMap::from([
@@ -69,18 +85,13 @@ macro_rules! row {
 pub(super) use row;
 
 fn build_array(kind: Kind, values: &[Option<&Value>]) -> Result<ArrayRef> {
-    let numbers = || values.iter().map(|value| if let Some(Value::Number(number)) = value { *number } else { 0 });
-    let texts =
-        || values.iter().map(|value| if let Some(Value::Text(text)) = value { Some(text.as_str()) } else { None });
+    let optional_numbers = || values.iter().map(|value| value.and_then(Value::as_number));
+    let numbers = || optional_numbers().map(Option::unwrap_or_default);
+    let texts = || values.iter().map(|value| value.and_then(Value::as_text));
     let array: ArrayRef = match kind {
         Kind::Short => Arc::new(Int16Array::from_iter_values(numbers().map(|number| number as i16))),
         Kind::Int => Arc::new(Int32Array::from_iter_values(numbers().map(|number| number as i32))),
-        Kind::Count => {
-            let count = |value: &Option<&Value>| {
-                if let Some(Value::Number(count)) = value { Some(*count as i32) } else { None }
-            };
-            Arc::new(values.iter().map(count).collect::<Int32Array>())
-        }
+        Kind::Count => Arc::new(Int32Array::from_iter(optional_numbers().map(|count| Some(count? as i32)))),
         Kind::Long => Arc::new(Int64Array::from_iter_values(numbers())),
         Kind::Real => Arc::new(Float32Array::from_iter_values(numbers().map(|number| number as f32))),
         Kind::Bool => {
@@ -115,7 +126,7 @@ fn build_array(kind: Kind, values: &[Option<&Value>]) -> Result<ArrayRef> {
     Ok(array)
 }
 
-pub(super) fn batch(name: &str, table: &Table, rows: &[Row]) -> Result<RecordBatch> {
+pub(super) fn build_batch(name: &str, table: &Table, rows: &[Row]) -> Result<RecordBatch> {
     let arrays = table.columns.iter().map(|column| {
         let values: Vec<Option<&Value>> = rows.iter().map(|row| row.get(column.name)).collect();
         build_array(column.kind, &values)

@@ -32,6 +32,8 @@ type ColumnMatch = TableName & {
 };
 
 const ROWS_MAX = 200;
+/** The descriptions of system columns are not searched, because common words would match hundreds of them. */
+const SEARCHED_COMMENT = "CASE WHEN source <> 'greylag' OR schema <> 'system' THEN comment END";
 
 export function RowAccess({ table: { readable, filtered_by } }: { table: TableRow }): JSX.Element {
   if (readable === false) return <Badge word="no rows" tone="bad" />;
@@ -80,7 +82,7 @@ export function Search(): JSX.Element {
 
 function Columns({ words }: { words: string }): JSX.Element {
   const sql = `SELECT source, schema, "table" AS name, name AS "column", tags, terms, comment, masked FROM system.columns c
-    WHERE ${matchWords(words, ["c.name", "tags", "terms", "comment", "owner"])} ORDER BY schema = 'system', 1, 2, 3, 4 LIMIT ${ROWS_MAX}`;
+    WHERE ${matchWords(words, ["c.name", "tags", "terms", SEARCHED_COMMENT, "owner"])} ORDER BY schema = 'system', 1, 2, 3, 4 LIMIT ${ROWS_MAX}`;
   return (
     <Card title="Columns" sql={sql}>
       <Loaded from={useSnapshot<ColumnMatch>(sql)} empty={<Empty title="No column has these words" />}>

@@ -1,0 +1,86 @@
+//! Declares the tables about what the scheduler runs: materialized views, contracts and triggers.
+
+use super::{column::UnixMs, declaration::declare_table};
+
+declare_table! {
+    /// Each row is a [materialized view](materialized-views.md) that the reader manages or may know of, with its last
+    /// refresh.
+    MATERIALIZED_VIEWS = "materialized_views";
+
+    struct MaterializedViewsRow {
+        /// The name of the view within the schema `views`.
+        name: String,
+        /// The full name of the table that stores the view's rows.
+        storage: String,
+        /// The declared interval between refreshes, such as `5 minutes`. It is NULL if the view has none.
+        refresh_every: Option<String>,
+        /// The growing column: a refresh replaces only the rows from its greatest value so far. It is NULL if every
+        /// refresh replaces all rows.
+        incremental_by: Option<String>,
+        /// The state of the view: `running` during a refresh, `failed` if the last one failed, `ready` if rows are
+        /// published, and otherwise `waiting`.
+        state: &'static str,
+        /// The id of the node that is refreshing the view. It is NULL between refreshes.
+        node: Option<String>,
+        /// The time at which the current or else the last refresh began. It is NULL before the first one.
+        started: Option<UnixMs>,
+        /// The time at which the current rows were published. It is NULL until a refresh has succeeded.
+        published: Option<UnixMs>,
+        /// The time of the next refresh. It is NULL during a refresh, if one is due at once, and if none is scheduled.
+        due: Option<UnixMs>,
+        /// The published version of the storage table. It is NULL until a refresh has succeeded.
+        version: Option<u64>,
+        /// The number of published rows. It is NULL until a refresh has succeeded, and if the reader does not manage
+        /// the view.
+        rows: Option<u64>,
+        /// The error of the last refresh. It is NULL if there was none, or if the reader does not manage the view.
+        error: Option<String>,
+    }
+}
+
+declare_table! {
+    /// Each row is one promise of a [contract](contracts.md) that the reader manages, or whose table it may know of.
+    CONTRACTS = "contracts";
+
+    struct ContractsRow {
+        /// The full name of the table or view that the contract is about.
+        name: String,
+        /// The contact that the contract names. It is NULL if there is none.
+        owner: Option<String>,
+        /// The kind of promise: `columns`, `check` or `freshness`.
+        kind: &'static str,
+        /// The name of the check. It is NULL for other kinds of promise.
+        check_name: Option<String>,
+        /// The state of the promise: `unchecked`, `kept`, `drifted` (the table has further columns), `breached`, or
+        /// `failed` (the check could not run).
+        status: &'static str,
+        /// The reason why the promise is not kept. It is NULL if there is none, or if the reader does not manage the
+        /// contract.
+        detail: Option<String>,
+        /// The time at which the last run ended. It is NULL before the first one.
+        checked: Option<UnixMs>,
+    }
+}
+
+declare_table! {
+    /// Each row is a [trigger](triggers.md) that the reader manages.
+    TRIGGERS = "triggers";
+
+    struct TriggersRow {
+        /// The name of the trigger.
+        name: String,
+        /// The id of the node that is running the trigger. It is NULL between runs.
+        node: Option<String>,
+        /// The time at which the last complete check began. It is NULL before the first one, and if another is due at
+        /// once.
+        checked: Option<UnixMs>,
+        /// The time of the next check or delivery. It is NULL during a run, and if a run is due at once.
+        due: Option<UnixMs>,
+        /// The number of firings that wait for delivery.
+        pending: u64,
+        /// The number of firings that have been delivered.
+        delivered: u64,
+        /// The error of the last run. It is NULL if there was none.
+        error: Option<String>,
+    }
+}
