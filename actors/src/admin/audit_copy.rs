@@ -1,4 +1,4 @@
-//! Copies of a member's audit chain. Whoever takes one is in this node's chain.
+//! Copies a member's audit chain for an administrator. The call is recorded in this node's chain.
 
 use std::sync::Arc;
 
@@ -10,13 +10,15 @@ use greylag_protocol::{
 use super::members;
 use crate::{
     NodeCtx,
+    audit::AuditSubject,
     management::{check_admin, recorded::recorded},
     recorder::copy_chain,
 };
 
 pub async fn copy_audit(ctx: &Arc<NodeCtx>, session: &Session, node: NodeId) -> Result<AuditCopy> {
-    let (own, principal) = (ctx.clone(), session.principal.clone());
-    recorded(ctx, session, ("copy audit log", node.to_string()), async move {
+    let own = ctx.clone();
+    let principal = session.principal.clone();
+    recorded(ctx, session, AuditSubject::new("copy audit log", node), async move {
         check_admin(&principal)?;
         members::check(&own, node)?;
         copy_chain(own, node).await

@@ -1,4 +1,4 @@
-//! How the audit log names each administrator call and its subject. Read-only calls are recorded only if they are
+//! Names each administrator call and its target for the audit log. Read-only calls are recorded only if they are
 //! denied, return the mesh's keys, or show what another principal may see.
 //!
 //! INVARIANT: a name contains no secret and no literal of a statement.
@@ -8,7 +8,9 @@ use greylag_protocol::{
     statement::AdminCall,
 };
 
-/// Whether the call is recorded only if it is denied.
+use crate::audit::AuditSubject;
+
+/// Returns whether the call is recorded only if it is denied.
 pub(super) fn only_reads(call: &AdminCall) -> bool {
     match call {
         AdminCall::SaveBackup { from } | AdminCall::SaveSnapshot { from } => *from > 0,
@@ -31,50 +33,55 @@ pub(super) fn only_reads(call: &AdminCall) -> bool {
     }
 }
 
-/// Names of the call and of its subject.
-pub(super) fn subject(call: &AdminCall) -> (&'static str, String) {
+/// Names a call and its target.
+pub(super) fn subject(call: &AdminCall) -> AuditSubject {
     match call {
         AdminCall::PutResource { resource, .. } => name_put(resource),
         AdminCall::DeleteResource { id } => name_delete(id),
         AdminCall::CreateJoinToken { uses, ttl_secs, .. } => {
-            ("create join token", format!("{uses} uses, {ttl_secs} s"))
+            AuditSubject::new("create join token", format!("{uses} uses, {ttl_secs} s"))
         }
-        AdminCall::RevokeJoinToken { id } => ("revoke join token", id.clone()),
-        AdminCall::RemoveNode { node } => ("remove node", node.to_string()),
-        AdminCall::IssueBearer { principal, ttl_secs } => {
-            ("issue bearer token", format!("for {}, roles: {}, {ttl_secs} s", principal.id, principal.roles.join(" ")))
+        AdminCall::RevokeJoinToken { id } => AuditSubject::new("revoke join token", id),
+        AdminCall::RemoveNode { node } => AuditSubject::new("remove node", node),
+        AdminCall::IssueBearer { principal, ttl_secs } => AuditSubject::new(
+            "issue bearer token",
+            format!("for {}, roles: {}, {ttl_secs} s", principal.id, principal.roles.join(" ")),
+        ),
+        AdminCall::DrainNode { node } => AuditSubject::new("drain node", node),
+        AdminCall::UndrainNode { node } => AuditSubject::new("undrain node", node),
+        AdminCall::RotateAuthority { overlap_secs } => {
+            AuditSubject::new("rotate authority", format!("{overlap_secs} s of overlap"))
         }
-        AdminCall::DrainNode { node } => ("drain node", node.to_string()),
-        AdminCall::UndrainNode { node } => ("undrain node", node.to_string()),
-        AdminCall::RotateAuthority { overlap_secs } => ("rotate authority", format!("{overlap_secs} s of overlap")),
         AdminCall::SaveBackup { .. } | AdminCall::SaveSnapshot { .. } => {
-            ("save snapshot", "the control state with the mesh's keys".into())
+            AuditSubject::new("save snapshot", "the control state with the mesh's keys")
         }
-        AdminCall::CreateKey { principal, .. } => ("create key", format!("for {}", principal.id)),
-        AdminCall::RevokeKey { id } => ("revoke key", id.clone()),
-        AdminCall::Why(request) => ("why", format!("as {}", request.principal.id)),
-        AdminCall::TryPolicies(request) => ("try policies", format!("on the last {} hours", request.hours)),
-        AdminCall::ChangeRegister { name, .. } => ("change register", name.clone()),
-        AdminCall::ListJoinTokens => ("list join tokens", String::new()),
-        AdminCall::ReadRegister { name, .. } => ("read register", name.clone()),
-        AdminCall::CheckResource { resource: Resource::Policy { .. }, .. } => ("check policy", String::new()),
-        AdminCall::CheckResource { .. } => ("check resource", String::new()),
-        AdminCall::ListKeys { .. } => ("list keys", String::new()),
-        AdminCall::ListBearers { .. } => ("list bearer tokens", String::new()),
-        AdminCall::RevokeBearer { id } => ("revoke bearer token", id.clone()),
-        AdminCall::ShowResource { .. } => ("show resource", String::new()),
-        AdminCall::ListResources => ("list resources", String::new()),
-        AdminCall::ListHistory { .. } => ("list history", String::new()),
-        AdminCall::DescribeMesh => ("describe mesh", String::new()),
-        AdminCall::DescribeLevels => ("describe levels", String::new()),
+        AdminCall::CreateKey { principal, .. } => AuditSubject::new("create key", format!("for {}", principal.id)),
+        AdminCall::RevokeKey { id } => AuditSubject::new("revoke key", id),
+        AdminCall::Why(request) => AuditSubject::new("why", format!("as {}", request.principal.id)),
+        AdminCall::TryPolicies(request) => {
+            AuditSubject::new("try policies", format!("on the last {} hours", request.hours))
+        }
+        AdminCall::ChangeRegister { name, .. } => AuditSubject::new("change register", name),
+        AdminCall::ListJoinTokens => AuditSubject::new("list join tokens", ""),
+        AdminCall::ReadRegister { name, .. } => AuditSubject::new("read register", name),
+        AdminCall::CheckResource { resource: Resource::Policy { .. }, .. } => AuditSubject::new("check policy", ""),
+        AdminCall::CheckResource { .. } => AuditSubject::new("check resource", ""),
+        AdminCall::ListKeys { .. } => AuditSubject::new("list keys", ""),
+        AdminCall::ListBearers { .. } => AuditSubject::new("list bearer tokens", ""),
+        AdminCall::RevokeBearer { id } => AuditSubject::new("revoke bearer token", id),
+        AdminCall::ShowResource { .. } => AuditSubject::new("show resource", ""),
+        AdminCall::ListResources => AuditSubject::new("list resources", ""),
+        AdminCall::ListHistory { .. } => AuditSubject::new("list history", ""),
+        AdminCall::DescribeMesh => AuditSubject::new("describe mesh", ""),
+        AdminCall::DescribeLevels => AuditSubject::new("describe levels", ""),
         AdminCall::RaiseLevel { to } => {
-            ("raise level", to.map_or_else(|| "to the newest".into(), |to| format!("to {to}")))
+            AuditSubject::new("raise level", to.map_or_else(|| "to the newest".into(), |to| format!("to {to}")))
         }
-        AdminCall::PlanChaos(spec) => ("plan chaos", spec.to_string()),
-        AdminCall::StartChaos(spec) => ("start chaos", spec.to_string()),
-        AdminCall::PollChaos { .. } => ("poll chaos", String::new()),
-        AdminCall::StopChaos { .. } => ("stop chaos", String::new()),
-        AdminCall::HeldRoles { node } => ("held roles", node.to_string()),
+        AdminCall::PlanChaos(spec) => AuditSubject::new("plan chaos", spec),
+        AdminCall::StartChaos(spec) => AuditSubject::new("start chaos", spec),
+        AdminCall::PollChaos { .. } => AuditSubject::new("poll chaos", ""),
+        AdminCall::StopChaos { .. } => AuditSubject::new("stop chaos", ""),
+        AdminCall::HeldRoles { node } => AuditSubject::new("held roles", node),
         #[expect(deprecated, reason = "recorded like the calls that replace them")]
         AdminCall::ApplySource { .. }
         | AdminCall::DropSource { .. }
@@ -88,43 +95,43 @@ pub(super) fn subject(call: &AdminCall) -> (&'static str, String) {
     }
 }
 
-/// The name of the call that puts a resource, and of its subject, in the audit log.
-fn name_put(resource: &Resource) -> (&'static str, String) {
+/// Names the call that puts this resource.
+fn name_put(resource: &Resource) -> AuditSubject {
     match resource {
-        Resource::Source(spec) => ("apply source", spec.name.to_string()),
-        Resource::Policy { id, .. } => ("put policy", id.clone()),
-        Resource::Tag { tag, .. } => ("put tag", tag.clone()),
-        Resource::Attribute { name, .. } => ("declare attribute", name.clone()),
-        Resource::Governance(_) => ("put settings", "governance".into()),
+        Resource::Source(spec) => AuditSubject::new("apply source", &spec.name),
+        Resource::Policy { id, .. } => AuditSubject::new("put policy", id),
+        Resource::Tag { tag, .. } => AuditSubject::new("put tag", tag),
+        Resource::Attribute { name, .. } => AuditSubject::new("declare attribute", name),
+        Resource::Governance(_) => AuditSubject::new("put settings", "governance"),
         Resource::Quota { key, limit } if key.period == Period::Second => {
-            ("set quota", format!("{key}: {limit} statements"))
+            AuditSubject::new("set quota", format!("{key}: {limit} statements"))
         }
-        Resource::Quota { key, limit } => ("set quota", format!("{key}: {limit} micro-credits")),
-        Resource::View(view) => ("put view", view.name.clone()),
-        Resource::Term(term) => ("put term", term.name.clone()),
-        Resource::Description(description) => ("put description", description.name.clone()),
-        Resource::Dashboard(dashboard) => ("put dashboard", dashboard.name.clone()),
-        Resource::Contract(contract) => ("put contract", contract.name.clone()),
-        Resource::Organisation(organisation) => ("put organisation", organisation.name.clone()),
-        Resource::Trigger(trigger) => ("put trigger", trigger.name.clone()),
+        Resource::Quota { key, limit } => AuditSubject::new("set quota", format!("{key}: {limit} micro-credits")),
+        Resource::View(view) => AuditSubject::new("put view", &view.name),
+        Resource::Term(term) => AuditSubject::new("put term", &term.name),
+        Resource::Description(description) => AuditSubject::new("put description", &description.name),
+        Resource::Dashboard(dashboard) => AuditSubject::new("put dashboard", &dashboard.name),
+        Resource::Contract(contract) => AuditSubject::new("put contract", &contract.name),
+        Resource::Organisation(organisation) => AuditSubject::new("put organisation", &organisation.name),
+        Resource::Trigger(trigger) => AuditSubject::new("put trigger", &trigger.name),
     }
 }
 
-/// The name of the call that deletes a resource, and of its subject, in the audit log.
-fn name_delete(id: &ResourceId) -> (&'static str, String) {
+/// Names the call that deletes this resource.
+fn name_delete(id: &ResourceId) -> AuditSubject {
     match id {
-        ResourceId::Source(name) => ("drop source", name.to_string()),
-        ResourceId::Policy(id) => ("drop policy", id.clone()),
-        ResourceId::Tag(tag) => ("put tag", tag.clone()),
-        ResourceId::Attribute(name) => ("declare attribute", name.clone()),
-        ResourceId::Governance => ("delete settings", "governance".into()),
-        ResourceId::Quota(key) => ("set quota", format!("{key}: no limit")),
-        ResourceId::View(name) => ("drop view", name.clone()),
-        ResourceId::Term(name) => ("drop term", name.clone()),
-        ResourceId::Description(name) => ("drop description", name.clone()),
-        ResourceId::Dashboard(name) => ("drop dashboard", name.clone()),
-        ResourceId::Contract(name) => ("drop contract", name.clone()),
-        ResourceId::Organisation(name) => ("drop organisation", name.clone()),
-        ResourceId::Trigger(name) => ("drop trigger", name.clone()),
+        ResourceId::Source(name) => AuditSubject::new("drop source", name),
+        ResourceId::Policy(id) => AuditSubject::new("drop policy", id),
+        ResourceId::Tag(tag) => AuditSubject::new("put tag", tag),
+        ResourceId::Attribute(name) => AuditSubject::new("declare attribute", name),
+        ResourceId::Governance => AuditSubject::new("delete settings", "governance"),
+        ResourceId::Quota(key) => AuditSubject::new("set quota", format!("{key}: no limit")),
+        ResourceId::View(name) => AuditSubject::new("drop view", name),
+        ResourceId::Term(name) => AuditSubject::new("drop term", name),
+        ResourceId::Description(name) => AuditSubject::new("drop description", name),
+        ResourceId::Dashboard(name) => AuditSubject::new("drop dashboard", name),
+        ResourceId::Contract(name) => AuditSubject::new("drop contract", name),
+        ResourceId::Organisation(name) => AuditSubject::new("drop organisation", name),
+        ResourceId::Trigger(name) => AuditSubject::new("drop trigger", name),
     }
 }

@@ -11,6 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
+    duration::DAY,
     messages::control::{BearerClaim, BearerRequest, ControlReply, ControlRequest},
     principal::Principal,
     state::{BearerToken, Command, GovernCommand, MemberStatus, Outcome, Role},
@@ -23,7 +24,7 @@ use super::ttl_ms;
 use crate::{NodeCtx, management::check_principal};
 
 /// Longest validity of a bearer token.
-pub const BEARER_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+pub const BEARER_TTL_MAX: Duration = DAY.saturating_mul(365);
 /// Longest accepted age of a request: covers clock differences between two nodes and the time in transit.
 const CLAIM_AGE_MAX: Duration = Duration::from_secs(60);
 /// Most CA holders to try, one after another.
@@ -57,9 +58,10 @@ async fn request_from_ca_holders(
     principal: &Principal,
     ttl_secs: u64,
 ) -> Result<AdminReply> {
-    let (peers, within) = (ctx.peers()?, Duration::from_millis(ctx.timing.call_timeout_ms));
+    let peers = ctx.peers()?;
+    let within = Duration::from_millis(ctx.timing.call_timeout_ms);
     let message = "this node does not hold the CA key, and no coordinator that does can be reached";
-    let mut last = MeshError::new(ErrorCode::PeerUnreachable, message).at_node(ctx.node);
+    let mut last = MeshError::peer_unreachable(message).at_node(ctx.node);
     for ca_holder in ca_holders(ctx) {
         let claim = BearerClaim {
             requested_by: ctx.node,
@@ -90,7 +92,7 @@ pub fn answer(ctx: &NodeCtx, request: &BearerRequest) -> ControlReply {
 }
 
 fn check_claim(ctx: &NodeCtx, BearerRequest { claim, signature }: &BearerRequest) -> Result<()> {
-    let denied = |message: String| Err(MeshError::new(ErrorCode::Denied, message).at_node(ctx.node));
+    let denied = |message: String| Err(MeshError::denied(message).at_node(ctx.node));
     ctx.mesh.verify(claim.requested_by, &claim.signed_bytes()?, signature)?;
     if !ctx.mesh.state().holds(claim.requested_by, &Role::Coordinator) {
         return denied(format!("{} does not hold the coordinator role", claim.requested_by));
@@ -107,17 +109,17 @@ fn check(principal: &Principal, ttl_secs: u64) -> Result<()> {
     ttl_ms(ttl_secs, BEARER_TTL_MAX).map(|_| ())
 }
 
-/// GL4008 for a token that this node does not find in the log yet.
+/// Fails with GL4008 for a token that this node does not find in the log yet.
 fn check_listed(ctx: &NodeCtx, id: &str, requested: &Principal, ttl_secs: u64) -> Result<()> {
     let expected = BearerToken::new(id, requested, "", ctx.environment.clock.unix_ms(), ttl_secs);
     let state = ctx.mesh.state();
-    let is_it = state.governance.bearers.get(id).is_some_and(|token| {
+    let is_listed = state.governance.bearers.get(id).is_some_and(|token| {
         let apart = token.expires_unix_ms.abs_diff(expected.expires_unix_ms);
         token.revoked_unix_ms.is_none()
             && token.principal == expected.principal
             && u128::from(apart) <= CLAIM_AGE_MAX.as_millis()
     });
-    if is_it {
+    if is_listed {
         return Ok(());
     }
     let message = format!("the bearer token `{id}` is not listed in the log yet");
@@ -126,13 +128,13 @@ fn check_listed(ctx: &NodeCtx, id: &str, requested: &Principal, ttl_secs: u64) -
 
 fn sign(ctx: &NodeCtx, id: &str, principal: &Principal, ttl_secs: u64) -> Result<String> {
     check_listed(ctx, id, principal, ttl_secs)?;
-    let missing = |message: &str| MeshError::new(ErrorCode::Unsupported, message).at_node(ctx.node);
+    let missing = |message: &str| MeshError::unsupported(message).at_node(ctx.node);
     let authority = ctx.mesh.authority().ok_or_else(|| missing("this node does not hold the CA key"))?;
     let issuer = ctx.bearer.as_ref().ok_or_else(|| missing("this node runs no server that issues bearer tokens"))?;
     issuer.issue(&authority, id, principal, ttl_secs, ctx.environment.clock.unix_ms())
 }
 
-/// Other live coordinators that are voters, and therefore hold the CA key.
+/// Lists the other live coordinators that are voters, and therefore hold the CA key.
 fn ca_holders(ctx: &NodeCtx) -> Vec<NodeId> {
     let state = ctx.mesh.state();
     let votes = |node: &NodeId| state.member(*node).is_some_and(|m| m.voter && m.status != MemberStatus::Down);

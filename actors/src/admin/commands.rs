@@ -12,7 +12,7 @@ use futures::stream;
 use greylag_cluster::environment::Cores;
 use greylag_governance::identity::key::require;
 use greylag_protocol::{
-    ErrorCode, MeshError, QueryId, Result,
+    MeshError, QueryId, Result,
     sql::{AdminCommand, Listing},
     state::{Description, Resource, ResourceId, Scope},
     statement::{AdminCall, AdminReply, RunningStatement, Session, StatementInfo},
@@ -22,7 +22,7 @@ use uuid::Uuid;
 use super::{materialized::refresh_view, metadata::resolve_commented};
 use crate::{coordinator::statements::Statements, task::computed};
 
-/// The query that `SHOW` stands for.
+/// Returns the query that `SHOW` stands for.
 pub fn get_listing_query(listing: Listing) -> &'static str {
     match listing {
         Listing::Sources => "SELECT name, kind, status FROM system.sources ORDER BY name",
@@ -48,7 +48,7 @@ pub async fn run(service: &Statements, session: &Session, command: AdminCommand)
             if !service.cancel(session, query).await? {
                 let message =
                     format!("no statement `{query}` is running: `SELECT query, sql FROM system.queries` lists them");
-                return Err(MeshError::new(ErrorCode::InvalidStatement, message));
+                return Err(MeshError::invalid_statement(message));
             }
             format!("{query} cancelled")
         }
@@ -57,15 +57,16 @@ pub async fn run(service: &Statements, session: &Session, command: AdminCommand)
             let id = resource.id();
             if !replace && exists(service, session, &id).await? {
                 let message = format!("{id} exists already: use CREATE OR REPLACE to change it");
-                return Err(MeshError::new(ErrorCode::InvalidResource, message));
+                return Err(MeshError::invalid_resource(message));
             }
             put_resource(service, session, resource).await?
         }
         AdminCommand::CreateIfMissing(resource) => {
             require(&session.principal, Scope::Manage)?;
-            match exists(service, session, &resource.id()).await? {
-                true => format!("{} exists already", resource.id()),
-                false => put_resource(service, session, resource).await?,
+            if exists(service, session, &resource.id()).await? {
+                format!("{} exists already", resource.id())
+            } else {
+                put_resource(service, session, resource).await?
             }
         }
         AdminCommand::Comment { on, name, text } => {
@@ -81,7 +82,7 @@ pub async fn run(service: &Statements, session: &Session, command: AdminCommand)
             require(&session.principal, Scope::Manage)?;
             if !exists(service, session, &id).await? {
                 if !if_exists {
-                    return Err(MeshError::new(ErrorCode::InvalidResource, format!("there is no {id}")));
+                    return Err(MeshError::invalid_resource(format!("there is no {id}")));
                 }
                 format!("there is no {id}")
             } else {
@@ -110,14 +111,16 @@ async fn put_resource(service: &Statements, session: &Session, mut resource: Res
 
 /// A view is stored in the engine's SQL, so that it means the same to sessions of every dialect.
 async fn translate_view(service: &Statements, session: &Session, sql: String) -> Result<String> {
-    let (coordinator, session) = (service.coordinator().await?, session.clone());
+    let coordinator = service.coordinator().await?;
+    let session = session.clone();
     let ctx = coordinator.ctx.clone();
     computed(&ctx.computing, Cores::One, "translating", (), async move { coordinator.translate(&session, &sql) }).await
 }
 
-/// Keeps the owner and the terms. A description that would say nothing is deleted.
+/// Sets or removes the text of a description, and keeps its owner and terms. An empty description is deleted.
 async fn set_comment(service: &Statements, session: &Session, name: String, text: Option<String>) -> Result<String> {
-    let (id, is_set) = (ResourceId::Description(name.clone()), text.is_some());
+    let id = ResourceId::Description(name.clone());
+    let is_set = text.is_some();
     let description = match call_admin(service, session, AdminCall::ShowResource { of: id.clone() }).await? {
         AdminReply::Resource(Some(Resource::Description(known))) => Description { text, ..known },
         _ => Description { name: name.clone(), text, ..Description::default() },

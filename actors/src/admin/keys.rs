@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use greylag_governance::identity::key::{self, NewKey, RANDOM_BYTES};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     admin::{KEYS_LISTED_MAX, KeyInfo},
+    duration::DAY,
     principal::{Principal, attribute},
     state::{Command, GovernCommand, Network, Outcome, Scope},
     statement::AdminReply,
@@ -20,7 +21,7 @@ use crate::{
 };
 
 /// Longest validity of a key that expires.
-const KEY_TTL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3_600);
+const KEY_TTL_MAX: Duration = DAY.saturating_mul(10 * 365);
 
 pub(super) async fn create(
     ctx: &NodeCtx,
@@ -32,7 +33,7 @@ pub(super) async fn create(
     check_principal(&principal)?;
     if principal.attributes.contains_key(attribute::SCOPES) {
         let message = "pass the scopes of a key separately from its principal: remove the attribute `scopes`";
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     let now_unix_ms = ctx.environment.clock.unix_ms();
     let ttl_ms = ttl_secs.map(|secs| ttl_ms(secs, KEY_TTL_MAX)).transpose()?;
@@ -52,7 +53,7 @@ pub(super) async fn create(
 pub(super) fn list(ctx: &NodeCtx, manager: &Manager, after: Option<&str>) -> AdminReply {
     let state = ctx.mesh.state();
     let rest = state.governance.keys.iter().filter(|(id, _)| after.is_none_or(|after| id.as_str() > after));
-    let mut rest = rest.filter(|(_, of)| manager.manages_holder(&of.principal));
+    let mut rest = rest.filter(|(_, key)| manager.manages_holder(&key.principal));
     let keys = rest.by_ref().take(KEYS_LISTED_MAX).map(|(_, key)| KeyInfo::from(key)).collect();
     AdminReply::Keys { keys, more: rest.next().is_some() }
 }

@@ -14,11 +14,14 @@ use greylag_protocol::{
 /// Longest chain of credentials that were each created with the next.
 const MADE_WITH_MAX: usize = 8;
 
-/// Limits a new bearer token to what its creator may do. GL2007 for a scope that the creator's credential lacks.
+/// Limits a new bearer token to what its creator may do. Fails with GL2007 for a scope that the creator's credential
+/// lacks.
 pub(super) fn limit_token(maker: &Principal, principal: &mut Principal) -> Result<()> {
-    let wrong = |message: String| Err(MeshError::new(ErrorCode::InvalidResource, message));
     if principal.attributes.contains_key(attribute::MADE_WITH) {
-        return wrong(format!("attribute `{}` is set by the mesh itself", attribute::MADE_WITH));
+        return Err(MeshError::invalid_resource(format!(
+            "attribute `{}` is set by the mesh itself",
+            attribute::MADE_WITH
+        )));
     }
     match (maker.attributes.get(attribute::SCOPES), principal.attributes.get(attribute::SCOPES)) {
         (Some(scopes), None) => {
@@ -30,7 +33,9 @@ pub(super) fn limit_token(maker: &Principal, principal: &mut Principal) -> Resul
     let is_ours = |credential: &&str| credential.starts_with("key:") || credential.starts_with("bearer:");
     let made_with: Vec<&str> = maker.credentials().filter(is_ours).collect();
     if made_with.len() > MADE_WITH_MAX {
-        return wrong(format!("at most {MADE_WITH_MAX} bearer tokens can be created from one another in a row"));
+        return Err(MeshError::invalid_resource(format!(
+            "at most {MADE_WITH_MAX} bearer tokens can be created from one another in a row"
+        )));
     }
     if !made_with.is_empty() {
         principal.attributes.insert(attribute::MADE_WITH.into(), made_with.join(" "));
@@ -38,7 +43,7 @@ pub(super) fn limit_token(maker: &Principal, principal: &mut Principal) -> Resul
     Ok(())
 }
 
-/// GL2007 for a scope that the creator's own credential lacks.
+/// Fails with GL2007 for a scope that the creator's own credential lacks.
 pub(super) fn check_scopes<'a>(maker: &Principal, mut requested: impl Iterator<Item = &'a str>) -> Result<()> {
     match requested.find(|scope| !maker.has_scope(scope)) {
         Some(scope) => {
@@ -102,13 +107,13 @@ mod tests {
     #[test]
     fn a_key_is_used_from_where_its_maker_is() {
         let networks = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<Network>>();
-        let key = |id: &str, of: &[&str]| {
+        let key = |id: &str, allowed: &[&str]| {
             let key = ApiKey {
                 id: id.into(),
                 secret_hash: [0; 32],
                 principal: principal(&[]),
                 scopes: [].into(),
-                networks: networks(of),
+                networks: networks(allowed),
                 created_unix_ms: 0,
                 expires_unix_ms: None,
                 revoked_unix_ms: None,

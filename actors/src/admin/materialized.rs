@@ -1,10 +1,12 @@
-//! What administrators do with materialized views beyond what they do with all views.
+//! The administration that materialized views need beyond that of plain views: choosing their source, deleting their
+//! tables, and `REFRESH`.
 
 use std::{sync::Arc, time::Duration};
 
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     ids::RESERVED_NAMES,
+    messages::control::TableName,
     state::{Command, ControlState, Extent, ResourceId, RunCommand, Schedule, View, qualify_view},
     statement::Session,
 };
@@ -13,18 +15,19 @@ use tokio::time::{sleep, timeout};
 use super::done;
 use crate::{
     NodeCtx,
+    audit::AuditSubject,
     coordinator::statements::TIMEOUT_MAX,
     management::{Manager, recorded::recorded},
     scheduler::{INTERVAL_MS_MIN, erase_table, find_growing},
 };
 
-/// Runs do not change the epoch, so nothing announces their end.
+/// How often `REFRESH` looks whether its run has ended. Runs do not change the epoch, so nothing announces their end.
 const POLL: Duration = Duration::from_millis(50);
 
 /// Checks a planned view, and gives it the only writable source if it names none.
 pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()> {
     let (Some(how), Some(query)) = (&mut view.materialized, &view.query) else { return Ok(()) };
-    let refuse = |why: &str| Err(MeshError::new(ErrorCode::InvalidResource, format!("view `{}`: {why}", view.name)));
+    let refuse = |why: &str| Err(MeshError::invalid_resource(format!("view `{}`: {why}", view.name)));
     // An organisation can read and change the files of its sources.
     let is_fit =
         |name: &str| state.is_writable(name) && state.find_organisation(name) == state.find_organisation(&view.name);
@@ -41,14 +44,14 @@ pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()>
     if view.name.starts_with('_') {
         return refuse("a folder whose name begins with `_` is hidden; choose another name");
     }
-    if let Some(table) = query.tables.iter().find(|of| of.source == RESERVED_NAMES[0] || state.is_writable(&of.source))
-    {
+    let is_unfit_input = |table: &&TableName| table.source == RESERVED_NAMES[0] || state.is_writable(&table.source);
+    if let Some(table) = query.tables.iter().find(is_unfit_input) {
         return refuse(&format!("`{table}` cannot be materialized; other materialized views are read as `views.NAME`"));
     }
     find_growing(&query.columns.0, how.incremental_by.as_deref()).map(drop)
 }
 
-/// Deletes the table that a view had `before`, unless it still has that.
+/// Deletes the table that a view had in the state `before`, unless the view is still stored in it.
 pub(super) async fn erase_former_table(ctx: &NodeCtx, before: &ControlState, name: &str, after: Option<&View>) {
     let former = before.views.get(name).and_then(|view| view.value.name_storage());
     if let Some(table) = former.filter(|table| after.and_then(View::name_storage).as_ref() != Some(table)) {
@@ -57,40 +60,60 @@ pub(super) async fn erase_former_table(ctx: &NodeCtx, before: &ControlState, nam
     }
 }
 
-/// Returns the view's rows after a run that begins after this call, or that run's error. The run outlives the caller.
+/// Requests a refresh, waits for a run that begins after this call, and returns the view's row count or that run's
+/// error. The run goes on if the caller leaves.
 pub async fn refresh_view(ctx: &Arc<NodeCtx>, session: &Session, name: &str, extent: Extent) -> Result<u64> {
     ctx.mesh.catch_up().await?;
-    let subject = qualify_view(name);
-    let find_schedule = |state: &ControlState| {
-        let schedule = state.find_materialized(&subject).and(state.schedules.get(&subject)).cloned();
-        schedule.ok_or_else(|| {
-            MeshError::new(ErrorCode::InvalidResource, format!("there is no materialized view `{name}`"))
-        })
-    };
-    let managed = Manager::identify(ctx, session).await.and_then(|of| of.check_id(&ResourceId::View(name.to_owned())));
-    let after = managed.and_then(|()| find_schedule(&ctx.mesh.state())).map(|of| of.last_id);
-    let request = after
-        .clone()
-        .map(|after| Command::Run { subject: subject.clone(), command: RunCommand::Request { after, extent } });
-    let mesh = ctx.mesh.clone();
-    recorded(ctx, session, ("refresh view", name.to_owned()), async move { done(mesh.propose(request?).await?) })
-        .await?;
+    let after = request_refresh(ctx, session, name, extent).await?;
     ctx.mesh.catch_up().await?;
-    let after = after?;
-    let is_over = |of: &Schedule| {
-        let awaits_whole = extent == Extent::Whole && of.requested.max(of.open.map(|run| run.extent)) == Some(extent);
-        !awaits_whole && of.last.as_ref().is_some_and(|run| run.id > after)
+    let time_limit = session.options.timeout.unwrap_or(TIMEOUT_MAX);
+    let Ok(ended) = timeout(time_limit, await_refresh(ctx, name, after, extent)).await else {
+        return Err(MeshError::new(ErrorCode::Deadline, "the refresh goes on; see system.materialized_views"));
     };
-    let waiting = async {
-        loop {
-            match find_schedule(&ctx.mesh.state()) {
-                Ok(schedule) if !is_over(&schedule) => sleep(POLL).await,
-                ended => return ended,
-            }
+    let Schedule { last, published, .. } = ended?;
+    if let Some(error) = last.and_then(|run| run.error) {
+        return Err(error);
+    }
+    Ok(published.map_or(0, |published| published.stored.rows))
+}
+
+/// Proposes the request, and returns the id of the last run before it.
+async fn request_refresh(ctx: &Arc<NodeCtx>, session: &Session, name: &str, extent: Extent) -> Result<u64> {
+    let last_run = find_last_run(ctx, session, name).await;
+    let mesh = ctx.mesh.clone();
+    let subject = qualify_view(name);
+    recorded(ctx, session, AuditSubject::new("refresh view", name), async move {
+        // A refusal is raised only here, so that the audit log records it.
+        let after = last_run?;
+        done(mesh.propose(Command::Run { subject, command: RunCommand::Request { after, extent } }).await?)?;
+        Ok(after)
+    })
+    .await
+}
+
+/// Checks that the session may manage the view, and returns the id of the view's last run.
+async fn find_last_run(ctx: &NodeCtx, session: &Session, name: &str) -> Result<u64> {
+    Manager::identify(ctx, session).await?.check_id(&ResourceId::View(name.to_owned()))?;
+    Ok(find_schedule(&ctx.mesh.state(), name)?.last_id)
+}
+
+/// Returns the view's schedule once a run with an id above `after` has ended, and no requested full refresh is left.
+async fn await_refresh(ctx: &NodeCtx, name: &str, after: u64, extent: Extent) -> Result<Schedule> {
+    loop {
+        let schedule = find_schedule(&ctx.mesh.state(), name)?;
+        let outstanding = schedule.requested.max(schedule.open.map(|run| run.extent));
+        let awaits_whole = extent == Extent::Whole && outstanding == Some(Extent::Whole);
+        if !awaits_whole && schedule.last.as_ref().is_some_and(|run| run.id > after) {
+            return Ok(schedule);
         }
-    };
-    let ended = timeout(session.options.timeout.unwrap_or(TIMEOUT_MAX), waiting).await;
-    let late = |_| MeshError::new(ErrorCode::Deadline, "the refresh goes on; see system.materialized_views");
-    let Schedule { last, published, .. } = ended.map_err(late)??;
-    last.and_then(|run| run.error).map_or(Ok(published.map_or(0, |of| of.stored.rows)), Err)
+        sleep(POLL).await;
+    }
+}
+
+fn find_schedule(state: &ControlState, name: &str) -> Result<Schedule> {
+    let subject = qualify_view(name);
+    match state.schedules.get(&subject) {
+        Some(schedule) if state.find_materialized(&subject).is_some() => Ok(schedule.clone()),
+        _ => Err(MeshError::invalid_resource(format!("there is no materialized view `{name}`"))),
+    }
 }

@@ -1,7 +1,7 @@
 //! Administration of members: draining nodes and exporting a snapshot of the control state.
 
 use greylag_cluster::state::Archive;
-use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, state::Command, statement::AdminReply};
+use greylag_protocol::{MeshError, NodeId, Result, state::Command, statement::AdminReply};
 
 use super::done;
 use crate::NodeCtx;
@@ -17,7 +17,7 @@ pub(super) async fn drain(ctx: &NodeCtx, node: NodeId, draining: bool) -> Result
 
 pub(super) fn check(ctx: &NodeCtx, node: NodeId) -> Result<()> {
     if ctx.mesh.state().member(node).is_none() {
-        return Err(MeshError::new(ErrorCode::InvalidResource, format!("node `{node}` is not a member")));
+        return Err(MeshError::invalid_resource(format!("node `{node}` is not a member")));
     }
     Ok(())
 }

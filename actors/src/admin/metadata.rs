@@ -6,7 +6,7 @@ use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
     messages::control::TableName,
-    name::{dotted, read},
+    name::{dotted, quote_identifier, read},
     sql::Commented,
     state::{Dashboard, Description, GlossaryTerm, Panel, ResourceId, VIEWS_SCHEMA, Views},
     statement::Session,
@@ -22,39 +22,40 @@ use crate::{
 const NAME_CHARS_MAX: usize = 100;
 const PANELS_MAX: usize = 24;
 
-fn refuse<T>(message: String) -> Result<T> {
-    Err(MeshError::new(ErrorCode::InvalidResource, message))
-}
-
 pub(super) fn check_description(Description { name, .. }: &Description) -> Result<()> {
     let parts = read(name).unwrap_or_default();
     let written = dotted(parts.iter().map(|part| part.text.as_str()));
     match parts.len() {
         1 | 3 | 4 if written == *name => Ok(()),
-        1 | 3 | 4 => refuse(format!("description `{name}`: write this name as `{written}`")),
-        _ => refuse(format!(
+        1 | 3 | 4 => Err(MeshError::invalid_resource(format!("description `{name}`: write this name as `{written}`"))),
+        _ => Err(MeshError::invalid_resource(format!(
             "description `{name}`: its name must be `source`, `source.schema.table` or `source.schema.table.column`; \
              that of a view is `greylag.{VIEWS_SCHEMA}.name`"
-        )),
+        ))),
     }
 }
 
-/// Lists of terms are written with commas.
+/// Checks a term's name. It may not contain a comma, because lists of terms are written with commas.
 pub(super) fn check_term(term: &GlossaryTerm) -> Result<()> {
     check_name("term", &term.name)?;
-    if term.name.contains(',') { refuse(format!("term `{}`: a name has no comma", term.name)) } else { Ok(()) }
+    if term.name.contains(',') {
+        Err(MeshError::invalid_resource(format!("term `{}`: a name has no comma", term.name)))
+    } else {
+        Ok(())
+    }
 }
 
 fn check_name(kind: &str, name: &str) -> Result<()> {
     if !(1..=NAME_CHARS_MAX).contains(&name.chars().count()) || name.trim() != name || name.contains(char::is_control) {
-        return refuse(format!(
+        return Err(MeshError::invalid_resource(format!(
             "{kind} `{name}`: a name has 1 to {NAME_CHARS_MAX} characters, without blanks at its ends"
-        ));
+        )));
     }
     Ok(())
 }
 
-/// The dashboard with the tables of its panels. GL6002 for an invalid field, or the error of a panel's query.
+/// Returns the dashboard with the tables that each panel reads. Fails with GL6002 for an invalid field, or with the
+/// error of a panel's query.
 pub(super) async fn plan_dashboard(
     coordinator: &Arc<Coordinator>,
     session: &Session,
@@ -64,7 +65,7 @@ pub(super) async fn plan_dashboard(
     let name = &dashboard.name;
     check_name("dashboard", name)?;
     if !(1..=PANELS_MAX).contains(&dashboard.panels.len()) {
-        return refuse(format!("dashboard `{name}`: it needs 1 to {PANELS_MAX} panels"));
+        return Err(MeshError::invalid_resource(format!("dashboard `{name}`: it needs 1 to {PANELS_MAX} panels")));
     }
     for panel in &mut dashboard.panels {
         panel.tables = plan_panel(coordinator, session, views, panel).await.map_err(|error| MeshError {
@@ -82,23 +83,28 @@ async fn plan_panel(
     panel: &Panel,
 ) -> Result<Vec<TableName>> {
     if !(1..=12).contains(&panel.width) {
-        return refuse("`width` must be from 1 to 12".into());
+        return Err(MeshError::invalid_resource("`width` must be from 1 to 12"));
     }
-    let (ctx, catalog) = (&coordinator.ctx, coordinator.catalog.view().catalog.clone());
-    let (engine, sql, views) = (ctx.engine.clone(), panel.sql.clone(), views.clone());
+    let ctx = &coordinator.ctx;
+    let catalog = coordinator.catalog.view().catalog.clone();
+    let engine = ctx.engine.clone();
+    let sql = panel.sql.clone();
+    let views = views.clone();
     // A panel runs with the rights of whoever opens its page, so it must be a query, like that of a view.
     let (query, expanded) = computed(&ctx.computing, Cores::One, "parsing", (), async move {
-        Ok((engine.view(&sql, &catalog, &views)?, engine.expand(&sql, &views)?.unwrap_or(sql)))
+        let query = engine.view(&sql, &catalog, &views)?;
+        let expanded = engine.expand(&sql, &views)?.unwrap_or(sql);
+        Ok((query, expanded))
     })
     .await?;
     let session = &session.for_own_statements();
     if !Statements::new(ctx.clone()).plan(session, &expanded, None).await?.parameters.fields().is_empty() {
-        return refuse("its query has placeholders, for which nobody could give values".into());
+        return Err(MeshError::invalid_resource("its query has placeholders, for which nobody could give values"));
     }
     Ok(query.tables)
 }
 
-/// The name of the description that `COMMENT ON` changes. Tables are found as in queries.
+/// Returns the name of the description that `COMMENT ON` changes. Tables are found as in queries.
 pub async fn resolve_commented(
     coordinator: &Arc<Coordinator>,
     session: &Session,
@@ -115,16 +121,17 @@ pub async fn resolve_commented(
     }
     let column = if on == Commented::Column { parts.pop() } else { None };
     let view = match &parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => return Err(MeshError::new(ErrorCode::Syntax, "write the column with its table: `table.column`")),
+        [] => return Err(MeshError::syntax("write the column with its table: `table.column`")),
         [name] | [VIEWS_SCHEMA, name] | ["greylag", VIEWS_SCHEMA, name] => {
-            state.views.get(*name).filter(|_| manager.get_organisation().is_none_or(|own| own.owns_identifier(name)))
+            let is_visible = manager.get_organisation().is_none_or(|own| own.owns_identifier(name));
+            if is_visible { state.views.get(*name) } else { None }
         }
         _ => None,
     };
     let (table, columns) = match view.and_then(|view| Some((&view.value.name, view.value.query.as_ref()?))) {
         Some((name, query)) => (system_table(&format!("{VIEWS_SCHEMA}.{name}")), query.columns.clone()),
         None => {
-            let quoted: Vec<String> = parts.iter().map(|part| format!("\"{}\"", part.replace('"', "\"\""))).collect();
+            let quoted: Vec<String> = parts.iter().map(|part| quote_identifier(part)).collect();
             let statement = coordinator.ctx.engine.parse(&format!("SELECT * FROM {}", quoted.join(".")))?;
             let references = coordinator.catalog.references(&statement, session).await?;
             let table = references.tables.first().ok_or_else(|| MeshError::internal("a name has no table"))?;

@@ -1,5 +1,5 @@
-//! Administrator calls: change resources, keys, tokens and membership, and query them. `management` says who may.
-//! Everything checked here is checked before a command is proposed to the log, and no secret is ever written to it.
+//! Administrator calls: change resources, keys, tokens and membership, and query them. `management` decides who may
+//! make them. All checks are made before a command is proposed to the log, and no secret is ever written to the log.
 
 mod audit_copy;
 mod audit_names;
@@ -26,6 +26,7 @@ use std::{sync::Arc, time::Duration};
 use greylag_cluster::state::Archive;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    duration::DAY,
     state::{Command, GovernCommand, Outcome},
     statement::{AdminCall, AdminReply, Session},
 };
@@ -42,7 +43,7 @@ pub use audit_copy::copy_audit;
 pub use sign_in::{sign_in, sign_out};
 
 /// Longest time for which the old and the new certificate authority are both trusted.
-const OVERLAP_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+const OVERLAP_MAX: Duration = DAY.saturating_mul(365);
 
 /// Longest wait for this node to apply the change that a call has made.
 const KNOWN_MAX: Duration = Duration::from_millis(1_000);
@@ -64,7 +65,8 @@ pub async fn run(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, cal
         }
         return outcome;
     }
-    let (own, caller) = (ctx.clone(), session.clone());
+    let own = ctx.clone();
+    let caller = session.clone();
     recorded::recorded(ctx, session, subject, async move {
         let reply = carry_out(&own, coordinator, &caller, call).await?;
         // If there is no leader, the record contains the epoch known on this node.
@@ -97,10 +99,10 @@ async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, c
         }
         AdminCall::SaveBackup { from } => members::save_snapshot(ctx, from, Archive::pack).await,
         AdminCall::SaveSnapshot { from } => members::save_snapshot(ctx, from, Archive::pack_for_old_clients).await,
-        AdminCall::ReadRegister { name } => {
-            let (version, value) = ctx.mesh.read_register(&name).await?.map(|r| (r.version, r.value)).unzip();
-            Ok(AdminReply::Register { version: version.unwrap_or(0), value })
-        }
+        AdminCall::ReadRegister { name } => Ok(match ctx.mesh.read_register(&name).await? {
+            Some(register) => AdminReply::Register { version: register.version, value: Some(register.value) },
+            None => AdminReply::Register { version: 0, value: None },
+        }),
         AdminCall::ChangeRegister { name, op, request } => done(ctx.mesh.change_register(&name, op, request).await?),
         AdminCall::HeldRoles { node } => {
             members::check(ctx, node)?;
@@ -110,7 +112,8 @@ async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, c
         AdminCall::DescribeMesh => Ok(AdminReply::Mesh(ctx.mesh.describe().await)),
         AdminCall::PlanChaos(spec) => chaos::plan_experiment(ctx, &spec).await.map(AdminReply::ChaosPlan),
         AdminCall::StartChaos(spec) => {
-            let (own, caller) = (ctx.clone(), session.clone());
+            let own = ctx.clone();
+            let caller = session.clone();
             let record = move |subject, code| recorded::record(&own, &caller, subject, own.mesh.state().epoch, code);
             chaos::start_experiment(ctx, spec, Box::new(record)).await.map(AdminReply::Chaos)
         }
@@ -120,7 +123,7 @@ async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, c
     }
 }
 
-/// Calls about declared resources, access control and levels. Each first applies all that was committed before it.
+/// Carries out a call about declared resources, access control or levels, after this node has caught up with the log.
 /// Otherwise a policy could be accepted although a tag that it conflicts with was set on another node a moment ago.
 async fn govern(
     ctx: &Arc<NodeCtx>,
@@ -139,15 +142,15 @@ async fn govern(
             resources::check(ctx, coordinator, session, &resource, beside).await
         }
         AdminCall::DeleteResource { id } => resources::delete(ctx, coordinator, session, id).await,
-        AdminCall::ShowResource { of } => Ok(AdminReply::Resource(ctx.mesh.state().resource(&of))),
+        AdminCall::ShowResource { of: id } => Ok(AdminReply::Resource(ctx.mesh.state().resource(&id))),
         AdminCall::ListResources => {
             let all = ctx.mesh.state().resources().into_iter();
-            away(ctx, move || AdminReply::Resources(all.filter(|of| manager.check_id(&of.id()).is_ok()).collect()))
-                .await
+            let managed = all.filter(move |resource| manager.check_id(&resource.id()).is_ok());
+            away(ctx, move || AdminReply::Resources(managed.collect())).await
         }
-        AdminCall::ListHistory { of } => {
+        AdminCall::ListHistory { of: id } => {
             let state = ctx.mesh.state();
-            let changes = state.history.iter().filter(|(_, change)| change.id == of);
+            let changes = state.history.iter().filter(|(_, change)| change.id == id);
             Ok(AdminReply::History(changes.map(|(number, change)| (*number, change.clone())).collect()))
         }
         AdminCall::CreateKey { principal, scopes, networks, ttl_secs } => {
@@ -164,8 +167,8 @@ async fn govern(
         AdminCall::TryPolicies(request) => trial::try_changes(&coordinator?, *request).await.map(AdminReply::Trial),
         AdminCall::Why(request) => why::explain(&coordinator?, session, manager, *request).await,
         other => {
-            let message = format!("this coordinator does not support `{}`", audit_names::subject(&other).0);
-            Err(MeshError::new(ErrorCode::Unsupported, message))
+            let message = format!("this coordinator does not support `{}`", audit_names::subject(&other).call);
+            Err(MeshError::unsupported(message))
         }
     }
 }
@@ -174,6 +177,7 @@ async fn propose(ctx: &NodeCtx, command: GovernCommand) -> Result<AdminReply> {
     done(ctx.mesh.propose(Command::Govern(command)).await?)
 }
 
+/// Turns the outcome of a command into the reply to its call.
 fn done(outcome: Outcome) -> Result<AdminReply> {
     match outcome {
         Outcome::Refused(error) => Err(error),
@@ -183,10 +187,11 @@ fn done(outcome: Outcome) -> Result<AdminReply> {
     }
 }
 
+/// Checks a validity against its maximum, and converts it to milliseconds.
 fn ttl_ms(ttl_secs: u64, max: Duration) -> Result<u64> {
     if ttl_secs == 0 || ttl_secs > max.as_secs() {
         let message = format!("`ttl_secs` must be between 1 and {}", max.as_secs());
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     Ok(ttl_secs * 1_000)
 }

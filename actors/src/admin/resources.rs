@@ -1,6 +1,5 @@
-//! Declared resources: validates them, proposes them to the log, and names them in the audit log. A change is rejected
-//! if it would make a policy invalid for a table that this coordinator knows, because everything an invalid policy
-//! applies to is denied.
+//! Validates declared resources, and proposes them to the log. A change is rejected if it would make a policy invalid
+//! for a table that this coordinator knows, because everything an invalid policy applies to is denied.
 
 use std::sync::Arc;
 
@@ -43,7 +42,8 @@ pub(super) async fn put(
             other
         }
     };
-    let (by, now_unix_ms) = (session.principal.id.clone(), ctx.environment.clock.unix_ms());
+    let by = session.principal.id.clone();
+    let now_unix_ms = ctx.environment.clock.unix_ms();
     let command = Command::PutResource { resource: resource.clone(), expect_version, by, now_unix_ms };
     let reply = done(ctx.mesh.propose(command).await?)?;
     if let Resource::View(view) = &resource {
@@ -62,7 +62,7 @@ pub(super) async fn check(
     let mut state = (*ctx.mesh.state()).clone();
     for other in beside {
         check_alone(ctx, &other)?;
-        // Later views and panels may name it.
+        // A view is planned, because later views and panels may name it.
         let other = match (other, resource) {
             (Resource::View(view), Resource::View(_) | Resource::Dashboard(_)) => Resource::View(Box::new(
                 views::planned(ctx, &*coordinator.clone()?, session, state.views.clone(), &view).await?,
@@ -151,7 +151,7 @@ pub(super) async fn validate(
     Ok(0)
 }
 
-/// GL6003 with the first policy that is valid now and would be invalid after the change.
+/// Fails with GL6003 for the first policy that is valid now and would be invalid after the change.
 async fn check_harmless(coordinator: &Arc<Coordinator>, state: &ControlState, change: &Command) -> Result<()> {
     let mut changed = state.clone();
     apply(&mut changed, change);
@@ -190,25 +190,28 @@ fn check_alone(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
 }
 
 fn check_id(id: &ResourceId) -> Result<()> {
-    let wrong = |why: String| Err(MeshError::new(ErrorCode::InvalidResource, why));
     match id {
-        ResourceId::Tag(tag) if tag.trim().is_empty() => wrong(format!("tag `{tag}`: the name is empty")),
-        ResourceId::Attribute(name) if name.trim().is_empty() => wrong(format!("attribute `{name}` needs a name")),
+        ResourceId::Tag(tag) if tag.trim().is_empty() => {
+            Err(MeshError::invalid_resource(format!("tag `{tag}`: the name is empty")))
+        }
+        ResourceId::Attribute(name) if name.trim().is_empty() => {
+            Err(MeshError::invalid_resource(format!("attribute `{name}` needs a name")))
+        }
         ResourceId::Attribute(name) if is_built_in(name) || attribute::is_reserved(name) => {
-            wrong(format!("attribute `{name}` is built in and cannot be declared"))
+            Err(MeshError::invalid_resource(format!("attribute `{name}` is built in and cannot be declared")))
         }
         ResourceId::Quota(key) if key.organisation.trim().is_empty() => {
-            wrong("a quota needs an organisation that is not empty".into())
+            Err(MeshError::invalid_resource("a quota needs an organisation that is not empty"))
         }
         ResourceId::Quota(key) if key.agent.as_ref().is_some_and(|agent| agent.trim().is_empty()) => {
-            wrong("a quota needs an agent that is not empty".into())
+            Err(MeshError::invalid_resource("a quota needs an agent that is not empty"))
         }
         _ => Ok(()),
     }
 }
 
 fn check_places(tag: &str, places: &[TagPlace]) -> Result<()> {
-    let wrong = |why: String| Err(MeshError::new(ErrorCode::InvalidResource, format!("tag `{tag}`: {why}")));
+    let wrong = |why: String| Err(MeshError::invalid_resource(format!("tag `{tag}`: {why}")));
     if places.is_empty() {
         return wrong("it has no places".into());
     }

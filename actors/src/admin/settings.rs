@@ -1,6 +1,6 @@
 //! Validates governance settings.
 
-use greylag_protocol::{ErrorCode, MeshError, Result, state::GovernanceSettings};
+use greylag_protocol::{MeshError, Result, state::GovernanceSettings};
 
 /// Largest difference between local time and UTC, in minutes (Line Islands).
 const UTC_OFFSET_MINUTES_MAX: u32 = 14 * 60;
@@ -8,16 +8,19 @@ const UTC_OFFSET_MINUTES_MAX: u32 = 14 * 60;
 const WEIGHT_MAX: u32 = 1_000;
 
 pub(super) fn check(settings: &GovernanceSettings) -> Result<()> {
-    let wrong = |why: String| Err(MeshError::new(ErrorCode::InvalidResource, why));
     if settings.environment.trim().is_empty() {
-        return wrong("`environment` must not be empty".into());
+        return Err(MeshError::invalid_resource("`environment` must not be empty"));
     }
     if settings.utc_offset_minutes.unsigned_abs() > UTC_OFFSET_MINUTES_MAX {
         let minutes = settings.utc_offset_minutes;
-        return wrong(format!("`utc_offset`: {minutes} minutes are over {UTC_OFFSET_MINUTES_MAX}"));
+        return Err(MeshError::invalid_resource(format!(
+            "`utc_offset`: {minutes} minutes are over {UTC_OFFSET_MINUTES_MAX}"
+        )));
     }
     if let Some((name, weight)) = settings.weights.iter().find(|(_, weight)| !(1..=WEIGHT_MAX).contains(*weight)) {
-        return wrong(format!("`weights`: {weight} of `{name}` is not between 1 and {WEIGHT_MAX}"));
+        return Err(MeshError::invalid_resource(format!(
+            "`weights`: {weight} of `{name}` is not between 1 and {WEIGHT_MAX}"
+        )));
     }
     let limits_nothing = |at: &usize| {
         let budget = &settings.budgets[*at];
@@ -31,10 +34,10 @@ pub(super) fn check(settings: &GovernanceSettings) -> Result<()> {
         let for_all = budget.organisation.is_none() && budget.role.is_none() && budget.agent.is_none();
         for_all && limits_nothing(at)
     }) {
-        return wrong(format!(
+        return Err(MeshError::invalid_resource(format!(
             "`budgets`: entry {} has no limits, applies to everybody and hides the entries after it",
             at + 1
-        ));
+        )));
     }
     Ok(())
 }
@@ -49,17 +52,17 @@ mod tests {
     #[test]
     fn settings_have_bounds() {
         let rows = |rows_max| Budget { rows_max, ..Budget::default() };
-        let of = |change: fn(&mut GovernanceSettings)| {
+        let check_changed = |change: fn(&mut GovernanceSettings)| {
             let mut settings = GovernanceSettings::default();
             change(&mut settings);
             check(&settings).map_err(|error| error.message)
         };
-        assert!(of(|_| ()).is_ok());
-        assert!(of(|s| s.utc_offset_minutes = -720).is_ok());
+        assert!(check_changed(|_| ()).is_ok());
+        assert!(check_changed(|s| s.utc_offset_minutes = -720).is_ok());
         for (wrong, word) in [
-            (of(|s| s.utc_offset_minutes = 900), "utc_offset"),
-            (of(|s| s.environment = " ".into()), "environment"),
-            (of(|s| s.weights = [("a".to_owned(), 0)].into()), "weights"),
+            (check_changed(|s| s.utc_offset_minutes = 900), "utc_offset"),
+            (check_changed(|s| s.environment = " ".into()), "environment"),
+            (check_changed(|s| s.weights = [("a".to_owned(), 0)].into()), "weights"),
         ] {
             assert!(wrong.unwrap_err().contains(word));
         }

@@ -1,4 +1,5 @@
-//! Tokens of people who have signed in through an issuer. Unlike the issuer's own, they are listed and can be revoked.
+//! Issues bearer tokens to people who have signed in through an issuer. Unlike the issuer's own tokens, these are
+//! listed and can be revoked.
 //!
 //! INVARIANT: such a token has the rights that the issuer's token had, and no caller can request one with a credential.
 
@@ -11,14 +12,15 @@ use greylag_protocol::{
 };
 
 use super::{bearer, bearers, made};
-use crate::{NodeCtx, management::recorded::recorded};
+use crate::{NodeCtx, audit::AuditSubject, management::recorded::recorded};
 
-/// Stands for who has created the token.
+/// The creator that is listed for these tokens.
 const SIGN_IN: &str = "sign-in";
 
 pub async fn sign_in(ctx: &Arc<NodeCtx>, session: &Session, ttl: Duration) -> Result<String> {
-    let (own, caller) = (ctx.clone(), session.principal.clone());
-    recorded(ctx, session, ("sign in", format!("for {} s", ttl.as_secs())), async move {
+    let own = ctx.clone();
+    let caller = session.principal.clone();
+    recorded(ctx, session, AuditSubject::new("sign in", format!("for {} s", ttl.as_secs())), async move {
         let mut principal = caller.clone();
         principal.attributes.remove(attribute::CREDENTIAL);
         made::limit_token(&caller, &mut principal)?;
@@ -30,11 +32,16 @@ pub async fn sign_in(ctx: &Arc<NodeCtx>, session: &Session, ttl: Duration) -> Re
     .await
 }
 
+/// Revokes the session's token if `sign_in` has issued it.
 pub async fn sign_out(ctx: &Arc<NodeCtx>, session: &Session) -> Result<()> {
     let credential = session.principal.attribute(attribute::CREDENTIAL).and_then(|name| name.strip_prefix("bearer:"));
     let state = ctx.mesh.state();
     let token = credential.and_then(|id| state.governance.bearers.get(id));
     let Some(token) = token.filter(|token| token.created_by == SIGN_IN) else { return Ok(()) };
-    let (own, id) = (ctx.clone(), token.id.clone());
-    recorded(ctx, session, ("sign out", id.clone()), async move { bearers::revoke(&own, id).await.map(drop) }).await
+    let own = ctx.clone();
+    let id = token.id.clone();
+    recorded(ctx, session, AuditSubject::new("sign out", &token.id), async move {
+        bearers::revoke(&own, id).await.map(drop)
+    })
+    .await
 }

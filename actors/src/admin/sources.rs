@@ -1,6 +1,6 @@
 //! Validates source declarations before an edge tries to open them.
 
-use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
+use greylag_protocol::{MeshError, Result, state::SourceSpec};
 
 use crate::{NodeCtx, ports::edge::SECRET_OPTIONS};
 
@@ -8,8 +8,7 @@ use crate::{NodeCtx, ports::edge::SECRET_OPTIONS};
 const REPLICAS_MAX: u32 = 64;
 
 pub(super) fn check(ctx: &NodeCtx, spec: &SourceSpec) -> Result<()> {
-    let invalid =
-        |message: String| Err(MeshError::new(ErrorCode::InvalidResource, message).of_source(spec.name.clone()));
+    let invalid = |message: String| Err(MeshError::invalid_resource(message).of_source(spec.name.clone()));
     if !ctx.connectors.kinds().contains(&spec.kind.as_str()) {
         let kinds = ctx.connectors.kinds().join("`, `");
         return invalid(format!("field `connector`: unknown connector `{}`, expected one of `{kinds}`", spec.kind));

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use greylag_cluster::identity::token;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
+    duration::DAY,
     state::{AllowedRoles, Command, Grant, Outcome},
     statement::{AdminReply, JoinTokenInfo},
 };
@@ -14,17 +15,17 @@ use super::ttl_ms;
 use crate::NodeCtx;
 
 /// Longest validity of a join token.
-const JOIN_TTL_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
+const JOIN_TTL_MAX: Duration = DAY.saturating_mul(30);
 /// Most nodes that one join token can admit.
 const JOIN_USES_MAX: u32 = 1_000;
 
 pub(super) async fn create(ctx: &NodeCtx, uses: u32, ttl_secs: u64, allowed: AllowedRoles) -> Result<AdminReply> {
     if allowed.as_ref().is_some_and(|allowed| allowed.is_empty()) {
-        return Err(MeshError::new(ErrorCode::InvalidResource, "`allowed` lists no roles: remove it to allow all"));
+        return Err(MeshError::invalid_resource("`allowed` lists no roles: remove it to allow all"));
     }
     if !(1..=JOIN_USES_MAX).contains(&uses) {
         let message = format!("`uses` must be between 1 and {JOIN_USES_MAX}");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     let ttl_ms = ttl_ms(ttl_secs, JOIN_TTL_MAX)?;
     let state = ctx.mesh.state();

@@ -5,8 +5,8 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 use futures::TryStreamExt;
 use greylag_cluster::{environment::Cores, state::apply};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
-    admin::{AccessSummary, Trial, TrialChange, TrialRequest},
+    MeshError, Result,
+    admin::{Trial, TrialChange, TrialRequest},
     messages::history::{Selection, Span},
     state::{Command, ControlState, Outcome, Resource},
 };
@@ -21,17 +21,19 @@ use crate::{
     task::computed,
 };
 
-/// Different statements that are kept for a trial, and the time after which no more of them are tried.
+/// Most records of the history that are kept for a trial.
 const REQUESTS_MAX: usize = 50_000;
+/// Time after which no more statements are tried.
 const TIME_MAX: Duration = Duration::from_secs(20);
-/// Changes in a reply.
+/// Most changes in a reply.
 const CHANGES_MAX: usize = 200;
-/// Resources in a request.
+/// Most resources in a request.
 const RESOURCES_MAX: usize = 100;
 
-/// Fails as storing the changes would.
+/// Lists the statements whose decision the changes would alter. Fails with the same error as storing the changes would.
 pub(super) async fn try_changes(coordinator: &Arc<Coordinator>, request: TrialRequest) -> Result<Trial> {
-    let (ctx, state) = (&coordinator.ctx, coordinator.ctx.mesh.state());
+    let ctx = &coordinator.ctx;
+    let state = ctx.mesh.state();
     let first = ctx.environment.clock.unix_ms().saturating_sub(u64::from(request.hours) * 3_600_000);
     let changed = change_state(coordinator, (*state).clone(), request).await?;
     let before = PolicyValidator::of(coordinator, state.governance.clone()).into_decider().await?;
@@ -39,8 +41,10 @@ pub(super) async fn try_changes(coordinator: &Arc<Coordinator>, request: TrialRe
     let mut scan =
         scan_records::<RequestRecord>(ctx.clone(), Selection { span: Span { first, ..Span::ALL }, query: None });
     computed(&ctx.computing, Cores::One, "a trial of policies", (), async move {
-        // Each hour's record counts: a policy may depend on the time.
-        let (mut alike, mut kept, mut complete) = (BTreeMap::<u64, Vec<RequestRecord>>::new(), 0, true);
+        // Equal requests are grouped, but the record of each hour is kept, because a policy may depend on the time.
+        let mut alike = BTreeMap::<u64, Vec<RequestRecord>>::new();
+        let mut kept = 0;
+        let mut complete = true;
         while let Some(requests) = scan.try_next().await? {
             complete &= kept + requests.len() <= REQUESTS_MAX;
             for request in requests.into_iter().take(REQUESTS_MAX - kept) {
@@ -48,15 +52,19 @@ pub(super) async fn try_changes(coordinator: &Arc<Coordinator>, request: TrialRe
                 kept += 1;
             }
         }
-        let (until, mut trial) =
-            (Instant::now() + TIME_MAX, Trial { tried: 0, changed: 0, complete, changes: Vec::new() });
-        for mut requests in alike.into_values().take_while(|_| Instant::now() < until) {
+        let until = Instant::now() + TIME_MAX;
+        let mut trial = Trial { tried: 0, changed: 0, complete, changes: Vec::new() };
+        for mut requests in alike.into_values() {
+            if Instant::now() >= until {
+                break;
+            }
             requests.sort_by_key(|request| Reverse(request.at_unix_ms));
             trial.changes.extend(requests.into_iter().find_map(|request| compare_decisions(&before, &after, request)));
             trial.tried += 1;
             tokio::task::yield_now().await;
         }
-        (trial.changed, trial.complete) = (trial.changes.len() as u64, complete && Instant::now() < until);
+        trial.changed = trial.changes.len() as u64;
+        trial.complete = complete && Instant::now() < until;
         trial.changes.sort_by_key(|change| Reverse(change.at_unix_ms));
         trial.changes.truncate(CHANGES_MAX);
         Ok(trial)
@@ -72,7 +80,7 @@ async fn change_state(
     let TrialRequest { mut put, delete, .. } = request;
     if put.len() + delete.len() > RESOURCES_MAX {
         let message = format!("at most {RESOURCES_MAX} resources can be tried at a time");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     let change = |state: &mut ControlState, command| match apply(state, &command) {
         Outcome::Refused(error) => Err(error),
@@ -89,14 +97,15 @@ async fn change_state(
     Ok(state)
 }
 
-/// `None` if the principal would get the same, by whatever policies.
+/// Returns `None` if the principal would have the same access after the change, even if other policies grant it.
 fn compare_decisions(before: &Decider, after: &Decider, request: RequestRecord) -> Option<TrialChange> {
     let RequestRecord { at_unix_ms, query, principal, action, tables, origin, claims, statement, .. } = request;
     let asked = Asked { principal, action, tables, origin, at_unix_ms, claims };
-    let (before, after) = (before.summarize(&asked), after.summarize(&asked));
-    let get_effect = |access: &AccessSummary| {
-        (access.denial.is_some(), [&access.row_filters, &access.masks, &access.hidden].map(Clone::clone))
-    };
-    let differs = get_effect(&before) != get_effect(&after);
+    let before = before.summarize(&asked);
+    let after = after.summarize(&asked);
+    let differs = before.denial.is_some() != after.denial.is_some()
+        || before.row_filters != after.row_filters
+        || before.masks != after.masks
+        || before.hidden != after.hidden;
     differs.then_some(TrialChange { query, at_unix_ms, principal: asked.principal.id, statement, before, after })
 }

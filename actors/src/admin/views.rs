@@ -1,10 +1,10 @@
-//! Views: plans their queries and measures before they are stored, so that only those exist that work.
+//! Plans the query and the measures of a view before it is stored, so that only working views exist.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use greylag_cluster::environment::Cores;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     schema::WireSchema,
     state::{VIEWS_SCHEMA, Versioned, View, ViewQuery, Views},
     statement::Session,
@@ -17,10 +17,11 @@ use crate::{
     task::computed,
 };
 
-/// Longest name, bytes, as for sources.
+/// Longest name of a view. Sources have the same limit.
 const NAME_BYTES_MAX: usize = 63;
 
-/// The view with what its query reads and returns. GL6002 for an invalid name, or the error of its query.
+/// Returns the view with the tables that its query reads and the columns that it returns. Fails with GL6002 for an
+/// invalid name, or with the error of the query.
 pub(super) async fn planned(
     ctx: &Arc<NodeCtx>,
     coordinator: &Coordinator,
@@ -33,21 +34,23 @@ pub(super) async fn planned(
     let is_name = name.starts_with(is_letter) && name.chars().all(|c| is_letter(c) || c.is_ascii_digit());
     if !is_name || name.len() > NAME_BYTES_MAX {
         let message = format!("view `{name}`: a name has lower-case letters, digits and `_`, and no digit first");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
-    let catalog = match ctx.mesh.state().find_organisation(name).filter(|_| !session.principal.is_admin()) {
-        Some(own) => {
+    let catalog = match ctx.mesh.state().find_organisation(name) {
+        Some(own) if !session.principal.is_admin() => {
             views.retain(|name, _| own.owns_identifier(name));
             narrow_catalog(coordinator, session, view.sql.clone(), views.clone()).await?
         }
-        None => coordinator.catalog.view().catalog.clone(),
+        _ => coordinator.catalog.view().catalog.clone(),
     };
-    let (engine, sql, known) = (ctx.engine.clone(), view.sql.clone(), views.clone());
+    let engine = ctx.engine.clone();
+    let sql = view.sql.clone();
+    let known = views.clone();
     let parse = async move { engine.view(&sql, &catalog, &known) };
     let mut query = computed(&ctx.computing, Cores::One, "parsing", (), parse).await?;
     if uses_itself(name, &query, &views) {
         let message = format!("view `{name}` would use itself, through the views that it names");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     let mut view = View { query: Some(query.clone()), ..view.clone() };
     views.insert(name.clone(), Versioned { version: 0, value: view.clone() });
@@ -55,12 +58,13 @@ pub(super) async fn planned(
     let engine = ctx.engine.clone();
     let expand = async move { Ok(engine.expand(&all, &views)?.unwrap_or(all)) };
     let all = computed(&ctx.computing, Cores::One, "parsing", (), expand).await?;
-    // Views are stored in the engine's SQL.
-    let (statements, session) = (Statements::new(ctx.clone()), &session.for_own_statements());
+    let statements = Statements::new(ctx.clone());
+    // Views are stored in the engine's SQL, whatever the session's dialect is.
+    let session = &session.for_own_statements();
     let described = statements.plan(session, &all, None).await?;
     if !described.parameters.fields().is_empty() {
         let message = format!("view `{name}`: its query has placeholders, for which nobody could give values");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     for (measure, sql) in &view.measures {
         let computed = format!("SELECT {sql} AS measure FROM ({all}) AS \"{name}\"");
@@ -81,7 +85,9 @@ async fn narrow_catalog(
     sql: String,
     views: Views,
 ) -> Result<Arc<Catalog>> {
-    let (engine, catalog, session) = (coordinator.ctx.engine.clone(), coordinator.catalog.clone(), session.clone());
+    let engine = coordinator.ctx.engine.clone();
+    let catalog = coordinator.catalog.clone();
+    let session = session.clone();
     let resolve = async move {
         let statement = engine.parse(&engine.expand(&sql, &views)?.unwrap_or(sql))?;
         Ok(catalog.references(&statement, &session).await?.catalog)
@@ -90,15 +96,17 @@ async fn narrow_catalog(
 }
 
 fn uses_itself(name: &str, query: &ViewQuery, views: &Views) -> bool {
-    let (mut seen, mut open) = (BTreeSet::new(), vec![query]);
+    let mut seen = BTreeSet::new();
+    let mut open = vec![query];
     while let Some(query) = open.pop() {
         if query.uses(name) {
             return true;
         }
-        let used = views.iter().filter(|(other, _)| query.uses(other));
-        open.extend(
-            used.filter(|(other, _)| seen.insert(other.as_str())).filter_map(|(_, view)| view.value.query.as_ref()),
-        );
+        for (other, view) in views {
+            if query.uses(other) && seen.insert(other.as_str()) {
+                open.extend(view.value.query.as_ref());
+            }
+        }
     }
     false
 }

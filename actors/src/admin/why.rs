@@ -17,7 +17,7 @@ use crate::{
     coordinator::{Coordinator, catalog::requested},
     management::{
         Manager, check_principal,
-        policy_validator::{Asked, PolicyValidator},
+        policy_validator::{Asked, PolicyValidator, show_obligation},
     },
     policy::port::{AuthorizationRequest, ask},
     ports::planner::References,
@@ -33,8 +33,10 @@ pub(super) async fn explain(
     let WhyRequest { principal, sql, origin, at_unix_ms, claims } = request;
     check_principal(&principal)?;
     let ctx = &coordinator.ctx;
-    let (resolver, session) = (coordinator.clone(), session.clone());
-    let (own, mut views) = (manager.get_organisation(), ctx.mesh.state().views.clone());
+    let resolver = coordinator.clone();
+    let session = session.clone();
+    let own = manager.get_organisation();
+    let mut views = ctx.mesh.state().views.clone();
     views.retain(|name, _| own.is_none_or(|own| own.owns_identifier(name)));
     let references = computed(&ctx.computing, Cores::One, "parsing", (), async move {
         let sql = resolver.translate(&session, &sql)?;
@@ -44,7 +46,9 @@ pub(super) async fn explain(
         resolver.catalog.references(&statement, &session).await
     });
     let References { statement, catalog, tables: names } = references.await?;
-    if let Some(own) = own.filter(|own| names.iter().any(|table| !own.owns_identifier(&table.source))) {
+    if let Some(own) = own
+        && names.iter().any(|table| !own.owns_identifier(&table.source))
+    {
         return Err(own.refuse("you can ask only about your own sources"));
     }
     let tables = names.iter().map(|table| requested(table, &catalog)).collect::<Result<Vec<_>>>()?;
@@ -86,8 +90,8 @@ async fn decided(
     explanation.policies.clone_from(&grant.reasons().policies);
     explanation.notices.clone_from(&grant.reasons().notices);
     for table in &mut explanation.tables {
-        let of = grant.obligation(&table.table).cloned();
-        (table.filter, table.masks, table.hidden) = of.map(|o| (o.filter, o.masks, o.hidden)).unwrap_or_default();
+        let obligation = grant.obligation(&table.table);
+        show_obligation(table, obligation);
     }
     Ok(())
 }

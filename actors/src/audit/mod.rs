@@ -23,6 +23,7 @@ mod heads;
 mod port;
 mod queue;
 mod rows;
+mod subject;
 mod under_way;
 mod writer;
 
@@ -44,6 +45,8 @@ use self::{
     heads::Told,
     queue::{Queue, Waiting},
 };
+
+pub(crate) use self::subject::AuditSubject;
 pub use self::{
     port::{AuditPlace, FolderPlace, MemoryPlace},
     queue::WAITING_RECORDS_MAX,

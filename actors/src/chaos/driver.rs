@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     NodeCtx,
-    audit::Admission,
+    audit::{Admission, AuditSubject},
     faults::{Driven, LEASE},
 };
 
@@ -40,7 +40,7 @@ const DRIVEN_MAX: usize = 4;
 const REASONS_MAX: usize = 4;
 
 /// Makes a record in the caller's name from an action, its subject and its error.
-pub type MakeRecord = Box<dyn Fn((&'static str, String), Option<ErrorCode>) -> AuditRecord + Send + Sync>;
+pub type MakeRecord = Box<dyn Fn(AuditSubject, Option<ErrorCode>) -> AuditRecord + Send + Sync>;
 
 struct Driver {
     ctx: Arc<NodeCtx>,
@@ -137,7 +137,7 @@ impl Driver {
         let what =
             format!("seed {}: {ending}; faults {faults}, statements {statements}, errors {errors}", self.spec.seed);
         let code = if let ChaosEnding::Failed(error) = &ending { Some(error.code) } else { None };
-        last_record.record((self.make_record)(("end chaos", what), code));
+        last_record.record((self.make_record)(AuditSubject::new("end chaos", what), code));
         progress.ending = Some(ending);
     }
 
@@ -181,7 +181,7 @@ impl Driver {
         };
         let text = format!("fault {number}: {}", survey.describe_fault(&injection));
         let what = format!("seed {}, {text}", self.spec.seed);
-        self.ctx.audit.record_durably((self.make_record)(("inject fault", what.clone()), None)).await?;
+        self.ctx.audit.record_durably((self.make_record)(AuditSubject::new("inject fault", &what), None)).await?;
         let hold_ms = if matches!(injection.fault, Fault::RestartRole { .. }) { 0 } else { self.spec.hold_ms };
         for (node, fault) in injection.list_targets() {
             let reply = ask_node(&self.ctx, node, ChaosRequest::Inject { id: self.id, fault, hold_ms }).await?;

@@ -1,5 +1,5 @@
-//! What every feature needs that lets people manage the mesh: who may manage what, whether a principal or a policy is
-//! valid, and the audit record of a call. `admin` has the calls themselves.
+//! The checks that all management calls share: who may manage what, whether a principal or a policy is valid, and the
+//! audit record of a call. The calls themselves are in `admin`.
 
 pub mod policy_validator;
 mod principals;

@@ -14,6 +14,7 @@ use greylag_protocol::{
     claims::Claims,
     level::Level,
     messages::control::{Action, TableName, Verdict},
+    obligation::TableObligation,
     principal::Principal,
     schema::WireSchema,
     state::{Governance, GovernanceSettings},
@@ -22,26 +23,35 @@ use tokio::sync::{Mutex, oneshot};
 
 use crate::{NodeCtx, coordinator::Coordinator, ports::planner, system_catalog};
 
-/// Why policies are invalid, by their ids.
+/// The error of each invalid policy, by the policy's id.
 pub type Problems = BTreeMap<String, MeshError>;
 
-/// The problems of the stored policies. Finding them takes Cedar seconds with thousands of tables.
+/// Caches the problems of the stored policies. With thousands of tables, Cedar needs seconds to find them.
 #[derive(Default)]
-pub struct ProblemCache(Mutex<Option<(Epoch, Arc<planner::Catalog>, Problems)>>);
+pub struct ProblemCache(Mutex<Option<CachedProblems>>);
+
+/// The problems that were found for one version of the policies and one catalog.
+struct CachedProblems {
+    decided_since: Epoch,
+    catalog: Arc<planner::Catalog>,
+    problems: Problems,
+}
 
 impl ProblemCache {
-    /// `governance` must come from the log: a proposed change can have the epoch of another.
+    /// Returns the problems of these policies. `governance` must come from the log, because a change that is only
+    /// proposed can have the same epoch as another.
     pub async fn find_problems(&self, coordinator: &Coordinator, governance: &Governance) -> Result<Problems> {
         let catalog = coordinator.catalog.view().catalog.clone();
-        // Locked during the check, so that concurrent readers share it.
+        // The lock is held during the check, so that concurrent readers share its result.
         let mut cached = self.0.lock().await;
-        if let Some((since, checked, problems)) = &*cached
-            && (*since, &checked.sources) == (governance.decided_since, &catalog.sources)
+        if let Some(cached) = &*cached
+            && cached.decided_since == governance.decided_since
+            && cached.catalog.sources == catalog.sources
         {
-            return Ok(problems.clone());
+            return Ok(cached.problems.clone());
         }
         let problems = PolicyValidator::over(&coordinator.ctx, catalog.clone(), governance.clone()).problems().await?;
-        *cached = Some((governance.decided_since, catalog, problems.clone()));
+        *cached = Some(CachedProblems { decided_since: governance.decided_since, catalog, problems: problems.clone() });
         Ok(problems)
     }
 }
@@ -54,11 +64,12 @@ pub struct PolicyValidator {
 }
 
 impl PolicyValidator {
+    /// Creates a validator for all tables that the coordinator knows.
     pub fn of(coordinator: &Coordinator, governance: Governance) -> Self {
         Self::over(&coordinator.ctx, coordinator.catalog.view().catalog.clone(), governance)
     }
 
-    /// Checks against the tables that one statement can see.
+    /// Creates a validator for the given catalog, such as the tables that one statement can see.
     pub fn over(ctx: &Arc<NodeCtx>, sources: Arc<planner::Catalog>, governance: Governance) -> Self {
         Self { ctx: ctx.clone(), sources, governance }
     }
@@ -103,9 +114,11 @@ impl PolicyValidator {
             let mut tables = Vec::new();
             if !requested.tables.is_empty() {
                 for (table, words) in decider.ask(&requested, PolicyEngine::words)? {
-                    let of = obligations.iter().find(|obligation| obligation.table == table).cloned();
-                    let (filter, masks, hidden) = of.map(|o| (o.filter, o.masks, o.hidden)).unwrap_or_default();
-                    tables.push(TableExplanation { table, filter, masks, hidden, words });
+                    let obligation = obligations.iter().find(|obligation| obligation.table == table);
+                    let mut explanation =
+                        TableExplanation { table, filter: None, masks: Vec::new(), hidden: Vec::new(), words };
+                    show_obligation(&mut explanation, obligation);
+                    tables.push(explanation);
                 }
             }
             let Asked { action, at_unix_ms, .. } = requested;
@@ -114,7 +127,7 @@ impl PolicyValidator {
         .await?
     }
 
-    /// For many questions about the same policies.
+    /// Compiles the policies once, for a caller that has many questions about them.
     pub async fn into_decider(self) -> Result<Decider> {
         let ctx = self.ctx.clone();
         away(&ctx, move || self.build_decider()).await
@@ -129,7 +142,8 @@ impl PolicyValidator {
         }
     }
 
-    /// Also returns the policies that cannot be parsed: an older release may have accepted them.
+    /// Builds the engine, and returns with it the policies that cannot be parsed. An older release may have accepted
+    /// those.
     fn engine(&self) -> (PolicyEngine, Problems) {
         let mut unreadable = BTreeMap::new();
         let mut policies = Vec::new();
@@ -150,8 +164,8 @@ impl PolicyValidator {
         let mut catalog = Catalog::default();
         for (source, schema) in &self.sources.sources {
             for table in &schema.tables {
-                let (schema, table_name) = (table.schema.clone(), table.name.clone());
-                let name = TableName { source: source.to_string(), schema, table: table_name };
+                let name =
+                    TableName { source: source.to_string(), schema: table.schema.clone(), table: table.name.clone() };
                 catalog.add_table(name, &WireSchema(table.every_column()), &tags);
             }
         }
@@ -175,8 +189,11 @@ impl Decider {
     fn ask<T>(&self, asked: &Asked, answer: impl FnOnce(&PolicyEngine, &Question<'_>) -> T) -> T {
         let referenced = asked.tables.iter().map(|table| ReferencedTable { table: table.clone(), columns: None });
         let request_context = &RequestContext::new(&self.settings, &asked.origin, &asked.claims, asked.at_unix_ms);
-        let (principal, action, referenced) = (&asked.principal, asked.action, &referenced.collect::<Vec<_>>());
-        answer(&self.engine, &Question { principal, action, referenced, request_context })
+        let referenced = &referenced.collect::<Vec<_>>();
+        answer(
+            &self.engine,
+            &Question { principal: &asked.principal, action: asked.action, referenced, request_context },
+        )
     }
 
     fn decide(&self, asked: &Asked) -> PolicyDecision {
@@ -212,6 +229,13 @@ pub struct Asked {
     pub origin: String,
     pub at_unix_ms: u64,
     pub claims: Claims,
+}
+
+/// Sets the row filter, masks and hidden columns in a table's explanation. Without an obligation it has none.
+pub fn show_obligation(explanation: &mut TableExplanation, obligation: Option<&TableObligation>) {
+    explanation.filter = obligation.and_then(|obligation| obligation.filter.clone());
+    explanation.masks = obligation.map(|obligation| obligation.masks.clone()).unwrap_or_default();
+    explanation.hidden = obligation.map(|obligation| obligation.hidden.clone()).unwrap_or_default();
 }
 
 /// Runs long computations outside the async threads.

@@ -1,4 +1,4 @@
-//! Records management calls in the audit log: the name of the call, and of its subject.
+//! Records management calls in the audit log.
 //!
 //! INVARIANT: a call that changes something is recorded even if its caller does not wait for the reply.
 
@@ -7,17 +7,21 @@ use std::sync::Arc;
 use greylag_governance::audit::{AuditRecord, ChangeRecord, Outcome, Who};
 use greylag_protocol::{Epoch, ErrorCode, MeshError, Result, statement::Session};
 
-use crate::{NodeCtx, task::caught};
+use crate::{NodeCtx, audit::AuditSubject, task::caught};
 
-/// Carries out a call, and records it even if its caller leaves meanwhile. Nothing begins that could not be recorded.
+/// Carries out a call, and records it even if its caller leaves meanwhile. The call does not begin unless the audit log
+/// has room for its record.
 pub async fn recorded<T: Send + 'static>(
     ctx: &Arc<NodeCtx>,
     session: &Session,
-    subject: (&'static str, String),
+    subject: AuditSubject,
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
-    let (admission, before, node) = (ctx.audit.admit()?, ctx.mesh.state().epoch, ctx.node);
-    let (ctx, session) = (ctx.clone(), session.clone());
+    let admission = ctx.audit.admit()?;
+    let before = ctx.mesh.state().epoch;
+    let node = ctx.node;
+    let ctx = ctx.clone();
+    let session = session.clone();
     let done = tokio::spawn(async move {
         let outcome = caught("an administrator's call", work).await;
         let code = outcome.as_ref().err().map(|error| error.code);
@@ -29,15 +33,15 @@ pub async fn recorded<T: Send + 'static>(
 }
 
 /// Records a call that has changed nothing, before its caller gets the reply.
-pub fn record_call(ctx: &Arc<NodeCtx>, session: &Session, subject: (&'static str, String)) -> Result<()> {
+pub fn record_call(ctx: &Arc<NodeCtx>, session: &Session, subject: AuditSubject) -> Result<()> {
     ctx.audit.record(record(ctx, session, subject, ctx.mesh.state().epoch, None))
 }
 
-/// The record of a finished call; `code` is set if it failed.
+/// Builds the record of a finished call. `before` is the epoch at its start, and `code` is set if it failed.
 pub fn record(
     ctx: &Arc<NodeCtx>,
     session: &Session,
-    (call, what): (&'static str, String),
+    subject: AuditSubject,
     before: Epoch,
     code: Option<ErrorCode>,
 ) -> AuditRecord {
@@ -46,8 +50,8 @@ pub fn record(
         who: Who::of(&session.principal, &session.claims),
         gateway: session.gateway.to_string(),
         client: session.client.map(|client| client.to_string()),
-        call: call.to_owned(),
-        what,
+        call: subject.call.to_owned(),
+        what: subject.what,
         epoch_before: before.0,
         epoch_after: code.is_none().then(|| ctx.mesh.state().epoch.0),
         outcome: code.map_or(Outcome::Done, Outcome::of),

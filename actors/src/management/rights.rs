@@ -1,14 +1,14 @@
-//! Who makes a management call: an administrator of the mesh, or one of an organisation.
+//! Decides what the caller of a management call may do. The caller administers either the mesh or one organisation.
 //!
-//! INVARIANT: whatever policies say, the latter reaches only what is named after its organisation, and only by the
-//! calls that are listed here.
+//! INVARIANT: whatever policies say, the administrator of an organisation reaches only what is named after that
+//! organisation, and only through the calls that are listed here.
 
 use std::sync::Arc;
 
 use greylag_cluster::state::{EXPIRED_KEPT_MS, REVOKED_KEPT_MS};
 use greylag_governance::policy::{ManagementRights, Policy, RequestContext};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     principal::{Principal, attribute},
     state::{ControlState, Governance, Organisation, Resource, ResourceId},
     statement::{AdminCall, Session},
@@ -17,9 +17,9 @@ use greylag_protocol::{
 use super::policy_validator::away;
 use crate::NodeCtx;
 
-/// The kind of keys and bearer tokens in policies. Their name is that of their principal.
+/// The kind under which policies know keys and bearer tokens. A credential has the name of its principal there.
 const KEY: &str = "key";
-/// Keys and tokens of one organisation, so that it cannot use up those of the mesh.
+/// Most keys and tokens of one organisation, so that it cannot use up those of the mesh.
 const CREDENTIALS_MAX: usize = 1_000;
 
 /// Checks that the principal may administer the mesh and see its configuration.
@@ -28,42 +28,55 @@ pub fn check_admin(principal: &Principal) -> Result<()> {
         return Ok(());
     }
     let message = format!("principal `{}` does not have the role `admin`", principal.id);
-    Err(MeshError::new(ErrorCode::Denied, message))
+    Err(MeshError::denied(message))
 }
 
-/// An administrator of the mesh if it has no organisation.
+/// The caller of a management call.
 #[derive(Clone)]
-pub struct Manager(Option<Arc<(Organisation, ManagementRights)>>);
+pub struct Manager {
+    /// The limits of an organisation's administrator. An administrator of the mesh has none.
+    delegation: Option<Arc<Delegation>>,
+}
+
+/// An organisation, and the rights that policies give one of its members to manage it.
+struct Delegation {
+    own: Organisation,
+    rights: ManagementRights,
+}
 
 impl Manager {
-    /// GL2003 if the session's principal manages nothing. The mesh's administrators need no leader for this.
+    /// Finds out what the session's principal manages, and fails with GL2003 if that is nothing. An administrator of
+    /// the mesh is identified even while there is no leader.
     pub async fn identify(ctx: &NodeCtx, session: &Session) -> Result<Self> {
-        let Err(denial) = check_admin(&session.principal) else { return Ok(Self(None)) };
+        let Err(denial) = check_admin(&session.principal) else { return Ok(Self { delegation: None }) };
         let name = session.principal.organisation().unwrap_or_default();
         if !ctx.mesh.state().organisations.contains_key(name) {
             return Err(denial);
         }
         ctx.mesh.catch_up().await?;
-        let (state, caller) = (ctx.mesh.state(), session.principal.clone());
+        let state = ctx.mesh.state();
+        let caller = session.principal.clone();
         let organisation = state.organisations.get(name).ok_or(denial)?.value.clone();
-        let (settings, now_unix_ms) = (&state.governance.settings.value, ctx.environment.clock.unix_ms());
+        let settings = &state.governance.settings.value;
+        let now_unix_ms = ctx.environment.clock.unix_ms();
         let context = RequestContext::new(settings, &session.gateway, &session.claims, now_unix_ms);
         match away(ctx, move || ManagementRights::find(&state.governance, &caller, &context)).await?? {
-            Some(rights) => Ok(Self(Some(Arc::new((organisation, rights))))),
+            Some(rights) => Ok(Self { delegation: Some(Arc::new(Delegation { own: organisation, rights })) }),
             None => Err(organisation.refuse(&format!("no policy permits `{}` to manage", session.principal.id))),
         }
     }
 
     pub fn get_organisation(&self) -> Option<&Organisation> {
-        self.0.as_deref().map(|(organisation, _)| organisation)
+        self.delegation.as_deref().map(|delegation| &delegation.own)
     }
 
-    /// GL2003 unless it may make this call. Lists are filtered instead.
+    /// Fails with GL2003 unless the manager may make this call. Calls that list things pass, and are filtered later.
     pub fn check_call(&self, ctx: &NodeCtx, caller: &Principal, call: &AdminCall) -> Result<()> {
-        let (Some((own, rights)), state) = (self.0.as_deref(), ctx.mesh.state()) else { return Ok(()) };
-        let check_revoked = |holder: Option<&Principal>| match holder.is_some_and(|of| self.manages_holder(of)) {
-            true => Ok(()),
-            false => Err(own.refuse("you manage no credential with this id")),
+        let Some(Delegation { own, rights }) = self.delegation.as_deref() else { return Ok(()) };
+        let state = ctx.mesh.state();
+        let check_revoked = |holder: Option<&Principal>| match holder {
+            Some(holder) if self.manages_holder(holder) => Ok(()),
+            _ => Err(own.refuse("you manage no credential with this id")),
         };
         match call.clone().replace_deprecated() {
             AdminCall::PutResource { resource, .. } => self.check_resource(caller, &resource),
@@ -78,8 +91,10 @@ impl Manager {
                 self.check_holder(caller, &principal)?;
                 check_credential_count(&state, own, ctx.environment.clock.unix_ms())
             }
-            AdminCall::RevokeKey { id } => check_revoked(state.governance.keys.get(&id).map(|of| &of.principal)),
-            AdminCall::RevokeBearer { id } => check_revoked(state.governance.bearers.get(&id).map(|of| &of.principal)),
+            AdminCall::RevokeKey { id } => check_revoked(state.governance.keys.get(&id).map(|key| &key.principal)),
+            AdminCall::RevokeBearer { id } => {
+                check_revoked(state.governance.bearers.get(&id).map(|token| &token.principal))
+            }
             AdminCall::Why(request) if own.has_member(&request.principal) => rights.check("policy", ""),
             AdminCall::Why(_) => Err(own.refuse("you can ask only about members; add `--org`")),
             AdminCall::ListResources | AdminCall::ListKeys { .. } | AdminCall::ListBearers { .. } => Ok(()),
@@ -87,10 +102,11 @@ impl Manager {
         }
     }
 
-    /// The refusal is the same whether or not the resource exists.
+    /// Checks that the manager may manage this resource. The refusal is the same whether or not the resource exists.
     pub fn check_id(&self, id: &ResourceId) -> Result<()> {
-        let Some((own, rights)) = self.0.as_deref() else { return Ok(()) };
-        let ((kind, name), prefix) = (id.split_name(), &own.prefix);
+        let Some(Delegation { own, rights }) = self.delegation.as_deref() else { return Ok(()) };
+        let (kind, name) = id.split_name();
+        let prefix = &own.prefix;
         if !own.owns(id) {
             return Err(own.refuse(&format!(
                 "the {id} is not yours: your sources and views are named `{prefix}_...`, and your policies, tags \
@@ -100,9 +116,9 @@ impl Manager {
         rights.check(kind, &name.to_string())
     }
 
-    /// Whether it may list and revoke this principal's credentials.
+    /// Returns whether the manager may list and revoke this principal's credentials.
     pub fn manages_holder(&self, holder: &Principal) -> bool {
-        self.0.as_deref().is_none_or(|(own, rights)| {
+        self.delegation.as_deref().is_none_or(|Delegation { own, rights }| {
             own.has_member(holder) && !holder.is_admin() && rights.check(KEY, &holder.id).is_ok()
         })
     }
@@ -112,7 +128,9 @@ impl Manager {
         let Some(own) = self.get_organisation() else { return Ok(()) };
         own.check_grants(resource)?;
         match resource {
-            Resource::Trigger(trigger) => trigger.principal.iter().try_for_each(|of| self.check_holder(caller, of)),
+            Resource::Trigger(trigger) => {
+                trigger.principal.iter().try_for_each(|holder| self.check_holder(caller, holder))
+            }
             Resource::Policy { id, text } => Policy::parse(id, text)?.check_confined(own),
             Resource::Tag { tag, places } if places.iter().any(|place| !own.owns_identifier(&place.tables)) => {
                 Err(own.refuse(&format!("tag `{tag}`: it can be only on own sources")))
@@ -121,9 +139,10 @@ impl Manager {
         }
     }
 
-    /// The policies of others name principals, roles, groups and attributes without asking whose they are.
+    /// Checks the principal of a new credential or trigger. All its names must have the organisation's prefix, because
+    /// the policies of others name principals, roles, groups and attributes without asking whose they are.
     fn check_holder(&self, maker: &Principal, holder: &Principal) -> Result<()> {
-        let Some((own, rights)) = self.0.as_deref() else { return Ok(()) };
+        let Some(Delegation { own, rights }) = self.delegation.as_deref() else { return Ok(()) };
         if !own.has_member(holder) || holder.priority() > maker.priority() {
             return Err(own.refuse("the principal needs your organisation, and no higher priority than yours"));
         }
@@ -147,14 +166,18 @@ impl Manager {
 
 fn check_credential_count(state: &ControlState, own: &Organisation, now_unix_ms: u64) -> Result<()> {
     let Governance { keys, bearers, .. } = &state.governance;
-    let keys = keys.values().map(|of| (&of.principal, of.revoked_unix_ms.or(of.expires_unix_ms), REVOKED_KEPT_MS));
-    let tokens = bearers.values().map(|of| (&of.principal, Some(of.expires_unix_ms), EXPIRED_KEPT_MS));
-    let listed = keys.chain(tokens).filter(|(holder, end, kept_ms)| {
-        own.owns_name(&holder.id) && end.is_none_or(|at| now_unix_ms.saturating_sub(at) <= *kept_ms)
-    });
-    if listed.count() < CREDENTIALS_MAX {
+    // A credential that has ended still takes room in the state for a while.
+    let is_listed = |ended_unix_ms: Option<u64>, kept_ms: u64| {
+        ended_unix_ms.is_none_or(|ended_unix_ms| now_unix_ms.saturating_sub(ended_unix_ms) <= kept_ms)
+    };
+    let own_keys = keys.values().filter(|key| own.owns_name(&key.principal.id));
+    let key_count =
+        own_keys.filter(|key| is_listed(key.revoked_unix_ms.or(key.expires_unix_ms), REVOKED_KEPT_MS)).count();
+    let own_tokens = bearers.values().filter(|token| own.owns_name(&token.principal.id));
+    let token_count = own_tokens.filter(|token| is_listed(Some(token.expires_unix_ms), EXPIRED_KEPT_MS)).count();
+    if key_count + token_count < CREDENTIALS_MAX {
         return Ok(());
     }
     let message = format!("organisation `{}` has {CREDENTIALS_MAX} keys and tokens that are valid or recent", own.name);
-    Err(MeshError::new(ErrorCode::InvalidResource, message))
+    Err(MeshError::invalid_resource(message))
 }

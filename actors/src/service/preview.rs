@@ -16,6 +16,7 @@ use greylag_protocol::{
 
 use crate::{
     NodeCtx,
+    audit::AuditSubject,
     coordinator::{
         catalog::requested,
         query::{Query, cost, lost, pipeline, planning::Prepared},
@@ -53,7 +54,7 @@ pub(super) async fn preview(
         (findings.references.clone(), findings.grant.clone())
     };
     let text = references.as_ref().map_or(UNREADABLE, |references| references.statement.redacted());
-    record_call(ctx, session, ("preview", text.to_owned()))?;
+    record_call(ctx, session, AuditSubject::new("preview", text))?;
     let restrictions = match references.zip(grant) {
         Some((references, grant)) => list_restrictions(ctx, session, &references, &grant).await?,
         None => Vec::new(),
