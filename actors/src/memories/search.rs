@@ -1,7 +1,8 @@
-//! Reads memories by statements of their owner. The search is exact: an index would choose among the rows of others.
+//! Reads memories with statements that run as their owner. The search is exact, because an approximate index would
+//! choose its candidates among the rows of all owners.
 
 use arrow::{
-    array::{Array, AsArray, RecordBatch},
+    array::{Array, ArrayRef, AsArray, RecordBatch},
     compute::cast,
     datatypes::{DataType, Float64Type, Int64Type},
     temporal_conversions::timestamp_us_to_datetime,
@@ -14,67 +15,102 @@ use greylag_protocol::{
     schema::WireSchema,
     statement::{Session, SessionOptions},
 };
+use uuid::Uuid;
 
-use super::score::{Weights, write_scores};
+use super::score::{Embedding, Weights, write_scores};
 use crate::{
     coordinator::statements::Statements,
     policy::port::{AuthorizationRequest, ask},
 };
 
+const LATEST_FIRST: &str = "created DESC NULLS LAST";
+
+/// Reads the memories of one session's principal. The policy decision adds the filter on the owner to each statement.
 pub struct MemoryReader<'a> {
     pub(super) service: &'a Statements,
     pub(super) session: Session,
     pub(super) table: TableName,
 }
 
+/// A search for the memories of a period that are similar to a text.
+pub struct SimilaritySearch<'a> {
+    pub text: &'a str,
+    pub score_min: f64,
+    /// The start of the period, exclusive.
+    pub after_unix_us: i64,
+    /// The end of the period, inclusive.
+    pub until_unix_us: i64,
+    pub limit: usize,
+}
+
 impl<'a> MemoryReader<'a> {
+    /// Fails if no source stores memories.
     pub fn open(service: &'a Statements, session: &Session) -> Result<Self> {
         let table = service.ctx.mesh.state().find_memory_table();
         let table = table.ok_or_else(|| MeshError::new(ErrorCode::NoMemorySource, "no source stores memories"))?;
-        // A cache would keep what has been forgotten.
-        let SessionOptions { timeout, trace, .. } = session.options;
-        let options = SessionOptions { timeout, trace, skips_cache: true, ..SessionOptions::default() };
-        Ok(Self { service, session: Session { options, ..session.clone() }.for_own_statements(), table })
-    }
-
-    pub(super) async fn check_access(&self) -> Result<()> {
-        self.read_rows(&format!("SELECT 1 FROM {} LIMIT 0", self.write_table())).await.map(drop)
-    }
-
-    /// The model's name and the vector; `None` without an endpoint.
-    pub(super) async fn embed_text(&self, text: &str) -> Result<Option<(String, Vec<f32>)>> {
-        let Some(embedder) = self.get_embedder()? else { return Ok(None) };
-        Ok(Some((embedder.get_model().to_owned(), embedder.embed(text).await?)))
-    }
-
-    /// Without a query, the latest.
-    pub async fn find_best(&self, query: Option<&str>, limit: usize) -> Result<Vec<Recalled>> {
-        let (table, rest) = (self.write_table(), format!("created DESC NULLS LAST LIMIT {limit}"));
-        let Some(query) = query else {
-            return self
-                .read_rows(&format!("SELECT id, text, metadata, created, NULL FROM {table} ORDER BY {rest}"))
-                .await;
+        let options = SessionOptions {
+            timeout: session.options.timeout,
+            trace: session.options.trace,
+            // The result cache would keep memories that have been forgotten.
+            skips_cache: true,
+            ..SessionOptions::default()
         };
-        if self.get_embedder()?.is_some() {
-            self.check_access().await?;
-        }
-        let scores = write_scores(&table, query, self.embed_text(query).await?, Weights::Rarity);
-        self.read_rows(&format!("SELECT * FROM ({scores}) AS scored WHERE score > 0 ORDER BY score DESC, {rest}")).await
+        let session = Session { options, ..session.clone() }.for_own_statements();
+        Ok(Self { service, session, table })
     }
 
-    /// The oldest with this score or more that were created after the first time, and not after the second.
-    pub async fn find_similar(&self, text: &str, least: f64, unix_us: [i64; 2], limit: usize) -> Result<Vec<Recalled>> {
-        let [after, until] =
-            unix_us.map(|us| format!("TIMESTAMPTZ '{}'", timestamp_us_to_datetime(us).unwrap_or_default()));
-        let rows = format!("{} WHERE created > {after} AND created <= {until}", self.write_table());
-        let scores = write_scores(&rows, text, self.embed_text(text).await?, Weights::Equal);
-        let sql = format!("SELECT * FROM ({scores}) AS scored WHERE score >= {least} ORDER BY created LIMIT {limit}");
+    /// Returns the latest memories, the newest first and without scores.
+    pub async fn find_latest(&self, limit: usize) -> Result<Vec<Recalled>> {
+        let table = self.write_table();
+        let sql =
+            format!("SELECT id, text, metadata, created, NULL FROM {table} ORDER BY {LATEST_FIRST} LIMIT {limit}");
         self.read_rows(&sql).await
     }
 
+    /// Returns the memories that the search finds, the oldest first.
+    pub async fn find_similar(&self, search: SimilaritySearch<'_>) -> Result<Vec<Recalled>> {
+        let SimilaritySearch { text, score_min, after_unix_us, until_unix_us, limit } = search;
+        let after = write_timestamp(after_unix_us);
+        let until = write_timestamp(until_unix_us);
+        let rows = format!("{} WHERE created > {after} AND created <= {until}", self.write_table());
+        let scores = write_scores(&rows, text, self.embed_text(text).await?, Weights::Equal);
+        let sql =
+            format!("SELECT * FROM ({scores}) AS scored WHERE score >= {score_min} ORDER BY created LIMIT {limit}");
+        self.read_rows(&sql).await
+    }
+
+    /// Returns the memories that match a query, the best first.
+    pub(super) async fn find_best(&self, query: &str, limit: usize) -> Result<Vec<Recalled>> {
+        // The query of a caller who may not read memories must not reach the embedding endpoint.
+        if self.get_embedder()?.is_some() {
+            self.check_access().await?;
+        }
+        let scores = write_scores(&self.write_table(), query, self.embed_text(query).await?, Weights::Rarity);
+        let sql = format!(
+            "SELECT * FROM ({scores}) AS scored WHERE score > 0 ORDER BY score DESC, {LATEST_FIRST} LIMIT {limit}"
+        );
+        self.read_rows(&sql).await
+    }
+
+    /// Runs a statement that reads no rows, to learn whether the principal may use memories.
+    pub(super) async fn check_access(&self) -> Result<()> {
+        self.read_rows(&format!("SELECT 1 FROM {} LIMIT 0", self.write_table())).await?;
+        Ok(())
+    }
+
+    /// Returns the embedding of a text, or `None` if this node has no embedding endpoint.
+    pub(super) async fn embed_text(&self, text: &str) -> Result<Option<Embedding>> {
+        let Some(embedder) = self.get_embedder()? else { return Ok(None) };
+        let model = embedder.get_model().to_owned();
+        let vector = embedder.embed(text).await?;
+        Ok(Some(Embedding { model, vector }))
+    }
+
     fn get_embedder(&self) -> Result<Option<&dyn Embedder>> {
-        let starting = || MeshError::new(ErrorCode::ShuttingDown, "the node has not started yet");
-        Ok(self.service.ctx.embedder.get().ok_or_else(starting)?.as_deref())
+        match self.service.ctx.embedder.get() {
+            Some(embedder) => Ok(embedder.as_deref()),
+            None => Err(MeshError::new(ErrorCode::ShuttingDown, "the node has not started yet")),
+        }
     }
 
     fn write_table(&self) -> String {
@@ -83,32 +119,49 @@ impl<'a> MemoryReader<'a> {
 
     async fn read_rows(&self, sql: &str) -> Result<Vec<Recalled>> {
         let running = self.service.run(&self.session, sql, None, None).await;
-        // The caller has not named the table, so it gets the denial behind this error.
+        // These errors can hide a denial. The caller has not named the table, so the denial is the more useful answer.
         if running.as_ref().is_err_and(|error| matches!(error.code, ErrorCode::UnknownTable | ErrorCode::NoEdge)) {
-            let tables = vec![RequestedTable { table: self.table.clone(), columns: WireSchema(build_memory_schema()) }];
-            ask(&self.service.ctx, &AuthorizationRequest::of(QueryId(uuid::Uuid::nil()), &self.session, tables))
-                .await?;
+            self.check_permitted().await?;
         }
         let batches: Vec<RecordBatch> = running?.batches.try_collect().await?;
-        let rows = batches.iter().filter(|batch| batch.num_rows() > 0).map(decode_rows).collect::<Option<Vec<_>>>();
-        Ok(rows.ok_or_else(|| MeshError::internal("memories have other columns"))?.into_iter().flatten().collect())
+        let mut memories = Vec::new();
+        for batch in batches.iter().filter(|batch| batch.num_rows() > 0) {
+            memories.extend(decode_rows(batch).ok_or_else(|| MeshError::internal("memories have other columns"))?);
+        }
+        Ok(memories)
+    }
+
+    /// Asks a policy actor directly whether the principal may read the table of memories.
+    async fn check_permitted(&self) -> Result<()> {
+        let table = RequestedTable { table: self.table.clone(), columns: WireSchema(build_memory_schema()) };
+        let request = AuthorizationRequest::of(QueryId(Uuid::nil()), &self.session, vec![table]);
+        ask(&self.service.ctx, &request).await?;
+        Ok(())
     }
 }
 
+fn write_timestamp(unix_us: i64) -> String {
+    format!("TIMESTAMPTZ '{}'", timestamp_us_to_datetime(unix_us).unwrap_or_default())
+}
+
+/// Decodes the columns id, text, metadata, created and score. Returns `None` if one is missing or has an unfit type.
 fn decode_rows(batch: &RecordBatch) -> Option<Vec<Recalled>> {
-    let read = |at: usize, of: DataType| cast(batch.columns().get(at)?, &of).ok();
-    let texts = [read(0, DataType::Utf8)?, read(1, DataType::Utf8)?, read(2, DataType::Utf8)?];
-    let (created, score) = (read(3, DataType::Int64)?, read(4, DataType::Float64)?);
-    let decode = |row| {
-        let [id, text, metadata] =
-            texts.each_ref().map(|of| of.is_valid(row).then(|| of.as_string::<i32>().value(row).to_owned()));
-        Recalled {
-            id: id.unwrap_or_default(),
-            text: text.unwrap_or_default(),
-            metadata,
-            created_unix_us: if created.is_valid(row) { created.as_primitive::<Int64Type>().value(row) } else { 0 },
-            score: score.is_valid(row).then(|| score.as_primitive::<Float64Type>().value(row)),
-        }
+    let read_column = |position: usize, data_type: DataType| cast(batch.columns().get(position)?, &data_type).ok();
+    let ids = read_column(0, DataType::Utf8)?;
+    let texts = read_column(1, DataType::Utf8)?;
+    let metadata = read_column(2, DataType::Utf8)?;
+    let created = read_column(3, DataType::Int64)?;
+    let scores = read_column(4, DataType::Float64)?;
+    let decode_row = |row| Recalled {
+        id: read_string(&ids, row).unwrap_or_default(),
+        text: read_string(&texts, row).unwrap_or_default(),
+        metadata: read_string(&metadata, row),
+        created_unix_us: if created.is_valid(row) { created.as_primitive::<Int64Type>().value(row) } else { 0 },
+        score: scores.is_valid(row).then(|| scores.as_primitive::<Float64Type>().value(row)),
     };
-    Some((0..batch.num_rows()).map(decode).collect())
+    Some((0..batch.num_rows()).map(decode_row).collect())
+}
+
+fn read_string(column: &ArrayRef, row: usize) -> Option<String> {
+    column.is_valid(row).then(|| column.as_string::<i32>().value(row).to_owned())
 }
