@@ -1,35 +1,177 @@
 //! Compares a table, a view or the staged rows of a refresh with a contract. Only counts are kept, never rows.
 
-use std::sync::Arc;
-
-use arrow::datatypes::Schema;
+use arrow::datatypes::{Field, Schema, SchemaRef};
 use futures::TryStreamExt;
 use greylag_cluster::environment::Cores;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, name,
+    MeshError, Result,
+    name::{self, quote_identifier},
     postgres::{ColumnType, precision_and_scale},
     sql::Tokens,
     state::{Contract, Finding, PromiseKind, PromiseStatus, Versioned, View, qualify_view},
 };
 
 use super::{
-    is_passing,
-    statements::{OwnStatements, quote_name},
+    core::{INTERVAL_MS_MIN, is_transient},
+    report::omit_values,
+    statements::JobStatements,
 };
 use crate::{NodeCtx, coordinator::catalog::point_at_storage, task::computed};
 
 const CHECKS_MAX: usize = 32;
 const CHECK_NAME_BYTES_MAX: usize = 100;
-pub const INTERVAL_MS_MIN: u64 = 1_000;
-const NO_COLUMN: &str = "`freshness` needs `freshness_column`, unless it is about a materialized view";
+const NO_FRESHNESS_COLUMN: &str = "`freshness` needs `freshness_column`, unless it is about a materialized view";
 
-/// A materialized view, and what follows `FOR VERSION AS OF` for the rows to check.
-type Candidate<'a> = Option<(&'a View, &'a str)>;
+/// A version of a materialized view's table that is checked before it is published.
+pub(super) struct Candidate<'a> {
+    view: &'a View,
+    /// The SQL that follows `FOR VERSION AS OF`.
+    version: String,
+}
 
-/// What can be checked without the table, which need not exist yet. GL6002, or the error of a text that is not SQL.
+impl<'a> Candidate<'a> {
+    pub(super) fn staged(view: &'a View, name: &str) -> Self {
+        Self { view, version: format!("'{name}'") }
+    }
+
+    pub(super) fn committed(view: &'a View, number: u64) -> Self {
+        Self { view, version: number.to_string() }
+    }
+}
+
+/// The result of comparing rows with a contract.
+#[derive(Default)]
+pub(super) struct CheckedContract {
+    pub findings: Vec<Finding>,
+    /// The greatest value of the contract's freshness column.
+    pub newest_unix_ms: Option<u64>,
+}
+
+impl CheckedContract {
+    pub(super) fn allows_publishing(&self) -> bool {
+        !self.findings.iter().any(Finding::blocks_publishing)
+    }
+}
+
+/// Validates a contract without its table, which need not exist yet. Fails with GL6002, or with the syntax error of a
+/// check or a type.
 pub async fn validate_contract(ctx: &NodeCtx, contract: &Contract) -> Result<()> {
-    let refuse =
-        |why: &str| Err(MeshError::new(ErrorCode::InvalidResource, format!("contract `{}`: {why}", contract.name)));
+    validate_fields(contract)?;
+    let engine = ctx.engine.clone();
+    let contract = contract.clone();
+    let parsing = async move {
+        let parse = |field: &str, sql: &str| match engine.parse(sql) {
+            Ok(_) => Ok(()),
+            Err(error) => Err(MeshError { message: format!("{field}: {}", error.message), ..error }),
+        };
+        for (name, check) in &contract.checks {
+            parse(&format!("check `{name}`"), &write_check(&contract, check))?;
+        }
+        parse("`columns`", &write_promised_types(&contract))
+    };
+    computed(&ctx.computing, Cores::One, "parsing", (), parsing).await
+}
+
+/// Checks each promise of a contract, on the candidate if there is one. Fails if the table cannot be read, or if a
+/// check meets a transient error.
+pub(super) async fn check_contract(
+    statements: &JobStatements,
+    contract: &Contract,
+    candidate: Option<&Candidate<'_>>,
+) -> Result<CheckedContract> {
+    let checker = Checker { statements, contract, candidate };
+    let mut checked = CheckedContract::default();
+    let columns = checker.read_columns().await?;
+    if !contract.columns.is_empty() {
+        let verdict = checker.judge_columns(&columns).await;
+        checked.findings.push(build_finding(PromiseKind::Columns, None, verdict)?);
+    }
+    for (name, check) in &contract.checks {
+        let verdict = checker.judge_check(check).await;
+        checked.findings.push(build_finding(PromiseKind::Check, Some(name.clone()), verdict)?);
+    }
+    if let Some(column) = &contract.freshness_column {
+        let sql = checker.redirect(write_newest_time(contract, column)).await?;
+        let newest = statements.read_number(&sql).await.map(|newest| newest.map(|ms| ms.max(0).unsigned_abs()));
+        if let Ok(newest_unix_ms) = newest {
+            checked.newest_unix_ms = newest_unix_ms;
+        }
+        let verdict = newest.map(|newest_unix_ms| checker.judge_freshness(newest_unix_ms));
+        checked.findings.push(build_finding(PromiseKind::Freshness, None, verdict)?);
+    } else if contract.freshness_ms.is_some() && candidate.is_none() {
+        let verdict = Verdict::new(PromiseStatus::Failed, NO_FRESHNESS_COLUMN.to_owned());
+        checked.findings.push(build_finding(PromiseKind::Freshness, None, Ok(verdict))?);
+    }
+    Ok(checked)
+}
+
+/// Whether one promise is kept, and if not, why.
+struct Verdict {
+    status: PromiseStatus,
+    detail: Option<String>,
+}
+
+impl Verdict {
+    const KEPT: Self = Self { status: PromiseStatus::Kept, detail: None };
+
+    fn new(status: PromiseStatus, detail: String) -> Self {
+        Self { status, detail: Some(detail) }
+    }
+}
+
+/// Runs the statements that check the promises of one contract.
+struct Checker<'a> {
+    statements: &'a JobStatements,
+    contract: &'a Contract,
+    candidate: Option<&'a Candidate<'a>>,
+}
+
+impl Checker<'_> {
+    /// Returns the table's present columns. The statement is run and not just planned, because only then does a source
+    /// notice that the catalog is out of date.
+    async fn read_columns(&self) -> Result<SchemaRef> {
+        let sql = self.redirect(format!("SELECT * FROM {} LIMIT 1", write_table(self.contract))).await?;
+        let rows = self.statements.read_rows(&sql).await?;
+        rows.batches.try_collect::<Vec<_>>().await?;
+        Ok(rows.schema)
+    }
+
+    async fn judge_columns(&self, found: &Schema) -> Result<Verdict> {
+        let promised = self.statements.plan(&write_promised_types(self.contract)).await?;
+        Ok(compare_columns(self.contract, &promised.plan.schema(), found))
+    }
+
+    async fn judge_check(&self, check: &str) -> Result<Verdict> {
+        let sql = self.redirect(write_check(self.contract, check)).await?;
+        let failing_rows = self.statements.read_number(&sql).await?.unwrap_or_default();
+        Ok(match failing_rows {
+            0 => Verdict::KEPT,
+            1 => Verdict::new(PromiseStatus::Breached, "1 row fails it".to_owned()),
+            _ => Verdict::new(PromiseStatus::Breached, format!("{failing_rows} rows fail it")),
+        })
+    }
+
+    fn judge_freshness(&self, newest_unix_ms: Option<u64>) -> Verdict {
+        let now_unix_ms = self.statements.ctx().environment.clock.unix_ms();
+        let Finding { status, detail, .. } = self.contract.judge_freshness(newest_unix_ms, now_unix_ms);
+        Verdict { status, detail }
+    }
+
+    /// Rewrites a statement so that the view's name stands for the candidate's rows.
+    async fn redirect(&self, sql: String) -> Result<String> {
+        let Some(Candidate { view, version }) = self.candidate else { return Ok(sql) };
+        let mut redirected = View::clone(view);
+        point_at_storage(&mut redirected, &format!(" FOR VERSION AS OF {version}"));
+        let views = [(view.name.clone(), Versioned { version: 0, value: redirected })].into();
+        let ctx = self.statements.ctx();
+        let engine = ctx.engine.clone();
+        let expanding = async move { Ok(engine.expand(&sql, &views)?.unwrap_or(sql)) };
+        computed(&ctx.computing, Cores::One, "parsing", (), expanding).await
+    }
+}
+
+fn validate_fields(contract: &Contract) -> Result<()> {
+    let refuse = |why: &str| Err(MeshError::invalid_resource(format!("contract `{}`: {why}", contract.name)));
     let parts = name::read(&contract.name).unwrap_or_default();
     if parts.len() != 3 || name::dotted(parts.iter().map(|part| part.text.as_str())) != contract.name {
         return refuse("its name must be `source.schema.table`, or `greylag.views.name`");
@@ -40,136 +182,95 @@ pub async fn validate_contract(ctx: &NodeCtx, contract: &Contract) -> Result<()>
     if contract.every_ms < INTERVAL_MS_MIN {
         return refuse("`check_every` must be at least 1 second");
     }
+    let is_about_view = contract.name.starts_with(&qualify_view(""));
     match (contract.freshness_ms, &contract.freshness_column) {
-        (None, Some(_)) => return refuse("`freshness_column` needs `freshness`"),
-        (Some(_), None) if !contract.name.starts_with(&qualify_view("")) => return refuse(NO_COLUMN),
-        _ => {}
+        (None, Some(_)) => refuse("`freshness_column` needs `freshness`"),
+        (Some(_), None) if !is_about_view => refuse(NO_FRESHNESS_COLUMN),
+        _ => Ok(()),
     }
-    let checks = contract.checks.iter().map(|(name, check)| (format!("check `{name}`"), write_check(contract, check)));
-    let (texts, engine): (Vec<_>, _) =
-        (checks.chain([("`columns`".to_owned(), write_types(contract))]).collect(), ctx.engine.clone());
-    let parse = move |(what, sql): (String, String)| {
-        engine
-            .parse(&sql)
-            .map(drop)
-            .map_err(|error| MeshError { message: format!("{what}: {}", error.message), ..error })
+}
+
+/// Turns a verdict into a finding. A permanent error becomes a failed finding, while a transient error fails the whole
+/// attempt, which is then repeated.
+fn build_finding(kind: PromiseKind, name: Option<String>, verdict: Result<Verdict>) -> Result<Finding> {
+    let Verdict { status, detail } = match verdict {
+        Ok(verdict) => verdict,
+        Err(error) if is_transient(&error) => return Err(error),
+        Err(error) => Verdict::new(PromiseStatus::Failed, omit_values(error).to_string()),
     };
-    computed(&ctx.computing, Cores::One, "parsing", (), async move { texts.into_iter().try_for_each(parse) }).await
+    Ok(Finding { kind, name, status, detail })
 }
 
-/// A finding for each promise, and the greatest value of the freshness column. Fails if the table cannot be read.
-pub(super) async fn check_contract(
-    statements: &OwnStatements,
-    contract: &Contract,
-    candidate: Candidate<'_>,
-) -> Result<(Vec<Finding>, Option<u64>)> {
-    let (ctx, mut findings, mut newest) = (statements.ctx(), Vec::new(), None);
-    if contract.name.is_empty() {
-        return Ok((findings, newest));
-    }
-    let all = redirect(ctx, format!("SELECT * FROM {} LIMIT 1", write_table(contract)), candidate).await?;
-    // It is run, since only then a source notices that the catalog is behind.
-    let rows = statements.start(&all).await?.1;
-    rows.batches.try_collect::<Vec<_>>().await?;
-    if !contract.columns.is_empty() {
-        let promised = statements.plan(&write_types(contract)).await;
-        let compared = promised.map(|promised| compare_columns(contract, &promised.plan.schema(), &rows.schema));
-        findings.push(note_outcome(PromiseKind::Columns, None, compared)?);
-    }
-    for (name, check) in &contract.checks {
-        let count =
-            async { statements.read_number(&redirect(ctx, write_check(contract, check), candidate).await?).await };
-        let counted = count.await.map(|rows| match rows.unwrap_or_default() {
-            0 => (PromiseStatus::Kept, None),
-            1 => (PromiseStatus::Breached, Some("1 row fails it".to_owned())),
-            rows => (PromiseStatus::Breached, Some(format!("{rows} rows fail it"))),
-        });
-        findings.push(note_outcome(PromiseKind::Check, Some(name), counted)?);
-    }
-    if let Some(column) = &contract.freshness_column {
-        let sql =
-            format!("SELECT extract(epoch FROM max({})) * 1000 FROM {}", quote_name(column), write_table(contract));
-        let judged = statements.read_number(&redirect(ctx, sql, candidate).await?).await.map(|unix_ms| {
-            newest = unix_ms.map(|ms| ms.max(0).unsigned_abs());
-            let Finding { status, detail, .. } = contract.judge_freshness(newest, ctx.environment.clock.unix_ms());
-            (status, detail)
-        });
-        findings.push(note_outcome(PromiseKind::Freshness, None, judged)?);
-    } else if contract.freshness_ms.is_some() && candidate.is_none() {
-        let detail = Some(NO_COLUMN.to_owned());
-        findings.push(Finding { kind: PromiseKind::Freshness, name: None, status: PromiseStatus::Failed, detail });
-    }
-    Ok((findings, newest))
-}
-
-pub(super) fn report_breach(Finding { kind, name, detail, .. }: &Finding) -> MeshError {
-    let name = name.as_ref().map(|name| format!(" `{name}`")).unwrap_or_default();
-    MeshError::new(
-        ErrorCode::ContractBreached,
-        format!("{}{name}: {}", kind.as_str(), detail.as_deref().unwrap_or_default()),
-    )
-}
-
-fn note_outcome(
-    kind: PromiseKind,
-    name: Option<&String>,
-    outcome: Result<(PromiseStatus, Option<String>)>,
-) -> Result<Finding> {
-    let (status, detail) = match outcome {
-        Err(error) if !is_passing(&error) => (PromiseStatus::Failed, Some(super::omit_values(error).to_string())),
-        outcome => outcome?,
-    };
-    Ok(Finding { kind, name: name.cloned(), status, detail })
-}
-
-/// Makes the view's name stand for the rows to check.
-async fn redirect(ctx: &Arc<NodeCtx>, sql: String, candidate: Candidate<'_>) -> Result<String> {
-    let Some((view, version)) = candidate else { return Ok(sql) };
-    let (mut value, engine) = (view.clone(), ctx.engine.clone());
-    point_at_storage(&mut value, &format!(" FOR VERSION AS OF {version}"));
-    let views = [(view.name.clone(), Versioned { version: 0, value })].into();
-    computed(&ctx.computing, Cores::One, "parsing", (), async move { Ok(engine.expand(&sql, &views)?.unwrap_or(sql)) })
-        .await
-}
-
+/// Writes the quoted name of the contract's table.
 fn write_table(contract: &Contract) -> String {
-    name::read(&contract.name)
-        .unwrap_or_default()
-        .iter()
-        .map(|part| quote_name(&part.text))
-        .collect::<Vec<_>>()
-        .join(".")
+    let parts = name::read(&contract.name).unwrap_or_default();
+    let quoted: Vec<String> = parts.iter().map(|part| quote_identifier(&part.text)).collect();
+    quoted.join(".")
 }
 
-/// As in a `CHECK` constraint, NULL does not contradict a condition.
+/// Writes a statement that counts the rows which fail a check. A check is either a query that must return no rows, or a
+/// condition. As in a `CHECK` constraint, a condition that is NULL does not fail.
 fn write_check(contract: &Contract, check: &str) -> String {
     let check = check.trim().trim_end_matches(';');
-    match Tokens::of(check).next() {
-        Some((first, ..)) if first.is("select") || first.is("with") => {
-            format!("SELECT count(*) FROM ({check}\n) AS failing")
-        }
-        _ => format!("SELECT count(*) FROM {} WHERE NOT ({check}\n)", write_table(contract)),
+    let is_query = Tokens::of(check).next().is_some_and(|(first, ..)| first.is("select") || first.is("with"));
+    // The line break ends a comment that the check may have in its last line.
+    if is_query {
+        format!("SELECT count(*) FROM ({check}\n) AS failing")
+    } else {
+        format!("SELECT count(*) FROM {} WHERE NOT ({check}\n)", write_table(contract))
     }
 }
 
-fn write_types(contract: &Contract) -> String {
-    let casts = contract.columns.values().enumerate().map(|(at, of)| format!("CAST(NULL AS {of}) AS c{at}, "));
+/// Writes a statement that returns the greatest value of a column, in milliseconds since 1970.
+fn write_newest_time(contract: &Contract, column: &str) -> String {
+    format!("SELECT extract(epoch FROM max({})) * 1000 FROM {}", quote_identifier(column), write_table(contract))
+}
+
+/// Writes a statement whose first columns have the promised types, so that the planner resolves their names.
+fn write_promised_types(contract: &Contract) -> String {
+    let type_names = contract.columns.values().enumerate();
+    let casts = type_names.map(|(position, type_name)| format!("CAST(NULL AS {type_name}) AS c{position}, "));
     format!("SELECT {}1", casts.collect::<String>())
 }
 
-/// Types count as PostgreSQL's clients see them; digits only if the contract states them.
-fn compare_columns(contract: &Contract, promised: &Schema, found: &Schema) -> (PromiseStatus, Option<String>) {
-    let compare = |((name, text), promised): ((&String, &String), &Arc<_>)| {
-        let Ok(field) = found.field_with_name(name) else { return Some(format!("`{name}` is missing")) };
-        let (is, should) = (ColumnType::of(field), ColumnType::of(promised));
-        let has_other_digits = text.contains('(') && field.data_type().is_decimal() && is.modifier != should.modifier;
-        let digits = precision_and_scale(is.modifier).map(|(all, scale)| format!("({all},{scale})"));
-        let shown = [is.of.sql_name, &digits.unwrap_or_default(), if is.is_array { "[]" } else { "" }].concat();
-        (is.oid() != should.oid() || has_other_digits).then(|| format!("`{name}` is {shown}, not {text}"))
-    };
-    let breaches: Vec<String> = contract.columns.iter().zip(promised.fields()).filter_map(compare).collect();
-    let status = if breaches.is_empty() { PromiseStatus::Drifted } else { PromiseStatus::Breached };
-    let added = found.fields().iter().map(|field| field.name()).filter(|name| !contract.columns.contains_key(*name));
-    let all: Vec<String> = breaches.into_iter().chain(added.map(|name| format!("`{name}` is new"))).collect();
-    if all.is_empty() { (PromiseStatus::Kept, None) } else { (status, Some(all.join("; "))) }
+/// A column that is missing or has another type is a breach. A column that the contract does not list is only drift.
+fn compare_columns(contract: &Contract, promised: &Schema, found: &Schema) -> Verdict {
+    let mut differences = Vec::new();
+    for ((name, type_name), promised) in contract.columns.iter().zip(promised.fields()) {
+        match found.field_with_name(name) {
+            Ok(field) if has_promised_type(field, promised, type_name) => {}
+            Ok(field) => differences.push(format!("`{name}` is {}, not {type_name}", describe_type(field))),
+            Err(_) => differences.push(format!("`{name}` is missing")),
+        }
+    }
+    let status = if differences.is_empty() { PromiseStatus::Drifted } else { PromiseStatus::Breached };
+    for field in found.fields() {
+        if !contract.columns.contains_key(field.name()) {
+            differences.push(format!("`{}` is new", field.name()));
+        }
+    }
+    if differences.is_empty() { Verdict::KEPT } else { Verdict::new(status, differences.join("; ")) }
+}
+
+/// Compares types as PostgreSQL's clients see them. Precision and scale count only if `type_name` states them.
+fn has_promised_type(found: &Field, promised: &Field, type_name: &str) -> bool {
+    let found_type = ColumnType::of(found);
+    let promised_type = ColumnType::of(promised);
+    let digits_count = type_name.contains('(') && found.data_type().is_decimal();
+    if digits_count && found_type.modifier != promised_type.modifier {
+        return false;
+    }
+    found_type.oid() == promised_type.oid()
+}
+
+fn describe_type(field: &Field) -> String {
+    let column_type = ColumnType::of(field);
+    let mut description = column_type.of.sql_name.to_owned();
+    if let Some((precision, scale)) = precision_and_scale(column_type.modifier) {
+        description += &format!("({precision},{scale})");
+    }
+    if column_type.is_array {
+        description += "[]";
+    }
+    description
 }

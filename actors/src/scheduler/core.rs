@@ -1,150 +1,376 @@
-//! Decides when a run is due, and which coordinator claims it. Pure.
+//! The kinds of jobs, and the scheduler's decisions: when a run is due, which coordinator claims it, and with which
+//! rights and limits it runs. The code is pure: it reads the replicated state and the time, and performs nothing.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use greylag_protocol::{
-    NodeId,
-    state::{ControlState, EndedRun, Outbox, PENDING_MAX, Role, RunCommand, Schedule, Trigger, View, qualify_view},
+    ErrorCode, MeshError, NodeId,
+    principal::{ADMIN_ROLE, Principal, PrincipalKind, attribute},
+    state::{
+        Contract, ControlState, EndedRun, Organisation, Outbox, PENDING_MAX, ResourceId, Role, RunCommand,
+        SCHEDULER_CREDENTIAL, Schedule, Trigger, View, qualify_view,
+    },
 };
 
-/// Until a run that has failed for a passing reason is repeated, at most.
-const RETRY_MS: u64 = 60_000;
-/// Between two attempts to deliver a firing.
-const REDELIVERY_MS: [u64; 2] = [1_000, 300_000];
+use crate::coordinator::statements::TIMEOUT_MAX;
 
-/// What this node should claim now, the longest overdue first. It includes its own open runs, which a restart has lost.
-pub fn list_claims(state: &ControlState, node: NodeId, now_unix_ms: u64) -> Vec<(String, RunCommand)> {
-    let mut nodes = state.live_holders(&Role::Coordinator);
-    nodes.retain(|node| !state.draining.contains(node));
+/// Shortest interval that a job may declare.
+pub const INTERVAL_MS_MIN: u64 = 1_000;
+/// The id of the scheduler's principal, and the name of its gateway in `system.queries`.
+pub(super) const SCHEDULER: &str = "scheduler";
+
+/// The due time of a run that should begin immediately.
+const AT_ONCE: u64 = 0;
+/// Longest wait for the next run after a run has failed with a transient error.
+const RETRY_MS: u64 = 60_000;
+/// Shortest wait between two attempts to deliver a firing.
+const REDELIVERY_MS_MIN: u64 = 1_000;
+/// Longest wait between two attempts to deliver a firing.
+const REDELIVERY_MS_MAX: u64 = 300_000;
+/// Most attempts that one node makes at a refresh or a check that fails with transient errors.
+const ATTEMPTS_MAX: u32 = 6;
+
+/// The work that a schedule stands for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Job<'a> {
+    /// Computes the rows of a materialized view, and publishes them if they keep the view's contract.
+    Refresh { view: &'a View, contract: Option<&'a Contract> },
+    /// Compares a table or a plain view with its contract.
+    Check { contract: &'a Contract },
+    /// Checks a trigger's condition, and then delivers the firings in its outbox. Delivery is no job of its own: it
+    /// shares the trigger's schedule, so that one node at a time sends the firings, in order.
+    Trigger { trigger: &'a Trigger, outbox: &'a Outbox },
+}
+
+/// A group of jobs that share a limit on concurrent runs. Triggers have their own, so they never wait for a refresh.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pool {
+    Tables,
+    Triggers,
+}
+
+/// A run that this node should claim.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Claim {
+    pub subject: String,
+    pub command: RunCommand,
+    due_unix_ms: u64,
+}
+
+/// A materialized view that another one reads.
+pub(super) struct Upstream<'a> {
+    pub subject: &'a str,
+    pub schedule: &'a Schedule,
+}
+
+impl<'a> Job<'a> {
+    /// Returns the job that is declared for a subject, or `None` if its resource has been deleted.
+    pub(super) fn find(state: &'a ControlState, subject: &str) -> Option<Self> {
+        if let Some((trigger, outbox)) = state.find_trigger(subject) {
+            return Some(Self::Trigger { trigger, outbox });
+        }
+        let contract = state.contracts.get(subject).map(|contract| &contract.value);
+        match state.find_materialized(subject) {
+            Some(view) => Some(Self::Refresh { view, contract }),
+            None => contract.map(|contract| Self::Check { contract }),
+        }
+    }
+
+    /// Returns when the run after `last` is due, or `None` if no time can make it due.
+    fn find_due_time(self, state: &ControlState, schedule: &Schedule, last: &EndedRun) -> Option<u64> {
+        match self {
+            Self::Refresh { view, .. } => find_refresh_time(state, view, schedule, last),
+            Self::Check { contract } => {
+                let by_interval = last.began_unix_ms + contract.every_ms;
+                find_earliest([Some(by_interval), find_retry_time(last)])
+            }
+            Self::Trigger { trigger, outbox } => {
+                find_earliest([find_condition_time(trigger, outbox, last), find_delivery_time(outbox, last)])
+            }
+        }
+    }
+
+    /// Returns the time limit of each statement of a run. `standard` is the limit of a client's statement.
+    pub(super) fn choose_time_limit(self, standard: Duration) -> Duration {
+        match self {
+            Self::Refresh { .. } | Self::Check { .. } => TIMEOUT_MAX,
+            Self::Trigger { .. } => standard,
+        }
+    }
+
+    /// Returns the principal whose rights the statements of a run have.
+    pub(super) fn choose_principal(self, state: &ControlState) -> Principal {
+        let owner = match self {
+            Self::Refresh { view, .. } => state.find_organisation(&qualify_view(&view.name)),
+            Self::Check { contract } => state.find_organisation(&contract.name),
+            Self::Trigger { trigger, .. } => match &trigger.principal {
+                Some(declared) => return declared.clone(),
+                None => state.find_owner(&ResourceId::Trigger(trigger.name.clone())),
+            },
+        };
+        build_scheduler_principal(owner)
+    }
+
+    /// Returns whether a run makes another attempt after so many have failed, the last one with `error`.
+    pub(super) fn tries_again(self, attempts: u32, error: &MeshError) -> bool {
+        match self {
+            Self::Refresh { .. } | Self::Check { .. } => attempts < ATTEMPTS_MAX && is_transient(error),
+            // The next run of a trigger repeats whatever has failed.
+            Self::Trigger { .. } => false,
+        }
+    }
+
+    /// Returns whether a breach of the contract fails the run. A check only reports the breach as a finding.
+    pub(super) fn fails_on_breach(self) -> bool {
+        matches!(self, Self::Refresh { .. })
+    }
+}
+
+impl Pool {
+    /// Returns the pool in which the runs of a subject count.
+    pub(super) fn find(state: &ControlState, subject: &str) -> Self {
+        match Job::find(state, subject) {
+            Some(Job::Trigger { .. }) => Self::Triggers,
+            Some(Job::Refresh { .. } | Job::Check { .. }) | None => Self::Tables,
+        }
+    }
+
+    /// Returns how many runs of this pool one node carries out at a time.
+    pub(super) fn get_runs_max(self) -> usize {
+        match self {
+            Self::Tables => 2,
+            Self::Triggers => 8,
+        }
+    }
+}
+
+/// Lists the runs that a node should claim now, the longest overdue first. The list includes the node's own open runs,
+/// because it may have lost them in a restart.
+pub(super) fn list_claims(state: &ControlState, node: NodeId, now_unix_ms: u64) -> Vec<Claim> {
+    let mut coordinators = state.live_holders(&Role::Coordinator);
+    coordinators.retain(|coordinator| !state.draining.contains(coordinator));
     let mut claims = Vec::new();
-    for (at, (subject, schedule)) in state.schedules.iter().enumerate() {
-        let holder = schedule.open.map(|run| run.node).filter(|holder| nodes.contains(holder));
-        if holder.or_else(|| nodes.get(at % nodes.len().max(1)).copied()) != Some(node) {
+    for (position, (subject, schedule)) in state.schedules.iter().enumerate() {
+        if choose_node(&coordinators, position, schedule) != Some(node) {
             continue;
         }
-        let due = if schedule.open.is_some() { Some(0) } else { find_due_time(state, subject, schedule) };
-        if let Some(due) = due.filter(|due| *due <= now_unix_ms)
-            && (schedule.open.is_some() || !awaits_upstream(state, subject, schedule, now_unix_ms))
-        {
-            let claim = RunCommand::Claim {
-                after: schedule.last_id,
-                claims: schedule.open.map_or(0, |run| run.claims),
-                node,
-                now_unix_ms,
-            };
-            claims.push((due, subject.clone(), claim));
-        }
+        let Some(due_unix_ms) = find_overdue_time(state, subject, schedule, now_unix_ms) else { continue };
+        let command = RunCommand::Claim {
+            after: schedule.last_id,
+            claims: schedule.open.map_or(0, |run| run.claims),
+            node,
+            now_unix_ms,
+        };
+        claims.push(Claim { subject: subject.clone(), command, due_unix_ms });
     }
-    claims.sort_by_key(|(due, ..)| *due);
-    claims.into_iter().map(|(_, subject, claim)| (subject, claim)).collect()
+    claims.sort_by_key(|claim| claim.due_unix_ms);
+    claims
 }
 
-/// `None` if only a request or a view that it reads can make it due. Missed times are not made up for.
+/// Returns when the next run of a subject is due, or `None` if only a request or an upstream view can make it due.
+/// Missed runs are skipped.
 pub fn find_due_time(state: &ControlState, subject: &str, schedule: &Schedule) -> Option<u64> {
-    let Some(last) = schedule.last.as_ref().filter(|_| schedule.requested.is_none()) else { return Some(0) };
-    if let Some((trigger, outbox)) = state.find_trigger(subject) {
-        return find_trigger_time(trigger, outbox, last);
+    match &schedule.last {
+        Some(last) if schedule.requested.is_none() => Job::find(state, subject)?.find_due_time(state, schedule, last),
+        _ => Some(AT_ONCE),
     }
-    let every_ms = match state.find_materialized(subject) {
-        Some(view) => view.materialized.as_ref()?.every_ms,
-        None => Some(state.contracts.get(subject)?.value.every_ms),
-    };
-    // A contract may be declared before its table.
-    let is_passing = last
-        .error
-        .as_ref()
-        .is_some_and(|error| super::is_passing(error) || error.code == greylag_protocol::ErrorCode::UnknownTable);
-    let follows = every_ms.is_none() || schedule.published.is_none();
-    let upstream = if follows { list_upstream(state, subject) } else { Vec::new() };
-    let published = upstream.into_iter().filter_map(|(_, of)| of.published.as_ref());
-    let newer = published.filter(|of| of.sequence > schedule.sequence).map(|_| last.ended_unix_ms);
-    newer
-        .chain(every_ms.map(|ms| last.began_unix_ms + ms))
-        .chain(is_passing.then_some(last.ended_unix_ms + RETRY_MS))
-        .min()
 }
 
-/// A delivery is repeated after as long as its firing has waited already: exponential backoff, without a counter.
-fn find_trigger_time(trigger: &Trigger, outbox: &Outbox, last: &EndedRun) -> Option<u64> {
-    let ([least, most], ended) = (REDELIVERY_MS, last.ended_unix_ms);
-    let delivery = outbox.pending.first().map(|of| ended + ended.saturating_sub(of.at_unix_ms).clamp(least, most));
-    let check = match outbox.checked_unix_ms.saturating_add(trigger.every_ms) {
-        due if last.error.is_some() && due <= last.began_unix_ms => ended + trigger.every_ms.min(RETRY_MS),
-        due => due,
-    };
-    (outbox.pending.len() < PENDING_MAX).then_some(check).into_iter().chain(delivery).min()
-}
-
-/// Waits for views that it reads and that are about to run, unless they have news already: so a slow one starves
-/// nobody.
-fn awaits_upstream(state: &ControlState, subject: &str, own: &Schedule, now_unix_ms: u64) -> bool {
-    list_upstream(state, subject).into_iter().any(|(name, of)| {
-        let has_news = of.last.as_ref().is_some_and(|run| run.error.is_some())
-            || of.published.as_ref().is_some_and(|of| of.sequence > own.sequence);
-        !has_news && (of.open.is_some() || find_due_time(state, name, of).is_some_and(|due| due <= now_unix_ms))
-    })
-}
-
-/// The materialized views that one reads: directly, or through plain views.
-pub fn list_upstream<'a>(state: &'a ControlState, subject: &str) -> Vec<(&'a String, &'a Schedule)> {
-    let (mut open, mut seen, mut found) =
-        (Vec::from_iter(state.find_materialized(subject)), BTreeSet::new(), Vec::new());
-    while let Some(query) = open.pop().and_then(|view: &View| view.query.as_ref()) {
-        let views = state.views.values().map(|view| &view.value).take_while(|_| query.depth > 1);
-        for view in views.filter(|view| query.uses(&view.name) && seen.insert(&view.name)) {
-            match view.materialized {
-                Some(_) => found.extend(state.schedules.get_key_value(&qualify_view(&view.name))),
-                None => open.push(view),
+/// Lists the materialized views that a view reads, either directly or through plain views.
+pub(super) fn list_upstream<'a>(state: &'a ControlState, view: &'a View) -> Vec<Upstream<'a>> {
+    let mut to_visit = vec![view];
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
+    while let Some(query) = to_visit.pop().and_then(|reader| reader.query.as_ref()) {
+        let reads_views = query.depth > 1;
+        if !reads_views {
+            continue;
+        }
+        for other in state.views.values().map(|other| &other.value) {
+            if !query.uses(&other.name) || !seen.insert(&other.name) {
+                continue;
+            }
+            if other.materialized.is_none() {
+                to_visit.push(other);
+            } else if let Some((subject, schedule)) = state.schedules.get_key_value(&qualify_view(&other.name)) {
+                found.push(Upstream { subject, schedule });
             }
         }
     }
     found
 }
 
+/// Returns whether another attempt may succeed. Running out of memory or disk does not count as transient, because
+/// each attempt would read the sources again in vain.
+pub(super) fn is_transient(error: &MeshError) -> bool {
+    error.is_retryable() && !matches!(error.code, ErrorCode::Memory | ErrorCode::DiskFull)
+}
+
+/// Chooses the coordinator for the schedule at this position. An open run stays with its node while that node is
+/// available, and all other schedules are spread round-robin.
+fn choose_node(coordinators: &[NodeId], position: usize, schedule: &Schedule) -> Option<NodeId> {
+    match schedule.open {
+        Some(run) if coordinators.contains(&run.node) => Some(run.node),
+        _ if coordinators.is_empty() => None,
+        _ => coordinators.get(position % coordinators.len()).copied(),
+    }
+}
+
+/// Returns since when a run has been due, or `None` if no run should be claimed now.
+fn find_overdue_time(state: &ControlState, subject: &str, schedule: &Schedule, now_unix_ms: u64) -> Option<u64> {
+    if schedule.open.is_some() {
+        return Some(AT_ONCE);
+    }
+    let due_unix_ms = find_due_time(state, subject, schedule)?;
+    if due_unix_ms > now_unix_ms || awaits_upstream(state, subject, schedule, now_unix_ms) {
+        return None;
+    }
+    Some(due_unix_ms)
+}
+
+/// A refresh is due after the view's interval. A view that has no interval, or has published nothing yet, is also due
+/// when an upstream view has published new rows.
+fn find_refresh_time(state: &ControlState, view: &View, schedule: &Schedule, last: &EndedRun) -> Option<u64> {
+    let every_ms = view.materialized.as_ref()?.every_ms;
+    let by_interval = every_ms.map(|every_ms| last.began_unix_ms + every_ms);
+    let follows_upstream = every_ms.is_none() || schedule.published.is_none();
+    let is_behind = follows_upstream
+        && list_upstream(state, view).iter().any(|upstream| has_published_since(upstream.schedule, schedule));
+    let by_upstream = is_behind.then_some(last.ended_unix_ms);
+    find_earliest([by_upstream, by_interval, find_retry_time(last)])
+}
+
+/// Returns when a failed refresh or check is repeated, or `None` if repeating it would not help.
+fn find_retry_time(last: &EndedRun) -> Option<u64> {
+    let error = last.error.as_ref()?;
+    // A contract may be declared before its table exists.
+    let may_succeed = is_transient(error) || error.code == ErrorCode::UnknownTable;
+    may_succeed.then_some(last.ended_unix_ms + RETRY_MS)
+}
+
+/// Returns when a trigger's condition is checked next, or `None` while its outbox is full.
+fn find_condition_time(trigger: &Trigger, outbox: &Outbox, last: &EndedRun) -> Option<u64> {
+    if outbox.pending.len() >= PENDING_MAX {
+        return None;
+    }
+    let due_unix_ms = outbox.checked_unix_ms.saturating_add(trigger.every_ms);
+    // A failed check leaves `checked_unix_ms` as it was, and would otherwise be repeated without a pause.
+    let check_has_failed = last.error.is_some() && due_unix_ms <= last.began_unix_ms;
+    if check_has_failed {
+        return Some(last.ended_unix_ms + trigger.every_ms.min(RETRY_MS));
+    }
+    Some(due_unix_ms)
+}
+
+/// Returns when the oldest pending firing is sent again. The pause is as long as the firing has waited already, which
+/// gives exponential backoff without a counter.
+fn find_delivery_time(outbox: &Outbox, last: &EndedRun) -> Option<u64> {
+    let oldest = outbox.pending.first()?;
+    let waited_ms = last.ended_unix_ms.saturating_sub(oldest.at_unix_ms);
+    Some(last.ended_unix_ms + waited_ms.clamp(REDELIVERY_MS_MIN, REDELIVERY_MS_MAX))
+}
+
+fn find_earliest(times: impl IntoIterator<Item = Option<u64>>) -> Option<u64> {
+    times.into_iter().flatten().min()
+}
+
+/// Returns whether a refresh should wait for an upstream view that is running or due. It does not wait for a view that
+/// has failed or already has new rows, so a slow view cannot starve its readers.
+fn awaits_upstream(state: &ControlState, subject: &str, schedule: &Schedule, now_unix_ms: u64) -> bool {
+    let Some(Job::Refresh { view, .. }) = Job::find(state, subject) else { return false };
+    list_upstream(state, view).iter().any(|upstream| {
+        let has_failed = upstream.schedule.last.as_ref().is_some_and(|run| run.error.is_some());
+        if has_failed || has_published_since(upstream.schedule, schedule) {
+            return false;
+        }
+        upstream.schedule.open.is_some()
+            || find_due_time(state, upstream.subject, upstream.schedule).is_some_and(|due| due <= now_unix_ms)
+    })
+}
+
+/// Returns whether an upstream view has published rows since the last run of its reader began.
+fn has_published_since(upstream: &Schedule, reader: &Schedule) -> bool {
+    upstream.published.as_ref().is_some_and(|published| published.sequence > reader.sequence)
+}
+
+/// Builds the principal of runs that declare none. An organisation writes the statements of its own runs, so they get
+/// no more rights than a key that the organisation could create.
+fn build_scheduler_principal(owner: Option<&Organisation>) -> Principal {
+    let kind = PrincipalKind::Service;
+    let Some(Organisation { name, prefix, .. }) = owner else {
+        return Principal { id: SCHEDULER.into(), kind, roles: vec![ADMIN_ROLE.into()], attributes: [].into() };
+    };
+    let attributes = [
+        (attribute::ORGANISATION.to_owned(), name.clone()),
+        (attribute::CREDENTIAL.to_owned(), SCHEDULER_CREDENTIAL.to_owned()),
+    ];
+    Principal { id: format!("{prefix}/{SCHEDULER}"), kind, roles: Vec::new(), attributes: attributes.into() }
+}
+
 #[cfg(test)]
 mod tests {
     #![expect(clippy::unwrap_used)]
     use arrow::datatypes::Schema;
-    use greylag_protocol::{
-        ErrorCode, MeshError,
-        state::{Extent, Materialization, Publication, Versioned, ViewQuery},
+    use greylag_protocol::state::{
+        Condition, Extent, Firing, Materialization, OpenRun, Publication, Versioned, ViewQuery, name_trigger_subject,
     };
 
     use super::*;
 
-    /// `up` refreshes every ten minutes; `down` follows it through the plain view `between`. Both ran at 1000.
+    const TABLE: &str = "shop.public.orders";
+
+    /// Returns a schedule whose last run lasted from 1000 to 1500.
+    fn build_schedule() -> Schedule {
+        let last = EndedRun { id: 1000, began_unix_ms: 1000, ended_unix_ms: 1500, error: None, findings: Vec::new() };
+        Schedule { last: Some(last), ..Schedule::default() }
+    }
+
+    fn add_view(state: &mut ControlState, name: &str, reads: &str, materialized: Option<Materialization>) {
+        if materialized.is_some() {
+            let schedule = Schedule { published: Some(Publication::default()), ..build_schedule() };
+            state.schedules.insert(qualify_view(name), schedule);
+        }
+        let query = Some(ViewQuery {
+            text: format!(r#""views"."{reads}""#),
+            tables: Vec::new(),
+            depth: 2,
+            columns: Schema::empty().into(),
+        });
+        let value =
+            View { name: name.into(), sql: String::new(), description: None, measures: [].into(), query, materialized };
+        state.views.insert(name.into(), Versioned { version: 1, value });
+    }
+
+    fn add_contract(state: &mut ControlState, name: &str) {
+        let value = Contract { name: name.into(), every_ms: 600_000, ..Contract::default() };
+        state.contracts.insert(name.into(), Versioned { version: 1, value });
+        state.schedules.entry(name.into()).or_insert_with(build_schedule);
+    }
+
+    /// Adds a trigger whose condition was checked at 1000, and returns its subject.
+    fn add_trigger(state: &mut ControlState, name: &str, principal: Option<Principal>) -> String {
+        let value = Trigger {
+            name: name.into(),
+            condition: Condition::Rows { sql: String::new() },
+            principal,
+            every_ms: 600_000,
+            url: String::new(),
+            secret: String::new(),
+            tls_ca: None,
+        };
+        let subject = name_trigger_subject(name);
+        state.triggers.insert(name.into(), Versioned { version: 1, value });
+        state.outboxes.insert(subject.clone(), Outbox { checked_unix_ms: 1000, ..Outbox::default() });
+        state.schedules.insert(subject.clone(), build_schedule());
+        subject
+    }
+
+    /// The view `up` refreshes every ten minutes, and `down` follows it through the plain view `between`.
     fn build_pipeline() -> ControlState {
         let mut state = ControlState::default();
-        for (name, reads, every_ms) in
-            [("up", "", Some(Some(600_000))), ("between", "up", None), ("down", "between", Some(None))]
-        {
-            let query = Some(ViewQuery {
-                text: format!(r#""views"."{reads}""#),
-                tables: Vec::new(),
-                depth: 2,
-                columns: Schema::empty().into(),
-            });
-            let materialized = every_ms.map(|every_ms| Materialization { every_ms, ..Materialization::default() });
-            let value = View {
-                name: name.into(),
-                sql: String::new(),
-                description: None,
-                measures: [].into(),
-                query,
-                materialized,
-            };
-            state.views.insert(name.into(), Versioned { version: 1, value });
-            let last = Some(EndedRun {
-                id: 1000,
-                began_unix_ms: 1000,
-                ended_unix_ms: 1500,
-                error: None,
-                findings: Vec::new(),
-            });
-            state.schedules.extend(every_ms.map(|_| {
-                (qualify_view(name), Schedule { last, published: Some(Publication::default()), ..Schedule::default() })
-            }));
-        }
+        add_view(&mut state, "up", "", Some(Materialization { every_ms: Some(600_000), ..Materialization::default() }));
+        add_view(&mut state, "between", "up", None);
+        add_view(&mut state, "down", "between", Some(Materialization::default()));
         state
     }
 
@@ -153,9 +379,57 @@ mod tests {
     }
 
     #[test]
+    fn a_subject_has_the_job_of_its_resource() {
+        let mut state = build_pipeline();
+        let [up, between, down] = ["up", "between", "down"].map(qualify_view);
+        for name in [up.as_str(), between.as_str(), TABLE] {
+            add_contract(&mut state, name);
+        }
+        let alert = add_trigger(&mut state, "alert", None);
+        let view = |name: &str| &state.views[name].value;
+        let contract = |name: &str| &state.contracts[name].value;
+        let trigger = Job::Trigger { trigger: &state.triggers["alert"].value, outbox: &state.outboxes[&alert] };
+        for (subject, job, pool) in [
+            (up.as_str(), Some(Job::Refresh { view: view("up"), contract: Some(contract(&up)) }), Pool::Tables),
+            (down.as_str(), Some(Job::Refresh { view: view("down"), contract: None }), Pool::Tables),
+            (between.as_str(), Some(Job::Check { contract: contract(&between) }), Pool::Tables),
+            (TABLE, Some(Job::Check { contract: contract(TABLE) }), Pool::Tables),
+            (alert.as_str(), Some(trigger), Pool::Triggers),
+            ("shop.public.deleted", None, Pool::Tables),
+        ] {
+            assert_eq!(Job::find(&state, subject), job, "{subject}");
+            assert_eq!(Pool::find(&state, subject), pool, "{subject}");
+        }
+    }
+
+    #[test]
+    fn each_job_has_its_limits_and_its_principal() {
+        let mut state = build_pipeline();
+        add_contract(&mut state, TABLE);
+        let ada = Principal { id: "ada".into(), kind: PrincipalKind::Person, roles: Vec::new(), attributes: [].into() };
+        let standard = Duration::from_secs(30);
+        let transient = MeshError::new(ErrorCode::NoEdge, "");
+        for (subject, time_limit, attempts, fails_on_breach, principal) in [
+            (qualify_view("up"), TIMEOUT_MAX, 6, true, SCHEDULER),
+            (TABLE.to_owned(), TIMEOUT_MAX, 6, false, SCHEDULER),
+            (add_trigger(&mut state, "shared", None), standard, 1, false, SCHEDULER),
+            (add_trigger(&mut state, "personal", Some(ada)), standard, 1, false, "ada"),
+        ] {
+            let job = Job::find(&state, &subject).unwrap();
+            assert_eq!(job.choose_time_limit(standard), time_limit, "{subject}");
+            assert_eq!((1..100).find(|made| !job.tries_again(*made, &transient)), Some(attempts), "{subject}");
+            assert_eq!(job.fails_on_breach(), fails_on_breach, "{subject}");
+            assert_eq!(job.choose_principal(&state).id, principal, "{subject}");
+            for code in [ErrorCode::Memory, ErrorCode::DiskFull, ErrorCode::Denied] {
+                assert!(!job.tries_again(1, &MeshError::new(code, "")), "{subject}: {code}");
+            }
+        }
+    }
+
+    #[test]
     fn a_view_is_due_by_its_interval_or_after_what_it_reads() {
         let [up, down] = ["up", "down"].map(qualify_view);
-        // What happens to `up`; when each is due; whether `down` would wait at 2000.
+        // Each case has a change of `up`, the due times of both views, and whether `down` would wait at 2000.
         for (change, due, waits) in [
             ((|_| ()) as fn(&mut Schedule), [Some(601_000), None], false),
             (|up| up.requested = Some(Extent::Whole), [Some(0), None], true),
@@ -168,6 +442,82 @@ mod tests {
             change(state.schedules.get_mut(&up).unwrap());
             assert_eq!([&up, &down].map(|name| find_due_time(&state, name, &state.schedules[name])), due);
             assert_eq!(awaits_upstream(&state, &down, &state.schedules[&down], 2000), waits, "{due:?}");
+        }
+    }
+
+    #[test]
+    fn a_check_is_repeated_early_only_if_that_may_help() {
+        let mut state = ControlState::default();
+        add_contract(&mut state, TABLE);
+        for (error, due) in [
+            (None, 601_000),
+            (Some(ErrorCode::NoEdge), 61_500),
+            (Some(ErrorCode::UnknownTable), 61_500),
+            (Some(ErrorCode::Memory), 601_000),
+            (Some(ErrorCode::Denied), 601_000),
+        ] {
+            let mut schedule = build_schedule();
+            if let Some(code) = error {
+                fail(&mut schedule, code);
+            }
+            assert_eq!(find_due_time(&state, TABLE, &schedule), Some(due), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn a_trigger_is_due_for_its_next_check_or_delivery() {
+        // The last run began at 1000, and all pending firings are from 1000.
+        for (pending, ended_unix_ms, has_failed, due) in [
+            (0, 1500, false, 601_000),
+            (1, 1500, true, 2500),
+            (1, 9000, true, 17_000),
+            (1, 500_000, true, 601_000),
+            (PENDING_MAX, 500_000, true, 800_000),
+        ] {
+            let mut state = ControlState::default();
+            let subject = add_trigger(&mut state, "alert", None);
+            let firing = Firing { id: String::new(), at_unix_ms: 1000, body: String::new() };
+            state.outboxes.get_mut(&subject).unwrap().pending = vec![firing; pending];
+            let mut schedule = build_schedule();
+            schedule.last.as_mut().unwrap().ended_unix_ms = ended_unix_ms;
+            if has_failed {
+                fail(&mut schedule, ErrorCode::NoEdge);
+            }
+            assert_eq!(find_due_time(&state, &subject, &schedule), Some(due));
+        }
+    }
+
+    #[test]
+    fn a_failed_check_of_a_condition_is_repeated_after_a_pause() {
+        let mut state = ControlState::default();
+        let subject = add_trigger(&mut state, "alert", None);
+        // The check was due at 601 000.
+        for (error, due) in [(None, 601_000), (Some(MeshError::denied("")), 760_500)] {
+            let last = EndedRun { id: 1, began_unix_ms: 700_000, ended_unix_ms: 700_500, error, findings: Vec::new() };
+            let schedule = Schedule { last: Some(last), ..Schedule::default() };
+            assert_eq!(find_due_time(&state, &subject, &schedule), Some(due));
+        }
+    }
+
+    #[test]
+    fn an_open_run_stays_with_its_node_and_others_are_spread() {
+        for (coordinators, position, holder, chosen) in [
+            (&[1, 2][..], 0, None, Some(1)),
+            (&[1, 2], 3, None, Some(2)),
+            (&[1, 2], 0, Some(2), Some(2)),
+            (&[1, 2], 0, Some(3), Some(1)),
+            (&[], 0, Some(3), None),
+        ] {
+            let coordinators: Vec<NodeId> = coordinators.iter().copied().map(NodeId).collect();
+            let open = holder.map(|node| OpenRun {
+                id: 1,
+                extent: Extent::AsDeclared,
+                began_unix_ms: 0,
+                node: NodeId(node),
+                claims: 1,
+            });
+            let schedule = Schedule { open, ..Schedule::default() };
+            assert_eq!(choose_node(&coordinators, position, &schedule), chosen.map(NodeId));
         }
     }
 }

@@ -1,12 +1,13 @@
-//! What the rows of a materialized view are made of.
+//! Describes what the rows of a materialized view are made of: the tables and columns that its query reads, and a
+//! fingerprint that changes whenever stored rows no longer fit the query.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use arrow::datatypes::{DataType, Schema};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     ids::RESERVED_NAMES,
-    messages::write::choose_stored_field,
+    messages::{control::TableName, write::choose_stored_field},
     schema::LOGICAL_TYPE_MARK,
     state::{ControlState, Input},
     wire,
@@ -19,85 +20,126 @@ use crate::{
         query::{Findings, pins::has_version_of},
     },
     policy::port::{add_columns, is_restricted},
+    ports::planner::{Catalog, Grant},
 };
 
-/// Of the names and types of all their columns, which go into the log.
+/// Largest encoded size of a view's inputs. The names and types of all their columns go into the log.
 const INPUTS_BYTES_MAX: usize = 256 << 10;
 
-/// GL2003 if policies keep anything of them from the run: others would get wrong rows.
+/// Lists the tables that a statement reads, sorted by name. Another materialized view is replaced by its own inputs.
+///
+/// Fails with GL2003 if policies hide rows or values from the run, because the view's readers would get wrong rows.
 pub(super) fn list_inputs(state: &ControlState, findings: &Findings) -> Result<Vec<Input>> {
     let (Some(references), Some(grant)) = (&findings.references, &findings.grant) else {
         return Err(MeshError::internal("a refresh has no decision"));
     };
-    let (mut inputs, past) = (BTreeMap::new(), references.statement.past_tables(&references.catalog));
+    let past_tables = references.statement.past_tables(&references.catalog);
+    let mut inputs = BTreeMap::new();
     for table in &references.tables {
-        let has_past = has_version_of(&past, table);
-        let found = match state.find_publication(table) {
-            Some(published) if !has_past => published.inputs.clone(),
-            _ if has_past || table.source == RESERVED_NAMES[0] || state.is_writable(&table.source) => {
-                let message =
-                    format!("`{table}`: system tables, past versions and unpublished tables cannot be materialized");
-                return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        if has_version_of(&past_tables, table) {
+            return Err(refuse_input(table));
+        }
+        if let Some(published) = state.find_publication(table) {
+            for input in &published.inputs {
+                merge_input(&mut inputs, input);
             }
-            _ => {
-                let columns = requested(table, &references.catalog)?.columns;
-                let read = match &findings.reads {
-                    Some(reads) => {
-                        reads.iter().filter(|read| read.table == *table).flat_map(|read| read.columns.clone()).collect()
-                    }
-                    None => columns.0.fields().iter().map(|field| field.name().clone()).collect(),
-                };
-                vec![Input { table: table.clone(), columns, read }]
-            }
-        };
-        for input in found {
-            let known = inputs.entry(input.table.clone()).or_insert_with(|| input.clone());
-            add_columns(&mut known.columns, &input.columns);
-            known.read.extend(input.read);
-            known.read.sort();
-            known.read.dedup();
+        } else if table.source == RESERVED_NAMES[0] || state.is_writable(&table.source) {
+            return Err(refuse_input(table));
+        } else {
+            merge_input(&mut inputs, &describe_input(table, &references.catalog, findings)?);
         }
     }
-    // A column under a constant mask is not read at all.
-    let is_masked = |input: &Input| grant.obligation(&input.table).is_some_and(|of| !of.masks.is_empty());
-    if let Some(input) = inputs.values().find(|input| is_masked(input) || is_restricted(input, grant.obligations())) {
-        let message = format!("policies hide rows or values of `{}` from the scheduler", input.table);
-        return Err(MeshError::new(ErrorCode::Denied, message));
-    }
     let inputs: Vec<Input> = inputs.into_values().collect();
-    let too_many = |_| MeshError::new(ErrorCode::InvalidResource, "the view's tables have too many columns");
-    wire::encode(&inputs, INPUTS_BYTES_MAX).map(|_| inputs).map_err(too_many)
+    for input in &inputs {
+        check_unrestricted(input, grant)?;
+    }
+    if wire::encode(&inputs, INPUTS_BYTES_MAX).is_err() {
+        return Err(MeshError::invalid_resource("the view's tables have too many columns"));
+    }
+    Ok(inputs)
 }
 
-/// See `StoredVersion::fingerprint`. `upstream` are those of the materialized views that it reads.
+/// Computes `StoredVersion::fingerprint`. `upstream` has the fingerprints of the materialized views that are read.
 pub(super) fn take_fingerprint(text: &str, columns: &Schema, inputs: &[Input], upstream: &[&String]) -> String {
-    let types = columns.fields().iter().zip(list_marks(columns));
-    let columns: Vec<_> = types.map(|(field, mark)| (field.name(), format!("{}{mark}", field.data_type()))).collect();
-    let inputs: Vec<_> = inputs.iter().map(|input| (input.table.to_string(), &input.read)).collect();
-    hex::encode(digest(&SHA256, serde_json::json!([text, columns, inputs, upstream]).to_string().as_bytes()))
+    let typed_columns = columns.fields().iter().zip(list_logical_types(columns));
+    let typed_columns: Vec<_> = typed_columns
+        .map(|(field, logical_type)| (field.name(), format!("{}{logical_type}", field.data_type())))
+        .collect();
+    let columns_read: Vec<_> = inputs.iter().map(|input| (input.table.to_string(), &input.read)).collect();
+    // Tables store the digest, so any change of this JSON would make every incremental view refresh in full.
+    let description = serde_json::json!([text, typed_columns, columns_read, upstream]).to_string();
+    hex::encode(digest(&SHA256, description.as_bytes()))
 }
 
-/// The logical type of each column; empty for a plain one. An enum's has its labels.
-pub(super) fn list_marks(columns: &Schema) -> Vec<&str> {
+/// Lists the logical type of each column, or an empty string for a plain column. The type of an enum has its labels.
+pub(super) fn list_logical_types(columns: &Schema) -> Vec<&str> {
     columns.fields().iter().map(|field| field.metadata().get(LOGICAL_TYPE_MARK).map_or("", String::as_str)).collect()
 }
 
-/// The position of the growing column. GL6002 if it has no such column or a name twice, GL3006 if a column cannot be
-/// stored.
-pub fn find_growing(columns: &Schema, name: Option<&str>) -> Result<Option<usize>> {
-    columns.fields().iter().try_for_each(|field| choose_stored_field(field).map(drop))?;
-    let mut names = BTreeSet::new();
-    if let Some(twice) = columns.fields().iter().find(|field| !names.insert(field.name().to_lowercase())) {
-        let message =
-            format!("two columns are named `{}`, in which Delta ignores case; rename one with AS", twice.name());
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
-    }
-    let grows = |of: &DataType| of.is_integer() || matches!(of, DataType::Date32 | DataType::Timestamp(..));
-    let find = |name: &str| {
-        let found = columns.fields().iter().position(|field| field.name() == name && grows(field.data_type()));
+/// Checks that a view's columns can be stored, and returns the position of the column that `INCREMENTAL BY` names.
+///
+/// Fails with GL3006 for a type that Delta lacks, and with GL6002 for a repeated name or an unfit incremental column.
+pub fn find_growing(columns: &Schema, incremental_by: Option<&str>) -> Result<Option<usize>> {
+    check_storable(columns)?;
+    let Some(name) = incremental_by else { return Ok(None) };
+    let position = columns.fields().iter().position(|field| field.name() == name && can_grow(field.data_type()));
+    if position.is_none() {
         let message =
             format!("INCREMENTAL BY `{name}`: the view has no integer, date or timestamp column of this name");
-        found.ok_or_else(|| MeshError::new(ErrorCode::InvalidResource, message))
+        return Err(MeshError::invalid_resource(message));
+    }
+    Ok(position)
+}
+
+fn describe_input(table: &TableName, catalog: &Catalog, findings: &Findings) -> Result<Input> {
+    let columns = requested(table, catalog)?.columns;
+    let read = match &findings.reads {
+        Some(reads) => reads.iter().filter(|read| read.table == *table).flat_map(|read| read.columns.clone()).collect(),
+        // If the plan does not say what it reads, every column counts as read.
+        None => columns.0.fields().iter().map(|field| field.name().clone()).collect(),
     };
-    name.map(find).transpose()
+    Ok(Input { table: table.clone(), columns, read })
+}
+
+/// Adds an input, or adds its columns to the input that is already known for the same table.
+fn merge_input(inputs: &mut BTreeMap<TableName, Input>, input: &Input) {
+    let known = inputs.entry(input.table.clone()).or_insert_with(|| input.clone());
+    add_columns(&mut known.columns, &input.columns);
+    known.read.extend_from_slice(&input.read);
+    known.read.sort();
+    known.read.dedup();
+}
+
+fn check_unrestricted(input: &Input, grant: &Grant) -> Result<()> {
+    // Any mask counts, because a column under a constant mask does not appear among the columns that were read.
+    let is_masked = grant.obligation(&input.table).is_some_and(|obligation| !obligation.masks.is_empty());
+    if is_masked || is_restricted(input, grant.obligations()) {
+        let message = format!("policies hide rows or values of `{}` from the scheduler", input.table);
+        return Err(MeshError::denied(message));
+    }
+    Ok(())
+}
+
+fn refuse_input(table: &TableName) -> MeshError {
+    let message = format!("`{table}`: system tables, past versions and unpublished tables cannot be materialized");
+    MeshError::invalid_resource(message)
+}
+
+fn check_storable(columns: &Schema) -> Result<()> {
+    for field in columns.fields() {
+        choose_stored_field(field)?;
+    }
+    let mut names = BTreeSet::new();
+    for field in columns.fields() {
+        if !names.insert(field.name().to_lowercase()) {
+            let message =
+                format!("two columns are named `{}`, in which Delta ignores case; rename one with AS", field.name());
+            return Err(MeshError::invalid_resource(message));
+        }
+    }
+    Ok(())
+}
+
+fn can_grow(data_type: &DataType) -> bool {
+    data_type.is_integer() || matches!(data_type, DataType::Date32 | DataType::Timestamp(..))
 }

@@ -1,7 +1,6 @@
-//! The statements of runs. They pass all steps like any other, as a principal of the mesh that outlives every
-//! credential.
+//! Runs the SQL statements of a job. They are admitted, authorized and audited like the statements of any client.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use arrow::{
     array::AsArray,
@@ -12,13 +11,13 @@ use futures::TryStreamExt;
 use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     MeshError, Result,
-    principal::{ADMIN_ROLE, Principal, PrincipalKind, attribute},
+    principal::Principal,
     repair::RepairMode,
     schema::LOGICAL_TYPE_MARK,
-    state::{Organisation, SCHEDULER_CREDENTIAL},
     statement::{Delivery, RunningStatement, Session, SessionOptions},
 };
 
+use super::core::SCHEDULER;
 use crate::{
     NodeCtx,
     coordinator::{
@@ -26,35 +25,22 @@ use crate::{
             self, Query,
             planning::{self, Prepared},
         },
-        statements::{Statements, TIMEOUT_MAX},
+        statements::Statements,
     },
     ports::planner::{Grant, References},
     task::computed,
 };
 
-/// Its principal's id, and its gateway in `system.queries`.
-const SCHEDULER: &str = "scheduler";
-
-pub(super) struct OwnStatements {
+/// The session in which one attempt at a job runs its statements.
+pub(super) struct JobStatements {
     pub service: Statements,
     pub session: Session,
 }
 
-/// An organisation writes the statements of its runs, so they have no more rights than a key that it could create.
-pub(super) fn name_scheduler(owner: Option<&Organisation>) -> Principal {
-    let kind = PrincipalKind::Service;
-    let Some(Organisation { name, prefix, .. }) = owner else {
-        return Principal { id: SCHEDULER.into(), kind, roles: vec![ADMIN_ROLE.into()], attributes: [].into() };
-    };
-    let attributes = [(attribute::ORGANISATION, name.as_str()), (attribute::CREDENTIAL, SCHEDULER_CREDENTIAL)];
-    let attributes = attributes.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    Principal { id: format!("{prefix}/{SCHEDULER}"), kind, roles: Vec::new(), attributes }
-}
-
-impl OwnStatements {
-    pub(super) fn new(ctx: &Arc<NodeCtx>, principal: Principal) -> Self {
+impl JobStatements {
+    pub(super) fn new(ctx: &Arc<NodeCtx>, principal: Principal, time_limit: Duration) -> Self {
         let options = SessionOptions {
-            timeout: Some(TIMEOUT_MAX),
+            timeout: Some(time_limit),
             repair: RepairMode::Off,
             delivery: Delivery::Eager,
             skips_cache: true,
@@ -69,33 +55,50 @@ impl OwnStatements {
         &self.service.ctx
     }
 
+    /// Authorizes and plans a statement without running it.
     pub(super) async fn plan(&self, sql: &str) -> Result<Prepared> {
-        Ok(self.service.prepare(&self.session, sql, None).await?.1)
+        let (_, prepared) = self.service.prepare(&self.session, sql, None).await?;
+        Ok(prepared)
     }
 
-    /// The columns of a statement's result, marked with their logical types.
-    pub(super) async fn mark_columns(&self, references: &References, grant: &Grant, of: &Schema) -> Result<SchemaRef> {
+    /// Returns the columns of a statement's result with their logical types in their metadata.
+    pub(super) async fn mark_columns(
+        &self,
+        references: &References,
+        grant: &Grant,
+        columns: &Schema,
+    ) -> Result<SchemaRef> {
         let request = planning::request(&self.service.coordinator().await?, &self.session, references, grant);
-        let (engine, mut fields) = (self.ctx().engine.clone(), of.fields().to_vec());
+        let engine = self.ctx().engine.clone();
         let listing = async move { engine.list_logical_types(&request) };
-        for (at, mark) in computed(&self.ctx().computing, Cores::One, "planning", (), listing).await? {
-            if let Some(field) = fields.get_mut(at) {
-                Arc::make_mut(field).metadata_mut().insert(LOGICAL_TYPE_MARK.to_owned(), mark);
+        let logical_types = computed(&self.ctx().computing, Cores::One, "planning", (), listing).await?;
+        let mut fields = columns.fields().to_vec();
+        for (position, logical_type) in logical_types {
+            if let Some(field) = fields.get_mut(position) {
+                Arc::make_mut(field).metadata_mut().insert(LOGICAL_TYPE_MARK.to_owned(), logical_type);
             }
         }
         Ok(Arc::new(Schema::new(fields)))
     }
 
-    /// The query's findings say what it reads.
+    /// Starts a statement. The findings of the returned query say which tables and columns it reads.
     pub(super) async fn start(&self, sql: &str) -> Result<(Arc<Query>, RunningStatement)> {
         let (coordinator, mut request) = self.service.request(&self.session, sql, None).await?;
         request.admission = Some(self.ctx().audit.admit()?);
         query::start(&coordinator, request, None).await
     }
 
-    /// The only value of a result.
+    /// Starts a statement of which only the rows matter.
+    pub(super) async fn read_rows(&self, sql: &str) -> Result<RunningStatement> {
+        let (_, rows) = self.start(sql).await?;
+        Ok(rows)
+    }
+
+    /// Runs a statement that returns one number, or NULL.
     pub(super) async fn read_number(&self, sql: &str) -> Result<Option<i64>> {
-        let (mut batches, mut number) = (self.start(sql).await?.1.batches, None);
+        let mut batches = self.read_rows(sql).await?.batches;
+        let mut number = None;
+        // The stream is read to its end, because dropping it would cancel the statement.
         while let Some(batch) = batches.try_next().await? {
             let column = batch.columns().first().and_then(|column| cast(column, &DataType::Int64).ok());
             let column = column.ok_or_else(|| MeshError::internal("a check has returned no number"))?;
@@ -103,8 +106,4 @@ impl OwnStatements {
         }
         Ok(number)
     }
-}
-
-pub(super) fn quote_name(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }

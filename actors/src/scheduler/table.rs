@@ -1,4 +1,4 @@
-//! The table of a materialized view, as its source's edges write it.
+//! Sends write requests for the table of a materialized view to the edges of its source.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use greylag_protocol::{
         control::TableName,
         write::{Staging, WriteReply, WriteRequest, WriteStep},
     },
+    schema::WireSchema,
     state::StoredVersion,
     statement::BatchStream,
 };
@@ -18,41 +19,68 @@ use crate::{
     coordinator::{edges::write_table, statements::TIMEOUT_MAX},
 };
 
-/// Of a step without rows.
+/// Time limit of a write request that carries no rows.
 const STEP_MAX: Duration = Duration::from_secs(120);
 
-pub(super) struct StoredTable<'a>(pub &'a NodeCtx, pub &'a TableName);
+/// The Delta table that stores the rows of a materialized view.
+pub(super) struct StoredTable<'a> {
+    pub ctx: &'a NodeCtx,
+    pub name: &'a TableName,
+}
 
 impl StoredTable<'_> {
-    pub(super) async fn request_version(&self, step: WriteStep) -> Result<StoredVersion> {
+    /// Returns the latest version. If there is no table yet, an empty one is created with these columns.
+    pub(super) async fn open(&self, columns: WireSchema) -> Result<StoredVersion> {
+        self.request_version(WriteStep::Open(columns)).await
+    }
+
+    /// Writes rows without committing them, and returns the name under which they are staged.
+    pub(super) async fn stage_rows(&self, staging: Staging, rows: BatchStream) -> Result<String> {
+        // The name becomes part of SQL statements, so an edge must not be able to choose any text.
+        let is_safe = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
+        match self.send(WriteStep::Stage(staging), rows, TIMEOUT_MAX).await? {
+            WriteReply::Staged(name) if is_safe(&name) => Ok(name),
+            _ => Err(MeshError::internal("an edge has not named the staged rows")),
+        }
+    }
+
+    /// Makes staged rows the next version, and returns that version.
+    pub(super) async fn commit(&self, staged: String) -> Result<StoredVersion> {
+        self.request_version(WriteStep::Commit(staged)).await
+    }
+
+    /// Deletes staged rows for which no commit was ever sent.
+    pub(super) async fn discard(&self, staged: String) {
+        self.delete_files(WriteStep::Discard(staged)).await;
+    }
+
+    /// Deletes the versions that are past their retention and older than the published one.
+    pub(super) async fn clean(&self, published: u64) {
+        self.delete_files(WriteStep::Clean { published }).await;
+    }
+
+    async fn request_version(&self, step: WriteStep) -> Result<StoredVersion> {
         match self.send(step, stream::empty().boxed(), STEP_MAX).await? {
             WriteReply::Version(version) => Ok(version),
             _ => Err(MeshError::internal("an edge has not named a table's version")),
         }
     }
 
-    /// Returns their name. It becomes a part of statements.
-    pub(super) async fn stage_rows(&self, staging: Staging, rows: BatchStream) -> Result<String> {
-        match self.send(WriteStep::Stage(staging), rows, TIMEOUT_MAX).await? {
-            WriteReply::Staged(name) if name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') => Ok(name),
-            _ => Err(MeshError::internal("an edge has not named the staged rows")),
-        }
-    }
-
-    /// For steps that only delete. What they leave behind harms no reader.
-    pub(super) async fn delete_files(&self, step: WriteStep) {
+    /// Sends a step that only deletes. A failure is just logged, because leftover files harm no reader.
+    async fn delete_files(&self, step: WriteStep) {
         if let Err(error) = self.send(step, stream::empty().boxed(), STEP_MAX).await {
-            tracing::warn!(table = %self.1, %error, "files of a materialized view could not be deleted");
+            tracing::warn!(table = %self.name, %error, "files of a materialized view could not be deleted");
         }
     }
 
-    async fn send(&self, step: WriteStep, rows: BatchStream, within: Duration) -> Result<WriteReply> {
-        let Self(ctx, TableName { source, table, .. }) = self;
-        let request = WriteRequest { writer: ctx.mesh.id(), table: table.clone(), step };
-        write_table(ctx, &SourceName::new(source)?, request, rows, within).await
+    async fn send(&self, step: WriteStep, rows: BatchStream, time_limit: Duration) -> Result<WriteReply> {
+        let source = SourceName::new(&self.name.source)?;
+        let request = WriteRequest { writer: self.ctx.mesh.id(), table: self.name.table.clone(), step };
+        write_table(self.ctx, &source, request, rows, time_limit).await
     }
 }
 
-pub async fn erase_table(ctx: &NodeCtx, table: &TableName, last_run: u64) {
-    StoredTable(ctx, table).delete_files(WriteStep::Erase { last_run }).await;
+/// Deletes the table of a materialized view, unless a run after `last_run` has committed to it.
+pub async fn erase_table(ctx: &NodeCtx, name: &TableName, last_run: u64) {
+    StoredTable { ctx, name }.delete_files(WriteStep::Erase { last_run }).await;
 }
