@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use greylag_cluster::{Environment, Mesh, MeshStart};
 use greylag_config::NodeConfig;
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, QueryId, Result,
+    MeshError, NodeId, QueryId, Result,
     messages::control::{Action, ControlReply, ControlRequest, DecideRequest, Decision, Verdict},
     principal::{Principal, PrincipalKind},
     state::{Command, QuotaKey, Resource, Role, SourceSpec},
@@ -236,7 +236,7 @@ impl Actor for TestRole {
             Ok(ControlRequest::ObserveActors) => {
                 Ok(ControlReply::Actors { rows: state.ctx.tree().snapshot(), truncated: false })
             }
-            Ok(_) => Err(MeshError::new(ErrorCode::Unsupported, "not in this test")),
+            Ok(_) => Err(MeshError::unsupported("not in this test")),
             Err(error) => Err(error),
         };
         let _ = port.send(Wire(reply));

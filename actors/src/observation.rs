@@ -2,7 +2,7 @@
 //! Also truncates replies to the size of one control message.
 
 use greylag_protocol::{
-    ErrorCode, MeshError,
+    MeshError,
     messages::control::{ActorRow, CONTROL_BYTES_MAX, ControlReply, ControlRequest, OBSERVED_ROWS_MAX},
     wire,
 };
@@ -50,7 +50,7 @@ pub fn answer(ctx: &NodeCtx, request: &ControlRequest) -> Option<ControlReply> {
 
 /// As [`answer`], and GL1005 with `refusal` for any other request.
 pub fn answer_or_refuse(ctx: &NodeCtx, request: &ControlRequest, refusal: &str) -> ControlReply {
-    answer(ctx, request).unwrap_or_else(|| ControlReply::Error(MeshError::new(ErrorCode::Unsupported, refusal)))
+    answer(ctx, request).unwrap_or_else(|| ControlReply::Error(MeshError::unsupported(refusal)))
 }
 
 /// Handles the mailbox of a role that has no requests of its own.

@@ -28,11 +28,14 @@ pub fn encrypt_backup(key: &str, backup: Vec<u8>) -> Result<Vec<u8>> {
 
 /// A file that is not encrypted passes only without a key: whoever gives one relies on the file being genuine.
 pub fn decrypt_backup(key: Option<&str>, file: Vec<u8>) -> Result<Vec<u8>> {
-    let refuse = |message: &str| MeshError::new(ErrorCode::InvalidConfig, message);
     let (key, rest) = match (key, file.strip_prefix(BACKUP_MARK)) {
         (None, None) => return Ok(file),
-        (Some(_), None) => return Err(refuse("the file is not an encrypted backup; leave out `--backup-key`")),
-        (None, Some(_)) => return Err(refuse("the backup is encrypted; give its key with `--backup-key`")),
+        (Some(_), None) => {
+            return Err(MeshError::invalid_config("the file is not an encrypted backup; leave out `--backup-key`"));
+        }
+        (None, Some(_)) => {
+            return Err(MeshError::invalid_config("the backup is encrypted; give its key with `--backup-key`"));
+        }
         (Some(_), Some([format, ..])) if *format > BACKUP_FORMAT => {
             return Err(MeshError::new(ErrorCode::ProtocolVersion, "a later release has encrypted the backup"));
         }
@@ -40,7 +43,7 @@ pub fn decrypt_backup(key: Option<&str>, file: Vec<u8>) -> Result<Vec<u8>> {
     };
     let decrypt = |(salt, message): (&[u8], &[u8])| stretch_key(key, salt).ok()?.decrypt(0, message.to_vec());
     let backup = rest.and_then(|rest| rest.split_at_checked(SALT_BYTES)).and_then(decrypt);
-    backup.ok_or_else(|| refuse("`--backup-key` is not the backup's key, or the file is damaged"))
+    backup.ok_or_else(|| MeshError::invalid_config("`--backup-key` is not the backup's key, or the file is damaged"))
 }
 
 #[cfg(test)]

@@ -274,7 +274,7 @@ impl Mesh {
     pub async fn archive(&self) -> Result<Archive> {
         let keys = self.authority().ok_or_else(|| {
             let message = "this node does not hold the CA keys; use a node that votes";
-            MeshError::new(ErrorCode::Unsupported, message).at_node(self.node())
+            MeshError::unsupported(message).at_node(self.node())
         })?;
         self.catch_up().await?;
         Ok(Archive::new((*self.state()).clone(), (*keys).clone()))

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use serde::{Deserialize, Serialize};
 
 /// Smallest value of `file_bytes_max`.
@@ -66,9 +66,8 @@ impl Default for Audit {
 
 impl Audit {
     pub(crate) fn validate(&self) -> Result<()> {
-        let wrong = |message: String| Err(MeshError::new(ErrorCode::InvalidConfig, message));
         if self.file_bytes_max < FILE_BYTES_MIN {
-            return wrong(format!("`audit.file_bytes_max` must be at least {FILE_BYTES_MIN}"));
+            return Err(MeshError::invalid_config(format!("`audit.file_bytes_max` must be at least {FILE_BYTES_MIN}")));
         }
         let counts = [
             ("file_age_ms_max", self.file_age_ms_max),
@@ -76,11 +75,11 @@ impl Audit {
             ("keep_days", self.keep_days.map_or(1, u64::from)),
         ];
         if let Some((key, _)) = counts.iter().find(|(_, value)| *value == 0) {
-            return wrong(format!("`audit.{key}` must be at least 1"));
+            return Err(MeshError::invalid_config(format!("`audit.{key}` must be at least 1")));
         }
         match self.keep_bytes_max {
             Some(keep) if keep < self.file_bytes_max => {
-                wrong("`audit.keep_bytes_max` must be at least `audit.file_bytes_max`".into())
+                Err(MeshError::invalid_config("`audit.keep_bytes_max` must be at least `audit.file_bytes_max`"))
             }
             _ => Ok(()),
         }
@@ -90,6 +89,8 @@ impl Audit {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use greylag_protocol::ErrorCode;
+
     use super::*;
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use serde::{Deserialize, Serialize};
 
 /// An entry has to fit into one of the disk tier's blocks of 16 MiB, of which that needs a few.
@@ -55,6 +55,6 @@ impl Cache {
         } else {
             return Ok(());
         };
-        Err(MeshError::new(ErrorCode::InvalidConfig, message))
+        Err(MeshError::invalid_config(message))
     }
 }

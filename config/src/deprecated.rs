@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     deprecated::{Surface, find_current_name, list_aliases},
 };
 use toml::Value;
@@ -48,7 +48,7 @@ impl Renamer {
         {
             let message =
                 format!("`{other}` and `{key}` (from {origin}) are one setting, but differ; keep only `{current}`");
-            return Err(MeshError::new(ErrorCode::InvalidConfig, message));
+            return Err(MeshError::invalid_config(message));
         }
         Ok(current.to_owned())
     }

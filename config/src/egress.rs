@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::LazyLock};
 
-use greylag_protocol::{ErrorCode, MeshError, Result, state::Network};
+use greylag_protocol::{MeshError, Result, state::Network};
 use serde::{Deserialize, Serialize};
 
 const PUBLIC: &str = "public";
@@ -44,7 +44,7 @@ impl Egress {
         };
         let message =
             format!("`egress.allow`: `{entry}` is not `public`, a host name or a network such as `10.0.0.0/8`");
-        Err(MeshError::new(ErrorCode::InvalidConfig, message))
+        Err(MeshError::invalid_config(message))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use serde::{Deserialize, Serialize};
 
 /// The Flight SQL server.
@@ -90,7 +90,7 @@ pub(crate) fn validate_origins(section: &str, origins: &[String]) -> Result<()> 
     let Some(wrong) = origins.iter().find(|origin| !is_origin(origin)) else { return Ok(()) };
     let message =
         format!("`{section}.origins`: `{wrong}` must be `https://host` or `https://host:port`, in lower case");
-    Err(MeshError::new(ErrorCode::InvalidConfig, message))
+    Err(MeshError::invalid_config(message))
 }
 
 impl FlightServer {
@@ -98,7 +98,7 @@ impl FlightServer {
         match self.advertise.as_deref().map(|at| at.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>()))) {
             None => Ok(()),
             Some(Some((host, Ok(1..)))) if !host.is_empty() && !host.contains('/') => Ok(()),
-            Some(_) => Err(MeshError::new(ErrorCode::InvalidConfig, "`flight.advertise` must be `host:port`")),
+            Some(_) => Err(MeshError::invalid_config("`flight.advertise` must be `host:port`")),
         }
     }
 

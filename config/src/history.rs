@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use serde::{Deserialize, Serialize};
 
 const BYTES_MIN: u64 = 1 << 20;
@@ -37,6 +37,6 @@ impl History {
             ("upload_ms", self.upload_ms, SAMPLE_MS_MIN),
         ];
         let Some((key, _, min)) = minima.iter().find(|(_, value, min)| value < min) else { return Ok(()) };
-        Err(MeshError::new(ErrorCode::InvalidConfig, format!("`history.{key}` must be at least {min}")))
+        Err(MeshError::invalid_config(format!("`history.{key}` must be at least {min}")))
     }
 }

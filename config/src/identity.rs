@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 pub use greylag_protocol::issuer::{ClaimsConfig, SigningAlgorithm as Algorithm};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     claims::Choices,
     issuer::{LEEWAY_SECS, LEEWAY_SECS_MAX},
     principal::attribute,
@@ -110,15 +110,15 @@ fn leeway() -> u64 {
 impl Gateway {
     pub(crate) fn validate(&self) -> Result<()> {
         match (&self.certificate, &self.key) {
-            (Some(_), None) => return wrong("`gateway.certificate` needs `gateway.key`"),
-            (None, Some(_)) => return wrong("`gateway.key` needs `gateway.certificate`"),
+            (Some(_), None) => return Err(MeshError::invalid_config("`gateway.certificate` needs `gateway.key`")),
+            (None, Some(_)) => return Err(MeshError::invalid_config("`gateway.key` needs `gateway.certificate`")),
             (None, None) if self.client_ca.is_some() => {
-                return wrong("`gateway.client_ca` needs `gateway.certificate`");
+                return Err(MeshError::invalid_config("`gateway.client_ca` needs `gateway.certificate`"));
             }
             _ => {}
         }
         if self.require_client_certificate && self.client_ca.is_none() {
-            return wrong("`gateway.require_client_certificate` needs `gateway.client_ca`");
+            return Err(MeshError::invalid_config("`gateway.require_client_certificate` needs `gateway.client_ca`"));
         }
         Ok(())
     }
@@ -134,11 +134,15 @@ impl Identity {
     pub(crate) fn validate(&self, gateway: &Gateway) -> Result<()> {
         if let Some(certificates) = &self.certificates {
             if gateway.client_ca.is_none() {
-                return wrong("`identity.certificates` needs `gateway.client_ca`, which signs those certificates");
+                return Err(MeshError::invalid_config(
+                    "`identity.certificates` needs `gateway.client_ca`, which signs those certificates",
+                ));
             }
             let domain = &certificates.trust_domain;
             if domain.is_empty() || domain.contains(['/', ':']) {
-                return wrong("`identity.certificates.trust_domain` must be a name such as `mesh.example`");
+                return Err(MeshError::invalid_config(
+                    "`identity.certificates.trust_domain` must be a name such as `mesh.example`",
+                ));
             }
             let is_name = |name: &str| {
                 let parts: Vec<&str> = name.split('/').collect();
@@ -146,19 +150,21 @@ impl Identity {
             };
             let named = certificates.roles.keys().map(|name| ("roles", name));
             let mut named = named.chain(certificates.may.keys().map(|name| ("may", name)));
-            if let Some((of, name)) = named.find(|(_, name)| !is_name(name)) {
-                return wrong(&format!(
-                    "`identity.certificates.{of}` has `{name}`, which is not `organisation/person|agent|service/id`"
-                ));
+            if let Some((section, name)) = named.find(|(_, name)| !is_name(name)) {
+                return Err(MeshError::invalid_config(format!(
+                    "`identity.certificates.{section}` has `{name}`, which is not `organisation/person|agent|service/id`"
+                )));
             }
         }
         if self.issuers.len() > ISSUERS_MAX {
-            return wrong(&format!("`identity.issuers` has more than {ISSUERS_MAX} entries"));
+            return Err(MeshError::invalid_config(format!("`identity.issuers` has more than {ISSUERS_MAX} entries")));
         }
         for (at, issuer) in self.issuers.iter().enumerate() {
-            issuer.validate().map_err(|why| error(&format!("`identity.issuers` entry {}: {why}", at + 1)))?;
+            issuer
+                .validate()
+                .map_err(|why| MeshError::invalid_config(format!("`identity.issuers` entry {}: {why}", at + 1)))?;
             if self.issuers.iter().take(at).any(|other| other.issuer == issuer.issuer) {
-                return wrong(&format!("`identity.issuers` names `{}` twice", issuer.issuer));
+                return Err(MeshError::invalid_config(format!("`identity.issuers` names `{}` twice", issuer.issuer)));
             }
         }
         Ok(())
@@ -201,14 +207,6 @@ impl IssuerConfig {
             None => Ok(()),
         }
     }
-}
-
-fn error(message: &str) -> MeshError {
-    MeshError::new(ErrorCode::InvalidConfig, message)
-}
-
-fn wrong<T>(message: &str) -> Result<T> {
-    Err(error(message))
 }
 
 #[cfg(test)]

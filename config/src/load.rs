@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use serde::Deserialize;
 use toml::{Table, Value};
 
@@ -118,7 +118,8 @@ pub fn load(
         }
         warnings.push(error.message);
     }
-    let config = NodeConfig::deserialize(merged).map_err(|error| invalid(places.explain_mismatch(&error)))?;
+    let config =
+        NodeConfig::deserialize(merged).map_err(|error| MeshError::invalid_config(places.explain_mismatch(&error)))?;
     config.validate().map_err(|error| MeshError { message: places.explain_conflict(&error.message), ..error })?;
     Ok(Loaded { config, origins, warnings, deprecations: renamer.warnings })
 }
@@ -128,11 +129,12 @@ fn whole_key(key: String) -> String {
 }
 
 fn read(path: &Path, places: &mut Places) -> Result<Table> {
-    let text =
-        std::fs::read_to_string(path).map_err(|e| invalid(format!("`{}` cannot be read: {e}", path.display())))?;
+    let text = std::fs::read_to_string(path)
+        .map_err(|e| MeshError::invalid_config(format!("`{}` cannot be read: {e}", path.display())))?;
     places.index_file(path.display().to_string(), &text);
-    text.parse::<Table>()
-        .map_err(|e| invalid(format!("`{}` is not valid TOML: {}", path.display(), e.to_string().trim())))
+    text.parse::<Table>().map_err(|e| {
+        MeshError::invalid_config(format!("`{}` is not valid TOML: {}", path.display(), e.to_string().trim()))
+    })
 }
 
 /// Whether the value is `env:VARIABLE`, or contains such a reference.
@@ -192,7 +194,7 @@ fn set(table: &mut Table, dotted: &str, value: Value) -> Result<()> {
         }
         Some((head, rest)) => match table.entry(head).or_insert_with(|| Value::Table(Table::new())) {
             Value::Table(inner) => set(inner, rest, value),
-            _ => Err(invalid(format!("`{head}` is both a value and a section"))),
+            _ => Err(MeshError::invalid_config(format!("`{head}` is both a value and a section"))),
         },
     }
 }
@@ -234,16 +236,14 @@ fn check_key(key: &str, origin: &str) -> Result<()> {
     }
     let meant = nearest(key, known.keys().map(String::as_str).chain(deprecated::list_keys()));
     let hint = meant.map(resolve_key).map(|k| format!("; did you mean `{k}`?")).unwrap_or_default();
-    Err(invalid(format!("`{key}` (from {origin}) is not a configuration key{hint}")))
-}
-
-fn invalid(message: String) -> MeshError {
-    MeshError::new(ErrorCode::InvalidConfig, message)
+    Err(MeshError::invalid_config(format!("`{key}` (from {origin}) is not a configuration key{hint}")))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
+    use greylag_protocol::ErrorCode;
+
     use super::*;
 
     fn env(pairs: &[(&str, &str)]) -> Vec<(String, String)> {

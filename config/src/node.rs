@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     level::{Level, Release},
 };
 use serde::{Deserialize, Serialize};
@@ -284,23 +284,22 @@ impl Default for Timing {
 impl NodeConfig {
     /// Checks that the values are consistent. GL6001 naming the key.
     pub fn validate(&self) -> Result<()> {
-        let wrong = |message: String| Err(MeshError::new(ErrorCode::InvalidConfig, message));
         if self.name.is_empty() || self.name.len() > 63 {
-            return wrong("`name` must have 1-63 characters".into());
+            return Err(MeshError::invalid_config("`name` must have 1-63 characters"));
         }
         if self.expect == 0 {
-            return wrong("`expect` must be at least 1".into());
+            return Err(MeshError::invalid_config("`expect` must be at least 1"));
         }
         if self.expect > 1 && self.seeds.is_empty() && !self.discovery.mdns {
-            return wrong(format!("`expect` is {} but `seeds` is empty", self.expect));
+            return Err(MeshError::invalid_config(format!("`expect` is {} but `seeds` is empty", self.expect)));
         }
         if self.dev && (self.expect > 1 || !self.seeds.is_empty() || self.discovery.mdns) {
-            return wrong(
-                "`dev` starts a single-node mesh: `seeds`, `expect` and `discovery.mdns` cannot be set with it".into(),
-            );
+            return Err(MeshError::invalid_config(
+                "`dev` starts a single-node mesh: `seeds`, `expect` and `discovery.mdns` cannot be set with it",
+            ));
         }
         if self.dev && !self.listen.ip().is_loopback() {
-            return wrong("`dev` requires `listen` to be a loopback address".into());
+            return Err(MeshError::invalid_config("`dev` requires `listen` to be a loopback address"));
         }
         let gateways = [
             ("flight", self.flight.listen),
@@ -311,23 +310,23 @@ impl NodeConfig {
         ];
         for (section, listen) in gateways {
             if let Some(address) = listen.filter(|address| !address.ip().is_loopback() && !self.gateway.is_tls()) {
-                return wrong(format!(
+                return Err(MeshError::invalid_config(format!(
                     "`{section}.listen` = `{address}`: listening beyond loopback requires TLS; set \
                      `gateway.certificate`"
-                ));
+                )));
             }
         }
         if let Some(metrics) = self.metrics.filter(|m| !m.ip().is_loopback() && !self.metrics_exposed) {
-            return wrong(format!(
+            return Err(MeshError::invalid_config(format!(
                 "`metrics` = `{metrics}`: this endpoint does not authenticate clients; set \
                  `metrics_exposed = true` to open it beyond loopback"
-            ));
+            )));
         }
         if self.labels.contains_key("node") {
-            return wrong("`labels.node` is set to the node's name and cannot be changed".into());
+            return Err(MeshError::invalid_config("`labels.node` is set to the node's name and cannot be changed"));
         }
         if self.level_max.is_some_and(|level| level < Level::OLDEST) {
-            return wrong(format!("`level_max` must be at least {}", Level::OLDEST));
+            return Err(MeshError::invalid_config(format!("`level_max` must be at least {}", Level::OLDEST)));
         }
         self.flight.validate()?;
         self.gateway.validate()?;
@@ -373,20 +372,26 @@ impl Timing {
             && self.heartbeat_ms * 2 <= self.election_ms_min
             && self.election_ms_min < self.election_ms_max
             && self.keep_alive_ms * 2 <= self.idle_timeout_ms;
-        let wrong = |message: String| Err(MeshError::new(ErrorCode::InvalidConfig, message));
         if !ordered {
-            return wrong("`timing` must have heartbeat_ms * 2 <= election_ms_min < election_ms_max and keep_alive_ms * 2 <= idle_timeout_ms".into());
-        }
-        if self.result_idle_ms < RESULT_IDLE_MS_MIN {
-            return wrong(format!("`timing.result_idle_ms` must be at least {RESULT_IDLE_MS_MIN}"));
-        }
-        if !(CERTIFICATE_LIFE_MS_MIN..=CERTIFICATE_LIFE_MS_MAX).contains(&self.certificate_life_ms) {
-            return wrong(format!(
-                "`timing.certificate_life_ms` must be between {CERTIFICATE_LIFE_MS_MIN} and {CERTIFICATE_LIFE_MS_MAX}"
+            return Err(MeshError::invalid_config(
+                "`timing` must have heartbeat_ms * 2 <= election_ms_min < election_ms_max and \
+                 keep_alive_ms * 2 <= idle_timeout_ms",
             ));
         }
+        if self.result_idle_ms < RESULT_IDLE_MS_MIN {
+            return Err(MeshError::invalid_config(format!(
+                "`timing.result_idle_ms` must be at least {RESULT_IDLE_MS_MIN}"
+            )));
+        }
+        if !(CERTIFICATE_LIFE_MS_MIN..=CERTIFICATE_LIFE_MS_MAX).contains(&self.certificate_life_ms) {
+            return Err(MeshError::invalid_config(format!(
+                "`timing.certificate_life_ms` must be between {CERTIFICATE_LIFE_MS_MIN} and {CERTIFICATE_LIFE_MS_MAX}"
+            )));
+        }
         if self.authentication_ms == 0 || self.request_ms == 0 {
-            return wrong("`timing.authentication_ms` and `timing.request_ms` must be at least 1".into());
+            return Err(MeshError::invalid_config(
+                "`timing.authentication_ms` and `timing.request_ms` must be at least 1",
+            ));
         }
         Ok(())
     }
@@ -420,12 +425,10 @@ impl Limits {
         ];
         if self.request_bytes_max < REQUEST_BYTES_MIN {
             let message = format!("`limits.request_bytes_max` must be at least {REQUEST_BYTES_MIN}");
-            return Err(MeshError::new(ErrorCode::InvalidConfig, message));
+            return Err(MeshError::invalid_config(message));
         }
         match counts.iter().find(|(_, v)| *v == 0) {
-            Some((key, _)) => {
-                Err(MeshError::new(ErrorCode::InvalidConfig, format!("`limits.{key}` must be at least 1")))
-            }
+            Some((key, _)) => Err(MeshError::invalid_config(format!("`limits.{key}` must be at least 1"))),
             None => Ok(()),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use serde::{Deserialize, Serialize};
 
 /// An OpenAI-style endpoint.
@@ -93,6 +93,6 @@ impl Model {
         let Some((key, _, max)) = ranges.iter().find(|(_, value, max)| !(1..=*max).contains(value)) else {
             return Ok(());
         };
-        Err(MeshError::new(ErrorCode::InvalidConfig, format!("`model.{key}` must be from 1 to {max}")))
+        Err(MeshError::invalid_config(format!("`model.{key}` must be from 1 to {max}")))
     }
 }

@@ -22,7 +22,7 @@
 use std::collections::BTreeMap;
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName,
+    MeshError, Result, SourceName,
     state::{
         AttributeKind, Budget, Chart, Contract, Dashboard, Description, GlossaryTerm, GovernanceSettings, Panel,
         Period, Prices, QuotaKey, Resource, SourceSpec, TagPlace, View,
@@ -224,13 +224,16 @@ pub fn parse_resources(text: &str, read: &dyn Fn(&str) -> Result<String>) -> Res
 
 /// As [`parse_resources`], each with its document, in which later errors can be located.
 pub fn parse_declarations(text: &str, read: &dyn Fn(&str) -> Result<String>) -> Result<Vec<(Resource, Node)>> {
-    let documents = yaml::parse_documents(text).map_err(invalid)?;
+    let documents = yaml::parse_documents(text).map_err(MeshError::invalid_resource)?;
     if documents.len() > DOCUMENTS_MAX {
-        return Err(invalid(format!("{} documents are over the limit of {DOCUMENTS_MAX}", documents.len())));
+        return Err(MeshError::invalid_resource(format!(
+            "{} documents are over the limit of {DOCUMENTS_MAX}",
+            documents.len()
+        )));
     }
     let declare = |node: Node| match node.read_tagged("kind").and_then(|document| resource(document, read)) {
         Ok(resource) => Ok((resource, node)),
-        Err(fault) => Err(invalid(node.describe_fault(&fault))),
+        Err(fault) => Err(MeshError::invalid_resource(node.describe_fault(&fault))),
     };
     documents.into_iter().map(declare).collect()
 }
@@ -359,7 +362,7 @@ impl From<&Resource> for WrittenDocument {
 
 /// The dashboard that every mesh has, unless another of its name is declared.
 pub fn read_mesh_dashboard() -> Result<Dashboard> {
-    let no_file = |name: &str| Err(invalid(format!("there is no file `{name}`")));
+    let no_file = |name: &str| Err(MeshError::invalid_resource(format!("there is no file `{name}`")));
     match parse_resources(include_str!("../dashboards/mesh.yaml"), &no_file)?.pop() {
         Some(Resource::Dashboard(dashboard)) => Ok(dashboard),
         _ => Err(MeshError::internal("the dashboard of the mesh is missing")),
@@ -409,10 +412,6 @@ pub fn parse_utc_offset(text: &str) -> Option<i32> {
     };
     let (hours, minutes) = (number(hours)?, number(minutes)?);
     (hours <= 14 && minutes < 60).then_some(sign * (hours * 60 + minutes))
-}
-
-fn invalid(message: String) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use greylag_engine::{Engine, EngineConfig};
 use greylag_governance::policy::{self, Policy, PolicyEngine, Question, ReferencedTable, RequestContext, Tagging};
 use greylag_macros::outline_futures;
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, QueryId, Result, SourceName,
+    MeshError, NodeId, QueryId, Result, SourceName,
     messages::control::{Action, DecideRequest, RequestedTable},
     name::TableName,
     schema::Dialect,
@@ -219,7 +219,7 @@ pub fn spell_rows(batches: &[RecordBatch]) -> Result<Vec<String>> {
 }
 
 fn refuse_statement() -> MeshError {
-    MeshError::new(ErrorCode::Unsupported, "only queries over the topology's `tables` can be simulated")
+    MeshError::unsupported("only queries over the topology's `tables` can be simulated")
 }
 
 struct DirectReader {

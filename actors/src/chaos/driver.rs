@@ -71,7 +71,7 @@ struct ActiveFault {
 pub async fn start_experiment(ctx: &Arc<NodeCtx>, spec: ChaosSpec, make_record: MakeRecord) -> Result<ChaosProgress> {
     if ctx.audit.mode() == AuditMode::Off {
         let message = "experiments must be audited, but `audit.mode` is `off`: change it, or use another node";
-        return Err(MeshError::new(ErrorCode::InvalidConfig, message).at_node(ctx.node));
+        return Err(MeshError::invalid_config(message).at_node(ctx.node));
     }
     let (selected, last_record, id) = (resolve_spec(ctx, &spec).await?, ctx.audit.admit()?, Uuid::new_v4());
     take_first_lease(ctx, id).await?;

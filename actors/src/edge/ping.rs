@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use greylag_protocol::{ErrorClass, ErrorCode, MeshError, Result};
+use greylag_protocol::{ErrorClass, MeshError, Result};
 use tokio::{
     sync::Mutex,
     time::{Instant, timeout},
@@ -73,7 +73,7 @@ async fn ping_unless_busy(connector: &dyn Connector) -> Option<Result<Duration>>
         Err(_) if is_full() => None,
         Err(_) => {
             let message = format!("the source did not answer a ping within {} s", SILENCE_MAX.as_secs());
-            Some(Err(MeshError::new(ErrorCode::SourceUnreachable, message)))
+            Some(Err(MeshError::source_unreachable(message)))
         }
     }
 }
@@ -83,7 +83,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::sync::Arc;
 
-    use greylag_protocol::{schema::SourceSchema, statement::BatchStream};
+    use greylag_protocol::{ErrorCode, schema::SourceSchema, statement::BatchStream};
     use tokio::time::{advance, sleep};
 
     use super::*;

@@ -87,7 +87,7 @@ impl SourceService {
         let steps = state.find_organisation(self.source.as_str()).map(|owner| owner.list_path_steps(&source.spec));
         if let Some(link) = steps.into_iter().flatten().find(|step| self.ctx.connectors.is_link(step)) {
             let message = format!("`{link}` is a link, which an organisation's `path` cannot contain");
-            return Err(self.named(MeshError::new(ErrorCode::SourceRefused, message)));
+            return Err(self.named(MeshError::source_refused(message)));
         }
         Ok(source.clone())
     }
@@ -109,7 +109,7 @@ impl SourceService {
         let opening = self.ctx.connectors.open(&declared.spec, &*self.ctx.secrets);
         let outcome = timeout(OPEN_MAX, caught("opening a source", opening)).await.unwrap_or_else(|_| {
             let message = format!("the source was not opened within {} s", OPEN_MAX.as_secs());
-            Err(MeshError::new(ErrorCode::SourceUnreachable, message))
+            Err(MeshError::source_unreachable(message))
         });
         match outcome {
             Ok(connector) => {

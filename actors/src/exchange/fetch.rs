@@ -115,7 +115,7 @@ async fn read_pieces(mut reader: FrameReader, queues: &mut Queues, is_remote: bo
         if let (true, Arrival::Schema(payload) | Arrival::Batch(payload)) = (is_remote, &arrival) {
             count_stage_bytes("received", payload.len());
         }
-        let unknown = || MeshError::new(ErrorCode::MalformedFrame, "rows came for a partition that is not open");
+        let unknown = || MeshError::malformed_frame("rows came for a partition that is not open");
         let slot = queues.get_mut(partition as usize).ok_or_else(unknown)?;
         let is_last = matches!(arrival, Arrival::End(_));
         // Its reader may have gone.
@@ -148,7 +148,7 @@ impl Partition {
                 return decoder.batch(payload).map(Some);
             }
             (Arrival::Batch(_), None) => {
-                return Err(MeshError::new(ErrorCode::MalformedFrame, "a worker sent rows before their schema"));
+                return Err(MeshError::malformed_frame("a worker sent rows before their schema"));
             }
             (Arrival::End(error), _) => {
                 self.has_ended = true;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use greylag_cluster::LinkState;
-use greylag_protocol::{ErrorCode, MeshError, NodeId, ipc::Compression, state::MemberStatus};
+use greylag_protocol::{MeshError, NodeId, ipc::Compression, state::MemberStatus};
 
 use crate::NodeCtx;
 
@@ -24,11 +24,11 @@ pub async fn node_lost(ctx: &NodeCtx, node: NodeId) -> MeshError {
     let mut states = ctx.mesh.watch();
     loop {
         if links.borrow_and_update().get(&node) == Some(&LinkState::Lost) {
-            return MeshError::new(ErrorCode::PeerUnreachable, format!("the link to {node} was lost"));
+            return MeshError::peer_unreachable(format!("the link to {node} was lost"));
         }
         let up = states.borrow_and_update().member(node).is_some_and(|m| m.status != MemberStatus::Down);
         if !up {
-            return MeshError::new(ErrorCode::PeerUnreachable, format!("{node} is down"));
+            return MeshError::peer_unreachable(format!("{node} is down"));
         }
         let changed = tokio::select! {
             biased;

@@ -80,7 +80,7 @@ impl Order {
 
     /// The order and its plan. Nothing is decoded unless `signer` has signed it.
     pub fn verify<'a>(mesh: &Mesh, signer: NodeId, payload: &'a [u8]) -> Result<(Self, &'a [u8])> {
-        let short = || MeshError::new(ErrorCode::MalformedFrame, "an order for a worker is cut short");
+        let short = || MeshError::malformed_frame("an order for a worker is cut short");
         let (signature, signed) = payload.split_at_checked(SIGNATURE_BYTES).ok_or_else(short)?;
         let forged = |_| MeshError::new(ErrorCode::BadSignature, format!("a stage is not signed by {signer}"));
         mesh.verify(signer, signed, signature).map_err(forged)?;

@@ -64,7 +64,7 @@ async fn serve_fetch(ctx: Arc<NodeCtx>, tasks: Arc<dyn TaskSet>, call: FetchCall
 
 async fn read_demands(mut reader: FrameReader, controls: &[(watch::Sender<u64>, AbortHandle)]) -> Result<()> {
     let find = |partition: u32| {
-        let unknown = || MeshError::new(ErrorCode::MalformedFrame, "a demand names an unknown partition");
+        let unknown = || MeshError::malformed_frame("a demand names an unknown partition");
         controls.get(partition as usize).ok_or_else(unknown)
     };
     loop {

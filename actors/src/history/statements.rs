@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use greylag_protocol::{
-    Epoch, ErrorCode, MeshError, NodeId, QueryId,
+    Epoch, MeshError, NodeId, QueryId,
     messages::{
         control::{QueryRow, SubqueryRow, WorkerProgress},
         history::HistoryKind,
@@ -233,7 +233,7 @@ impl Record for Attempt {
 }
 
 fn report_loss(node: NodeId) -> MeshError {
-    MeshError::new(ErrorCode::PeerUnreachable, "its node was lost while it ran").at_node(node)
+    MeshError::peer_unreachable("its node was lost while it ran").at_node(node)
 }
 
 pub(super) fn cut_text(text: &str, chars_max: usize) -> &str {

@@ -78,7 +78,7 @@ impl Planner for PlannerService {
             biased;
             planned = self.planned(&request, cores) => planned,
             () = self.stop.cancelled() => {
-                let stopped = MeshError::new(ErrorCode::PeerUnreachable, "the planner has stopped");
+                let stopped = MeshError::peer_unreachable("the planner has stopped");
                 Err(stopped.at_node(self.ctx.node))
             }
         }

@@ -162,7 +162,7 @@ fn decided(answers: Vec<(DecideRequest, Decision)>, salt: &Arc<[u8]>) -> Result<
 fn denied(reason: &str, policies: &[String]) -> MeshError {
     let unnamed = policies.iter().any(|policy| !reason.contains(&format!("`{policy}`")));
     let message = if unnamed { format!("{reason} (policy `{}`)", policies.join("`, `")) } else { reason.to_owned() };
-    MeshError::new(ErrorCode::Denied, message)
+    MeshError::denied(message)
 }
 
 /// Asks for a grant. GL2003 if there is none, GL2004 if no policy actor answers.

@@ -55,7 +55,7 @@ pub async fn ask_node(ctx: &NodeCtx, node: NodeId, request: HistoryRequest) -> R
 }
 
 pub fn reject_reply(node: NodeId) -> MeshError {
-    MeshError::new(ErrorCode::MalformedFrame, "unexpected reply to a request for records").at_node(node)
+    MeshError::malformed_frame("unexpected reply to a request for records").at_node(node)
 }
 
 async fn handle_request(ctx: &NodeCtx, request: HistoryRequest) -> Result<HistoryReply> {

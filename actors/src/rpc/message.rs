@@ -94,12 +94,12 @@ pub(super) fn late(timeout: Duration) -> MeshError {
 }
 
 fn gone() -> MeshError {
-    MeshError::new(ErrorCode::PeerUnreachable, "the role's actor has ended")
+    MeshError::peer_unreachable("the role's actor has ended")
 }
 
 /// The error for a role that does not run on the called node.
 pub(super) fn absent(role: &greylag_protocol::state::Role) -> MeshError {
-    MeshError::new(ErrorCode::PeerUnreachable, format!("no actor of the role {role} is reachable"))
+    MeshError::peer_unreachable(format!("no actor of the role {role} is reachable"))
 }
 
 #[cfg(test)]

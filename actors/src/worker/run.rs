@@ -137,5 +137,5 @@ fn read_order<'a>(ctx: &NodeCtx, signer: NodeId, run: Option<RunId>, payload: &'
 }
 
 fn reject_sequence() -> MeshError {
-    MeshError::new(ErrorCode::MalformedFrame, "a run has one order that begins it, and then only tasks")
+    MeshError::malformed_frame("a run has one order that begins it, and then only tasks")
 }

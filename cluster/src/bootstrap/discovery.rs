@@ -10,7 +10,7 @@ use std::{
 
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use greylag_protocol::{
-    ErrorCode, MeshError, MeshId, Result,
+    MeshError, MeshId, Result,
     backoff::shortened,
     messages::join::{Candidate, Enrolment, JoinBody, JoinReplyBody, JoinToken},
 };
@@ -185,7 +185,7 @@ impl Search {
             }
             Ok(Reply { body: JoinReplyBody::Formed { mesh, members }, .. }) => Answer::Formed { mesh, members },
             Ok(Reply { body: JoinReplyBody::Refused(error), proven }) => Answer::Refused { error, proven },
-            Ok(_) => Answer::Silent(MeshError::new(ErrorCode::MalformedFrame, "unexpected reply to a join greeting")),
+            Ok(_) => Answer::Silent(MeshError::malformed_frame("unexpected reply to a join greeting")),
             // With these errors the node is reachable, but this token cannot succeed there.
             Err(error) if core::is_final(&error) => Answer::Refused { error, proven: false },
             Err(error) => Answer::Silent(error),
@@ -289,11 +289,10 @@ impl Search {
 
     /// Checks that an enrolment is what this node requested. Once stored, it is trusted permanently.
     fn check(&self, mesh: MeshId, enrolment: &Enrolment) -> Result<()> {
-        let wrong = |message: &str| Err(MeshError::new(ErrorCode::ForeignCertificate, message));
         let certificate = CertificateDer::from(enrolment.certificate.as_slice());
         let ca = CertificateDer::from(enrolment.ca_certificate.as_slice());
         if enrolment.mesh != mesh {
-            return wrong("the seed enrolled this node in another mesh");
+            return Err(MeshError::foreign_certificate("the seed enrolled this node in another mesh"));
         }
         if self
             .discovery
@@ -301,10 +300,10 @@ impl Search {
             .ca_pin
             .is_some_and(|pin| pin != fingerprint(&ca) && !self.is_vouched_for(pin, enrolment))
         {
-            return wrong("the seed's CA is not the one that the join token pins");
+            return Err(MeshError::foreign_certificate("the seed's CA is not the one that the join token pins"));
         }
         if public_key_of(&certificate)? != self.discovery.key.public_key() || node_of(&certificate)? != enrolment.node {
-            return wrong("the certificate was issued for another node or key");
+            return Err(MeshError::foreign_certificate("the certificate was issued for another node or key"));
         }
         verify_chain(&certificate, &ca, self.discovery.clock.unix_ms())?;
         match &enrolment.authority {

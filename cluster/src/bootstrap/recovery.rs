@@ -46,9 +46,8 @@ impl Recovery {
     /// Reads a data directory; `None` if it needs no recovery, because its node is the only voter. GL6001 if the node
     /// or another voter runs, or if the directory lacks the whole state or the CA keys.
     pub async fn prepare(data_dir: &Path) -> Result<Option<Self>> {
-        let refuse = |why: &str| {
-            MeshError::new(ErrorCode::InvalidConfig, format!("cannot recover from `{}`: {why}", data_dir.display()))
-        };
+        let refuse =
+            |why: &str| MeshError::invalid_config(format!("cannot recover from `{}`: {why}", data_dir.display()));
         let environment = open_directory(data_dir).map_err(|why| refuse(&why))?;
         migrate_directory(&environment, Level::NEWEST).await?;
         let store = IdentityStore::new(&environment);

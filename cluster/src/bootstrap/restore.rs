@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, NodeUuid, Result,
+    MeshError, NodeId, NodeUuid, Result,
     messages::join::Candidate,
     state::{Command, ControlState, Member, MemberStatus},
     wire,
@@ -32,7 +32,7 @@ pub struct Restored {
 
 /// Prepares `data_dir` for the first node of the restored mesh. GL6001 if the directory is not empty.
 pub async fn restore(data_dir: &Path, archive: &Archive) -> Result<Restored> {
-    let invalid = |why: String| MeshError::new(ErrorCode::InvalidConfig, format!("`{}`: {why}", data_dir.display()));
+    let invalid = |why: String| MeshError::invalid_config(format!("`{}`: {why}", data_dir.display()));
     if !is_unused(data_dir).map_err(|error| invalid(error.to_string()))? {
         return Err(invalid("the data directory is not empty; restoring never overwrites files".to_owned()));
     }
@@ -72,7 +72,7 @@ fn check_size(kept: &ControlState) -> Result<()> {
         let message = format!(
             "a state of more than {RESTORE_BYTES_MAX} bytes cannot be restored: found a new mesh, and apply your files"
         );
-        MeshError::new(ErrorCode::InvalidResource, message)
+        MeshError::invalid_resource(message)
     })
 }
 

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use greylag_protocol::{
-    ErrorCode, NodeId, Result,
+    ErrorCode, MeshError, NodeId, Result,
     frame::StreamTag,
     messages::authority::{AuthorityBody, AuthorityReply, AuthorityRequest},
 };
 
 use crate::{
     identity::certificate::fingerprint,
-    transport::{Endpoint, Switchboard, call_once, refusal},
+    transport::{Endpoint, Switchboard, call_once},
 };
 
 /// Time limit of one request. The CA holder contacts the leader first, which may take as long as any call.
@@ -23,7 +23,7 @@ pub(super) async fn member(board: &Switchboard, ca_holder: NodeId, body: Authori
     let reply = board.call(ca_holder, StreamTag::Authority, &request, ASK_TIMEOUT).await;
     reply.map_err(|error| match error.code {
         // Another holder may reply, or the same one later.
-        ErrorCode::Deadline => refusal::unreachable_peer(&error.message).at_node(ca_holder),
+        ErrorCode::Deadline => MeshError::peer_unreachable(&error.message).at_node(ca_holder),
         _ => error,
     })
 }
@@ -39,7 +39,7 @@ pub(super) async fn as_unknown_peer(
 ) -> Result<AuthorityReply> {
     let dialler = endpoint.join_dialler(Some(fingerprint(ca)))?;
     let request = AuthorityRequest { node: me, body };
-    let mut last = refusal::unreachable_peer("the CA holder has no address");
+    let mut last = MeshError::peer_unreachable("the CA holder has no address");
     for address in endpoint.resolve(address).await? {
         let calling = async {
             let connection = endpoint.dial_with(dialler.clone(), address).await?;

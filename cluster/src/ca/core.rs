@@ -57,7 +57,7 @@ pub(super) fn check(state: &ControlState, node: NodeId, key: &[u8]) -> Result<()
     };
     if member.public_key != key {
         let message = format!("{node} requests a certificate for a key that is not its own");
-        return Err(MeshError::new(ErrorCode::ForeignCertificate, message));
+        return Err(MeshError::foreign_certificate(message));
     }
     Ok(())
 }
@@ -70,7 +70,7 @@ pub(super) fn check_voter(state: &ControlState, node: NodeId) -> Result<()> {
         Some(member) if member.voter => Ok(()),
         Some(_) => {
             let message = format!("{node} does not vote, so it may not have the CA keys");
-            Err(MeshError::new(ErrorCode::Denied, message))
+            Err(MeshError::denied(message))
         }
         None => Err(MeshError::new(ErrorCode::NotAMember, format!("{node} is not a member"))),
     }
@@ -81,7 +81,7 @@ pub(super) fn check_keys(keys: &Authority, ca: &[u8], state: &ControlState) -> R
     CertificateAuthority::open(keys, ca)?;
     let known = state.mesh.as_ref().map(|facts| &facts.bearer_public_key);
     if known != Some(&bearer_public_key(keys)?) {
-        return Err(MeshError::new(ErrorCode::ForeignCertificate, "the bearer token key belongs to another mesh"));
+        return Err(MeshError::foreign_certificate("the bearer token key belongs to another mesh"));
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ pub(super) fn accept(certificate: &[u8], ca: &[u8], me: NodeId, key: &[u8], now_
     let parsed = CertificateDer::from(certificate);
     verify_chain(&parsed, &CertificateDer::from(ca), now_unix_ms)?;
     if node_of(&parsed)? != me || public_key_of(&parsed)? != key {
-        return Err(MeshError::new(ErrorCode::ForeignCertificate, "the certificate is for another node or key"));
+        return Err(MeshError::foreign_certificate("the certificate is for another node or key"));
     }
     validity_of(certificate)
 }

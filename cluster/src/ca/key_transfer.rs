@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use greylag_protocol::{
-    Backoff, ErrorCode, MeshError, Result,
+    Backoff, MeshError, Result,
     messages::{
         authority::{AuthorityBody, AuthorityReply},
         join::Authority,
@@ -63,7 +63,7 @@ impl KeyTransfer {
     }
 
     async fn ask(&self) -> Result<Authority> {
-        let mut last = MeshError::new(ErrorCode::PeerUnreachable, "no member that holds the CA keys can be reached");
+        let mut last = MeshError::peer_unreachable("no member that holds the CA keys can be reached");
         let others = self.proposer.board.addresses().into_keys();
         for ca_holder in core::whom_to_ask(&self.proposer.state(), others) {
             match ask::member(&self.proposer.board, ca_holder, AuthorityBody::Keys).await {

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use greylag_protocol::{
-    Backoff, ErrorCode, MeshError, NodeId, Result,
+    Backoff, MeshError, NodeId, Result,
     messages::authority::{AuthorityBody, AuthorityReply},
     state::{Command, ControlState},
 };
@@ -154,7 +154,7 @@ impl Renewal {
         let invalid = validity_of(&membership.certificate)
             .is_ok_and(|validity| validity.expires_unix_ms <= now || validity.is_in_future(now));
         let state = proposer.state();
-        let mut last = MeshError::new(ErrorCode::PeerUnreachable, "no member that holds the CA keys can be reached");
+        let mut last = MeshError::peer_unreachable("no member that holds the CA keys can be reached");
         let addresses = proposer.board.addresses();
         for ca_holder in core::whom_to_ask(&state, addresses.keys().copied()) {
             let address = addresses.get(&ca_holder).filter(|address| invalid && !address.is_empty());

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, Result,
+    MeshError, NodeId, Result,
     messages::{
         authority::{AuthorityBody, AuthorityReply},
         join::Authority,
@@ -36,7 +36,7 @@ impl CaRotation {
             return self.take_over(overlap).await;
         }
         let body = AuthorityBody::Rotate { overlap_ms: overlap.as_millis() as u64 };
-        let mut last = MeshError::new(ErrorCode::PeerUnreachable, "no member that holds the CA keys can be reached");
+        let mut last = MeshError::peer_unreachable("no member that holds the CA keys can be reached");
         let others = self.proposer.board.addresses().into_keys();
         for ca_holder in core::whom_to_ask(&self.proposer.state(), others) {
             match ask::member(&self.proposer.board, ca_holder, body.clone()).await {
@@ -57,7 +57,7 @@ impl CaRotation {
         let facts = state.mesh.as_ref().ok_or_else(|| MeshError::internal("the mesh has not been formed yet"))?;
         if state.rotation.is_some() {
             let message = "a CA rotation is already in progress; wait until the former CA is no longer trusted";
-            return Err(MeshError::new(ErrorCode::ProposalRefused, message));
+            return Err(MeshError::proposal_refused(message));
         }
         let now = self.clock.unix_ms();
         let until = now.saturating_add(overlap.as_millis() as u64);
@@ -83,7 +83,7 @@ impl CaRotation {
         CertificateAuthority::open(&keys, ca_certificate)?;
         let known = state.mesh.as_ref().map(|facts| &facts.bearer_public_key);
         if known != Some(&bearer_public_key(&keys)?) {
-            return Err(MeshError::new(ErrorCode::ForeignCertificate, "the bearer token key belongs to another mesh"));
+            return Err(MeshError::foreign_certificate("the bearer token key belongs to another mesh"));
         }
         keep(&self.keyring, &self.store, keys, ca_certificate).await?;
         Ok(AuthorityReply::Kept)
@@ -95,7 +95,7 @@ impl CaRotation {
             return Ok(AuthorityReply::NotKept);
         }
         if !self.proposer.state().holds(asker, &Role::Coordinator) {
-            return Err(MeshError::new(ErrorCode::Denied, format!("{asker} is not a coordinator")));
+            return Err(MeshError::denied(format!("{asker} is not a coordinator")));
         }
         self.take_over(overlap).await.map(|()| AuthorityReply::Rotated)
     }

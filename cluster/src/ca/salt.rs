@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     messages::{
         authority::{AuthorityBody, AuthorityReply},
         join::Authority,
@@ -64,5 +64,5 @@ impl MaskSalts {
 }
 
 fn unknown(why: &str) -> MeshError {
-    MeshError::new(ErrorCode::PeerUnreachable, format!("the salt of hash masks is not available yet: {why}"))
+    MeshError::peer_unreachable(format!("the salt of hash masks is not available yet: {why}"))
 }

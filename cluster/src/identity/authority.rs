@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use greylag_protocol::{ErrorCode, MeshError, MeshId, NodeId, Result, messages::join::Authority, state::Rotation};
+use greylag_protocol::{MeshError, MeshId, NodeId, Result, messages::join::Authority, state::Rotation};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SerialNumber,
@@ -77,7 +77,7 @@ impl CertificateAuthority {
         let key = NodeKey::from_pkcs8(authority.ca_key.clone())?;
         if key.public_key() != public_key_of(&certificate)? {
             let message = "the CA key does not match its certificate";
-            return Err(MeshError::new(ErrorCode::ForeignCertificate, message));
+            return Err(MeshError::foreign_certificate(message));
         }
         let issuer = Issuer::from_ca_cert_der(&certificate, key.rcgen_key()?).map_err(made)?;
         Ok(Self { issuer, certificate })
@@ -117,11 +117,10 @@ pub fn bearer_public_key(authority: &Authority) -> Result<Vec<u8>> {
 }
 
 fn read_request(request: &[u8]) -> Result<CertificateSigningRequestParams> {
-    let refused = |message: String| MeshError::new(ErrorCode::MalformedFrame, message);
     let request = CertificateSigningRequestParams::from_der(&CertificateSigningRequestDer::from(request))
-        .map_err(|error| refused(format!("cannot read a certificate request: {error}")))?;
+        .map_err(|error| MeshError::malformed_frame(format!("cannot read a certificate request: {error}")))?;
     if request.public_key.algorithm() != &rcgen::PKCS_ED25519 {
-        return Err(refused("the key in a certificate request is not Ed25519".to_owned()));
+        return Err(MeshError::malformed_frame("the key in a certificate request is not Ed25519"));
     }
     Ok(request)
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use greylag_protocol::{ErrorCode, MeshError, NodeId, Result};
+use greylag_protocol::{MeshError, NodeId, Result};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert, ring::ED25519};
 
@@ -30,7 +30,7 @@ pub fn node_of(certificate: &CertificateDer<'_>) -> Result<NodeId> {
     parse(certificate)?
         .valid_dns_names()
         .find_map(|name| name.strip_suffix(NODE_SUFFIX)?.strip_prefix('n')?.parse().ok().map(NodeId))
-        .ok_or_else(|| foreign("the certificate does not name a node"))
+        .ok_or_else(|| MeshError::foreign_certificate("the certificate does not name a node"))
 }
 
 /// Raw Ed25519 key of a certificate. GL4002 if its key is of another kind.
@@ -40,7 +40,7 @@ pub fn public_key_of(certificate: &CertificateDer<'_>) -> Result<[u8; PUBLIC_KEY
         .as_ref()
         .strip_prefix(&ED25519_SPKI_PREFIX)
         .and_then(|key| key.try_into().ok())
-        .ok_or_else(|| foreign("the certificate's key is not Ed25519"))
+        .ok_or_else(|| MeshError::foreign_certificate("the certificate's key is not Ed25519"))
 }
 
 /// When a certificate was issued and when it expires, precise to the second.
@@ -60,7 +60,7 @@ impl Validity {
 /// The dates of a certificate. GL4002 if it cannot be read.
 pub fn validity_of(certificate: &[u8]) -> Result<Validity> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate)
-        .map_err(|error| foreign(format!("the certificate cannot be read: {error}")))?;
+        .map_err(|error| MeshError::foreign_certificate(format!("the certificate cannot be read: {error}")))?;
     let ms = |time: x509_parser::time::ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1000);
     let validity = parsed.validity();
     Ok(Validity {
@@ -82,13 +82,13 @@ pub fn verify_chain_through(
     unix_ms: u64,
 ) -> Result<()> {
     let parsed = parse(certificate)?;
-    let anchor =
-        anchor_from_trusted_cert(ca).map_err(|error| foreign(format!("cannot read the CA certificate: {error}")))?;
+    let anchor = anchor_from_trusted_cert(ca)
+        .map_err(|error| MeshError::foreign_certificate(format!("cannot read the CA certificate: {error}")))?;
     let now = UnixTime::since_unix_epoch(Duration::from_millis(unix_ms));
     for usage in [KeyUsage::server_auth(), KeyUsage::client_auth()] {
         parsed
             .verify_for_usage(&[ED25519], std::slice::from_ref(&anchor), between, now, usage, None, None)
-            .map_err(|error| foreign(format!("certificate verification failed: {error}")))?;
+            .map_err(|error| MeshError::foreign_certificate(format!("certificate verification failed: {error}")))?;
     }
     Ok(())
 }
@@ -99,11 +99,8 @@ pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
 }
 
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<EndEntityCert<'a>> {
-    EndEntityCert::try_from(certificate).map_err(|error| foreign(format!("the certificate cannot be read: {error}")))
-}
-
-fn foreign(message: impl Into<String>) -> MeshError {
-    MeshError::new(ErrorCode::ForeignCertificate, message)
+    EndEntityCert::try_from(certificate)
+        .map_err(|error| MeshError::foreign_certificate(format!("the certificate cannot be read: {error}")))
 }
 
 /// Creating a certificate fails only for reasons within this process.

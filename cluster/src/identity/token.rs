@@ -1,7 +1,7 @@
 //! Join tokens as text: `gl1.<sha256 of the CA certificate, hex, or ->.<id>.<secret, hex>`.
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     messages::join::JoinToken,
     state::{AllowedRoles, Grant},
 };
@@ -91,11 +91,13 @@ pub fn mint_unpinned() -> Result<JoinToken> {
 }
 
 fn invalid(why: &str) -> MeshError {
-    MeshError::new(ErrorCode::InvalidConfig, format!("`join_token` is invalid: {why}"))
+    MeshError::invalid_config(format!("`join_token` is invalid: {why}"))
 }
 
 #[cfg(test)]
 mod tests {
+    use greylag_protocol::ErrorCode;
+
     use super::*;
 
     #[test]

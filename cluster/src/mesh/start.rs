@@ -7,7 +7,7 @@ use std::{
 
 use greylag_config::NodeConfig;
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, NodeUuid, Result,
+    MeshError, NodeId, NodeUuid, Result,
     frame::StreamTag,
     messages::join::{Candidate, JoinToken},
 };
@@ -132,7 +132,7 @@ impl Startup {
         } else {
             let token = self.token.clone().ok_or_else(|| {
                 let message = "`join_token` is needed to form a mesh with others, or to join one";
-                MeshError::new(ErrorCode::InvalidConfig, message)
+                MeshError::invalid_config(message)
             })?;
             let discovery = PeerDiscovery {
                 seeds: self.config.seeds.clone(),
@@ -399,7 +399,7 @@ fn advertised(config: &NodeConfig, endpoint: &Endpoint) -> Result<String> {
     let address = endpoint.local_address()?;
     if address.ip().is_unspecified() && !config.is_alone() && !config.outbound_only {
         let message = format!("other nodes cannot dial `listen` = `{}`: set `advertise`", config.listen);
-        return Err(MeshError::new(ErrorCode::InvalidConfig, message));
+        return Err(MeshError::invalid_config(message));
     }
     Ok(address.to_string())
 }
@@ -408,21 +408,22 @@ fn advertised(config: &NodeConfig, endpoint: &Endpoint) -> Result<String> {
 fn check_size(config: &NodeConfig, address: &str) -> Result<()> {
     let labels: usize = config.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
     let gateway = config.flight.advertised().map_or(0, |gateway| gateway.len());
-    let wrong = |message: String| Err(MeshError::new(ErrorCode::InvalidConfig, message));
     if config.name.len() + address.len() + gateway + labels + PUBLIC_KEY_BYTES > MEMBER_BYTES_MAX {
-        return wrong(format!("`name`, `advertise` and `labels` together are over {MEMBER_BYTES_MAX} bytes"));
+        return Err(MeshError::invalid_config(format!(
+            "`name`, `advertise` and `labels` together are over {MEMBER_BYTES_MAX} bytes"
+        )));
     }
     if config.expect as usize > FOUNDERS_MAX {
-        return wrong(format!(
+        return Err(MeshError::invalid_config(format!(
             "`expect` is over {FOUNDERS_MAX}: found the mesh with fewer nodes and let the others join"
-        ));
+        )));
     }
     Ok(())
 }
 
 /// Reads the configured join token: the token itself, or a variable or file that contains it.
 fn read_token(configured: &str) -> Result<JoinToken> {
-    let unread = |why: String| MeshError::new(ErrorCode::InvalidConfig, format!("`join_token`: {why}"));
+    let unread = |why: String| MeshError::invalid_config(format!("`join_token`: {why}"));
     if let Some(name) = configured.strip_prefix("env:") {
         let value = std::env::var(name).map_err(|_| unread(format!("the environment variable `{name}` is not set")))?;
         token::parse(&value)

@@ -137,10 +137,9 @@ fn prepare(database: &Database, node: NodeId) -> Result<()> {
                 None => drop(meta.insert(key, &expected.to_le_bytes()[..]).map_err(|e| failed(e.into()))?),
                 Some(known) if known == expected => {}
                 Some(known) => {
-                    return Err(MeshError::new(
-                        ErrorCode::InvalidConfig,
-                        format!("the log has {key} {known}, not {expected}: {otherwise}"),
-                    ));
+                    return Err(MeshError::invalid_config(format!(
+                        "the log has {key} {known}, not {expected}: {otherwise}"
+                    )));
                 }
             }
         }

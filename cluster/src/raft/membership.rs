@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, state::MemberStatus};
+use greylag_protocol::{MeshError, NodeId, Result, state::MemberStatus};
 use openraft::{
     ChangeMembers, RaftMetrics,
     async_runtime::WatchReceiver,
@@ -69,7 +69,7 @@ impl RaftNode {
                 Err(no_leader("this node is no longer the leader"))
             }
             Ok(Err(RaftError::APIError(e))) => {
-                Err(MeshError::new(ErrorCode::ProposalRefused, format!("cannot change the log's membership: {e}")))
+                Err(MeshError::proposal_refused(format!("cannot change the log's membership: {e}")))
             }
         }
     }

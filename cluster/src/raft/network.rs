@@ -53,7 +53,7 @@ impl TryFrom<u8> for Call {
             3 => Self::PreVote,
             4 => Self::Snapshot,
             5 => Self::TransferLeader,
-            _ => return Err(MeshError::new(ErrorCode::MalformedFrame, format!("unknown raft call {call}"))),
+            _ => return Err(MeshError::malformed_frame(format!("unknown raft call {call}"))),
         })
     }
 }
@@ -228,7 +228,7 @@ pub(super) async fn serve(
     request: &[u8],
 ) -> Result<Vec<u8>> {
     let Some((call, body)) = request.split_first() else {
-        return Err(MeshError::new(ErrorCode::MalformedFrame, "empty raft call"));
+        return Err(MeshError::malformed_frame("empty raft call"));
     };
     match Call::try_from(*call)? {
         Call::Append => answer(raft.append_entries(read(body)?).await),

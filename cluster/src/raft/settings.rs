@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use greylag_config::Timing;
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use openraft::{Config, SnapshotPolicy};
 
 /// Entries after which a snapshot is built. Commands are rare and the state is small, so a snapshot is cheaper than
@@ -42,8 +42,7 @@ pub(super) fn settings(timing: &Timing, mesh_name: &str) -> Result<Arc<Config>> 
         backoff: BACKOFF.to_owned(),
         ..Config::default()
     };
-    let config = config
-        .validate()
-        .map_err(|e| MeshError::new(ErrorCode::InvalidConfig, format!("`timing` is invalid for raft: {e}")))?;
+    let config =
+        config.validate().map_err(|e| MeshError::invalid_config(format!("`timing` is invalid for raft: {e}")))?;
     Ok(Arc::new(config))
 }

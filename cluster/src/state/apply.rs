@@ -65,7 +65,7 @@ pub fn apply(state: &mut ControlState, command: &Command) -> Outcome {
 
 fn change(state: &mut ControlState, command: &Command) -> Result<Change> {
     if state.mesh.is_none() && !matches!(command, Command::Form { .. } | Command::Restore { .. }) {
-        return Err(refused("the mesh has not been formed yet"));
+        return Err(MeshError::proposal_refused("the mesh has not been formed yet"));
     }
     match command {
         Command::Form { facts, members, desired, grants, level } => {
@@ -122,15 +122,22 @@ fn form(
 ) -> Result<Change> {
     if let Some(known) = &state.mesh {
         // The founder lost the reply and retries.
-        return if known.id == facts.id { Ok(Change::None) } else { Err(refused("the mesh has been formed already")) };
+        return if known.id == facts.id {
+            Ok(Change::None)
+        } else {
+            Err(MeshError::proposal_refused("the mesh has been formed already"))
+        };
     }
     let ids: BTreeSet<NodeId> = members.iter().map(|m| m.id).collect();
     let uuids: BTreeSet<_> = members.iter().map(|m| m.uuid).collect();
     if members.is_empty() || members.len() > MEMBERS_MAX {
-        return Err(refused(format!("a mesh needs 1 to {MEMBERS_MAX} founding members, not {}", members.len())));
+        return Err(MeshError::proposal_refused(format!(
+            "a mesh needs 1 to {MEMBERS_MAX} founding members, not {}",
+            members.len()
+        )));
     }
     if ids.len() != members.len() || uuids.len() != members.len() || ids.contains(&NodeId(0)) {
-        return Err(refused("founding members need distinct ids, from 1, and distinct uuids"));
+        return Err(MeshError::proposal_refused("founding members need distinct ids, from 1, and distinct uuids"));
     }
     for member in members {
         members::check_size(member)?;
@@ -155,13 +162,19 @@ fn form(
 }
 
 fn restore(state: &mut ControlState, kept: &ControlState) -> Result<Change> {
-    let Some(facts) = &kept.mesh else { return Err(refused("the state to restore contains no mesh")) };
+    let Some(facts) = &kept.mesh else {
+        return Err(MeshError::proposal_refused("the state to restore contains no mesh"));
+    };
     if let Some(known) = &state.mesh {
-        return if known.id == facts.id { Ok(Change::None) } else { Err(refused("the mesh has been formed already")) };
+        return if known.id == facts.id {
+            Ok(Change::None)
+        } else {
+            Err(MeshError::proposal_refused("the mesh has been formed already"))
+        };
     }
     let ids_fit = kept.members.keys().all(|id| id.0 < kept.next_node && !kept.removed.contains(id));
     if kept.members.is_empty() || !ids_fit {
-        return Err(refused("the state to restore has no members or has invalid ids"));
+        return Err(MeshError::proposal_refused("the state to restore has no members or has invalid ids"));
     }
     *state = kept.clone();
     Ok(Change::Made)
@@ -190,7 +203,7 @@ fn assign(state: &mut ControlState, at: Epoch, changes: &[RoleChange]) -> Result
     }
     for change in changes {
         if change.held && !members::known(state, change.node)?.may_hold(&change.role) {
-            return Err(refused(format!("{} may not hold the role {}", change.node, change.role)));
+            return Err(MeshError::proposal_refused(format!("{} may not hold the role {}", change.node, change.role)));
         }
     }
     // Compared as a whole, because one list may give a role and take it away again.
@@ -222,18 +235,13 @@ pub(super) fn release(state: &mut ControlState, role: &Role, node: NodeId) {
 
 fn check_wanted(desired: &DesiredRole) -> Result<()> {
     if labels_bytes(&desired.labels) > WANTED_BYTES_MAX {
-        return Err(MeshError::new(
-            ErrorCode::InvalidResource,
-            format!("the labels of a desired role are over {WANTED_BYTES_MAX} bytes"),
-        ));
+        return Err(MeshError::invalid_resource(format!(
+            "the labels of a desired role are over {WANTED_BYTES_MAX} bytes"
+        )));
     }
     Ok(())
 }
 
 pub(super) fn labels_bytes(labels: &BTreeMap<String, String>) -> usize {
     labels.iter().map(|(key, value)| key.len() + value.len()).sum()
-}
-
-pub(super) fn refused(message: impl Into<String>) -> MeshError {
-    MeshError::new(ErrorCode::ProposalRefused, message)
 }

@@ -86,7 +86,7 @@ impl Archive {
 }
 
 fn refuse(why: &str) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, format!("the snapshot {why}"))
+    MeshError::invalid_resource(format!("the snapshot {why}"))
 }
 
 #[cfg(test)]

@@ -5,14 +5,12 @@ use greylag_protocol::{
     state::{ControlState, Rotation},
 };
 
-use super::{
-    CERTIFICATE_BYTES_MAX,
-    apply::{Change, refused},
-    members::known,
-};
+use super::{CERTIFICATE_BYTES_MAX, apply::Change, members::known};
 
 pub(super) fn rotate(state: &mut ControlState, ca_certificate: &[u8], rotation: &Rotation) -> Result<Change> {
-    let Some(facts) = &mut state.mesh else { return Err(refused("the mesh has not been formed yet")) };
+    let Some(facts) = &mut state.mesh else {
+        return Err(MeshError::proposal_refused("the mesh has not been formed yet"));
+    };
     if facts.ca_certificate == ca_certificate {
         return Ok(Change::None);
     }
@@ -21,11 +19,15 @@ pub(super) fn rotate(state: &mut ControlState, ca_certificate: &[u8], rotation: 
         return Err(MeshError::new(ErrorCode::VersionConflict, message));
     }
     if state.rotation.is_some() {
-        return Err(refused("a CA rotation is already in progress; wait until the former CA is no longer trusted"));
+        return Err(MeshError::proposal_refused(
+            "a CA rotation is already in progress; wait until the former CA is no longer trusted",
+        ));
     }
     let all = [ca_certificate, &rotation.former_ca, &rotation.new_by_former, &rotation.former_by_new];
     if all.iter().any(|certificate| certificate.is_empty() || certificate.len() > CERTIFICATE_BYTES_MAX) {
-        return Err(refused(format!("a CA certificate must have 1 to {CERTIFICATE_BYTES_MAX} bytes")));
+        return Err(MeshError::proposal_refused(format!(
+            "a CA certificate must have 1 to {CERTIFICATE_BYTES_MAX} bytes"
+        )));
     }
     facts.ca_certificate = ca_certificate.to_vec();
     state.rotation = Some(rotation.clone());
@@ -35,7 +37,7 @@ pub(super) fn rotate(state: &mut ControlState, ca_certificate: &[u8], rotation: 
 pub(super) fn certified(state: &mut ControlState, node: NodeId, authority: &[u8]) -> Result<Change> {
     known(state, node)?;
     if authority.len() != 32 {
-        return Err(refused("a CA must be identified by its SHA-256"));
+        return Err(MeshError::proposal_refused("a CA must be identified by its SHA-256"));
     }
     let Some(member) = state.members.get_mut(&node) else { return Ok(Change::None) };
     let changed = member.certified_by != authority;

@@ -4,15 +4,11 @@
 //! INVARIANT: an invalid entry never becomes valid again. Revoked or expired entries are only ever deleted.
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     state::{BearerToken, Governance},
 };
 
-use super::{
-    BEARERS_MAX, GOVERNANCE_NAME_BYTES_MAX, KEY_BYTES_MAX,
-    apply::{Change, refused},
-    governance::check_name,
-};
+use super::{BEARERS_MAX, GOVERNANCE_NAME_BYTES_MAX, KEY_BYTES_MAX, apply::Change, governance::check_name};
 
 /// Tokens that expired longer ago than this are deleted when there is no room for new ones.
 pub const EXPIRED_KEPT_MS: u64 = 24 * 3_600_000;
@@ -21,7 +17,7 @@ pub const EXPIRED_KEPT_MS: u64 = 24 * 3_600_000;
 pub(super) fn put(governance: &mut Governance, token: &BearerToken) -> Result<Change> {
     if let Some(known) = governance.bearers.get(&token.id) {
         let same = known.principal == token.principal && known.expires_unix_ms == token.expires_unix_ms;
-        let message = || refused(format!("bearer token `{}` already exists", token.id));
+        let message = || MeshError::proposal_refused(format!("bearer token `{}` already exists", token.id));
         return if same { Ok(Change::None) } else { Err(message()) };
     }
     check_name(&token.id)?;
@@ -30,7 +26,7 @@ pub(super) fn put(governance: &mut Governance, token: &BearerToken) -> Result<Ch
     let roles: usize = principal.roles.iter().map(String::len).sum();
     if principal.id.len() + attributes + roles > KEY_BYTES_MAX || token.created_by.len() > GOVERNANCE_NAME_BYTES_MAX {
         let message = format!("the names and roles of a bearer token's principal are over {KEY_BYTES_MAX} bytes");
-        return Err(refused(message));
+        return Err(MeshError::proposal_refused(message));
     }
     if governance.bearers.len() >= BEARERS_MAX {
         let now = token.created_unix_ms;
@@ -40,7 +36,7 @@ pub(super) fn put(governance: &mut Governance, token: &BearerToken) -> Result<Ch
         let message = format!(
             "the mesh is limited to {BEARERS_MAX} bearer tokens: let some expire, use shorter lifetimes or API keys"
         );
-        return Err(refused(message));
+        return Err(MeshError::proposal_refused(message));
     }
     governance.bearers.insert(token.id.clone(), token.clone());
     Ok(Change::Made)
@@ -48,7 +44,7 @@ pub(super) fn put(governance: &mut Governance, token: &BearerToken) -> Result<Ch
 
 pub(super) fn revoke(governance: &mut Governance, id: &str, now_unix_ms: u64) -> Result<Change> {
     let Some(token) = governance.bearers.get_mut(id) else {
-        return Err(MeshError::new(ErrorCode::InvalidResource, format!("no bearer token has the id `{id}`")));
+        return Err(MeshError::invalid_resource(format!("no bearer token has the id `{id}`")));
     };
     if token.revoked_unix_ms.is_some() {
         return Ok(Change::None);
@@ -60,7 +56,7 @@ pub(super) fn revoke(governance: &mut Governance, id: &str, now_unix_ms: u64) ->
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use greylag_protocol::state::CredentialStatus;
+    use greylag_protocol::{ErrorCode, state::CredentialStatus};
 
     use super::*;
     use crate::state::fixture::bearer;

@@ -4,18 +4,14 @@
 //! INVARIANT: when a change affects decisions, `decided_since` is set to the epoch that it creates.
 
 use greylag_protocol::{
-    Epoch, ErrorCode, MeshError, Result,
+    Epoch, MeshError, Result,
     state::{
         ApiKey, AuditHead, ControlState, FOUNDING_POLICIES, GovernCommand, Governance, QuotaCommand, QuotaLedger,
         QuotaOutcome, StoredPolicy,
     },
 };
 
-use super::{
-    GOVERNANCE_NAME_BYTES_MAX, KEY_BYTES_MAX, KEYS_MAX, LEASES_MAX,
-    apply::{Change, refused},
-    bearers,
-};
+use super::{GOVERNANCE_NAME_BYTES_MAX, KEY_BYTES_MAX, KEYS_MAX, LEASES_MAX, apply::Change, bearers};
 
 /// Keys revoked longer ago than this are deleted when there is no room for new ones.
 pub const REVOKED_KEPT_MS: u64 = 30 * 24 * 3_600_000;
@@ -82,7 +78,7 @@ pub(super) fn quota(ledger: &mut QuotaLedger, command: &QuotaCommand) -> Result<
     if let QuotaCommand::Lease { key, lease, .. } = command {
         let open = ledger.quotas.get(key).map(|quota| &quota.current.open);
         if open.is_some_and(|open| open.len() >= LEASES_MAX && !open.contains_key(lease)) {
-            return Err(refused(format!("the quota {key} is limited to {LEASES_MAX} open leases")));
+            return Err(MeshError::proposal_refused(format!("the quota {key} is limited to {LEASES_MAX} open leases")));
         }
     }
     Ok(ledger.apply(command))
@@ -92,14 +88,18 @@ pub(super) fn quota(ledger: &mut QuotaLedger, command: &QuotaCommand) -> Result<
 fn put_key(governance: &mut Governance, key: &ApiKey) -> Result<Change> {
     if let Some(known) = governance.keys.get(&key.id) {
         let same = known.secret_hash == key.secret_hash;
-        return if same { Ok(Change::None) } else { Err(refused(format!("key `{}` already exists", key.id))) };
+        return if same {
+            Ok(Change::None)
+        } else {
+            Err(MeshError::proposal_refused(format!("key `{}` already exists", key.id)))
+        };
     }
     check_name(&key.id)?;
     let attributes: usize = key.principal.attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
     let roles: usize = key.principal.roles.iter().map(String::len).sum();
     let networks = key.networks.len() * size_of::<greylag_protocol::state::Network>();
     if key.principal.id.len() + attributes + roles + networks > KEY_BYTES_MAX {
-        return Err(refused(format!("key `{}` is over {KEY_BYTES_MAX} bytes", key.id)));
+        return Err(MeshError::proposal_refused(format!("key `{}` is over {KEY_BYTES_MAX} bytes", key.id)));
     }
     if governance.keys.len() >= KEYS_MAX {
         let now = key.created_unix_ms;
@@ -107,7 +107,7 @@ fn put_key(governance: &mut Governance, key: &ApiKey) -> Result<Change> {
         governance.keys.retain(|_, key| !is_gone(key.revoked_unix_ms) && !is_gone(key.expires_unix_ms));
     }
     if governance.keys.len() >= KEYS_MAX {
-        return Err(refused(format!("the mesh is limited to {KEYS_MAX} keys")));
+        return Err(MeshError::proposal_refused(format!("the mesh is limited to {KEYS_MAX} keys")));
     }
     governance.keys.insert(key.id.clone(), key.clone());
     Ok(Change::Made)
@@ -115,7 +115,7 @@ fn put_key(governance: &mut Governance, key: &ApiKey) -> Result<Change> {
 
 fn revoke_key(governance: &mut Governance, id: &str, now_unix_ms: u64) -> Result<Change> {
     let Some(key) = governance.keys.get_mut(id) else {
-        return Err(MeshError::new(ErrorCode::InvalidResource, format!("no key has the id `{id}`")));
+        return Err(MeshError::invalid_resource(format!("no key has the id `{id}`")));
     };
     if key.revoked_unix_ms.is_some() {
         return Ok(Change::None);
@@ -139,13 +139,13 @@ fn keys_used(governance: &mut Governance, uses: &[(String, u64)]) {
 /// Also accepted for removed members, since their audit chains must remain verifiable.
 fn audit_head(governance: &mut Governance, next_node: u64, head: AuditHead) -> Result<()> {
     if head.node.0 == 0 || head.node.0 >= next_node {
-        return Err(refused(format!("no node ever had the id {}", head.node)));
+        return Err(MeshError::proposal_refused(format!("no node ever had the id {}", head.node)));
     }
     match governance.audit_heads.get(&head.node) {
         Some(known) if known.sequence > head.sequence => Ok(()),
-        Some(known) if known.sequence == head.sequence && known.hash != head.hash => {
-            Err(refused(format!("the audit chain of {} already has a different record {}", head.node, head.sequence)))
-        }
+        Some(known) if known.sequence == head.sequence && known.hash != head.hash => Err(MeshError::proposal_refused(
+            format!("the audit chain of {} already has a different record {}", head.node, head.sequence),
+        )),
         _ => {
             governance.audit_heads.insert(head.node, head);
             Ok(())
@@ -156,7 +156,7 @@ fn audit_head(governance: &mut Governance, next_node: u64, head: AuditHead) -> R
 pub(super) fn check_name(name: &str) -> Result<()> {
     if name.is_empty() || name.len() > GOVERNANCE_NAME_BYTES_MAX || name.chars().any(char::is_control) {
         let message = format!("a name must have 1 to {GOVERNANCE_NAME_BYTES_MAX} bytes of text");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     Ok(())
 }

@@ -6,10 +6,7 @@ use greylag_protocol::{
     state::{ControlState, Grant},
 };
 
-use super::{
-    GRANT_BYTES_MAX, GRANTS_MAX,
-    apply::{Change, refused},
-};
+use super::{GRANT_BYTES_MAX, GRANTS_MAX, apply::Change};
 
 /// Repeating the command keeps the remaining uses: a retry after a lost reply restores none.
 pub(super) fn put(state: &mut ControlState, grant: &Grant) -> Result<Change> {
@@ -17,14 +14,18 @@ pub(super) fn put(state: &mut ControlState, grant: &Grant) -> Result<Change> {
         let same = known.public_key == grant.public_key
             && known.expires_unix_ms == grant.expires_unix_ms
             && known.allowed == grant.allowed;
-        return if same { Ok(Change::None) } else { Err(refused(format!("grant `{}` exists already", grant.id))) };
+        return if same {
+            Ok(Change::None)
+        } else {
+            Err(MeshError::proposal_refused(format!("grant `{}` exists already", grant.id)))
+        };
     }
     check_size(grant)?;
     if state.grants.len() >= GRANTS_MAX {
         state.grants.retain(|_, g| g.uses_left > 0);
     }
     if state.grants.len() >= GRANTS_MAX {
-        return Err(refused(format!("the mesh is limited to {GRANTS_MAX} grants; revoke some")));
+        return Err(MeshError::proposal_refused(format!("the mesh is limited to {GRANTS_MAX} grants; revoke some")));
     }
     state.grants.insert(grant.id.clone(), grant.clone());
     Ok(Change::Made)
@@ -33,7 +34,7 @@ pub(super) fn put(state: &mut ControlState, grant: &Grant) -> Result<Change> {
 pub(super) fn revoke(state: &mut ControlState, id: &str) -> Result<Change> {
     match state.grants.remove(id) {
         Some(_) => Ok(Change::Made),
-        None => Err(refused(format!("grant `{id}` is not known"))),
+        None => Err(MeshError::proposal_refused(format!("grant `{id}` is not known"))),
     }
 }
 
@@ -66,7 +67,9 @@ pub(super) fn spend(state: &mut ControlState, id: &str) {
 pub(super) fn check_size(grant: &Grant) -> Result<()> {
     let allowed: usize = grant.allowed.iter().flatten().map(|role| role.to_string().len()).sum();
     if grant.id.len() + grant.public_key.len() + allowed > GRANT_BYTES_MAX {
-        return Err(refused(format!("the id, key and roles of a grant are over {GRANT_BYTES_MAX} bytes")));
+        return Err(MeshError::proposal_refused(format!(
+            "the id, key and roles of a grant are over {GRANT_BYTES_MAX} bytes"
+        )));
     }
     Ok(())
 }

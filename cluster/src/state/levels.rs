@@ -4,15 +4,12 @@
 //! release that applies a command play no part, or nodes would disagree.
 
 use greylag_protocol::{
-    NodeId, Result,
+    MeshError, NodeId, Result,
     level::{Level, RELEASE_NAME_BYTES_MAX, Release},
     state::{ControlState, Member},
 };
 
-use super::{
-    apply::{Change, refused},
-    governance, members,
-};
+use super::{apply::Change, governance, members};
 
 /// Most members that an error names.
 const NAMED_MAX: usize = 5;
@@ -20,14 +17,19 @@ const NAMED_MAX: usize = 5;
 pub(super) fn report_release(state: &mut ControlState, node: NodeId, release: &Release) -> Result<Change> {
     members::known(state, node)?;
     if release.name.len() > RELEASE_NAME_BYTES_MAX || !release.name.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(refused(format!("a release's name must be at most {RELEASE_NAME_BYTES_MAX} visible characters")));
+        return Err(MeshError::proposal_refused(format!(
+            "a release's name must be at most {RELEASE_NAME_BYTES_MAX} visible characters"
+        )));
     }
     Ok(Change::made_if(state.releases.insert(node, release.clone()).as_ref() != Some(release)))
 }
 
 pub(super) fn raise_level(state: &mut ControlState, to: Level) -> Result<Change> {
     if to < state.level {
-        return Err(refused(format!("the mesh is at protocol level {} already, which cannot be lowered", state.level)));
+        return Err(MeshError::proposal_refused(format!(
+            "the mesh is at protocol level {} already, which cannot be lowered",
+            state.level
+        )));
     }
     let behind: Vec<&Member> = state.members.values().filter(|member| state.find_ceiling(member) < to).collect();
     if behind.is_empty() {
@@ -42,7 +44,7 @@ pub(super) fn raise_level(state: &mut ControlState, to: Level) -> Result<Change>
     };
     let named = behind.iter().take(NAMED_MAX).map(describe).collect::<Vec<_>>().join(", ");
     let others = if behind.len() > NAMED_MAX { ", and others are behind too" } else { "" };
-    Err(refused(format!(
+    Err(MeshError::proposal_refused(format!(
         "the protocol level cannot be raised to {to}: {named}{others}; start these nodes with a later release, or \
          remove them with `greylag node remove`"
     )))

@@ -13,7 +13,7 @@ use greylag_protocol::{
 
 use super::{
     MEMBER_BYTES_MAX, MEMBERS_MAX,
-    apply::{Change, labels_bytes, refused, release},
+    apply::{Change, labels_bytes, release},
     grants,
 };
 
@@ -33,14 +33,17 @@ pub(super) fn admit(state: &mut ControlState, grant: &str, member: &Member, now_
     let grant = grants::known(state, grant)?.clone();
     if let Some(known) = state.members.values().find(|m| m.uuid == member.uuid) {
         if known.public_key != member.public_key {
-            return Err(refused(format!("node uuid {} is already a member with another key", member.uuid)));
+            return Err(MeshError::proposal_refused(format!(
+                "node uuid {} is already a member with another key",
+                member.uuid
+            )));
         }
         return Ok(Change::Admitted { node: known.id, new: false });
     }
     grants::check_usable(&grant, now_unix_ms)?;
     check_size(member)?;
     if state.members.len() >= MEMBERS_MAX {
-        return Err(refused(format!("the mesh is limited to {MEMBERS_MAX} members")));
+        return Err(MeshError::proposal_refused(format!("the mesh is limited to {MEMBERS_MAX} members")));
     }
     let id = NodeId(state.next_node);
     state.next_node += 1;
@@ -62,7 +65,7 @@ pub(super) fn admit(state: &mut ControlState, grant: &str, member: &Member, now_
 pub(super) fn describe(state: &mut ControlState, node: NodeId, facts: Facts<'_>) -> Result<Change> {
     let before = known(state, node)?;
     if before.uuid != facts.uuid {
-        return Err(refused(format!("{node} does not have the uuid {}", facts.uuid)));
+        return Err(MeshError::proposal_refused(format!("{node} does not have the uuid {}", facts.uuid)));
     }
     let after = Member {
         name: facts.name.to_owned(),
@@ -90,7 +93,9 @@ pub(super) fn set_status(
     let status = known(state, node)?.status;
     let to = match (to, state.draining.contains(&node)) {
         (MemberStatus::Up, true) => MemberStatus::Draining,
-        (MemberStatus::Draining, false) => return Err(refused(format!("{node} is not set to drain"))),
+        (MemberStatus::Draining, false) => {
+            return Err(MeshError::proposal_refused(format!("{node} is not set to drain")));
+        }
         _ => to,
     };
     if status == to {
@@ -118,7 +123,9 @@ pub(super) fn set_draining(state: &mut ControlState, node: NodeId, draining: boo
     }
     if draining {
         if !others_up(state, node) {
-            return Err(refused(format!("{node} cannot be drained: no other member is up to take its roles")));
+            return Err(MeshError::proposal_refused(format!(
+                "{node} cannot be drained: no other member is up to take its roles"
+            )));
         }
         state.draining.insert(node);
     } else {
@@ -162,7 +169,7 @@ pub(super) fn remove(state: &mut ControlState, node: NodeId) -> Result<Change> {
     }
     known(state, node)?;
     if !others_up(state, node) {
-        return Err(refused(format!("{node} cannot be removed: no other member is up")));
+        return Err(MeshError::proposal_refused(format!("{node} cannot be removed: no other member is up")));
     }
     state.members.remove(&node);
     state.removed.insert(node);
@@ -191,10 +198,10 @@ pub(super) fn check_size(member: &Member) -> Result<()> {
         + member.public_key.len()
         + labels_bytes(&member.labels);
     if bytes > MEMBER_BYTES_MAX {
-        return Err(MeshError::new(
-            ErrorCode::InvalidConfig,
-            format!("the name, addresses and labels of node `{}` are over {MEMBER_BYTES_MAX} bytes", member.name),
-        ));
+        return Err(MeshError::invalid_config(format!(
+            "the name, addresses and labels of node `{}` are over {MEMBER_BYTES_MAX} bytes",
+            member.name
+        )));
     }
     Ok(())
 }

@@ -5,16 +5,13 @@
 use std::collections::BTreeMap;
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     state::{Contract, ControlState, Dashboard, Description, GlossaryTerm, Metadata, Versioned},
     wire,
 };
 use serde::Serialize;
 
-use super::{
-    apply::{Change, refused},
-    resources::check_version,
-};
+use super::{apply::Change, resources::check_version};
 
 /// The limits of one kind. Sizes are in bytes, and apply to one resource and to all together.
 pub(super) struct Limits {
@@ -32,7 +29,7 @@ const TOTAL_BYTES_MAX: usize = 2 << 20;
 pub(super) fn put_description(all: &mut Metadata, value: &Description, expected: Option<u64>) -> Result<Change> {
     if let Some(term) = value.terms.iter().find(|term| !all.terms.contains_key(*term)) {
         let message = format!("description `{}`: there is no term `{term}`; declare it with `kind: Term`", value.name);
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     put_within(&DESCRIPTIONS, &mut all.descriptions, &value.name, value, expected)
 }
@@ -53,7 +50,7 @@ pub(super) fn put_contract(state: &mut ControlState, value: &Contract, expected:
 pub(super) fn delete_term(all: &mut Metadata, name: &str) -> Result<Change> {
     if let Some(user) = all.descriptions.values().find(|known| known.value.terms.iter().any(|term| term == name)) {
         let message = format!("description `{}` names the term `{name}`: change or drop it first", user.value.name);
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     Ok(delete_named(&mut all.terms, name))
 }
@@ -78,11 +75,11 @@ pub(super) fn put_within<T: Clone + PartialEq + Serialize>(
     check_version(&format!("{kind} `{name}`"), version, expect_version)?;
     let measure = |value: &T| wire::measure(value).unwrap_or(TOTAL_BYTES_MAX);
     if measure(value) > bytes_max {
-        return Err(refused(format!("{kind} `{name}` is over {bytes_max} bytes")));
+        return Err(MeshError::proposal_refused(format!("{kind} `{name}` is over {bytes_max} bytes")));
     }
     let others = all.iter().filter(|(other, _)| *other != name).map(|(_, other)| measure(&other.value));
     if known.is_none() && all.len() >= count_max || others.sum::<usize>() + measure(value) > TOTAL_BYTES_MAX {
-        return Err(refused(format!(
+        return Err(MeshError::proposal_refused(format!(
             "the mesh is limited to {count_max} {kind}s, of {TOTAL_BYTES_MAX} bytes in total"
         )));
     }

@@ -4,7 +4,7 @@
 //! becomes the mesh's own, whose runs have an administrator's rights.
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     ids::RESERVED_NAMES,
     state::{ControlState, Organisation, Resource, ResourceId},
     wire,
@@ -29,9 +29,9 @@ pub(super) fn put_organisation(state: &mut ControlState, new: &Organisation, exp
         check_prefix_free(state, new)?;
     }
     let mut owned = state.resources().into_iter().filter(|resource| new.owns(&resource.id()));
-    owned.try_for_each(|resource| new.check_grants(&resource)).map_err(|error| {
-        MeshError::new(ErrorCode::InvalidResource, format!("{}; change or drop that first", error.message))
-    })?;
+    owned
+        .try_for_each(|resource| new.check_grants(&resource))
+        .map_err(|error| MeshError::invalid_resource(format!("{}; change or drop that first", error.message)))?;
     put_within(&ORGANISATIONS, &mut state.organisations, &new.name, new, expected)
 }
 
@@ -98,5 +98,5 @@ fn check_empty(state: &ControlState, organisation: &Organisation) -> Result<()> 
 }
 
 fn reject(organisation: &Organisation, why: &str) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, format!("organisation `{}`: {why}", organisation.name))
+    MeshError::invalid_resource(format!("organisation `{}`: {why}", organisation.name))
 }

@@ -10,8 +10,7 @@ use greylag_protocol::{
 };
 
 use super::{
-    REGISTER_CHANGES_REMEMBERED, REGISTER_NAME_BYTES_MAX, REGISTER_VALUE_BYTES_MAX, REGISTERS_MAX,
-    apply::{Change, refused},
+    REGISTER_CHANGES_REMEMBERED, REGISTER_NAME_BYTES_MAX, REGISTER_VALUE_BYTES_MAX, REGISTERS_MAX, apply::Change,
 };
 
 pub(super) fn change(
@@ -34,7 +33,9 @@ pub(super) fn change(
         return Ok(Change::Register { version: 0, value: None });
     }
     if known.is_none() && registers.values.len() >= REGISTERS_MAX {
-        return Err(refused(format!("the mesh is limited to {REGISTERS_MAX} registers; remove some")));
+        return Err(MeshError::proposal_refused(format!(
+            "the mesh is limited to {REGISTERS_MAX} registers; remove some"
+        )));
     }
     let sum = match op {
         RegisterOp::Add { delta } => Some(sum(name, known, *delta)?),
@@ -68,11 +69,14 @@ fn after(op: &RegisterOp, sum: Option<i64>) -> Option<String> {
 fn sum(name: &str, known: Option<&Register>, delta: i64) -> Result<i64> {
     let before = match known {
         None => 0,
-        Some(register) => {
-            register.value.parse::<i64>().map_err(|_| refused(format!("register `{name}` does not hold a number")))?
-        }
+        Some(register) => register
+            .value
+            .parse::<i64>()
+            .map_err(|_| MeshError::proposal_refused(format!("register `{name}` does not hold a number")))?,
     };
-    before.checked_add(delta).ok_or_else(|| refused(format!("register `{name}` would exceed the range of 64 bits")))
+    before
+        .checked_add(delta)
+        .ok_or_else(|| MeshError::proposal_refused(format!("register `{name}` would exceed the range of 64 bits")))
 }
 
 fn expected(name: &str, known: Option<&Register>, expect: &RegisterExpect) -> Result<()> {
@@ -92,7 +96,7 @@ fn expected(name: &str, known: Option<&Register>, expect: &RegisterExpect) -> Re
 fn check_name(name: &str) -> Result<()> {
     if name.is_empty() || name.len() > REGISTER_NAME_BYTES_MAX || name.chars().any(char::is_control) {
         let message = format!("a register's name must have 1 to {REGISTER_NAME_BYTES_MAX} bytes of text");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     Ok(())
 }
@@ -100,7 +104,7 @@ fn check_name(name: &str) -> Result<()> {
 fn check_value(name: &str, value: &str) -> Result<()> {
     if value.len() > REGISTER_VALUE_BYTES_MAX {
         let message = format!("the value of register `{name}` is over {REGISTER_VALUE_BYTES_MAX} bytes");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use greylag_protocol::{
 
 use super::{
     GOVERNANCE_NAME_BYTES_MAX,
-    apply::{Change, refused},
+    apply::Change,
     governance::{check_name, note_decisive},
     history, metadata, organisations, schedules, sources, triggers, views,
 };
@@ -62,7 +62,7 @@ fn check_memory_table(state: &ControlState, resource: &Resource) -> Result<()> {
         }
         _ => return Ok(()),
     };
-    Err(MeshError::new(ErrorCode::InvalidResource, why))
+    Err(MeshError::invalid_resource(why))
 }
 
 fn store(
@@ -74,7 +74,7 @@ fn store(
 ) -> Result<Change> {
     if expect_version.is_some() && matches!(resource, Resource::Attribute { .. } | Resource::Quota { .. }) {
         let message = format!("{} has no version that could be expected", resource.id());
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     let governance = &mut state.governance;
     let change = match resource {
@@ -124,7 +124,7 @@ fn remove(state: &mut ControlState, id: &ResourceId, now_unix_ms: u64) -> Result
         }
         ResourceId::Policy(id) => match governance.policies.remove(id) {
             Some(_) => Change::Made,
-            None => return Err(MeshError::new(ErrorCode::InvalidResource, format!("no policy is called `{id}`"))),
+            None => return Err(MeshError::invalid_resource(format!("no policy is called `{id}`"))),
         },
         ResourceId::Tag(tag) => {
             let removed = governance.tags.remove(tag);
@@ -134,7 +134,7 @@ fn remove(state: &mut ControlState, id: &ResourceId, now_unix_ms: u64) -> Result
             Change::Source { version: 0, changed: governance.attributes.remove(name).is_some() }
         }
         ResourceId::Governance => {
-            return Err(MeshError::new(ErrorCode::InvalidResource, "the governance settings cannot be deleted"));
+            return Err(MeshError::invalid_resource("the governance settings cannot be deleted"));
         }
     };
     Ok(note_decisive(state, change))
@@ -147,7 +147,7 @@ fn put_quota(ledger: &mut QuotaLedger, key: &QuotaKey, limit: u64, now_unix_ms: 
     }
     key.agent.as_deref().map(check_name).transpose()?;
     if ledger.quotas.len() >= QUOTAS_MAX && !ledger.quotas.contains_key(key) {
-        return Err(refused(format!("the mesh is limited to {QUOTAS_MAX} quotas")));
+        return Err(MeshError::proposal_refused(format!("the mesh is limited to {QUOTAS_MAX} quotas")));
     }
     Ok(Change::QuotaLimit { changed: ledger.set_limit(key, Some(limit), now_unix_ms) })
 }
@@ -166,14 +166,16 @@ fn put_policy(
     check_version(&format!("policy `{id}`"), version, expect_version)?;
     check_name(id)?;
     if policy.text.len() > POLICY_BYTES_MAX || policy.changed_by.len() > GOVERNANCE_NAME_BYTES_MAX {
-        return Err(refused(format!("policy `{id}` is over {POLICY_BYTES_MAX} bytes")));
+        return Err(MeshError::proposal_refused(format!("policy `{id}` is over {POLICY_BYTES_MAX} bytes")));
     }
     if known.is_none() && governance.policies.len() >= POLICIES_MAX {
-        return Err(refused(format!("the mesh is limited to {POLICIES_MAX} policies")));
+        return Err(MeshError::proposal_refused(format!("the mesh is limited to {POLICIES_MAX} policies")));
     }
     let others = governance.policies.iter().filter(|(other, _)| *other != id).map(|(_, p)| p.text.len());
     if others.sum::<usize>() + policy.text.len() > POLICIES_BYTES_MAX {
-        return Err(refused(format!("the mesh's policies would exceed {POLICIES_BYTES_MAX} bytes in total")));
+        return Err(MeshError::proposal_refused(format!(
+            "the mesh's policies would exceed {POLICIES_BYTES_MAX} bytes in total"
+        )));
     }
     policy.version = version + 1;
     governance.policies.insert(id.to_owned(), policy);
@@ -189,14 +191,16 @@ fn put_tag(governance: &mut Governance, tag: &str, places: &[TagPlace], expect_v
     check_version(&format!("tag `{tag}`"), version, expect_version)?;
     check_name(tag)?;
     if places.len() > TAG_PLACES_MAX {
-        return Err(refused(format!("tag `{tag}` has more than {TAG_PLACES_MAX} places: use patterns")));
+        return Err(MeshError::proposal_refused(format!(
+            "tag `{tag}` has more than {TAG_PLACES_MAX} places: use patterns"
+        )));
     }
     for place in places {
         check_name(&place.tables)?;
         place.columns.as_deref().map(check_name).transpose()?;
     }
     if known.is_none() && governance.tags.len() >= TAGS_MAX {
-        return Err(refused(format!("the mesh is limited to {TAGS_MAX} tags")));
+        return Err(MeshError::proposal_refused(format!("the mesh is limited to {TAGS_MAX} tags")));
     }
     let version = version + 1;
     governance.tags.insert(tag.to_owned(), Versioned { version, value: places.to_vec() });
@@ -206,7 +210,9 @@ fn put_tag(governance: &mut Governance, tag: &str, places: &[TagPlace], expect_v
 fn put_attribute(governance: &mut Governance, name: &str, kind: AttributeKind) -> Result<Change> {
     check_name(name)?;
     if governance.attributes.len() >= ATTRIBUTES_MAX && !governance.attributes.contains_key(name) {
-        return Err(refused(format!("the mesh is limited to {ATTRIBUTES_MAX} declared attributes")));
+        return Err(MeshError::proposal_refused(format!(
+            "the mesh is limited to {ATTRIBUTES_MAX} declared attributes"
+        )));
     }
     let changed = governance.attributes.insert(name.to_owned(), kind) != Some(kind);
     Ok(Change::Source { version: 0, changed })
@@ -224,7 +230,9 @@ fn put_settings(
     check_version("the governance settings", version, expect_version)?;
     check_name(&settings.environment)?;
     if settings.budgets.len() > SETTINGS_LISTED_MAX || settings.weights.len() > SETTINGS_LISTED_MAX {
-        return Err(refused(format!("the settings are limited to {SETTINGS_LISTED_MAX} budgets and as many weights")));
+        return Err(MeshError::proposal_refused(format!(
+            "the settings are limited to {SETTINGS_LISTED_MAX} budgets and as many weights"
+        )));
     }
     let names = settings.budgets.iter().flat_map(|b| [&b.organisation, &b.role, &b.agent]).flatten();
     for name in names.chain(settings.weights.keys()) {

@@ -2,7 +2,7 @@
 //! whose run it is.
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     state::{
         ControlState, EndedRun, Extent, OpenRun, Publication, Resource, ResourceId, RunCommand, View,
         name_trigger_subject, qualify_view,
@@ -10,7 +10,7 @@ use greylag_protocol::{
     wire,
 };
 
-use super::{apply::refused, triggers::update_outbox};
+use super::triggers::update_outbox;
 
 /// Of the inputs and findings of all schedules.
 const TOTAL_BYTES_MAX: usize = 4 << 20;
@@ -51,7 +51,10 @@ pub(super) fn apply_command(state: &mut ControlState, subject: &str, command: &R
     let sequences =
         state.schedules.values().map(|of| of.published.as_ref().map_or(0, |of| of.sequence).max(of.sequence));
     let sequence = sequences.max().unwrap_or_default();
-    let schedule = state.schedules.get_mut(subject).ok_or_else(|| refused(format!("`{subject}` has no runs")))?;
+    let schedule = state
+        .schedules
+        .get_mut(subject)
+        .ok_or_else(|| MeshError::proposal_refused(format!("`{subject}` has no runs")))?;
     match *command {
         RunCommand::Fire { .. } | RunCommand::Deliver { .. } => return update_outbox(state, subject, command),
         RunCommand::Request { after, extent } => {
@@ -82,7 +85,7 @@ pub(super) fn apply_command(state: &mut ControlState, subject: &str, command: &R
             let run = EndedRun::clone(run);
             if is_too_large {
                 let message = format!("the inputs and findings of all runs would exceed {TOTAL_BYTES_MAX} bytes");
-                let error = Some(MeshError::new(ErrorCode::InvalidResource, message));
+                let error = Some(MeshError::invalid_resource(message));
                 schedule.last = Some(EndedRun { error, findings: Vec::new(), ..run });
             } else {
                 let published = published.as_deref().map(|of| Publication { sequence: sequence + 1, ..of.clone() });

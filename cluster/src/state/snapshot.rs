@@ -23,7 +23,7 @@ pub fn encode_snapshot(state: &ControlState) -> Result<Vec<u8>> {
 /// GL4009 for another version, GL4011 for anything that does not parse.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<ControlState> {
     let Some((version, body)) = bytes.split_first_chunk::<2>() else {
-        return Err(MeshError::new(ErrorCode::MalformedFrame, "a snapshot is too short to contain its version"));
+        return Err(MeshError::malformed_frame("a snapshot is too short to contain its version"));
     };
     let version = u16::from_le_bytes(*version);
     if version != STATE_VERSION {

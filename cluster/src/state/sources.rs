@@ -7,7 +7,7 @@ use greylag_protocol::{
 
 use super::{
     SOURCE_BYTES_MAX, SOURCES_MAX,
-    apply::{Change, labels_bytes, refused},
+    apply::{Change, labels_bytes},
     members::known,
     resources::check_version,
 };
@@ -23,7 +23,7 @@ pub(super) fn apply_source(state: &mut ControlState, spec: &SourceSpec, expect_v
         .map_err(|error| error.of_source(spec.name.clone()))?;
     check_size(spec)?;
     if known.is_none() && state.sources.len() >= SOURCES_MAX {
-        return Err(refused(format!("the mesh is limited to {SOURCES_MAX} sources")));
+        return Err(MeshError::proposal_refused(format!("the mesh is limited to {SOURCES_MAX} sources")));
     }
     let version = version + 1;
     state.sources.insert(spec.name.clone(), Source { spec: spec.clone(), version });
@@ -95,7 +95,7 @@ fn check_size(spec: &SourceSpec) -> Result<()> {
     let bytes = spec.kind.len() + labels_bytes(&spec.options) + labels_bytes(&spec.labels);
     if bytes > SOURCE_BYTES_MAX {
         let message = format!("the spec of source `{}` is over {SOURCE_BYTES_MAX} bytes", spec.name);
-        return Err(MeshError::new(ErrorCode::InvalidResource, message).of_source(spec.name.clone()));
+        return Err(MeshError::invalid_resource(message).of_source(spec.name.clone()));
     }
     Ok(())
 }

@@ -1,13 +1,13 @@
 //! Triggers and their outboxes in the state.
 
 use greylag_protocol::{
-    Result,
+    MeshError, Result,
     state::{Condition, ControlState, PENDING_MAX, RunCommand, Trigger, name_trigger_subject},
     wire,
 };
 
 use super::{
-    apply::{Change, refused},
+    apply::Change,
     metadata::{Limits, delete_named, put_within},
 };
 
@@ -42,14 +42,19 @@ pub(super) fn delete_trigger(state: &mut ControlState, name: &str) -> Change {
 
 pub(super) fn update_outbox(state: &mut ControlState, subject: &str, command: &RunCommand) -> Result<()> {
     let open = state.schedules.get(subject).and_then(|schedule| schedule.open).map(|run| run.id);
-    let outbox = state.outboxes.get_mut(subject).ok_or_else(|| refused(format!("`{subject}` has no outbox")))?;
+    let outbox = state
+        .outboxes
+        .get_mut(subject)
+        .ok_or_else(|| MeshError::proposal_refused(format!("`{subject}` has no outbox")))?;
     match command {
         RunCommand::Fire { run, after, mark, checked_unix_ms, firings }
             if open == Some(*run) && outbox.mark == *after =>
         {
             let is_large = firings.iter().any(|firing| wire::measure(firing).is_none_or(|all| all > FIRING_BYTES_MAX));
             if is_large || outbox.pending.len() + firings.len() > PENDING_MAX {
-                return Err(refused(format!("an outbox has {PENDING_MAX} firings of {FIRING_BYTES_MAX} bytes")));
+                return Err(MeshError::proposal_refused(format!(
+                    "an outbox has {PENDING_MAX} firings of {FIRING_BYTES_MAX} bytes"
+                )));
             }
             outbox.pending.extend_from_slice(firings);
             (outbox.mark, outbox.checked_unix_ms) = (*mark, *checked_unix_ms);

@@ -1,15 +1,11 @@
 //! Views in the state. The coordinator has planned their queries before it proposes them.
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     state::{Versioned, View, Views},
 };
 
-use super::{
-    apply::{Change, refused},
-    governance::check_name,
-    resources::check_version,
-};
+use super::{apply::Change, governance::check_name, resources::check_version};
 
 /// Views at a time.
 const VIEWS_MAX: usize = 1_000;
@@ -28,10 +24,10 @@ pub(super) fn put(views: &mut Views, view: &View, expect_version: Option<u64>) -
     let text = view.query.as_ref().map_or(0, |query| query.text.len());
     let bytes = view.sql.len() + text + measures + view.description.as_ref().map_or(0, String::len);
     if bytes > VIEW_BYTES_MAX {
-        return Err(refused(format!("view `{}` is over {VIEW_BYTES_MAX} bytes", view.name)));
+        return Err(MeshError::proposal_refused(format!("view `{}` is over {VIEW_BYTES_MAX} bytes", view.name)));
     }
     if known.is_none() && views.len() >= VIEWS_MAX {
-        return Err(refused(format!("the mesh is limited to {VIEWS_MAX} views")));
+        return Err(MeshError::proposal_refused(format!("the mesh is limited to {VIEWS_MAX} views")));
     }
     views.insert(view.name.clone(), Versioned { version: version + 1, value: view.clone() });
     Ok(Change::Source { version: version + 1, changed: true })
@@ -43,7 +39,7 @@ pub(super) fn delete(views: &mut Views, name: &str) -> Result<Change> {
     let user = views.values().map(|view| &view.value).find(uses);
     if let Some(user) = user {
         let message = format!("view `{}` uses `{name}`: change or drop it first", user.name);
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     let removed = views.remove(name);
     Ok(Change::Source { version: removed.as_ref().map_or(0, |view| view.version), changed: removed.is_some() })

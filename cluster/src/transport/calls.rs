@@ -3,7 +3,7 @@
 
 use std::{io, time::Duration};
 
-use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, frame::StreamTag};
+use greylag_protocol::{MeshError, NodeId, Result, frame::StreamTag};
 use quinn::{Connection, RecvStream, SendStream};
 
 use super::{links::Links, refusal};
@@ -29,7 +29,7 @@ pub(super) async fn open(connection: &Connection, tag: StreamTag) -> Result<(Sen
     };
     tokio::time::timeout(OPEN_TIMEOUT, opening)
         .await
-        .unwrap_or_else(|_| Err(refusal::unreachable_peer("the peer accepts no more streams at the moment")))
+        .unwrap_or_else(|_| Err(MeshError::peer_unreachable("the peer accepts no more streams at the moment")))
 }
 
 /// Sets the priority of what is sent on a stream with this tag.
@@ -48,14 +48,14 @@ pub(super) async fn beat(connection: &Connection) -> Result<()> {
         match recv.read_to_end(BEAT_ANSWER.len()).await {
             Ok(answer) if answer == BEAT_ANSWER => Ok(()),
             Ok(_) | Err(quinn::ReadToEndError::TooLong) => {
-                Err(MeshError::new(ErrorCode::MalformedFrame, "unexpected reply to a beat"))
+                Err(MeshError::malformed_frame("unexpected reply to a beat"))
             }
             Err(quinn::ReadToEndError::Read(error)) => Err(refusal::of_read(&error)),
         }
     };
     tokio::time::timeout(BEAT_TIMEOUT, requesting)
         .await
-        .unwrap_or_else(|_| Err(refusal::unreachable_peer("the peer did not reply in time")))
+        .unwrap_or_else(|_| Err(MeshError::peer_unreachable("the peer did not reply in time")))
 }
 
 #[async_trait::async_trait]

@@ -64,7 +64,7 @@ pub(super) async fn keep_linked(board: Arc<Switchboard>, peer: Peer) {
 
 /// Tries each address of a peer once.
 async fn dial(board: &Arc<Switchboard>, peer: &Peer) -> Result<Connection> {
-    let mut last = refusal::unreachable_peer("the peer has no address");
+    let mut last = MeshError::peer_unreachable("the peer has no address");
     let addresses = board.endpoint.resolve(&board.address_of(peer)).await?;
     board.links.dialled(peer.id, &addresses);
     for address in addresses {
@@ -81,7 +81,7 @@ async fn dial(board: &Arc<Switchboard>, peer: &Peer) -> Result<Connection> {
             }
             Ok(found) => {
                 connection.close(refusal::CODE_BYE.into(), b"this is not the expected node");
-                Err(refusal::unreachable_peer(&format!("its address belongs to another node, {}", found.node)))
+                Err(MeshError::peer_unreachable(format!("its address belongs to another node, {}", found.node)))
             }
             Err(error) => Err(error),
         };

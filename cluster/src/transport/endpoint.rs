@@ -10,7 +10,7 @@ use std::{
 };
 
 use greylag_config::{Limits, Timing};
-use greylag_protocol::{ErrorCode, MeshError, Result, level::Level, messages::join::JOIN_BYTES_MAX};
+use greylag_protocol::{MeshError, Result, level::Level, messages::join::JOIN_BYTES_MAX};
 use parking_lot::RwLock;
 use quinn::{
     ClientConfig, Connection, EndpointConfig, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
@@ -67,9 +67,11 @@ impl Endpoint {
         limits: &Limits,
         timing: &Timing,
     ) -> Result<Self> {
-        let socket = environment.sockets.bind(listen).await.map_err(|error| {
-            MeshError::new(ErrorCode::InvalidConfig, format!("`listen`: cannot bind UDP {listen}: {error}"))
-        })?;
+        let socket = environment
+            .sockets
+            .bind(listen)
+            .await
+            .map_err(|error| MeshError::invalid_config(format!("`listen`: cannot bind UDP {listen}: {error}")))?;
         let mut config = EndpointConfig::new(Arc::new(key.reset_key()));
         config
             .max_udp_payload_size(PACKET_BYTES_MAX)
@@ -131,7 +133,7 @@ impl Endpoint {
         match tokio::time::timeout(self.dial_timeout, dialling).await {
             Ok(Ok(connection)) => alpn::read_agreement(&connection).map(|_| connection),
             Ok(Err(error)) => Err(refusal::of_connection(&error)),
-            Err(_) => Err(refusal::unreachable_peer("the peer did not reply in time")),
+            Err(_) => Err(MeshError::peer_unreachable("the peer did not reply in time")),
         }
     }
 
@@ -147,8 +149,8 @@ impl Endpoint {
         let found = tokio::time::timeout(self.dial_timeout, self.environment.sockets.resolve(host_port)).await;
         match found {
             Ok(Ok(addresses)) => Ok(addresses),
-            Ok(Err(error)) => Err(refusal::unreachable_peer(&format!("cannot resolve `{host_port}`: {error}"))),
-            Err(_) => Err(refusal::unreachable_peer(&format!("cannot resolve `{host_port}` in time"))),
+            Ok(Err(error)) => Err(MeshError::peer_unreachable(format!("cannot resolve `{host_port}`: {error}"))),
+            Err(_) => Err(MeshError::peer_unreachable(format!("cannot resolve `{host_port}` in time"))),
         }
     }
 
@@ -226,7 +228,7 @@ fn connection_window(streams: u32) -> VarInt {
 fn transport(timing: &Timing) -> Result<TransportConfig> {
     let idle = Duration::from_millis(timing.idle_timeout_ms)
         .try_into()
-        .map_err(|_| MeshError::new(ErrorCode::InvalidConfig, "`timing.idle_timeout_ms` is too large for QUIC"))?;
+        .map_err(|_| MeshError::invalid_config("`timing.idle_timeout_ms` is too large for QUIC"))?;
     let mut packets = MtuDiscoveryConfig::default();
     packets.upper_bound(PACKET_BYTES_MAX);
     let mut transport = TransportConfig::default();

@@ -49,10 +49,9 @@ impl FrameReader {
         match self.read_head().await? {
             Some(head) if kinds.contains(&head.kind) => Ok((head.kind, self.read_payload(head.len).await?)),
             Some(FrameHead { kind: FrameKind::Error, len }) => Err(decode_error(&self.read_payload(len).await?)),
-            Some(head) => Err(MeshError::new(
-                ErrorCode::MalformedFrame,
-                format!("expected a frame of {kinds:?}, got a {:?} frame", head.kind),
-            )),
+            Some(head) => {
+                Err(MeshError::malformed_frame(format!("expected a frame of {kinds:?}, got a {:?} frame", head.kind)))
+            }
             None => Err(refusal::truncated(&format!("a stream ended before the expected frame of {kinds:?}"))),
         }
     }
@@ -67,9 +66,7 @@ impl FrameReader {
     pub async fn expect_end(&mut self) -> Result<()> {
         match self.read_frame().await? {
             None => Ok(()),
-            Some((kind, _)) => {
-                Err(MeshError::new(ErrorCode::MalformedFrame, format!("unexpected {kind:?} frame after the last one")))
-            }
+            Some((kind, _)) => Err(MeshError::malformed_frame(format!("unexpected {kind:?} frame after the last one"))),
         }
     }
 

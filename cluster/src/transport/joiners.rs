@@ -79,7 +79,7 @@ impl Joiners {
                 drop(turn);
                 send.send(kind, &reply).await?;
             }
-            _ => return Err(MeshError::new(ErrorCode::MalformedFrame, "unexpected frame on a join connection")),
+            _ => return Err(MeshError::malformed_frame("unexpected frame on a join connection")),
         }
         send.finish()?;
         send.delivered().await

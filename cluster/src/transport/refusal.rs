@@ -22,17 +22,17 @@ pub fn of_connection(error: &ConnectionError) -> MeshError {
         ConnectionError::ApplicationClosed(close) => match known(close.error_code) {
             Some(code) if close.reason.is_empty() => MeshError::new(code, code.summary()),
             Some(code) => MeshError::new(code, String::from_utf8_lossy(&close.reason)),
-            None => unreachable_peer("the peer closed the connection"),
+            None => MeshError::peer_unreachable("the peer closed the connection"),
         },
         ConnectionError::ConnectionClosed(close) => of_transport(close.error_code.into(), "the peer reports", error),
         ConnectionError::TransportError(failure) => of_transport(failure.code.into(), "this node reports", error),
-        other => unreachable_peer(&format!("the connection was lost: {other}")),
+        other => MeshError::peer_unreachable(format!("the connection was lost: {other}")),
     }
 }
 
 /// The error for a failed dial.
 pub fn of_connect(error: &ConnectError) -> MeshError {
-    unreachable_peer(&format!("cannot dial the peer: {error}"))
+    MeshError::peer_unreachable(format!("cannot dial the peer: {error}"))
 }
 
 /// The error for a failed read. A reset stream has the peer's code; one that ended early is GL3007.
@@ -64,10 +64,6 @@ pub(super) fn truncated(message: &str) -> MeshError {
     MeshError::new(ErrorCode::TruncatedStream, message)
 }
 
-pub(crate) fn unreachable_peer(message: &str) -> MeshError {
-    MeshError::new(ErrorCode::PeerUnreachable, message)
-}
-
 fn known(code: VarInt) -> Option<ErrorCode> {
     u16::try_from(code.into_inner()).ok().and_then(ErrorCode::from_number)
 }
@@ -81,7 +77,7 @@ fn of_stream(code: VarInt, what: &str) -> MeshError {
 
 fn of_transport(code: u64, who: &str, error: &ConnectionError) -> MeshError {
     if !CRYPTO.contains(&code) {
-        return unreachable_peer(&format!("the connection failed: {error}"));
+        return MeshError::peer_unreachable(format!("the connection failed: {error}"));
     }
     // Alert numbers as in RFC 8446, 6: certificate problems are 42-46, an unknown CA 48, a bad signature 51.
     let (code, message) = match code - CRYPTO.start {

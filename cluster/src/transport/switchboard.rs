@@ -178,8 +178,8 @@ impl Switchboard {
 
     fn connection(&self, to: NodeId) -> Result<Connection> {
         self.links.connection(to).ok_or_else(|| match self.links.error(to) {
-            Some(error) => refusal::unreachable_peer(&format!("there is no link: {}", error.message)),
-            None => refusal::unreachable_peer("there is no link"),
+            Some(error) => MeshError::peer_unreachable(format!("there is no link: {}", error.message)),
+            None => MeshError::peer_unreachable("there is no link"),
         })
     }
 
@@ -207,7 +207,7 @@ impl Switchboard {
             self.note_too_old(peer, error.clone());
         })?;
         if self.links.close_if_blocked(peer, &connection) {
-            return Err(refusal::unreachable_peer(BLOCKED));
+            return Err(MeshError::peer_unreachable(BLOCKED));
         }
         tokio::spawn(self.clone().serve_streams(connection.clone(), peer));
         calls::beat(&connection).await.inspect_err(|_| {
@@ -215,7 +215,7 @@ impl Switchboard {
         })?;
         if !self.links.offer(peer, &connection, dialled_by, self.preferred_dialler(peer)) {
             self.probe_link(peer).await;
-            return Err(refusal::unreachable_peer("there is another connection"));
+            return Err(MeshError::peer_unreachable("there is another connection"));
         }
         tracing::info!(%peer, dialled_by = %dialled_by, address = %connection.remote_address(), "link is up");
         // The task holds the table of links, not the switchboard, and ends with the connection.

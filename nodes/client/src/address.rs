@@ -3,7 +3,7 @@
 
 use std::{fmt, net::IpAddr};
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 const TLS: &str = "grpc+tls://";
 const PLAIN: &str = "grpc+tcp://";
@@ -24,7 +24,7 @@ impl GatewayAddress {
     /// gateways accept remote clients over TLS only. GL6001 for an unknown scheme, or for one without TLS if `tls` is
     /// set.
     pub fn parse(text: &str, tls: bool) -> Result<Self> {
-        let wrong = |why: &str| Err(MeshError::new(ErrorCode::InvalidConfig, format!("`{text}` {why}")));
+        let wrong = |why: &str| Err(MeshError::invalid_config(format!("`{text}` {why}")));
         let (authority, over_tls) = match text.split_once("://") {
             None => (text, tls || !is_loopback(text)),
             Some(("grpc+tls" | "https", rest)) => (rest, true),
@@ -81,6 +81,8 @@ impl fmt::Display for GatewayAddress {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
+    use greylag_protocol::ErrorCode;
 
     use super::*;
 

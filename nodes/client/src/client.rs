@@ -117,9 +117,7 @@ impl Client {
     /// address.
     pub async fn open(gateway: &GatewayAddress, access: &Access, cookies: Cookies) -> Result<Self> {
         let mut endpoint = Endpoint::from_shared(gateway.endpoint())
-            .map_err(|_| {
-                MeshError::new(ErrorCode::InvalidConfig, format!("`{gateway}` is not a valid gateway address"))
-            })?
+            .map_err(|_| MeshError::invalid_config(format!("`{gateway}` is not a valid gateway address")))?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(GATEWAY_PING)
@@ -130,15 +128,15 @@ impl Client {
             let tls = access.tls.clone().unwrap_or_default().config();
             endpoint = endpoint.tls_config(tls).map_err(|error| {
                 let why = with_causes(&error);
-                MeshError::new(ErrorCode::InvalidConfig, format!("TLS to `{gateway}` cannot be set up: {why}"))
+                MeshError::invalid_config(format!("TLS to `{gateway}` cannot be set up: {why}"))
             })?;
         } else if access.tls.is_some() {
             let message = format!("`{gateway}` is a gateway without TLS, but TLS is required");
-            return Err(MeshError::new(ErrorCode::InvalidConfig, message));
+            return Err(MeshError::invalid_config(message));
         }
         let channel = endpoint.connect().await.map_err(|error| {
             let why = with_causes(&error);
-            MeshError::new(ErrorCode::PeerUnreachable, format!("no gateway reachable at `{gateway}`: {why}"))
+            MeshError::peer_unreachable(format!("no gateway reachable at `{gateway}`: {why}"))
         })?;
         let service = FlightServiceClient::new(channel)
             .max_encoding_message_size(REQUEST_BYTES_MAX)
@@ -153,7 +151,7 @@ impl Client {
 
     /// Sends a header with every call from now on, such as `greylag-agent-id`.
     pub fn set_header(&mut self, name: &str, value: &str) -> Result<()> {
-        let wrong = || MeshError::new(ErrorCode::InvalidConfig, format!("header `{name}` is not plain text"));
+        let wrong = || MeshError::invalid_config(format!("header `{name}` is not plain text"));
         let key: AsciiMetadataKey = name.parse().map_err(|_| wrong())?;
         let value: AsciiMetadataValue = value.parse().map_err(|_| wrong())?;
         self.headers.insert(key, value);
@@ -403,7 +401,7 @@ pub(crate) fn statement_ticket(sql: &str) -> Ticket {
 }
 
 pub(crate) fn no_schema() -> MeshError {
-    MeshError::new(ErrorCode::MalformedFrame, "the server's reply does not begin with a schema")
+    MeshError::malformed_frame("the server's reply does not begin with a schema")
 }
 
 /// Prefix of the message if a connection broke during a call. Errors sent by a server never have it.
@@ -440,12 +438,12 @@ pub(crate) fn is_lost_with_call(error: &MeshError) -> bool {
 }
 
 fn unreadable(error: arrow::error::ArrowError) -> MeshError {
-    MeshError::new(ErrorCode::MalformedFrame, format!("the server's schema cannot be read: {error}"))
+    MeshError::malformed_frame(format!("the server's schema cannot be read: {error}"))
 }
 
 pub(crate) fn flight_error(error: FlightError) -> MeshError {
     match error {
         FlightError::Tonic(status) => failure(&status),
-        other => MeshError::new(ErrorCode::MalformedFrame, format!("the server's reply cannot be read: {other}")),
+        other => MeshError::malformed_frame(format!("the server's reply cannot be read: {other}")),
     }
 }

@@ -6,7 +6,7 @@ use std::{fmt, str::FromStr};
 use arrow_flight::{FlightDescriptor, FlightEndpoint, FlightInfo, PollInfo, Ticket};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 /// Written by [`fmt::Display`], parsed by [`FromStr`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl FromStr for JobHandle {
     type Err = MeshError;
 
     fn from_str(text: &str) -> Result<Self> {
-        let wrong = |_| MeshError::new(ErrorCode::InvalidStatement, "this is not a job handle");
+        let wrong = |_| MeshError::invalid_statement("this is not a job handle");
         URL_SAFE_NO_PAD.decode(text.trim()).map(|bytes| Self(bytes.into())).map_err(wrong)
     }
 }

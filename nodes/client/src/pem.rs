@@ -2,7 +2,7 @@
 
 use std::{fs::File, io::Read, path::Path};
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
@@ -47,5 +47,5 @@ pub fn key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>> {
 }
 
 pub fn unusable(path: &Path, what: impl std::fmt::Display) -> MeshError {
-    MeshError::new(ErrorCode::InvalidConfig, format!("`{}` {what}", path.display()))
+    MeshError::invalid_config(format!("`{}` {what}", path.display()))
 }

@@ -12,7 +12,7 @@ use arrow_flight::{
     utils::batches_to_flight_data,
 };
 use bytes::Bytes;
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use prost::Message;
 
 use crate::{
@@ -23,13 +23,14 @@ use crate::{
 impl Client {
     /// Plans a statement for one row of values, with a column for each placeholder. [`Client::fetch`] runs it.
     pub async fn bind_parameters(&self, sql: &str, parameters: &RecordBatch) -> Result<FlightInfo> {
-        let refuse = |message: String| MeshError::new(ErrorCode::Parameters, message);
         let mut upload = batches_to_flight_data(&parameters.schema(), vec![parameters.clone()])
-            .map_err(|error| refuse(format!("bound values cannot be encoded: {error}")))?;
+            .map_err(|error| MeshError::invalid_parameters(format!("bound values cannot be encoded: {error}")))?;
         // An upload that gRPC refuses would look like a lost server.
         if upload.iter().map(|data| data.data_header.len() + data.data_body.len()).sum::<usize>() > PARAMETER_BYTES_MAX
         {
-            return Err(refuse(format!("bound values are over the limit of {PARAMETER_BYTES_MAX} bytes")));
+            return Err(MeshError::invalid_parameters(format!(
+                "bound values are over the limit of {PARAMETER_BYTES_MAX} bytes"
+            )));
         }
         let handle = self.prepare_statement(sql).await?;
         if let Some(first) = upload.first_mut() {
@@ -58,5 +59,5 @@ fn describe_handle(prepared_statement_handle: Bytes) -> FlightDescriptor {
 }
 
 fn reject_reply() -> MeshError {
-    MeshError::new(ErrorCode::MalformedFrame, "the server's reply about a prepared statement cannot be read")
+    MeshError::malformed_frame("the server's reply about a prepared statement cannot be read")
 }

@@ -15,7 +15,7 @@ pub(crate) fn report_at(code: ErrorCode, message: impl Display, (line, column): 
 }
 
 pub(crate) fn report_limit(what: impl Display) -> MeshError {
-    MeshError::new(ErrorCode::Unsupported, format!("a statement with more than {what} is not supported"))
+    MeshError::unsupported(format!("a statement with more than {what} is not supported"))
 }
 
 /// An error's message without its place, and the line that it names.

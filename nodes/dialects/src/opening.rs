@@ -43,7 +43,7 @@ pub(crate) fn split_explain(dialect: StatementDialect, text: &str) -> Result<(St
             _ if token.is("format") => tokens.next().map(|(.., to)| to),
             _ if token.is("using") => {
                 let layout = tokens.next_if(|(layout, ..)| layout.is("text") || layout.is("tabular"));
-                let unknown = || MeshError::new(ErrorCode::Unsupported, "this layout of EXPLAIN is not supported");
+                let unknown = || MeshError::unsupported("this layout of EXPLAIN is not supported");
                 end = layout.ok_or_else(unknown)?.2;
                 break;
             }
@@ -64,6 +64,6 @@ pub(crate) fn read_first_word(dialect: StatementDialect, text: &str) -> Result<S
         }
         Some((Token::Word(word), ..)) => Ok(word),
         Some(_) => Ok(String::new()),
-        None => Err(MeshError::new(ErrorCode::Syntax, "the statement is empty")),
+        None => Err(MeshError::syntax("the statement is empty")),
     }
 }

@@ -98,7 +98,7 @@ impl Engine {
             }
             Planned::Bound(_) if analyze && kept_back => {
                 let message = "policies keep rows or values back: counts of the statement's steps would tell of them";
-                return Err(MeshError::new(ErrorCode::Denied, message));
+                return Err(MeshError::denied(message));
             }
             Planned::Bound(plan) if analyze => Arc::new(AnalyzePlan::new(plan, edges, delivery, layout)),
             Planned::Bound(plan) => {
@@ -267,7 +267,7 @@ fn covered(request: &PlanRequest, table: &TableName) -> Result<()> {
 fn no_values(parameters: &Option<RecordBatch>) -> Result<()> {
     match parameters {
         Some(values) if values.num_columns() > 0 => {
-            Err(MeshError::new(ErrorCode::Parameters, "the statement has no placeholders, and values were given"))
+            Err(MeshError::invalid_parameters("the statement has no placeholders, and values were given"))
         }
         _ => Ok(()),
     }

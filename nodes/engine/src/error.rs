@@ -27,7 +27,7 @@ pub(crate) fn external(error: MeshError) -> DataFusionError {
 
 /// A GL1005 error.
 pub(crate) fn unsupported(what: impl std::fmt::Display) -> MeshError {
-    MeshError::new(ErrorCode::Unsupported, format!("{what} is not supported"))
+    MeshError::unsupported(format!("{what} is not supported"))
 }
 
 fn find_ours<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a MeshError> {

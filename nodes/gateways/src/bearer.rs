@@ -90,13 +90,16 @@ impl Issuer {
     /// Issues a token with this id, by which it can be revoked.
     pub fn issue_as(&self, id: &str, principal: &Principal, ttl: Duration, now_unix_secs: u64) -> Result<String> {
         if principal.id.is_empty() || id.is_empty() || id.len() > ID_BYTES_MAX {
-            return Err(invalid("a token needs a subject and an id"));
+            return Err(MeshError::invalid_resource("a token needs a subject and an id"));
         }
         if ttl < Duration::from_secs(1) || ttl > TTL_MAX {
-            return Err(invalid(format!("the lifetime of a token must be from 1 to {} seconds", TTL_MAX.as_secs())));
+            return Err(MeshError::invalid_resource(format!(
+                "the lifetime of a token must be from 1 to {} seconds",
+                TTL_MAX.as_secs()
+            )));
         }
         if let Some(name) = principal.attributes.keys().find(|name| RESERVED.contains(&name.as_str())) {
-            return Err(invalid(format!("`{name}` cannot be an attribute: the name is reserved")));
+            return Err(MeshError::invalid_resource(format!("`{name}` cannot be an attribute: the name is reserved")));
         }
         let attributes = principal.attributes.iter().map(|(name, value)| (name.clone(), value.as_str().into()));
         let claims = Claims {
@@ -117,7 +120,10 @@ impl Issuer {
         let token = jsonwebtoken::encode(&Header::new(Algorithm::EdDSA), &claims, &self.key)
             .map_err(|e| MeshError::internal(format!("a bearer token could not be signed: {e}")))?;
         if token.len() > TOKEN_BYTES_MAX {
-            return Err(invalid(format!("a token of {} bytes is over the limit of {TOKEN_BYTES_MAX}", token.len())));
+            return Err(MeshError::invalid_resource(format!(
+                "a token of {} bytes is over the limit of {TOKEN_BYTES_MAX}",
+                token.len()
+            )));
         }
         Ok(token)
     }
@@ -127,10 +133,6 @@ impl Issuer {
 pub fn stated_id(token: &str) -> Option<String> {
     let claims: serde_json::Value = insecure_decode_claims(token).ok()?;
     claims.get("jti")?.as_str().map(str::to_owned)
-}
-
-fn invalid(message: impl Into<String>) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
 }
 
 /// Returns the mesh's id and raw Ed25519 public key; called for every token. `None` before the mesh has formed.
@@ -245,7 +247,7 @@ fn fingerprint(token: &str) -> String {
 }
 
 fn refused(why: &str) -> MeshError {
-    MeshError::new(ErrorCode::Unauthenticated, format!("invalid bearer token: {why}"))
+    MeshError::unauthenticated(format!("invalid bearer token: {why}"))
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ impl Front {
             listener.local_addr().map_err(|e| MeshError::internal(format!("the listener has no address: {e}")))?;
         if self.tls.is_none() && !address.ip().is_loopback() {
             let message = format!("`{key}` = `{address}`: listening beyond loopback requires TLS");
-            return Err(MeshError::new(ErrorCode::InvalidConfig, message));
+            return Err(MeshError::invalid_config(message));
         }
         Ok(address)
     }

@@ -134,7 +134,7 @@ pub async fn serve_stream(
     input: impl AsyncRead + Send + Unpin + 'static,
     output: impl AsyncWrite + Send + Unpin + 'static,
 ) -> Result<()> {
-    let fail = |why: String| MeshError::new(ErrorCode::MalformedFrame, format!("the MCP client has failed: {why}"));
+    let fail = |why: String| MeshError::malformed_frame(format!("the MCP client has failed: {why}"));
     let running =
         Handler(Arc::new(connection)).serve((input, output)).await.map_err(|error| fail(error.to_string()))?;
     running.waiting().await.map(drop).map_err(|error| fail(error.to_string()))

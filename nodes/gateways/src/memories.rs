@@ -1,7 +1,7 @@
 //! Requests and replies about memories as JSON, which HTTP and MCP share.
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     memories::{MemoryCall, MemoryReply, Recalled},
     statement::{Session, StatementService},
 };
@@ -107,7 +107,7 @@ pub(crate) async fn forget_memories(
     MemorySelection { id, all }: MemorySelection,
 ) -> Result<ForgottenMemories> {
     if id.is_some() == all {
-        return Err(MeshError::new(ErrorCode::InvalidResource, "give either `id` or `all: true`"));
+        return Err(MeshError::invalid_resource("give either `id` or `all: true`"));
     }
     match service.call_memory(session, MemoryCall::Forget { id }).await? {
         MemoryReply::Forgotten { count } => Ok(ForgottenMemories { forgotten: count }),

@@ -5,7 +5,7 @@ use std::{net::IpAddr, path::Path, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use greylag_client::with_causes;
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use hyper::{HeaderMap, Response};
 use reqwest::{Client, Url, redirect::Policy};
 
@@ -25,7 +25,7 @@ impl Endpoint {
     /// `path` is added to `base` unless it ends with it. Trusts the CAs in `ca`, or the public ones. GL6001 naming the
     /// key of this `section` of the configuration.
     pub fn new(section: &str, [base, path]: [&str; 2], ca: Option<&Path>, allow_http: bool) -> Result<Self> {
-        let wrong = |why: &str| MeshError::new(ErrorCode::InvalidConfig, format!("`{section}.url` {why}"));
+        let wrong = |why: &str| MeshError::invalid_config(format!("`{section}.url` {why}"));
         let mut url = Url::parse(base).map_err(|_| wrong("is not a URL"))?;
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
@@ -71,6 +71,8 @@ impl Endpoint {
 
 #[cfg(test)]
 mod tests {
+    use greylag_protocol::ErrorCode;
+
     use super::*;
 
     #[test]

@@ -8,7 +8,7 @@ use arrow::{
     },
     datatypes::{Field, Schema},
 };
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use serde_json::Value;
 
 /// One row with columns `$1`, `$2` and so on, from columns of one value each.
@@ -42,7 +42,7 @@ fn read_json_value(value: &Value) -> Result<ArrayRef> {
         },
         Value::Array(_) | Value::Object(_) => {
             let message = "parameters must be texts, numbers, booleans or null";
-            return Err(MeshError::new(ErrorCode::Parameters, message));
+            return Err(MeshError::invalid_parameters(message));
         }
     })
 }

@@ -7,7 +7,7 @@ use arrow::{
     ffi_stream::FFI_ArrowArrayStream,
     util::display::array_value_to_string,
 };
-use greylag_protocol::{ErrorCode, MeshError, partial::list_missing, text::csv::spell_value};
+use greylag_protocol::{MeshError, partial::list_missing, text::csv::spell_value};
 use pyo3::{prelude::*, types::PyCapsule};
 
 use crate::{
@@ -110,9 +110,7 @@ pub fn export_reader(py: Python<'_>, reader: Box<dyn RecordBatchReader + Send>) 
 }
 
 fn convert_schema(schema: &SchemaRef) -> PyResult<FFI_ArrowSchema> {
-    let refuse = |why: String| {
-        raise_error(MeshError::new(ErrorCode::Unsupported, format!("Arrow's C interface cannot pass {why}")))
-    };
+    let refuse = |why: String| raise_error(MeshError::unsupported(format!("Arrow's C interface cannot pass {why}")));
     if schema.flattened_fields().iter().any(|field| field.name().contains('\0')) {
         return Err(refuse("a name with a NUL character".to_owned()));
     }

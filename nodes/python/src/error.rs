@@ -16,7 +16,7 @@ pub fn raise_error(error: MeshError) -> PyErr {
 
 /// Errors without a code are about the caller's paths and files.
 pub fn assign_code(error: anyhow::Error) -> MeshError {
-    error.downcast().unwrap_or_else(|other| MeshError::new(ErrorCode::InvalidResource, format!("{other:#}")))
+    error.downcast().unwrap_or_else(|other| MeshError::invalid_resource(format!("{other:#}")))
 }
 
 pub fn report_cancelled() -> MeshError {

@@ -9,7 +9,7 @@ use arrow::{
     datatypes::{DataType, Field},
     error::ArrowError,
 };
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 /// The name of an Arrow type, values as its text or its bytes, and whether they are the elements of a list.
 pub type Parameter = (String, Vec<Option<Vec<u8>>>, bool);
@@ -22,9 +22,7 @@ pub fn build_row(parameters: &[Parameter]) -> Result<Option<RecordBatch>> {
     let columns = (1..).zip(parameters).map(|(number, parameter)| match build_column(parameter) {
         Ok(column) => Ok((format!("${number}"), column, true)),
         // Arrow's message would repeat the value.
-        Err(_) => {
-            Err(MeshError::new(ErrorCode::Parameters, format!("parameter {number} does not fit `{}`", parameter.0)))
-        }
+        Err(_) => Err(MeshError::invalid_parameters(format!("parameter {number} does not fit `{}`", parameter.0))),
     });
     let row = RecordBatch::try_from_iter_with_nullable(columns.collect::<Result<Vec<_>>>()?);
     row.map(Some).map_err(|error| MeshError::internal(error.to_string()))

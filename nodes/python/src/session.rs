@@ -9,7 +9,7 @@ use futures::TryStreamExt;
 use greylag_client::{Access, Answer, ClientTls, FailoverClient};
 use greylag_gateways::embedded::EmbeddedGateway;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     principal::{Principal, PrincipalKind},
     statement::SessionOptions,
 };
@@ -81,7 +81,7 @@ impl Session {
     fn get_own_node(&self, call: &str) -> PyResult<(Arc<EmbeddedGateway>, SharedNode)> {
         let (Backend::Embedded(gateway, Some(node)), _) = self.get_backend()? else {
             let message = format!("`{call}` is only for the connection that has started an embedded node");
-            return Err(raise_error(MeshError::new(ErrorCode::Unsupported, message)));
+            return Err(raise_error(MeshError::unsupported(message)));
         };
         Ok((gateway, node))
     }

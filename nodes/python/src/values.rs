@@ -132,7 +132,7 @@ fn convert_times<'py>(py: Python<'py>, array: &ArrayRef) -> Values<'py> {
         }),
         other => {
             let message = format!("a value of the type `{other}` has no Python type; read it as Arrow");
-            Err(raise_error(MeshError::new(ErrorCode::Unsupported, message)))
+            Err(raise_error(MeshError::unsupported(message)))
         }
     }
 }

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 use greylag_cluster::{Mesh, environment::Disk};
 use greylag_gateways::bearer;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     principal::{ADMIN_ROLE, Principal, PrincipalKind, attribute},
     state::{BearerToken, Command, CredentialStatus, GovernCommand, Outcome},
 };
@@ -116,9 +116,7 @@ async fn use_disk<T: Send + 'static>(
     work: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
 ) -> Result<T> {
     let done = mesh.environment().use_disk(move |disk| Ok(work(disk))).await?;
-    done.map_err(|error| {
-        MeshError::new(ErrorCode::InvalidConfig, format!("`{ADMIN_TOKEN_FILE}` cannot be used: {error}"))
-    })
+    done.map_err(|error| MeshError::invalid_config(format!("`{ADMIN_TOKEN_FILE}` cannot be used: {error}")))
 }
 
 pub(crate) fn admin() -> Principal {

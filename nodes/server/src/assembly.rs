@@ -23,9 +23,7 @@ use greylag_config::{Limits, NodeConfig};
 use greylag_connectors::{Connectors, NodeSecrets, open_history_store, open_node_store};
 use greylag_engine::{Engine, EngineConfig, NodeMemory};
 use greylag_gateways::bearer;
-use greylag_protocol::{
-    ErrorCode, MeshError, MeshId, Result, messages::join::Authority, principal::Principal, state::Member,
-};
+use greylag_protocol::{MeshError, MeshId, Result, messages::join::Authority, principal::Principal, state::Member};
 use tokio::{task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -229,13 +227,12 @@ fn gather_cache_parts(config: &NodeConfig, secrets: &Arc<dyn Secrets>) -> Result
         config: config.cache.clone(),
         folder: config.data_dir.join("cache"),
         store: open_node_store("cache", &config.cache.store, secrets.clone(), config.sources)?,
-        key: key
-            .map_err(|error| MeshError::new(ErrorCode::InvalidConfig, format!("`cache.key`: {}", error.message)))?,
+        key: key.map_err(|error| MeshError::invalid_config(format!("`cache.key`: {}", error.message)))?,
     })
 }
 
 fn opening(dir: &Path, error: &std::io::Error) -> MeshError {
-    MeshError::new(ErrorCode::InvalidConfig, format!("data directory `{}` cannot be opened: {error}", dir.display()))
+    MeshError::invalid_config(format!("data directory `{}` cannot be opened: {error}", dir.display()))
 }
 
 /// Signs bearer tokens with the mesh's own key, if the coordinator has it.

@@ -16,7 +16,7 @@ use greylag_gateways::{
     postgres,
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, Result,
+    MeshError, NodeId, Result,
     state::{ControlState, Member, MemberStatus, Resource},
 };
 use tokio::{net::TcpListener, task::JoinHandle};
@@ -158,14 +158,14 @@ fn find_asset(name: &str) -> Option<Asset> {
 fn documents(text: &str) -> Result<Vec<Resource>> {
     parse_resources(text, &|name| {
         let message = format!("the file `{name}` cannot be read from here: write the policy's `text` in the document");
-        Err(MeshError::new(ErrorCode::InvalidResource, message))
+        Err(MeshError::invalid_resource(message))
     })
 }
 
 async fn listen(section: &str, address: SocketAddr) -> Result<TcpListener> {
-    let listener = TcpListener::bind(address).await.map_err(|e| {
-        MeshError::new(ErrorCode::InvalidConfig, format!("cannot listen on `{section}.listen` = `{address}`: {e}"))
-    })?;
+    let listener = TcpListener::bind(address)
+        .await
+        .map_err(|e| MeshError::invalid_config(format!("cannot listen on `{section}.listen` = `{address}`: {e}")))?;
     tracing::info!(%address, "{section} server listening");
     Ok(listener)
 }

@@ -135,17 +135,14 @@ fn provider(config: &IssuerConfig) -> Option<Result<Arc<Provider>>> {
         Provider::new(ProviderParts {
             issuer: config.issuer.clone(),
             client_id: sign_in.client_id.clone(),
-            client_secret: secret.map_err(|error| wrong(format!("`sign_in.client_secret`: {}", error.message)))?,
+            client_secret: secret
+                .map_err(|error| MeshError::invalid_config(format!("`sign_in.client_secret`: {}", error.message)))?,
             scopes: sign_in.scopes.clone(),
             ca: config.jwks_ca.as_deref(),
             session: Duration::from_secs(u64::from(sign_in.session_hours) * 3_600),
         })
     };
     Some(opened().map(Arc::new))
-}
-
-fn wrong(message: String) -> MeshError {
-    MeshError::new(ErrorCode::InvalidConfig, message)
 }
 
 /// Reports to the log when keys and bearer tokens were last used, until the node stops. If a report fails, the next use

@@ -7,7 +7,7 @@ use std::{net::SocketAddr, sync::Arc, sync::OnceLock, time::Duration};
 
 use greylag_actors::{Node, metrics};
 use greylag_gateways::metrics::{Render, serve};
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -43,7 +43,7 @@ impl MetricsEndpoint {
     pub async fn take(address: SocketAddr) -> Result<Self> {
         let listener = TcpListener::bind(address).await.map_err(|error| {
             let message = format!("cannot listen on `metrics` = `{address}`: {error}");
-            MeshError::new(ErrorCode::InvalidConfig, message)
+            MeshError::invalid_config(message)
         })?;
         recorder()?;
         Ok(Self { listener })

@@ -8,7 +8,7 @@ use greylag_gateways::{
     model::{CHAT_PATH, EMBEDDINGS_PATH, Model, ModelSettings},
     outbound::Endpoint,
 };
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 /// `None` if the configuration names none. Nothing is called yet. GL6001 naming the key.
 pub fn open_model(config: &greylag_config::Model, secrets: &dyn Secrets) -> Result<Option<Arc<Model>>> {
@@ -31,8 +31,7 @@ fn open_endpoint(
     let settings = ModelSettings {
         endpoint: Endpoint::new(section, [url, path], config.ca.as_deref(), config.allow_http)?,
         name: config.name.clone(),
-        key: key
-            .map_err(|error| MeshError::new(ErrorCode::InvalidConfig, format!("`{section}.key`: {}", error.message)))?,
+        key: key.map_err(|error| MeshError::invalid_config(format!("`{section}.key`: {}", error.message)))?,
         timeout: Duration::from_millis(config.timeout_ms),
         tasks_max: config.tasks_max as usize,
         steps_max: config.steps_max as usize,

@@ -16,7 +16,7 @@ use greylag_actors::{
 };
 use greylag_config::NodeConfig;
 use greylag_gateways::outbound::Endpoint;
-use greylag_protocol::{ErrorCode, MeshError, NodeId, Result};
+use greylag_protocol::{MeshError, NodeId, Result};
 use opentelemetry::{
     InstrumentationScope, KeyValue,
     trace::{self as otel, SpanContext, SpanId, Status, TraceFlags},
@@ -55,10 +55,6 @@ impl std::fmt::Debug for Headers {
 
 pub struct OtlpExporter(BatchSpanProcessor);
 
-fn reject(why: String) -> MeshError {
-    MeshError::new(ErrorCode::InvalidConfig, why)
-}
-
 impl Collector {
     /// `None` if the configuration names none. GL6001 naming the key.
     pub fn find(config: &NodeConfig, secrets: &dyn Secrets) -> Result<Option<Self>> {
@@ -67,7 +63,7 @@ impl Collector {
         let endpoint = Endpoint::new("traces", [url, "/v1/traces"], traces.ca.as_deref(), traces.allow_http)?;
         let mut headers = Vec::new();
         for (name, reference) in &traces.headers {
-            let wrong = |why: &str| reject(format!("`traces.headers.{name}`: {why}"));
+            let wrong = |why: &str| MeshError::invalid_config(format!("`traces.headers.{name}`: {why}"));
             let value = secrets.resolve(reference).map_err(|error| wrong(&error.message))?.trim().to_owned();
             Request::builder().header(name, &value).body(()).map_err(|_| wrong("this is not a valid header"))?;
             headers.push((name.clone(), value));
@@ -83,7 +79,7 @@ impl Collector {
             .with_headers(std::mem::take(&mut self.headers.0).into_iter().collect())
             .with_http_client(self)
             .build()
-            .map_err(|error| reject(format!("`traces`: {error}")))?;
+            .map_err(|error| MeshError::invalid_config(format!("`traces`: {error}")))?;
         let batching = BatchConfigBuilder::default().with_max_queue_size(QUEUE_MAX).with_scheduled_delay(BATCH_DELAY);
         let mut processor = BatchSpanProcessor::builder(exporter).with_batch_config(batching.build()).build();
         let attributes = [

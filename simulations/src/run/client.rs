@@ -8,7 +8,7 @@ use futures::TryStreamExt;
 use greylag_actors::Node;
 use greylag_client::serves_nobody;
 use greylag_protocol::{
-    ErrorCode, MeshError, QueryId, Result,
+    MeshError, QueryId, Result,
     partial::{find_position, list_missing},
     principal::Principal,
     resume::content,
@@ -61,7 +61,7 @@ pub fn open_session(principal: Principal, options: SessionOptions) -> Session {
 }
 
 pub async fn send_statement(run: &Run, statement: &Statement, habits: Habits, gateways: &[Rc<Machine>]) -> Reply {
-    let lose = |message| End::Failed(MeshError::new(ErrorCode::PeerUnreachable, message));
+    let lose = |message| End::Failed(MeshError::peer_unreachable(message));
     let mut reply = Reply {
         batches: Vec::new(),
         end: lose("no node accepts connections"),

@@ -9,7 +9,7 @@ use greylag_config::{
 };
 use greylag_connectors::KINDS;
 use greylag_governance::policy::parse_policies;
-use greylag_protocol::{ErrorCode, MeshError, Result, principal::Principal, state::Resource};
+use greylag_protocol::{MeshError, Result, principal::Principal, state::Resource};
 use greylag_server::cases::{flatten_error, locate_error, make_principal};
 
 use super::{
@@ -159,7 +159,7 @@ fn read_statement(
 }
 
 fn read_text(file: &Path) -> Result<String> {
-    let refuse = |why: String| MeshError::new(ErrorCode::InvalidResource, format!("`{}` {why}", file.display()));
+    let refuse = |why: String| MeshError::invalid_resource(format!("`{}` {why}", file.display()));
     let mut bytes = Vec::new();
     let read = File::open(file).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
     if read.map_err(|error| refuse(format!("cannot be read: {error}")))? as u64 > FILE_BYTES_MAX {

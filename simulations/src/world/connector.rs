@@ -174,6 +174,6 @@ async fn await_reply(source: &SimSource, deaths: u32, time: Duration) -> Result<
     let mut health = source.health.subscribe();
     match health.wait_for(|health| health.stalls == 0 || health.outages > 0).await {
         Ok(health) if health.outages == 0 && health.deaths == deaths => Ok(()),
-        _ => Err(MeshError::new(ErrorCode::SourceUnreachable, "the source has closed the connection")),
+        _ => Err(MeshError::source_unreachable("the source has closed the connection")),
     }
 }

@@ -23,7 +23,7 @@ use greylag_cluster::{
 use greylag_config::NodeConfig;
 use greylag_engine::{Engine, EngineConfig};
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, Result,
+    MeshError, NodeId, Result,
     principal::{ADMIN_ROLE, Principal, PrincipalKind},
     statement::{AdminCall, Session, SessionOptions},
 };
@@ -205,6 +205,6 @@ pub(super) struct NoSecrets;
 
 impl Secrets for NoSecrets {
     fn resolve(&self, reference: &str) -> Result<String> {
-        Err(MeshError::new(ErrorCode::InvalidResource, format!("`{reference}`: simulations have no secrets")))
+        Err(MeshError::invalid_resource(format!("`{reference}`: simulations have no secrets")))
     }
 }

@@ -11,7 +11,7 @@ use greylag_actors::ports::edge::{Connector, ConnectorFactory, ConnectorQuery, S
 use greylag_engine::session::files::{FilesConfig, for_files};
 use greylag_macros::outline_futures;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     schema::{Dialect, NativeColumn, SourceSchema, TableSchema, WireSchema},
     state::SourceSpec,
     statement::BatchStream,
@@ -59,7 +59,7 @@ impl MemoryConnectors {
     fn tables_of(&self, spec: &SourceSpec) -> Result<Vec<MemoryTable>> {
         let names = spec.options.get("tables").map(String::as_str).unwrap_or_default();
         let found: Option<Vec<MemoryTable>> = names.split(',').map(|n| self.tables.get(n.trim()).cloned()).collect();
-        found.ok_or_else(|| MeshError::new(ErrorCode::InvalidResource, format!("`tables` = `{names}`: no such table")))
+        found.ok_or_else(|| MeshError::invalid_resource(format!("`tables` = `{names}`: no such table")))
     }
 }
 
@@ -131,5 +131,5 @@ impl Connector for MemorySource {
 }
 
 fn refused(error: datafusion::error::DataFusionError) -> MeshError {
-    MeshError::new(ErrorCode::SourceRefused, error.to_string())
+    MeshError::source_refused(error.to_string())
 }

@@ -17,7 +17,7 @@ use datafusion::{
 };
 use greylag_engine::session::files::{FilesConfig, for_files};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName,
+    MeshError, Result, SourceName,
     schema::{Dialect, NativeColumn, SourceSchema, TableSchema},
     state::SourceSpec,
 };
@@ -139,9 +139,10 @@ impl SimSource {
         if let Some(rows) = self.results.lock().get(&key).filter(|rows| rows.schema_ref() == schema) {
             return Ok(rows.clone());
         }
-        let rows = self.execute_sql(sql, schema, version).await.map_err(|error| {
-            MeshError::new(ErrorCode::SourceRefused, format!("the simulated source cannot run `{sql}`: {error}"))
-        })?;
+        let rows = self
+            .execute_sql(sql, schema, version)
+            .await
+            .map_err(|error| MeshError::source_refused(format!("the simulated source cannot run `{sql}`: {error}")))?;
         let mut results = self.results.lock();
         if results.len() >= RESULTS_MAX {
             results.pop_first();

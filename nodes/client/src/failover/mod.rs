@@ -105,7 +105,7 @@ impl FailoverClient {
             cookies: Cookies::default(),
         };
         let client = Self { shared: Arc::new(shared) };
-        let mut last = MeshError::new(ErrorCode::InvalidConfig, "no gateway address given");
+        let mut last = MeshError::invalid_config("no gateway address given");
         let known = client.shared.gateways.lock().len();
         for _ in 0..known {
             match client.shared.client().await {
@@ -227,7 +227,7 @@ impl Shared {
             return Ok(client);
         }
         let gateway = self.gateways.lock().first().cloned();
-        let gateway = gateway.ok_or_else(|| MeshError::new(ErrorCode::InvalidConfig, "no gateway address given"))?;
+        let gateway = gateway.ok_or_else(|| MeshError::invalid_config("no gateway address given"))?;
         let cookies = self.cookies.clone();
         let mut client = Client::open(&gateway, &self.access, cookies).await?;
         client.set_options(&self.options)?;

@@ -134,7 +134,7 @@ impl Reading {
         }
         if self.reported && !progress.is_empty() {
             let point = AsciiMetadataValue::try_from(progress).ok().filter(|_| progress.len() <= RESUME_BYTES_MAX);
-            let wrong = || MeshError::new(ErrorCode::MalformedFrame, "a resume point must be a short text");
+            let wrong = || MeshError::malformed_frame("a resume point must be a short text");
             self.has = Some(point.ok_or_else(wrong)?);
         }
         if !self.reported || !progress.is_empty() {

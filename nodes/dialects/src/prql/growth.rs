@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, rc::Rc};
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use prqlc::pr::{Expr, ExprKind, Func, InterpolateItem, ModuleDef, StmtKind, VarDefKind};
 
 use crate::errors::report_limit;
@@ -79,7 +79,7 @@ pub(super) fn check_program(program: &ModuleDef) -> Result<()> {
 }
 
 fn refuse(what: &str) -> MeshError {
-    MeshError::new(ErrorCode::Unsupported, format!("{what} is not supported in PRQL"))
+    MeshError::unsupported(format!("{what} is not supported in PRQL"))
 }
 
 impl<'a> Measure<'a> {

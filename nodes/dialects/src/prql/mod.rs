@@ -35,7 +35,7 @@ pub(crate) fn translate(text: &str) -> Result<Translation> {
         return Err(report_limit(format_args!("{TEXT_BYTES_MAX} bytes of PRQL")));
     }
     let text = text.trim_end().trim_end_matches(';');
-    let failed = |_| Err(MeshError::new(ErrorCode::Unsupported, "the PRQL compiler fails on this statement"));
+    let failed = |_| Err(MeshError::unsupported("the PRQL compiler fails on this statement"));
     catch_unwind(AssertUnwindSafe(|| compile(text))).unwrap_or_else(failed).map(|sql| keep_text(&sql))
 }
 
@@ -74,10 +74,10 @@ fn check_tokens(tokens: &[prqlc::lr::Token]) -> Result<()> {
 }
 
 fn report_first(text: &str, errors: &ErrorMessages) -> MeshError {
-    let Some(error) = errors.inner.first() else { return MeshError::new(ErrorCode::Syntax, "this is not PRQL") };
+    let Some(error) = errors.inner.first() else { return MeshError::syntax("this is not PRQL") };
     let message: Vec<&str> = [&error.reason].into_iter().chain(&error.hints).map(String::as_str).collect();
     let message = format!("PRQL: {}", message.join("; "));
-    let Some(span) = error.span else { return MeshError::new(ErrorCode::Syntax, message) };
+    let Some(span) = error.span else { return MeshError::syntax(message) };
     let before = text.char_indices().take_while(|(at, _)| *at < span.start).map(|(_, letter)| letter);
     let step = |(line, column), letter| if letter == '\n' { (line + 1, 1) } else { (line, column + 1) };
     report_at(ErrorCode::Syntax, message, before.fold((1, 1), step))

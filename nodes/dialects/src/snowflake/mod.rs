@@ -25,7 +25,7 @@ mod units;
 mod writer;
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     dialect::{Approximation, StatementDialect, Translation},
 };
 use sqlparser::{keywords::Keyword, parser::Parser, tokenizer::Token};
@@ -44,7 +44,7 @@ pub(crate) fn translate(text: &str) -> Result<Translation> {
             Listing::Other => return writer.refuse(format_args!("this form of {}", first.to_uppercase())),
         },
         "begin" | "declare" | "execute" | "get" | "list" | "set" | "unset" | "use" => {
-            return Err(MeshError::new(ErrorCode::Unsupported, format!("{} is not supported", first.to_uppercase())));
+            return Err(MeshError::unsupported(format!("{} is not supported", first.to_uppercase())));
         }
         _ => writer.write_query(&*parse::parse_all(tokens, |parser| parser.parse_query())?)?.0,
     };

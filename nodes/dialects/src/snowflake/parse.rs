@@ -74,10 +74,7 @@ pub(super) fn read_tokens(text: &str) -> Result<(Vec<TokenWithSpan>, BTreeSet<St
         return Err(report_limit(format_args!("{TOKENS_MAX} tokens of Snowflake SQL")));
     }
     if marks > 0 && has_numbered {
-        return Err(MeshError::new(
-            ErrorCode::Unsupported,
-            "placeholders of both kinds, `?` and `$1`, are not supported",
-        ));
+        return Err(MeshError::unsupported("placeholders of both kinds, `?` and `$1`, are not supported"));
     }
     let words = list_words(&tokens);
     Ok((tokens, words))
@@ -112,7 +109,7 @@ fn list_words(tokens: &[TokenWithSpan]) -> BTreeSet<String> {
 fn report_syntax(error: ParserError) -> MeshError {
     match error {
         ParserError::RecursionLimitExceeded => report_limit(format_args!("{NESTING_MAX} nested levels")),
-        other => MeshError::new(ErrorCode::Syntax, other.to_string()),
+        other => MeshError::syntax(other.to_string()),
     }
 }
 
@@ -134,7 +131,7 @@ pub(super) fn parse_all<T>(
     match parsed {
         Ok(parsed) => parsed.map_err(report_syntax),
         Err(why) if why.is::<Exhausted>() => Err(report_limit("a few levels that the parser has to read twice")),
-        Err(_) => Err(MeshError::new(ErrorCode::Unsupported, "the parser fails on this statement")),
+        Err(_) => Err(MeshError::unsupported("the parser fails on this statement")),
     }
 }
 

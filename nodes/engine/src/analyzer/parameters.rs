@@ -11,7 +11,7 @@ use datafusion::{
     logical_expr::LogicalPlan,
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     infinity::Infinity,
     text::{list::elements, zone::Zone},
 };
@@ -48,7 +48,7 @@ impl Parameters {
             match number {
                 Some(number @ 1..=PARAMETERS_MAX) => drop(numbered.insert(number, data_type)),
                 _ => {
-                    return Err(wrong(format!(
+                    return Err(MeshError::invalid_parameters(format!(
                         "placeholder `{name}` is not `?` or one of `$1` to `${PARAMETERS_MAX}`"
                     )));
                 }
@@ -83,7 +83,7 @@ impl Parameters {
     /// fit.
     pub(crate) fn bind(&self, plan: LogicalPlan, values: &RecordBatch, zone: Option<Zone>) -> Result<LogicalPlan> {
         if values.num_columns() != self.types.len() || values.num_rows() != 1 {
-            return Err(wrong(format!(
+            return Err(MeshError::invalid_parameters(format!(
                 "the statement has {} placeholders, but {} rows of {} values were given",
                 self.types.len(),
                 values.num_rows(),
@@ -99,8 +99,12 @@ impl Parameters {
                 let value = ScalarValue::try_from_array(column, 0).map_err(mesh_error)?;
                 match data_type {
                     None | Some(DataType::Null) => Ok(value),
-                    Some(desired) => taken_as(value, desired, zone.unwrap_or(Zone::UTC))
-                        .ok_or_else(|| wrong(format!("the value for `${}` cannot be converted to {desired}", at + 1))),
+                    Some(desired) => taken_as(value, desired, zone.unwrap_or(Zone::UTC)).ok_or_else(|| {
+                        MeshError::invalid_parameters(format!(
+                            "the value for `${}` cannot be converted to {desired}",
+                            at + 1
+                        ))
+                    }),
                 }
             })
             .collect();
@@ -143,11 +147,7 @@ fn taken_as(value: ScalarValue, desired: &DataType, zone: Zone) -> Option<Scalar
 }
 
 pub(crate) fn missing(count: usize) -> MeshError {
-    wrong(format!("the statement has {count} placeholders, but no values were given"))
-}
-
-fn wrong(message: String) -> MeshError {
-    MeshError::new(ErrorCode::Parameters, message)
+    MeshError::invalid_parameters(format!("the statement has {count} placeholders, but no values were given"))
 }
 
 fn is_instant(data_type: &DataType) -> bool {

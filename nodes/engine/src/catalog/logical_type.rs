@@ -161,7 +161,7 @@ impl LogicalType {
         };
         let message =
             format!("{operation} is not supported for {subject}: `CAST(.. AS text)` treats its values as text");
-        external(MeshError::new(ErrorCode::Unsupported, message))
+        external(MeshError::unsupported(message))
     }
 
     /// GL1008, without the value, which may come from a row.

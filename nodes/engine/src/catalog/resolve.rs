@@ -84,7 +84,7 @@ pub(crate) fn resolve(catalog: &Catalog, name: &TableReference) -> Result<Resolv
         "AS OF is not supported for `{full}` here: it needs a Delta or Iceberg table outside of a view, and protocol \
          level 3"
     );
-    Err(MeshError::new(ErrorCode::Unsupported, message))
+    Err(MeshError::unsupported(message))
 }
 
 /// Finds the table. Returns GL1002 with similar names, GL1009 with the candidates, or GL3001 if the table may be in an

@@ -34,7 +34,7 @@ use datafusion::{
 };
 use futures::{StreamExt, TryStreamExt};
 use greylag_ports::planner::{SubqueryOpener, SubqueryPlan};
-use greylag_protocol::{ErrorCode, MeshError};
+use greylag_protocol::MeshError;
 
 use super::{
     distributed::staged::Dispatch,
@@ -260,7 +260,7 @@ impl Ascent {
         for key in keys.as_primitive::<Int64Type>().values() {
             if self.last.is_some_and(|last| last >= *key) {
                 let message = format!("key {key} came after {:?}: the source's index is not in order", self.last);
-                return Err(MeshError::new(ErrorCode::SourceRefused, message));
+                return Err(MeshError::source_refused(message));
             }
             self.last = Some(*key);
         }
@@ -271,6 +271,8 @@ impl Ascent {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use greylag_protocol::ErrorCode;
+
     use super::*;
     use arrow::{
         array::{Int64Array, StringArray},

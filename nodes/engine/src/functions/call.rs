@@ -284,7 +284,7 @@ pub(super) fn failed<T>(message: impl Into<String>) -> Result<T> {
 
 /// A GL1005 error for something that a function does not support.
 pub(crate) fn unsupported<T>(message: impl std::fmt::Display) -> Result<T> {
-    Err(external(MeshError::new(ErrorCode::Unsupported, format!("{message} is not supported"))))
+    Err(external(MeshError::unsupported(format!("{message} is not supported"))))
 }
 
 pub(super) fn out_of_range<T>() -> Result<T> {

@@ -6,7 +6,7 @@
 //!
 //! The unit is the time to write the name of one node. Numbers are floats because they may be astronomical.
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 /// Most work of one pass over all expressions: about a second.
 const WORK_MAX: f64 = 3e7;
@@ -191,6 +191,6 @@ impl Total {
             "the statement's expressions are nested too deeply, counting the computed columns that they use: {cause}; \
              use fewer levels, such as one CASE with several WHEN or one `coalesce` with several arguments"
         );
-        Err(MeshError::new(ErrorCode::Unsupported, message))
+        Err(MeshError::unsupported(message))
     }
 }

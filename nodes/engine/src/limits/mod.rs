@@ -15,13 +15,13 @@ mod meter;
 mod stack;
 pub mod stop;
 
-use greylag_protocol::{ErrorCode, MeshError};
+use greylag_protocol::MeshError;
 pub(crate) use meter::{run_metered, run_within, spend_steps};
 pub(crate) use stack::{Roomy, with_room};
 
 /// A GL1005 error for an exceeded limit.
 pub(crate) fn too_much(what: impl std::fmt::Display) -> MeshError {
-    MeshError::new(ErrorCode::Unsupported, format!("a statement with more than {what} is not supported"))
+    MeshError::unsupported(format!("a statement with more than {what} is not supported"))
 }
 
 /// Longest statement, bytes.

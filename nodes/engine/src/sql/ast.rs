@@ -10,7 +10,7 @@ use datafusion::sql::sqlparser::{
     },
     tokenizer::{Location, Span},
 };
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::Result;
 
 use crate::{
     error::unsupported,
@@ -45,11 +45,6 @@ impl Copies {
         }
         Err(unsupported("such deep nesting of row comparisons, BETWEEN SYMMETRIC or WITH TIES"))
     }
-}
-
-/// GL1004: the statement is wrong, not just unsupported.
-pub(crate) fn invalid(message: &str) -> MeshError {
-    MeshError::new(ErrorCode::InvalidStatement, message)
 }
 
 /// A function call.

@@ -11,7 +11,7 @@ use datafusion::sql::{
     sqlparser::ast::{Expr, Ident, ObjectName, Select, Statement},
 };
 use greylag_ports::planner::{Catalog, Grant, PlanRequest, SystemTables};
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 use super::{
     ast::{find_arguments, folded, function_name},
@@ -167,5 +167,5 @@ fn is_same_word(a: &str, b: &str) -> bool {
 
 fn report_ambiguity(name: &Ident, spellings: BTreeSet<&str>) -> MeshError {
     let quoted: Vec<String> = spellings.into_iter().map(|name| format!("`{}`", Ident::with_quote('"', name))).collect();
-    MeshError::new(ErrorCode::InvalidStatement, format!("`{name}` is ambiguous: write {}", quoted.join(" or ")))
+    MeshError::invalid_statement(format!("`{name}` is ambiguous: write {}", quoted.join(" or ")))
 }

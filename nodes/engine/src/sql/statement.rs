@@ -266,7 +266,7 @@ pub(crate) fn one_statement(text: Text) -> Result<DfStatement> {
         _ => error,
     })?;
     match (statements.pop_front(), statements.len()) {
-        (None, _) => Err(MeshError::new(ErrorCode::Syntax, "the statement is empty")),
+        (None, _) => Err(MeshError::syntax("the statement is empty")),
         (Some(statement), 0) => Ok(statement),
         (Some(_), _) => Err(unsupported("several statements in one text")),
     }

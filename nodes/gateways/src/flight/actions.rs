@@ -15,7 +15,7 @@ use greylag_client::{
     wire::{ADMIN_ACTION, ASK_ACTION, CANCEL_ACTION, CONSOLE_ACTION, TOOL_ACTION, ToolCall},
 };
 use greylag_protocol::{
-    ErrorCode, JobId, MeshError, QueryId, Result,
+    JobId, MeshError, QueryId, Result,
     statement::{AdminCall, Session},
 };
 use prost::Message;
@@ -66,8 +66,7 @@ pub(super) async fn run(
             json(&gateway.service.cancel(session, query).await?)
         }
         CONSOLE_ACTION => {
-            let missing =
-                || MeshError::new(ErrorCode::Unsupported, "a browser needs a token or API key: pass `--token`");
+            let missing = || MeshError::unsupported("a browser needs a token or API key: pass `--token`");
             let credential = secret(session::header_text(metadata.as_ref(), "authorization")?.ok_or_else(missing)?)?;
             let host = gateway.own.rsplit_once(':').map_or(gateway.own.as_str(), |(host, _)| host);
             json(&gateway.authenticator.codes.issue_link(&session.principal, credential, host)?)
@@ -94,9 +93,7 @@ pub(super) async fn run(
             Ok(answer(GetSessionOptionsResult::new(options).encode_to_vec()))
         }
         CLOSE_SESSION => with_cookie(answer(CloseSessionResult::closed().encode_to_vec()), &headers::cookie_end()),
-        other => {
-            Err(MeshError::new(ErrorCode::Unsupported, format!("action `{other}` is not supported by this gateway")))
-        }
+        other => Err(MeshError::unsupported(format!("action `{other}` is not supported by this gateway"))),
     }
 }
 
@@ -105,7 +102,7 @@ async fn admin(gateway: &Gateway, session: &Session, body: &[u8], metadata: &Met
         // Clients recognise an older node by the beginning of this message.
         let is_unknown = e.to_string().starts_with("unknown ");
         let cause = if is_unknown { "; if the name is right, this node is older than the client" } else { "" };
-        MeshError::new(ErrorCode::InvalidResource, format!("the body of `{ADMIN_ACTION}` cannot be read: {e}{cause}"))
+        MeshError::invalid_resource(format!("the body of `{ADMIN_ACTION}` cannot be read: {e}{cause}"))
     })?;
     let reply = gateway.service.admin(session, call).await?;
     if first_client::is_caller(metadata)
@@ -169,5 +166,5 @@ fn answer(body: Vec<u8>) -> Answers {
 }
 
 fn unreadable(action: &str, expected: &str) -> MeshError {
-    MeshError::new(ErrorCode::InvalidStatement, format!("the body of `{action}` is not {expected}"))
+    MeshError::invalid_statement(format!("the body of `{action}` is not {expected}"))
 }

@@ -80,7 +80,7 @@ async fn authenticate(
     authenticator: &Authenticator,
 ) -> Result<(http::Request<Upload>, Arc<Charge>)> {
     if request.headers().len() > HEADERS_MAX {
-        return Err(unauthenticated(&format!("the call has more than {HEADERS_MAX} headers")));
+        return Err(MeshError::unauthenticated(format!("the call has more than {HEADERS_MAX} headers")));
     }
     let client = request.extensions().get::<Client>().cloned();
     let client = client.ok_or_else(|| MeshError::internal("the call has no connection info"))?;
@@ -89,17 +89,13 @@ async fn authenticate(
     if let Some(caller) = request.headers().get(MESH_HEADER)
         && authenticator.bearer.find_mesh().is_some_and(|own| *caller == own.to_string())
     {
-        return Err(MeshError::new(ErrorCode::InvalidResource, "a mesh cannot be its own source; declare a view"));
+        return Err(MeshError::invalid_resource("a mesh cannot be its own source; declare a view"));
     }
     let connections = client.connections();
     let charge = Arc::new(connections.request_bytes.open(&principal));
     request.extensions_mut().insert(principal);
     let (timeout, held) = (connections.request_timeout(), charge.clone());
     Ok((request.map(|body| Upload::new(body, held, timeout)), charge))
-}
-
-fn unauthenticated(message: &str) -> MeshError {
-    MeshError::new(ErrorCode::Unauthenticated, message)
 }
 
 /// The value of the `authorization` header, if any. More than one such header is an error.
@@ -109,9 +105,9 @@ pub(super) fn authorization(headers: &http::HeaderMap) -> Result<Option<&str>> {
         (None, _) => Ok(None),
         (Some(value), None) => match value.to_str() {
             Ok(text) => Ok(Some(text)),
-            Err(_) => Err(unauthenticated("the `authorization` header is not plain text")),
+            Err(_) => Err(MeshError::unauthenticated("the `authorization` header is not plain text")),
         },
-        (Some(_), Some(_)) => Err(unauthenticated("the call has more than one `authorization` header")),
+        (Some(_), Some(_)) => Err(MeshError::unauthenticated("the call has more than one `authorization` header")),
     }
 }
 

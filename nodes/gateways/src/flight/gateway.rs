@@ -24,7 +24,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use greylag_client::status::to_status;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     statement::{Session, SessionOptions, StatementInfo, StatementService},
 };
 use prost::Message;
@@ -92,7 +92,7 @@ impl Gateway {
             }
             other => match Question::of(other) {
                 Some(question) => or_status(schema_message(&question.schema()))?,
-                None => return Err(to_status(&MeshError::new(ErrorCode::Unsupported, "the command has no schema"))),
+                None => return Err(to_status(&MeshError::unsupported("the command has no schema"))),
             },
         };
         Ok(Response::new(SchemaResult { schema }))
@@ -245,7 +245,7 @@ impl FlightSqlService for Gateway {
         message: Any,
     ) -> Answer<Response<<Self as FlightService>::DoGetStream>> {
         let Ok(Some(statement)) = message.unpack::<CommandStatementQuery>() else {
-            return Err(to_status(&MeshError::new(ErrorCode::Unsupported, "the ticket is not for a result")));
+            return Err(to_status(&MeshError::unsupported("the ticket is not for a result")));
         };
         if statement.transaction_id.is_some() {
             return read_only("a transaction");
@@ -375,9 +375,8 @@ impl FlightSqlService for Gateway {
         request: Request<Action>,
     ) -> Answer<ActionCancelQueryResult> {
         let session = session(&request)?;
-        let info = FlightInfo::decode(&*query.info).map_err(|_| {
-            to_status(&MeshError::new(ErrorCode::InvalidStatement, "the flight info to cancel cannot be read"))
-        })?;
+        let info = FlightInfo::decode(&*query.info)
+            .map_err(|_| to_status(&MeshError::invalid_statement("the flight info to cancel cannot be read")))?;
         Ok(ActionCancelQueryResult { result: or_status(actions::cancel(self, &session, &info).await)? as i32 })
     }
 

@@ -5,9 +5,7 @@
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use greylag_client::wire::{FAILOVER_HEADER, RESUME_HEADER};
-use greylag_protocol::{
-    ErrorCode, MeshError, Result, principal::Principal, resume::ResumePoint, statement::SessionOptions,
-};
+use greylag_protocol::{MeshError, Result, principal::Principal, resume::ResumePoint, statement::SessionOptions};
 use tonic::metadata::MetadataMap;
 
 use super::{
@@ -28,7 +26,9 @@ pub(super) fn options_of(
 ) -> Result<SessionOptions> {
     let options = match cookie(headers.as_ref(), COOKIE) {
         Some(sealed) => {
-            let sealed = URL_SAFE_NO_PAD.decode(sealed).map_err(|_| invalid("the session cookie cannot be read"))?;
+            let sealed = URL_SAFE_NO_PAD
+                .decode(sealed)
+                .map_err(|_| MeshError::invalid_resource("the session cookie cannot be read"))?;
             Ticket::open(sealer, &sealed, &[Purpose::Session], principal, now_unix_ms)?.options
         }
         None => SessionOptions::default(),
@@ -41,7 +41,7 @@ pub(super) fn resume(headers: &MetadataMap) -> Result<ResumePoint> {
     match header_text(headers.as_ref(), RESUME_HEADER)? {
         Some(text) => first_client::trim_resume_point(text)?
             .parse()
-            .map_err(|_| invalid(format!("header `{RESUME_HEADER}` cannot be read"))),
+            .map_err(|_| MeshError::invalid_resource(format!("header `{RESUME_HEADER}` cannot be read"))),
         None => Ok(ResumePoint::default()),
     }
 }
@@ -49,10 +49,6 @@ pub(super) fn resume(headers: &MetadataMap) -> Result<ResumePoint> {
 /// Whether the client supports failover to other servers.
 pub(super) fn follows(headers: &MetadataMap) -> bool {
     headers.get(FAILOVER_HEADER).is_some_and(|value| value == "true") || first_client::is_caller(headers)
-}
-
-fn invalid(message: impl Into<String>) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
 }
 
 /// The `set-cookie` line that stores these options at the client.
@@ -78,7 +74,7 @@ mod tests {
     use std::time::Duration;
 
     use greylag_client::session_options::{OptionFault, OptionValue};
-    use greylag_protocol::{principal::PrincipalKind, statement::Delivery};
+    use greylag_protocol::{ErrorCode, principal::PrincipalKind, statement::Delivery};
     use tonic::metadata::MetadataValue;
 
     use super::*;

@@ -12,7 +12,7 @@ use arrow_flight::{
     sql::{Any, Command, CommandStatementQuery, ProstMessageExt, TicketStatementQuery},
 };
 use greylag_protocol::{
-    ErrorCode, JobId, MeshError, Result,
+    JobId, MeshError, Result,
     statement::{JobState, Progress, RunningStatement, Session, SessionOptions},
 };
 use prost::Message;
@@ -47,7 +47,7 @@ pub(super) async fn poll(
         }
         None => {
             let Command::CommandStatementQuery(query) = command(&descriptor.cmd)? else {
-                return Err(MeshError::new(ErrorCode::Unsupported, "only statements can be polled"));
+                return Err(MeshError::unsupported("only statements can be polled"));
             };
             let ticket = begin(gateway, session, &query).await?;
             let progress = submit(gateway, session, &ticket).await?;

@@ -25,7 +25,7 @@ pub(super) fn or_status<T>(result: Result<T>) -> Answer<T> {
 /// The session added by `sessions`.
 pub(super) fn session<T>(request: &Request<T>) -> Answer<Session> {
     let session = request.extensions().get::<Session>().cloned();
-    session.ok_or_else(|| to_status(&MeshError::new(ErrorCode::Unauthenticated, "the call has no session")))
+    session.ok_or_else(|| to_status(&MeshError::unauthenticated("the call has no session")))
 }
 
 /// A schema in the encoding that Flight uses outside of streams.
@@ -43,7 +43,7 @@ pub(super) fn read_only<T>(what: &str) -> Answer<T> {
 /// Decodes a Flight SQL command. GL1005 for anything else.
 pub(super) fn command(bytes: &[u8]) -> Result<Command> {
     let read = Any::decode(bytes).ok().and_then(|any| Command::try_from(any).ok());
-    read.ok_or_else(|| MeshError::new(ErrorCode::Unsupported, "not a Flight SQL command"))
+    read.ok_or_else(|| MeshError::unsupported("not a Flight SQL command"))
 }
 
 pub(super) fn header_value(text: String) -> Result<AsciiMetadataValue> {

@@ -9,7 +9,7 @@ use arrow_flight::FlightData;
 use futures::{Stream, StreamExt};
 use greylag_client::status::from_status;
 pub use greylag_client::wire::PARAMETER_BYTES_MAX;
-use greylag_protocol::{ErrorCode, MeshError, Result, ipc};
+use greylag_protocol::{MeshError, Result, ipc};
 use tonic::Status;
 
 /// A schema and a batch, as IPC messages.
@@ -23,7 +23,9 @@ pub(super) async fn receive(upload: impl Stream<Item = Result<FlightData, Status
         let data = data.map_err(|status| from_status(&status))?;
         bytes += data.data_header.len() + data.data_body.len();
         if bytes > PARAMETER_BYTES_MAX {
-            return Err(parameters(format!("bound values are over the limit of {PARAMETER_BYTES_MAX} bytes")));
+            return Err(MeshError::invalid_parameters(format!(
+                "bound values are over the limit of {PARAMETER_BYTES_MAX} bytes"
+            )));
         }
         if data.data_header.is_empty() {
             continue;
@@ -32,15 +34,18 @@ pub(super) async fn receive(upload: impl Stream<Item = Result<FlightData, Status
         match (&schema, &batch) {
             (None, _) => schema = Some(message),
             (Some(_), None) => batch = Some(message),
-            (Some(_), Some(_)) => return Err(parameters("bound values must be a single batch")),
+            (Some(_), Some(_)) => return Err(MeshError::invalid_parameters("bound values must be a single batch")),
         }
     }
     let (Some(schema), Some(batch)) = (schema, batch) else {
-        return Err(parameters("no values are bound"));
+        return Err(MeshError::invalid_parameters("no values are bound"));
     };
     let row = read(&(schema.clone(), batch.clone()))?;
     if row.num_rows() != 1 {
-        return Err(parameters(format!("{} rows of values are bound, but exactly one is required", row.num_rows())));
+        return Err(MeshError::invalid_parameters(format!(
+            "{} rows of values are bound, but exactly one is required",
+            row.num_rows()
+        )));
     }
     Ok((schema, batch))
 }
@@ -48,7 +53,7 @@ pub(super) async fn receive(upload: impl Stream<Item = Result<FlightData, Status
 /// Decodes the bound row. Its columns are named `$1`, `$2`, ... in order, whatever the client called them.
 pub(super) fn read((schema, batch): &Bound) -> Result<RecordBatch> {
     let read = ipc::Decoder::new(schema).and_then(|mut decoder| decoder.batch(batch.clone().into()));
-    let row = read.map_err(|e| parameters(format!("bound values cannot be read: {}", e.message)))?;
+    let row = read.map_err(|e| MeshError::invalid_parameters(format!("bound values cannot be read: {}", e.message)))?;
     let columns = row.columns().iter().enumerate();
     let fields = columns.map(|(at, column)| Field::new(format!("${}", at + 1), column.data_type().clone(), true));
     let options = RecordBatchOptions::new().with_row_count(Some(row.num_rows()));
@@ -61,8 +66,4 @@ pub(super) fn read((schema, batch): &Bound) -> Result<RecordBatch> {
 fn message(data: &FlightData) -> Vec<u8> {
     let length = u32::try_from(data.data_header.len()).unwrap_or(u32::MAX).to_le_bytes();
     [&[0xff; 4], &length[..], &data.data_header, &data.data_body].concat()
-}
-
-fn parameters(message: impl Into<String>) -> MeshError {
-    MeshError::new(ErrorCode::Parameters, message)
 }

@@ -11,7 +11,7 @@ use arrow_flight::{
 };
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use greylag_client::status::{normal, to_status};
-use greylag_protocol::{ErrorCode, MeshError, principal::Principal, statement::Session};
+use greylag_protocol::{MeshError, principal::Principal, statement::Session};
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Request, Response, Status, Streaming,
@@ -85,16 +85,12 @@ fn handshake_secret(headers: MetadataMap) -> greylag_protocol::Result<String> {
     let headers = headers.into_headers();
     secret(
         authorization(&headers)?
-            .ok_or_else(|| unauthenticated("no handshake is needed with a client certificate alone"))?,
+            .ok_or_else(|| MeshError::unauthenticated("no handshake is needed with a client certificate alone"))?,
     )
 }
 
-fn unauthenticated(message: &str) -> MeshError {
-    MeshError::new(ErrorCode::Unauthenticated, message)
-}
-
 fn not_offered<T>(what: &str) -> Result<T, Status> {
-    Err(to_status(&MeshError::new(ErrorCode::Unsupported, format!("`{what}` is not supported by this gateway"))))
+    Err(to_status(&MeshError::unsupported(format!("`{what}` is not supported by this gateway"))))
 }
 
 #[tonic::async_trait]
@@ -114,7 +110,7 @@ impl FlightService for Sessions {
         principal(&request).map_err(|e| to_status(&e))?;
         let token = handshake_secret(request.into_parts().0).map_err(|e| to_status(&e))?;
         let header = MetadataValue::try_from(format!("Bearer {token}"))
-            .map_err(|_| to_status(&unauthenticated("the token is not plain text")))?;
+            .map_err(|_| to_status(&MeshError::unauthenticated("the token is not plain text")))?;
         let answer = HandshakeResponse { protocol_version: 0, payload: token.into() };
         let mut response: Response<Self::HandshakeStream> =
             Response::new(Box::pin(futures::stream::iter([Ok(answer)])));

@@ -167,7 +167,7 @@ impl Ticket {
 }
 
 fn refused(why: &str) -> MeshError {
-    MeshError::new(ErrorCode::Unauthenticated, format!("invalid ticket: {why}"))
+    MeshError::unauthenticated(format!("invalid ticket: {why}"))
 }
 
 #[cfg(test)]

@@ -137,10 +137,10 @@ fn set_cookie(response: &mut Response, call: &Call, [name, value]: [&str; 2], se
     let line = format!("{name}={value}; Path=/; Max-Age={secs}; HttpOnly; SameSite={site}{secure}");
     if line.len() > COOKIE_BYTES_MAX {
         let message = "the credential is too long for a cookie: use one with fewer roles and groups";
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     let line = HeaderValue::try_from(line);
-    let line = line.map_err(|_| MeshError::new(ErrorCode::Unauthenticated, "the credential is not plain text"))?;
+    let line = line.map_err(|_| MeshError::unauthenticated("the credential is not plain text"))?;
     response.headers_mut().append(SET_COOKIE, line);
     Ok(())
 }
@@ -156,7 +156,7 @@ pub(super) async fn sign_in(mut call: Call, body: JsonBody<SignIn>) -> Result<Js
         },
     };
     if credential.is_empty() || credential.contains([';', ',', ' ', '"']) {
-        return Err(MeshError::new(ErrorCode::Unauthenticated, "send a token or API key as `credential`"));
+        return Err(MeshError::unauthenticated("send a token or API key as `credential`"));
     }
     let principal = call.authenticate(Some(&format!("Bearer {credential}"))).await?;
     let mut reply = Json::new(&SessionState { principal: Some(principal.id) })?;

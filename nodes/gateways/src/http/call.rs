@@ -151,9 +151,8 @@ impl Call {
         while let Some(piece) =
             timeout_at(until, pieces.next()).await.map_err(|_| late(connections.request_timeout()))?
         {
-            let piece = piece.map_err(|e| {
-                MeshError::new(ErrorCode::MalformedFrame, format!("the request's body cannot be read: {e}"))
-            })?;
+            let piece =
+                piece.map_err(|e| MeshError::malformed_frame(format!("the request's body cannot be read: {e}")))?;
             if body.len() + piece.len() > REQUEST_BYTES_MAX {
                 return Err(too_long());
             }

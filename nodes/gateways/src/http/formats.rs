@@ -10,7 +10,7 @@ use arrow::{
 use arrow_ipc::writer::StreamWriter;
 use bytes::{BufMut, Bytes, BytesMut};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     partial::list_missing,
     postgres::ColumnType,
     schema::distinct_names,
@@ -87,7 +87,7 @@ impl Format {
 
 fn unknown(format: &str) -> MeshError {
     let known = Format::ALL.map(|(_, media_type, name)| format!("{name} ({media_type})")).join(", ");
-    MeshError::new(ErrorCode::Unsupported, format!("format `{format}`: expected one of {known}"))
+    MeshError::unsupported(format!("format `{format}`: expected one of {known}"))
 }
 
 /// Bytes that a writer has produced and nobody has taken.
@@ -139,9 +139,7 @@ impl Encoder {
             Format::Parquet => {
                 let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
                 let writer = ArrowWriter::try_new(output.clone(), schema.clone(), Some(properties));
-                Writer::Parquet(Box::new(
-                    writer.map_err(|e| MeshError::new(ErrorCode::Unsupported, format!("Parquet: {e}")))?,
-                ))
+                Writer::Parquet(Box::new(writer.map_err(|e| MeshError::unsupported(format!("Parquet: {e}")))?))
             }
         };
         let encoder = Self { format, schema, writer, output, rows: 0 };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
-use greylag_protocol::{ErrorCode, MeshError, Result, statement::Session};
+use greylag_protocol::{MeshError, Result, statement::Session};
 use hyper::{
     StatusCode,
     header::{CONTENT_TYPE, HeaderValue},
@@ -125,9 +125,8 @@ pub(super) async fn read(mut call: Call, Query(url): Query<GraphQlQuery>) -> Res
         let definition = until_closing(&call, call.server.graphql.write_schema(&session)).await??;
         return respond(TEXT, definition.into_bytes(), get_charge(&call)?).map(ReplyOrSchema);
     };
-    let variables = serde_json::from_str(url.variables.as_deref().unwrap_or("null")).map_err(|e| {
-        MeshError::new(ErrorCode::InvalidResource, format!("`variables` is not an object in JSON: {e}"))
-    })?;
+    let variables = serde_json::from_str(url.variables.as_deref().unwrap_or("null"))
+        .map_err(|e| MeshError::invalid_resource(format!("`variables` is not an object in JSON: {e}")))?;
     answer(&call, &session, GraphQlRequest { query, operation_name: url.operation_name, variables })
         .await
         .map(ReplyOrSchema)

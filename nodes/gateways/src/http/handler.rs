@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use greylag_protocol::{ErrorCode, MeshError, Result, statement::Session};
+use greylag_protocol::{MeshError, Result, statement::Session};
 use hyper::{
     StatusCode,
     header::{CONTENT_TYPE, HeaderValue},
@@ -113,7 +113,7 @@ impl<T: DeserializeOwned> JsonBody<T> {
 
 fn parse_json<T: DeserializeOwned>(body: &Bytes) -> Result<T> {
     serde_json::from_slice(if body.is_empty() { b"{}" } else { body })
-        .map_err(|e| MeshError::new(ErrorCode::InvalidResource, format!("the request's body is not as expected: {e}")))
+        .map_err(|e| MeshError::invalid_resource(format!("the request's body is not as expected: {e}")))
 }
 
 impl<T: ToSchema + 'static> Input for JsonBody<T> {
@@ -132,7 +132,7 @@ pub(super) struct YamlBody<T>(PhantomData<fn() -> T>);
 impl<T> YamlBody<T> {
     pub(super) async fn read(self, call: &mut Call, session: &Session) -> Result<String> {
         String::from_utf8(call.read_body(&session.principal).await?.into())
-            .map_err(|_| MeshError::new(ErrorCode::InvalidResource, "the documents are not valid UTF-8"))
+            .map_err(|_| MeshError::invalid_resource("the documents are not valid UTF-8"))
     }
 }
 

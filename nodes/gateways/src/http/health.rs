@@ -1,7 +1,7 @@
 //! What orchestrators and monitoring ask.
 
 use axum::{body::Body, response::Response};
-use greylag_protocol::{ErrorCode, MeshError, Result, state::Scope};
+use greylag_protocol::{MeshError, Result, state::Scope};
 use hyper::{
     StatusCode,
     header::{CONTENT_TYPE, HeaderValue},
@@ -76,7 +76,7 @@ pub(super) async fn metrics(call: Call) -> Result<Metrics> {
     greylag_governance::identity::key::require(&principal, Scope::Metrics)?;
     let Some(render) = &call.server.parts.metrics else {
         let message = "this node records no metrics: set `metrics` in its configuration";
-        return Err(MeshError::new(ErrorCode::Unsupported, message));
+        return Err(MeshError::unsupported(message));
     };
     Ok(Metrics(render()))
 }

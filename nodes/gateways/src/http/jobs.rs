@@ -74,12 +74,12 @@ pub(super) struct Cancellation {
 }
 
 fn parse_id(text: &str, what: &str) -> Result<Uuid> {
-    text.parse().map_err(|_| MeshError::new(ErrorCode::InvalidResource, format!("`{text}` is not the id of a {what}")))
+    text.parse().map_err(|_| MeshError::invalid_resource(format!("`{text}` is not the id of a {what}")))
 }
 
 fn unknown(job: JobId) -> MeshError {
     let message = format!("no coordinator knows the job `{}`: submit its statement again", job.0);
-    MeshError::new(ErrorCode::InvalidResource, message)
+    MeshError::invalid_resource(message)
 }
 
 fn write_job(job: JobId, progress: &Progress) -> Result<Json<Job>> {

@@ -194,7 +194,7 @@ fn answer_other(server: Arc<Server>, request: Request<Body>) -> Response {
 
 /// axum's own refusal would be plain text without a code.
 fn read_path(params: Result<RawPathParams, RawPathParamsRejection>) -> Result<BTreeMap<String, String>> {
-    let params = params.map_err(|_| MeshError::new(ErrorCode::InvalidResource, "the path is not valid UTF-8"))?;
+    let params = params.map_err(|_| MeshError::invalid_resource("the path is not valid UTF-8"))?;
     Ok(params.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
 }
 

@@ -83,12 +83,12 @@ impl Input for StatementBody {
 impl Statement {
     /// From JSON, or from the text itself.
     fn read(body: &[u8], is_json: bool) -> Result<Self> {
-        let invalid = |why: String| MeshError::new(ErrorCode::InvalidStatement, why);
         if is_json {
             return serde_json::from_slice(body)
-                .map_err(|e| invalid(format!("the body is not `{{\"sql\": ...}}`: {e}")));
+                .map_err(|e| MeshError::invalid_statement(format!("the body is not `{{\"sql\": ...}}`: {e}")));
         }
-        let sql = std::str::from_utf8(body).map_err(|_| invalid("the statement is not valid UTF-8".into()))?;
+        let sql =
+            std::str::from_utf8(body).map_err(|_| MeshError::invalid_statement("the statement is not valid UTF-8"))?;
         Ok(Self { sql: sql.to_owned(), parameters: Vec::new() })
     }
 

@@ -10,7 +10,7 @@ use futures::{
     stream::{self, BoxStream, SelectAll},
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     statement::{WatchOptions, WatchedResult},
 };
 use hyper::StatusCode;
@@ -96,7 +96,7 @@ pub(super) async fn watch(mut call: Call, body: JsonBody<Watch>) -> Result<Watch
     let Watch { statements, every_ms, seen, independent } = body.read(&mut call, &session).await?;
     if statements.is_empty() || statements.len() > STATEMENTS_MAX {
         let message = format!("`statements` must have 1 to {STATEMENTS_MAX} texts");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     let [usual, min, max] = EVERY;
     let every = every_ms.map_or(usual, Duration::from_millis).clamp(min, max);

@@ -108,16 +108,15 @@ pub struct Authenticator {
 impl Authenticator {
     /// GL6001 if two issuers have the same name or there are too many.
     pub fn new(parts: AuthenticatorParts) -> Result<Self> {
-        let wrong = |message: String| Err(MeshError::new(ErrorCode::InvalidConfig, message));
         let mut issuers = BTreeMap::new();
         for keys in parts.issuers {
             let name = keys.issuer().issuer.clone();
             if issuers.insert(name.clone(), keys).is_some() {
-                return wrong(format!("issuer `{name}` is configured twice"));
+                return Err(MeshError::invalid_config(format!("issuer `{name}` is configured twice")));
             }
         }
         if issuers.len() > ISSUERS_MAX {
-            return wrong(format!("there are more than {ISSUERS_MAX} issuers"));
+            return Err(MeshError::invalid_config(format!("there are more than {ISSUERS_MAX} issuers")));
         }
         Ok(Self {
             bearer: parts.bearer,
@@ -252,5 +251,5 @@ fn agree(shown: &Principal, certified: &Principal) -> bool {
 }
 
 fn refused(why: &str) -> MeshError {
-    MeshError::new(ErrorCode::Unauthenticated, format!("authentication failed: {why}"))
+    MeshError::unauthenticated(format!("authentication failed: {why}"))
 }

@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, net::SocketAddr, sync::OnceLock, time::Duration};
 
 use greylag_client::wire::ConsoleLink;
-use greylag_protocol::{ErrorCode, MeshError, Result, owner::Owner, principal::Principal};
+use greylag_protocol::{MeshError, Result, owner::Owner, principal::Principal};
 use parking_lot::Mutex;
 use ring::digest::{Digest, SHA256, digest};
 use tokio::time::Instant;
@@ -44,7 +44,7 @@ impl SignInCodes {
     pub fn issue_link(&self, principal: &Principal, credential: String, host: &str) -> Result<ConsoleLink> {
         let Some(ConsoleAddress { listen, is_secure, proxy }) = self.address.get() else {
             let message = "this node serves no console: set `http.listen` in its configuration, or use another node";
-            return Err(MeshError::new(ErrorCode::Unsupported, message));
+            return Err(MeshError::unsupported(message));
         };
         let url = match (proxy, is_secure) {
             (Some(proxy), _) => format!("https://{proxy}/"),
@@ -69,10 +69,7 @@ impl SignInCodes {
         let found =
             issued.iter().position(|other| other.hash.as_ref() == hash.as_ref()).and_then(|at| issued.remove(at));
         found.map(|found| found.credential).ok_or_else(|| {
-            MeshError::new(
-                ErrorCode::Unauthenticated,
-                "this link has been used or has expired: run `greylag console` again",
-            )
+            MeshError::unauthenticated("this link has been used or has expired: run `greylag console` again")
         })
     }
 }
@@ -80,6 +77,8 @@ impl SignInCodes {
 #[cfg(test)]
 #[expect(clippy::unwrap_used)]
 mod tests {
+    use greylag_protocol::ErrorCode;
+
     use super::*;
     use crate::front::nobody;
 

@@ -4,7 +4,7 @@ use base64::{
     Engine, alphabet,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 /// Clients differ on whether `Basic` credentials are padded.
 const BASIC: GeneralPurpose = GeneralPurpose::new(
@@ -31,5 +31,5 @@ pub(crate) fn secret(authorization: &str) -> Result<String> {
 }
 
 fn unauthenticated(why: &str) -> MeshError {
-    MeshError::new(ErrorCode::Unauthenticated, format!("invalid `authorization` header: {why}"))
+    MeshError::unauthenticated(format!("invalid `authorization` header: {why}"))
 }

@@ -67,7 +67,7 @@ impl Https {
 
 /// An `https://` URL without credentials. GL6001 naming `what` for any other.
 pub(super) fn url(what: &str, text: &str) -> Result<Url> {
-    let wrong = |why: &str| MeshError::new(ErrorCode::InvalidConfig, format!("{what} `{text}`: {why}"));
+    let wrong = |why: &str| MeshError::invalid_config(format!("{what} `{text}`: {why}"));
     let url = Url::parse(text).map_err(|_| wrong("the URL is invalid"))?;
     if url.scheme() != "https" || !url.has_host() {
         return Err(wrong("only `https://` URLs are allowed"));

@@ -185,7 +185,7 @@ impl Registered {
                 self.authenticated.store(true, Ordering::Release);
                 Ok(())
             }
-            Err(Refusal::Closed) => Err(MeshError::new(ErrorCode::PeerUnreachable, "the connection has been closed")),
+            Err(Refusal::Closed) => Err(MeshError::peer_unreachable("the connection has been closed")),
             Err(Refusal::AddressFull) => {
                 let max = connections.limits.per_address_max;
                 Err(full(format!(

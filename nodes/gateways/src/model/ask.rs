@@ -43,10 +43,7 @@ pub(crate) async fn ask(
     let model =
         model.ok_or_else(|| MeshError::new(ErrorCode::NoModel, "this node has no model that answers questions"))?;
     if question.trim().is_empty() || question.len() > QUESTION_BYTES_MAX {
-        return Err(MeshError::new(
-            ErrorCode::InvalidResource,
-            format!("a question has 1 to {QUESTION_BYTES_MAX} bytes"),
-        ));
+        return Err(MeshError::invalid_resource(format!("a question has 1 to {QUESTION_BYTES_MAX} bytes")));
     }
     let rows = PageLimits::for_model(rows.or(Some(ROWS_DEFAULT)))?.rows;
     let limits = PageLimits { rows, bytes: ANSWER_BYTES_MAX, chars: ANSWER_BYTES_MAX / 64 };
@@ -135,7 +132,7 @@ impl Dialogue<'_> {
     async fn call_tool(&mut self, name: String, arguments: Value) -> Result<Value> {
         let outcome = match OFFERED.contains(&name.as_str()) {
             true => self.tools.call(&name, arguments.clone()).await,
-            false => Err(MeshError::new(ErrorCode::InvalidResource, "there is no such tool")),
+            false => Err(MeshError::invalid_resource("there is no such tool")),
         };
         self.steps.push(AskStep { tool: name, arguments, error: outcome.as_ref().err().map(ToString::to_string) });
         outcome
@@ -144,7 +141,7 @@ impl Dialogue<'_> {
     async fn try_answer(&mut self, arguments: Value) -> Result<Answer> {
         let running = async {
             let Final { sql } = read_arguments(arguments.clone())?;
-            let no_query = || MeshError::new(ErrorCode::Syntax, "the reply is not a single query");
+            let no_query = || MeshError::syntax("the reply is not a single query");
             let sql = find_query(&sql).ok_or_else(no_query)?.to_owned();
             Ok::<_, MeshError>((self.tools.read_first_page(&sql, self.limits).await?, sql))
         };

@@ -50,9 +50,8 @@ impl Model {
     /// GL6001 for a key that cannot be sent.
     pub fn new(mut settings: ModelSettings) -> Result<Self> {
         let header = settings.key.take().map(|key| HeaderValue::try_from(format!("Bearer {}", key.trim()))).transpose();
-        let mut authorization = header.map_err(|_| {
-            MeshError::new(ErrorCode::InvalidConfig, "`model.key` or `embeddings.key` is not plain text")
-        })?;
+        let mut authorization =
+            header.map_err(|_| MeshError::invalid_config("`model.key` or `embeddings.key` is not plain text"))?;
         authorization.iter_mut().for_each(|header| header.set_sensitive(true));
         Ok(Self { settings, authorization, tasks: Mutex::default(), corrections: Mutex::default() })
     }

@@ -301,7 +301,7 @@ impl Backend {
 
     fn set_isolation(&mut self, level: Isolation) -> Result<()> {
         if self.repeatable.as_ref().is_some_and(|transaction| transaction.pinned.get().is_some()) {
-            return Err(MeshError::new(ErrorCode::Unsupported, "the isolation level is set before the first query"));
+            return Err(MeshError::unsupported("the isolation level is set before the first query"));
         }
         self.repeatable = (level == Isolation::RepeatableRead).then(Arc::default);
         Ok(())

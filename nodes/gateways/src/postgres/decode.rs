@@ -16,7 +16,7 @@ use arrow::{
 };
 use bytes::{Buf, Bytes};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     postgres::{PgType, TEXT, element_of, type_with},
     text::{list::elements, moment_at, zone::Zone},
 };
@@ -34,7 +34,7 @@ const DIGITS_MAX: u8 = 38;
 pub(super) fn row(bind: &Bind, types: &[u32], zone: Zone) -> Result<Option<RecordBatch>> {
     if bind.parameters.len() != types.len() {
         let message = format!("the statement has {} placeholders, but {} values", types.len(), bind.parameters.len());
-        return Err(MeshError::new(ErrorCode::Parameters, message));
+        return Err(MeshError::invalid_parameters(message));
     }
     if types.is_empty() {
         return Ok(None);
@@ -43,7 +43,9 @@ pub(super) fn row(bind: &Bind, types: &[u32], zone: Zone) -> Result<Option<Recor
     let format = |at: usize| match formats.as_slice() {
         [] => Ok(Format::Text),
         [all] => Format::of(*all),
-        each => each.get(at).map_or(Err(wrong("a format code is missing")), |code| Format::of(*code)),
+        each => each
+            .get(at)
+            .map_or(Err(MeshError::invalid_parameters("a format code is missing")), |code| Format::of(*code)),
     };
     let values = bind.parameters.iter().zip(types).enumerate().map(|(at, (value, oid))| {
         let value = value_of(value.as_ref(), *oid, format(at)?, zone);
@@ -55,10 +57,6 @@ pub(super) fn row(bind: &Bind, types: &[u32], zone: Zone) -> Result<Option<Recor
 /// A row of NULLs with these types, for describing a statement whose own text does not tell them.
 pub(super) fn nulls(types: &[u32]) -> Result<RecordBatch> {
     one_row(types.iter().map(|oid| new_null_array(&arrow_type(*oid), 1)).collect())
-}
-
-fn wrong(message: impl Into<String>) -> MeshError {
-    MeshError::new(ErrorCode::Parameters, message)
 }
 
 /// The type in which a value is passed on.
@@ -88,16 +86,18 @@ fn value_of(value: Option<&Bytes>, oid: u32, format: Format, zone: Zone) -> Resu
     let Some(bytes) = value else { return Ok(new_null_array(&arrow_type(oid), 1)) };
     match (format, element_of(oid)) {
         (Format::Text, None) => from_text(text(bytes)?, oid, zone),
-        (Format::Text, Some(element)) => list(elements(text(bytes)?).map_err(|e| wrong(e.message))?, element, |text| {
-            from_text(&text, element.oid, zone)
-        }),
+        (Format::Text, Some(element)) => {
+            list(elements(text(bytes)?).map_err(|e| MeshError::invalid_parameters(e.message))?, element, |text| {
+                from_text(&text, element.oid, zone)
+            })
+        }
         (Format::Binary, None) => from_binary(bytes.clone(), type_with(oid).unwrap_or(&TEXT)),
         (Format::Binary, Some(element)) => list(binaries(bytes.clone())?, element, |bytes| from_binary(bytes, element)),
     }
 }
 
 fn text(bytes: &[u8]) -> Result<&str> {
-    std::str::from_utf8(bytes).map_err(|_| wrong("it is not valid UTF-8"))
+    std::str::from_utf8(bytes).map_err(|_| MeshError::invalid_parameters("it is not valid UTF-8"))
 }
 
 /// A text as a value of its type, or as it is if Arrow does not read it: the engine accepts more notations.
@@ -112,7 +112,8 @@ fn from_text(text: &str, oid: u32, zone: Zone) -> Result<ArrayRef> {
         }
         DataType::Binary => {
             let digits = text.strip_prefix("\\x").unwrap_or(text);
-            let bytes = hex::decode(digits).map_err(|_| wrong("it is not written as `\\x` and digits"))?;
+            let bytes = hex::decode(digits)
+                .map_err(|_| MeshError::invalid_parameters("it is not written as `\\x` and digits"))?;
             return Ok(Arc::new(BinaryArray::from(vec![bytes.as_slice()])));
         }
         DataType::Decimal128(..) => {
@@ -146,7 +147,11 @@ fn read_timestamp(text: &str, session_zone: Option<Zone>) -> Option<ArrayRef> {
 
 fn from_binary(mut bytes: Bytes, kind: &PgType) -> Result<ArrayRef> {
     if kind.size > 0 && kind.name != "name" && bytes.len() != usize::from(kind.size.unsigned_abs()) {
-        return Err(wrong(format!("{} bytes are not a binary `{}`", bytes.len(), kind.sql_name)));
+        return Err(MeshError::invalid_parameters(format!(
+            "{} bytes are not a binary `{}`",
+            bytes.len(),
+            kind.sql_name
+        )));
     }
     Ok(match kind.name {
         "bool" => Arc::new(BooleanArray::from(vec![bytes.get_u8() != 0])),
@@ -186,7 +191,7 @@ fn read_micros(micros: i64) -> i64 {
 }
 
 fn numeric(mut bytes: Bytes) -> Result<String> {
-    let invalid = || wrong("it is not a binary `numeric`");
+    let invalid = || MeshError::invalid_parameters("it is not a binary `numeric`");
     if bytes.len() < 8 {
         return Err(invalid());
     }
@@ -212,7 +217,7 @@ fn list<T>(elements: Vec<Option<T>>, kind: &PgType, read: impl Fn(T) -> Result<A
         .collect::<Result<_>>()?;
     let to = elements.iter().find(|element| element.null_count() == 0).map(|element| element.data_type().clone());
     let to = to.unwrap_or_else(|| arrow_type(kind.oid));
-    let unreadable = |e| wrong(format!("its elements differ in type: {e}"));
+    let unreadable = |e| MeshError::invalid_parameters(format!("its elements differ in type: {e}"));
     let elements: Vec<ArrayRef> =
         elements.iter().map(|element| cast(element, &to)).collect::<Result<_, _>>().map_err(unreadable)?;
     let all: Vec<&dyn Array> = elements.iter().map(|element| element.as_ref()).collect();
@@ -223,7 +228,7 @@ fn list<T>(elements: Vec<Option<T>>, kind: &PgType, read: impl Fn(T) -> Result<A
 
 /// The elements of an array in binary format.
 fn binaries(mut bytes: Bytes) -> Result<Vec<Option<Bytes>>> {
-    let invalid = || wrong("it is not a binary array");
+    let invalid = || MeshError::invalid_parameters("it is not a binary array");
     if bytes.len() < 12 {
         return Err(invalid());
     }
@@ -232,7 +237,7 @@ fn binaries(mut bytes: Bytes) -> Result<Vec<Option<Bytes>>> {
         0 => return Ok(Vec::new()),
         1 if bytes.len() >= 8 => {}
         1 => return Err(invalid()),
-        _ => return Err(wrong("arrays of arrays are not supported")),
+        _ => return Err(MeshError::invalid_parameters("arrays of arrays are not supported")),
     }
     let (count, _begin) = (bytes.get_i32(), bytes.get_i32());
     let mut elements = Vec::new();
@@ -254,6 +259,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use arrow::util::display::array_value_to_string;
     use bytes::{BufMut, BytesMut};
+
+    use greylag_protocol::ErrorCode;
 
     use super::*;
 

@@ -35,7 +35,7 @@ impl Format {
         match code {
             0 => Ok(Self::Text),
             1 => Ok(Self::Binary),
-            _ => Err(MeshError::new(ErrorCode::MalformedFrame, format!("`{code}` is not a format code"))),
+            _ => Err(MeshError::malformed_frame(format!("`{code}` is not a format code"))),
         }
     }
 
@@ -176,7 +176,7 @@ fn list(kind: ColumnType, values: &ArrayRef, out: &mut BytesMut) -> Result<()> {
         let size = inner.first().map_or(0, |list| list.len());
         if inner.len() != values.len() || inner.iter().any(|list| list.len() != size) {
             let message = "lists of different lengths within a list have no binary format: request text";
-            return Err(MeshError::new(ErrorCode::Unsupported, message));
+            return Err(MeshError::unsupported(message));
         }
         sizes.push(size);
         let all: Vec<&dyn Array> = inner.iter().map(|list| list.as_ref()).collect();

@@ -123,7 +123,7 @@ impl Backend {
             | PgWireFrontendMessage::CopyFail(_) => Ok(()),
             other => {
                 let message = format!("unexpected message: {other:?}").chars().take(80).collect::<String>();
-                Err(Fault::Fatal(MeshError::new(ErrorCode::MalformedFrame, message)))
+                Err(Fault::Fatal(MeshError::malformed_frame(message)))
             }
         }
     }
@@ -132,7 +132,7 @@ impl Backend {
         let command = match self.split_first(&parse.query) {
             None => None,
             Some((sql, rest)) if rest.and_then(|rest| self.split_first(rest)).is_none() => Some(parse_command(sql)?),
-            _ => return Err(MeshError::new(ErrorCode::Syntax, "a prepared statement must be a single one").into()),
+            _ => return Err(MeshError::syntax("a prepared statement must be a single one").into()),
         };
         self.prepare(parse.name.unwrap_or_default(), command, &parse.type_oids, Vec::new(), charge).await?;
         self.wire.put(&ParseComplete::new())

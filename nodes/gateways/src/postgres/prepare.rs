@@ -3,7 +3,7 @@
 
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
-use greylag_protocol::{ErrorCode, MeshError, QueryId, postgres::ColumnType, sql::Command};
+use greylag_protocol::{MeshError, QueryId, postgres::ColumnType, sql::Command};
 
 use super::{
     backend::Backend,
@@ -42,13 +42,13 @@ impl Backend {
         };
         let prepared = self.find_prepared(name)?;
         let Some(Command::Query(sql)) = &prepared.command else {
-            return Err(MeshError::new(ErrorCode::Unsupported, "EXECUTE supports only queries").into());
+            return Err(MeshError::unsupported("EXECUTE supports only queries").into());
         };
         let (used, given) = (prepared.parameters.len(), arguments.len());
         let needed = used.max(prepared.declared.len());
         if given != needed {
             let message = format!("prepared statement `{name}` takes {needed} values, but {given} are given");
-            return Err(MeshError::new(ErrorCode::Parameters, message).into());
+            return Err(MeshError::invalid_parameters(message).into());
         }
         let values = match used {
             0 => None,
@@ -61,7 +61,7 @@ impl Backend {
         let (mut session, service) = (self.session(Need::QUERY, None).await?, self.front.service.clone());
         // A value has no place for a label.
         session.options.partial_results = false;
-        let not_one = || MeshError::new(ErrorCode::Parameters, "an argument of EXECUTE must be a single value");
+        let not_one = || MeshError::invalid_parameters("an argument of EXECUTE must be a single value");
         let computed = async {
             let mut batches = service.execute(&session, sql, None).await?.batches;
             match (batches.try_next().await?, batches.try_next().await?) {

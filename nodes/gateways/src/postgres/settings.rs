@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use greylag_client::session_options::{OptionFault, OptionValue};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     claims::Choice,
     postgres::SETTINGS,
     principal::Principal,
@@ -76,7 +76,9 @@ impl Settings {
     /// Changes a setting, or resets it. GL6002 for an unknown one, GL1005 for a value that is not offered.
     pub(super) fn set(&mut self, name: &str, value: Option<String>) -> Result<()> {
         if value.as_ref().is_some_and(|value| value.len() > VALUE_BYTES_MAX) || self.changed.len() >= SETTINGS_MAX {
-            return Err(invalid(format!("`{name}`: the value is too long, or there are too many settings")));
+            return Err(MeshError::invalid_resource(format!(
+                "`{name}`: the value is too long, or there are too many settings"
+            )));
         }
         let (given, name) = (name, name_option(name));
         let value = value.or_else(|| self.initial.get(name).cloned());
@@ -85,7 +87,7 @@ impl Settings {
                 let value = value.map_or(OptionValue::Unset, OptionValue::Text);
                 return session::set(&mut self.options, name, &value).map_err(|fault| match fault {
                     OptionFault::Name => unknown(name),
-                    OptionFault::Value => invalid(format!("invalid value for `{given}`")),
+                    OptionFault::Value => MeshError::invalid_resource(format!("invalid value for `{given}`")),
                 });
             }
         } else if name == "statement_timeout" {
@@ -96,7 +98,7 @@ impl Settings {
             }
             if let Some(value) = value.as_ref().filter(|value| !is_offered(name, value)) {
                 let message = format!("`{name}` = `{value}`: only `{}`", self.get(name)?);
-                return Err(MeshError::new(ErrorCode::Unsupported, format!("{message} is supported")));
+                return Err(MeshError::unsupported(format!("{message} is supported")));
             }
             if !["application_name", "extra_float_digits", "client_min_messages", DEFAULT_ISOLATION].contains(&name) {
                 return Ok(());
@@ -202,12 +204,14 @@ fn in_options(options: &str) -> Result<Vec<(String, String)>> {
             "-c" => words.next().unwrap_or_default(),
             other => match other.strip_prefix("--").or_else(|| other.strip_prefix("-c")) {
                 Some(pair) => pair.to_owned(),
-                None => return Err(invalid(format!("`options`: `{other}` is not `-c name=value`"))),
+                None => {
+                    return Err(MeshError::invalid_resource(format!("`options`: `{other}` is not `-c name=value`")));
+                }
             },
         };
         match pair.split_once('=') {
             Some((name, value)) => settings.push((name.replace('-', "_"), value.to_owned())),
-            None => return Err(invalid(format!("`options`: `{pair}` is not `name=value`"))),
+            None => return Err(MeshError::invalid_resource(format!("`options`: `{pair}` is not `name=value`"))),
         }
     }
     Ok(settings)
@@ -225,22 +229,20 @@ fn duration(text: &str) -> Result<Option<Duration>> {
         _ => None,
     };
     let millis = text[..digits].parse::<u64>().ok().zip(unit).and_then(|(number, unit)| number.checked_mul(unit));
-    let millis = millis.ok_or_else(|| invalid(format!("`statement_timeout`: `{text}` is not a time such as `5s`")))?;
+    let millis = millis.ok_or_else(|| {
+        MeshError::invalid_resource(format!("`statement_timeout`: `{text}` is not a time such as `5s`"))
+    })?;
     Ok((millis > 0).then(|| Duration::from_millis(millis)))
 }
 
-fn invalid(message: String) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
-}
-
 fn unknown(name: &str) -> MeshError {
-    invalid(format!("unknown setting `{name}`"))
+    MeshError::invalid_resource(format!("unknown setting `{name}`"))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use greylag_protocol::principal::PrincipalKind;
+    use greylag_protocol::{ErrorCode, principal::PrincipalKind};
 
     use super::*;
 

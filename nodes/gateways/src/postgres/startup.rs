@@ -5,7 +5,7 @@
 use std::io;
 
 use bytes::{Buf, BytesMut};
-use greylag_protocol::{ErrorCode, MeshError, principal::Principal};
+use greylag_protocol::{MeshError, principal::Principal};
 use pgwire::messages::{
     DecodeContext, Message, PgWireFrontendMessage,
     cancel::CancelRequest,
@@ -82,7 +82,7 @@ pub(super) async fn greet(mut connection: Connection, front: &Front, keys: &Canc
             return Ok(match startup {
                 Some(_) if plain => {
                     let message = "this server requires TLS: connect with `sslmode=require`";
-                    refuse(&mut wire, &MeshError::new(ErrorCode::Unauthenticated, message)).await;
+                    refuse(&mut wire, &MeshError::unauthenticated(message)).await;
                     None
                 }
                 Some(startup) => Some(Greeted { wire, client, startup }),
@@ -129,19 +129,16 @@ impl Greeted {
         self.wire.flush().await?;
         let password = match self.wire.receive(charge).await? {
             Some(PgWireFrontendMessage::PasswordMessageFamily(message)) => message.into_password(),
-            Some(_) => return Err(Fault::Fatal(unauthenticated("a password message was expected"))),
+            Some(_) => return Err(Fault::Fatal(MeshError::unauthenticated("a password message was expected"))),
             None => return Err(Fault::Gone(io::ErrorKind::UnexpectedEof.into())),
         };
-        let password = password.map_err(|_| Fault::Fatal(unauthenticated("the password message cannot be read")))?;
+        let password =
+            password.map_err(|_| Fault::Fatal(MeshError::unauthenticated("the password message cannot be read")))?;
         if password.password.is_empty() {
-            return Err(Fault::Fatal(unauthenticated("the password must be a token or an API key")));
+            return Err(Fault::Fatal(MeshError::unauthenticated("the password must be a token or an API key")));
         }
         let authorization = format!("Bearer {}", password.password);
         let principal = self.client.authenticate(&front.authenticator, Some(&authorization)).await;
         Ok((principal.map_err(Fault::Fatal)?, Some(authorization)))
     }
-}
-
-fn unauthenticated(message: &str) -> MeshError {
-    MeshError::new(ErrorCode::Unauthenticated, message)
 }

@@ -1,6 +1,6 @@
 //! The part of a connection that its statements see and change too, through `set_config` and the like.
 
-use greylag_protocol::{ErrorCode, MeshError, Result, connection::ClientConnection, principal::Principal};
+use greylag_protocol::{MeshError, Result, connection::ClientConnection, principal::Principal};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{
@@ -89,10 +89,7 @@ impl ClientConnection for ConnectionState {
         let name = name.to_lowercase();
         // An application may set claims, and then let others write queries.
         if name.starts_with(OWN) {
-            return Err(MeshError::new(
-                ErrorCode::Unsupported,
-                format!("`set_config` cannot change `{name}`: use SET"),
-            ));
+            return Err(MeshError::unsupported(format!("`set_config` cannot change `{name}`: use SET")));
         }
         let mut scopes = self.lock();
         scopes.set(&name, value, is_local)?;

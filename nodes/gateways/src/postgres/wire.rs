@@ -62,7 +62,7 @@ impl Wire {
         }
         PgWireFrontendMessage::decode(&mut self.input, &self.context).map_err(|error| {
             let message = format!("a message cannot be read: {error}");
-            Fault::Fatal(MeshError::new(ErrorCode::MalformedFrame, message))
+            Fault::Fatal(MeshError::malformed_frame(message))
         })
     }
 

@@ -3,7 +3,7 @@
 //! from the credential only.
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     claims::{Choice, Claims},
 };
 
@@ -21,13 +21,13 @@ pub(crate) const CLAIMS: [&str; 5] = [ACTS_FOR, AGENT, FRAMEWORK, REQUEST, PRIOR
 pub(crate) fn choice<'a>(said: impl Fn(&'static str) -> Result<Option<&'a str>>) -> Result<Choice> {
     let said = |name| match said(name)? {
         Some(value) if value.len() > CLAIM_BYTES_MAX => {
-            Err(invalid(format!("`{name}` is over {CLAIM_BYTES_MAX} bytes long")))
+            Err(MeshError::invalid_resource(format!("`{name}` is over {CLAIM_BYTES_MAX} bytes long")))
         }
         value => Ok(value.filter(|value| !value.is_empty()).map(str::to_owned)),
     };
     let priority = said(PRIORITY)?.map(|value| {
         let message = format!("`{PRIORITY}`: `{value}` is not one of low, normal, high, critical");
-        value.parse().map_err(|()| invalid(message))
+        value.parse().map_err(|()| MeshError::invalid_resource(message))
     });
     let claims = Claims {
         agent_id: said(AGENT)?,
@@ -38,13 +38,11 @@ pub(crate) fn choice<'a>(said: impl Fn(&'static str) -> Result<Option<&'a str>>)
     Ok(Choice { acts_for: said(ACTS_FOR)?, claims })
 }
 
-fn invalid(message: String) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
-}
-
 #[cfg(test)]
 mod tests {
     #![expect(clippy::unwrap_used)]
+    use greylag_protocol::ErrorCode;
+
     use super::*;
 
     #[test]

@@ -7,7 +7,7 @@ use greylag_client::{
         REPAIR_HEADER, RESUMABLE_HEADER, SEARCH_PATH_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER,
     },
 };
-use greylag_protocol::{ErrorCode, MeshError, Result, claims::Choice, statement::SessionOptions, trace::TraceParent};
+use greylag_protocol::{MeshError, Result, claims::Choice, statement::SessionOptions, trace::TraceParent};
 use tonic::codegen::http::HeaderMap;
 
 /// Headers that set an option, and the option's name.
@@ -44,8 +44,9 @@ pub(crate) fn list_headers() -> impl Iterator<Item = String> {
 pub(crate) fn with_headers(mut options: SessionOptions, headers: &HeaderMap) -> Result<SessionOptions> {
     for (header, name) in OPTIONS {
         if let Some(value) = header_text(headers, header)? {
-            super::set(&mut options, name, &OptionValue::Text(value.to_owned()))
-                .map_err(|_| invalid(format!("header `{header}` has an invalid value: `{value}`")))?;
+            super::set(&mut options, name, &OptionValue::Text(value.to_owned())).map_err(|_| {
+                MeshError::invalid_resource(format!("header `{header}` has an invalid value: `{value}`"))
+            })?;
         }
     }
     options.trace = find_trace(headers).or(options.trace);
@@ -59,7 +60,7 @@ fn find_trace(headers: &HeaderMap) -> Option<TraceParent> {
 
 pub(crate) fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>> {
     let value = headers.get(name).map(|value| value.to_str());
-    value.transpose().map_err(|_| invalid(format!("header `{name}` is not plain text")))
+    value.transpose().map_err(|_| MeshError::invalid_resource(format!("header `{name}` is not plain text")))
 }
 
 /// The value of a cookie. The last one wins if there are several.
@@ -67,8 +68,4 @@ pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
     let lines = headers.get_all("cookie").into_iter().filter_map(|line| line.to_str().ok());
     let pairs = lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
     pairs.filter(|(own, value)| *own == name && !value.is_empty()).map(|(_, value)| value).next_back()
-}
-
-fn invalid(message: String) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
 }

@@ -3,7 +3,7 @@
 
 use greylag_client::session_options::{OptionFault, OptionValue};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     dialect::StatementDialect,
     sql::{Command, Handler},
     statement::SessionOptions,
@@ -41,7 +41,7 @@ impl Setting {
         if let Self::Set { name, value } = self {
             set(&mut changed, name, value).map_err(|fault| match fault {
                 OptionFault::Name => unknown(name),
-                OptionFault::Value => MeshError::new(ErrorCode::InvalidResource, format!("invalid value for `{name}`")),
+                OptionFault::Value => MeshError::invalid_resource(format!("invalid value for `{name}`")),
             })?;
         }
         Ok(changed)
@@ -58,13 +58,13 @@ impl Setting {
 
 fn unknown(name: &str) -> MeshError {
     let known: Vec<String> = listed(&SessionOptions::default()).into_keys().collect();
-    MeshError::new(ErrorCode::InvalidResource, format!("unknown option `{name}`: expected one of {}", known.join(", ")))
+    MeshError::invalid_resource(format!("unknown option `{name}`: expected one of {}", known.join(", ")))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use greylag_protocol::statement::Delivery;
+    use greylag_protocol::{ErrorCode, statement::Delivery};
 
     use super::*;
 

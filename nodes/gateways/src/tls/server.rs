@@ -10,7 +10,7 @@ use std::{
 };
 
 use greylag_client::pem;
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use rustls::{
@@ -161,5 +161,5 @@ fn required_by_nobody(certificate: &Path) -> MeshError {
         "the gateway of `{}` requires client certificates, but no `client_ca` is configured",
         certificate.display()
     );
-    MeshError::new(ErrorCode::InvalidConfig, message)
+    MeshError::invalid_config(message)
 }

@@ -1,12 +1,11 @@
 //! Names, descriptions and arguments of the tools, as models read them. The names are public and never change.
 
-use greylag_protocol::{Result, dialect::StatementDialect, memories::RECALLED_MAX};
+use greylag_protocol::{MeshError, Result, dialect::StatementDialect, memories::RECALLED_MAX};
 use serde_json::{Map, Value, json};
 
 use super::{
     jobs::WAIT_SECS_MAX,
     page::{ROWS_DEFAULT, ROWS_MAX},
-    reject_argument,
 };
 
 pub(crate) struct Tool {
@@ -115,7 +114,7 @@ impl Tool {
     pub(crate) fn find(name: &str) -> Result<&'static Self> {
         TOOLS.iter().find(|tool| tool.name == name).ok_or_else(|| {
             let known = TOOLS.map(|tool| tool.name).join(", ");
-            reject_argument(format!("there is no tool `{name}`: expected one of {known}"))
+            MeshError::invalid_resource(format!("there is no tool `{name}`: expected one of {known}"))
         })
     }
 

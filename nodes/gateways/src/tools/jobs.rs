@@ -14,7 +14,6 @@ use super::{
     Tools,
     page::{Cursor, Page, PageLimits},
     query::Statement,
-    reject_argument,
 };
 
 /// Clients of MCP commonly give up after a minute.
@@ -55,7 +54,8 @@ impl Tools<'_> {
     pub(super) async fn fetch_job(self, Fetch { job, offset, rows, wait_seconds }: Fetch) -> Result<Value> {
         let (job, limits) = (JobId(job), PageLimits::for_model(rows)?);
         let wait = Duration::from_secs(wait_seconds.unwrap_or(WAIT_SECS_DEFAULT).min(WAIT_SECS_MAX));
-        let unknown = || reject_argument(format!("no coordinator knows the job `{}`: submit its query again", job.0));
+        let unknown =
+            || MeshError::invalid_resource(format!("no coordinator knows the job `{}`: submit its query again", job.0));
         let progress = self.service.progress(self.session, job, wait).await?.ok_or_else(unknown)?;
         let mut answer = describe_job(job, &progress)?;
         if progress.state == JobState::Running {

@@ -15,7 +15,7 @@ mod search;
 mod why;
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     statement::{Session, StatementService},
 };
 use serde::de::DeserializeOwned;
@@ -71,11 +71,7 @@ impl Tools<'_> {
 
 pub(crate) fn read_arguments<T: DeserializeOwned>(arguments: Value) -> Result<T> {
     serde_json::from_value(if arguments.is_null() { json!({}) } else { arguments })
-        .map_err(|error| reject_argument(format!("the arguments do not fit the tool: {error}")))
-}
-
-fn reject_argument(message: String) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
+        .map_err(|error| MeshError::invalid_resource(format!("the arguments do not fit the tool: {error}")))
 }
 
 /// The outcome of a tool as a model reads it.

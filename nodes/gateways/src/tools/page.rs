@@ -11,7 +11,7 @@ use greylag_protocol::{ErrorCode, MeshError, Result, partial::list_missing, stat
 use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
 
-use super::{ANSWER_BYTES_MAX, TEXT_CHARS_MAX, catalog::name_type, cut_text, reject_argument, write_visibly};
+use super::{ANSWER_BYTES_MAX, TEXT_CHARS_MAX, catalog::name_type, cut_text, write_visibly};
 use crate::client_types::{client_batch, marked_schema};
 
 pub(super) const ROWS_DEFAULT: usize = 50;
@@ -34,7 +34,7 @@ impl PageLimits {
     pub(crate) fn for_model(rows: Option<usize>) -> Result<Self> {
         match rows.unwrap_or(ROWS_DEFAULT) {
             rows @ 1..=ROWS_MAX => Ok(Self { rows, bytes: ANSWER_BYTES_MAX - 512, chars: TEXT_CHARS_MAX }),
-            _ => Err(reject_argument(format!("`rows` must be from 1 to {ROWS_MAX}"))),
+            _ => Err(MeshError::invalid_resource(format!("`rows` must be from 1 to {ROWS_MAX}"))),
         }
     }
 }
@@ -60,9 +60,9 @@ impl FromStr for Cursor {
         match text.split_once('-').map(|(rows, digest)| (rows.parse(), digest)) {
             Some((Ok(rows @ ..=CURSOR_ROWS_MAX), digest)) => Ok(Self { rows, digest: Some(digest.to_owned()) }),
             Some((Ok(_), _)) => {
-                Err(reject_argument(format!("a cursor ends at {CURSOR_ROWS_MAX} rows: use `submit_job`")))
+                Err(MeshError::invalid_resource(format!("a cursor ends at {CURSOR_ROWS_MAX} rows: use `submit_job`")))
             }
-            _ => Err(reject_argument("`cursor` is not a `next_cursor` of this tool".to_owned())),
+            _ => Err(MeshError::invalid_resource("`cursor` is not a `next_cursor` of this tool")),
         }
     }
 }

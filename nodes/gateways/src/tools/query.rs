@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{
     ANSWER_BYTES_MAX, Tools, cut_text, describe_error, drop_empty,
     page::{Cursor, Page, PageLimits},
-    reject_argument, take_fitting,
+    take_fitting,
 };
 use crate::parameters::read_json_row;
 
@@ -55,8 +55,9 @@ impl Statement {
         }
         let mut session = session.clone();
         if let Some(name) = self.dialect {
-            session.options.dialect =
-                name.parse::<StatementDialect>().map_err(|why| reject_argument(format!("`dialect`: {why}")))?;
+            session.options.dialect = name
+                .parse::<StatementDialect>()
+                .map_err(|why| MeshError::invalid_resource(format!("`dialect`: {why}")))?;
         }
         Ok((session, self.sql, read_json_row(&self.parameters.unwrap_or_default())?))
     }

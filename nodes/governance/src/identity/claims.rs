@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     claims::Choices,
     issuer::ClaimsConfig,
     principal::{Principal, PrincipalKind, attribute},
@@ -85,10 +85,9 @@ impl From<ClaimsConfig> for ClaimNames {
 impl ClaimNames {
     pub(super) fn validate(&self) -> Result<()> {
         match self.attributes.iter().find(|name| attribute::is_reserved(name) || NAMED.contains(&name.as_str())) {
-            Some(name) => Err(MeshError::new(
-                ErrorCode::InvalidConfig,
-                format!("`{name}` cannot be copied from a claim: the mesh sets it itself"),
-            )),
+            Some(name) => Err(MeshError::invalid_config(format!(
+                "`{name}` cannot be copied from a claim: the mesh sets it itself"
+            ))),
             None => Ok(()),
         }
     }

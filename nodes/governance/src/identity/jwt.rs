@@ -71,8 +71,7 @@ impl TrustedIssuer {
 
     /// Must be called again after fields were changed.
     pub fn validate(&self) -> Result<()> {
-        let wrong =
-            |why: &str| Err(MeshError::new(ErrorCode::InvalidConfig, format!("issuer `{}` {why}", self.issuer)));
+        let wrong = |why: &str| Err(MeshError::invalid_config(format!("issuer `{}` {why}", self.issuer)));
         if self.issuer.is_empty() || self.audiences.is_empty() || self.audiences.contains("") {
             return wrong("needs a name and at least one audience");
         }

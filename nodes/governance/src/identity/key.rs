@@ -57,7 +57,7 @@ impl fmt::Debug for Plaintext {
 
 /// Creates a key from random bytes. GL6002 for one that could never be used.
 pub fn mint(new: NewKey, random: &[u8; RANDOM_BYTES], now_unix_ms: u64) -> Result<(ApiKey, Plaintext)> {
-    let wrong = |why: &str| Err(MeshError::new(ErrorCode::InvalidResource, format!("the key {why}")));
+    let wrong = |why: &str| Err(MeshError::invalid_resource(format!("the key {why}")));
     if new.principal.id.is_empty() {
         return wrong("needs a principal");
     }

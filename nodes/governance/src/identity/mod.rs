@@ -28,7 +28,7 @@ pub use jwt::{SigningAlgorithm, TokenCheck, TrustedIssuer};
 pub use signatures::{SignatureHash, VerifiedSignatures};
 pub use source::{FileKeys, FixedKeys, KeySource};
 
-use greylag_protocol::{ErrorCode, MeshError};
+use greylag_protocol::MeshError;
 
 /// Longest token or key accepted, bytes.
 pub const CREDENTIAL_BYTES_MAX: usize = 16 << 10;
@@ -57,7 +57,7 @@ impl<'a> Credential<'a> {
 }
 
 fn refused(why: impl std::fmt::Display) -> MeshError {
-    MeshError::new(ErrorCode::Unauthenticated, format!("the credential is refused: {why}"))
+    MeshError::unauthenticated(format!("the credential is refused: {why}"))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use cedar_policy::{
     Context, Effect, EntityUid, PartialEntities, PartialEntity, PartialEntityUid, PartialRequest, RestrictedExpression,
     Schema, ValidationMode, Validator,
 };
-use greylag_protocol::{ErrorCode, MeshError, Result, principal::Principal, state::Governance};
+use greylag_protocol::{MeshError, Result, principal::Principal, state::Governance};
 
 use super::{
     evaluation::{Outcome, evaluate},
@@ -60,7 +60,7 @@ impl ManagementRights {
         let (request, entities) = self.build_request(&resource, kind, name)?;
         let deny = |why: &str| {
             let message = format!("{why} `{}` to manage the {kind} `{name}`", self.principal.id().unescaped());
-            Err(MeshError::new(ErrorCode::Denied, message))
+            Err(MeshError::denied(message))
         };
         let (ancestors, mut is_permitted) = ([self.organisation.clone()], false);
         for policy in self.policies.iter().filter(|policy| policy.reaches(&resource, &ancestors)) {

@@ -8,7 +8,7 @@ use clap::Args;
 use greylag_client::Connection;
 use greylag_config::resource_yaml;
 use greylag_protocol::{
-    ErrorCode, MeshError,
+    MeshError,
     state::{Resource, ResourceId},
     statement::{AdminCall, AdminReply},
 };
@@ -49,7 +49,7 @@ pub async fn run(args: ApplyArgs) -> anyhow::Result<ExitCode> {
                  add --allow-empty to delete it",
                 file.display()
             );
-            return Err(MeshError::new(ErrorCode::InvalidResource, message).into());
+            return Err(MeshError::invalid_resource(message).into());
         }
         resources.extend(declared);
     }

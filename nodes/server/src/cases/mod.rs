@@ -27,7 +27,8 @@ pub fn run(file: &Path) -> anyhow::Result<Vec<Outcome>> {
     let text = std::fs::read_to_string(file).with_context(|| format!("`{}`", file.display()))?;
     let read = |name: &str| {
         let path = file.parent().unwrap_or(Path::new(".")).join(name);
-        std::fs::read_to_string(&path).map_err(|e| invalid(format!("`{}` cannot be read: {e}", path.display())))
+        std::fs::read_to_string(&path)
+            .map_err(|e| MeshError::invalid_resource(format!("`{}` cannot be read: {e}", path.display())))
     };
     let judged = judged(&text, &read, Vec::new()).with_context(|| format!("`{}`", file.display()));
     Ok(judged.map_err(|error| flatten_error(&error))?)
@@ -37,9 +38,10 @@ pub fn run(file: &Path) -> anyhow::Result<Vec<Outcome>> {
 pub fn run_declared(text: &str, declared: Vec<Resource>) -> greylag_protocol::Result<serde_json::Value> {
     let read = |name: &str| {
         let message = format!("the file `{name}` cannot be read from here: write its content as `documents`");
-        Err(invalid(message))
+        Err(MeshError::invalid_resource(message))
     };
-    let outcomes = judged(text, &read, declared).map_err(|error| invalid(flatten_error(&error).message))?;
+    let outcomes =
+        judged(text, &read, declared).map_err(|error| MeshError::invalid_resource(flatten_error(&error).message))?;
     let failed = outcomes.iter().filter(|outcome| !outcome.differences.is_empty()).count();
     let cases = outcomes.iter().map(|Outcome { name, policies, differences }| {
         json!({ "name": name, "passed": differences.is_empty(), "policies": policies, "differences": differences })
@@ -64,8 +66,4 @@ pub fn flatten_error(error: &anyhow::Error) -> MeshError {
         .map(|cause| cause.downcast_ref::<MeshError>().map_or_else(|| cause.to_string(), |ours| ours.message.clone()));
     let code = error.downcast_ref::<MeshError>().map_or(ErrorCode::InvalidResource, |ours| ours.code);
     MeshError::new(code, texts.collect::<Vec<_>>().join(": "))
-}
-
-fn invalid(message: String) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
 }

@@ -11,7 +11,7 @@ use greylag_governance::policy::{
     Catalog, NamePattern, Policy, PolicyEngine, TableFacts, TablePattern, Tagging, parse_policies,
 };
 use greylag_protocol::{
-    Epoch, ErrorCode, MeshError,
+    Epoch, MeshError,
     filter::FilterValue,
     messages::control::TableName,
     principal::{Principal, PrincipalKind, attribute},
@@ -46,7 +46,7 @@ pub type Read<'a> = &'a dyn Fn(&str) -> greylag_protocol::Result<String>;
 /// Reads everything. A policy that does not fit a table is an error, as it is when a policy is stored. `declared` are
 /// the mesh's own resources, if the cases are for a mesh.
 pub fn load(text: &str, read: Read<'_>, declared: Vec<Resource>) -> anyhow::Result<Setup> {
-    let (mut document, outline): (Document, Node) = parse_document(text).map_err(wrong)?;
+    let (mut document, outline): (Document, Node) = parse_document(text).map_err(MeshError::invalid_resource)?;
     let mut policies = Vec::new();
     for (at, name) in document.policies.iter().enumerate() {
         let text = read(name).map_err(|e| locate_error(&outline, "policies", &at.to_string(), e.into()))?;
@@ -214,8 +214,4 @@ pub fn make_principal(id: String, person: Person) -> Principal {
 
 fn in_file(name: &str, error: MeshError) -> MeshError {
     MeshError { message: format!("`{name}`: {}", error.message), ..error }
-}
-
-fn wrong(message: String) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
 }

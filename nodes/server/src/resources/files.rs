@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, bail};
 use greylag_config::{parse_declarations, yaml::Node};
 use greylag_governance::policy::parse_policies;
-use greylag_protocol::{ErrorCode, MeshError, state::Resource};
+use greylag_protocol::{MeshError, state::Resource};
 
 /// A resource, and where it is declared.
 pub struct Declaration {
@@ -47,9 +47,8 @@ pub fn read_declarations(file: &Path) -> anyhow::Result<Vec<Declaration>> {
     let folder = file.parent().unwrap_or(Path::new("."));
     let beside = |name: &str| {
         let path = folder.join(name);
-        std::fs::read_to_string(&path).map_err(|e| {
-            MeshError::new(ErrorCode::InvalidResource, format!("`{}` cannot be read: {e}", path.display()))
-        })
+        std::fs::read_to_string(&path)
+            .map_err(|e| MeshError::invalid_resource(format!("`{}` cannot be read: {e}", path.display())))
     };
     let declared = parse_declarations(&text, &beside).map_err(name_file)?.into_iter();
     Ok(declared.map(|(resource, document)| declare(resource, Some(document))).collect())

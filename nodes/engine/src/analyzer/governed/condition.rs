@@ -9,7 +9,7 @@ use datafusion::{
     scalar::ScalarValue,
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     filter::{Comparison, DECIMAL_SCALE, FilterNode, FilterValue, LikePart, RowFilter, Term},
 };
 
@@ -69,7 +69,7 @@ pub(super) fn expr(filter: &RowFilter, row: &Row<'_>) -> Result<Expr> {
 }
 
 fn malformed() -> MeshError {
-    MeshError::new(ErrorCode::MalformedFrame, "a row filter refers to a missing node")
+    MeshError::malformed_frame("a row filter refers to a missing node")
 }
 
 fn unknown() -> Expr {

@@ -152,7 +152,7 @@ impl Tasks {
         if slots.len() >= TASKS_MAX && !slots.contains_key(&id) {
             let message =
                 format!("a statement may have {TASKS_MAX} tasks on one worker: `SET greylag.distribution = never`");
-            return Err(MeshError::new(ErrorCode::Unsupported, message));
+            return Err(MeshError::unsupported(message));
         }
         Ok(Arc::clone(slots.entry(id).or_default()))
     }

@@ -5,13 +5,12 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CaseWhen, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, TimezoneInfo,
     UnaryOperator, Value, helpers::attached_token::AttachedToken,
 };
-use greylag_protocol::Result;
+use greylag_protocol::{MeshError, Result};
 
 use crate::{
     error::unsupported,
     sql::ast::{
-        Copies, call, cast, find_arguments, folded, function_name, invalid, literal, make_number, make_text, text,
-        uses_columns,
+        Copies, call, cast, find_arguments, folded, function_name, literal, make_number, make_text, text, uses_columns,
     },
     trees::take_expr,
 };
@@ -82,7 +81,7 @@ fn order_arguments(args: &mut FunctionArguments) -> Result<Vec<Expr>> {
             FunctionArg::ExprNamed { arg, .. } => (None, arg),
         };
         let (Some(place), FunctionArgExpr::Expr(value)) = (place.and_then(|at| ordered.get_mut(at)), value) else {
-            return Err(invalid(&format!("`make_interval` takes {}", INTERVAL_PARTS.join(", "))));
+            return Err(MeshError::invalid_statement(format!("`make_interval` takes {}", INTERVAL_PARTS.join(", "))));
         };
         *place = take_expr(value);
     }

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, ops::ControlFlow};
 
 use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Query, Statement, Visit, Visitor};
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 use crate::{
     sql::ast::{folded, function_name},
@@ -52,12 +52,9 @@ impl<F: Fn(&str) -> bool> Visitor for CommonTables<F> {
         }
         let (mut seen, all) = (BTreeSet::new(), named(query));
         match all.iter().filter(|name| !seen.insert(*name)).find_map(|name| volatile.iter().find(|(n, _)| n == name)) {
-            Some((name, function)) => ControlFlow::Break(MeshError::new(
-                ErrorCode::Unsupported,
-                format!(
-                    "`{name}` contains `{function}()` and is named more than once: each place would get other values"
-                ),
-            )),
+            Some((name, function)) => ControlFlow::Break(MeshError::unsupported(format!(
+                "`{name}` contains `{function}()` and is named more than once: each place would get other values"
+            ))),
             None => ControlFlow::Continue(()),
         }
     }

@@ -3,11 +3,11 @@
 //! rewritten for it; those of SIMILAR TO must be literals.
 
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator, Value, ValueWithSpan};
-use greylag_protocol::Result;
+use greylag_protocol::{MeshError, Result};
 
 use crate::{
     error::unsupported,
-    sql::ast::{call, invalid, literal, text},
+    sql::ast::{call, literal, text},
 };
 
 /// A character that no pattern contains, for an escape character while others are replaced.
@@ -79,7 +79,7 @@ fn escape(written: &Option<ValueWithSpan>) -> Result<Option<char>> {
     let mut letters = text(&written.value).unwrap_or("  ").chars();
     match (letters.next(), letters.next()) {
         (escape, None) => Ok(escape),
-        _ => Err(invalid("ESCAPE takes one character")),
+        _ => Err(MeshError::invalid_statement("ESCAPE takes one character")),
     }
 }
 
@@ -88,8 +88,9 @@ fn with_backslashes(pattern: &str, escape: Option<char>) -> Result<String> {
     let mut letters = pattern.chars();
     while let Some(letter) = letters.next() {
         if Some(letter) == escape {
-            let escaped =
-                letters.next().ok_or_else(|| invalid("a LIKE pattern must not end with its escape character"))?;
+            let escaped = letters
+                .next()
+                .ok_or_else(|| MeshError::invalid_statement("a LIKE pattern must not end with its escape character"))?;
             if matches!(escaped, '%' | '_' | '\\') {
                 out.push('\\');
             }
@@ -112,8 +113,9 @@ fn regular_expression(pattern: &str, escape: Option<char>) -> Result<String> {
     let mut class: Option<bool> = None;
     while let Some(letter) = letters.next() {
         if Some(letter) == escape {
-            let escaped =
-                letters.next().ok_or_else(|| invalid("a SIMILAR TO pattern must not end with its escape character"))?;
+            let escaped = letters.next().ok_or_else(|| {
+                MeshError::invalid_statement("a SIMILAR TO pattern must not end with its escape character")
+            })?;
             push_plain(&mut out, escaped);
             class = class.map(|_| true);
             continue;

@@ -13,7 +13,7 @@ use greylag_protocol::{MeshError, Result};
 
 use crate::{
     limits::too_much,
-    sql::ast::{Copies, invalid, literal},
+    sql::ast::{Copies, literal},
     trees::copy_expr,
 };
 
@@ -80,7 +80,7 @@ pub(crate) fn compared(expr: &mut Expr, copies: &mut Copies) -> Result<()> {
             copies.add(value, list.len())?;
             let value = row(value).unwrap_or_default();
             let items = list.iter().map(|item| {
-                let item = row(item).ok_or_else(|| invalid("a row is compared with rows"))?;
+                let item = row(item).ok_or_else(|| MeshError::invalid_statement("a row is compared with rows"))?;
                 equal(&value, &item)
             });
             let any = join(items.collect::<Result<_>>()?, BinaryOperator::Or)?;
@@ -124,7 +124,7 @@ fn join(mut exprs: Vec<Expr>, op: BinaryOperator) -> Result<Expr> {
         return Ok(binary(join(exprs, op.clone())?, op, right));
     }
     let joined = exprs.into_iter().reduce(|left, right| binary(left, op.clone(), right));
-    joined.ok_or_else(|| invalid("a row has no values"))
+    joined.ok_or_else(|| MeshError::invalid_statement("a row has no values"))
 }
 
 fn all(values: Vec<Expr>, test: impl Fn(Expr) -> Expr) -> Result<Expr> {
@@ -133,7 +133,7 @@ fn all(values: Vec<Expr>, test: impl Fn(Expr) -> Expr) -> Result<Expr> {
 
 fn equal(left: &[Expr], right: &[Expr]) -> Result<Expr> {
     if left.len() != right.len() {
-        return Err(invalid("compared rows must have the same number of values"));
+        return Err(MeshError::invalid_statement("compared rows must have the same number of values"));
     }
     let pairs = left.iter().zip(right).map(|(left, right)| binary(left.clone(), BinaryOperator::Eq, right.clone()));
     join(pairs.collect(), BinaryOperator::And)
@@ -146,7 +146,7 @@ fn comparison(left: &[Expr], op: &BinaryOperator, right: &[Expr]) -> Result<Expr
         NotEq => return equal(left, right).map(not),
         Lt | LtEq => Lt,
         Gt | GtEq => Gt,
-        _ => return Err(invalid(&format!("`{op}` does not apply to rows"))),
+        _ => return Err(MeshError::invalid_statement(format!("`{op}` does not apply to rows"))),
     };
     if left.len() > ORDERED_VALUES_MAX {
         return Err(too_much(format_args!("{ORDERED_VALUES_MAX} values in rows that are compared by `{op}`")));
@@ -163,7 +163,7 @@ fn comparison(left: &[Expr], op: &BinaryOperator, right: &[Expr]) -> Result<Expr
             }
         });
     }
-    decided.ok_or_else(|| invalid("a row has no values"))
+    decided.ok_or_else(|| MeshError::invalid_statement("a row has no values"))
 }
 
 /// `EXISTS (SELECT 1 FROM (subquery) r WHERE condition)`, with a condition made from `a = r.c1 AND b = r.c2`.

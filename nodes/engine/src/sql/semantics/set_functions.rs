@@ -18,7 +18,7 @@ use greylag_protocol::{MeshError, Result};
 use crate::{
     error::unsupported,
     sql::ast::{
-        Copies, SCALAR_ALIAS, call, cast, find_arguments, folded, function_name, invalid, list_arguments, make_derived,
+        Copies, SCALAR_ALIAS, call, cast, find_arguments, folded, function_name, list_arguments, make_derived,
         make_number, make_text, uses_columns,
     },
     trees::{into_flow, into_result, take_expr, visit_mut},
@@ -279,7 +279,7 @@ fn read_members(object: &Expr, alias: &mut TableAlias) -> Result<Vec<Expr>> {
         let data_type = column
             .data_type
             .take()
-            .ok_or_else(|| invalid("a record needs columns with types: `AS r (a int, b text)`"))?;
+            .ok_or_else(|| MeshError::invalid_statement("a record needs columns with types: `AS r (a int, b text)`"))?;
         let member = |function| call(Ident::new(function), vec![object.clone(), make_text(&folded(&column.name))]);
         match data_type {
             DataType::Array(_) => Err(unsupported("an array as a column of a record from JSON")),

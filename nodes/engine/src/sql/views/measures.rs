@@ -98,7 +98,7 @@ impl Measures {
         };
         if found.next().is_some() {
             let message = format!("several views have a measure `{measure}`: write `measure(view.{measure})`");
-            return Err(MeshError::new(ErrorCode::InvalidStatement, message));
+            return Err(MeshError::invalid_statement(message));
         }
         let invalid = || MeshError::internal(format!("measure `{measure}` of view `{}` cannot be read", view.name));
         let DfStatement::Statement(statement) = one_statement(Text::of(&format!("SELECT {sql}"))?)? else {

@@ -19,7 +19,7 @@ use datafusion::sql::{
 };
 use greylag_ports::planner::Catalog;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     messages::control::TableName,
     schema::WireSchema,
     state::{VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views},
@@ -57,7 +57,7 @@ pub(crate) fn expanded(sql: &str, views: &Views) -> Result<Option<String>> {
 pub(crate) fn query(sql: &str, catalog: &Catalog, views: &Views) -> Result<ViewQuery> {
     run_metered(sql.len(), || {
         let mut statement = one_statement(Text::of(sql)?)?;
-        let invalid = || MeshError::new(ErrorCode::InvalidResource, "a view needs a query: `SELECT ...`");
+        let invalid = || MeshError::invalid_resource("a view needs a query: `SELECT ...`");
         let DfStatement::Statement(inner) = &mut statement else { return Err(invalid()) };
         if !matches!(**inner, Statement::Query(_)) {
             return Err(invalid());
@@ -69,7 +69,7 @@ pub(crate) fn query(sql: &str, catalog: &Catalog, views: &Views) -> Result<ViewQ
         let Found { tables, depth, .. } = naming.found;
         if depth >= VIEW_DEPTH_MAX {
             let message = format!("more than {VIEW_DEPTH_MAX} views would use each other");
-            return Err(MeshError::new(ErrorCode::InvalidResource, message));
+            return Err(MeshError::invalid_resource(message));
         }
         let columns = WireSchema(Arc::new(Schema::empty()));
         Ok(ViewQuery { text: statement.to_string(), tables: tables.into_iter().collect(), depth: depth + 1, columns })

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{DuplicateTreatment, Expr, Function, FunctionArguments, Statement, Visitor};
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 use crate::{sql::ast::function_name, trees::visit};
 
@@ -29,7 +29,7 @@ impl<F: Fn(&str) -> bool> Visitor for Calls<F> {
         let name = function_name(&function.name);
         if (self.is_scalar)(&name) {
             let message = format!("`{name}` is not an aggregate function, so it does not take {clause}");
-            return ControlFlow::Break(MeshError::new(ErrorCode::InvalidStatement, message));
+            return ControlFlow::Break(MeshError::invalid_statement(message));
         }
         ControlFlow::Continue(())
     }

@@ -7,11 +7,11 @@ use datafusion::sql::sqlparser::ast::{
     BinaryOperator, Expr, Fetch, Function, Ident, LimitClause, OrderByExpr, OrderByKind, Query, Select, SelectItem,
     SetExpr, Value, ValueWithSpan, WindowSpec, WindowType,
 };
-use greylag_protocol::Result;
+use greylag_protocol::{MeshError, Result};
 
 use crate::{
     error::unsupported,
-    sql::ast::{Copies, call, invalid, literal},
+    sql::ast::{Copies, call, literal},
     trees::visit_expressions,
 };
 
@@ -26,7 +26,7 @@ pub(crate) fn correct(query: &mut Query, copies: &mut Copies) -> Result<()> {
         return Err(unsupported("WITH TIES after DISTINCT"));
     }
     let Some(OrderByKind::Expressions(keys)) = query.order_by.as_ref().map(|order| &order.kind) else {
-        return Err(invalid("WITH TIES needs an ORDER BY"));
+        return Err(MeshError::invalid_statement("WITH TIES needs an ORDER BY"));
     };
     let keys = keys.iter().map(|key| computed(key, select)).collect::<Result<Vec<OrderByExpr>>>()?;
     let offset = match query.limit_clause.take() {

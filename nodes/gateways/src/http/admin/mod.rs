@@ -9,7 +9,7 @@ pub(super) mod policies;
 pub(super) mod resources;
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     statement::{AdminCall, AdminReply, Session},
 };
 use serde::Serialize;
@@ -47,8 +47,4 @@ async fn send_change(call: &Call, session: &Session, request: AdminCall) -> Resu
 
 fn unexpected(subject: &str) -> MeshError {
     MeshError::internal(format!("unexpected reply about {subject}"))
-}
-
-fn invalid(message: impl Into<String>) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
 }

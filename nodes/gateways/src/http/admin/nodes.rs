@@ -1,7 +1,7 @@
 //! The members of the mesh, their protocol level and their certificate authority.
 
 use greylag_protocol::{
-    NodeId, Result,
+    MeshError, NodeId, Result,
     admin::{LevelOverview, parse_node_id},
     level::Level,
     statement::{AdminCall, AdminReply, Session},
@@ -9,7 +9,7 @@ use greylag_protocol::{
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{ChangeResult, invalid, send_call, send_change, unexpected};
+use super::{ChangeResult, send_call, send_change, unexpected};
 use crate::{
     http::{
         call::Call,
@@ -80,7 +80,8 @@ pub(in crate::http) struct RotateQuery {
 pub(in crate::http) async fn rotate_ca(call: Call, Query(query): Query<RotateQuery>) -> Result<Json<ChangeResult>> {
     let session = call.session(Need::MANAGE).await?;
     let overlap_secs = query.overlap_secs.and_then(|secs| secs.parse().ok()).filter(|secs| *secs > 0);
-    let overlap_secs = overlap_secs.ok_or_else(|| invalid("`overlap_secs` must be a number, at least 1"))?;
+    let overlap_secs =
+        overlap_secs.ok_or_else(|| MeshError::invalid_resource("`overlap_secs` must be a number, at least 1"))?;
     send_change(&call, &session, AdminCall::RotateAuthority { overlap_secs }).await
 }
 
@@ -103,6 +104,10 @@ pub(in crate::http) struct LevelQuery {
 
 pub(in crate::http) async fn raise_level(call: Call, Query(query): Query<LevelQuery>) -> Result<Json<LevelOverview>> {
     let session = call.session(Need::MANAGE).await?;
-    let to = query.to.map(|to| to.parse().map(Level)).transpose().map_err(|_| invalid("`to` must be a number"))?;
+    let to = query
+        .to
+        .map(|to| to.parse().map(Level))
+        .transpose()
+        .map_err(|_| MeshError::invalid_resource("`to` must be a number"))?;
     write_levels(send_call(&call, &session, AdminCall::RaiseLevel { to }).await?)
 }

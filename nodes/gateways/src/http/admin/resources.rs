@@ -1,7 +1,7 @@
 //! Declared resources and their history, as the documents of `greylag apply`.
 
 use greylag_protocol::{
-    Result,
+    MeshError, Result,
     state::{Resource, ResourceId},
     statement::{AdminCall, AdminReply, Session},
 };
@@ -13,7 +13,7 @@ use utoipa::{
     openapi::{ObjectBuilder, RefOr, Schema, Type},
 };
 
-use super::{ChangeResult, documents::ResourceDocument, invalid, send_call, send_change, unexpected};
+use super::{ChangeResult, documents::ResourceDocument, send_call, send_change, unexpected};
 use crate::{
     http::{
         Documents,
@@ -80,7 +80,10 @@ pub(in crate::http) async fn show_resource(
     let session = call.session(Need::MANAGE).await?;
     Ok(match fetch_resource(&call, &session, path.parse_id()?).await? {
         Some(resource) => Json::from_value(&(call.server.parts.documents.write)(&resource)?),
-        None => Json::from_error(StatusCode::NOT_FOUND, &invalid(format!("there is no {} `{}`", path.kind, path.name))),
+        None => Json::from_error(
+            StatusCode::NOT_FOUND,
+            &MeshError::invalid_resource(format!("there is no {} `{}`", path.kind, path.name)),
+        ),
     })
 }
 
@@ -188,6 +191,6 @@ fn parse_dry_run(value: Option<&str>) -> Result<bool> {
     match value.map(str::to_ascii_lowercase).as_deref() {
         Some("" | "true" | "1" | "yes" | "on") => Ok(true),
         None | Some("false" | "0" | "no" | "off") => Ok(false),
-        Some(other) => Err(invalid(format!("`dry_run`: `{other}` is neither true nor false"))),
+        Some(other) => Err(MeshError::invalid_resource(format!("`dry_run`: `{other}` is neither true nor false"))),
     }
 }
