@@ -194,6 +194,7 @@ impl Mesh {
 
     /// Whether a member seems to be cut off by the network: neither its process nor its machine replies to a probe of
     /// about half a second.
+    #[deprecated(note = "use `explains_loss`, which also covers a member that has stopped cleanly or has kept running")]
     pub async fn is_cut_off(&self, node: NodeId) -> bool {
         self.inner.gatherer.probe(node).await == Probe::Nothing
     }

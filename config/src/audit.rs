@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use greylag_protocol::{MeshError, Result};
+use greylag_protocol::{MeshError, Result, duration::DAY_MS};
 use serde::{Deserialize, Serialize};
 
 /// Smallest value of `file_bytes_max`.
@@ -56,7 +56,7 @@ impl Default for Audit {
             mode: AuditMode::default(),
             dir: None,
             file_bytes_max: 64 << 20,
-            file_age_ms_max: 24 * 3600 * 1000,
+            file_age_ms_max: DAY_MS,
             keep_days: None,
             keep_bytes_max: None,
             heads_ms: 5_000,

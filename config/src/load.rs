@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use greylag_protocol::{MeshError, Result};
+use greylag_protocol::{MeshError, Result, suggestion::suggest_names};
 use serde::Deserialize;
 use toml::{Table, Value};
 
@@ -235,7 +235,7 @@ fn check_key(key: &str, origin: &str) -> Result<()> {
         return Ok(());
     }
     let meant = nearest(key, known.keys().map(String::as_str).chain(deprecated::list_keys()));
-    let hint = meant.map(resolve_key).map(|k| format!("; did you mean `{k}`?")).unwrap_or_default();
+    let hint = meant.map(|key| suggest_names(&[resolve_key(key)])).unwrap_or_default();
     Err(MeshError::invalid_config(format!("`{key}` (from {origin}) is not a configuration key{hint}")))
 }
 

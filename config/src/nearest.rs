@@ -1,5 +1,7 @@
 //! "Did you mean": finds the known word closest to a mistyped one.
 
+use greylag_protocol::suggestion::suggest_names;
+
 /// Maximum edit distance for a suggestion.
 const EDITS_MAX: usize = 3;
 
@@ -16,7 +18,7 @@ pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
 /// Adds a suggestion to a parser's error about an unknown key or word (`unknown field `a`, expected one of b, c`).
 pub fn with_suggestion(message: &str) -> String {
     match suggestion(message) {
-        Some(near) => format!("{}; did you mean `{near}`?", message.trim_end()),
+        Some(near) => format!("{}{}", message.trim_end(), suggest_names(&[near])),
         None => message.to_owned(),
     }
 }

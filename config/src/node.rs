@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
 use greylag_protocol::{
     MeshError, Result,
+    duration::DAY_MS,
     level::{Level, Release},
 };
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,7 @@ use crate::{
 
 /// Limits of `certificate_life_ms`: a few seconds, for tests, to one year.
 const CERTIFICATE_LIFE_MS_MIN: u64 = 3_000;
-const CERTIFICATE_LIFE_MS_MAX: u64 = 365 * 24 * 3600 * 1000;
+const CERTIFICATE_LIFE_MS_MAX: u64 = 365 * DAY_MS;
 /// Below this, a client that is reading could be mistaken for an idle one.
 const RESULT_IDLE_MS_MIN: u64 = 100;
 

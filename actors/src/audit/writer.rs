@@ -7,12 +7,10 @@ use std::sync::Arc;
 use greylag_governance::audit::{
     AuditLog, AuditRecord, BATCH_RECORDS_MAX, HEADS_MAX, HeadsRecord, Opening, Retention, Rotation,
 };
-use greylag_protocol::{ErrorCode, MeshError, Result, state::AuditHead};
+use greylag_protocol::{ErrorCode, MeshError, Result, duration::DAY_MS, state::AuditHead};
 
 use super::{Audit, RECENT_RECORDS_MAX, Recorded};
 use crate::metrics;
-
-const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// Result of one pass over the queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

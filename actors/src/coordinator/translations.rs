@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use greylag_ports::ByteLru;
 use greylag_protocol::{
     Result,
     dialect::{StatementDialect, Translation},
 };
-use lru::LruCache;
 use parking_lot::Mutex;
 
 use crate::ports::planner::QueryEngine;
@@ -19,23 +19,13 @@ const ENTRY_BYTES: usize = 256;
 
 type Key = (StatementDialect, String);
 
-pub struct Translations(Mutex<Kept>);
-
-struct Kept {
-    entries: LruCache<Key, Arc<Translation>>,
-    bytes: usize,
-}
-
-impl Default for Translations {
-    fn default() -> Self {
-        Self(Mutex::new(Kept { entries: LruCache::unbounded(), bytes: 0 }))
-    }
-}
+#[derive(Default)]
+pub struct Translations(Mutex<ByteLru<Key, Arc<Translation>>>);
 
 impl Translations {
     pub fn find(&self, dialect: StatementDialect, text: &str) -> Option<Arc<Translation>> {
         let key = (dialect, text.to_owned());
-        self.0.lock().entries.get(&key).cloned()
+        self.0.lock().get(&key).cloned()
     }
 
     /// This may compute for long: call it where it delays nobody else.
@@ -54,17 +44,11 @@ impl Translations {
     }
 
     fn keep(&self, key: Key, translation: Arc<Translation>) {
-        let weigh = |key: &Key, translation: &Translation| key.1.len() + translation.sql.len() + ENTRY_BYTES;
+        let (_, text) = &key;
+        let bytes = text.len() + translation.sql.len() + ENTRY_BYTES;
         let mut kept = self.0.lock();
-        kept.bytes += weigh(&key, &translation);
-        if let Some((key, replaced)) = kept.entries.push(key, translation) {
-            kept.bytes -= weigh(&key, &replaced);
-        }
-        while kept.bytes > BYTES_MAX
-            && let Some((key, oldest)) = kept.entries.pop_lru()
-        {
-            kept.bytes -= weigh(&key, &oldest);
-        }
+        kept.put(key, translation, bytes);
+        kept.shrink_to(BYTES_MAX);
     }
 }
 

@@ -1,12 +1,12 @@
 //! Decides whether a sub-query may run at this edge: checks its signer, its destination, its expiry and its epoch. It
 //! does not authorize the principal. Pure.
 
-use greylag_protocol::{Epoch, ErrorCode, MeshError, NodeId, SourceName, messages::edge::Subquery};
+use greylag_protocol::{Epoch, ErrorCode, MeshError, NodeId, SourceName, duration::DAY_MS, messages::edge::Subquery};
 
 /// Longest time an edge waits for its own state to reach a sub-query's epoch, in milliseconds.
 pub const EPOCH_WAIT_MS_MAX: u64 = 2_000;
 /// How far in the future a sub-query's expiry may lie, in milliseconds: longer than any reasonable statement takes.
-pub const EXPIRY_AHEAD_MS_MAX: u64 = 24 * 3_600_000;
+pub const EXPIRY_AHEAD_MS_MAX: u64 = DAY_MS;
 
 /// What the edge's node knows when a sub-query arrives.
 #[derive(Debug, Clone, PartialEq, Eq)]

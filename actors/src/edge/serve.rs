@@ -10,6 +10,7 @@ use greylag_cluster::{
 };
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, Result, SourceName,
+    duration::DAY,
     frame::{FrameKind, REQUEST_BYTES_MAX},
     ipc::{BATCH_ROWS_MAX, Encoder},
     messages::edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest, SignedSubquery, Subquery, Trailer},
@@ -37,7 +38,7 @@ const REQUEST_MAX: Duration = Duration::from_secs(5);
 /// Time limit for sending an error reply.
 const ERROR_REPLY_MAX: Duration = Duration::from_secs(2);
 /// Time limit for one call, whatever deadline the caller sets.
-const CALL_MAX: Duration = Duration::from_secs(24 * 3_600);
+const CALL_MAX: Duration = DAY;
 
 /// Serves edge calls of other nodes.
 pub struct EdgeServer {

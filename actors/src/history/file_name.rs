@@ -5,6 +5,7 @@ use std::fmt;
 use greylag_protocol::{
     NodeId,
     admin::parse_node_id,
+    duration::DAY_MS,
     messages::history::{HistoryKind, Span},
 };
 
@@ -52,7 +53,7 @@ impl FileName {
 
     /// Whether all its records are older than the retention.
     pub fn has_expired(self, keep_days: u32, now_unix_ms: u64) -> bool {
-        self.get_writing_span().last.saturating_add(u64::from(keep_days) * 24 * 3_600_000) < now_unix_ms
+        self.get_writing_span().last.saturating_add(u64::from(keep_days) * DAY_MS) < now_unix_ms
     }
 }
 

@@ -7,11 +7,11 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::array::RecordBatch;
+use greylag_ports::ByteLru;
 use greylag_protocol::{
     Epoch, SourceName, obligation::TableObligation, row_bytes::batch_bytes, schema::SourceSchema,
     statement::SessionOptions,
 };
-use lru::LruCache;
 use parking_lot::Mutex;
 
 use crate::ports::{
@@ -95,17 +95,14 @@ pub enum Known<T> {
 
 pub struct PlanCache<T>(Mutex<Texts<T>>);
 
-struct Texts<T> {
-    plans: LruCache<String, Vec<Entry<T>>>,
-    /// Of all entries.
-    bytes: usize,
-}
+/// The plans of each text, the oldest first.
+type Texts<T> = ByteLru<String, Vec<Entry<T>>>;
 
 struct Entry<T> {
     values: Option<RecordBatch>,
     uses: Arc<Uses>,
     plan: T,
-    /// Of plan and values.
+    /// Size of the plan and the values.
     bytes: usize,
 }
 
@@ -115,16 +112,20 @@ impl<T> Entry<T> {
     }
 }
 
+fn count_bytes<T>(entries: &[Entry<T>]) -> usize {
+    entries.iter().map(|entry| entry.bytes).sum()
+}
+
 impl<T> Default for PlanCache<T> {
     fn default() -> Self {
-        Self(Mutex::new(Texts { plans: LruCache::unbounded(), bytes: 0 }))
+        Self(Mutex::default())
     }
 }
 
 impl<T: Clone> PlanCache<T> {
     pub fn get(&self, key: &PlanKey) -> Known<T> {
         let mut texts = self.0.lock();
-        let Some(entries) = texts.plans.get(&key.text) else { return Known::Nothing };
+        let Some(entries) = texts.get(&key.text) else { return Known::Nothing };
         let found = entries.iter().find(|entry| entry.is_for(&key.values, &key.uses));
         found.map_or(Known::Text, |entry| Known::Plan(entry.plan.clone()))
     }
@@ -132,9 +133,7 @@ impl<T: Clone> PlanCache<T> {
     /// Remembers the text.
     pub fn note(&self, key: PlanKey) {
         if key.text.len() <= TEXT_BYTES_MAX {
-            self.change(|texts| {
-                texts.plans.get_or_insert_mut(key.text, Vec::new);
-            });
+            self.change(|texts| texts.update(key.text, |entries| count_bytes(entries)));
         }
     }
 
@@ -147,12 +146,16 @@ impl<T: Clone> PlanCache<T> {
         }
         let entry = Entry { values, uses, plan, bytes };
         self.change(|texts| {
-            let entries = texts.plans.get_or_insert_mut(text, Vec::new);
-            let replaced = entries.iter().position(|other| other.is_for(&entry.values, &entry.uses));
-            let replaced = replaced.or((entries.len() >= PLANS_MAX).then_some(0)).map(|at| entries.remove(at));
-            entries.push(entry);
-            texts.bytes += bytes;
-            texts.bytes -= replaced.as_ref().map_or(0, |replaced| replaced.bytes);
+            let mut replaced = None;
+            texts.update(text, |entries| {
+                if let Some(at) = entries.iter().position(|other| other.is_for(&entry.values, &entry.uses)) {
+                    replaced = Some(entries.remove(at));
+                } else if entries.len() >= PLANS_MAX {
+                    replaced = Some(entries.remove(0));
+                }
+                entries.push(entry);
+                count_bytes(entries)
+            });
             replaced
         });
     }
@@ -162,9 +165,8 @@ impl<T: Clone> PlanCache<T> {
         let mut texts = self.0.lock();
         let replaced = change(&mut texts);
         let mut displaced = Vec::new();
-        while texts.plans.len() > TEXTS_MAX || texts.bytes > BYTES_MAX {
-            let Some((_, entries)) = texts.plans.pop_lru() else { break };
-            texts.bytes -= entries.iter().map(|entry| entry.bytes).sum::<usize>();
+        while texts.len() > TEXTS_MAX || texts.bytes() > BYTES_MAX {
+            let Some(entries) = texts.evict() else { break };
             displaced.extend(entries);
         }
         drop(texts);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use greylag_protocol::{MeshError, MeshId, NodeId, Result, messages::join::Authority, state::Rotation};
+use greylag_protocol::{MeshError, MeshId, NodeId, Result, duration::DAY, messages::join::Authority, state::Rotation};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SerialNumber,
@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Validity of the CA's own certificate.
-const CA_VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
+const CA_VALIDITY: Duration = DAY.saturating_mul(20 * 365);
 
 pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,

@@ -5,13 +5,14 @@
 
 use greylag_protocol::{
     MeshError, Result,
+    duration::DAY_MS,
     state::{BearerToken, Governance},
 };
 
 use super::{BEARERS_MAX, GOVERNANCE_NAME_BYTES_MAX, KEY_BYTES_MAX, apply::Change, governance::check_name};
 
 /// Tokens that expired longer ago than this are deleted when there is no room for new ones.
-pub const EXPIRED_KEPT_MS: u64 = 24 * 3_600_000;
+pub const EXPIRED_KEPT_MS: u64 = DAY_MS;
 
 /// Each token is listed once. A repeated request means that the reply was lost.
 pub(super) fn put(governance: &mut Governance, token: &BearerToken) -> Result<Change> {

@@ -5,6 +5,7 @@
 
 use greylag_protocol::{
     Epoch, MeshError, Result,
+    duration::DAY_MS,
     state::{
         ApiKey, AuditHead, ControlState, FOUNDING_POLICIES, GovernCommand, Governance, QuotaCommand, QuotaLedger,
         QuotaOutcome, StoredPolicy,
@@ -14,7 +15,7 @@ use greylag_protocol::{
 use super::{GOVERNANCE_NAME_BYTES_MAX, KEY_BYTES_MAX, KEYS_MAX, LEASES_MAX, apply::Change, bearers};
 
 /// Keys revoked longer ago than this are deleted when there is no room for new ones.
-pub const REVOKED_KEPT_MS: u64 = 30 * 24 * 3_600_000;
+pub const REVOKED_KEPT_MS: u64 = 30 * DAY_MS;
 
 pub(super) fn founding() -> Governance {
     let policies = FOUNDING_POLICIES.iter().map(|(id, text)| {

@@ -1,9 +1,9 @@
 //! The address of a gateway, with or without TLS: `grpc+tls://host:port`, `grpc+tcp://host:port`, as in Flight
 //! locations.
 
-use std::{fmt, net::IpAddr};
+use std::fmt;
 
-use greylag_protocol::{MeshError, Result};
+use greylag_protocol::{MeshError, Result, host::is_loopback};
 
 const TLS: &str = "grpc+tls://";
 const PLAIN: &str = "grpc+tcp://";
@@ -26,7 +26,7 @@ impl GatewayAddress {
     pub fn parse(text: &str, tls: bool) -> Result<Self> {
         let wrong = |why: &str| Err(MeshError::invalid_config(format!("`{text}` {why}")));
         let (authority, over_tls) = match text.split_once("://") {
-            None => (text, tls || !is_loopback(text)),
+            None => (text, tls || !has_loopback_host(text)),
             Some(("grpc+tls" | "https", rest)) => (rest, true),
             Some(("grpc+tcp" | "grpc" | "http", _)) if tls => {
                 return wrong("is a gateway without TLS, but TLS is required");
@@ -57,7 +57,7 @@ impl GatewayAddress {
 
     /// Whether nobody can read the traffic: it uses TLS or stays on this machine.
     pub fn is_private(&self) -> bool {
-        self.tls || is_loopback(&self.authority)
+        self.tls || has_loopback_host(&self.authority)
     }
 
     /// The address as an HTTP URL.
@@ -66,10 +66,10 @@ impl GatewayAddress {
     }
 }
 
-fn is_loopback(authority: &str) -> bool {
+fn has_loopback_host(authority: &str) -> bool {
     let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    is_loopback(host)
 }
 
 impl fmt::Display for GatewayAddress {

@@ -1,6 +1,7 @@
 //! Suggests similar names, by edit distance.
 
 use datafusion::common::utils::quote_identifier;
+use greylag_protocol::suggestion::suggest_names;
 
 /// Most names suggested.
 const OFFERED_MAX: usize = 3;
@@ -9,21 +10,13 @@ const NAME_CHARS_MAX: usize = 64;
 
 /// `; did you mean `a`?`, or nothing if no name is similar.
 pub(crate) fn suggestion(desired: &str, names: &[&str]) -> String {
-    offer_names(&nearest(desired, names))
+    suggest_names(&nearest(desired, names))
 }
 
 /// The same with names as a statement has to write them.
 pub(crate) fn suggest_column(desired: &str, names: &[&str]) -> String {
     let quoted: Vec<_> = nearest(desired, names).into_iter().map(quote_identifier).collect();
-    offer_names(&quoted.iter().map(AsRef::as_ref).collect::<Vec<&str>>())
-}
-
-fn offer_names(near: &[&str]) -> String {
-    match near.split_last() {
-        None => String::new(),
-        Some((only, [])) => format!("; did you mean `{only}`?"),
-        Some((last, rest)) => format!("; did you mean `{}` or `{last}`?", rest.join("`, `")),
-    }
+    suggest_names(&quoted.iter().map(AsRef::as_ref).collect::<Vec<&str>>())
 }
 
 /// At most [`OFFERED_MAX`] names without duplicates, the nearest first. Case is ignored.

@@ -14,6 +14,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use greylag_governance::identity::{SignatureHash, VerifiedSignatures};
 use greylag_protocol::{
     ErrorCode, MeshError, MeshId, Result,
+    duration::DAY,
     principal::{Principal, PrincipalKind, attribute},
 };
 use jsonwebtoken::{
@@ -30,7 +31,7 @@ pub const LEEWAY_SECS: u64 = 5;
 /// Maximum length of a token, bytes.
 pub const TOKEN_BYTES_MAX: usize = 8 << 10;
 /// Maximum lifetime of a token.
-pub const TTL_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
+pub const TTL_MAX: Duration = DAY.saturating_mul(366);
 /// Length of the mesh's raw public key, bytes.
 const PUBLIC_KEY_BYTES: usize = 32;
 /// Claims with a fixed meaning, which cannot be attributes.

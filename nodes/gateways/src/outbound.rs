@@ -1,11 +1,11 @@
 //! Requests to servers that the node's configuration names: a model's endpoint, a collector of traces. No redirect is
 //! followed, so credentials and text reach only that server; proxy settings of the environment are ignored.
 
-use std::{net::IpAddr, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use greylag_client::with_causes;
-use greylag_protocol::{MeshError, Result};
+use greylag_protocol::{MeshError, Result, host::is_loopback};
 use hyper::{HeaderMap, Response};
 use reqwest::{Client, Url, redirect::Policy};
 
@@ -28,7 +28,7 @@ impl Endpoint {
         let wrong = |why: &str| MeshError::invalid_config(format!("`{section}.url` {why}"));
         let mut url = Url::parse(base).map_err(|_| wrong("is not a URL"))?;
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        let is_local = is_loopback(host);
         if !(url.scheme() == "https" || url.scheme() == "http" && (is_local || allow_http)) {
             return Err(wrong(&format!(
                 "must begin with `https://` beyond loopback, unless `{section}.allow_http` is set"

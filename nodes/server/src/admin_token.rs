@@ -13,6 +13,7 @@ use greylag_cluster::{Mesh, environment::Disk};
 use greylag_gateways::bearer;
 use greylag_protocol::{
     MeshError, Result,
+    duration::DAY,
     principal::{ADMIN_ROLE, Principal, PrincipalKind, attribute},
     state::{BearerToken, Command, CredentialStatus, GovernCommand, Outcome},
 };
@@ -23,7 +24,7 @@ use uuid::Uuid;
 
 /// File in the data directory, mode 0600.
 pub const ADMIN_TOKEN_FILE: &str = "admin.token";
-const TTL: Duration = Duration::from_secs(30 * 24 * 3600);
+const TTL: Duration = DAY.saturating_mul(30);
 /// Longest wait at start-up until the log lists the token. After that, it is listed as soon as there is a leader.
 const LISTED_WAIT: Duration = Duration::from_secs(2);
 const LISTED_PAUSE: Duration = Duration::from_secs(1);

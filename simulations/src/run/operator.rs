@@ -6,6 +6,7 @@ use std::rc::Rc;
 use greylag_config::NodeConfig;
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
+    duration::DAY,
     level::Level,
     state::Resource,
     statement::{AdminCall, AdminReply, SessionOptions},
@@ -23,7 +24,7 @@ use crate::{
 };
 
 const FOUNDING_TOKEN: &str = "gl1.-.simulation.00112233445566778899aabbccddeeff";
-const TOKEN_SECS: u64 = 30 * 24 * 3_600;
+const TOKEN_SECS: u64 = 30 * DAY.as_secs();
 const SEEDS_MAX: usize = 5;
 const RETRY_MS: u64 = 200;
 /// How long an upgrade waits for the mesh to be whole before it stops the next node.

@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use greylag_protocol::state::{Schedule, qualify_view};
+use greylag_protocol::{
+    name::quote_identifier,
+    state::{Schedule, qualify_view},
+};
 use rand::Rng;
 
 use super::{
@@ -32,8 +35,8 @@ impl<'a> Refresher<'a> {
         let state = run.get_state();
         let store = run.world.sources.values().find(|source| state.is_writable(source.spec.name.as_str()))?.clone();
         let mut tables = run.job.topology.tables.iter().filter(|table| !state.is_writable(&table.name.source));
-        let (table, key) = tables.find_map(|table| Some((table, table.key.as_ref()?.replace('"', "\"\""))))?;
-        let query = format!("SELECT \"{key}\"::bigint AS n FROM {}", table.quote_name());
+        let (table, key) = tables.find_map(|table| Some((table, quote_identifier(table.key.as_ref()?))))?;
+        let query = format!("SELECT {key}::bigint AS n FROM {}", table.quote_name());
         let sql = format!("CREATE MATERIALIZED VIEW {VIEW} IN \"{}\" INCREMENTAL BY n AS {query}", store.spec.name);
         let refresher = Self { run, store, table };
         for sql in [sql, format!("REFRESH MATERIALIZED VIEW {VIEW}")] {

@@ -11,7 +11,7 @@ use arrow::{
     error::ArrowError,
 };
 use greylag_protocol::{
-    name::{self, TableName},
+    name::{self, TableName, quote_identifier},
     schema::WireSchema,
 };
 use greylag_server::cases::parse_field;
@@ -77,7 +77,7 @@ impl Table {
 
     pub fn quote_name(&self) -> String {
         let TableName { source, schema, table } = &self.name;
-        [source, schema, table].map(|part| format!("\"{}\"", part.replace('"', "\"\""))).join(".")
+        [source, schema, table].map(|part| quote_identifier(part)).join(".")
     }
 
     /// Each change gives other values to rows all over the table, so that a mix of two versions equals neither.

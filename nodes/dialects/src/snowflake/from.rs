@@ -2,14 +2,14 @@
 
 use std::mem;
 
-use greylag_protocol::Result;
+use greylag_protocol::{Result, name::quote_identifier};
 use sqlparser::ast::{
     Expr, ExprWithAlias, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, Join, JoinConstraint, JoinOperator,
     NullInclusion, ObjectName, PivotValueSource, TableAlias, TableFactor, TableWithJoins,
 };
 
 use super::{
-    names::{Relation, Variants, fold, quote},
+    names::{Relation, Variants, fold},
     sql::{Kind, Level, Sql, join_texts},
     writer::Writer,
 };
@@ -211,7 +211,8 @@ impl Writer {
             if !default.is_empty() {
                 cell = this.apply("COALESCE", [vec![cell], default.clone()].concat())?;
             }
-            let name = alias.as_ref().map_or(Ok(quote(&value.text)), |alias| this.write_column_alias(alias))?;
+            let name =
+                alias.as_ref().map_or(Ok(quote_identifier(&value.text)), |alias| this.write_column_alias(alias))?;
             Ok(format!("{} AS {name}", cell.text))
         })?;
         let excluded = if measured == key { key } else { format!("{measured}, {key}") };

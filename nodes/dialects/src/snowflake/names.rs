@@ -8,7 +8,7 @@ use std::{
     rc::Rc,
 };
 
-use greylag_protocol::Result;
+use greylag_protocol::{Result, name::quote_identifier};
 use sqlparser::{
     ast::{Ident, ObjectName, TableAlias},
     keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS, RESERVED_FOR_IDENTIFIER, RESERVED_FOR_TABLE_ALIAS},
@@ -99,10 +99,6 @@ pub(super) fn fold(name: &Ident) -> String {
     name.value.to_lowercase()
 }
 
-pub(super) fn quote(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
-
 fn is_upper_case_word(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_uppercase() || first == '_')
         && name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || b"_$".contains(&byte))
@@ -119,12 +115,12 @@ impl Writer {
     pub(super) fn write_name(&mut self, name: &Ident) -> Result<String> {
         self.move_to(name.span);
         match name.quote_style {
-            Some('"') if !is_upper_case_word(&name.value) => Ok(quote(&name.value)),
+            Some('"') if !is_upper_case_word(&name.value) => Ok(quote_identifier(&name.value)),
             None if !is_upper_case_word(&name.value.to_ascii_uppercase()) => {
                 self.refuse("a stage, a column's number or `..` in a name")
             }
             None | Some('"') => {
-                Ok(Some(fold(name)).filter(|word| !is_reserved(word)).unwrap_or_else(|| quote(&fold(name))))
+                Ok(Some(fold(name)).filter(|word| !is_reserved(word)).unwrap_or_else(|| quote_identifier(&fold(name))))
             }
             Some(_) => self.refuse("a name in other quotes than double ones"),
         }
@@ -133,7 +129,7 @@ impl Writer {
     /// A column of the result keeps the case of a quoted alias.
     pub(super) fn write_column_alias(&mut self, name: &Ident) -> Result<String> {
         let plain = self.write_name(name)?;
-        Ok(if name.quote_style.is_some() && !is_reserved(&fold(name)) { quote(&name.value) } else { plain })
+        Ok(if name.quote_style.is_some() && !is_reserved(&fold(name)) { quote_identifier(&name.value) } else { plain })
     }
 
     pub(super) fn write_table_name(&mut self, name: &ObjectName) -> Result<String> {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, mem, rc::Rc};
 
-use greylag_protocol::Result;
+use greylag_protocol::{Result, name::quote_identifier};
 use sqlparser::ast::{
     Cte, Distinct, ExcludeSelectItem, Expr, Fetch, GroupByExpr, JsonPathElem, LimitClause, OrderBy, OrderByExpr,
     OrderByKind, Query, Select, SelectFlavor, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, SetOperator,
@@ -11,7 +11,7 @@ use sqlparser::ast::{
 
 use super::{
     expressions::strip_brackets,
-    names::{Alias, CommonTable, Scope, Variants, fold, quote},
+    names::{Alias, CommonTable, Scope, Variants, fold},
     sql::{Kind, Sql, join_texts},
     writer::Writer,
 };
@@ -213,7 +213,7 @@ impl Writer {
         let written = match alias {
             Some(alias) => Some(self.write_column_alias(alias)?),
             None if is_column && !value.text.starts_with("snowflake_alias(") => None,
-            None => Some(quote(name.as_deref().unwrap_or("?column?"))),
+            None => Some(quote_identifier(name.as_deref().unwrap_or("?column?"))),
         };
         list.items.push(written.as_ref().map_or(value.text.clone(), |alias| format!("{} AS {alias}", value.text)));
         list.variants.extend(name.clone().filter(|_| value.kind == Kind::Variant));

@@ -10,7 +10,7 @@ use datafusion::{
     functions::datetime::date_part,
     logical_expr::{Expr, lit, simplify::SimplifyContext},
 };
-use greylag_protocol::{infinity::Infinity, text::zone::Zone};
+use greylag_protocol::{duration::DAY_SECONDS, infinity::Infinity, text::zone::Zone};
 
 use super::{
     arguments::Arguments,
@@ -115,8 +115,10 @@ fn as_part(part: &'static str, args: &[Expr], context: &SimplifyContext) -> Resu
 /// `age(x)` counts from midnight today. `sql::clock` has to know each function that reads the time like this.
 fn since_today(args: &[Expr], info: &SimplifyContext) -> Result<Option<Expr>> {
     let ([born], Some(now)) = (args, info.query_execution_start_time()) else { return Ok(None) };
-    let now =
-        Moment { day: now.timestamp().div_euclid(86_400), nanos: now.timestamp().rem_euclid(86_400) * SECOND_NANOS };
+    let now = Moment {
+        day: now.timestamp().div_euclid(DAY_SECONDS),
+        nanos: now.timestamp().rem_euclid(DAY_SECONDS) * SECOND_NANOS,
+    };
     let day = find_session_zone(info.config_options()).map_or(now, |zone| zone.to_local(now)).day;
     let today = ScalarValue::TimestampMicrosecond(Some(day * (DAY_NANOS / 1_000)), None);
     let Some(age) = FUNCTIONS.first() else { return Ok(None) };
@@ -168,9 +170,10 @@ pub(super) fn scale_interval(given: IntervalMonthDayNano, factor: f64) -> Result
     let (months, days) = (exact(f64::from(given.months) * factor), exact(f64::from(given.days) * factor));
     let month_days = exact((f64::from(given.months) * factor - months.trunc()) * 30.0);
     let day_part = f64::from(given.days) * factor - days.trunc();
-    let seconds = exact((day_part + month_days - month_days.trunc()) * 86_400.0);
-    let more_days = (seconds / 86_400.0).trunc();
-    let micros = (given.nanoseconds as f64 / 1e3 * factor + (seconds - more_days * 86_400.0) * 1e6).round_ties_even();
+    let seconds = exact((day_part + month_days - month_days.trunc()) * DAY_SECONDS as f64);
+    let more_days = (seconds / DAY_SECONDS as f64).trunc();
+    let micros =
+        (given.nanoseconds as f64 / 1e3 * factor + (seconds - more_days * DAY_SECONDS as f64) * 1e6).round_ties_even();
     let nanos = (micros as i64).checked_mul(1_000).map_or_else(out_of_range, Ok)?;
     interval(months as i64, (days.trunc() + month_days.trunc() + more_days) as i64, nanos)
 }

@@ -8,6 +8,7 @@ use datafusion::{
     common::Result,
     logical_expr::{Expr, cast, lit, simplify::SimplifyContext},
 };
+use greylag_protocol::duration::DAY_SECONDS;
 
 use super::{
     arguments::Arguments,
@@ -168,7 +169,7 @@ fn read_interval(field: &str, interval: IntervalMonthDayNano) -> Option<i128> {
     let whole = match field {
         // A year has 365.25 days, and a month 30.
         "epoch" => {
-            let seconds = months / 12 * 31_557_600 + (months % 12 * 30 + days) * 86_400;
+            let seconds = months / 12 * 31_557_600 + (months % 12 * 30 + days) * i128::from(DAY_SECONDS);
             return Some(seconds * ONE + i128::from(interval.nanoseconds) * (ONE / i128::from(SECOND_NANOS)));
         }
         "day" => days,

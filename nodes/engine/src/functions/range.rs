@@ -7,12 +7,13 @@ use arrow::{
     datatypes::{DataType, TimeUnit},
 };
 use chrono::{NaiveDate, NaiveDateTime, Utc};
-use greylag_protocol::text::{calendar::Moment, point};
+use greylag_protocol::{
+    duration::DAY_MICROS,
+    text::{calendar::Moment, point},
+};
 
 use super::{number_key::make_number_key, readable};
 use crate::catalog::logical_type::RangeOf;
-
-const DAY_MICROS: i64 = 86_400_000_000;
 
 pub(crate) enum Range {
     Empty,

@@ -11,7 +11,7 @@ use datafusion::{
     functions::datetime,
     logical_expr::{ColumnarValue, ScalarFunctionArgs},
 };
-use greylag_protocol::postgres::ColumnType;
+use greylag_protocol::{name::quote_identifier, postgres::ColumnType};
 
 use super::{
     arguments::Arguments,
@@ -103,7 +103,7 @@ fn identifier(name: &str) -> Cow<'_, str> {
     if plain && !RESERVED.contains(&format!(" {name} ")) {
         return Cow::Borrowed(name);
     }
-    Cow::Owned(format!("\"{}\"", name.replace('"', "\"\"")))
+    Cow::Owned(quote_identifier(name))
 }
 
 /// `format(text, value, ...)`

@@ -10,11 +10,9 @@ use datafusion::sql::sqlparser::{
     keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS},
     tokenizer::{Token, TokenWithSpan},
 };
-use greylag_protocol::{Result, versions::AsOf};
+use greylag_protocol::{Result, duration::DAY_MILLIS, versions::AsOf};
 
 use crate::error::unsupported;
-
-const DAY_MS: i64 = 86_400_000;
 
 /// Rewrites each clause. GL1005 for one whose value is not a constant.
 pub(super) fn name_past_versions(mut tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
@@ -100,7 +98,7 @@ fn parse_moment(tokens: &[Token]) -> Option<(AsOf, usize)> {
     let unit = rest.first().filter(|_| text.parse::<f64>().is_ok());
     let length =
         parse_interval_month_day_nano(&unit.map_or_else(|| text.clone(), |unit| format!("{text} {unit}"))).ok()?;
-    let ms = i64::from(length.days) * DAY_MS + length.nanoseconds / 1_000_000;
+    let ms = i64::from(length.days) * DAY_MILLIS + length.nanoseconds / 1_000_000;
     (is_word(interval, "interval") && length.months == 0).then_some((AsOf::AgoMs(ms), now + 3 + unit.iter().count()))
 }
 

@@ -16,6 +16,7 @@ use arrow_flight::sql::{
 use futures::{StreamExt, TryStreamExt};
 use greylag_protocol::{
     ErrorClass, ErrorCode, MeshError, Result,
+    name::quote_identifier,
     statement::{Session, StatementService},
 };
 
@@ -174,7 +175,8 @@ pub(super) async fn columns_of(
     session: &Session,
     [source, schema, table]: [&str; 3],
 ) -> Result<Option<SchemaRef>> {
-    let sql = format!("SELECT * FROM {}.{}.{}", quoted(source), quoted(schema), quoted(table));
+    let sql =
+        format!("SELECT * FROM {}.{}.{}", quote_identifier(source), quote_identifier(schema), quote_identifier(table));
     match service.describe(&session.for_own_statements(), &sql, None).await {
         Ok(described) => Ok(Some(client_schema(&described.schema))),
         Err(error) if error.code == ErrorCode::Denied => Ok(None),
@@ -189,11 +191,6 @@ pub(super) async fn columns_of(
 fn is_about_the_table(code: ErrorCode) -> bool {
     use ErrorCode::*;
     matches!(code, UnknownTable | UnknownColumn | InvalidStatement | Unsupported | UnsupportedType | UnknownSource)
-}
-
-/// A quoted SQL identifier for exactly this name.
-fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// Runs a statement whose columns are all text, and collects its rows.

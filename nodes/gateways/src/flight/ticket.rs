@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, owner::Owner, principal::Principal, statement::SessionOptions, wire,
+    ErrorCode, MeshError, Result, duration::DAY, owner::Owner, principal::Principal, statement::SessionOptions, wire,
 };
 use ring::{
     hmac,
@@ -38,7 +38,7 @@ impl Purpose {
     const fn ttl(self) -> Duration {
         Duration::from_secs(match self {
             Self::Statement => 15 * 60,
-            Self::Prepared | Self::Job | Self::Session => 24 * 3600,
+            Self::Prepared | Self::Job | Self::Session => DAY.as_secs(),
         })
     }
 }

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use greylag_protocol::name::quote_identifier;
+
 use super::{
     listing::{Entry, Listing},
-    names::{Scope, Wish, quote_name},
+    names::{Scope, Wish},
     scalars::{Scalar, ValueType},
 };
 
@@ -135,7 +137,7 @@ impl<'a> Listed<'a> {
     }
 
     fn write_sql(&self) -> String {
-        self.path.map(quote_name).join(".")
+        self.path.map(quote_identifier).join(".")
     }
 
     fn make_wish(&self) -> Wish {
@@ -156,7 +158,7 @@ impl<'a> Listed<'a> {
         let names = scope.assign_names(&wishes.collect::<Vec<_>>());
         let members = names.iter().enumerate().map(|(at, name)| (name.clone(), Member::Column(at))).collect();
         let columns = self.columns.iter().zip(names).map(|(entry, name)| Column {
-            sql: quote_name(entry.column),
+            sql: quote_identifier(entry.column),
             name,
             comment: entry.comment.map(str::to_owned),
             of_type: ValueType::new(entry.arrow_type, entry.source_type.filter(|_| !entry.is_masked)),

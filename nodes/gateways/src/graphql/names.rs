@@ -78,8 +78,3 @@ fn make_stem(text: &str) -> String {
     stem.truncate(STEM_BYTES_MAX);
     stem
 }
-
-/// A quoted SQL identifier for exactly this name.
-pub(super) fn quote_name(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}

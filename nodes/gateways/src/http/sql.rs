@@ -10,6 +10,7 @@ use futures::{StreamExt, stream};
 use greylag_client::wire::{CORRECTION_HEADER, MISSING_SOURCES_HEADER, QUERY_HEADER, RESUME_HEADER, write_correction};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    name::quote_identifier,
     partial::get_label,
     statement::{BatchStream, RunningStatement, Session},
 };
@@ -145,7 +146,7 @@ pub(super) async fn read_system_table(
 ) -> Result<Rows> {
     let session = call.session(Need::QUERY).await?;
     let format = query.choose_format(&call)?;
-    let sql = format!("SELECT * FROM greylag.system.\"{}\"", path.table.replace('"', "\"\""));
+    let sql = format!("SELECT * FROM greylag.system.{}", quote_identifier(&path.table));
     let running = call.server.parts.front.service.execute(&session.for_own_statements(), &sql, None).await?;
     respond(running, format, &session, &call).await
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use greylag_protocol::{ErrorCode, MeshError, Result, sql::statements};
+use greylag_protocol::{Backoff, ErrorCode, MeshError, Result, sql::statements};
 use hyper::{
     HeaderMap, StatusCode,
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, RETRY_AFTER},
@@ -16,7 +16,8 @@ use super::Model;
 
 /// Requests of one call, if the endpoint is busy.
 const TRIES_MAX: u32 = 3;
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// Pauses between those requests, unless the endpoint asks for another with `Retry-After`.
+const RETRY: Backoff = Backoff { min: Duration::from_millis(250), max: Duration::from_secs(1) };
 const REPLY_TOKENS_MAX: u32 = 2_048;
 /// Longest statement that a model is sent or may write, bytes. It has to fit into a header.
 pub(super) const SQL_BYTES_MAX: usize = 4 << 10;
@@ -85,7 +86,9 @@ impl Model {
     pub(super) async fn send_with_retries(&self, mut body: Bytes, mut other: Option<Bytes>) -> Result<Bytes> {
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         headers.extend(self.authorization.clone().map(|key| (AUTHORIZATION, key)));
-        let (until, mut left, mut tries) = (Instant::now() + self.settings.timeout, self.settings.timeout, 0);
+        let until = Instant::now() + self.settings.timeout;
+        let mut left = self.settings.timeout;
+        let mut tries = 0;
         loop {
             let response = self.settings.endpoint.post(headers.clone(), body.clone(), left).await.map_err(fail)?;
             let status = response.status();
@@ -93,12 +96,13 @@ impl Model {
                 return Ok(response.into_body());
             }
             if let Some(other) = other.take_if(|_| status == StatusCode::BAD_REQUEST) {
-                (body, left) = (other, until.saturating_duration_since(Instant::now()));
+                body = other;
+                left = until.saturating_duration_since(Instant::now());
                 continue;
             }
             let asked = response.headers().get(RETRY_AFTER).and_then(|after| after.to_str().ok()?.parse().ok());
-            let pause = asked.map_or(FIRST_PAUSE * (1 << tries), Duration::from_secs);
             tries += 1;
+            let pause = asked.map_or(RETRY.delay(tries), Duration::from_secs);
             left = until.saturating_duration_since(Instant::now()).saturating_sub(pause);
             let is_busy = matches!(status.as_u16(), 429 | 502 | 503 | 504);
             if !is_busy || tries == TRIES_MAX || left.is_zero() {

@@ -17,6 +17,7 @@ use arrow::{
 use bytes::{Buf, Bytes};
 use greylag_protocol::{
     MeshError, Result,
+    duration::DAY_MICROS,
     postgres::{PgType, TEXT, element_of, type_with},
     text::{list::elements, moment_at, zone::Zone},
 };
@@ -26,7 +27,7 @@ use super::encode::Format;
 use crate::parameters::one_row;
 
 const EPOCH_DAYS: i32 = 10_957;
-const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * 86_400_000_000;
+const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * DAY_MICROS;
 /// Most digits of a decimal.
 const DIGITS_MAX: u8 = 38;
 
@@ -141,7 +142,7 @@ fn read_timestamp(text: &str, session_zone: Option<Zone>) -> Option<ArrayRef> {
     let written = if offset.is_empty() { session_zone } else { Some(Zone::parse_suffix(offset)?) };
     let Some(zone) = session_zone.and(written) else { return Some(local) };
     let instant = zone.to_instant(moment);
-    let micros = instant.day * 86_400_000_000 + instant.nanos / 1_000;
+    let micros = instant.day * DAY_MICROS + instant.nanos / 1_000;
     Some(Arc::new(TimestampMicrosecondArray::from(vec![micros]).with_timezone("UTC")))
 }
 

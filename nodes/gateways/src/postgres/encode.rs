@@ -11,9 +11,10 @@ use arrow::{
 use bytes::{BufMut, BytesMut};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    duration::DAY_MICROS,
     infinity::Infinity,
     postgres::{self, ColumnType},
-    text::{self, calendar::DAY_NANOS, elements, json, moment_at, text_at},
+    text::{self, elements, json, moment_at, text_at},
 };
 use uuid::Uuid;
 
@@ -21,7 +22,6 @@ use uuid::Uuid;
 const EPOCH_DAYS: i64 = 10_957;
 /// The first byte of a binary `jsonb`.
 const JSONB_VERSION: u8 = 1;
-const DAY_MICROS: i64 = DAY_NANOS / 1_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {

@@ -2,7 +2,7 @@
 
 use arrow::array::Array;
 use futures::TryStreamExt;
-use greylag_protocol::{ErrorCode, MeshError, Result, postgres::ColumnType, text::written};
+use greylag_protocol::{ErrorCode, MeshError, Result, name::quote_identifier, postgres::ColumnType, text::written};
 use serde_json::{Value, json};
 
 use super::Tools;
@@ -48,7 +48,7 @@ pub(super) fn quote_name(name: &str) -> String {
     let is_plain = name.starts_with(|first: char| first.is_ascii_lowercase() || first == '_')
         && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
         && !RESERVED.split(' ').any(|word| word == name);
-    if is_plain { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
+    if is_plain { name.to_owned() } else { quote_identifier(name) }
 }
 
 /// A type as it is written in SQL.

@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{ErrorCode, MeshError, Result, duration::DAY_MS};
 use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey,
     jwk::{Jwk, KeyOperations, PublicKeyUse},
@@ -109,7 +109,7 @@ pub struct KeyCacheLimits {
 
 impl Default for KeyCacheLimits {
     fn default() -> Self {
-        Self { fresh_ms: 10 * 60_000, stale_ms: 24 * 3_600_000, pause_ms: 5_000, unknown_ms: 60_000 }
+        Self { fresh_ms: 10 * 60_000, stale_ms: DAY_MS, pause_ms: 5_000, unknown_ms: 60_000 }
     }
 }
 

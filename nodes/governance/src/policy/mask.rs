@@ -5,6 +5,7 @@
 
 use chrono::{DateTime, Datelike, Months};
 use greylag_protocol::{
+    duration::DAY_MILLIS,
     filter::FilterValue,
     obligation::{DateUnit, Mask},
 };
@@ -105,20 +106,19 @@ fn partly(text: &str, first: usize, last: usize, fill: char) -> String {
 }
 
 const HOUR_MS: i64 = 3_600_000;
-const DAY_MS: i64 = 24 * HOUR_MS;
 
 /// The start of the unit. `None` for a time outside the calendar, which covers 262,000 years before and after year 0.
 fn truncated(ms: i64, unit: DateUnit) -> Option<i64> {
     let at = DateTime::from_timestamp_millis(ms)?;
     let months = match unit {
         DateUnit::Hour => return Some(ms.div_euclid(HOUR_MS) * HOUR_MS),
-        DateUnit::Day => return Some(ms.div_euclid(DAY_MS) * DAY_MS),
+        DateUnit::Day => return Some(ms.div_euclid(DAY_MILLIS) * DAY_MILLIS),
         DateUnit::Month => 0,
         DateUnit::Quarter => at.month0() % 3,
         DateUnit::Year => at.month0(),
     };
     let first = at.date_naive().with_day(1)?.checked_sub_months(Months::new(months))?;
-    Some(i64::from(first.to_epoch_days()) * DAY_MS)
+    Some(i64::from(first.to_epoch_days()) * DAY_MILLIS)
 }
 
 #[cfg(test)]

@@ -49,7 +49,7 @@ fn what_is_shown() {
 
 #[test]
 fn dates_are_cut_to_their_unit() {
-    let day = |days: i64| days * DAY_MS;
+    let day = |days: i64| days * DAY_MILLIS;
     // 2024-02-29T13:45:10.5 is day 19,782.
     let leap = day(19_782) + 13 * HOUR_MS + 45 * 60_000 + 10_500;
     for (unit, ms, expected) in [
@@ -66,7 +66,7 @@ fn dates_are_cut_to_their_unit() {
         assert_eq!(truncated(ms, unit), Some(expected), "{unit} of {ms}");
     }
     assert_eq!(truncated(i64::MAX, DateUnit::Month), None);
-    let month_of = |day: i64| truncated(day * DAY_MS, DateUnit::Month).unwrap() / DAY_MS;
+    let month_of = |day: i64| truncated(day * DAY_MILLIS, DateUnit::Month).unwrap() / DAY_MILLIS;
     for day in (-200_000..200_000).step_by(7) {
         let first = month_of(day);
         assert!(first <= day && day - first < 31, "{day}");

@@ -6,6 +6,7 @@ use cedar_policy::{Context, EntityUid, PartialEntity, RestrictedExpression, Sche
 use greylag_protocol::{
     MeshError, Result,
     claims::Claims,
+    duration::DAY_MILLIS,
     messages::control::TableName,
     principal::{Principal, Priority, attribute},
     state::{AttributeKind, GovernanceSettings},
@@ -31,7 +32,6 @@ pub struct RequestContext {
 }
 
 const MINUTE_MS: i64 = 60_000;
-const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 
 impl RequestContext {
     pub fn new(settings: &GovernanceSettings, origin: &str, claims: &Claims, now_unix_ms: u64) -> Self {
@@ -47,9 +47,9 @@ impl RequestContext {
     /// Local hour (0 to 23), minute, and day of the week (1 is Monday).
     pub fn local_time(&self) -> (i64, i64, i64) {
         let local = self.now_unix_ms.saturating_add(i64::from(self.utc_offset_minutes) * MINUTE_MS);
-        let minutes = local.rem_euclid(DAY_MS) / MINUTE_MS;
+        let minutes = local.rem_euclid(DAY_MILLIS) / MINUTE_MS;
         // 1970 began on a Thursday.
-        (minutes / 60, minutes % 60, (local.div_euclid(DAY_MS) + 3).rem_euclid(7) + 1)
+        (minutes / 60, minutes % 60, (local.div_euclid(DAY_MILLIS) + 3).rem_euclid(7) + 1)
     }
 
     /// The request's context as a Cedar record.

@@ -11,6 +11,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use greylag_client::Connection;
 use greylag_gateways::bearer;
 use greylag_protocol::{
+    duration::DAY,
     state::{Allowed, AllowedRoles},
     statement::{AdminCall, AdminReply, JoinTokenInfo},
 };
@@ -74,7 +75,7 @@ enum TokenCommand {
         #[command(flatten)]
         traits: Box<Traits>,
         /// Seconds until it expires
-        #[arg(long, default_value_t = 24 * 3600)]
+        #[arg(long, default_value_t = DAY.as_secs())]
         ttl: u64,
         #[command(flatten)]
         target: Target,

@@ -6,10 +6,12 @@ use arrow::{
     datatypes::{DataType, Field, TimeUnit},
 };
 use greylag_governance::policy::ValueKind;
-use greylag_protocol::filter::{DECIMAL_SCALE, FilterValue};
+use greylag_protocol::{
+    duration::DAY_MILLIS,
+    filter::{DECIMAL_SCALE, FilterValue},
+};
 use serde_json::Value;
 
-const DAY_MS: i64 = 86_400_000;
 const MINUTE_MS: i64 = 60_000;
 const NANOS_OF_MS: i64 = 1_000_000;
 
@@ -99,7 +101,7 @@ pub fn show(value: Option<&FilterValue>) -> String {
         None => "NULL".into(),
         Some(FilterValue::Instant(ms)) => {
             let at = arrow::temporal_conversions::timestamp_ms_to_datetime(*ms);
-            let format = if ms.rem_euclid(DAY_MS) == 0 { "%Y-%m-%d" } else { "%Y-%m-%dT%H:%M:%S%.f" };
+            let format = if ms.rem_euclid(DAY_MILLIS) == 0 { "%Y-%m-%d" } else { "%Y-%m-%dT%H:%M:%S%.f" };
             at.map_or_else(|| format!("instant {ms}"), |at| at.format(format).to_string())
         }
         Some(FilterValue::Text(text)) => text.clone(),
@@ -115,7 +117,7 @@ mod tests {
     #[test]
     fn times_are_local_unless_they_say_otherwise() {
         let noon = instant("2026-03-02T12:00Z", 0).unwrap();
-        assert_eq!(noon.rem_euclid(DAY_MS), DAY_MS / 2);
+        assert_eq!(noon.rem_euclid(DAY_MILLIS), DAY_MILLIS / 2);
         for (text, offset, hours) in [
             ("2026-03-02T12:00", 0, 0),
             ("2026-03-02T12:00:00", 120, -2),

@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, sync::atomic::Ordering};
 
-use greylag_protocol::Result;
+use greylag_protocol::{Result, duration::DAY_MS};
 use rand::Rng;
 
 use super::{Injection, name_machines};
@@ -19,7 +19,6 @@ use crate::{
 const WRITE_WAIT_MS: u64 = 1_000;
 /// Longer than a node takes to notice that its certificate is due.
 const RENEWAL_MS: u64 = 2_500;
-const DAY_MS: f64 = 86_400_000.0;
 
 impl Injection<'_> {
     pub(super) async fn crash_nodes(&mut self) {
@@ -86,7 +85,7 @@ impl Injection<'_> {
 
     pub(super) async fn shift_clock(&mut self) {
         let machine = self.draw_machine();
-        let by_ms = self.draw_amount(1_000.0, 10.0 * DAY_MS) as i64 * if self.random.random() { 1 } else { -1 };
+        let by_ms = self.draw_amount(1_000.0, 10.0 * DAY_MS as f64) as i64 * if self.random.random() { 1 } else { -1 };
         self.begin_episode(format!("the clock of {} is off by {:+} s", machine.spec.name, by_ms / 1_000), &[]);
         machine.clock.jump(by_ms);
         self.await_end().await;

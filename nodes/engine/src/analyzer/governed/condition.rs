@@ -10,12 +10,12 @@ use datafusion::{
 };
 use greylag_protocol::{
     MeshError, Result,
+    duration::DAY_MILLIS,
     filter::{Comparison, DECIMAL_SCALE, FilterNode, FilterValue, LikePart, RowFilter, Term},
 };
 
 use super::mask::InstantFunction;
 
-const DAY_MS: i64 = 86_400_000;
 /// Precision of the decimals that columns are compared as: enough for 64 bits.
 const DECIMAL_DIGITS: u8 = 19;
 
@@ -235,7 +235,7 @@ fn instant(name: &str, order: Order, ms: i64, row: &Row<'_>) -> Result<Expr> {
     let next_ms = matches!(order, Order::AtMost | Order::Above);
     let first_ms = i128::from(ms) + i128::from(next_ms);
     let bound = match data_type {
-        DataType::Date32 => ceiling(first_ms, DAY_MS.into()),
+        DataType::Date32 => ceiling(first_ms, DAY_MILLIS.into()),
         DataType::Timestamp(TimeUnit::Second, _) => ceiling(first_ms, 1_000),
         DataType::Timestamp(TimeUnit::Millisecond, _) => first_ms,
         DataType::Timestamp(TimeUnit::Microsecond, _) => first_ms * 1_000,

@@ -22,10 +22,8 @@ use datafusion::{
     },
 };
 use greylag_governance::policy::mask;
-use greylag_protocol::{filter::FilterValue, obligation::Mask};
+use greylag_protocol::{duration::DAY_MILLIS, filter::FilterValue, obligation::Mask};
 use serde::{Deserialize, Serialize};
-
-const DAY_MS: i64 = 86_400_000;
 
 /// One mask for columns of one type.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -115,8 +113,8 @@ impl MaskFunction {
             DataType::Date32 => {
                 let days = array.as_primitive::<Date32Type>().iter();
                 let shown = days.map(|day| {
-                    let ms = self.instant(i64::from(day?) * DAY_MS)?;
-                    i32::try_from(ms.div_euclid(DAY_MS)).ok()
+                    let ms = self.instant(i64::from(day?) * DAY_MILLIS)?;
+                    i32::try_from(ms.div_euclid(DAY_MILLIS)).ok()
                 });
                 Arc::new(shown.collect::<Date32Array>())
             }
@@ -199,7 +197,7 @@ fn instants(array: &dyn Array) -> Int64Array {
     }
     match array.data_type() {
         DataType::Date32 => {
-            array.as_primitive::<Date32Type>().iter().map(|day| day.map(|day| i64::from(day) * DAY_MS)).collect()
+            array.as_primitive::<Date32Type>().iter().map(|day| day.map(|day| i64::from(day) * DAY_MILLIS)).collect()
         }
         DataType::Timestamp(TimeUnit::Second, _) => of::<TimestampSecondType>(array),
         DataType::Timestamp(TimeUnit::Millisecond, _) => of::<TimestampMillisecondType>(array),

@@ -6,6 +6,7 @@ use arrow::{
     datatypes::{DataType, IntervalMonthDayNanoType, UInt32Type},
 };
 use datafusion::{common::ScalarValue, logical_expr::ColumnarValue};
+use greylag_protocol::text::calendar::DAY_NANOS;
 
 use super::Row;
 
@@ -34,14 +35,12 @@ pub(super) fn series(row: &Row<'_>) -> u64 {
     u64::try_from(elements).unwrap_or(u64::MAX).saturating_mul(ELEMENT_BYTES)
 }
 
-const DAY_NS: i128 = 86_400_000_000_000;
-
 /// An integer unchanged, a date or timestamp in nanoseconds. `None` for NULL.
 fn instant(value: &ColumnarValue, row: usize) -> Option<i128> {
     let (ticks, unit) = match at(value, row)? {
         ScalarValue::Int64(integer) => (integer, 1),
         decimal if decimal.data_type().is_decimal() => return scale_decimal(&decimal),
-        ScalarValue::Date32(days) => (days.map(i64::from), DAY_NS),
+        ScalarValue::Date32(days) => (days.map(i64::from), i128::from(DAY_NANOS)),
         ScalarValue::Date64(ms) | ScalarValue::TimestampMillisecond(ms, _) => (ms, 1_000_000),
         ScalarValue::TimestampSecond(seconds, _) => (seconds, 1_000_000_000),
         ScalarValue::TimestampMicrosecond(us, _) => (us, 1_000),
@@ -75,7 +74,7 @@ fn step_of(value: &ColumnarValue, row: usize) -> Option<Step> {
                 return Some(Step::Unsteady);
             }
             // A month has at least 28 days, and a day at least 23 hours where clocks change.
-            Some(Step::By((months * 28 + days) * DAY_NS / 24 * 23 + ns))
+            Some(Step::By((months * 28 + days) * i128::from(DAY_NANOS) / 24 * 23 + ns))
         }
         _ => None,
     }

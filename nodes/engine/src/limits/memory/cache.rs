@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use lru::LruCache;
+use greylag_ports::ByteLru;
 use parking_lot::Mutex;
 
 /// Bytes of an entry besides its value.
@@ -36,14 +36,15 @@ pub enum Cached {
 
 #[derive(Debug)]
 pub(super) struct Cache {
-    entries: Mutex<LruCache<CacheKey, (Cached, usize)>>,
-    /// Of all entries. Changes only while they are locked.
+    entries: Mutex<ByteLru<CacheKey, Cached>>,
+    /// A copy of the entries' size, which every reservation of memory reads without the lock. It changes only under the
+    /// lock.
     bytes: AtomicUsize,
 }
 
 impl Cache {
     pub(super) fn new() -> Self {
-        Self { entries: Mutex::new(LruCache::unbounded()), bytes: AtomicUsize::new(0) }
+        Self { entries: Mutex::default(), bytes: AtomicUsize::new(0) }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -51,29 +52,27 @@ impl Cache {
     }
 
     pub(super) fn get(&self, key: &CacheKey) -> Option<Cached> {
-        self.entries.lock().get(key).map(|(cached, _)| cached.clone())
+        self.entries.lock().get(key).cloned()
     }
 
     pub(super) fn put(&self, key: CacheKey, cached: Cached, bytes: usize) {
-        let (mut entries, bytes) = (self.entries.lock(), bytes + ENTRY_BYTES);
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        if let Some((_, replaced)) = entries.put(key, (cached, bytes)) {
-            self.bytes.fetch_sub(replaced, Ordering::Relaxed);
-        }
+        self.change(|entries| entries.put(key, cached, bytes + ENTRY_BYTES));
     }
 
+    /// Evicts one entry at a time, so that readers get the lock in between.
     pub(super) fn shrink_to(&self, bytes_max: usize) {
         while self.bytes() > bytes_max {
-            let mut entries = self.entries.lock();
-            let Some((_, (_, bytes))) = entries.pop_lru() else { return };
-            self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+            self.change(|entries| drop(entries.evict()));
         }
     }
 
     pub(super) fn forget(&self, table: u64) {
+        self.change(|entries| entries.remove_matching(|key| key.table == table));
+    }
+
+    fn change(&self, change: impl FnOnce(&mut ByteLru<CacheKey, Cached>)) {
         let mut entries = self.entries.lock();
-        let keys: Vec<_> = entries.iter().map(|(key, _)| *key).filter(|key| key.table == table).collect();
-        let bytes = keys.iter().filter_map(|key| entries.pop(key)).map(|(_, bytes)| bytes).sum();
-        self.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        change(&mut entries);
+        self.bytes.store(entries.bytes(), Ordering::Relaxed);
     }
 }

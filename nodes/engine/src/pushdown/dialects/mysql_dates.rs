@@ -12,6 +12,7 @@ use std::ops::RangeInclusive;
 
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
+use greylag_protocol::duration::DAY_SECONDS;
 
 use super::{Grammar, mysql::MySql, select};
 use crate::pushdown::{
@@ -19,7 +20,6 @@ use crate::pushdown::{
     ir::{BinaryOp, DateColumn, IsTest, OrderKey, OutputColumn, Scalar, Select},
 };
 
-const DAY_SECONDS: i64 = 86_400;
 /// Unix times that `FROM_UNIXTIME` accepts in every version, with room for the margin.
 const BOUND_SECONDS: RangeInclusive<i64> = 3 * DAY_SECONDS..=i32::MAX as i64 - 3 * DAY_SECONDS;
 

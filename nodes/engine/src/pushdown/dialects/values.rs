@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use arrow::datatypes::TimeUnit;
 use chrono::{Datelike, NaiveDate};
 use datafusion::common::ScalarValue;
-use greylag_protocol::text::written;
+use greylag_protocol::{duration::DAY_SECONDS, text::written};
 
 /// Most digits of a literal that every dialect reads exactly: the limit is MySQL's.
 const DECIMAL_DIGITS_MAX: usize = 65;
@@ -103,7 +103,7 @@ pub(super) fn timestamp(value: &ScalarValue) -> Option<(String, Option<&str>)> {
         TimeUnit::Nanosecond => (1_000_000_000, 9),
     };
     let (seconds, fraction) = (ticks.div_euclid(per_second), ticks.rem_euclid(per_second));
-    let (days, clock) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
+    let (days, clock) = (seconds.div_euclid(DAY_SECONDS), seconds.rem_euclid(DAY_SECONDS));
     let mut out = day(days)?;
     let _ = write!(out, " {:02}:{:02}:{:02}", clock / 3600, clock / 60 % 60, clock % 60);
     if digits > 0 {

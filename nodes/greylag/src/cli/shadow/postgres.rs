@@ -1,12 +1,12 @@
 //! A server of PostgreSQL's protocol as the other side. Values arrive as text, and a description of the statement says
 //! what they are. A server on another machine needs TLS, unless the URL has `sslmode=disable`.
 
-use std::{net::IpAddr, pin::pin, sync::Arc};
+use std::{pin::pin, sync::Arc};
 
 use anyhow::{Context, bail, ensure};
 use async_trait::async_trait;
 use futures::TryStreamExt;
-use greylag_protocol::text::calendar::Civil;
+use greylag_protocol::{duration::DAY_SECONDS, host::is_loopback, text::calendar::Civil};
 use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -41,7 +41,7 @@ pub async fn connect(other: &Other, timeout_seconds: u32) -> anyhow::Result<Clie
         }
         [Host::Tcp(host)] => {
             let mut socket = TcpStream::connect((host.as_str(), port)).await?;
-            let is_near = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+            let is_near = is_loopback(host);
             if mode == SslMode::Disable || mode == SslMode::Prefer && is_near && other.ca.is_none() {
                 start(&config, socket).await?
             } else {
@@ -114,8 +114,9 @@ fn convert_to_utc(text: &str) -> Option<String> {
     let seconds = count_seconds(clock)? - count_seconds(&offset[1..])? * if offset.starts_with('-') { -1 } else { 1 };
     let parts = date.split('-').map(|part| part.parse::<i32>().ok().map(i64::from)).collect::<Option<Vec<_>>>()?;
     let [year, month, day] = parts[..] else { return None };
-    let Civil { year, month, day } = Civil::of(Civil::checked(year, month, day)?.days() + seconds.div_euclid(86_400));
-    let clock = greylag_protocol::text::time(seconds.rem_euclid(86_400) * 1_000_000_000);
+    let Civil { year, month, day } =
+        Civil::of(Civil::checked(year, month, day)?.days() + seconds.div_euclid(DAY_SECONDS));
+    let clock = greylag_protocol::text::time(seconds.rem_euclid(DAY_SECONDS) * 1_000_000_000);
     Some(format!("{year:04}-{month:02}-{day:02} {clock}{fraction}"))
 }
 

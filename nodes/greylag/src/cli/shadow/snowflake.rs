@@ -1,15 +1,18 @@
 //! Snowflake's SQL API (`/api/v2/statements`) as the other side. It follows the API's manual, and is tested only
 //! against a mock of it.
 
-use std::{io::Read, net::IpAddr, time::Duration};
+use std::{io::Read, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use arrow::datatypes::{DataType, TimeUnit};
 use async_trait::async_trait;
 use flate2::read::MultiGzDecoder;
-use greylag_protocol::text::{
-    self,
-    calendar::{DAY_NANOS, Moment},
+use greylag_protocol::{
+    host::is_loopback,
+    text::{
+        self,
+        calendar::{DAY_NANOS, Moment},
+    },
 };
 use reqwest::{
     Client, RequestBuilder, StatusCode, Url,
@@ -61,7 +64,7 @@ struct Column {
 pub fn connect(other: &Other, timeout_seconds: u32) -> anyhow::Result<Snowflake> {
     let mut statements = Url::parse(&other.url).ok().context("its URL is not valid")?;
     let host = statements.host_str().unwrap_or_default();
-    let is_near = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+    let is_near = is_loopback(host);
     ensure!(statements.scheme() == "https" || is_near, "only a server on this machine may be without TLS");
     ensure!(statements.password().is_none(), "credentials belong in --other-token, not in the URL");
     // Greylag's sessions begin in UTC, and Snowflake's in Los Angeles.
