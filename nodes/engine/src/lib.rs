@@ -27,6 +27,7 @@ mod functions;
 mod limits;
 mod nearest;
 mod numbers;
+mod operator;
 mod optimizer;
 mod portable;
 mod pushdown;

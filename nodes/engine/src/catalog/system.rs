@@ -6,10 +6,10 @@ use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::{
     catalog::{Session, TableProvider},
-    common::{Result, tree_node::TreeNodeRecursion},
+    common::Result,
     execution::{SendableRecordBatchStream, TaskContext},
     logical_expr::{Expr, TableProviderFilterPushDown, TableType},
-    physical_expr::{EquivalenceProperties, PhysicalExpr},
+    physical_expr::EquivalenceProperties,
     physical_plan::{
         DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
         execution_plan::{Boundedness, EmissionType},
@@ -22,7 +22,7 @@ use greylag_macros::outline_futures;
 use greylag_ports::planner::{ScanConditions, SystemTables};
 
 use super::{conditions::find_conditions, conform::conform};
-use crate::error::external;
+use crate::{error::external, operator_methods};
 
 /// The system table that `SHOW TABLES` reads.
 pub(crate) const SYSTEM_TABLES: &str = "tables";
@@ -123,28 +123,7 @@ impl DisplayAs for SystemScanExec {
 }
 
 impl ExecutionPlan for SystemScanExec {
-    fn name(&self) -> &str {
-        "SystemScanExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        &self.properties
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        Vec::new()
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(self)
-    }
+    operator_methods!(name("SystemScanExec"), properties(properties), no_inputs, no_expressions);
 
     fn execute(&self, _partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (name, whole, projection) = (self.name, Arc::clone(&self.whole), self.projection.clone());

@@ -7,7 +7,6 @@
 
 use std::{
     collections::BTreeSet,
-    fmt,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -20,14 +19,13 @@ use arrow::{
 };
 use datafusion::{
     common::{
-        JoinSide, Result, internal_err, resources_datafusion_err,
-        tree_node::{Transformed, TreeNode, TreeNodeRecursion},
+        JoinSide, Result, resources_datafusion_err,
+        tree_node::{Transformed, TreeNode},
     },
     execution::{RecordBatchStream, SendableRecordBatchStream, TaskContext, memory_pool::MemoryReservation},
     physical_expr::{EquivalenceProperties, PhysicalExpr, projection::ProjectionMapping, utils::collect_columns},
     physical_plan::{
-        ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
-        ReplaceChildrenOptions,
+        ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, PlanProperties, ReplaceChildrenOptions,
         filter::FilterExec,
         joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec, utils::JoinFilter},
         stream::RecordBatchStreamAdapter,
@@ -40,8 +38,8 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use greylag_protocol::row_bytes::{batch_bytes, batch_row_bytes, row_bytes};
 
 use crate::{
-    error::external, functions::growth::size::is_long, limits::memory::QueryMemory,
-    optimizer::workarounds::nested_loops::guard_build_sides,
+    display_as_name, error::external, functions::growth::size::is_long, limits::memory::QueryMemory,
+    operator::take_only_input, operator_methods, optimizer::workarounds::nested_loops::guard_build_sides,
 };
 
 /// Most bytes of rows that are expanded or unnested at a time. A row that is larger is processed alone.
@@ -207,13 +205,11 @@ impl BoundedExec {
     }
 }
 
-impl DisplayAs for BoundedExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
+display_as_name!(BoundedExec);
 
 impl ExecutionPlan for BoundedExec {
+    operator_methods!(properties(properties), input(input), no_expressions);
+
     fn name(&self) -> &str {
         match self.work {
             Work::Cast => "ViewTextsExec",
@@ -224,30 +220,13 @@ impl ExecutionPlan for BoundedExec {
         }
     }
 
-    fn properties(&self) -> &Arc<PlanProperties> {
-        &self.properties
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
-
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![true]
     }
 
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        match <[_; 1]>::try_from(children) {
-            Ok([input]) => Ok(Self::over(Arc::clone(&self.properties), input, self.work.clone(), &self.memory)),
-            Err(_) => internal_err!("{} has one input", self.name()),
-        }
+        let input = take_only_input(self.name(), children)?;
+        Ok(Self::over(Arc::clone(&self.properties), input, self.work.clone(), &self.memory))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {

@@ -11,13 +11,13 @@ use arrow::array::RecordBatch;
 use datafusion::{
     common::{
         DataFusionError, Result, Statistics, internal_datafusion_err, internal_err, runtime::SpawnedTask,
-        stats::Precision, tree_node::TreeNodeRecursion,
+        stats::Precision,
     },
     execution::{
         SendableRecordBatchStream, TaskContext,
         memory_pool::{MemoryConsumer, MemoryReservation},
     },
-    physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr},
+    physical_expr::{EquivalenceProperties, Partitioning},
     physical_plan::{
         DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, execute_stream,
         execution_plan::{Boundedness, EmissionType},
@@ -33,7 +33,7 @@ use futures::{
 use greylag_protocol::row_bytes::batch_bytes;
 
 use crate::{
-    catalog::conform::conform, error::external, optimizer::common_tables::nodes::CommonScan,
+    catalog::conform::conform, error::external, operator_methods, optimizer::common_tables::nodes::CommonScan,
     pushdown::estimate_row_bytes, thresholds::SHARED_ROWS_MAX,
 };
 
@@ -104,23 +104,10 @@ impl DisplayAs for CommonTablesExec {
 }
 
 impl ExecutionPlan for CommonTablesExec {
-    fn name(&self) -> &str {
-        "CommonTablesExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.main.properties()
-    }
+    operator_methods!(name("CommonTablesExec"), properties_from(main), no_expressions);
 
     fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
         self.tables.0.iter().map(|table| &table.definition).chain([&self.main]).collect()
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
@@ -174,28 +161,7 @@ impl DisplayAs for CommonScanExec {
 }
 
 impl ExecutionPlan for CommonScanExec {
-    fn name(&self) -> &str {
-        "CommonScanExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        &self.properties
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        Vec::new()
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(self)
-    }
+    operator_methods!(name("CommonScanExec"), properties(properties), no_inputs, no_expressions);
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (number, columns, schema) = (self.scan.number, self.scan.columns.clone(), self.schema());

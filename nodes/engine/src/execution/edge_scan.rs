@@ -41,7 +41,7 @@ use super::{
     dynamic_filter::{self, KeyFilter, Required},
     shared_scans::{Place, SharedScan},
 };
-use crate::{catalog::conform::conform, error::external, pushdown::scan::EdgeScan};
+use crate::{catalog::conform::conform, error::external, operator_methods, pushdown::scan::EdgeScan};
 
 /// What the leaves of one run need, passed in the task's session extensions.
 pub(crate) struct Run {
@@ -125,17 +125,7 @@ impl DisplayAs for EdgeScanExec {
 }
 
 impl ExecutionPlan for EdgeScanExec {
-    fn name(&self) -> &str {
-        "EdgeScanExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        &self.properties
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        Vec::new()
-    }
+    operator_methods!(name("EdgeScanExec"), properties(properties), no_inputs);
 
     fn apply_expressions(
         &self,
@@ -149,10 +139,6 @@ impl ExecutionPlan for EdgeScanExec {
             }
         }
         Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(self)
     }
 
     /// Without the filters: each step of a recursion joins other rows.

@@ -9,13 +9,14 @@ use datafusion::{
         tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion},
     },
     execution::{SendableRecordBatchStream, TaskContext},
-    physical_expr::PhysicalExpr,
     physical_plan::{
-        DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
+        DisplayAs, DisplayFormatType, ExecutionPlan,
         filter_pushdown::{ChildPushdownResult, FilterPushdownPhase, FilterPushdownPropagation},
         statistics::{StatisticsArgs, StatisticsContext},
     },
 };
+
+use crate::operator_methods;
 
 #[derive(Debug)]
 pub(super) struct HiddenExec {
@@ -42,28 +43,7 @@ impl DisplayAs for HiddenExec {
 }
 
 impl ExecutionPlan for HiddenExec {
-    fn name(&self) -> &str {
-        "HiddenExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.root.properties()
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        Vec::new()
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(self)
-    }
+    operator_methods!(name("HiddenExec"), properties_from(root), no_inputs, no_expressions);
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         self.root.execute(partition, context)

@@ -31,16 +31,15 @@ use datafusion::{
         physical_planning_context::PhysicalPlanningContext,
         utils::{conjunction, split_conjunction_owned},
     },
-    physical_expr::PhysicalExpr,
     physical_plan::{
-        DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties,
+        ExecutionPlan,
         statistics::{ChildStats, StatisticsArgs},
     },
     physical_planner::{ExtensionPlanner, PhysicalPlanner},
 };
 
 use super::mask::is_ours;
-use crate::{analyzer::logical_types, trees::rewriter};
+use crate::{analyzer::logical_types, display_as_name, operator_methods, trees::rewriter};
 
 /// Placed above a row filter.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -298,31 +297,10 @@ impl GuardExec {
     }
 }
 
-impl DisplayAs for GuardExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("GuardExec")
-    }
-}
+display_as_name!(GuardExec);
 
 impl ExecutionPlan for GuardExec {
-    fn name(&self) -> &str {
-        "GuardExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.input.properties()
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
+    operator_methods!(name("GuardExec"), properties_from(input), input(input), no_expressions);
 
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         match <[_; 1]>::try_from(children) {

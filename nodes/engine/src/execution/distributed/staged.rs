@@ -9,11 +9,10 @@ use std::{
 };
 
 use datafusion::{
-    common::{Result, Statistics, internal_err, tree_node::TreeNodeRecursion},
+    common::{Result, Statistics, internal_err},
     execution::{SendableRecordBatchStream, TaskContext},
-    physical_expr::PhysicalExpr,
     physical_plan::{
-        ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
+        ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties,
         ReplaceChildrenOptions,
         coalesce_partitions::CoalescePartitionsExec,
         scalar_subquery::ScalarSubqueryExec,
@@ -41,6 +40,7 @@ use super::{
     tasks::Tasks,
 };
 use crate::{
+    display_as_name,
     error::{external, mesh_error},
     execution::{
         edge_scan::{EdgeScanExec, Run},
@@ -49,6 +49,8 @@ use crate::{
         session::Sessions,
     },
     limits::{memory::QueryMemory, stop::stoppable},
+    operator::take_only_input,
+    operator_methods,
 };
 
 /// Operators whose work repays stages.
@@ -252,23 +254,10 @@ impl DisplayAs for StagedExec {
 }
 
 impl ExecutionPlan for StagedExec {
-    fn name(&self) -> &str {
-        "StagedExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.plan.properties()
-    }
+    operator_methods!(name("StagedExec"), properties_from(plan), no_expressions);
 
     fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
         self.outcome.head.get().into_iter().collect()
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
     }
 
     fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
@@ -292,37 +281,14 @@ struct HeadExec {
     outcome: Arc<Outcome>,
 }
 
-impl DisplayAs for HeadExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
+display_as_name!(HeadExec);
 
 impl ExecutionPlan for HeadExec {
-    fn name(&self) -> &str {
-        "HeadExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.input.properties()
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
+    operator_methods!(name("HeadExec"), properties_from(input), input(input), no_expressions);
 
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        match <[_; 1]>::try_from(children) {
-            Ok([input]) => Ok(Arc::new(Self { input, outcome: Arc::clone(&self.outcome) })),
-            Err(_) => internal_err!("{} has one input", self.name()),
-        }
+        let input = take_only_input(self.name(), children)?;
+        Ok(Arc::new(Self { input, outcome: Arc::clone(&self.outcome) }))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {

@@ -1,7 +1,7 @@
 //! Remembers the integer keys of the rows that a join reads first, while they pass. DataFusion keeps them too, but only
 //! in a hash table that can be asked about single values.
 
-use std::{collections::BTreeSet, fmt, mem, sync::Arc};
+use std::{collections::BTreeSet, mem, sync::Arc};
 
 use arrow::{
     array::{Array, AsArray, Int64Array, RecordBatch},
@@ -9,19 +9,19 @@ use arrow::{
     datatypes::{DataType, Int64Type},
 };
 use datafusion::{
-    common::{Result, internal_err, tree_node::TreeNodeRecursion},
+    common::{Result, tree_node::TreeNodeRecursion},
     execution::{SendableRecordBatchStream, TaskContext},
     physical_expr::PhysicalExpr,
-    physical_plan::{
-        DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
-        stream::RecordBatchStreamAdapter,
-    },
+    physical_plan::{ExecutionPlan, ExecutionPlanProperties, stream::RecordBatchStreamAdapter},
 };
 use futures::{StreamExt, future, stream};
 use parking_lot::Mutex;
 
 use crate::{
+    display_as_name,
     functions::key_set::KeySet,
+    operator::take_only_input,
+    operator_methods,
     thresholds::{FAR_KEYS_MAX, KEY_RANGE_MAX},
 };
 
@@ -207,24 +207,10 @@ impl SeenColumn {
     }
 }
 
-impl DisplayAs for BuildKeysExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
+display_as_name!(BuildKeysExec);
 
 impl ExecutionPlan for BuildKeysExec {
-    fn name(&self) -> &str {
-        "BuildKeysExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.input.properties()
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
+    operator_methods!(name("BuildKeysExec"), properties_from(input), input(input));
 
     fn apply_expressions(
         &self,
@@ -239,10 +225,8 @@ impl ExecutionPlan for BuildKeysExec {
     }
 
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        match <[_; 1]>::try_from(children) {
-            Ok([input]) => Ok(Arc::new(Self { input, columns: self.columns.clone() })),
-            Err(_) => internal_err!("{} has one input", self.name()),
-        }
+        let input = take_only_input(self.name(), children)?;
+        Ok(Arc::new(Self { input, columns: self.columns.clone() }))
     }
 
     fn maintains_input_order(&self) -> Vec<bool> {

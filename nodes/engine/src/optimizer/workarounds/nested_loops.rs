@@ -2,26 +2,24 @@
 //! have run once then panic or lose rows, and with several partitions each one returns the rows that it has not matched
 //! itself. The second run therefore gets new operators, or is refused where it could return other rows.
 
-use std::{
-    fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
 };
 
 use datafusion::{
     common::{
-        JoinType, Result, internal_err, resources_err,
-        tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion},
+        JoinType, Result, resources_err,
+        tree_node::{Transformed, TransformedResult, TreeNode},
     },
     execution::{SendableRecordBatchStream, TaskContext},
-    physical_expr::PhysicalExpr,
     physical_plan::{
-        ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
-        ReplaceChildrenOptions, execution_plan::reset_plan_states, joins::NestedLoopJoinExec,
+        ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, ReplaceChildrenOptions,
+        execution_plan::reset_plan_states, joins::NestedLoopJoinExec,
     },
 };
+
+use crate::{display_as_name, operator::take_only_input, operator_methods};
 
 /// Operators that tighten a dynamic filter of a file scan while they run. A reset does not loosen it.
 const FILTERING: [&str; 2] = ["AggregateExec", "SortExec(TopK)"];
@@ -64,41 +62,18 @@ impl BuildSideExec {
     }
 }
 
-impl DisplayAs for BuildSideExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
+display_as_name!(BuildSideExec);
 
 impl ExecutionPlan for BuildSideExec {
-    fn name(&self) -> &str {
-        "BuildSideExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        self.input.properties()
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.input]
-    }
+    operator_methods!(name("BuildSideExec"), properties_from(input), input(input), no_expressions);
 
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![true]
     }
 
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        match <[_; 1]>::try_from(children) {
-            Ok([input]) => Ok(Self::wrap_input(input, self.can_spill)),
-            Err(_) => internal_err!("{} has one input", self.name()),
-        }
+        let input = take_only_input(self.name(), children)?;
+        Ok(Self::wrap_input(input, self.can_spill))
     }
 
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {

@@ -6,23 +6,24 @@
 //! - that `max(x) OVER (ORDER BY day)` is sorted by its own value. It begins with NULLs if `x` does, and NULLs sort
 //!   last.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use datafusion::{
     common::{
-        JoinType, Result, internal_err,
-        tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion},
+        JoinType, Result,
+        tree_node::{Transformed, TransformedResult, TreeNode},
     },
     execution::{SendableRecordBatchStream, TaskContext},
-    physical_expr::{AcrossPartitions, EquivalenceProperties, PhysicalExpr, PhysicalSortExpr, expressions::Column},
+    physical_expr::{AcrossPartitions, EquivalenceProperties, PhysicalSortExpr, expressions::Column},
     physical_plan::{
-        ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
-        ReplaceChildrenOptions,
+        ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, PlanProperties, ReplaceChildrenOptions,
         joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec},
         union::{InterleaveExec, UnionExec},
         windows::{BoundedWindowAggExec, WindowAggExec},
     },
 };
+
+use crate::{display_as_name, operator::take_only_input, operator_methods};
 
 /// Adds operators that drop the wrong properties.
 pub(super) fn true_ones(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
@@ -111,41 +112,18 @@ impl Forget {
     }
 }
 
-impl DisplayAs for Forget {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
+display_as_name!(Forget);
 
 impl ExecutionPlan for Forget {
-    fn name(&self) -> &str {
-        "ForgetPropertiesExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        &self.1
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        vec![&self.0]
-    }
+    operator_methods!(name("ForgetPropertiesExec"), properties(1), input(0), no_expressions);
 
     fn benefits_from_input_partitioning(&self) -> Vec<bool> {
         vec![false]
     }
 
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        match <[_; 1]>::try_from(children) {
-            Ok([input]) => Ok(Self::over(input)),
-            Err(_) => internal_err!("{} has one input", self.name()),
-        }
+        let input = take_only_input(self.name(), children)?;
+        Ok(Self::over(input))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
