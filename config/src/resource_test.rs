@@ -1,12 +1,14 @@
 //! Valid documents, and the errors for invalid ones.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
+use greylag_protocol::ErrorCode;
+
 use super::*;
 
 fn parse(text: &str) -> Result<Vec<Resource>> {
     parse_resources(text, &|file| match file {
         "doctors.cedar" => Ok("permit (principal, action, resource);\n".into()),
-        _ => Err(invalid(format!("`{file}` cannot be read"))),
+        _ => Err(MeshError::invalid_resource(format!("`{file}` cannot be read"))),
     })
 }
 
@@ -143,7 +145,9 @@ fn offsets_are_hours_and_minutes() {
 #[test]
 fn samples_are_valid() {
     let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("samples");
-    let read = |file: &str| std::fs::read_to_string(dir.join(file)).map_err(|e| invalid(format!("`{file}`: {e}")));
+    let read = |file: &str| {
+        std::fs::read_to_string(dir.join(file)).map_err(|e| MeshError::invalid_resource(format!("`{file}`: {e}")))
+    };
     let mut kinds = std::collections::BTreeSet::new();
     for entry in std::fs::read_dir(&dir).unwrap() {
         let path = entry.unwrap().path();

@@ -7,17 +7,18 @@ use std::{
     fs::{DirBuilder, File, OpenOptions, TryLockError},
     io::{self, Read, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 use greylag_protocol::NodeId;
 use parking_lot::Mutex;
 use redb::{StorageBackend, backends::FileBackend};
 
-use super::{Disk, replacement};
+use super::{
+    Disk,
+    replacement::{self, LOCK_FILE, sync_directory},
+};
 
-/// Locked while a process uses the directory.
-pub(super) const LOCK_FILE: &str = "lock";
 /// Written periodically to check the disk.
 const TRIED_FILE: &str = "tried";
 const TRIED_BYTES: usize = 4096;
@@ -81,10 +82,6 @@ impl DataDir {
         std::fs::rename(self.place_staged(name)?, self.place(name)?)?;
         sync_directory(&self.path)
     }
-}
-
-pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }
 
 impl Disk for DataDir {

@@ -4,7 +4,7 @@
 //! INVARIANT: after a crash or a full disk, an opened directory has all files of one identity and none of the other.
 
 use std::{
-    fs::{self, DirBuilder, OpenOptions},
+    fs::{self, DirBuilder, File, OpenOptions},
     io::{self, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
@@ -12,7 +12,8 @@ use std::{
 
 use greylag_protocol::NodeId;
 
-use super::disk::{LOCK_FILE, sync_directory};
+/// Locked while a process uses the directory.
+pub(super) const LOCK_FILE: &str = "lock";
 
 const STAGED: &str = "identity.staged";
 const COMMITTED: &str = "identity.committed";
@@ -101,6 +102,10 @@ fn move_into(entry: &Path, folder: &Path) -> io::Result<()> {
     fs::rename(entry, folder.join(name))?;
     sync_directory(folder)?;
     sync_directory(parent)
+}
+
+pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
 }
 
 #[cfg(test)]

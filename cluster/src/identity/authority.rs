@@ -13,8 +13,8 @@ use rcgen::{
 use rustls::pki_types::{CertificateDer, CertificateSigningRequestDer};
 
 use super::{
-    certificate::{BACKDATED, COMMON_NAME, made, node_name, public_key_of},
-    key::NodeKey,
+    certificate::{BACKDATED, COMMON_NAME, node_name, public_key_of},
+    key::{NodeKey, made},
 };
 
 /// Validity of the CA's own certificate.

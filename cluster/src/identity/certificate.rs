@@ -102,8 +102,3 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<EndEntityCert<'a>> {
     EndEntityCert::try_from(certificate)
         .map_err(|error| MeshError::foreign_certificate(format!("the certificate cannot be read: {error}")))
 }
-
-/// Creating a certificate fails only for reasons within this process.
-pub(super) fn made(error: rcgen::Error) -> MeshError {
-    MeshError::internal(format!("cannot create a certificate: {error}"))
-}

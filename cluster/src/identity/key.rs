@@ -60,8 +60,8 @@ impl NodeKey {
     /// the mesh assigns it.
     pub fn certificate_request(&self) -> Result<Vec<u8>> {
         let key = self.rcgen_key()?;
-        let params = rcgen::CertificateParams::new(Vec::new()).map_err(super::certificate::made)?;
-        Ok(params.serialize_request(&key).map_err(super::certificate::made)?.der().to_vec())
+        let params = rcgen::CertificateParams::new(Vec::new()).map_err(made)?;
+        Ok(params.serialize_request(&key).map_err(made)?.der().to_vec())
     }
 
     /// Key for QUIC's stateless resets. It stays the same across restarts, so that a peer still connected to the
@@ -76,7 +76,7 @@ impl NodeKey {
             &PrivatePkcs8KeyDer::from(self.pkcs8.as_slice()),
             &rcgen::PKCS_ED25519,
         )
-        .map_err(super::certificate::made)
+        .map_err(made)
     }
 }
 
@@ -85,6 +85,11 @@ pub fn verify(public_key: &[u8], bytes: &[u8], signature: &[u8]) -> Result<()> {
     UnparsedPublicKey::new(&ED25519, public_key)
         .verify(bytes, signature)
         .map_err(|_| MeshError::new(ErrorCode::BadSignature, "the signature does not match the signer's key"))
+}
+
+/// Creating a certificate fails only for reasons within this process.
+pub(super) fn made(error: rcgen::Error) -> MeshError {
+    MeshError::internal(format!("cannot create a certificate: {error}"))
 }
 
 #[cfg(test)]

@@ -16,8 +16,9 @@ use tokio::{
 
 use super::{
     LinkState, ProposeError, RaftNode,
+    cluster_view::ClusterView,
     contacts::Contacts,
-    leader_tasks::{ClusterView, LeaderTask, leader_tasks},
+    leader_tasks::{LeaderTask, leader_tasks},
 };
 use crate::environment::Clock;
 

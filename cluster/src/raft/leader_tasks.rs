@@ -10,42 +10,17 @@ use greylag_protocol::{
     state::{Command, ControlState, Member, MemberStatus, Role, RoleChange, Unreached, list_standard_roles},
 };
 
-use super::{types::Reader, voters::desired_voters};
+use super::{
+    cluster_view::{ClusterView, is_up},
+    types::Reader,
+    voters::desired_voters,
+};
 use crate::{identity::certificate::fingerprint, placement::plan};
 
 /// How long a node that could not reach a source does not get its edge again, if others can take it.
 const UNREACHED: Backoff = Backoff { min: Duration::from_secs(30), max: Duration::from_secs(32 * 60) };
 /// Most role changes in one command; the rest follows later.
 const ASSIGN_CHANGES_MAX: usize = 4096;
-
-/// The log's own membership, as the leader sees it.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct LogMembership {
-    pub voters: BTreeSet<NodeId>,
-    pub learners: BTreeSet<NodeId>,
-    /// The target voters of a membership change that was begun but not completed.
-    pub unfinished: Option<BTreeSet<NodeId>>,
-    /// Nodes that have nearly the whole log.
-    pub caught_up: BTreeSet<NodeId>,
-}
-
-/// The leader's view of the cluster.
-#[derive(Debug)]
-pub(super) struct ClusterView<'a> {
-    pub me: NodeId,
-    pub state: &'a ControlState,
-    pub log: &'a LogMembership,
-    pub connected: &'a BTreeSet<NodeId>,
-    /// Out of contact for longer than the grace period.
-    pub gone: &'a BTreeSet<NodeId>,
-    /// Out of contact for so long that other members replace them as voters.
-    pub lost: &'a BTreeSet<NodeId>,
-    pub now_unix_ms: u64,
-    /// Longest time for running queries to finish on a draining node.
-    pub drain_grace_ms: u64,
-    /// This node's disk rejects writes to the log.
-    pub disk_refuses: bool,
-}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum LeaderTask {
@@ -124,11 +99,6 @@ fn should_hand_over(view: &ClusterView<'_>) -> bool {
         None => view.state.removed.contains(&view.me),
     };
     (leaving || view.disk_refuses) && view.log.voters.iter().any(|node| *node != view.me && is_up(view, *node))
-}
-
-pub(super) fn is_up(view: &ClusterView<'_>, node: NodeId) -> bool {
-    let up = view.state.member(node).is_some_and(|member| member.status == MemberStatus::Up);
-    up && (node == view.me || view.connected.contains(&node))
 }
 
 /// The first due change of the log's membership, since only one can be made at a time.

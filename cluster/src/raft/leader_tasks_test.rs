@@ -11,7 +11,8 @@ use greylag_protocol::{
 use proptest::prelude::*;
 
 use super::{
-    leader_tasks::{ClusterView, LeaderTask, LogMembership, leader_tasks},
+    cluster_view::{ClusterView, LogMembership},
+    leader_tasks::{LeaderTask, leader_tasks},
     types::Reader,
 };
 use crate::{

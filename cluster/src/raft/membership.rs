@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::{
     RaftNode,
-    leader_tasks::LogMembership,
+    cluster_view::LogMembership,
     node::{no_leader, outcome_unknown, stopped},
     types::{LogId, Reader, TypeConfig},
 };

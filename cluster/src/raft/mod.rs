@@ -5,6 +5,7 @@
 //! the transport implements. Nor does it decide about the state: that is `state::apply`.
 
 mod ballot;
+mod cluster_view;
 mod contacts;
 pub(crate) mod database;
 mod disk_watch;

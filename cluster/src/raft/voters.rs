@@ -17,7 +17,7 @@ use greylag_protocol::{
     state::{Member, MemberStatus},
 };
 
-use super::leader_tasks::{ClusterView, is_up};
+use super::cluster_view::{ClusterView, is_up};
 use crate::placement::DOMAIN_LABEL;
 
 /// The voters there should be, if they differ from the current ones.

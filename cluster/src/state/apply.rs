@@ -11,32 +11,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, Result,
     level::Level,
-    state::{Command, ControlState, DesiredRole, Grant, Member, MeshFacts, Outcome, QuotaOutcome, Role, RoleChange},
+    state::{Command, ControlState, DesiredRole, Grant, Member, MeshFacts, Outcome, Role, RoleChange},
 };
 
 use super::{
-    MEMBERS_MAX, WANTED_BYTES_MAX, authority, governance, grants, levels, members, registers, resources, schedules,
-    sources,
+    MEMBERS_MAX, WANTED_BYTES_MAX, authority,
+    change::Change,
+    governance, grants, levels,
+    members::{self, labels_bytes, release},
+    registers, resources, schedules, sources,
 };
-
-/// The result of a command, before the epoch is updated.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Change {
-    None,
-    Made,
-    Admitted { node: NodeId, new: bool },
-    Source { version: u64, changed: bool },
-    QuotaLimit { changed: bool },
-    Register { version: u64, value: Option<String> },
-    Quota(QuotaOutcome),
-}
-
-impl Change {
-    /// `Made` if `changed`.
-    pub(super) fn made_if(changed: bool) -> Self {
-        if changed { Self::Made } else { Self::None }
-    }
-}
 
 /// Applies one committed command.
 pub fn apply(state: &mut ControlState, command: &Command) -> Outcome {
@@ -218,21 +202,6 @@ fn assign(state: &mut ControlState, at: Epoch, changes: &[RoleChange]) -> Result
     Ok(Change::made_if(state.held != before))
 }
 
-/// Takes a role from a node. A role without holders has no entry.
-pub(super) fn release(state: &mut ControlState, role: &Role, node: NodeId) {
-    let Some(holders) = state.held.get_mut(role) else { return };
-    holders.remove(&node);
-    if holders.is_empty() {
-        state.held.remove(role);
-    }
-    if let Some(idle_roles) = state.idle_roles.get_mut(&node) {
-        idle_roles.remove(role);
-        if idle_roles.is_empty() {
-            state.idle_roles.remove(&node);
-        }
-    }
-}
-
 fn check_wanted(desired: &DesiredRole) -> Result<()> {
     if labels_bytes(&desired.labels) > WANTED_BYTES_MAX {
         return Err(MeshError::invalid_resource(format!(
@@ -240,8 +209,4 @@ fn check_wanted(desired: &DesiredRole) -> Result<()> {
         )));
     }
     Ok(())
-}
-
-pub(super) fn labels_bytes(labels: &BTreeMap<String, String>) -> usize {
-    labels.iter().map(|(key, value)| key.len() + value.len()).sum()
 }

@@ -5,7 +5,7 @@ use greylag_protocol::{
     state::{ControlState, Rotation},
 };
 
-use super::{CERTIFICATE_BYTES_MAX, apply::Change, members::known};
+use super::{CERTIFICATE_BYTES_MAX, change::Change, members::known};
 
 pub(super) fn rotate(state: &mut ControlState, ca_certificate: &[u8], rotation: &Rotation) -> Result<Change> {
     let Some(facts) = &mut state.mesh else {

@@ -9,7 +9,7 @@ use greylag_protocol::{
     state::{BearerToken, Governance},
 };
 
-use super::{BEARERS_MAX, GOVERNANCE_NAME_BYTES_MAX, KEY_BYTES_MAX, apply::Change, governance::check_name};
+use super::{BEARERS_MAX, GOVERNANCE_NAME_BYTES_MAX, KEY_BYTES_MAX, change::Change, checks::check_name};
 
 /// Tokens that expired longer ago than this are deleted when there is no room for new ones.
 pub const EXPIRED_KEPT_MS: u64 = DAY_MS;

@@ -12,7 +12,7 @@ use greylag_protocol::{
     },
 };
 
-use super::{GOVERNANCE_NAME_BYTES_MAX, KEY_BYTES_MAX, KEYS_MAX, LEASES_MAX, apply::Change, bearers};
+use super::{KEY_BYTES_MAX, KEYS_MAX, LEASES_MAX, bearers, change::Change, checks::check_name};
 
 /// Keys revoked longer ago than this are deleted when there is no room for new ones.
 pub const REVOKED_KEPT_MS: u64 = 30 * DAY_MS;
@@ -152,14 +152,6 @@ fn audit_head(governance: &mut Governance, next_node: u64, head: AuditHead) -> R
             Ok(())
         }
     }
-}
-
-pub(super) fn check_name(name: &str) -> Result<()> {
-    if name.is_empty() || name.len() > GOVERNANCE_NAME_BYTES_MAX || name.chars().any(char::is_control) {
-        let message = format!("a name must have 1 to {GOVERNANCE_NAME_BYTES_MAX} bytes of text");
-        return Err(MeshError::invalid_resource(message));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

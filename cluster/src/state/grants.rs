@@ -6,7 +6,7 @@ use greylag_protocol::{
     state::{ControlState, Grant},
 };
 
-use super::{GRANT_BYTES_MAX, GRANTS_MAX, apply::Change};
+use super::{GRANT_BYTES_MAX, GRANTS_MAX, change::Change};
 
 /// Repeating the command keeps the remaining uses: a retry after a lost reply restores none.
 pub(super) fn put(state: &mut ControlState, grant: &Grant) -> Result<Change> {

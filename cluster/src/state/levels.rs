@@ -9,7 +9,7 @@ use greylag_protocol::{
     state::{ControlState, Member},
 };
 
-use super::{apply::Change, governance, members};
+use super::{change::Change, governance, members};
 
 /// Most members that an error names.
 const NAMED_MAX: usize = 5;

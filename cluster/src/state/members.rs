@@ -11,11 +11,7 @@ use greylag_protocol::{
     state::{ControlState, Member, MemberStatus, Role},
 };
 
-use super::{
-    MEMBER_BYTES_MAX, MEMBERS_MAX,
-    apply::{Change, labels_bytes, release},
-    grants,
-};
+use super::{MEMBER_BYTES_MAX, MEMBERS_MAX, change::Change, grants};
 
 /// What a member may change about itself.
 pub(super) struct Facts<'a> {
@@ -204,4 +200,23 @@ pub(super) fn check_size(member: &Member) -> Result<()> {
         )));
     }
     Ok(())
+}
+
+pub(super) fn labels_bytes(labels: &BTreeMap<String, String>) -> usize {
+    labels.iter().map(|(key, value)| key.len() + value.len()).sum()
+}
+
+/// Takes a role from a node. A role without holders has no entry.
+pub(super) fn release(state: &mut ControlState, role: &Role, node: NodeId) {
+    let Some(holders) = state.held.get_mut(role) else { return };
+    holders.remove(&node);
+    if holders.is_empty() {
+        state.held.remove(role);
+    }
+    if let Some(idle_roles) = state.idle_roles.get_mut(&node) {
+        idle_roles.remove(role);
+        if idle_roles.is_empty() {
+            state.idle_roles.remove(&node);
+        }
+    }
 }

@@ -11,7 +11,7 @@ use greylag_protocol::{
 };
 use serde::Serialize;
 
-use super::{apply::Change, resources::check_version};
+use super::{change::Change, checks::check_version};
 
 /// The limits of one kind. Sizes are in bytes, and apply to one resource and to all together.
 pub(super) struct Limits {

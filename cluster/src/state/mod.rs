@@ -8,6 +8,8 @@ mod apply;
 mod archive;
 mod authority;
 mod bearers;
+mod change;
+mod checks;
 mod governance;
 mod grants;
 mod history;

@@ -11,8 +11,8 @@ use greylag_protocol::{
 };
 
 use super::{
-    apply::Change,
-    governance::check_name,
+    change::Change,
+    checks::check_name,
     metadata::{Limits, delete_named, put_within},
 };
 

@@ -4,7 +4,7 @@
 //! INVARIANT: putting a resource again as it is changes nothing, whatever version was expected.
 
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     state::{
         AttributeKind, ControlState, Governance, GovernanceSettings, MEMORIES, QuotaKey, QuotaLedger, Resource,
         ResourceId, StoredPolicy, TagPlace, Versioned,
@@ -13,8 +13,9 @@ use greylag_protocol::{
 
 use super::{
     GOVERNANCE_NAME_BYTES_MAX,
-    apply::Change,
-    governance::{check_name, note_decisive},
+    change::Change,
+    checks::{check_name, check_version},
+    governance::note_decisive,
     history, metadata, organisations, schedules, sources, triggers, views,
 };
 
@@ -240,14 +241,4 @@ fn put_settings(
     }
     governance.settings = Versioned { version: version + 1, value: settings.clone() };
     Ok(Change::Source { version: version + 1, changed: true })
-}
-
-pub(super) fn check_version(what: &str, version: u64, expect_version: Option<u64>) -> Result<()> {
-    match expect_version {
-        Some(expected) if expected != version => {
-            let message = format!("{what} is at version {version}, not {expected}");
-            Err(MeshError::new(ErrorCode::VersionConflict, message))
-        }
-        _ => Ok(()),
-    }
 }

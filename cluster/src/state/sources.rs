@@ -7,9 +7,9 @@ use greylag_protocol::{
 
 use super::{
     SOURCE_BYTES_MAX, SOURCES_MAX,
-    apply::{Change, labels_bytes},
-    members::known,
-    resources::check_version,
+    change::Change,
+    checks::check_version,
+    members::{known, labels_bytes},
 };
 
 /// An identical spec changes nothing, whatever version was expected: the requested state already holds.

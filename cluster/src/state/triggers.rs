@@ -7,7 +7,7 @@ use greylag_protocol::{
 };
 
 use super::{
-    apply::Change,
+    change::Change,
     metadata::{Limits, delete_named, put_within},
 };
 

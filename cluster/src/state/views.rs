@@ -5,7 +5,10 @@ use greylag_protocol::{
     state::{Versioned, View, Views},
 };
 
-use super::{apply::Change, governance::check_name, resources::check_version};
+use super::{
+    change::Change,
+    checks::{check_name, check_version},
+};
 
 /// Views at a time.
 const VIEWS_MAX: usize = 1_000;

@@ -3,7 +3,7 @@
 use super::{
     Replay, Report,
     sections::{list_sections, make_table, spell_seconds, write_verdict},
-    timeline::draw_timeline,
+    timeline::{draw_timeline, escape_html},
 };
 use crate::outcome::{Ending, Outcome};
 
@@ -73,9 +73,4 @@ fn write_table(rows: &[Vec<String>]) -> String {
         )
     };
     format!("<table>{}</table>", rows.iter().enumerate().map(write_row).collect::<String>())
-}
-
-/// For the content of an element, not for an attribute.
-pub fn escape_html(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

@@ -1,6 +1,6 @@
 //! One run as an SVG: a lane for each fault, above a lane for each client.
 
-use super::{html::escape_html, sections::spell_seconds};
+use super::sections::spell_seconds;
 use crate::outcome::{Ending, Outcome};
 
 const LABELS_WIDTH: f64 = 330.0;
@@ -50,4 +50,9 @@ fn draw_label(lane: usize, text: &str) -> String {
     let shown =
         text.char_indices().nth(LABEL_CHARS_MAX).map_or(text.to_owned(), |(end, _)| format!("{}…", &text[..end]));
     format!("<text y={}>{}</text>", (lane + 1) * LANE_HEIGHT + 14, escape_html(&shown))
+}
+
+/// For the content of an element, not for an attribute.
+pub fn escape_html(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

@@ -12,9 +12,20 @@ use super::{
         Allowed, ApiKey, AttributeKind, AuditHead, Command, Grant, LeaseId, QuotaKey, Settings, SourceSpec, TagPlace,
         stored,
     },
-    replay::FORMER_POLICIES,
 };
 use crate::{identity::proof::joining_public_key, migration::report_damage};
+
+/// The founding policies whose texts have changed since.
+pub(super) const FORMER_POLICIES: [(&str, &str); 2] = [
+    (
+        "everyone-lists-tables",
+        "@tables(\"greylag.system.tables\")\npermit (\n  principal,\n  action in [Action::\"select\", Action::\"describe\", Action::\"explain\"],\n  resource\n);",
+    ),
+    (
+        "everyone-sees-own-statements",
+        "@tables(\"greylag.system.queries\")\npermit (\n  principal,\n  action in [Action::\"select\", Action::\"describe\", Action::\"explain\"],\n  resource\n) when { !(resource is Row) || resource.principal == principal.id };",
+    ),
+];
 
 /// That release read no larger value. bincode allocates a stated length up to this.
 const VALUE_BYTES_MAX: usize = 64 << 20;

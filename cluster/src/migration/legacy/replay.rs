@@ -10,23 +10,12 @@ use greylag_protocol::{
 };
 
 use super::{
-    bincode_layout::{ApplySource, Bincode, Govern, QuotaCommand},
+    bincode_layout::{ApplySource, Bincode, FORMER_POLICIES, Govern, QuotaCommand},
     frozen::Command as Old,
     transcode,
 };
 use crate::state::apply;
 
-/// The founding policies whose texts have changed since.
-pub(super) const FORMER_POLICIES: [(&str, &str); 2] = [
-    (
-        "everyone-lists-tables",
-        "@tables(\"greylag.system.tables\")\npermit (\n  principal,\n  action in [Action::\"select\", Action::\"describe\", Action::\"explain\"],\n  resource\n);",
-    ),
-    (
-        "everyone-sees-own-statements",
-        "@tables(\"greylag.system.queries\")\npermit (\n  principal,\n  action in [Action::\"select\", Action::\"describe\", Action::\"explain\"],\n  resource\n) when { !(resource is Row) || resource.principal == principal.id };",
-    ),
-];
 /// Beyond its need, a lease got up to this share of what was left, or the floor if that was more.
 const LEASE_SHARE: u64 = 4;
 const LEASE_FLOOR: u64 = 1_000_000;

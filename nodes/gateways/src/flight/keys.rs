@@ -12,7 +12,7 @@ use greylag_protocol::{
     statement::{Session, StatementService},
 };
 
-use super::metadata::{columns_of, list};
+use super::listing::{columns_of, list};
 
 /// Separates column names in `system.tables.primary_key`.
 const SEPARATOR: char = ',';

@@ -17,6 +17,7 @@ mod headers;
 mod info;
 mod jobs;
 mod keys;
+mod listing;
 mod messages;
 mod metadata;
 mod needs;

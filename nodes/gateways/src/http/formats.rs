@@ -18,10 +18,11 @@ use greylag_protocol::{
 };
 use parking_lot::Mutex;
 use parquet::{arrow::ArrowWriter, basic::Compression, file::properties::WriterProperties};
-use serde::de::IgnoredAny;
+use serde::{Serialize, de::IgnoredAny};
 use serde_json::json;
+use utoipa::ToSchema;
 
-use super::{fault, rows::Column};
+use super::fault;
 use crate::{
     client_types::{client_batch, marked_schema, result_schema},
     csv::{self, Cell, Csv},
@@ -29,6 +30,15 @@ use crate::{
 
 /// A row group is finished when its rows take this much memory, bytes.
 const ROW_GROUP_BYTES: usize = 16 << 20;
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct Column {
+    /// Distinct within a result: a second `count` becomes `count_2`.
+    pub(super) name: String,
+    /// As PostgreSQL calls it: `bigint`, `text[]`.
+    #[serde(rename = "type")]
+    pub(super) of_type: String,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {

@@ -11,7 +11,13 @@ use utoipa::{
     openapi::{ObjectBuilder, RefOr, Schema, Type},
 };
 
-use super::{call::Call, fault::ErrorDetail, formats::Format, handler::Output, openapi::Description};
+use super::{
+    call::Call,
+    fault::ErrorDetail,
+    formats::{Column, Format},
+    handler::Output,
+    openapi::Description,
+};
 use crate::session::header_text;
 
 #[derive(Deserialize, IntoParams)]
@@ -72,15 +78,6 @@ struct ResultSet {
     row_count: Option<u64>,
     #[schema(nullable = false)]
     error: Option<ErrorDetail>,
-}
-
-#[derive(Serialize, ToSchema)]
-pub(super) struct Column {
-    /// Distinct within a result: a second `count` becomes `count_2`.
-    pub(super) name: String,
-    /// As PostgreSQL calls it: `bigint`, `text[]`.
-    #[serde(rename = "type")]
-    pub(super) of_type: String,
 }
 
 /// Values by the names of their columns. If a result in lines of JSON fails, its last line is an `Error` instead.

@@ -23,10 +23,10 @@ use utoipa::ToSchema;
 use super::{
     call::Call,
     fault::ErrorDetail,
-    formats::{Encoder, Format},
+    formats::{Column, Encoder, Format},
     handler::{JsonBody, Output},
     openapi::Description,
-    rows::{Column, Row},
+    rows::Row,
     sql::streamed,
 };
 use crate::{identity::Need, listener::Charge};

@@ -10,15 +10,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use greylag_protocol::{ErrorCode, MeshError, Result, duration::DAY_MS};
+use greylag_protocol::{ErrorCode, MeshError, Result, duration::DAY_MS, issuer::SigningAlgorithm};
 use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey,
     jwk::{Jwk, KeyOperations, PublicKeyUse},
 };
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-
-use super::jwt::find_signing_algorithm;
 
 /// Largest key set accepted, bytes.
 pub const SET_BYTES_MAX: usize = 1 << 20;
@@ -211,6 +209,22 @@ impl KeyCache {
         }
         self.set = Some((set, now_unix_ms));
     }
+}
+
+/// `None` for HMAC, and for algorithms that the library may add.
+pub(super) fn find_signing_algorithm(algorithm: Algorithm) -> Option<SigningAlgorithm> {
+    Some(match algorithm {
+        Algorithm::RS256 => SigningAlgorithm::RS256,
+        Algorithm::RS384 => SigningAlgorithm::RS384,
+        Algorithm::RS512 => SigningAlgorithm::RS512,
+        Algorithm::PS256 => SigningAlgorithm::PS256,
+        Algorithm::PS384 => SigningAlgorithm::PS384,
+        Algorithm::PS512 => SigningAlgorithm::PS512,
+        Algorithm::ES256 => SigningAlgorithm::ES256,
+        Algorithm::ES384 => SigningAlgorithm::ES384,
+        Algorithm::EdDSA => SigningAlgorithm::EdDsa,
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

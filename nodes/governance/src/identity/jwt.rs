@@ -18,26 +18,10 @@ use serde_json::{Map, Value};
 use super::{
     CREDENTIAL_BYTES_MAX,
     claims::{self, ClaimNames},
-    jwks::IssuerKey,
+    jwks::{IssuerKey, find_signing_algorithm},
     refused,
     signatures::{SignatureHash, VerifiedSignatures},
 };
-
-/// `None` for HMAC, and for algorithms that the library may add.
-pub(super) fn find_signing_algorithm(algorithm: Algorithm) -> Option<SigningAlgorithm> {
-    Some(match algorithm {
-        Algorithm::RS256 => SigningAlgorithm::RS256,
-        Algorithm::RS384 => SigningAlgorithm::RS384,
-        Algorithm::RS512 => SigningAlgorithm::RS512,
-        Algorithm::PS256 => SigningAlgorithm::PS256,
-        Algorithm::PS384 => SigningAlgorithm::PS384,
-        Algorithm::PS512 => SigningAlgorithm::PS512,
-        Algorithm::ES256 => SigningAlgorithm::ES256,
-        Algorithm::ES384 => SigningAlgorithm::ES384,
-        Algorithm::EdDSA => SigningAlgorithm::EdDsa,
-        _ => return None,
-    })
-}
 
 /// An issuer whose tokens the mesh accepts.
 #[derive(Debug, Clone, PartialEq, Eq)]
