@@ -12,7 +12,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("greylag-macros", &[]),
     ("greylag-config", &["greylag-protocol"]),
     ("greylag-ports", &["greylag-protocol"]),
-    ("greylag-cluster", &["greylag-protocol", "greylag-config", "greylag-ports"]),
+    ("greylag-cluster", &["greylag-macros", "greylag-protocol", "greylag-config", "greylag-ports"]),
     ("greylag-audit", &["greylag-protocol"]),
     ("greylag-governance", &["greylag-protocol", "greylag-audit"]),
     ("greylag-browser", &["greylag-protocol", "greylag-audit"]),
@@ -52,10 +52,11 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     ("greylag-client", &["greylag-protocol"]),
-    ("greylag-gateways", &["greylag-protocol", "greylag-client", "greylag-governance"]),
+    ("greylag-gateways", &["greylag-macros", "greylag-protocol", "greylag-client", "greylag-governance"]),
     (
         "greylag-server",
         &[
+            "greylag-macros",
             "greylag-features",
             "greylag-protocol",
             "greylag-config",
@@ -72,6 +73,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "greylag-demo",
         &[
+            "greylag-macros",
             "greylag-features",
             "greylag-protocol",
             "greylag-config",
