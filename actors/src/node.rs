@@ -24,6 +24,7 @@ use std::{sync::Arc, time::Duration};
 
 use greylag_cluster::Mesh;
 use greylag_config::{Limits, Timing};
+use greylag_macros::compile_once;
 use greylag_protocol::{MeshError, Result, frame::StreamTag, state::Role, statement::StatementService};
 use tokio::sync::{Mutex, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -89,6 +90,7 @@ pub struct Node {
 impl Node {
     /// Starts the node's services, then its assigned roles. Returns before the roles run: see [`Self::wait_ready`].
     /// Takes the mesh's actor, control and data streams, so only one node can be started per mesh.
+    #[compile_once]
     pub async fn start(parts: NodeParts) -> Result<Self> {
         let ctx = context(&parts);
         let specs = role_specs(&ctx);
@@ -187,6 +189,7 @@ impl Node {
     }
 
     /// Stops all actors, roles first. Running queries fail. The caller has to shut down the mesh.
+    #[compile_once]
     pub async fn shutdown(&self) {
         self.ctx.stopping.cancel();
         self.root.stop().await;

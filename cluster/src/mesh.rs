@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use greylag_macros::compile_once;
 use greylag_protocol::{
     ErrorCode, MeshError, MeshId, NodeId, Result,
     authorization::Requirement,
@@ -95,6 +96,7 @@ impl Mesh {
     ///
     /// Dropping the future cancels the start. It fails with GL4004, GL4005, GL4006 or GL4010 as soon as the mesh has
     /// rejected the node, and with GL4001 if the node was removed; unreachable seeds are retried forever.
+    #[compile_once]
     pub async fn start(start: MeshStart) -> Result<Self> {
         start::start(start).await
     }
@@ -313,6 +315,7 @@ impl Mesh {
     }
 
     /// Shuts down cleanly: hands over leadership if possible, notifies the peers, syncs and closes the log.
+    #[compile_once]
     pub async fn shutdown(&self) {
         let Inner { raft, board, alive, .. } = &*self.inner;
         if raft.is_leader() && board.links().watch().borrow().values().any(|state| *state == LinkState::Connected) {

@@ -13,6 +13,7 @@ use std::{
 
 use futures::future::join_all;
 use greylag_config::{Limits, Timing};
+use greylag_macros::compile_once;
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
     level::Level,
@@ -45,6 +46,7 @@ pub struct Recovery {
 impl Recovery {
     /// Reads a data directory; `None` if it needs no recovery, because its node is the only voter. GL6001 if the node
     /// or another voter runs, or if the directory lacks the whole state or the CA keys.
+    #[compile_once]
     pub async fn prepare(data_dir: &Path) -> Result<Option<Self>> {
         let refuse =
             |why: &str| MeshError::invalid_config(format!("cannot recover from `{}`: {why}", data_dir.display()));
@@ -87,6 +89,7 @@ impl Recovery {
     }
 
     /// Makes the directory that of the first node of the recovered mesh, atomically.
+    #[compile_once]
     pub async fn commit(self) -> Result<Restored> {
         install_archive(&self.store, Some(self.node), &self.archive).await
     }

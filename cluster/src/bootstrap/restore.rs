@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use greylag_macros::compile_once;
 use greylag_protocol::{
     MeshError, NodeId, NodeUuid, Result,
     messages::join::Candidate,
@@ -31,6 +32,7 @@ pub struct Restored {
 }
 
 /// Prepares `data_dir` for the first node of the restored mesh. GL6001 if the directory is not empty.
+#[compile_once]
 pub async fn restore(data_dir: &Path, archive: &Archive) -> Result<Restored> {
     let invalid = |why: String| MeshError::invalid_config(format!("`{}`: {why}", data_dir.display()));
     if !is_unused(data_dir).map_err(|error| invalid(error.to_string()))? {

@@ -1,10 +1,53 @@
-//! An attribute that shortens the build. It changes nothing in what a method does.
+//! Attributes that shorten the build. They change nothing in what a function does.
+
+mod compile_once;
 
 use proc_macro::TokenStream;
 use quote::{format_ident, quote};
 use syn::{
     FnArg, Ident, ImplItem, ImplItemFn, ItemImpl, Lifetime, parse_macro_input, parse_quote, visit_mut::VisitMut,
 };
+
+/// Compiles an `async fn` in the crate that defines it.
+///
+/// rustc compiles a future, and all that it awaits, in each crate that polls it. With this attribute callers poll only
+/// a box. That costs an allocation for each call, so it is meant for large functions that run seldom, such as a node's
+/// start.
+///
+/// ```
+/// use greylag_macros::compile_once;
+///
+/// struct Text(String);
+///
+/// impl Text {
+///     #[compile_once]
+///     async fn new(mut start: String) -> Self {
+///         start.push('a');
+///         Self(start)
+///     }
+///
+///     #[compile_once]
+///     async fn append(&mut self, (word, end): (&str, char)) {
+///         self.0 += &format!("{word}{end}");
+///     }
+/// }
+///
+/// #[compile_once]
+/// async fn write(word: &str) -> String {
+///     let mut text = Text::new(String::new()).await;
+///     text.append((word, '!')).await;
+///     text.0
+/// }
+///
+/// assert_eq!(futures::executor::block_on(write("b")), "ab!");
+/// ```
+///
+/// The future must be `Send`. The function cannot be generic, or return what it borrows. In an `impl` block, it must
+/// take `self` or have `Self` in its signature.
+#[proc_macro_attribute]
+pub fn compile_once(_: TokenStream, item: TokenStream) -> TokenStream {
+    compile_once::expand(parse_macro_input!(item as ImplItemFn))
+}
 
 /// Outlines the bodies of an `#[async_trait]` implementation: moves each to a method without bounds on lifetimes.
 ///

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use axum::{body::Body, response::Response};
 use greylag_client::Connection;
+use greylag_macros::compile_once;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     statement::{Session, StatementService},
@@ -133,6 +134,15 @@ pub async fn serve_stream(
     connection: Connection,
     input: impl AsyncRead + Send + Unpin + 'static,
     output: impl AsyncWrite + Send + Unpin + 'static,
+) -> Result<()> {
+    serve_boxed_stream(connection, Box::new(input), Box::new(output)).await
+}
+
+#[compile_once]
+async fn serve_boxed_stream(
+    connection: Connection,
+    input: Box<dyn AsyncRead + Send + Unpin>,
+    output: Box<dyn AsyncWrite + Send + Unpin>,
 ) -> Result<()> {
     let fail = |why: String| MeshError::malformed_frame(format!("the MCP client has failed: {why}"));
     let running =

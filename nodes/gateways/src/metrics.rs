@@ -17,6 +17,7 @@ use std::{
 use axum::body::Body;
 use bytes::Bytes;
 use futures::StreamExt;
+use greylag_macros::compile_once;
 use hyper::{
     Method, Request, Response, StatusCode,
     body::Incoming,
@@ -68,6 +69,7 @@ impl Text {
 }
 
 /// Serves requests until `closing` is cancelled.
+#[compile_once]
 pub async fn serve(listener: TcpListener, render: Render, closing: CancellationToken) {
     // Readers never authenticate, so every connection stays subject to replacement and to the deadline.
     let limits = ListenerLimits {

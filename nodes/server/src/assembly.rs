@@ -23,6 +23,7 @@ use greylag_config::{Limits, NodeConfig};
 use greylag_connectors::{Connectors, NodeSecrets, open_history_store, open_node_store};
 use greylag_engine::{Engine, EngineConfig, NodeMemory};
 use greylag_gateways::bearer;
+use greylag_macros::compile_once;
 use greylag_protocol::{MeshError, MeshId, Result, messages::join::Authority, principal::Principal, state::Member};
 use tokio::{task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
@@ -95,6 +96,7 @@ impl Greylag {
     }
 
     /// As [`Self::start`], with another machine than this one.
+    #[compile_once]
     pub async fn start_on(config: NodeConfig, host: Host) -> Result<Self> {
         let Host { environment, spill_dir, audit, secrets, is_durable, replacements } = host;
         let page = match config.metrics {
@@ -175,6 +177,7 @@ impl Greylag {
     }
 
     /// Closes the gateways, stops the actors, leaves the mesh cleanly, lets the sources stop its statements.
+    #[compile_once]
     pub async fn stop(self) {
         self.closing.cancel();
         let _ = timeout(GATEWAY_DRAIN, join_all(self.gateways.into_values())).await;

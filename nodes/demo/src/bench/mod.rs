@@ -17,6 +17,7 @@ mod workers;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use greylag_macros::compile_once;
 
 #[derive(Debug, Args)]
 pub struct BenchArgs {
@@ -41,6 +42,7 @@ enum BenchCommand {
     Peers(peers::PeersArgs),
 }
 
+#[compile_once]
 pub async fn run(args: BenchArgs) -> anyhow::Result<ExitCode> {
     match args.command {
         BenchCommand::Smoke(args) => smoke::run(args).await,

@@ -19,6 +19,7 @@ use arrow::{
 use greylag_client::Connection;
 use greylag_config::parse_resources;
 use greylag_governance::policy::parse_policies;
+use greylag_macros::compile_once;
 use greylag_protocol::{
     MeshError, SourceName,
     admin::WhyRequest,
@@ -85,6 +86,7 @@ struct Step {
 }
 
 /// Runs the tour. Succeeds only if every step held.
+#[compile_once]
 pub async fn run(dir: &Path, report: &mut Report) -> anyhow::Result<ExitCode> {
     report.step("starting three nodes");
     let none = Databases { postgres: None, mysql: None };

@@ -25,6 +25,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Args, ValueEnum};
 use greylag_client::Connection;
+use greylag_macros::compile_once;
 use greylag_server::{connect::describe_console, rows::counted_rows};
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
@@ -145,6 +146,7 @@ pub async fn run_with_prompt(
     Ok(code)
 }
 
+#[compile_once]
 async fn play(
     scale: f64,
     dir: &std::path::Path,

@@ -11,6 +11,7 @@ use std::{
 use anyhow::Context;
 use arrow::array::RecordBatch;
 use greylag_client::Connection;
+use greylag_macros::compile_once;
 use greylag_protocol::{SourceName, state::SourceSpec, statement::Distribution};
 use serde::Serialize;
 
@@ -43,6 +44,7 @@ struct Event {
     equal: bool,
 }
 
+#[compile_once]
 pub async fn run(dir: &Path, scale: f64, report: &mut Report) -> anyhow::Result<ExitCode> {
     report.step("generating TPC-H's lineitem, and starting three nodes that can all read it");
     let mut mesh = start_mesh(dir, scale).await?;

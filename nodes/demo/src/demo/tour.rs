@@ -12,6 +12,7 @@ use anyhow::Context;
 use arrow::array::RecordBatch;
 use futures::StreamExt;
 use greylag_client::Connection;
+use greylag_macros::compile_once;
 use greylag_protocol::statement::BatchStream;
 use serde::Serialize;
 
@@ -61,6 +62,7 @@ struct Tour {
 }
 
 /// Runs the tour. Succeeds only if every result was correct and no client saw an error.
+#[compile_once]
 pub async fn run(dir: &Path, scale: f64, report: &mut Report) -> anyhow::Result<ExitCode> {
     report.step("generating TPC-H and starting a private PostgreSQL");
     let database = PrivatePostgres::start().await?;

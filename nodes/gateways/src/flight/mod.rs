@@ -33,6 +33,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use arrow_flight::flight_service_server::FlightServiceServer;
 use greylag_client::wire;
+use greylag_macros::compile_once;
 use greylag_protocol::{MeshError, Result};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -82,6 +83,7 @@ pub struct GatewayParts {
 
 /// Runs the gateway on this listener until `closing`. GL6001 if the listener is not on loopback and the gateway has no
 /// TLS.
+#[compile_once]
 pub async fn serve(listener: TcpListener, parts: GatewayParts, closing: CancellationToken) -> Result<()> {
     let address = parts.front.address(&listener, "flight.listen")?;
     let connections = accept(listener, parts.front.connections.clone(), parts.front.tls.clone(), ALPN);

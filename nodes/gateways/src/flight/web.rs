@@ -16,6 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use greylag_client::status::to_status;
+use greylag_macros::compile_once;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use http_body::{Body as HttpBody, Frame};
 use hyper::{
@@ -52,6 +53,7 @@ const DRAINING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Runs the gateway on this listener until `closing`, also for the pages of the sites in `origins`. GL6001 if the
 /// listener is not on loopback and the gateway has no TLS.
+#[compile_once]
 pub async fn serve(
     listener: TcpListener,
     parts: GatewayParts,

@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{Router, body::Body, extract::Request, response::Response};
+use greylag_macros::compile_once;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use hyper::{
     Method, StatusCode,
@@ -22,6 +23,7 @@ const METADATA_PATH: &str = "/.well-known/oauth-protected-resource";
 
 /// Runs the gateway on this listener until `closing`. `issuers` are those whose tokens the node accepts. GL6001 if the
 /// listener is not on loopback and the gateway has no TLS.
+#[compile_once]
 pub async fn serve_mcp(
     listener: TcpListener,
     parts: HttpParts,

@@ -33,6 +33,7 @@ mod watch;
 
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
+use greylag_macros::compile_once;
 use greylag_protocol::{Result, state::Resource};
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -119,6 +120,7 @@ impl Server {
 
 /// Runs the gateway on this listener until `closing`. GL6001 if the listener is not on loopback and the gateway has no
 /// TLS.
+#[compile_once]
 pub async fn serve(listener: TcpListener, parts: HttpParts, closing: CancellationToken) -> Result<()> {
     let address = parts.front.address(&listener, "http.listen")?;
     let proxy = parts.hosts.first().filter(|_| address.ip().is_loopback()).cloned();

@@ -29,6 +29,7 @@ mod wire;
 
 use std::sync::Arc;
 
+use greylag_macros::compile_once;
 use greylag_protocol::Result;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -44,6 +45,7 @@ const GATEWAY: &str = "postgres";
 
 /// Runs the gateway on this listener until `closing`. GL6001 if the listener is not on loopback and the gateway has no
 /// TLS.
+#[compile_once]
 pub async fn serve(listener: TcpListener, front: Front, closing: CancellationToken) -> Result<()> {
     front.address(&listener, "postgres.listen")?;
     // TLS begins when the client requests it, not with the connection.

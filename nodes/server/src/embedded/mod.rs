@@ -52,6 +52,7 @@ use greylag_actors::{audit::MemoryPlace, node::PeersKind};
 use greylag_cluster::{Environment, environment::QUERY_STACK_BYTES};
 use greylag_config::{AuditMode, NodeConfig};
 use greylag_gateways::embedded::EmbeddedGateway;
+use greylag_macros::compile_once;
 use greylag_protocol::{
     SourceName,
     state::{Resource, ResourceId, Role, SourceSpec},
@@ -138,6 +139,7 @@ impl EmbeddedNode {
     }
 
     /// Declares the sources and waits for their tables. Returns the names of those that have none.
+    #[compile_once]
     pub async fn open_sources(&self, sources: &[SourceSpec]) -> anyhow::Result<Vec<String>> {
         for source in sources {
             self.gateway.call_admin(AdminCall::put(Resource::Source(source.clone()))).await?;
@@ -150,6 +152,7 @@ impl EmbeddedNode {
 
     /// Adds a path or a URL as `greylag sql --local` does, and returns the name of its source. With a `name`, it replaces
     /// the source of that name. If it cannot be opened, the sources stay as they were.
+    #[compile_once]
     pub async fn attach_source(
         &self,
         place: &str,
@@ -181,6 +184,7 @@ impl EmbeddedNode {
     }
 
     /// Applies the files of `greylag apply`: sources, policies, views and all other resources.
+    #[compile_once]
     pub async fn apply_files(&self, files: &[PathBuf]) -> anyhow::Result<()> {
         apply_files(&*self.gateway, files).await
     }

@@ -13,6 +13,7 @@ mod steady;
 use std::{path::Path, process::ExitCode, time::Duration};
 
 use anyhow::{Context, bail};
+use greylag_macros::compile_once;
 use greylag_protocol::{
     principal::{Principal, PrincipalKind, attribute},
     state::{Resource, Scope},
@@ -93,6 +94,7 @@ struct Tour {
 }
 
 /// Runs all attacks, one after the other.
+#[compile_once]
 pub async fn run(dir: &Path, scale: f64, report: &mut Report) -> anyhow::Result<ExitCode> {
     report.step("generating TPC-H");
     let databases = Databases::default();
