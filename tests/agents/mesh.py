@@ -1,16 +1,15 @@
 """A private mesh of real processes on loopback: three nodes with gateways, and restricted edges."""
 
-import contextlib
 import json
-import secrets
-import socket
-import subprocess
 import time
 from pathlib import Path
 
 import httpx2
 import jwt
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+import processes
+from launcher import Member, find_ports, run_command, write_founding, write_joining
 
 ROOT = Path(__file__).resolve().parents[2]
 PATIENCE = 120
@@ -20,43 +19,16 @@ TIMING = "idle_timeout_ms = 8000\nelection_ms_min = 3000\nelection_ms_max = 5000
 GATEWAYS = ("flight", "postgres", "http", "mcp", "metrics")
 
 
-def find_free_ports(count):
-    """All are held at once, so that they differ."""
-    with contextlib.ExitStack() as held:
-        sockets = [held.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [each.getsockname()[1] for each in sockets]
-
-
 def wait_for(what, condition):
-    end, last = time.monotonic() + PATIENCE, None
-    while time.monotonic() < end:
-        try:
-            if last := condition():
-                return last
-        except (OSError, httpx2.TransportError, AssertionError) as error:
-            last = error
-        time.sleep(0.1)
-    raise AssertionError(f"{what}: not within {PATIENCE} s ({last})")
+    tolerated = (OSError, httpx2.TransportError, AssertionError)
+    return processes.wait_for(what, condition, PATIENCE, tolerated, poll_seconds=0.1)
 
 
-class Node:
+class Node(Member):
     def __init__(self, mesh, name, ports, settings):
-        self.mesh, self.name, self.ports = mesh, name, ports
-        addresses = "".join(f'{key} = "127.0.0.1:{port}"\n' for key, port in ports.items())
-        text = f'name = "{name}"\ndata_dir = "{name}"\n{addresses}{settings}\n[timing]\n{TIMING}{mesh.shared}'
-        (mesh.folder / f"{name}.toml").write_text(text)
-        self.start()
-
-    def start(self):
-        command = [self.mesh.binary, "node", "--config", f"{self.name}.toml", "--until-stdin-closes"]
-        with open(self.mesh.folder / f"{self.name}.log", "a") as log:
-            self.process = subprocess.Popen(
-                command, cwd=self.mesh.folder, env={"SECRET": "sesame"}, stdin=subprocess.PIPE, stdout=log, stderr=log
-            )
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
+        self.mesh = mesh
+        settings += f"\n[timing]\n{TIMING}{mesh.shared}"
+        super().__init__(mesh.binary, mesh.folder, name, ports, settings, {"SECRET": "sesame"})
 
     def make_url(self, gateway, path=""):
         return f"http://127.0.0.1:{self.ports[gateway]}{path}"
@@ -78,16 +50,9 @@ class Node:
         return reply.json()["error"]
 
     def run(self, *words, token=None, text=""):
-        target = ["--server", f"127.0.0.1:{self.ports['flight']}", "--token", token or self.mesh.token]
-        done = subprocess.run(
-            [self.mesh.binary, *words, *target], input=text, capture_output=True, text=True, check=False, timeout=900
-        )
+        done = run_command(self.mesh.binary, self.ports["flight"], token or self.mesh.token, words, text, seconds=900)
         assert done.returncode == 0, done.stderr
         return done
-
-    def measure_peak_memory(self):
-        status = Path(f"/proc/{self.process.pid}/status").read_text()
-        return int(status.split("VmHWM:")[1].split()[0]) << 10
 
 
 class Mesh:
@@ -102,23 +67,21 @@ class Mesh:
         issuer = (
             f'issuer = "{ISSUER}"\naudience = ["greylag"]\nalgorithms = ["EdDSA"]\njwks = "file://{folder}/keys.json"'
         )
-        free = iter(find_free_ports(len(racks) * (1 + len(GATEWAYS))))
-        ports = [{key: next(free) for key in ("listen", *GATEWAYS)} for _ in racks]
-        seeds = [f"127.0.0.1:{own['listen']}" for own in ports]
-        self.seeds = f"seeds = {json.dumps(seeds)}\n"
-        forming = f'{self.seeds}expect = {len(racks)}\njoin_token = "gl1.-.rack.{secrets.token_hex(16)}"\n'
+        ports = [find_ports(*GATEWAYS) for _ in racks]
+        self.seed_ports = [own["listen"] for own in ports]
+        forming = write_founding(self.seed_ports)
         rest = f'[labels]\nsite = "rack"\n[[identity.issuers]]\n{issuer}\n'
         self.racks = [Node(self, f"rack-{n + 1}", ports[n], forming + own + rest) for n, own in enumerate(racks)]
         self.edges = []
 
     def wait_until_formed(self):
-        self.token = wait_for("the admin token", lambda: (self.folder / "rack-1/admin.token").read_text().strip())
+        self.token = self.racks[0].wait_for_admin_token()
         self.wait_until_well()
 
     def add_edge(self, site):
         token = self.racks[0].run("token", "create", "--role", "edge").stdout.split()[0]
-        settings = f'{self.seeds}join_token = "{token}"\noutbound_only = true\n[labels]\nsite = "{site}"\n'
-        self.edges.append(Node(self, f"edge-{len(self.edges) + 1}", {"listen": find_free_ports(1)[0]}, settings))
+        settings = write_joining(self.seed_ports, token) + f'outbound_only = true\n[labels]\nsite = "{site}"\n'
+        self.edges.append(Node(self, f"edge-{len(self.edges) + 1}", find_ports(), settings))
 
     def wait_until_well(self):
         sql = """SELECT

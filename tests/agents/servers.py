@@ -12,7 +12,7 @@ from pathlib import Path
 import rotel
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from mesh import find_free_ports
+from processes import find_free_port
 
 
 class Server(http.server.ThreadingHTTPServer):
@@ -91,7 +91,8 @@ class Collector(Server):
     def __init__(self, log):
         super().__init__()
         self.spans, self.received = [], b""
-        grpc, http = (f"127.0.0.1:{port}" for port in find_free_ports(2))
+        grpc = f"127.0.0.1:{find_free_port()}"
+        http = f"127.0.0.1:{find_free_port()}"
         self.endpoint = f"http://{http}"
         command = [Path(rotel.__file__).with_name("rotel-agent"), "start", "--exporter", "otlp"]
         command += ["--otlp-grpc-endpoint", grpc, "--otlp-http-endpoint", http, "--otlp-exporter-endpoint", self.url]

@@ -29,7 +29,7 @@ def test_5000_look_ups_of_1000_agents_are_answered_while_another_is_served(mesh)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     tokens = [mesh.sign(f"a{n}", kind="agent", organisation="swarm", roles=["shopper"]) for n in range(AGENTS)]
     other = mesh.sign("ada", organisation="shop", roles=["shopper"])
-    before = [node.measure_peak_memory() for node in mesh.racks]
+    before = [node.measure_peak_bytes() for node in mesh.racks]
 
     async def run():
         began, burst = time.monotonic(), []
@@ -50,7 +50,7 @@ def test_5000_look_ups_of_1000_agents_are_answered_while_another_is_served(mesh)
     assert served[1]["rows"] == [{"name": "Ada"}]
     wrong = [reply for n, reply in enumerate(replies, 1) if reply[1].get("rows") != [{"total": n / 4}]]
     assert not wrong, (len(wrong), wrong[:3])
-    growth = [node.measure_peak_memory() - peak for node, peak in zip(mesh.racks, before)]
+    growth = [node.measure_peak_bytes() - peak for node, peak in zip(mesh.racks, before)]
     print("peak memory has grown by", [size >> 20 for size in growth], "MiB")
     assert max(growth) < GROWTH_BYTES_MAX
 

@@ -6,7 +6,8 @@ import subprocess
 
 import pytest
 
-from mesh import ROOT, find_free_ports, wait_for
+from mesh import ROOT, wait_for
+from processes import find_free_port
 
 MONITORING = ROOT / "config/monitoring"
 
@@ -33,7 +34,7 @@ def test_each_panel_has_data(programs, mesh, shopper, tmp_path):
     targets = [f"127.0.0.1:{node.ports['metrics']}" for node in mesh.racks]
     job = {"job_name": "greylag", "scrape_interval": "1s", "static_configs": [{"targets": targets}]}
     (tmp_path / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
-    address = f"127.0.0.1:{find_free_ports(1)[0]}"
+    address = f"127.0.0.1:{find_free_port()}"
     command = [programs / "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data"]
     server = subprocess.Popen([*command, f"--web.listen-address={address}"], cwd=tmp_path, stderr=subprocess.DEVNULL)
 

@@ -5,7 +5,8 @@ import subprocess
 import pytest
 
 from conftest import create_key, declare_clinic
-from mesh import Mesh, find_free_ports, wait_for
+from mesh import Mesh, wait_for
+from processes import find_free_port
 
 MISTAKES = ["SELEC name FROM staff", "SELECT nmae FROM staff", "SELECT name FORM staff", "SELECT name FROM staf"]
 
@@ -14,7 +15,8 @@ MISTAKES = ["SELEC name FROM staff", "SELECT nmae FROM staff", "SELECT name FORM
 def node(pytestconfig, tmp_path_factory):
     if not (llama := pytestconfig.getoption("llama")):
         pytest.skip("needs --long and micromamba")
-    folder, [port] = tmp_path_factory.mktemp("llama"), find_free_ports(1)
+    folder = tmp_path_factory.mktemp("llama")
+    port = find_free_port()
     command = [llama / "bin/llama-server", "-m", llama / "model.gguf", "--host", "127.0.0.1", "--port", str(port)]
     # Several threads wait for each other by spinning, which a busy machine makes very slow.
     command += ["--threads", "1"]

@@ -3,33 +3,20 @@
 import contextlib
 import os
 import pathlib
-import socket
-import subprocess
 import sys
 import tempfile
-import time
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
+import processes  # noqa: E402
+from launcher import DevNode, run_command  # noqa: E402
 
 PATIENCE = 60
 
-
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+free_port = processes.find_free_port
 
 
 def wait_for(what, condition):
-    end = time.monotonic() + PATIENCE
-    last = None
-    while time.monotonic() < end:
-        try:
-            found = condition()
-            if found:
-                return found
-        except Exception as error:  # the node is starting
-            last = error
-        time.sleep(0.05)
-    raise AssertionError(f"{what}: not within {PATIENCE} s ({last})")
+    return processes.wait_for(what, condition, PATIENCE, tolerated=(Exception,))
 
 
 class Node:
@@ -37,24 +24,15 @@ class Node:
 
     def __init__(self, greylag, folder, settings=""):
         self.greylag, self.folder = greylag, folder
-        (folder / "node.toml").write_text(settings)
-        self.ports = {name: free_port() for name in ("listen", "flight", "postgres", "http", "grpc_web")}
+        self.process = DevNode(greylag, folder, settings)
+        self.ports = self.process.ports
 
-    def start(self):
-        addresses = [("--set", f"{name}=127.0.0.1:{port}") for name, port in self.ports.items()]
-        self.process = subprocess.Popen(
-            [self.greylag, "node", "--dev", "--config", str(self.folder / "node.toml")]
-            + ["--data-dir", str(self.folder / "node"), *sum(addresses, ())],
-            stdout=open(self.folder / "node.log", "w"),
-            stderr=subprocess.STDOUT,
-        )
-        file = self.folder / "node" / "admin.token"
-        self.token = wait_for("admin token", lambda: file.exists() and file.read_text().strip())
+    def wait_until_ready(self):
+        self.token = self.process.wait_for_admin_token()
         wait_for("gateways", lambda: self.run("sql", "-c", "SELECT 1"))
 
     def run(self, *arguments):
-        target = ["--server", f"127.0.0.1:{self.ports['flight']}", "--token", self.token]
-        done = subprocess.run([self.greylag, *arguments, *target], capture_output=True, text=True)
+        done = run_command(self.greylag, self.ports["flight"], self.token, arguments, seconds=900)
         assert done.returncode == 0, f"greylag {' '.join(arguments)}: {done.stderr}"
         return done.stdout
 
@@ -67,13 +45,8 @@ class Node:
         wait_for("tables", lambda: '"n":0' in self.run("sql", "--format", "json", "-c", unknown).replace(" ", ""))
 
     def stop(self):
-        self.process.terminate()
-        try:
-            self.process.wait(20)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
-            raise AssertionError("the node did not stop on SIGTERM within 20 s")
-        assert self.process.returncode == 0, f"the node ended with {self.process.returncode}"
+        code = self.process.stop(20)
+        assert code == 0, f"the node ended with {code}"
 
 
 @contextlib.contextmanager
@@ -82,7 +55,7 @@ def started(greylag, settings=""):
     with tempfile.TemporaryDirectory() as folder:
         node = Node(os.path.abspath(greylag), pathlib.Path(folder), settings)
         try:
-            node.start()
+            node.wait_until_ready()
             yield node
         except BaseException:
             sys.stderr.write((node.folder / "node.log").read_text()[-4000:])

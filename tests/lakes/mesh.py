@@ -7,8 +7,6 @@ the mesh.
 import http.client
 import json
 import os
-import secrets
-import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
@@ -18,7 +16,8 @@ from typing import Any
 import adbc_driver_sqlite
 import pyarrow
 
-from processes import HOST, PATIENCE_SECONDS, Process, find_free_port, wait_for
+from launcher import Member, find_ports, run_command, write_founding, write_joining
+from processes import HOST, PATIENCE_SECONDS, wait_for
 from store import KEY_VARIABLE, SECRET, SECRET_VARIABLE
 
 Row = tuple[Any, ...]
@@ -62,21 +61,25 @@ class Source:
 class Mesh:
     def __init__(self, binary: Path, folder: Path, tables: str = "") -> None:
         """`tables` is TOML for the three founders."""
-        self._binary, self._folder, self._tables = str(binary), folder, tables
-        self._seeds = [f"{HOST}:{find_free_port()}" for _ in range(3)]
-        self._http_port, self._flight_port = find_free_port(), find_free_port()
-        self._postgres_ports = {"node-1": find_free_port(), "node-3": find_free_port()}
+        self._binary = binary
+        self._folder = folder
+        self._tables = tables
+        self._ports = {
+            "node-1": find_ports("flight", "http", "postgres"),
+            "node-2": find_ports(),
+            "node-3": find_ports("postgres"),
+        }
+        self._seed_ports = [ports["listen"] for ports in self._ports.values()]
+        self._http_port = self._ports["node-1"]["http"]
+        self._flight_port = self._ports["node-1"]["flight"]
         self._token = ""
-        self.nodes: dict[str, Process] = {}
+        self.nodes: dict[str, Member] = {}
 
     def start(self) -> None:
-        founding = f'expect = 3\njoin_token = "gl1.-.lakes.{secrets.token_hex(16)}"\n'
-        gateways = f'flight = "{HOST}:{self._flight_port}"\nhttp = "{HOST}:{self._http_port}"\n'
-        self._start_node("node-1", "gateway", self._seeds[0], founding + gateways + self._tables)
-        self._start_node("node-2", "disk", self._seeds[1], founding + self._tables)
-        self._start_node("node-3", "spare", self._seeds[2], founding + self._tables)
-        first = self.nodes["node-1"]
-        self._token = first.wait_for("the token", (self._folder / "node-1/admin.token").read_text).strip()
+        settings = write_founding(self._seed_ports) + self._tables
+        for name, site in [("node-1", "gateway"), ("node-2", "disk"), ("node-3", "spare")]:
+            self._start_node(name, site, self._ports[name], settings)
+        self._token = self.nodes["node-1"].wait_for_admin_token()
         self.await_ready()
         self.start_edges("cloud", "edge")
 
@@ -86,26 +89,20 @@ class Mesh:
     def start_edges(self, site: str, *names: str) -> None:
         for name in names:
             token = self.run("token", "create", "--role", "edge").split()[0]
-            self._start_node(name, site, f"{HOST}:{find_free_port()}", f'join_token = "{token}"\n{EDGE_SETTINGS}')
+            self._start_node(name, site, find_ports(), write_joining(self._seed_ports, token) + EDGE_SETTINGS)
         for name in names:
             self.nodes[name].wait_for(name, lambda: set(names) <= set(self.column("SELECT name FROM system.nodes")))
 
-    def _start_node(self, name: str, site: str, listen: str, settings: str) -> None:
-        file = self._folder / f"{name}.toml"
-        own = f'name = "{name}"\ndata_dir = "{name}"\nlisten = "{listen}"\nseeds = {json.dumps(self._seeds)}\n'
-        if port := self._postgres_ports.get(name):
-            own += f'postgres = "{HOST}:{port}"\n'
+    def _start_node(self, name: str, site: str, ports: Mapping[str, int], settings: str) -> None:
         timing = TIMING + (f"transaction_age_ms = {SHORT_AGE_SECONDS * 1000}\n" if name == "node-3" else "")
-        file.write_text(f'{own}{settings}{timing}[labels]\nsite = "{site}"\n')
-        self.restart(name)
+        settings += f'{timing}[labels]\nsite = "{site}"\n'
+        keys = {KEY_VARIABLE: name, SECRET_VARIABLE: SECRET}
+        self.nodes[name] = Member(self._binary, self._folder, name, ports, settings, keys)
 
     def restart(self, name: str) -> None:
         """Kills the node if it runs, and starts it with its data."""
-        if name in self.nodes:
-            self.nodes[name].kill()
-        file = self._folder / f"{name}.toml"
-        keys = {KEY_VARIABLE: name, SECRET_VARIABLE: SECRET}
-        self.nodes[name] = Process([self._binary, "node", "--config", str(file)], file.with_suffix(".log"), keys)
+        self.nodes[name].kill()
+        self.nodes[name].start()
 
     def kill(self) -> None:
         for node in self.nodes.values():
@@ -113,18 +110,15 @@ class Mesh:
 
     def locate_postgres(self, node: str = "node-1") -> str:
         """What psycopg needs to connect as the administrator."""
-        return f"host={HOST} port={self._postgres_ports[node]} dbname=greylag user=admin password={self._token}"
+        port = self._ports[node]["postgres"]
+        return f"host={HOST} port={port} dbname=greylag user=admin password={self._token}"
 
     def locate_flight(self) -> str:
         return f"grpc://{HOST}:{self._flight_port}"
 
     def run(self, *arguments: str, token: str | None = None) -> str:
         """Runs a `greylag` command, by default as the administrator."""
-        variables = {"GREYLAG_SERVER": f"{HOST}:{self._flight_port}", "GREYLAG_TOKEN": token or self._token}
-        command = [self._binary, *arguments]
-        done = subprocess.run(
-            command, env=variables, capture_output=True, text=True, check=False, timeout=PATIENCE_SECONDS
-        )
+        done = run_command(self._binary, self._flight_port, token or self._token, arguments)
         if done.returncode != 0:
             raise Refusal(done.stderr)
         return done.stdout

@@ -4,6 +4,7 @@ The original tables are in PostgreSQL, where the expected results and the mesh r
 all other sources, with the corresponding type for each column.
 """
 
+import contextlib
 import csv
 import decimal
 import json
@@ -21,9 +22,10 @@ import pyarrow.parquet
 import pymysql
 
 HERE = pathlib.Path(__file__).parent
-sys.path.insert(0, str(HERE.parent / "clients"))
+sys.path[:0] = [str(HERE.parent / "clients"), str(HERE.parent / "harness")]
 from adbc import connect, rows  # noqa: E402
-from node import free_port, wait_for  # noqa: E402
+from launcher import DevNode, Member, find_ports, run_command, write_joining  # noqa: E402
+from node import wait_for  # noqa: E402
 
 SCHEMA = "judged"  # In PostgreSQL; in MariaDB, the end of the database's name.
 SOURCES = ["pg", "maria", "lite", "parquet", "csv", "ndjson"]
@@ -197,57 +199,47 @@ class Node:
         self.workers, self.joined = workers, []
 
     def __enter__(self):
-        self.port, mesh = free_port(), free_port()
-        self.log = self.folder / "node.log"
-        arguments = [self.binary, "node", "--dev", "--data-dir", str(self.folder / "node")]
-        arguments += ["--set", f"flight=127.0.0.1:{self.port}", "--set", f"listen=127.0.0.1:{mesh}"]
-        arguments += ["--set", "cache.memory_bytes_max=0"]
-        self.process = subprocess.Popen(arguments, stdout=open(self.log, "w"), stderr=subprocess.STDOUT)
+        self.process = DevNode(self.binary, self.folder, "[cache]\nmemory_bytes_max = 0\n")
+        self.port = self.process.ports["flight"]
         try:
-            token = self.folder / "node" / "admin.token"
-            self.token = wait_for("admin token", lambda: token.exists() and token.read_text().strip())
+            self.token = self.process.wait_for_admin_token()
             connection = wait_for("gateway", lambda: (c := self.connect()) and rows(c, "SELECT 1") and c)
             self.declare()
             served = "SELECT source FROM system.tables WHERE error IS NULL"
             wanted = sum(t.fits(source) for t in self.tables.values() for source in SOURCES)
             try:
                 wait_for("tables", lambda: len(rows(connection, served)) >= wanted)
-            except AssertionError as error:
+            except TimeoutError as error:
                 seen = rows(connection, "SELECT source, count(*), max(error) FROM system.tables GROUP BY 1")
                 raise AssertionError(f"{error}: {wanted} wanted, {seen}") from error
             if self.workers:
-                self.add_workers(mesh)
+                self.add_workers()
                 running = "SELECT node FROM system.actors WHERE name = 'worker' AND state = 'running'"
                 wait_for("workers", lambda: len(rows(connection, running)) > self.workers)
             connection.close()
         except BaseException:
             self.__exit__()
-            sys.stderr.write(self.log.read_text()[-4000:])
+            for process in [self.process, *self.joined]:
+                sys.stderr.write(process.log.read_text()[-4000:])
             raise
         return self
 
-    def add_workers(self, seed):
-        create = [self.binary, "token", "create", "--uses", str(self.workers), "--role", "coordinator"]
-        create += ["--server", f"127.0.0.1:{self.port}", "--token", self.token]
-        token = subprocess.run(create, check=True, capture_output=True, text=True).stdout.split()[0]
+    def run(self, *arguments):
+        done = run_command(self.binary, self.port, self.token, arguments)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def add_workers(self):
+        token = self.run("token", "create", "--uses", str(self.workers), "--role", "coordinator").split()[0]
+        settings = write_joining([self.process.ports["listen"]], token)
         for number in range(self.workers):
-            folder = self.folder / f"worker{number}"
-            settings = {"name": folder.name, "listen": f"127.0.0.1:{free_port()}", "join_token": token}
-            settings |= {"seeds": [f"127.0.0.1:{seed}"], "data_dir": str(folder)}
-            file = folder.with_suffix(".toml")
-            file.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
-            command = [self.binary, "node", "--config", str(file)]
-            self.joined.append(subprocess.Popen(command, stdout=open(self.log, "a"), stderr=subprocess.STDOUT))
+            self.joined.append(Member(self.binary, self.folder, f"worker{number}", find_ports(), settings, os.environ))
 
     def __exit__(self, *_):
         for process in self.joined:
             process.kill()
-            process.wait()
-        self.process.terminate()
-        try:
-            self.process.wait(20)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.process.stop(20)
 
     def connect(self):
         return connect(self.port, self.token, {"greylag-distribution": "always"} if self.workers else {})
@@ -274,9 +266,4 @@ class Node:
             lines = "".join(f"  {json.dumps(key)}: {json.dumps(str(value))}\n" for key, value in values.items())
             resources.append(f"kind: Source\nname: {name}\nconnector: {connector}\noptions:\n{lines}")
         (self.folder / "sources.yaml").write_text("---\n".join(resources))
-        target = ["--server", f"127.0.0.1:{self.port}", "--token", self.token]
-        subprocess.run(
-            [self.binary, "apply", "-f", str(self.folder / "sources.yaml"), *target],
-            check=True,
-            stdout=subprocess.DEVNULL,
-        )
+        self.run("apply", "-f", str(self.folder / "sources.yaml"))

@@ -42,17 +42,23 @@ def find_free_port() -> int:
         return port
 
 
-def wait_for(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_SECONDS) -> T:
-    """The first true value of `condition`. An `OSError` means that a server is not ready yet."""
+def wait_for(
+    what: str,
+    condition: Callable[[], T | None],
+    seconds: float = PATIENCE_SECONDS,
+    tolerated: tuple[type[Exception], ...] = (OSError,),
+    poll_seconds: float = POLL_SECONDS,
+) -> T:
+    """The first true value of `condition`. A `tolerated` error means that a server is not ready yet."""
     end = time.monotonic() + seconds
-    last: OSError | None = None
+    last: Exception | None = None
     while time.monotonic() < end:
         try:
             if found := condition():
                 return found
-        except OSError as error:
+        except tolerated as error:
             last = error
-        time.sleep(POLL_SECONDS)
+        time.sleep(poll_seconds)
     raise TimeoutError(f"{what}: not within {seconds} s ({last})")
 
 
@@ -61,12 +67,18 @@ class Process:
 
     def __init__(self, command: Sequence[str], log: Path, variables: Mapping[str, str]) -> None:
         self.log = log
+        self._command = command
         environment = {"PATH": os.environ["PATH"], "HOME": str(log.parent), "AWS_EC2_METADATA_DISABLED": "true"}
-        with log.open("a") as output:
+        self._environment = environment | dict(variables)
+        self.start()
+
+    def start(self) -> None:
+        """Starts the server again after it has ended. The kernel kills it when the calling thread ends."""
+        with self.log.open("a") as output:
             self._child = subprocess.Popen(
-                ["setpriv", "--pdeathsig", "KILL", *command],
-                cwd=log.parent,
-                env=environment | dict(variables),
+                ["setpriv", "--pdeathsig", "KILL", *self._command],
+                cwd=self.log.parent,
+                env=self._environment,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.STDOUT,
@@ -85,9 +97,14 @@ class Process:
     def measure_peak_bytes(self) -> int:
         return 1024 * int(Path(f"/proc/{self._child.pid}/status").read_text().split("VmHWM:")[1].split()[0])
 
-    def stop(self) -> None:
+    def stop(self, seconds: float = PATIENCE_SECONDS) -> int:
+        """Sends SIGTERM, and returns the exit code. A server that does not end in time is killed, which is an error."""
         self._child.terminate()
-        self._child.wait(PATIENCE_SECONDS)
+        try:
+            return self._child.wait(seconds)
+        except subprocess.TimeoutExpired:
+            self.kill()
+            raise
 
     def kill(self) -> None:
         self._child.kill()
