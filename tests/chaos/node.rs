@@ -3,14 +3,13 @@
 
 use std::{
     fs::File,
-    os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::{Child, Stdio},
     time::{Duration, Instant},
 };
 
 use anyhow::Context;
 use greylag_config::NodeConfig;
+use greylag_node::demo;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -28,12 +27,9 @@ const BALLAST: &str = "ballast";
 const LOOK: Duration = Duration::from_millis(20);
 
 pub struct NodeProcess {
-    pub config: NodeConfig,
+    process: demo::NodeProcess,
     index: usize,
     binary: PathBuf,
-    file: PathBuf,
-    environment: Vec<(String, String)>,
-    child: Option<Child>,
     /// Whether the node should run. If it exits while this is set, it has failed.
     pub desired: bool,
 }
@@ -46,12 +42,10 @@ impl NodeProcess {
         binary: &Path,
         mut environment: Vec<(String, String)>,
     ) -> anyhow::Result<Self> {
-        let file = config.data_dir.with_extension("toml");
         std::fs::create_dir_all(&config.data_dir)?;
         let disk = config.data_dir.as_os_str();
         let size = format!("size={DISK_MIB}m");
         run(std::process::Command::new("mount").args(["-t", "tmpfs", "-o", &size, "greylag-chaos"]).arg(disk))?;
-        std::fs::write(&file, toml::to_string(&config)?)?;
         if has_clock() {
             let clock = config.data_dir.with_extension("clock");
             std::fs::write(&clock, "+0\n")?;
@@ -67,55 +61,41 @@ impl NodeProcess {
             ];
             environment.extend(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
-        Ok(Self { config, index, binary: binary.to_owned(), file, environment, child: None, desired: false })
+        let process = demo::NodeProcess::prepare(config, binary)?.with_environment(environment);
+        Ok(Self { process, index, binary: binary.to_owned(), desired: false })
+    }
+
+    pub fn config(&self) -> &NodeConfig {
+        &self.process.config
     }
 
     pub fn start(&mut self, network: &Network) -> anyhow::Result<()> {
-        let log = File::options().create(true).append(true).open(self.log_file())?;
-        let child = network
-            .command(Place::Node(self.index), &self.binary)
-            .args(["node", "--until-stdin-closes", "--config"])
-            .arg(&self.file)
-            .envs(self.environment.iter().map(|(k, v)| (k, v)))
-            // The node exits when this pipe closes, which happens however this process ends.
-            .stdin(Stdio::piped())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .process_group(0)
-            .spawn()
-            .context("the node could not be started")?;
-        self.child = Some(child);
+        self.process.start_with(network.command(Place::Node(self.index), &self.binary))?;
         self.desired = true;
         Ok(())
     }
 
-    pub fn log_file(&self) -> PathBuf {
-        self.file.with_extension("log")
-    }
-
-    /// How the node exited, if it did so by itself.
+    /// How the node exited, if it has. From then on it no longer counts as running.
     pub fn died(&mut self) -> Option<String> {
-        let status = self.child.as_mut()?.try_wait().ok()??;
-        self.child = None;
-        Some(format!("`{}` exited by itself ({status})", self.config.name))
+        let how = self.process.ended()?;
+        // Killing a process that has exited only forgets it.
+        let _ = self.process.kill();
+        Some(how)
     }
 
     pub fn runs(&self) -> bool {
-        self.child.is_some()
+        self.process.running()
     }
 
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        let child = self.child.as_ref().context("the node is not running")?;
-        Ok(kill(Pid::from_raw(child.id().try_into()?), signal)?)
+        let pid = self.process.pid().context("the node is not running")?;
+        Ok(kill(Pid::from_raw(pid.try_into()?), signal)?)
     }
 
     /// Sends SIGKILL, which also ends a stopped process.
     pub fn kill(&mut self) {
         self.desired = false;
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        let _ = self.process.kill();
     }
 
     /// Sends SIGTERM. Use `gone` to wait for the exit.
@@ -125,18 +105,13 @@ impl NodeProcess {
     }
 
     /// Whether the process has exited.
-    pub fn gone(&mut self) -> anyhow::Result<bool> {
-        let Some(child) = self.child.as_mut() else { return Ok(true) };
-        let gone = child.try_wait()?.is_some();
-        if gone {
-            self.child = None;
-        }
-        Ok(gone)
+    pub fn gone(&mut self) -> bool {
+        !self.runs() || self.died().is_some()
     }
 
     /// Sets the node's wall clock to this many seconds from the true time.
     pub fn set_clock(&self, seconds: i64) -> anyhow::Result<()> {
-        let clock = self.config.data_dir.with_extension("clock");
+        let clock = self.config().data_dir.with_extension("clock");
         // Written to another file first: the node could read a partial number.
         let partial = clock.with_extension("partial");
         std::fs::write(&partial, format!("{seconds:+}\n"))?;
@@ -146,7 +121,7 @@ impl NodeProcess {
     /// Fills the node's disk completely.
     pub fn fill_disk(&self) -> anyhow::Result<u64> {
         use std::io::Write;
-        let mut ballast = File::options().create(true).append(true).open(self.config.data_dir.join(BALLAST))?;
+        let mut ballast = File::options().create(true).append(true).open(self.config().data_dir.join(BALLAST))?;
         let mut written = 0;
         for size in [1 << 20, 4096, 1] {
             let block = vec![0_u8; size];
@@ -158,14 +133,14 @@ impl NodeProcess {
     }
 
     pub fn free_disk(&self) -> anyhow::Result<()> {
-        Ok(std::fs::remove_file(self.config.data_dir.join(BALLAST))?)
+        Ok(std::fs::remove_file(self.config().data_dir.join(BALLAST))?)
     }
 }
 
 impl Drop for NodeProcess {
     fn drop(&mut self) {
         self.kill();
-        let _ = run(std::process::Command::new("umount").arg("-l").arg(&self.config.data_dir));
+        let _ = run(std::process::Command::new("umount").arg("-l").arg(&self.config().data_dir));
     }
 }
 
@@ -175,13 +150,13 @@ pub fn has_clock() -> bool {
 }
 
 /// Polls until the condition holds. Returns false if it does not within this time.
-pub async fn until(within: Duration, mut condition: impl FnMut() -> anyhow::Result<bool>) -> anyhow::Result<bool> {
+pub async fn until(within: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let started = Instant::now();
-    while !condition()? {
+    while !condition() {
         if started.elapsed() >= within {
-            return Ok(false);
+            return false;
         }
         tokio::time::sleep(LOOK).await;
     }
-    Ok(true)
+    true
 }

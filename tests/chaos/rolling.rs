@@ -35,7 +35,7 @@ pub async fn restart_each(stage: &Stage) -> anyhow::Result<()> {
         stage.wait_rows(other, &held, STEP_MAX).await.with_context(|| format!("{name} was not drained"))?;
         let drained = began.elapsed();
         stage.node(index).terminate()?;
-        let gone = until(STEP_MAX, || stage.node(index).gone()).await?;
+        let gone = until(STEP_MAX, || stage.node(index).gone()).await;
         anyhow::ensure!(gone, "{name} did not exit after SIGTERM");
         let ended = began.elapsed() - drained;
         stage.node(index).start(&stage.network)?;

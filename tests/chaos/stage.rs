@@ -95,7 +95,7 @@ impl Stage {
         let mut stage = Self { nodes, servers, network, token: String::new(), recovering: watch::Sender::new(false) };
         let formed = stage.form().await?;
         say(&format!("the mesh formed in {} ms", formed.as_millis()));
-        let member = stage.node(0).config.clone();
+        let member = stage.node(0).config().clone();
         let mut config = configure_edge(&stage.failover(0).await?, member, &mut placed, "shop").await?;
         config.listen = (Place::Node(EDGE).address(), MESH_PORT).into();
         let mut edge = NodeProcess::prepare(config, EDGE, binary, Vec::new())?;
@@ -156,7 +156,7 @@ impl Stage {
         let started = Instant::now();
         while self.token.is_empty() {
             let files =
-                (0..NODES).map(|i| self.node(i).config.data_dir.join(greylag_node::admin_token::ADMIN_TOKEN_FILE));
+                (0..NODES).map(|i| self.node(i).config().data_dir.join(greylag_node::admin_token::ADMIN_TOKEN_FILE));
             let tokens: Vec<String> = files.filter_map(|file| std::fs::read_to_string(file).ok()).collect();
             self.token = tokens.first().map(|token| token.trim().to_owned()).unwrap_or_default();
             anyhow::ensure!(started.elapsed() < FORMATION_MAX, "no node became a member");

@@ -56,12 +56,17 @@ impl NodeProcess {
 
     /// Starts the node; its log goes to a file beside its configuration.
     pub fn start(&mut self) -> anyhow::Result<()> {
-        let log = File::options().create(true).append(true).open(self.log_file())?;
         let mut command = Command::new(&self.binary);
         if let Some(core) = self.core {
             command = Command::new("taskset");
             command.args(["--cpu-list", &core.to_string()]).arg(&self.binary);
         }
+        self.start_with(command)
+    }
+
+    /// Starts the node with a command that runs its binary in another way, such as in a network namespace.
+    pub fn start_with(&mut self, mut command: Command) -> anyhow::Result<()> {
+        let log = File::options().create(true).append(true).open(self.log_file())?;
         let child = command
             .args(["node", "--until-stdin-closes", "--config"])
             .arg(&self.config_file)
