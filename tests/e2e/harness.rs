@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "test code")]
 
 use std::{
+    fs::{self, File},
     path::{Path, PathBuf},
     process::{Command, Output},
 };
@@ -31,12 +32,60 @@ pub struct Stage {
 impl Stage {
     pub async fn set(databases: &Databases) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir()?;
-        let placed = split(dir.path(), databases)?;
-        generate(dir.path(), &placed, databases, SCALE, |_, _| {}).await?;
+        let placed = place_tpch(dir.path(), databases).await?;
         let (mut mesh, _) = DemoMesh::start_of(dir.path(), 3, databases, &binary()).await?;
         mesh.apply(&placed).await?;
         Ok(Self { mesh, placed, dir })
     }
+}
+
+/// Writes the TPC-H tables to `dir` and to the databases, and returns their sources. The test may change the files.
+pub async fn place_tpch(dir: &Path, databases: &Databases) -> anyhow::Result<Vec<Placed>> {
+    let placed = split(dir, databases)?;
+    if databases.postgres.is_none() && databases.mysql.is_none() {
+        copy_shared_tpch(dir).await?;
+    } else {
+        generate(dir, &placed, databases, SCALE, |_, _| {}).await?;
+    }
+    Ok(placed)
+}
+
+/// Copies the files that the first test of this build has generated in the target folder. Each test may have a process
+/// of its own, so a file lock guards them.
+async fn copy_shared_tpch(dir: &Path) -> anyhow::Result<()> {
+    let shared = binary().with_file_name("e2e-tpch");
+    let lock = File::create(shared.with_extension("lock"))?;
+    lock.lock()?;
+
+    // The generator is part of the test binary. The stamp is written last, so it also shows that the files are whole.
+    let test_binary = fs::metadata(std::env::current_exe()?)?;
+    let build = format!("{} bytes, {:?}", test_binary.len(), test_binary.modified()?);
+    let stamp = shared.join("stamp");
+    let tables = shared.join("tables");
+    if !fs::read_to_string(&stamp).is_ok_and(|stamped| stamped == build) {
+        if shared.exists() {
+            fs::remove_dir_all(&shared)?;
+        }
+        fs::create_dir_all(&tables)?;
+        let databases = Databases::default();
+        generate(&tables, &split(&tables, &databases)?, &databases, SCALE, |_, _| {}).await?;
+        fs::write(&stamp, build)?;
+    }
+    Ok(copy_folder(&tables, dir)?)
+}
+
+fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let copy = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            copy_folder(&entry.path(), &copy)?;
+        } else {
+            fs::copy(entry.path(), copy)?;
+        }
+    }
+    Ok(())
 }
 
 /// Runs `greylag` with these arguments, and returns its output and exit code.

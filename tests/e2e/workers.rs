@@ -6,7 +6,7 @@ use arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
 use greylag_client::Connection;
 use greylag_config::NodeConfig;
 use greylag_node::{
-    demo::{Databases, DemoMesh, PATIENCE, Placed, first_integer, generate, list_explained, split, texts},
+    demo::{Databases, DemoMesh, PATIENCE, Placed, first_integer, list_explained, texts},
     tpch::{Reference, difference, queries, write_parquet},
 };
 use greylag_protocol::{
@@ -15,7 +15,7 @@ use greylag_protocol::{
     state::{Budget, GovernanceSettings, Resource, SourceSpec},
     statement::{AdminCall, AdminReply, Distribution, SessionOptions},
 };
-use greylag_tests::{SCALE, binary};
+use greylag_tests::{SCALE, binary, place_tpch};
 
 /// Of the table `facts`: enough to be distributed without being asked.
 const ROWS: i64 = 1_500_000;
@@ -90,8 +90,7 @@ async fn connect_analyst(mesh: &DemoMesh, policies: &[&str]) -> anyhow::Result<C
 #[tokio::test(flavor = "multi_thread")]
 async fn tpch_returns_the_same_rows_in_stages_also_through_a_restricted_edge() -> anyhow::Result<()> {
     let (dir, databases) = (tempfile::tempdir()?, Databases::default());
-    let mut placed = split(dir.path(), &databases)?;
-    generate(dir.path(), &placed, &databases, SCALE, |_, _| ()).await?;
+    let mut placed = place_tpch(dir.path(), &databases).await?;
     let (mut mesh, _) = DemoMesh::start_of(dir.path(), 3, &databases, &binary()).await?;
     let _edge = mesh.start_edge(&mut placed, "shop").await?;
     mesh.apply(&placed).await?;
