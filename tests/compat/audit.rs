@@ -10,7 +10,7 @@ use greylag_governance::audit::{Chain, FORMAT, Line};
 use greylag_tests::{stderr_of_failure, stdout_of};
 use serde_json::{Value, from_value, json};
 
-use crate::{
+use super::{
     fixture::{Fixture, list_commits},
     stored::ROWS,
 };

@@ -5,7 +5,7 @@ use std::fs;
 use greylag_tests::stdout_of;
 use redb::{Database, ReadableDatabase, TableDefinition};
 
-use crate::{
+use super::{
     audit::{FIRST_FILE, read_lines},
     fixture::{Fixture, list_commits, locate},
 };

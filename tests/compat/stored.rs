@@ -4,7 +4,7 @@ use std::fs;
 
 use greylag_tests::{stderr_of_failure, stdout_of};
 
-use crate::fixture::{Fixture, MESH, VOTERS, list_commits};
+use super::fixture::{Fixture, MESH, VOTERS, list_commits};
 
 pub const ROWS: &str = "SELECT id, name, ward FROM clinic.main.people ORDER BY id";
 const REMOTE_ROWS: &str = "SELECT id, name, ward FROM remote.main.people ORDER BY id";

@@ -1,8 +1,11 @@
-//! End-to-end tests with real processes, gateways, files and databases, in one test binary.
+//! End-to-end tests with real processes, gateways, files and databases, and the tests of compatibility. They
+//! share one test binary, because each binary links the whole product.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "test code")]
 
 mod cli;
+#[path = "../compat/mod.rs"]
+mod compat;
 mod databases;
 mod declared;
 mod fairness;

@@ -16,7 +16,7 @@ use greylag_tests::stdout_of;
 use serde_json::Value;
 
 use super::{Entries, shape::trace_type};
-use crate::{fixture::Fixture, stored::ROWS};
+use crate::compat::{fixture::Fixture, stored::ROWS};
 
 pub fn collect_entries() -> Entries {
     let mut entries = Entries::new();

@@ -7,7 +7,7 @@ mod shape;
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use crate::fixture::locate;
+use crate::compat::fixture::locate;
 
 type Entries = BTreeSet<String>;
 

@@ -1,8 +1,6 @@
 //! Runs each of a few seeds twice in separate processes: the invariants hold, and both runs are identical, byte for
 //! byte.
 
-#![allow(clippy::unwrap_used, reason = "test code")]
-
 use std::process::Command;
 
 fn fly(seed: u64) -> String {

@@ -1,7 +1,5 @@
 //! `greylag simulate` as a user runs it. `tests/run` has the fixed seeds, and `simulations/planted` the failing ones.
 
-#![allow(clippy::unwrap_used, reason = "test code")]
-
 use std::{
     fs,
     io::{BufRead, BufReader},
