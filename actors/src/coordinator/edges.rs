@@ -21,8 +21,32 @@ use greylag_protocol::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{circuits::Circuits, subquery::core::Candidate};
-use crate::{NodeCtx, ports::edge::LocalEdge, ports::planner::EdgeDirectory};
+use super::circuits::{Circuits, Condition};
+use crate::{
+    NodeCtx,
+    ports::{coordinator::Snapshot, edge::LocalEdge, planner::EdgeDirectory},
+};
+
+/// An edge that serves the source according to the replicated state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Candidate {
+    pub node: NodeId,
+    /// This very node, or a node it has a link to.
+    pub linked: bool,
+    /// How the source behind it has done lately.
+    pub condition: Condition,
+}
+
+impl Snapshot {
+    /// The edges at which a sub-query can read it, if there is one.
+    pub fn readable(&self, edges: Vec<Candidate>) -> Vec<Candidate> {
+        let holder = edges.iter().find(|edge| edge.node == self.edge && edge.linked).copied();
+        match holder {
+            Some(holder) if self.shared.one_by_one => vec![holder],
+            _ => edges,
+        }
+    }
+}
 
 /// Live holders of a source's edge role, whether each is connected, and the state of its circuit. Draining nodes are
 /// included only if there are no others.
@@ -239,4 +263,30 @@ pub fn list_workers(ctx: &NodeCtx) -> Vec<NodeId> {
     workers.retain(|node| is_linked(node) && !state.draining.contains(node));
     workers.sort_by_key(|node| (*node < ctx.node, *node));
     workers
+}
+
+#[cfg(test)]
+mod tests {
+    use greylag_protocol::messages::edge::SharedSnapshot;
+
+    use super::*;
+
+    fn edge(node: u64, linked: bool) -> Candidate {
+        Candidate { node: NodeId(node), linked, condition: Condition::default() }
+    }
+
+    #[test]
+    fn what_only_its_holder_can_read_is_read_there() {
+        let snapshot = |one_by_one| Snapshot {
+            shared: SharedSnapshot { name: "s".into(), one_by_one },
+            edge: NodeId(2),
+            names_versions: false,
+        };
+        let edges = vec![edge(1, true), edge(2, true)];
+        assert_eq!(snapshot(true).readable(edges.clone()), [edge(2, true)]);
+        assert_eq!(snapshot(false).readable(edges.clone()), edges);
+        // With its holder gone, any edge can tell that it is gone too.
+        let lost = vec![edge(1, true), edge(2, false)];
+        assert_eq!(snapshot(true).readable(lost.clone()), lost);
+    }
 }

@@ -11,6 +11,7 @@
 //! again at the next poll; circuits.
 //! Recovered on restart: the catalog, from the replicated state and the edges; open runs, from that state.
 
+mod accept_moved;
 mod actor;
 mod background;
 pub(crate) mod catalog;
@@ -18,6 +19,7 @@ mod circuits;
 pub(crate) mod edges;
 pub(crate) mod health;
 mod jobs;
+pub mod metering;
 pub mod query;
 mod rates;
 pub(crate) mod repair_mode;
@@ -77,6 +79,8 @@ pub use crate::{
 
 /// Longest wait for a role of this node that is being restarted.
 pub const HANDLE_WAIT_MAX: Duration = Duration::from_millis(1_000);
+/// Longest time that a statement may be given.
+pub const TIMEOUT_MAX: Duration = Duration::from_secs(12 * 3_600);
 /// Longest time until a statement is stopped whose key has expired.
 const REVOCATION_LOOK: Duration = Duration::from_millis(1_000);
 
@@ -102,7 +106,7 @@ pub(crate) fn spec_with(ctx: &Arc<NodeCtx>, features: Arc<dyn Features>) -> Chil
 pub fn moved_spec(ctx: &Arc<NodeCtx>, streams: mpsc::Receiver<Incoming>) -> ChildSpec {
     let node = ctx.clone();
     let streams = Arc::new(tokio::sync::Mutex::new(streams));
-    ChildSpec::task(&ctx.home, "moved-accept", move || query::moved::accept(node.clone(), streams.clone()))
+    ChildSpec::task(&ctx.home, "moved-accept", move || accept_moved::accept(node.clone(), streams.clone()))
 }
 
 /// What the role's actor, its statements and the gateways share while the actor lives.
@@ -293,4 +297,15 @@ async fn handle_within<T: ?Sized + Send + Sync + 'static>(
         }
         timeout_at(until, changes.changed()).await.ok()?.ok()?;
     }
+}
+
+/// The error of a statement whose actor ends under it. A statement that outlives the grace of a drain continues elsewhere.
+pub fn lost(ctx: &NodeCtx) -> MeshError {
+    let leaves = ctx.stopping.is_cancelled() || !ctx.mesh.state().holds(ctx.node, &Role::Coordinator);
+    let error = if leaves {
+        MeshError::new(ErrorCode::ShuttingDown, "the coordinator is shutting down")
+    } else {
+        MeshError::internal("the statement's actor was lost")
+    };
+    error.at_node(ctx.node)
 }

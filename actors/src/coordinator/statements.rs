@@ -12,6 +12,7 @@ use greylag_protocol::{
     statement::{RunningStatement, Session, SessionOptions, StatementInfo},
 };
 
+pub use super::TIMEOUT_MAX;
 use super::{
     Coordinator, HANDLE_WAIT_MAX, handle_within,
     jobs::access::AccessSlot,
@@ -19,8 +20,6 @@ use super::{
 };
 use crate::NodeCtx;
 
-/// Longest time that a statement may be given.
-pub const TIMEOUT_MAX: Duration = Duration::from_secs(12 * 3_600);
 /// Longest statement text, bytes.
 pub const SQL_BYTES_MAX: usize = 1 << 20;
 

@@ -1,6 +1,6 @@
 //! One cached result: how it is recorded, and the plan that returns it.
 //!
-//! Its bytes are sections, each after its length: a header, the schema, and the batches in Arrow IPC. The format needs
+//! An encoded result is a list of sections, each after its length: a header, the schema, and the batches in Arrow IPC. The format needs
 //! no number, since keys depend on the build. Encoding also frees the rows from their statement's memory.
 
 use std::sync::Arc;
@@ -23,40 +23,47 @@ use crate::{
     ports::planner::{ColumnsRead, Cores, ExecutablePlan, SubqueryOpener, SubqueryPlan},
 };
 
-/// Of sections, so that batches are decoded without a copy.
+/// Sections begin at multiples of this, so that batches are decoded without a copy.
 const ALIGNMENT: usize = size_of::<u128>();
-/// About what a decoded array or field takes besides its values.
+/// The approximate memory that a decoded array or field takes besides its values.
 const ARRAY_BYTES: usize = 256;
 
 pub(crate) struct CachedResult {
-    /// Before its statement read anything.
+    /// The time before the result's statement read anything.
     pub began_unix_ms: u64,
     pub encoded: Bytes,
-    /// In memory.
+    /// The memory that the result takes.
     pub bytes: usize,
-    /// For the audit log.
+    /// The columns that the statement has read, which the audit record of a hit lists too.
     reads: Option<Vec<ColumnsRead>>,
     schema: SchemaRef,
     batches: Vec<RecordBatch>,
 }
 
 impl CachedResult {
-    pub(crate) fn decode(encoded: Bytes) -> Option<Self> {
+    /// Returns `None` if the bytes are damaged.
+    pub(super) fn decode(encoded: Bytes) -> Option<Self> {
         let mut rest = encoded.clone();
         let (began_unix_ms, reads) = wire::decode(&split_section(&mut rest)?, SCHEMA_BYTES_MAX).ok()?;
-        let (mut decoder, mut batches) = (Decoder::new(&split_section(&mut rest)?).ok()?, Vec::new());
+        let mut decoder = Decoder::new(&split_section(&mut rest)?).ok()?;
+        let mut batches = Vec::new();
         while !rest.is_empty() {
             batches.push(decoder.batch(split_section(&mut rest)?).ok()?);
         }
         let schema = decoder.schema();
-        let bytes = encoded.len() + ARRAY_BYTES * (batches.len() + 1) * (schema.flattened_fields().len() + 1);
+        let arrays = (batches.len() + 1) * (schema.flattened_fields().len() + 1);
+        let bytes = encoded.len() + ARRAY_BYTES * arrays;
         Some(Self { began_unix_ms, encoded, bytes, reads, schema, batches })
     }
 }
 
+/// Takes the first section off `rest`.
 fn split_section(rest: &mut Bytes) -> Option<Bytes> {
     let length = usize::try_from(rest.try_get_u128_le().ok()?).ok()?;
-    let padded = length.checked_next_multiple_of(ALIGNMENT).filter(|padded| *padded <= rest.len())?;
+    let padded = length.checked_next_multiple_of(ALIGNMENT)?;
+    if padded > rest.len() {
+        return None;
+    }
     Some(rest.split_to(padded).slice(..length))
 }
 
@@ -90,31 +97,36 @@ impl ExecutablePlan for CachedResult {
     }
 }
 
-/// A result while its rows pass. Its methods return `None` if it cannot be kept.
-pub(crate) struct Recording {
+/// A result while its rows pass. The methods return `None` as soon as the result cannot be kept.
+pub(super) struct Recording {
     encoder: Encoder,
     sections: Vec<Vec<u8>>,
     bytes: u64,
     bytes_max: u64,
-    /// Of all recordings of the node.
+    /// The memory that all recordings of the node share.
     room: Arc<Bound>,
 }
 
 impl Recording {
-    pub(crate) fn begin(
+    pub(super) fn begin(
         plan: &dyn ExecutablePlan,
         began_unix_ms: u64,
         bytes_max: u64,
         room: Arc<Bound>,
     ) -> Option<Self> {
         let mut encoder = Encoder::new(plan.schema(), Compression::None).ok()?;
-        let (header, schema) =
-            (wire::encode(&(began_unix_ms, plan.reads()), SCHEMA_BYTES_MAX).ok()?, encoder.schema().ok()?);
-        Self { encoder, sections: Vec::new(), bytes: 0, bytes_max, room }.add_section(header)?.add_section(schema)
+        let header = wire::encode(&(began_unix_ms, plan.reads()), SCHEMA_BYTES_MAX).ok()?;
+        let schema = encoder.schema().ok()?;
+        let recording = Self { encoder, sections: Vec::new(), bytes: 0, bytes_max, room };
+        recording.add_section(header)?.add_section(schema)
     }
 
-    pub(crate) fn add_batch(mut self, batch: &RecordBatch) -> Option<Self> {
-        let section = (self.bytes + batch_bytes(batch) <= self.bytes_max).then(|| self.encoder.batch(batch))?.ok()?;
+    pub(super) fn add_batch(mut self, batch: &RecordBatch) -> Option<Self> {
+        // A batch that is too large is not encoded at all.
+        if self.bytes + batch_bytes(batch) > self.bytes_max {
+            return None;
+        }
+        let section = self.encoder.batch(batch).ok()?;
         self.add_section(section)
     }
 
@@ -128,7 +140,7 @@ impl Recording {
         Some(self)
     }
 
-    pub(crate) fn finish(mut self) -> Option<CachedResult> {
+    pub(super) fn finish(mut self) -> Option<CachedResult> {
         let mut encoded = Vec::with_capacity(self.bytes as usize);
         for section in self.sections.drain(..) {
             encoded.extend((section.len() as u128).to_le_bytes());

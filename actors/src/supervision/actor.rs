@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent};
-use ractor_cluster::RactorMessage;
 use tokio::time::Instant;
 
 use super::{
     child::{ManagedChild, StartTask, later, start, stop_cell},
     core::{ChildId, Core, Effect, Event},
     home::ActorHome,
+    message::Message,
     spec::{Budget, ChildSpec, Restart, SHUTDOWN_DEFAULT, Strategy},
 };
 use crate::{
@@ -25,35 +25,6 @@ use crate::{
 
 /// Most children of one supervisor.
 pub(super) const CHILDREN_MAX: usize = 10_000;
-
-#[derive(RactorMessage)]
-pub(super) enum Message {
-    /// Replies without waiting for the start.
-    Add {
-        spec: ChildSpec,
-        reply: RpcReplyPort<Result<()>>,
-    },
-    /// Replies when the child has ended.
-    Remove {
-        name: String,
-        reply: RpcReplyPort<bool>,
-    },
-    Children {
-        reply: RpcReplyPort<Vec<String>>,
-    },
-    StartEnded {
-        child: ChildId,
-        outcome: Result<ActorCell>,
-    },
-    Waited {
-        child: ChildId,
-        turn: u64,
-    },
-    Overdue {
-        child: ChildId,
-        turn: u64,
-    },
-}
 
 pub(super) struct SupervisorActor;
 

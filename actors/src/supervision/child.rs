@@ -7,7 +7,7 @@ use greylag_protocol::{ErrorCode, MeshError, Result};
 use ractor::{ActorCell, ActorProcessingErr, ActorRef, RpcReplyPort, SpawnErr};
 use tokio::task::JoinHandle;
 
-use super::{actor::Message, core::ChildId, spec::ChildSpec};
+use super::{core::ChildId, message::Message, spec::ChildSpec};
 use crate::{supervision::tree::TreeEntry, task::TaskGuard};
 
 /// Time limit for starting a child; after that the start counts as failed.

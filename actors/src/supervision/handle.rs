@@ -6,9 +6,10 @@ use greylag_protocol::{ErrorCode, MeshError, Result};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, RpcReplyPort, SpawnErr, rpc::CallResult};
 
 use super::{
-    actor::{Arguments, Message, SupervisorActor},
+    actor::{Arguments, SupervisorActor},
     child::{START_MAX, stop_cell},
     home::ActorHome,
+    message::Message,
     spec::{Budget, ChildSpec, Restart, Start, Strategy},
 };
 

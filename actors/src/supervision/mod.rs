@@ -13,6 +13,7 @@ mod core;
 mod core_test;
 mod handle;
 mod home;
+mod message;
 mod spec;
 mod task;
 pub mod tree;

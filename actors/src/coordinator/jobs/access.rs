@@ -6,9 +6,15 @@
 
 use std::sync::Arc;
 
+use crate::{
+    NodeCtx,
+    coordinator::credential_holds,
+    policy::port::{AuthorizationRequest, Decided, decide},
+    ports::planner::Grant,
+};
 use futures::{StreamExt, stream};
 use greylag_protocol::{
-    Epoch, ErrorCode, JobId, MeshError, Result,
+    Epoch, ErrorCode, MeshError, Result,
     filter::RowFilter,
     obligation::{ColumnMask, Mask, TableObligation},
     owner::Owner,
@@ -16,14 +22,6 @@ use greylag_protocol::{
     statement::{BatchStream, Session},
 };
 use parking_lot::Mutex;
-
-use super::Job;
-use crate::{
-    NodeCtx,
-    coordinator::{Coordinator, credential_holds},
-    policy::port::{AuthorizationRequest, Decided, decide},
-    ports::planner::Grant,
-};
 
 /// The latest decision about one statement, shared by all clones.
 #[derive(Clone, Default)]
@@ -67,24 +65,8 @@ impl ResultAccess {
     }
 
     /// Whether the principal owns the result. Otherwise it is an administrator.
-    fn is_of(&self, principal: &Principal) -> bool {
+    pub(super) fn is_of(&self, principal: &Principal) -> bool {
         Owner::from(&self.request.principal).is(principal)
-    }
-}
-
-impl Coordinator {
-    /// Returns a job if this principal may read it now. If its owner may no longer see the same rows, the job is
-    /// deleted; the holder of its handle can then start it again under the current policies.
-    pub async fn granted(&self, id: JobId, principal: &Principal, origin: &str) -> Result<Option<Job>> {
-        let Some(job) = self.jobs.get(id, principal) else { return Ok(None) };
-        let holds = match job.access().get() {
-            Some(access) => access.holds(&self.ctx, principal, origin).await?,
-            None => credential_holds(&self.ctx, principal),
-        };
-        if !holds && job.access().get().is_none_or(|access| access.is_of(principal)) {
-            self.jobs.forget(id, principal);
-        }
-        Ok(holds.then_some(job))
     }
 }
 

@@ -17,8 +17,11 @@ use self::access::AccessSlot;
 pub use self::job::Job;
 use crate::{
     NodeCtx,
-    limits::bounds::{Bound, Taken},
-    limits::shares::may_take,
+    coordinator::{Coordinator, credential_holds},
+    limits::{
+        bounds::{Bound, Taken},
+        shares::may_take,
+    },
     task::{TaskGuard, caught},
 };
 
@@ -135,4 +138,20 @@ fn sweep(all: &mut BTreeMap<JobId, Entry>, now: Instant) -> Vec<Entry> {
     let long_ago = |entry: &Entry| entry.job.idle_since().is_some_and(|since| now.duration_since(since) >= KEPT_MAX);
     let over: Vec<JobId> = all.iter().filter(|(_, entry)| long_ago(entry)).map(|(id, _)| *id).collect();
     over.iter().filter_map(|id| all.remove(id)).collect()
+}
+
+impl Coordinator {
+    /// Returns a job if this principal may read it now. If its owner may no longer see the same rows, the job is
+    /// deleted; the holder of its handle can then start it again under the current policies.
+    pub async fn granted(&self, id: JobId, principal: &Principal, origin: &str) -> Result<Option<Job>> {
+        let Some(job) = self.jobs.get(id, principal) else { return Ok(None) };
+        let holds = match job.access().get() {
+            Some(access) => access.holds(&self.ctx, principal, origin).await?,
+            None => credential_holds(&self.ctx, principal),
+        };
+        if !holds && job.access().get().is_none_or(|access| access.is_of(principal)) {
+            self.jobs.forget(id, principal);
+        }
+        Ok(holds.then_some(job))
+    }
 }

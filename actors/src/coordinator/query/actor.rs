@@ -13,10 +13,11 @@ use ractor_cluster::RactorMessage;
 use super::{
     described::Described,
     pipeline,
-    state::{Announced, Ending, Query, StatementRequest, caller_gone, lost},
+    request::StatementRequest,
+    state::{Announced, Ending, Query, caller_gone},
 };
 use crate::{
-    coordinator::{Coordinator, replay_buffer::idle::idle},
+    coordinator::{Coordinator, lost, replay_buffer::idle::idle},
     supervision::tree::{ActorState, TreeEntry},
     task::{TaskGuard, caught},
 };
@@ -28,7 +29,8 @@ pub async fn start(
     described: Option<Described>,
 ) -> Result<(Arc<Query>, RunningStatement)> {
     let (query, announced) = Query::open(coordinator, request, described);
-    let (id, digests) = (query.id, query.digests.clone());
+    let id = query.id;
+    let digests = query.runs.digests.clone();
     let mut waiting = Waiting(Some(Arc::downgrade(&query)));
     let actor = Actor::spawn_linked(None, QueryActor, query.clone(), coordinator.cell.clone()).await;
     actor.map_err(|error| {
@@ -85,7 +87,7 @@ impl Actor for QueryActor {
         let row = query.ctx().tree().register(&format!("query/{}", query.id), "coordinator");
         row.set(ActorState::Running);
         // There is one actor for a query.
-        let _ = query.actor.set(myself.get_cell());
+        let _ = query.runs.supervisor.set(myself.get_cell());
         myself.cast(QueryMessage::Run)?;
         Ok(QueryState { query, row, _work: None })
     }

@@ -1,83 +1,22 @@
-//! What is recorded of a statement. Room for its record is taken before anything is done for it; the record itself is
-//! handed in when it has ended, whatever became of it. In strict mode another one is durable before the first row
-//! leaves. That a statement was described is not recorded, unless it was refused.
-//!
-//! INVARIANT: no literal of the statement and no value of a row is in a record.
+//! The audit's part in a running statement. Room for its record is taken before anything is done for it, and
+//! [`Query::finish`] hands the record in, whatever became of it. In strict mode another record is durable before the
+//! first row leaves.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use arrow::datatypes::{DataType, SchemaRef};
 use greylag_config::AuditMode;
-use greylag_governance::audit::{
-    AuditRecord, Began, DecisionRecord, Outcome, SourceRead, StatementFacts, StatementRecord, StepTime, TableRead, Who,
-};
-use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, QueryId, Result,
-    messages::control::{Action, Decision, TableName, Verdict},
-    statement::Session,
-};
-use parking_lot::Mutex;
+use greylag_governance::audit::{AuditRecord, Began};
+use greylag_protocol::Result;
 
-use super::{planning::Prepared, shape::shape, state::Query};
-use crate::{
-    NodeCtx,
-    audit::{Admission, UnderWay},
-    disclosure::VisibleMetrics,
-    history::{QueryHistory, UNREADABLE},
-    ports::planner::{ColumnsRead, Grant, References},
+use super::{
+    findings::{Findings, facts},
+    shape::shape,
+    state::Query,
 };
+use crate::audit::UnderWay;
 
-/// In place of the action of a statement that nobody has read yet.
+/// The action of a statement that has not been parsed yet.
 const UNREAD: &str = "unread";
-
-/// What the steps have found out about a statement, for its record.
-pub struct Findings {
-    pub references: Option<References>,
-    pub grant: Option<Grant>,
-    pub denial: Option<Box<Decision>>,
-    /// What the plan reads, once there is one that says so.
-    pub reads: Option<Vec<ColumnsRead>>,
-    /// Sources that the plan leaves out.
-    pub missing: Vec<String>,
-    /// What its principal may know of its metrics, by the strictest decision so far.
-    pub visible_metrics: VisibleMetrics,
-    /// Names and types of the result's columns, once its caller knows them.
-    announced: Option<Vec<(String, DataType)>>,
-}
-
-impl Default for Findings {
-    fn default() -> Self {
-        let (missing, visible_metrics) = (Vec::new(), VisibleMetrics::All);
-        Self { references: None, grant: None, denial: None, reads: None, missing, visible_metrics, announced: None }
-    }
-}
-
-impl Findings {
-    /// Those of a statement that was described before.
-    pub fn of(prepared: &Prepared) -> Self {
-        let mut findings = Self { references: Some(prepared.references.clone()), ..Self::default() };
-        findings.granted(prepared.grant.clone());
-        findings.reads = prepared.plan.reads().map(<[_]>::to_vec);
-        findings
-    }
-
-    pub fn granted(&mut self, grant: Grant) {
-        self.visible_metrics = self.visible_metrics.min(grant.visible_metrics());
-        self.grant = Some(grant);
-    }
-
-    /// GL2009 if a plan that was made anew has other columns than the caller has been told.
-    pub fn announce(&mut self, schema: &SchemaRef) -> Result<()> {
-        // Whether a column can have NULLs is no part of it.
-        let columns: Vec<_> =
-            schema.fields().iter().map(|field| (field.name().clone(), field.data_type().clone())).collect();
-        if self.announced.get_or_insert_with(|| columns.clone()) == &columns {
-            return Ok(());
-        }
-        let message = "policies or tables have changed while it ran, and its columns with them";
-        Err(MeshError::new(ErrorCode::StaleDecision, message))
-    }
-}
 
 /// Notes that the statement is about to be parsed, since parsing it may be what ends the node.
 /// The note stands until the record is handed in, and until its threads stand still.
@@ -88,9 +27,7 @@ pub fn under_way(query: &Query) -> Result<Arc<UnderWay>> {
         facts.statement = format!("({} bytes) {}", query.sql.len(), shape(&query.sql));
         Began { at_unix_ms: query.ctx().environment.clock.unix_ms(), facts, cut: false }
     };
-    let under_way = Arc::new(query.ctx().audit.begins(began)?);
-    query.noted(under_way.clone());
-    Ok(under_way)
+    Ok(Arc::new(query.ctx().audit.begins(began)?))
 }
 
 /// In strict mode no row leaves before it is written who gets it.
@@ -99,107 +36,7 @@ pub async fn begin(query: &Query) -> Result<()> {
     if ctx.audit.mode() != AuditMode::Strict {
         return Ok(());
     }
-    let (at_unix_ms, facts) =
-        (ctx.environment.clock.unix_ms(), facts(ctx, query.id, &query.session, &query.findings.lock()));
+    let at_unix_ms = ctx.environment.clock.unix_ms();
+    let facts = facts(ctx, query.id, &query.session, &query.findings.lock());
     ctx.audit.record_durably(AuditRecord::Began(Box::new(Began { at_unix_ms, facts, cut: false }))).await
 }
-
-impl Query {
-    /// Hands in the record of a statement that has ended; `code` unless it is done.
-    pub(super) fn record(&self, admission: Option<Admission>, code: Option<ErrorCode>) {
-        let findings = self.findings.lock();
-        // Whatever its caller was told.
-        let code = code.map(|code| if findings.denial.is_some() { ErrorCode::Denied } else { code });
-        if self.moved.is_some() || admission.is_none() && code.is_none() {
-            return;
-        }
-        let Some((totals, began_unix_ms)) = self.history.totals() else { return };
-        let elsewhere: Vec<SourceRead> = self.read_elsewhere.lock().values().flatten().cloned().collect();
-        let sources = sources_read(&self.coordinator.history, self.id, &elsewhere);
-        let at_unix_ms = self.ctx().environment.clock.unix_ms();
-        let record = AuditRecord::Statement(Box::new(StatementRecord {
-            at_unix_ms,
-            facts: facts(self.ctx(), self.id, &self.session, &findings),
-            rows: totals.rows,
-            bytes: totals.bytes,
-            attempts: sources.iter().map(|source| source.attempts).sum(),
-            sources,
-            restarts: totals.restarts,
-            cost_micro_credits: totals.cost,
-            steps: StepTime::all(&totals.times),
-            duration_us: at_unix_ms.saturating_sub(began_unix_ms).saturating_mul(1_000),
-            outcome: code.map_or(Outcome::Done, Outcome::of),
-            code: code.map(|code| code.to_string()),
-            cut: false,
-        }));
-        match admission {
-            Some(admission) => admission.record(record),
-            // Nothing was given away; the log that refuses has said so itself.
-            None => drop(self.ctx().audit.record(record)),
-        }
-    }
-}
-
-/// What all records of a statement contain.
-pub fn facts(ctx: &NodeCtx, query: QueryId, session: &Session, findings: &Findings) -> StatementFacts {
-    let references = findings.references.as_ref();
-    // A table that the plan does not read any more has no columns that are read.
-    let columns = |table: &TableName| {
-        findings.reads.as_ref().map(|reads| {
-            reads.iter().find(|read| read.table == *table).map(|read| read.columns.clone()).unwrap_or_default()
-        })
-    };
-    let read = |table: &TableName| TableRead { table: table.to_string(), columns: columns(table) };
-    let decision = match (&findings.grant, &findings.denial) {
-        (Some(grant), _) => Some(DecisionRecord::of(&permitted(grant))),
-        (None, Some(denial)) => Some(DecisionRecord::of(denial)),
-        (None, None) => None,
-    };
-    StatementFacts {
-        query,
-        coordinator: ctx.node,
-        gateway: session.gateway.to_string(),
-        client: session.client.map(|client| client.to_string()),
-        who: Who::of(&session.principal, &session.claims),
-        action: references.map_or(Action::Select, |references| references.statement.action()).as_str().to_owned(),
-        statement: references.map_or(UNREADABLE, |references| references.statement.redacted()).to_owned(),
-        tables: references.map(|references| references.tables.iter().map(read).collect()).unwrap_or_default(),
-        decision,
-        written_by: session.options.written_by.map(|task| task.name().to_owned()),
-        missing_sources: findings.missing.clone(),
-    }
-}
-
-/// The decision behind a grant.
-fn permitted(grant: &Grant) -> Decision {
-    let reasons = grant.reasons();
-    Decision {
-        query: grant.query(),
-        verdict: Verdict::Permit,
-        epoch: grant.epoch(),
-        decided_by: reasons.decided_by.first().copied().unwrap_or(NodeId(0)),
-        tables: Vec::new(),
-        requested: Vec::new(),
-        obligations: grant.obligations().to_vec(),
-        policies: reasons.policies.clone(),
-        notices: reasons.notices.clone(),
-    }
-}
-
-/// The attempts of one statement by source and edge, those of this coordinator added to those of another.
-pub fn sources_read(history: &QueryHistory, query: QueryId, elsewhere: &[SourceRead]) -> Vec<SourceRead> {
-    let mut all = BTreeMap::new();
-    let mut add = |source: &str, edge: NodeId, attempts: u32, rows: u64, bytes: u64| {
-        let none = || SourceRead { source: source.to_owned(), edge, attempts: 0, rows: 0, bytes: 0 };
-        let read = all.entry((source.to_owned(), edge)).or_insert_with(none);
-        read.attempts += attempts;
-        read.rows += rows;
-        read.bytes += bytes;
-    };
-    elsewhere.iter().for_each(|read| add(&read.source, read.edge, read.attempts, read.rows, read.bytes));
-    history.attempts_of(query, |attempt| add(&attempt.source, attempt.edge, 1, attempt.rows, attempt.bytes));
-    all.into_values().collect()
-}
-
-/// What other nodes have read for a statement, by node.
-pub type ReadElsewhere = Arc<Mutex<BTreeMap<NodeId, Vec<SourceRead>>>>;

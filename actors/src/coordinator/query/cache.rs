@@ -1,178 +1,104 @@
-//! The result cache in a statement's life. A hit takes the place of planning, as a plan that returns the kept rows: the
-//! decision comes before it, and quota and audit after it. A miss records its rows as they leave.
+//! The result cache in a statement's life. A hit takes the place of planning, which would take longer than the rest of
+//! it: the decision comes before it, and quota and audit after it.
 
-use std::{sync::Arc, time::Duration};
-
-use arrow::array::RecordBatch;
 use greylag_cluster::LinkState;
-use tokio::time::timeout;
 
-use super::{
-    cache_key::{Cacheable, derive_key},
-    planning::Prepared,
-    restart::Restarts,
-    state::Query,
-};
+use super::{pins::Pins, prepared::Authorized, restart::Restarts, state::Query};
 use crate::{
     NodeCtx,
-    ports::planner::{ExecutablePlan, Grant, References},
-    result_cache::{CachedResult, Hit, Key, Landing, Lead, Recording, ResultCache, Tier},
+    result_cache::{Cacheable, CachedResult, Hit, KeyInputs, Lookup, Miss, Uncacheable, derive_key},
 };
 
-/// Equal statements that a statement waits for, one after the other, before it runs beside them.
-const FLIGHTS_MAX: usize = 2;
-/// How long a statement's client may hold up those that wait for its result.
-const STALL_MAX: Duration = Duration::from_millis(250);
-
-/// A statement whose result is to be kept.
-pub struct Miss {
-    key: Key,
-    began_unix_ms: u64,
-    lead: Option<Lead>,
+/// What the cache means for a statement.
+pub(super) enum CacheUse {
+    Hit(Hit),
+    /// The statement runs, and its result is kept.
+    Miss(Miss),
+    /// The node has no cache, or this result cannot be cached.
+    Unused,
 }
 
-/// Returns the plan of a hit. This may wait for an equal statement.
-pub async fn look_up(query: &Query, references: &References, grant: &Grant, restarts: &Restarts) -> Option<Prepared> {
-    let cache = query.ctx().results.get().filter(|_| !references.statement.is_explain())?;
-    let earlier = query.miss.lock().take();
-    let cacheable @ Cacheable { key, .. } = derive_key(query, references, grant).ok()?;
+/// Looks for the statement's result. This may wait for an equal statement. `earlier` is the miss of a statement that is
+/// planned again; it stands if the key is still the same.
+pub(super) async fn look_up(
+    query: &Query,
+    authorized: &Authorized,
+    pins: &Pins,
+    restarts: &Restarts,
+    earlier: Option<Miss>,
+) -> CacheUse {
+    let ctx = query.ctx();
+    let statement = &authorized.references.statement;
+    let Some(cache) = ctx.results.get() else { return CacheUse::Unused };
+    if statement.is_explain() {
+        return CacheUse::Unused;
+    }
+    let Ok(cacheable) = find_key(query, authorized, pins) else { return CacheUse::Unused };
+    let key = cacheable.key;
     if let Some(miss) = earlier.filter(|miss| miss.key == key) {
-        *query.miss.lock() = Some(miss);
-        return None;
+        return CacheUse::Miss(miss);
     }
-    let (ctx, mut lead) = (query.ctx(), None);
+
     let began_unix_ms = ctx.environment.clock.unix_ms();
-    // A later run has to reproduce the rows that have left.
-    if restarts.run() == 1 && is_in_touch(ctx) {
-        match find_or_lead(cache, key, check_age(ctx, cacheable)).await {
-            Ok((tier, result)) => {
-                query.history.note_cache(tier.name(), Some(measure_age(ctx, &result)));
-                query.findings.lock().reads = result.reads().map(<[_]>::to_vec);
-                cache.keep_statement(&references.statement);
-                return Some(Prepared { references: references.clone(), grant: grant.clone(), plan: result });
-            }
-            Err(taken) => lead = taken,
-        }
-        query.history.note_cache("miss", None);
+    let miss = |leader| CacheUse::Miss(Miss { cache: cache.clone(), key, began_unix_ms, leader });
+    // A later run has to reproduce the rows that have left, so it cannot use the result of another statement.
+    if restarts.run() > 1 || !reaches_leader(ctx) {
+        return miss(None);
     }
-    *query.miss.lock() = Some(Miss { key, began_unix_ms, lead });
-    None
+    let leader = match cache.look_up(key, check_age(ctx, cacheable)).await {
+        Lookup::Hit(hit) => {
+            query.history.note_cache(hit.tier.name(), Some(measure_age(ctx, &hit.result)));
+            cache.keep_statement(statement);
+            return CacheUse::Hit(hit);
+        }
+        Lookup::Leader(leader) => Some(leader),
+        Lookup::Bypass => None,
+    };
+    query.history.note_cache("miss", None);
+    miss(leader)
 }
 
-async fn find_or_lead(
-    cache: &ResultCache,
-    key: Key,
-    is_fresh: impl Fn(&CachedResult) -> bool,
-) -> Result<Hit, Option<Lead>> {
-    for _ in 0..FLIGHTS_MAX {
-        if let Some(result) = cache.find_in_memory(&key).filter(|result| is_fresh(result)) {
-            return Ok((Tier::Memory, result));
-        }
-        match cache.flights.try_lead(key) {
-            Ok(lead) => {
-                let Some((tier, result)) = Box::pin(cache.find(&key, &is_fresh)).await else { return Err(Some(lead)) };
-                cache.keep(key, &result, Some(tier));
-                lead.land(Landing::Complete(result.clone()));
-                return Ok((tier, result));
-            }
-            Err(flight) => match flight.wait().await {
-                Landing::Complete(result) if is_fresh(result) => return Ok((Tier::Joined, result.clone())),
-                Landing::Uncacheable => break,
-                Landing::Complete(_) | Landing::Abandoned => {}
-            },
-        }
-    }
-    Err(None)
-}
-
-/// Edges refuse the decisions of a coordinator that has missed a change of policies. A hit asks no edge.
-fn is_in_touch(ctx: &NodeCtx) -> bool {
-    ctx.mesh.leader().0.is_some_and(|leader| {
-        leader == ctx.node || ctx.mesh.links().borrow().get(&leader) == Some(&LinkState::Connected)
+/// Returns the line about the cache in `EXPLAIN`, or `None` if the node has no cache.
+pub(super) async fn describe(query: &Query, authorized: &Authorized, pins: &Pins) -> Option<String> {
+    let ctx = query.ctx();
+    let cache = ctx.results.get()?;
+    let cacheable = match find_key(query, authorized, pins) {
+        Ok(cacheable) => cacheable,
+        Err(reason) => return Some(format!("not used, since {reason}")),
+    };
+    Some(match Box::pin(cache.find(&cacheable.key, check_age(ctx, cacheable))).await {
+        Some(hit) => format!("hit in {}, {} ms old", hit.tier.name(), measure_age(ctx, &hit.result)),
+        None => "miss".to_owned(),
     })
 }
 
-/// Ages count from now, however long the statement then waits. A result from the future is of a node whose clock is
-/// ahead, so its age is not known.
-fn check_age(ctx: &NodeCtx, Cacheable { age_ms_max, .. }: Cacheable) -> impl Fn(&CachedResult) -> bool {
+fn find_key(query: &Query, authorized: &Authorized, pins: &Pins) -> Result<Cacheable, Uncacheable> {
+    derive_key(&KeyInputs {
+        engine: query.ctx().engine.as_ref(),
+        state: &query.ctx().mesh.state(),
+        session: &query.session,
+        parameters: query.parameters.as_ref(),
+        references: &authorized.references,
+        grant: &authorized.grant,
+        versions: pins,
+    })
+}
+
+/// Edges refuse the decisions of a coordinator that has missed a change of policies. A hit asks no edge, so the
+/// coordinator must be in touch with the leader of the mesh itself.
+fn reaches_leader(ctx: &NodeCtx) -> bool {
+    let Some(leader) = ctx.mesh.leader().0 else { return false };
+    leader == ctx.node || ctx.mesh.links().borrow().get(&leader) == Some(&LinkState::Connected)
+}
+
+/// Returns a test of whether a result is young enough. Ages count from now, however long the statement then waits. A
+/// result from the future was made by a node whose clock is ahead, so its age is not known.
+fn check_age(ctx: &NodeCtx, cacheable: Cacheable) -> impl Fn(&CachedResult) -> bool {
     let clock = &ctx.environment.clock;
-    let oldest = clock.unix_ms().saturating_sub(age_ms_max);
-    move |result| age_ms_max == u64::MAX || (oldest..=clock.unix_ms()).contains(&result.began_unix_ms)
+    let oldest_unix_ms = cacheable.age_ms_max.map(|age_ms| clock.unix_ms().saturating_sub(age_ms));
+    move |result| oldest_unix_ms.is_none_or(|oldest| (oldest..=clock.unix_ms()).contains(&result.began_unix_ms))
 }
 
 fn measure_age(ctx: &NodeCtx, result: &CachedResult) -> u64 {
     ctx.environment.clock.unix_ms().saturating_sub(result.began_unix_ms)
-}
-
-/// For `EXPLAIN`. `None` if the node has no cache.
-pub async fn describe(query: &Query, references: &References, grant: &Grant) -> Option<String> {
-    let (ctx, cache) = (query.ctx(), query.ctx().results.get()?);
-    Some(match derive_key(query, references, grant) {
-        Err(reason) => format!("not used, since {reason}"),
-        Ok(cacheable) => match Box::pin(cache.find(&cacheable.key, check_age(ctx, cacheable))).await {
-            Some((tier, result)) => format!("hit in {}, {} ms old", tier.name(), measure_age(ctx, &result)),
-            None => "miss".to_owned(),
-        },
-    })
-}
-
-/// Records the rows of one run, if its statement was a miss.
-pub struct Recorder<'a> {
-    query: &'a Query,
-    recording: Option<Box<Recording>>,
-    /// What is left of [`STALL_MAX`].
-    patience: Duration,
-}
-
-impl<'a> Recorder<'a> {
-    pub fn begin(query: &'a Query, plan: &dyn ExecutablePlan) -> Self {
-        let began_unix_ms = query.miss.lock().as_ref().map(|miss| miss.began_unix_ms).filter(|_| plan.is_reusable());
-        let recording = began_unix_ms.zip(query.ctx().results.get()).and_then(|(began_unix_ms, cache)| {
-            Recording::begin(plan, began_unix_ms, cache.result_bytes_max, cache.recorded.clone()).map(Box::new)
-        });
-        Self { query, recording, patience: STALL_MAX }
-    }
-
-    /// Records a batch, and waits until `push` has handed it to the reader.
-    pub async fn record_batch<F: Future>(
-        &mut self,
-        batch: RecordBatch,
-        push: impl FnOnce(RecordBatch) -> F,
-    ) -> F::Output {
-        self.recording = self.recording.take().and_then(|recording| recording.add_batch(&batch)).map(Box::new);
-        let mut pushing = std::pin::pin!(push(batch));
-        if self.recording.is_none() {
-            land(self.query, Landing::Uncacheable);
-            return pushing.await;
-        }
-        let began = tokio::time::Instant::now();
-        if let Ok(pushed) = timeout(self.patience, &mut pushing).await {
-            self.patience = self.patience.saturating_sub(began.elapsed());
-            return pushed;
-        }
-        land(self.query, Landing::Abandoned);
-        pushing.await
-    }
-
-    /// Called after the last row.
-    pub fn finish(self) {
-        let key = self.query.miss.lock().as_ref().map(|miss| miss.key);
-        match (
-            key,
-            self.query.ctx().results.get(),
-            self.recording.and_then(|recording| recording.finish()).map(Arc::new),
-        ) {
-            (Some(key), Some(cache), Some(result)) => {
-                cache.keep(key, &result, None);
-                land(self.query, Landing::Complete(result));
-            }
-            _ => land(self.query, Landing::Uncacheable),
-        }
-    }
-}
-
-fn land(query: &Query, landing: Landing) {
-    if let Some(lead) = query.miss.lock().as_mut().and_then(|miss| miss.lead.take()) {
-        lead.land(landing);
-    }
 }

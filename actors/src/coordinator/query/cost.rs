@@ -3,7 +3,7 @@
 
 use greylag_protocol::{ErrorCode, MeshError, Result, principal::Principal, state::Budget};
 
-use super::{planning::Prepared, state::Query};
+use super::{prepared::Prepared, state::Query};
 use crate::{
     disclosure::VisibleMetrics,
     ports::planner::{Estimate, SubqueryPlan},
@@ -69,7 +69,7 @@ pub async fn check(query: &Query, prepared: &Prepared) -> Result<CostEstimate> {
     };
     let budget = budget_of(&state.governance.settings.value.budgets, &query.session.principal);
     within(&estimate, budget)?;
-    query.meter.limit(budget.and_then(|b| b.rows_max), budget.and_then(|b| b.bytes_max));
+    query.runs.meter.limit(budget.and_then(|b| b.rows_max), budget.and_then(|b| b.bytes_max));
     Ok(estimate)
 }
 

@@ -28,7 +28,7 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{audit::ReadElsewhere, cost::budget_of, run::Run};
+use super::{cost::budget_of, findings::ReadElsewhere, run::Run};
 use crate::{
     NodeCtx,
     coordinator::edges::{list_workers, nearest},

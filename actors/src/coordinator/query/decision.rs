@@ -2,10 +2,9 @@
 //! columns as the plan will see them, so that nothing is planned that was not decided about.
 
 use crate::{
-    coordinator::catalog::requested,
     disclosure::is_kept_back,
     policy::port::{AuthorizationRequest, Decided, decide},
-    ports::planner::{Grant, References},
+    ports::planner::References,
 };
 use greylag_protocol::{QueryId, Result, statement::Session};
 use std::time::Duration;
@@ -13,34 +12,29 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::{restart::Restarts, state::Query};
+pub use crate::coordinator::catalog::requested;
 
 /// Longest wait for log entries that this node lacks, after an edge has refused a decision as outdated.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
-/// GL2003 if a policy denies it, GL2004 if no policy node answers.
-pub async fn authorize(query: &Query, references: &References, restarts: &Restarts) -> Result<Grant> {
+/// Asks a policy actor about the statement. GL2004 if none answers.
+pub(super) async fn ask(query: &Query, references: &References, restarts: &Restarts) -> Result<Decided> {
+    let ctx = query.ctx();
     if restarts.was_outdated() {
-        // Without a leader it is decided by what is known here, and the edge refuses once more.
-        let _ = timeout(CATCH_UP_MAX, query.ctx().mesh.catch_up()).await;
+        // Without a leader the statement is decided by what is known here, and the edge refuses once more.
+        let _ = timeout(CATCH_UP_MAX, ctx.mesh.catch_up()).await;
     }
     let authorization = request(query.id, &query.session, references)?;
-    let (ctx, decided) = (query.ctx(), decide(query.ctx(), &authorization).await?);
+    let decided = decide(ctx, &authorization).await?;
     let is_permitted = matches!(decided, Decided::Permitted(_));
     ctx.history.requests.note(query.id, &query.session, references, is_permitted, ctx.environment.clock.unix_ms());
-    match decided {
-        Decided::Permitted(grant) => {
-            query.history.decided(grant.epoch(), is_kept_back(grant.obligations()));
-            query.findings.lock().granted(grant.clone());
-            if let Some(access) = &query.access {
-                access.set(authorization, &grant);
-            }
-            Ok(grant)
-        }
-        Decided::Denied(denial, error) => {
-            query.findings.lock().denial = Some(denial);
-            Err(error)
+    if let Decided::Permitted(grant) = &decided {
+        query.history.decided(grant.epoch(), is_kept_back(grant.obligations()));
+        if let Some(access) = &query.access {
+            access.set(authorization, grant);
         }
     }
+    Ok(decided)
 }
 
 /// The request to decide about a statement, whether it is to be run or only described. GL1002 for a table that has gone

@@ -1,5 +1,8 @@
 //! Statements that were described a moment ago. Their decision and plan are used when they are run, so that a client
-//! which asks for the schema first does not pay twice, and both calls are one query.
+//! which asks for the schema first does not pay twice, and both calls are one query: it is authorized and planned
+//! once, and has one row in `system.queries` and one `statement` record in the audit log. If the client executes it later
+//! or at another node, or if policies or schemas have changed, it is a new query. So is a background statement: whenever
+//! its result is read, it is authorized again by the original request, which a description does not keep.
 //!
 //! INVARIANT: a plan is used only by its own principal, for the same statement, while policies and schemas are those it
 //! was made with.
@@ -11,10 +14,7 @@ use greylag_protocol::{QueryId, SourceName, row_bytes::batch_bytes, statement::S
 use parking_lot::Mutex;
 use tokio::time::{Duration, Instant};
 
-use super::{
-    planning::Prepared,
-    state::{Query, StatementRequest},
-};
+use super::{prepared::Prepared, request::StatementRequest};
 use crate::{coordinator::Coordinator, history::QueryEntry};
 
 /// Descriptions kept at one coordinator; the oldest go first.
@@ -31,10 +31,10 @@ pub struct Described {
     pub query: QueryId,
     pub history: Arc<QueryEntry>,
     pub prepared: Prepared,
-    session: Session,
-    sql: String,
-    parameters: Option<RecordBatch>,
-    since: Instant,
+    pub(super) session: Session,
+    pub(super) sql: String,
+    pub(super) parameters: Option<RecordBatch>,
+    pub(super) since: Instant,
 }
 
 impl Described {
@@ -54,19 +54,10 @@ impl Default for DescribedQueries {
 }
 
 impl DescribedQueries {
-    pub fn keep(&self, query: &Query, prepared: Prepared) {
-        let described = Described {
-            query: query.id,
-            history: query.history.clone(),
-            prepared,
-            session: query.session.clone(),
-            sql: query.sql.clone(),
-            parameters: query.parameters.clone(),
-            since: Instant::now(),
-        };
+    pub(super) fn keep(&self, described: Described) {
         let mut kept = self.0.lock();
         let Some(all) = kept.as_mut() else { return };
-        all.insert(query.id, described);
+        all.insert(described.query, described);
         let mut displaced = Vec::new();
         let mut bytes: usize = all.values().map(Described::bytes).sum();
         while all.len() > DESCRIBED_MAX || all.len() > 1 && bytes > BYTES_MAX {
@@ -114,7 +105,8 @@ impl DescribedQueries {
 impl Prepared {
     /// Whether policies and the schemas of its sources are those it was made with.
     fn holds(&self, coordinator: &Coordinator) -> bool {
-        let (view, state) = (coordinator.catalog.view(), coordinator.ctx.mesh.state());
+        let view = coordinator.catalog.view();
+        let state = coordinator.ctx.mesh.state();
         let unchanged = |source: &str| {
             let Ok(source) = SourceName::new(source) else { return true };
             match (self.references.catalog.sources.get(&source), view.catalog.sources.get(&source)) {

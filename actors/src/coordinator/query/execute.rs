@@ -9,22 +9,18 @@ use std::{
 
 use arrow::array::RecordBatch;
 use futures::{Stream, StreamExt, TryFutureExt, future::try_join, stream::BoxStream};
-use greylag_protocol::{
-    ErrorCode, MeshError, Result,
-    partial::find_start,
-    resume::{Replay, ResumePoint},
-    statement::BatchStream,
-};
+use greylag_protocol::{ErrorCode, MeshError, Result, partial::find_start, resume::Replay, statement::BatchStream};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    cache::Recorder,
-    moved, partial,
-    planning::Prepared,
+    crew::Crew,
+    moved,
+    opener::Opener,
+    partial,
     quota::ChargeAccount,
     restart::{Again, Next, Restarts, RunFailure},
-    run::{Opener, Run},
+    run::{Run, RunInputs},
     state::Query,
 };
 use crate::{
@@ -35,6 +31,7 @@ use crate::{
     },
     exchange::node_lost,
     rebatch::Rebatcher,
+    result_cache::{Miss, Recorder},
 };
 
 /// How much later than a stream the link to its node is seen to be lost.
@@ -42,20 +39,21 @@ const DEATH_NOTICED_MAX: Duration = Duration::from_millis(100);
 
 /// Runs the plan once. `Ok` once the output has the end. What was used is charged whatever the outcome, unless
 /// another coordinator has the account.
-pub async fn run(
-    query: &Query,
-    prepared: &Prepared,
+pub(super) async fn run(
+    inputs: RunInputs<'_>,
     account: Option<&ChargeAccount>,
-    restarts: &Restarts,
+    miss: Option<&mut Miss>,
 ) -> Result<(), RunFailure> {
-    query.output.fence(restarts.run());
-    query.output.resume(restarts.run());
-    query.meter.read_again();
-    let output = Output { query, account, run: restarts.run() };
-    let outcome = match moved::run_elsewhere(query, prepared, restarts).await {
-        Some(Ok(batches)) => output.push_all(batches, prepared, restarts.resume()).await.map_err(RunFailure::Failed),
+    let query = inputs.query;
+    let run = inputs.restarts.run();
+    query.output.fence(run);
+    query.output.resume(run);
+    query.runs.meter.read_again();
+    let output = Output { inputs, account, run };
+    let outcome = match moved::run_elsewhere(inputs).await {
+        Some(Ok(batches)) => output.push_all(batches, miss).await.map_err(RunFailure::Failed),
         Some(Err(error)) => Err(RunFailure::Failed(error)),
-        None => run_plan(&output, prepared, restarts).await,
+        None => run_plan(&output, miss).await,
     };
     if outcome.is_err() {
         // The statement has its error already.
@@ -64,14 +62,15 @@ pub async fn run(
     outcome
 }
 
-async fn run_plan(output: &Output<'_>, prepared: &Prepared, restarts: &Restarts) -> Result<(), RunFailure> {
-    let run = Run::new(output.query, prepared, restarts);
+async fn run_plan(output: &Output<'_>, miss: Option<&mut Miss>) -> Result<(), RunFailure> {
+    let RunInputs { query, prepared, restarts, .. } = output.inputs;
+    let run = Run::new(output.inputs);
     let executing = async {
-        if prepared.plan.is_distributed() || partial::is_possible(output.query, &prepared.references) {
-            return push_held_back(output, &run, prepared, restarts).await;
+        if prepared.plan.is_distributed() || partial::is_possible(query, &prepared.references) {
+            return push_held_back(output, &run, miss).await;
         }
-        let batches = prepared.plan.execute(Arc::new(Opener(run.clone())))?;
-        Ok(output.push_all(batches, prepared, restarts.resume()).await?)
+        let batches = prepared.plan.execute(Arc::new(Opener::new(run.clone())))?;
+        Ok(output.push_all(batches, miss).await?)
     };
     let outcome = tokio::select! {
         biased;
@@ -80,7 +79,7 @@ async fn run_plan(output: &Output<'_>, prepared: &Prepared, restarts: &Restarts)
     };
     match outcome {
         Err(RunFailure::Failed(cause) | RunFailure::Lost { cause, .. }) if cause.code == ErrorCode::WorkerLost => {
-            Err(blame_worker(output.query, cause).await)
+            Err(blame_worker(query, cause).await)
         }
         Err(RunFailure::Failed(error)) => {
             let (is_own, cause) = run.cause().map_or((true, error), |cause| (false, cause));
@@ -106,20 +105,15 @@ fn is_about_rows(code: ErrorCode) -> bool {
 /// return the rows in another order, and a slow client does not keep the workers.
 ///
 /// A result that may become partial is held back too, wherever it runs, and fails if there is no room.
-async fn push_held_back(
-    output: &Output<'_>,
-    run: &Arc<Run>,
-    prepared: &Prepared,
-    restarts: &Restarts,
-) -> Result<(), RunFailure> {
-    let query = output.query;
+async fn push_held_back(output: &Output<'_>, run: &Arc<Run>, miss: Option<&mut Miss>) -> Result<(), RunFailure> {
+    let RunInputs { query, prepared, .. } = output.inputs;
     let awaits_label = partial::is_possible(query, &prepared.references);
     let buffering = if awaits_label { Buffering::Spool } else { Buffering::Build };
-    let (buffer, released) = ReplayBuffer::new(buffering, &query.room, None, |_| ());
+    let (buffer, released) = ReplayBuffer::new(buffering, &query.runs.room, None, |_| ());
     buffer.fence(output.run);
     let holding = async {
-        let crew = run.open_crew(query.read_elsewhere.clone());
-        let mut batches: BoxStream<'_, _> = prepared.plan.execute(Arc::new(Opener(run.clone())))?;
+        let crew = Arc::new(Crew::new(run.clone(), query.runs.read_elsewhere.clone()));
+        let mut batches: BoxStream<'_, _> = prepared.plan.execute(Arc::new(Opener::with_crew(run.clone(), &crew)))?;
         let mut rows = 0;
         if !prepared.plan.is_distributed() {
             batches = Box::pin(Timed { batches, query });
@@ -132,16 +126,19 @@ async fn push_held_back(
             if awaits_label {
                 output.pay().await?;
             }
-            buffer.push(output.run, BufferedBatch::new(batch, &query.digests)).await.map_err(refused)?;
+            buffer
+                .push(output.run, BufferedBatch::new(batch, &query.runs.digests))
+                .await
+                .map_err(Refusal::into_error)?;
         }
         drop(batches);
         crew.dismiss().await?;
         if awaits_label {
             query.announce(prepared)?;
         }
-        Ok(buffer.complete(Verified::in_process(output.run, rows)).map_err(refused)?)
+        Ok(buffer.complete(Verified::in_process(output.run, rows)).map_err(Refusal::into_error)?)
     };
-    let pushing = output.push_all(Box::pin(released), prepared, restarts.resume()).map_err(RunFailure::Failed);
+    let pushing = output.push_all(Box::pin(released), miss).map_err(RunFailure::Failed);
     try_join(holding, pushing).await.map(drop)
 }
 
@@ -150,7 +147,7 @@ async fn blame_worker(query: &Query, cause: MeshError) -> RunFailure {
     let ctx = query.ctx();
     let cause = match cause.node {
         Some(node) if timeout(DEATH_NOTICED_MAX, node_lost(ctx, node)).await.is_ok() => {
-            query.lost.record_loss(&ctx.mesh, node, cause).await
+            query.runs.lost.record_loss(&ctx.mesh, node, cause).await
         }
         _ => cause,
     };
@@ -167,7 +164,7 @@ pub async fn again(query: &Query, restarts: &mut Restarts, failure: RunFailure) 
     let seed = query.ctx().environment.seed ^ query.id.0.as_u128() as u64 ^ u64::from(restarts.run());
     let jitter = StdRng::seed_from_u64(seed).random();
     match restarts.failed(failure, found, jitter) {
-        Next::Again { else_fails, .. } if !query.restarts.spend() => Err(else_fails),
+        Next::Again { else_fails, .. } if !query.runs.restarts.spend() => Err(else_fails),
         Next::Again { again, pause_ms, .. } => {
             query.history.restarted();
             sleep(Duration::from_millis(pause_ms)).await;
@@ -180,17 +177,19 @@ pub async fn again(query: &Query, restarts: &mut Restarts, failure: RunFailure) 
 
 /// Where the rows of a run go.
 struct Output<'a> {
-    query: &'a Query,
+    inputs: RunInputs<'a>,
     account: Option<&'a ChargeAccount>,
     run: u32,
 }
 
 impl Output<'_> {
-    async fn push_all(&self, batches: BatchStream, prepared: &Prepared, resume: ResumePoint) -> Result<()> {
-        let mut rebatcher = Rebatcher::new(prepared.plan.schema(), self.query.batch_rows() as usize);
-        let mut replay = Replay::start_at(find_start(&partial::label_schema(prepared)), resume);
-        let mut batches = Timed { batches, query: self.query };
-        let (mut recorder, mut rows) = (Recorder::begin(self.query, &*prepared.plan), 0);
+    async fn push_all(&self, batches: BatchStream, miss: Option<&mut Miss>) -> Result<()> {
+        let RunInputs { query, prepared, restarts, .. } = self.inputs;
+        let mut rebatcher = Rebatcher::new(prepared.plan.schema(), query.batch_rows() as usize);
+        let mut replay = Replay::start_at(find_start(&prepared.label_schema()), restarts.resume());
+        let mut batches = Timed { batches, query };
+        let mut recorder = Recorder::begin(miss, &*prepared.plan);
+        let mut rows = 0;
         while let Some(batch) = batches.next().await.transpose()? {
             let mut ready = rebatcher.push(batch)?;
             while let Some(batch) = ready.take().or_else(|| rebatcher.next()) {
@@ -206,12 +205,12 @@ impl Output<'_> {
         recorder.finish();
         replay.finish()?;
         self.pay().await?;
-        self.query.output.complete(Verified::in_process(self.run, rows)).map_err(refused)
+        query.output.complete(Verified::in_process(self.run, rows)).map_err(Refusal::into_error)
     }
 
     async fn pay(&self) -> Result<()> {
         match self.account {
-            Some(account) => account.pay(&self.query.meter.usage()).await,
+            Some(account) => account.pay(&self.inputs.query.runs.meter.usage()).await,
             None => Ok(()),
         }
     }
@@ -219,12 +218,14 @@ impl Output<'_> {
     /// Pushes a batch, unless the reader has it. Returns the rows pushed.
     async fn push(&self, replay: &mut Replay, batch: RecordBatch) -> Result<u64> {
         let Some(batch) = replay.pass(batch)? else { return Ok(0) };
-        let (rows, batch) = (batch.num_rows() as u64, BufferedBatch::new(batch, &self.query.digests));
+        let query = self.inputs.query;
+        let rows = batch.num_rows() as u64;
+        let batch = BufferedBatch::new(batch, &query.runs.digests);
         let bytes = batch.bytes;
-        self.query.meter.returned(rows, bytes);
+        query.runs.meter.returned(rows, bytes);
         self.pay().await?;
-        self.query.output.push(self.run, batch).await.map_err(refused)?;
-        self.query.history.rows(rows, bytes);
+        query.output.push(self.run, batch).await.map_err(Refusal::into_error)?;
+        query.history.rows(rows, bytes);
         Ok(rows)
     }
 }
@@ -241,14 +242,7 @@ impl Stream for Timed<'_> {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let began = Instant::now();
         let polled = self.batches.poll_next_unpin(cx);
-        self.query.meter.computed(began.elapsed());
+        self.query.runs.meter.computed(began.elapsed());
         polled
-    }
-}
-
-pub(super) fn refused(refusal: Refusal) -> MeshError {
-    match refusal {
-        Refusal::Failed(error) => error,
-        Refusal::Fenced | Refusal::Closed => MeshError::new(ErrorCode::Cancelled, "nobody reads this run any more"),
     }
 }

@@ -1,16 +1,24 @@
 //! What `EXPLAIN` says of the steps that are the coordinator's. Made for `EXPLAIN` alone.
 
-use greylag_protocol::step::Step;
+use greylag_protocol::{dialect::Translation, step::Step};
 
-use super::{admission, cache, cost, dialect, state::Query};
-use crate::{
-    coordinator::repair_mode,
-    ports::planner::{Grant, References},
-};
+use super::{admission, cache, cost, dialect, pins::Pins, prepared::Authorized, state::Query};
+use crate::coordinator::repair_mode;
 
-pub async fn steps(query: &Query, references: &References, grant: &Grant) -> Vec<(Step, String)> {
-    let cache = cache::describe(query, references, grant).await.map(|text| format!("\nresult cache: {text}"));
-    let (ctx, principal) = (query.ctx(), &query.session.principal);
+/// Returns a line for each step, or none if the statement is not an `EXPLAIN`.
+pub async fn describe_steps(
+    query: &Query,
+    authorized: &Authorized,
+    pins: &Pins,
+    translation: Option<&Translation>,
+) -> Vec<(Step, String)> {
+    let references = &authorized.references;
+    if !references.statement.is_explain() {
+        return Vec::new();
+    }
+    let cache = cache::describe(query, authorized, pins).await.map(|text| format!("\nresult cache: {text}"));
+    let ctx = query.ctx();
+    let principal = &query.session.principal;
     let state = ctx.mesh.state();
     let settings = &state.governance.settings.value;
     let request = admission::request(principal, settings);
@@ -32,8 +40,8 @@ pub async fn steps(query: &Query, references: &References, grant: &Grant) -> Vec
         ),
         (Step::Tables, listed(references.tables.iter())),
         (Step::Quota, format!("charged to: {}; {budget}", listed(keys.iter()))),
-        (Step::Dialect, dialect::describe(query)),
-        (Step::Snapshot, listed(query.pins.lock().describe(references).iter())),
+        (Step::Dialect, dialect::describe(query, translation)),
+        (Step::Snapshot, listed(pins.describe(references).iter())),
         (Step::Execution, "sub-queries as above, the rest at a coordinator".to_owned() + &cache.unwrap_or_default()),
         (Step::Repair, repair_mode::describe(ctx, &query.session).to_owned()),
         (Step::Metering, "charged before rows leave, by the prices of the settings".to_owned()),

@@ -8,10 +8,7 @@ use futures::{FutureExt, StreamExt, future};
 use greylag_macros::outline_futures;
 use greylag_protocol::{Result, SourceName, state::Role, statement::BatchStream};
 
-use super::{
-    audit::sources_read,
-    run::{Opener, Run},
-};
+use super::{findings::sources_read, opener::Opener, run::Run};
 use crate::{
     coordinator::Coordinator,
     ports::{
@@ -35,7 +32,7 @@ impl SubqueryHost for Coordinator {
         let busy = self.ctx.work.begin(Role::Coordinator)?;
         let span = self.ctx.tracer.begin("stages", SpanKind::Server, brief.span);
         let brief = RunBrief { span: span.get_context(), ..brief };
-        Ok(Arc::new(Hosted { opener: Opener(Run::from_brief(self, run, brief)), _busy: busy, _span: span }))
+        Ok(Arc::new(Hosted { opener: Opener::new(Run::from_brief(self, run, brief)), _busy: busy, _span: span }))
     }
 }
 
@@ -43,7 +40,7 @@ impl SubqueryHost for Coordinator {
 #[outline_futures]
 impl SubqueryOpener for Hosted {
     async fn open(&self, subquery: &SubqueryPlan) -> Result<BatchStream> {
-        let run = self.opener.0.clone();
+        let run = self.opener.run.clone();
         // The error of a run that is to be repeated must not overtake the report of its loss.
         let hold_error = move |batch: Result<_>| match batch {
             Err(_) if run.is_lost() => future::pending().left_future(),
@@ -65,11 +62,11 @@ impl SubqueryOpener for Hosted {
 #[outline_futures]
 impl HostedRun for Hosted {
     async fn await_loss(&self) -> Loss {
-        self.opener.0.lost().await
+        self.opener.run.lost().await
     }
 
     fn measure_reading(&self) -> Reading {
-        let Opener(run) = &self.opener;
+        let run = &self.opener.run;
         let sources = sources_read(&run.facts.history, run.facts.query, &[]);
         Reading { usage: run.facts.meter.usage(), sources, ended: run.list_ended() }
     }

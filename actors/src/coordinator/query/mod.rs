@@ -1,13 +1,17 @@
 //! The life of a statement. Begin with [`pipeline`]: one page, from admission to the last row, with a file for each
-//! of its steps. [`Query`] is what the steps share; its actor supervises the sub-queries and ends the statement for
-//! whoever may end it. Whether a lost run is repeated is decided in [`restart`].
+//! of its steps. A step reads the [`Query`] and returns what it finds, and the pipeline passes that on.
+//!
+//! A statement is one future in a supervised actor. Its steps are sequential code, because a state machine of events
+//! and effects would spread their order over several files. Dropping the future cancels everything below it, down to
+//! the statement in the database. The actor links the statement to its coordinator, and the actors of sub-queries to
+//! the statement: whatever fails, the reader gets an error, and nothing keeps running.
 
 mod actor;
 pub mod admission;
+mod agreed;
 mod asking;
 mod audit;
 mod cache;
-mod cache_key;
 pub mod cost;
 pub mod crew;
 pub mod decision;
@@ -15,20 +19,25 @@ mod described;
 mod dialect;
 mod execute;
 mod explain;
+mod findings;
 pub mod hosted;
-pub mod metering;
 pub mod moved;
+mod opener;
 mod partial;
 pub mod pins;
 pub mod pipeline;
 pub mod planning;
+mod prepared;
+mod progress;
 mod quota;
+mod request;
 mod restart;
 #[cfg(test)]
 mod restart_test;
 mod run;
 mod shape;
 mod snapshots;
+mod sources;
 mod span;
 mod state;
 mod tables;
@@ -36,8 +45,12 @@ mod threads;
 mod transaction;
 
 pub use actor::start;
-pub use audit::{Findings, facts};
 pub use described::DescribedQueries;
-pub use run::{Run, RunFacts};
-pub use state::{Ending, Query, StatementRequest, lost};
+pub(super) use findings::sources_read;
+pub use findings::{Findings, facts};
+pub use request::StatementRequest;
+pub use run::Run;
+pub use state::{Ending, Query};
 pub use transaction::SnapshotPermits;
+
+pub use super::{lost, metering, subquery::RunFacts};

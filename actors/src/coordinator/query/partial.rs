@@ -1,25 +1,32 @@
 //! Partial results: the sources that a statement does without, because they cannot be reached. It is planned again
-//! without each, and the engine decides whether that is possible.
+//! without each, and the engine decides whether that is possible. A stream that merely ended would leave half a
+//! branch, or invent rows under an anti join.
 //!
 //! INVARIANT: the caller learns the label before the first row, and from then on it does not change. So a result that
 //! may become partial is announced only when it is complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use arrow::datatypes::SchemaRef;
-use greylag_protocol::{ErrorCode, MeshError, SourceName, partial::set_label};
+use greylag_protocol::{ErrorCode, MeshError, SourceName};
 
-use super::{pins, planning::Prepared, state::Query};
+use super::{sources::list_described_sources, state::Query};
 use crate::{
     coordinator::edges::{candidates, find_restart_grace},
     ports::planner::References,
 };
 
+/// The sources that a statement does without.
 #[derive(Default)]
 pub struct Omissions {
-    /// With the error of each. `None` for one that has not been tried, since the mesh knows of no live edge.
-    sources: BTreeMap<SourceName, Option<MeshError>>,
-    has_looked: bool,
+    sources: BTreeMap<SourceName, Cause>,
+    has_looked_for_losses: bool,
+}
+
+/// Why a source is left out.
+enum Cause {
+    /// The source has not been tried, since the mesh knows of no live edge.
+    NoLiveEdge,
+    Failed(MeshError),
 }
 
 impl Omissions {
@@ -31,46 +38,57 @@ impl Omissions {
         self.sources.keys().cloned().collect()
     }
 
-    /// Returns the statement's error for one of planning. `None` if it needs a source that has not been tried: it is
-    /// planned again, and waits for that source like any other statement.
-    pub fn explain_refusal(&mut self, error: MeshError) -> Option<MeshError> {
-        let needed = error.source.as_ref().filter(|_| error.code == ErrorCode::NoEdge);
-        let Some(cause) = needed.and_then(|source| self.sources.remove(source)) else { return Some(error) };
-        cause.map(|cause| MeshError { message: format!("{}; {}", cause.message, error.message), ..cause })
+    /// Spares the statement the wait for sources whose edges are known to be down. Only the first call looks for them.
+    pub fn omit_known_losses(&mut self, query: &Query, references: &References) {
+        if self.has_looked_for_losses || !is_possible(query, references) {
+            return;
+        }
+        self.has_looked_for_losses = true;
+        let ctx = query.ctx();
+        for source in list_described_sources(references) {
+            let has_no_edge = candidates(ctx, &query.coordinator.circuits, source).is_empty();
+            if has_no_edge && find_restart_grace(ctx, source).is_zero() {
+                self.sources.insert(source.clone(), Cause::NoLiveEdge);
+            }
+        }
+    }
+
+    /// Returns whether the statement goes on without the source of this error. That is true at most once for each
+    /// source.
+    pub fn omit_source(&mut self, query: &Query, references: &References, error: &MeshError) -> bool {
+        let Some(source) = &error.source else { return false };
+        let omits = is_possible(query, references)
+            && is_unreachable(query, source, error.code)
+            && list_described_sources(references).contains(&source)
+            && !self.contains(source);
+        if omits {
+            self.sources.insert(source.clone(), Cause::Failed(error.clone()));
+            // Otherwise the next source would be given up at its first failure.
+            query.runs.restarts.refill(query.ctx().limits.query_restarts_max);
+        }
+        omits
+    }
+
+    /// Handles an `error` of planning. If the statement needs a source that was left out without being tried, the source
+    /// is taken back: the statement is planned again, and waits for it like any other. Otherwise the statement fails.
+    pub fn take_back(&mut self, error: MeshError) -> Result<(), MeshError> {
+        let cause = match &error.source {
+            Some(source) if error.code == ErrorCode::NoEdge => self.sources.remove(source),
+            _ => None,
+        };
+        match cause {
+            Some(Cause::NoLiveEdge) => Ok(()),
+            Some(Cause::Failed(cause)) => {
+                Err(MeshError { message: format!("{}; {}", cause.message, error.message), ..cause })
+            }
+            None => Err(error),
+        }
     }
 }
 
 /// Whether the statement may still lose sources.
 pub fn is_possible(query: &Query, references: &References) -> bool {
     query.session.options.partial_results && !query.is_announced() && references.statement.has_union()
-}
-
-/// Spares the statement the wait for sources whose edges are known to be down, once.
-pub fn omit_known_losses(query: &Query, references: &References) {
-    if !is_possible(query, references) || std::mem::replace(&mut query.omissions.lock().has_looked, true) {
-        return;
-    }
-    let (ctx, circuits) = (query.ctx(), &query.coordinator.circuits);
-    for source in pins::list_described_sources(references) {
-        if candidates(ctx, circuits, source).is_empty() && find_restart_grace(ctx, source).is_zero() {
-            query.omissions.lock().sources.insert(source.clone(), None);
-        }
-    }
-}
-
-/// Whether the statement goes on without the source of this error. That is true at most once for each source.
-pub fn omit_source(query: &Query, references: &References, error: &MeshError) -> bool {
-    let Some(source) = &error.source else { return false };
-    let omits = is_possible(query, references)
-        && is_unreachable(query, source, error.code)
-        && pins::list_described_sources(references).contains(&source)
-        && !query.omissions.lock().contains(source);
-    if omits {
-        query.omissions.lock().sources.insert(source.clone(), Some(error.clone()));
-        // Otherwise the next source would be given up at its first failure.
-        query.restarts.refill(query.ctx().limits.query_restarts_max);
-    }
-    omits
 }
 
 fn is_unreachable(query: &Query, source: &SourceName, code: ErrorCode) -> bool {
@@ -82,22 +100,4 @@ fn is_unreachable(query: &Query, source: &SourceName, code: ErrorCode) -> bool {
         }
         _ => false,
     }
-}
-
-fn list_missing(prepared: &Prepared) -> Vec<String> {
-    prepared.references.catalog.missing.iter().map(SourceName::to_string).collect()
-}
-
-/// Tells the audit log and `system.queries` what the plan leaves out.
-pub fn note_missing(query: &Query, prepared: &Prepared) {
-    if query.session.options.partial_results {
-        query.history.note_missing(list_missing(prepared));
-        query.findings.lock().missing = list_missing(prepared);
-    }
-}
-
-/// The schema of the plan's result, with its label.
-pub fn label_schema(prepared: &Prepared) -> SchemaRef {
-    let label = list_missing(prepared).join(",");
-    set_label(prepared.plan.schema(), (!label.is_empty()).then_some(label.as_str()))
 }

@@ -1,4 +1,5 @@
-//! The life of a statement on one page. `threads.rs` chooses where the steps run.
+//! The life of a statement on one page. Each step returns what it finds, and this file passes that to the later steps
+//! and notes it for the audit record. `threads.rs` chooses where the steps run.
 //!
 //! Types hold the order: planning needs a [`Grant`](crate::ports::planner::Grant), which only a policy decision makes,
 //! and execution needs a [`Prepared`], which only planning makes. Dropping a future of this file cancels the statement,
@@ -6,34 +7,49 @@
 
 use std::sync::Arc;
 
+use greylag_cluster::environment::Cores;
 use greylag_protocol::{ErrorCode, MeshError, Result, step::Step};
 
 use super::{
-    admission, audit, cache, cost, decision, dialect, execute, moved, partial, pins,
-    planning::{self, Authorized, Planned, Prepared},
+    admission,
+    agreed::Agreed,
+    audit,
+    cache::{self, CacheUse},
+    cost, decision, dialect, execute, explain, partial, pins,
+    planning::{self, Planned},
+    prepared::{Authorized, Prepared},
+    progress::{Postponed, Progress},
     quota::{self, ChargeAccount},
-    restart::{Again, Restarts, RunFailure},
+    restart::{Again, Restarts, RunFailure, reject_unrepeatable},
+    run::RunInputs,
     state::Query,
-    tables,
-    threads::{self, Interrupt, Progress},
+    tables::{self, Resolved},
+    threads::{self, Interrupt},
 };
-use crate::ports::planner::References;
+use crate::{
+    policy::port::Decided,
+    ports::planner::{ExecutablePlan, References},
+};
 
 /// Runs a statement, from admission to its last row.
 pub async fn run(query: Arc<Query>) -> Result<()> {
     let permit = query.step(Step::Admission, admission::enter_in_turn(&query)).await?;
     if let Some(agreed) = query.moved.clone() {
-        return threads::run_on_all_cores(&query, permit, moved::run_here(query.clone(), agreed)).await;
+        return threads::run_on_all_cores(&query, permit, run_here(query.clone(), agreed)).await;
     }
-    let steps = |query: Arc<Query>, mut progress| async move { (run_steps(&query, &mut progress).await, progress) };
+    let steps = |query: Arc<Query>, mut progress: Box<Progress>| async move {
+        let outcome = run_steps(&query, &mut progress).await;
+        (outcome, progress)
+    };
     threads::run_on_fewest_cores(&query, permit, "a statement", steps).await.map_err(explain_rejection)
 }
 
 /// Plans a statement without running it: what `GetFlightInfo` and prepared statements ask for.
 pub async fn describe(query: Arc<Query>) -> Result<Prepared> {
     let permit = query.step(Step::Admission, admission::enter(&query)).await?;
-    let steps = |query: Arc<Query>, mut progress| async move {
-        (prepare_plan(&query, &mut progress, Purpose::Describe).await, progress)
+    let steps = |query: Arc<Query>, mut progress: Box<Progress>| async move {
+        let outcome = prepare_plan(&query, &mut progress, Purpose::Describe).await;
+        (outcome, progress)
     };
     threads::run_on_fewest_cores(&query, permit, "planning", steps).await.map_err(explain_rejection)
 }
@@ -55,102 +71,201 @@ enum Executed {
     NeedsNewPlan,
 }
 
-/// The steps after admission. They are repeated if execution needs a new plan.
+/// Runs the steps after admission. They are repeated if execution needs a new plan.
 async fn run_steps(query: &Query, progress: &mut Progress) -> Result<(), Interrupt> {
     loop {
         let prepared = prepare_plan(query, progress, Purpose::Run).await?;
-        let prepared = progress.require_cores(prepared)?;
+        let cores = prepared.plan.cores();
+        if cores > progress.cores {
+            progress.postponed = Some(Postponed::Execution(prepared));
+            return Err(Interrupt::NeedsCores(cores));
+        }
         let estimate = query.step(Step::Cost, cost::check(query, &prepared)).await?;
-        let account = query.step(Step::Quota, quota::reserve(query, &estimate)).await?;
-        partial::note_missing(query, &prepared);
+        let account = match progress.account.clone() {
+            Some(account) => account,
+            None => query.step(Step::Quota, quota::reserve(query, &estimate)).await?,
+        };
+        progress.account = Some(account.clone());
+        if query.session.options.partial_results {
+            query.history.note_missing(prepared.list_missing());
+            query.findings.lock().missing = prepared.list_missing();
+        }
         query.step(Step::Audit, audit::begin(query)).await?;
         if !partial::is_possible(query, &prepared.references) {
             query.announce(&prepared)?;
         }
-        if let Executed::Complete = execute_plan(query, &prepared, &account, &mut progress.restarts).await? {
+        if let Executed::Complete = execute_plan(query, &prepared, &account, progress).await? {
             return Ok(());
         }
     }
 }
 
-/// Dialect, tables, decision, snapshot, cache and planning. They are repeated if the tables change meanwhile.
+/// Runs the steps up to the plan. They are repeated if the tables change meanwhile.
 async fn prepare_plan(query: &Query, progress: &mut Progress, purpose: Purpose) -> Result<Prepared, Interrupt> {
-    if progress.noted.is_none() {
-        progress.noted = Some(audit::under_way(query)?);
-    }
-    if let Some(prepared) = reuse_plan(query, progress).await? {
-        let hit = cache::look_up(query, &prepared.references, &prepared.grant, &progress.restarts).await;
-        return Ok(hit.unwrap_or(prepared));
+    if progress.under_way.is_none() {
+        let under_way = audit::under_way(query)?;
+        query.noted(under_way.clone());
+        progress.under_way = Some(under_way);
     }
     loop {
-        let authorized = match progress.authorized.take() {
-            Some(authorized) => authorized,
-            None => resolve_and_authorize(query, progress, purpose).await?,
+        let authorized = match progress.postponed.take() {
+            Some(Postponed::Execution(prepared)) => return Ok(prepared),
+            Some(Postponed::Planning(authorized)) => authorized,
+            None => {
+                let (authorized, described_plan) = authorize_versions(query, progress, purpose).await?;
+                let hit = match purpose {
+                    Purpose::Run => consult_cache(query, &authorized, progress).await,
+                    Purpose::Describe => None,
+                };
+                match hit.or(described_plan) {
+                    Some(plan) => return Ok(note_plan(query, authorized.with_plan(plan))),
+                    None => authorized,
+                }
+            }
         };
-        if purpose == Purpose::Run
-            && let Some(hit) = cache::look_up(query, &authorized.0, &authorized.1, &progress.restarts).await
-        {
-            return Ok(hit);
-        }
-        match query.step(Step::Planning, planning::plan(query, authorized, &progress.restarts, progress.cores)).await {
-            Ok(Planned::Ready(prepared)) => return Ok(prepared),
-            Ok(Planned::Later(authorized)) => return Err(progress.postpone_planning(authorized)),
+        match query.step(Step::Planning, plan(query, authorized, progress)).await {
+            Ok(Planned::Ready(prepared)) => return Ok(note_plan(query, prepared)),
+            Ok(Planned::Later(authorized)) => {
+                progress.postponed = Some(Postponed::Planning(authorized));
+                return Err(Interrupt::NEEDS_OWN_THREAD);
+            }
             Err(error) if progress.restarts.replans(&error) => {}
-            Err(error) => query.omissions.lock().explain_refusal(error).map_or(Ok(()), Err)?,
+            Err(error) => progress.omissions.take_back(error)?,
         }
     }
 }
 
-/// The plan that the statement has already, if it fits the versions to read: a description has not pinned them.
-async fn reuse_plan(query: &Query, progress: &mut Progress) -> Result<Option<Prepared>> {
-    let Some(prepared) = progress.prepared.take() else { return Ok(None) };
-    if !progress.is_pinned {
-        let changed = query.step(Step::Snapshot, pins::pin(query, &prepared.references, &progress.restarts)).await?;
-        progress.is_pinned = changed.is_none();
-    }
-    Ok(progress.is_pinned.then_some(prepared))
-}
-
-async fn resolve_and_authorize(
+/// Runs the steps dialect, tables, decision and snapshot. A statement that has been described needs only the last of
+/// them, and its plan is returned too if that fits the versions.
+async fn authorize_versions(
     query: &Query,
     progress: &mut Progress,
     purpose: Purpose,
-) -> Result<Authorized, Interrupt> {
-    if dialect::is_pending(query) && !query.step(Step::Dialect, dialect::translate_on(query, progress.cores)).await? {
-        return Err(Interrupt::NEEDS_OWN_THREAD);
+) -> Result<(Authorized, Option<Arc<dyn ExecutablePlan>>), Interrupt> {
+    if let Some(Prepared { references, grant, plan }) = progress.described.take() {
+        let authorized = Authorized { references, grant };
+        if pin(query, &authorized, progress).await?.is_none() {
+            return Ok((authorized, Some(plan)));
+        }
     }
-    let tables = tables::resolve_on(query, progress.restarts.take_changed(), progress.cores);
-    let tables = query.step(Step::Tables, tables).await?.ok_or(Interrupt::NEEDS_OWN_THREAD)?;
-    progress.is_pinned = purpose == Purpose::Run || pins::needs_versions(query, &tables);
-    Ok(authorize(query, tables, &progress.restarts, progress.is_pinned).await?)
+    if !query.session.options.dialect.is_native() && progress.translation.is_none() {
+        let translation = query.step(Step::Dialect, dialect::translate(query, progress.cores)).await?;
+        progress.translation = Some(translation.ok_or(Interrupt::NEEDS_OWN_THREAD)?);
+    }
+    let references = query.step(Step::Tables, resolve_tables(query, progress)).await?;
+    let references = references.ok_or(Interrupt::NEEDS_OWN_THREAD)?;
+    let needs_versions = purpose == Purpose::Run || pins::needs_versions(query, &references);
+    let mut authorized = authorize(query, references, &progress.restarts).await?;
+    if needs_versions {
+        authorized = pin_and_authorize_changes(query, authorized, progress).await?;
+    }
+    Ok((authorized, None))
 }
 
-/// Gets the decision about a statement, and then, if it `pins`, the versions of its tables. If these have other
-/// columns, it is decided on again.
-pub async fn authorize(query: &Query, tables: References, restarts: &Restarts, pins: bool) -> Result<Authorized> {
-    let grant = query.step(Step::Decision, decision::authorize(query, &tables, restarts)).await?;
-    let pinned = if pins { query.step(Step::Snapshot, pins::pin(query, &tables, restarts)).await? } else { None };
-    let Some(tables) = pinned else { return Ok((tables, grant)) };
-    query.findings.lock().references = Some(tables.clone());
-    let grant = query.step(Step::Decision, decision::authorize(query, &tables, restarts)).await?;
-    pins::check_past_columns(&tables, &grant)?;
-    Ok((tables, grant))
+/// Returns `None` if parsing would hold up other work on the statement's cores.
+async fn resolve_tables(query: &Query, progress: &mut Progress) -> Result<Option<References>> {
+    if let Some(source) = progress.restarts.take_changed() {
+        query.coordinator.catalog.renew(source).await;
+    }
+    if progress.statement.is_none() {
+        let sql = progress.translation.as_ref().map_or(&query.sql, |translation| &translation.sql);
+        progress.statement = tables::parse(query, sql, progress.cores).await?;
+    }
+    let Some(statement) = progress.statement.clone() else { return Ok(None) };
+    match tables::resolve(query, statement).await? {
+        Resolved::Tables(references) => {
+            query.findings.lock().references = Some(references.clone());
+            Ok(Some(references))
+        }
+        Resolved::Hidden { error, references, denial } => {
+            let mut findings = query.findings.lock();
+            findings.references = Some(references);
+            findings.denial = Some(denial);
+            Err(error)
+        }
+    }
 }
 
-/// Execution. It is repeated with the same plan if a run loses rows.
+/// GL2003 if a policy denies the statement.
+async fn authorize(query: &Query, references: References, restarts: &Restarts) -> Result<Authorized> {
+    match query.step(Step::Decision, decision::ask(query, &references, restarts)).await? {
+        Decided::Permitted(grant) => {
+            query.findings.lock().granted(grant.clone());
+            Ok(Authorized { references, grant })
+        }
+        Decided::Denied(denial, error) => {
+            query.findings.lock().denial = Some(denial);
+            Err(error)
+        }
+    }
+}
+
+/// Returns the statement's tables anew if their versions do not fit its decision.
+async fn pin(query: &Query, authorized: &Authorized, progress: &mut Progress) -> Result<Option<References>> {
+    let pinning = progress.pins.pin(query, authorized, &mut progress.omissions, &progress.restarts);
+    query.step(Step::Snapshot, pinning).await
+}
+
+/// Pins the versions of the statement's tables. If these have other columns, the statement is decided on again.
+async fn pin_and_authorize_changes(
+    query: &Query,
+    authorized: Authorized,
+    progress: &mut Progress,
+) -> Result<Authorized> {
+    let Some(references) = pin(query, &authorized, progress).await? else { return Ok(authorized) };
+    query.findings.lock().references = Some(references.clone());
+    let authorized = authorize(query, references, &progress.restarts).await?;
+    pins::check_past_columns(&authorized.references, &authorized.grant)?;
+    Ok(authorized)
+}
+
+/// Returns the plan of a hit.
+async fn consult_cache(
+    query: &Query,
+    authorized: &Authorized,
+    progress: &mut Progress,
+) -> Option<Arc<dyn ExecutablePlan>> {
+    let earlier = progress.miss.take();
+    match cache::look_up(query, authorized, &progress.pins, &progress.restarts, earlier).await {
+        CacheUse::Hit(hit) => return Some(hit.result),
+        CacheUse::Miss(miss) => progress.miss = Some(miss),
+        CacheUse::Unused => {}
+    }
+    None
+}
+
+async fn plan(query: &Query, authorized: Authorized, progress: &Progress) -> Result<Planned> {
+    let explained = explain::describe_steps(query, &authorized, &progress.pins, progress.translation.as_deref()).await;
+    planning::plan(query, authorized, explained, &progress.restarts, progress.cores).await
+}
+
+fn note_plan(query: &Query, prepared: Prepared) -> Prepared {
+    query.findings.lock().planned(&prepared);
+    prepared
+}
+
+/// Runs the step execution. It is repeated with the same plan if a run loses rows.
 async fn execute_plan(
     query: &Query,
-    plan: &Prepared,
+    prepared: &Prepared,
     account: &ChargeAccount,
-    restarts: &mut Restarts,
+    progress: &mut Progress,
 ) -> Result<Executed> {
-    while let Err(failure) = query.step(Step::Execution, execute::run(query, plan, Some(account), restarts)).await {
-        if matches!(&failure, RunFailure::Failed(error) if partial::omit_source(query, &plan.references, error)) {
+    let Progress { pins, omissions, miss, restarts, .. } = progress;
+    loop {
+        let step = query.begin_step(Step::Execution);
+        let inputs = RunInputs { query, prepared, pins, restarts, span: step.trace_parent() };
+        let Err(failure) = step.run(execute::run(inputs, Some(account), miss.as_mut())).await else {
+            return Ok(Executed::Complete);
+        };
+        if let RunFailure::Failed(error) = &failure
+            && omissions.omit_source(query, &prepared.references, error)
+        {
             restarts.abandon_run();
             query.history.restarted();
             return Ok(Executed::NeedsNewPlan);
         }
-        let has_lost_version = query.pins.lock().note_failure(&failure)?;
+        let has_lost_version = pins.note_failure(&failure)?;
         match execute::again(query, restarts, failure).await? {
             Some(_) if has_lost_version => {
                 restarts.forget_snapshot_loss();
@@ -159,8 +274,44 @@ async fn execute_plan(
             Some(Again::Plan) => return Ok(Executed::NeedsNewPlan),
             Some(Again::Run) => {}
             // The result was complete without the lost rows.
-            None => break,
+            None => return Ok(Executed::Complete),
         }
     }
-    Ok(Executed::Complete)
+}
+
+/// Runs the steps of an admitted statement of another coordinator. It runs once: that coordinator repeats it if need
+/// be, and also charges and records it.
+pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
+    let declined = || MeshError::new(ErrorCode::StaleDecision, "this coordinator knows other policies or tables");
+    let mut progress = Progress::new(&query, Cores::All, None);
+    progress.restarts = Restarts::after(Default::default());
+    progress.pins.adopt_versions(agreed.versions.clone());
+
+    let references = resolve_tables(&query, &mut progress).await?.ok_or_else(declined)?;
+    let mut authorized = authorize(&query, references, &progress.restarts).await?;
+    if !agreed.versions.is_empty() {
+        authorized = pin_and_authorize_changes(&query, authorized, &mut progress).await?;
+    }
+    let Planned::Ready(prepared) = plan(&query, authorized, &progress).await? else { return Err(declined()) };
+    let prepared = note_plan(&query, prepared);
+    if prepared.plan.is_distributed() || Agreed::new(&prepared, progress.pins.list_versions()) != agreed {
+        return Err(declined());
+    }
+    cost::check(&query, &prepared).await?;
+    query.announce(&prepared)?;
+
+    let Progress { pins, restarts, .. } = &progress;
+    let inputs = RunInputs { query: &query, prepared: &prepared, pins, restarts, span: query.trace_parent() };
+    execute::run(inputs, None, None).await.map_err(|failure| match failure {
+        // The client's coordinator repeats the statement after these.
+        RunFailure::Lost { cause, .. } | RunFailure::CommonTables(cause) => {
+            MeshError { code: ErrorCode::SubqueryLost, ..cause }
+        }
+        RunFailure::NoSnapshot(error)
+        | RunFailure::OutOfMemory(error)
+        | RunFailure::StagesOutOfMemory(error)
+        | RunFailure::NoDisk(error)
+        | RunFailure::Failed(error) => error,
+        RunFailure::Unrepeatable => reject_unrepeatable(),
+    })
 }

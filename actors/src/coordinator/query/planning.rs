@@ -4,32 +4,24 @@
 use std::sync::Arc;
 
 use greylag_cluster::environment::Cores;
-use greylag_protocol::{ErrorCode, MeshError, Result, state::Role, statement::Session, versions::AMBIGUOUS_TEXT};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result, state::Role, statement::Session, step::Step, versions::AMBIGUOUS_TEXT,
+};
 
-use super::{crew::count_workers, explain, restart::Restarts, state::Query};
+pub use super::prepared::{Authorized, Prepared};
+use super::{crew::count_workers, restart::Restarts, state::Query};
 use crate::{
     NodeCtx,
     coordinator::{Coordinator, HANDLE_WAIT_MAX, edges::LiveEdges, handle_within},
-    ports::planner::{ExecutablePlan, Grant, PlanRequest, Planner, References},
+    ports::planner::{Grant, PlanRequest, Planner, References},
 };
-
-/// A statement that may run. Only [`plan`] makes one.
-#[derive(Clone)]
-pub struct Prepared {
-    pub references: References,
-    pub grant: Grant,
-    pub plan: Arc<dyn ExecutablePlan>,
-}
 
 /// What planning has come to.
 pub enum Planned {
     Ready(Prepared),
-    /// It would hold up other work on the cores that it was tried on.
+    /// Planning would hold up other work on the cores that it was tried on.
     Later(Authorized),
 }
-
-/// A statement that may be planned.
-pub type Authorized = (References, Grant);
 
 /// The planner of this node. GL4013 if none runs.
 pub async fn planner(ctx: &NodeCtx) -> Result<Arc<dyn Planner>> {
@@ -59,31 +51,29 @@ pub fn request(
     }
 }
 
-/// GL3015 if the statement does not fit its tables because these have changed: then it is to be resolved again.
-pub async fn plan(
+/// Plans the statement. `explained` are the lines that `EXPLAIN` shows about the other steps. GL3015 if the statement
+/// does not fit its tables because these have changed: then it is to be resolved again.
+pub(super) async fn plan(
     query: &Query,
-    (references, grant): Authorized,
+    authorized: Authorized,
+    explained: Vec<(Step, String)>,
     restarts: &Restarts,
     cores: Cores,
 ) -> Result<Planned> {
-    let (ctx, coordinator) = (query.ctx(), &query.coordinator);
-    let planner = planner(ctx).await?;
+    let coordinator = &query.coordinator;
+    let Authorized { references, grant } = &authorized;
+    let planner = planner(query.ctx()).await?;
     let request = PlanRequest {
         parameters: query.parameters.clone(),
         fallback: restarts.fallback(),
-        steps: if references.statement.is_explain() {
-            explain::steps(query, &references, &grant).await
-        } else {
-            Vec::new()
-        },
-        ..request(coordinator, &query.session, &references, &grant)
+        steps: explained,
+        ..request(coordinator, &query.session, references, grant)
     };
     match planner.plan(query.id, request, cores).await {
-        Ok(None) => Ok(Planned::Later((references, grant))),
+        Ok(None) => Ok(Planned::Later(authorized)),
         Ok(Some(plan)) => {
             query.history.note_plan(plan.get_outline(), &plan.times());
-            query.findings.lock().reads = plan.reads().map(<[_]>::to_vec);
-            Ok(Planned::Ready(Prepared { references, grant, plan }))
+            Ok(Planned::Ready(authorized.with_plan(plan)))
         }
         Err(error) if is_about_columns(error.code) => {
             match coordinator.catalog.changed(&references.catalog, grant.tables()).await {
@@ -91,7 +81,7 @@ pub async fn plan(
                     let message = "the statement does not fit its tables as they were";
                     Err(MeshError::new(ErrorCode::TablesChanged, message).of_source(source))
                 }
-                None => Err(add_advice(error, &references, &grant)),
+                None => Err(add_advice(error, references, grant)),
             }
         }
         Err(error) => Err(error),
@@ -112,7 +102,8 @@ fn add_advice(mut error: MeshError, references: &References, grant: &Grant) -> M
         let tables =
             sources.flat_map(|source| &source.tables).filter(|t| t.schema == name.schema && t.name == name.table);
         for (field, native) in tables.flat_map(|table| table.columns.0.fields().iter().zip(&table.native)) {
-            if let Some(advice) = native.comment.as_ref().filter(|_| native.type_name == AMBIGUOUS_TEXT)
+            if native.type_name == AMBIGUOUS_TEXT
+                && let Some(advice) = &native.comment
                 && text.contains(&field.name().to_lowercase())
                 && !error.message.contains(advice)
             {

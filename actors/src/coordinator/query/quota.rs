@@ -26,13 +26,9 @@ impl ChargeAccount {
     }
 }
 
-/// Sets credits aside for the estimate, once: a statement that is planned anew keeps its account.
+/// Sets credits aside for the estimate. This fails if a quota is used up.
 pub async fn reserve(query: &Query, estimate: &CostEstimate) -> Result<ChargeAccount> {
-    if let Some(account) = query.account.get() {
-        return Ok(account.clone());
-    }
     let usage = Usage { statements: 1, rows_scanned: estimate.rows, bytes_scanned: estimate.bytes, ..Usage::default() };
     let charge = query.ctx().quota.reserve(&query.session.principal, &usage, query.deadline).await?;
-    let account = ChargeAccount { charge: Arc::new(Mutex::new(charge)), history: query.history.clone() };
-    Ok(query.account.get_or_init(|| account).clone())
+    Ok(ChargeAccount { charge: Arc::new(Mutex::new(charge)), history: query.history.clone() })
 }

@@ -2,79 +2,52 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, OnceLock},
 };
 
-use async_trait::async_trait;
-use greylag_macros::outline_futures;
 use greylag_protocol::{
-    Epoch, ErrorCode, MeshError, NodeId, QueryId, Result, SourceName, TraceId,
+    ErrorCode, MeshError, NodeId, Result, SourceName, TraceId,
     owner::Owner,
     resume::Digests,
     statement::{BatchStream, Delivery},
     trace::TraceParent,
 };
 use parking_lot::Mutex;
-use ractor::ActorCell;
 use tokio::{sync::SetOnce, time::Instant};
 
 use super::{
-    audit::ReadElsewhere,
-    crew::Crew,
-    metering::Meter,
-    planning::Prepared,
+    pins::Pins,
+    prepared::Prepared,
     restart::Restarts,
     snapshots::{SNAPSHOTS_LOST_MAX, Snapshots},
     state::Query,
 };
 use crate::{
-    NodeCtx,
     coordinator::{
-        Coordinator,
-        circuits::Circuits,
+        Coordinator, TIMEOUT_MAX,
         replay_buffer::{Room, core::Buffering},
-        statements::TIMEOUT_MAX,
-        subquery::{self, Budget, LostEdges, Opening},
+        subquery::{self, Budget, LostEdges, Opening, ParentRun, RunFacts},
     },
     disclosure::is_kept_back,
-    history::QueryHistory,
     ports::{
         coordinator::{Loss, RunBrief, Snapshot},
-        planner::{AttemptFigures, MergeOrder, SubqueryOpener, SubqueryPlan},
-        worker::{RunId, Workers},
+        planner::{MergeOrder, SubqueryPlan},
+        worker::RunId,
     },
 };
 
 /// Sub-queries that one run of a plan may open.
 const SUBQUERIES_MAX: u32 = 1_024;
 
-/// What all sub-queries of one run know of their query.
-pub struct RunFacts {
-    pub ctx: Arc<NodeCtx>,
-    pub history: QueryHistory,
-    pub circuits: Arc<Circuits>,
-    pub query: QueryId,
-    /// Supervises the actors of sub-queries.
-    pub supervisor: Option<ActorCell>,
-    pub trace: TraceId,
-    /// The parent of their spans.
+/// What the steps before execution have found, as one run needs it.
+#[derive(Clone, Copy)]
+pub(super) struct RunInputs<'a> {
+    pub query: &'a Query,
+    pub prepared: &'a Prepared,
+    pub pins: &'a Pins,
+    pub restarts: &'a Restarts,
+    /// The parent for the spans of what the run does on other nodes.
     pub span: Option<TraceParent>,
-    pub owner: Owner,
-    /// See [`is_kept_back`].
-    pub kept_back: bool,
-    /// Epoch the statement was decided at.
-    pub epoch: Epoch,
-    pub deadline: Instant,
-    pub batch_rows: u32,
-    pub run: u32,
-    pub excluded: Vec<NodeId>,
-    pub room: Room,
-    pub budget: Budget,
-    pub lost: LostEdges,
-    pub meter: Arc<Meter>,
-    pub digests: Digests,
-    /// Whether edges look for changed tables.
-    pub compares_tables: bool,
 }
 
 pub struct Run {
@@ -91,21 +64,20 @@ pub struct Run {
     lost: SetOnce<Loss>,
     /// Ordinals of the sub-queries that have ended here.
     ended: Mutex<Vec<u32>>,
-    /// Set if the plan has stages. It ends with the execution, which sub-queries may outlive.
-    crew: OnceLock<Weak<Crew>>,
 }
 
 impl Run {
-    pub fn new(query: &Query, prepared: &Prepared, restarts: &Restarts) -> Arc<Self> {
+    pub(super) fn new(inputs: RunInputs<'_>) -> Arc<Self> {
+        let RunInputs { query, prepared, pins, restarts, span } = inputs;
         let coordinator = &query.coordinator;
         let facts = Arc::new(RunFacts {
             ctx: query.ctx().clone(),
             history: coordinator.history.clone(),
             circuits: coordinator.circuits.clone(),
             query: query.id,
-            supervisor: query.actor.get().cloned(),
+            supervisor: query.runs.supervisor.get().cloned(),
             trace: TraceId(query.id.0.as_u128()),
-            span: *query.step_span.lock(),
+            span,
             owner: Owner::from(&query.session.principal),
             kept_back: is_kept_back(prepared.grant.obligations()),
             epoch: prepared.grant.epoch(),
@@ -113,14 +85,14 @@ impl Run {
             batch_rows: query.batch_rows(),
             run: restarts.run(),
             excluded: restarts.excluded().to_vec(),
-            room: query.room.clone(),
-            budget: query.restarts.clone(),
-            lost: query.lost.clone(),
-            meter: query.meter.clone(),
-            digests: query.digests.clone(),
+            room: query.runs.room.clone(),
+            budget: query.runs.restarts.clone(),
+            lost: query.runs.lost.clone(),
+            meter: query.runs.meter.clone(),
+            digests: query.runs.digests.clone(),
             compares_tables: restarts.compares_tables(),
         });
-        let pinned = query.pins.lock().snapshots.clone();
+        let pinned = pins.snapshots.clone();
         let mut unpinned = prepared.plan.subqueries();
         unpinned.retain(|subquery| !pinned.contains_key(&subquery.source));
         let snapshots = match restarts.snapshots_lost() {
@@ -128,9 +100,9 @@ impl Run {
             _ => Snapshots::take(&facts, &unpinned),
         };
         if restarts.resume().is_empty() {
-            query.merge_order.lock().clear();
+            query.runs.merge_order.lock().clear();
         }
-        Self::assemble(facts, query.merge_order.clone(), query.session.options.delivery, pinned, snapshots)
+        Self::assemble(facts, query.runs.merge_order.clone(), query.session.options.delivery, pinned, snapshots)
     }
 
     /// The part of another coordinator's run that this node has.
@@ -174,7 +146,6 @@ impl Run {
             merge_order,
             delivery,
             ended: Mutex::default(),
-            crew: OnceLock::new(),
             pinned,
             snapshots: Mutex::new(snapshots),
             openings: Mutex::default(),
@@ -199,7 +170,8 @@ impl Run {
 
     /// What other nodes have to know, once the run has all its snapshots.
     pub async fn write_brief(&self) -> Result<RunBrief> {
-        let (facts, reader) = (&self.facts, self.snapshots.lock().reader());
+        let facts = &self.facts;
+        let reader = self.snapshots.lock().reader();
         let mut snapshots = self.pinned.clone();
         snapshots.extend(reader.await_all().await?.as_deref().cloned().unwrap_or_default());
         Ok(RunBrief {
@@ -216,17 +188,6 @@ impl Run {
         })
     }
 
-    /// Lets the plan use workers for as long as the result is kept.
-    pub fn open_crew(self: &Arc<Self>, read_elsewhere: ReadElsewhere) -> Arc<Crew> {
-        let crew = Arc::new(Crew::new(self.clone(), read_elsewhere));
-        let _ = self.crew.set(Arc::downgrade(&crew));
-        crew
-    }
-
-    fn find_crew(&self) -> Option<Arc<Crew>> {
-        self.crew.get()?.upgrade()
-    }
-
     pub fn list_ended(&self) -> Vec<u32> {
         self.ended.lock().clone()
     }
@@ -236,26 +197,40 @@ impl Run {
         self.cause.get().cloned()
     }
 
-    /// A sub-query has failed for good. Whether the plan needs it, the plan says.
-    pub fn subquery_failed(&self, error: &MeshError) {
-        // The first reason counts.
-        let _ = self.cause.set(error.clone());
-    }
-
-    /// A sub-query was lost after the plan had used rows of it.
-    pub fn subquery_lost(&self, cause: MeshError, edge: Option<NodeId>) {
-        self.note_loss(Loss::Rows { cause, edge });
-    }
-
-    /// A sub-query has all its rows, or needs none any more.
-    pub fn subquery_ended(&self, ordinal: u32) {
-        self.release_snapshot(ordinal);
-        self.ended.lock().push(ordinal);
-    }
-
-    /// The same for one of any node.
+    /// A sub-query of any node needs its snapshot no longer.
     pub fn release_snapshot(&self, ordinal: u32) {
         self.snapshots.lock().has_read(ordinal);
+    }
+
+    pub(super) fn merge_order(&self) -> MergeOrder {
+        self.merge_order.clone()
+    }
+
+    /// Opens a sub-query, once the run has its snapshots.
+    pub(super) async fn open_subquery(self: &Arc<Self>, plan: &SubqueryPlan) -> Result<BatchStream> {
+        let reader = self.snapshots.lock().reader();
+        let pinned = self.pinned.get(&plan.source).cloned();
+        let is_shared = plan.in_snapshot.is_some() || pinned.as_ref().is_some_and(|pinned| !pinned.names_versions);
+        let snapshot = reader.of(&plan.source).await?.or(pinned);
+        if plan.part.is_some_and(|part| part.row_groups.is_none()) && snapshot.is_none() {
+            let message = "the source has no snapshot in which a table can be read in parts";
+            let cause = MeshError::new(ErrorCode::SnapshotLost, message).of_source(plan.source.clone());
+            self.note_loss(Loss::Snapshot(cause));
+            // The run is dropped, and this call with it.
+            return std::future::pending().await;
+        }
+        let partition = self.count(plan.ordinal)?;
+        // One that waited for its reader would keep the others from the snapshot, and the reader may wait for those.
+        let one_by_one = snapshot.as_ref().is_some_and(|snapshot| snapshot.shared.one_by_one);
+        let buffering = match self.delivery {
+            _ if one_by_one && is_shared => Buffering::Spool,
+            Delivery::Spooled => Buffering::Spool,
+            _ if plan.blocks_consumer => Buffering::Build,
+            Delivery::Eager => Buffering::Nothing,
+            Delivery::Streamed => Buffering::Window { bytes: self.facts.ctx.limits.hold_back_bytes_max },
+        };
+        let plan = Arc::new(plan.clone());
+        subquery::open(Opening { run: self.clone(), plan, partition, buffering, snapshot }).await
     }
 
     /// How often this sub-query was opened before. GL1005 if the run has opened too many.
@@ -271,57 +246,22 @@ impl Run {
     }
 }
 
-/// What a running plan holds of its run.
-pub struct Opener(pub Arc<Run>);
-
-#[async_trait]
-#[outline_futures]
-impl SubqueryOpener for Opener {
-    async fn open(&self, plan: &SubqueryPlan) -> Result<BatchStream> {
-        let Self(run) = self;
-        let reader = run.snapshots.lock().reader();
-        let pinned = run.pinned.get(&plan.source).cloned();
-        let is_shared = plan.in_snapshot.is_some() || pinned.as_ref().is_some_and(|pinned| !pinned.names_versions);
-        let snapshot = reader.of(&plan.source).await?.or(pinned);
-        if plan.part.is_some_and(|part| part.row_groups.is_none()) && snapshot.is_none() {
-            let message = "the source has no snapshot in which a table can be read in parts";
-            let cause = MeshError::new(ErrorCode::SnapshotLost, message).of_source(plan.source.clone());
-            run.note_loss(Loss::Snapshot(cause));
-            // The run is dropped, and this call with it.
-            return std::future::pending().await;
-        }
-        let partition = run.count(plan.ordinal)?;
-        // One that waited for its reader would keep the others from the snapshot, and the reader may wait for those.
-        let one_by_one = snapshot.as_ref().is_some_and(|snapshot| snapshot.shared.one_by_one);
-        let buffering = match run.delivery {
-            _ if one_by_one && is_shared => Buffering::Spool,
-            Delivery::Spooled => Buffering::Spool,
-            _ if plan.blocks_consumer => Buffering::Build,
-            Delivery::Eager => Buffering::Nothing,
-            Delivery::Streamed => Buffering::Window { bytes: run.facts.ctx.limits.hold_back_bytes_max },
-        };
-        let plan = Arc::new(plan.clone());
-        subquery::open(Opening { run: run.clone(), plan, partition, buffering, snapshot }).await
+impl ParentRun for Run {
+    fn facts(&self) -> &Arc<RunFacts> {
+        &self.facts
     }
 
-    fn merge_order(&self) -> MergeOrder {
-        self.0.merge_order.clone()
+    fn subquery_failed(&self, error: &MeshError) {
+        // The first reason counts.
+        let _ = self.cause.set(error.clone());
     }
 
-    fn list_attempts(&self) -> Vec<AttemptFigures> {
-        let mut attempts = self.0.facts.history.measure_attempts(self.0.facts.query);
-        attempts.extend(self.0.find_crew().iter().flat_map(|crew| crew.list_attempts()));
-        attempts
+    fn subquery_lost(&self, cause: MeshError, edge: Option<NodeId>) {
+        self.note_loss(Loss::Rows { cause, edge });
     }
 
-    async fn enlist_workers(&self) -> Result<Option<Arc<dyn Workers>>> {
-        match self.0.find_crew() {
-            Some(crew) => crew.enlist().await.map(Some),
-            None => Ok(None),
-        }
-    }
-
-    fn accepts_join_keys(&self, source: &SourceName) -> bool {
-        self.0.facts.ctx.mesh.state().sources.get(source).is_none_or(|source| source.spec.accepts_join_keys())
+    fn subquery_ended(&self, ordinal: u32) {
+        self.release_snapshot(ordinal);
+        self.ended.lock().push(ordinal);
     }
 }

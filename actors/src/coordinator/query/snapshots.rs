@@ -24,9 +24,9 @@ use greylag_protocol::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
-use super::{asking::Asker, run::RunFacts};
+use super::asking::Asker;
 use crate::{
-    coordinator::{edges::local_edge, subquery::core::Candidate},
+    coordinator::{edges::local_edge, subquery::RunFacts},
     ports::{
         coordinator::Snapshot,
         edge::HeldSnapshot,
@@ -41,17 +41,6 @@ pub const SNAPSHOTS_LOST_MAX: u32 = 3;
 
 /// Kinds of sources whose snapshots occupy one of a limited number of connections.
 const SERVER_KINDS: [&str; 2] = ["postgres", "mysql"];
-
-impl Snapshot {
-    /// The edges at which a sub-query can read it, if there is one.
-    pub fn readable(&self, edges: Vec<Candidate>) -> Vec<Candidate> {
-        let holder = edges.iter().find(|edge| edge.node == self.edge && edge.linked).copied();
-        match holder {
-            Some(holder) if self.shared.one_by_one => vec![holder],
-            _ => edges,
-        }
-    }
-}
 
 type Taken = Arc<BTreeMap<SourceName, Snapshot>>;
 /// What keeps each snapshot alive.
@@ -188,30 +177,5 @@ async fn ask(
     match reader.recv(FrameKind::Reply).await? {
         EdgeReply::Snapshot(shared) => Ok(shared.map(|shared| (shared, Box::new(reader) as Box<dyn Any + Send>))),
         _ => Err(MeshError::new(ErrorCode::MalformedFrame, "an edge answered `Snapshot` with something else")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::coordinator::circuits::Condition;
-
-    fn edge(node: u64, linked: bool) -> Candidate {
-        Candidate { node: NodeId(node), linked, condition: Condition::default() }
-    }
-
-    #[test]
-    fn what_only_its_holder_can_read_is_read_there() {
-        let snapshot = |one_by_one| Snapshot {
-            shared: SharedSnapshot { name: "s".into(), one_by_one },
-            edge: NodeId(2),
-            names_versions: false,
-        };
-        let edges = vec![edge(1, true), edge(2, true)];
-        assert_eq!(snapshot(true).readable(edges.clone()), [edge(2, true)]);
-        assert_eq!(snapshot(false).readable(edges.clone()), edges);
-        // With its holder gone, any edge can tell that it is gone too.
-        let lost = vec![edge(1, true), edge(2, false)];
-        assert_eq!(snapshot(true).readable(lost.clone()), lost);
     }
 }

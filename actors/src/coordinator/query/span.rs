@@ -1,11 +1,12 @@
 //! The span of a whole statement. Its attributes follow OpenTelemetry's conventions for databases where those have one.
 
 use greylag_protocol::{ErrorCode, QueryId};
+use parking_lot::Mutex;
 
-use super::state::{Query, StatementRequest};
+use super::{findings::Findings, request::StatementRequest};
 use crate::{
     NodeCtx,
-    history::UNREADABLE,
+    history::{QueryEntry, UNREADABLE},
     trace::{Span, SpanKind},
 };
 
@@ -33,13 +34,13 @@ pub fn begin(ctx: &NodeCtx, id: QueryId, request: &StatementRequest) -> Span {
     span
 }
 
-pub fn end(query: &Query, mut span: Span, code: Option<ErrorCode>) {
+pub fn end(mut span: Span, history: &QueryEntry, findings: &Mutex<Findings>, code: Option<ErrorCode>) {
     if !span.is_recorded() {
         return;
     }
-    let statement = query.findings.lock().references.as_ref().map(|references| references.statement.clone());
+    let statement = findings.lock().references.as_ref().map(|references| references.statement.clone());
     span.set_text("db.query.text", statement.as_ref().map_or(UNREADABLE, |statement| statement.redacted()));
-    if let Some((totals, _)) = query.history.totals() {
+    if let Some((totals, _)) = history.totals() {
         span.set_count("db.response.returned_rows", totals.rows);
         span.set_count("greylag.restarts", totals.restarts.into());
     }

@@ -1,4 +1,5 @@
-//! What the steps of a statement share, and how the statement ends.
+//! A statement from its arrival to its end: what its caller has asked, what its runs share, and how it ends. What the
+//! steps find is not here, but in the pipeline's [`Progress`](super::progress::Progress).
 //!
 //! INVARIANT: a query ends once. Its caller or reader learns how, its record is handed in, and what others wait for is
 //! given back, however it ends.
@@ -6,18 +7,16 @@
 use std::{
     future::Future,
     sync::{Arc, OnceLock, Weak},
-    time::Duration,
 };
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use futures::{FutureExt, future::BoxFuture};
+use greylag_governance::audit::{AuditRecord, Outcome, SourceRead, StatementRecord, StepTime};
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
-    dialect::Translation,
     ipc::BATCH_ROWS_MAX,
     repair::ModelTask,
     resume::{Digests, ResumePoint},
-    state::Role,
     statement::Session,
     step::Step,
     trace::TraceParent,
@@ -31,15 +30,11 @@ use tokio::{
 use tracing::Instrument;
 
 use super::{
-    audit::{Findings, ReadElsewhere},
-    cache::Miss,
+    agreed::Agreed,
     described::Described,
-    metering::Meter,
-    moved::Agreed,
-    partial::{Omissions, label_schema},
-    pins::Pins,
-    planning::Prepared,
-    quota::ChargeAccount,
+    findings::{Findings, ReadElsewhere, facts, sources_read},
+    prepared::Prepared,
+    request::StatementRequest,
     span,
 };
 use crate::{
@@ -48,6 +43,7 @@ use crate::{
     coordinator::{
         Coordinator, Registered,
         jobs::access::AccessSlot,
+        metering::Meter,
         replay_buffer::{Released, ReplayBuffer, Room},
         subquery::{Budget, LostEdges},
     },
@@ -59,21 +55,6 @@ use crate::{
     task::caught,
     trace::{Span, SpanKind},
 };
-
-/// A statement as its caller hands it over.
-pub struct StatementRequest {
-    pub session: Session,
-    pub sql: String,
-    pub parameters: Option<RecordBatch>,
-    pub timeout: Duration,
-    /// Where the decision is kept, for a result that outlives the call.
-    pub access: Option<AccessSlot>,
-    pub busy: Busy,
-    /// Room for the record of a statement that is run. `None` for one that is only described.
-    pub admission: Option<Admission>,
-    /// Set if it is run for another coordinator.
-    pub moved: Option<Agreed>,
-}
 
 /// A statement whose plan is ready and which is about to run.
 pub struct Announced {
@@ -89,52 +70,86 @@ pub enum Ending {
     Cancelled(MeshError),
 }
 
-/// One statement. Steps read it, and note what they find in [`Findings`].
+/// One statement. Steps read it, and return what they find.
 pub struct Query {
     pub id: QueryId,
     pub coordinator: Arc<Coordinator>,
     pub session: Session,
-    /// As its caller wrote it.
+    /// The text as the caller wrote it.
     pub sql: String,
-    /// Set for another dialect, by the step of that name.
-    pub translation: OnceLock<Arc<Translation>>,
     pub parameters: Option<RecordBatch>,
     pub deadline: Instant,
     pub access: Option<AccessSlot>,
-    /// Set if it is run for another coordinator, which lists, charges and records it.
+    /// Set if the statement is run for another coordinator, which lists, charges and records it.
     pub moved: Option<Agreed>,
-    /// Its row of `system.queries`.
+    /// The statement's row of `system.queries`.
     pub history: Arc<QueryEntry>,
-    /// Its rows on their way to the reader.
+    /// What the audit record will say, whenever the statement ends.
+    pub findings: Mutex<Findings>,
+    /// The rows on their way to the reader.
     pub output: ReplayBuffer,
+    pub runs: SharedByRuns,
+    life: Life,
+}
+
+/// What all runs of a statement and their sub-queries share.
+#[non_exhaustive]
+pub struct SharedByRuns {
+    /// Memory and disk for rows that wait.
     pub room: Room,
     pub meter: Arc<Meter>,
     pub digests: Digests,
     pub merge_order: MergeOrder,
-    /// Restarts left to it and its sub-queries together.
+    /// The restarts that are left to the statement and its sub-queries together.
     pub restarts: Budget,
     pub lost: LostEdges,
-    /// Where it is charged, once something has been reserved for it.
-    pub account: OnceLock<ChargeAccount>,
-    pub findings: Mutex<Findings>,
     pub read_elsewhere: ReadElsewhere,
-    pub pins: Mutex<Pins>,
-    pub omissions: Mutex<Omissions>,
-    pub miss: Mutex<Option<Miss>>,
-    /// Supervises its sub-queries while it runs.
-    pub actor: OnceLock<ActorCell>,
-    /// The parent of its steps' spans.
+    /// The statement's actor, which supervises the sub-queries.
+    pub supervisor: OnceLock<ActorCell>,
+}
+
+/// What begins and ends with the statement.
+struct Life {
+    /// The parent of the steps' spans.
     span: Option<TraceParent>,
-    /// The parent of the spans of what the current step does elsewhere.
-    pub step_span: Mutex<Option<TraceParent>>,
+    /// The plan that a description has left, until the pipeline takes it.
     described: Mutex<Option<Prepared>>,
-    /// Why it is to end before it has ended by itself.
+    /// Why the statement is to end before it has ended by itself.
     ending: SetOnce<Ending>,
-    /// The reader has dropped its rows.
+    /// Set once the reader has dropped its rows.
     reader_gone: SetOnce<()>,
     caller: Mutex<Option<Caller>>,
-    /// `None` once it has ended.
+    /// `None` once the statement has ended.
     held: Mutex<Option<Held>>,
+}
+
+/// A step that has begun: `system.queries` shows it, and its time is counted.
+pub(super) struct BegunStep {
+    step: Step,
+    logged: tracing::Span,
+    traced: Span,
+}
+
+impl BegunStep {
+    /// Returns the parent for the spans of what the step does on other nodes.
+    pub(super) fn trace_parent(&self) -> Option<TraceParent> {
+        self.traced.get_context()
+    }
+
+    /// Does the step's work. A panic is an error of this statement.
+    ///
+    /// The future of an `async fn` would contain `work`, and so would those of its callers, which each spawn copies.
+    pub(super) fn run<'a, T: 'a, E: From<MeshError> + 'a>(
+        self,
+        work: impl Future<Output = Result<T, E>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<T, E>> {
+        let Self { step, logged, traced } = self;
+        let end = move |outcome: Result<Result<T, E>>| {
+            drop(traced);
+            outcome?
+        };
+        caught(step.name(), work.map(Ok).instrument(logged)).map(end).boxed()
+    }
 }
 
 /// Waits for the plan, then for the rows.
@@ -188,39 +203,37 @@ impl Query {
                 deadline: Instant::now() + request.timeout,
                 session: request.session,
                 sql: request.sql,
-                translation: OnceLock::new(),
                 parameters: request.parameters,
                 access: request.access,
                 moved: request.moved,
                 history,
-                output,
-                room,
-                meter: Arc::default(),
-                digests: Digests::default(),
-                merge_order: MergeOrder::default(),
-                restarts: Budget::new(ctx.limits.query_restarts_max),
-                lost: LostEdges::default(),
-                account: OnceLock::new(),
                 findings: Mutex::new(findings),
-                read_elsewhere: ReadElsewhere::default(),
-                pins: Mutex::default(),
-                omissions: Mutex::default(),
-                miss: Mutex::default(),
-                actor: OnceLock::new(),
-                span: span.get_context(),
-                step_span: Mutex::new(span.get_context()),
-                described: Mutex::new(prepared),
-                ending: SetOnce::new(),
-                reader_gone: SetOnce::new(),
-                caller: Mutex::new(Some(Caller { announce, rows })),
-                held: Mutex::new(Some(Held {
-                    admission: request.admission,
-                    permit: None,
-                    _under_way: None,
-                    registered,
-                    _busy: request.busy,
-                    span,
-                })),
+                output,
+                runs: SharedByRuns {
+                    room,
+                    meter: Arc::default(),
+                    digests: Digests::default(),
+                    merge_order: MergeOrder::default(),
+                    restarts: Budget::new(ctx.limits.query_restarts_max),
+                    lost: LostEdges::default(),
+                    read_elsewhere: ReadElsewhere::default(),
+                    supervisor: OnceLock::new(),
+                },
+                life: Life {
+                    span: span.get_context(),
+                    described: Mutex::new(prepared),
+                    ending: SetOnce::new(),
+                    reader_gone: SetOnce::new(),
+                    caller: Mutex::new(Some(Caller { announce, rows })),
+                    held: Mutex::new(Some(Held {
+                        admission: request.admission,
+                        permit: None,
+                        _under_way: None,
+                        registered,
+                        _busy: request.busy,
+                        span,
+                    })),
+                },
             }
         });
         (query, announced)
@@ -230,12 +243,7 @@ impl Query {
         &self.coordinator.ctx
     }
 
-    /// Its text in the engine's SQL.
-    pub fn get_native_sql(&self) -> &str {
-        self.translation.get().map_or(&self.sql, |translation| &translation.sql)
-    }
-
-    /// Most rows of its batches.
+    /// Returns the most rows that a batch of the result may have.
     pub fn batch_rows(&self) -> u32 {
         self.session.options.batch_rows.clamp(1, BATCH_ROWS_MAX as u32)
     }
@@ -247,35 +255,38 @@ impl Query {
 
     /// Rows that wait for their reader take room too, so they keep the permit.
     pub fn admitted(&self, permit: Arc<Permit>) {
-        if let Some(held) = self.held.lock().as_mut() {
+        if let Some(held) = self.life.held.lock().as_mut() {
             held.permit = Some(permit);
         }
     }
 
-    /// See [`super::audit::under_way`].
+    /// Keeps the statement among the running ones of the audit log until its record is handed in.
     pub fn noted(&self, under_way: Arc<UnderWay>) {
-        if let Some(held) = self.held.lock().as_mut() {
+        if let Some(held) = self.life.held.lock().as_mut() {
             held._under_way = Some(under_way);
         }
     }
 
     /// The plan that a description has left, once.
     pub fn take_described(&self) -> Option<Prepared> {
-        self.described.lock().take()
+        self.life.described.lock().take()
     }
 
     /// Does the work of one step, which `system.queries` shows and whose time is counted. A panic is an error of this
     /// statement.
-    ///
-    /// The future of an `async fn` would contain `work`, and so would those of its callers, which each spawn copies.
     pub fn step<'a, T: 'a, E: From<MeshError> + 'a>(
         &self,
         step: Step,
         work: impl Future<Output = Result<T, E>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, E>> {
+        self.begin_step(step).run(work)
+    }
+
+    /// Begins a step whose work needs its span.
+    pub(super) fn begin_step(&self, step: Step) -> BegunStep {
         self.history.stage(Stage::At(step));
         let claims = &self.session.claims;
-        let span = tracing::debug_span!(
+        let logged = tracing::debug_span!(
             "step",
             name = step.name(),
             query = %self.id,
@@ -283,20 +294,20 @@ impl Query {
             claimed.agent_id = claims.agent_id.as_deref(),
             claimed.framework = claims.framework.as_deref(),
         );
-        let traced = self.ctx().tracer.begin(step.name(), SpanKind::Internal, self.span);
-        *self.step_span.lock() = traced.get_context();
-        let end = move |outcome: Result<Result<T, E>>| {
-            drop(traced);
-            outcome?
-        };
-        caught(step.name(), work.map(Ok).instrument(span)).map(end).boxed()
+        let traced = self.ctx().tracer.begin(step.name(), SpanKind::Internal, self.life.span);
+        BegunStep { step, logged, traced }
+    }
+
+    /// Returns the parent for spans that belong to no step.
+    pub(super) fn trace_parent(&self) -> Option<TraceParent> {
+        self.life.span
     }
 
     /// Tells the caller that the plan is ready. One that was planned anew must have the columns that were announced.
     pub fn announce(&self, prepared: &Prepared) -> Result<()> {
-        let schema = label_schema(prepared);
+        let schema = prepared.label_schema();
         self.findings.lock().announce(&schema)?;
-        if let Some(Caller { announce, rows }) = self.caller.lock().take() {
+        if let Some(Caller { announce, rows }) = self.life.caller.lock().take() {
             // If the caller has gone, dropping the rows ends the query.
             let _ = announce.send(Ok(Announced { schema, rows }));
         }
@@ -304,17 +315,17 @@ impl Query {
     }
 
     pub fn is_announced(&self) -> bool {
-        self.caller.lock().is_none()
+        self.life.caller.lock().is_none()
     }
 
     /// Ends the query from outside.
     pub fn end(&self, ending: Ending) {
         // The first reason counts.
-        let _ = self.ending.set(ending);
+        let _ = self.life.ending.set(ending);
     }
 
     fn reader_has_gone(&self, complete: bool) {
-        let _ = self.reader_gone.set(());
+        let _ = self.life.reader_gone.set(());
         self.end(match complete {
             true => Ending::Done,
             false => Ending::Cancelled(caller_gone()),
@@ -325,7 +336,7 @@ impl Query {
     pub async fn until_ended<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T, Ending> {
         tokio::select! {
             biased;
-            ending = self.ending.wait() => Err(ending.clone()),
+            ending = self.life.ending.wait() => Err(ending.clone()),
             outcome = work => outcome.map_err(Ending::Failed),
             () = sleep_until(self.deadline) => {
                 Err(Ending::Failed(MeshError::new(ErrorCode::Deadline, "the deadline has passed")))
@@ -335,13 +346,12 @@ impl Query {
 
     /// Resolves once nobody reads its rows any more.
     pub async fn reader_gone(&self) {
-        self.reader_gone.wait().await;
+        self.life.reader_gone.wait().await;
     }
 
     /// Ends it for good: see the module. Returns the error as its principal may read it. Later endings change nothing.
     pub fn finish(&self, ending: Ending) -> Option<MeshError> {
-        let held = self.held.lock().take()?;
-        self.miss.lock().take();
+        let held = self.life.held.lock().take()?;
         let (stage, error) = match ending {
             Ending::Done => (Stage::Done, None),
             Ending::Failed(error) => (Stage::Failed, Some(error)),
@@ -355,10 +365,10 @@ impl Query {
         }
         self.history.stage(stage);
         self.record(held.admission, error.as_ref().map(|error| error.code));
-        span::end(self, held.span, error.as_ref().map(|error| error.code));
+        span::end(held.span, &self.history, &self.findings, error.as_ref().map(|error| error.code));
         // Whoever has got its error must no longer find it.
         drop(held.registered);
-        match (self.caller.lock().take(), error.clone()) {
+        match (self.life.caller.lock().take(), error.clone()) {
             // A caller that has gone needs no answer.
             (Some(caller), Some(error)) => drop(caller.announce.send(Err(error))),
             (None, Some(error)) => self.output.fail(error),
@@ -372,11 +382,54 @@ impl Query {
 
     /// Leaves the query to a statement that may run it soon.
     pub fn keep_described(&self, prepared: Prepared) {
-        let Some(mut held) = self.held.lock().take() else { return };
+        let Some(mut held) = self.life.held.lock().take() else { return };
         self.history.stage(Stage::Done);
-        span::end(self, std::mem::take(&mut held.span), None);
+        span::end(std::mem::take(&mut held.span), &self.history, &self.findings, None);
         drop(held);
-        self.coordinator.described.keep(self, prepared);
+        self.coordinator.described.keep(Described {
+            query: self.id,
+            history: self.history.clone(),
+            prepared,
+            session: self.session.clone(),
+            sql: self.sql.clone(),
+            parameters: self.parameters.clone(),
+            since: Instant::now(),
+        });
+    }
+
+    /// Hands in the record of a statement that has ended, with the `code` of its error. That a statement was described
+    /// is not recorded, unless it was refused.
+    fn record(&self, admission: Option<Admission>, code: Option<ErrorCode>) {
+        let findings = self.findings.lock();
+        // A denial is recorded as one, also if the caller was told that the table is unknown.
+        let code = code.map(|code| if findings.denial.is_some() { ErrorCode::Denied } else { code });
+        if self.moved.is_some() || admission.is_none() && code.is_none() {
+            return;
+        }
+        let Some((totals, began_unix_ms)) = self.history.totals() else { return };
+        let elsewhere: Vec<SourceRead> = self.runs.read_elsewhere.lock().values().flatten().cloned().collect();
+        let sources = sources_read(&self.coordinator.history, self.id, &elsewhere);
+        let at_unix_ms = self.ctx().environment.clock.unix_ms();
+        let record = AuditRecord::Statement(Box::new(StatementRecord {
+            at_unix_ms,
+            facts: facts(self.ctx(), self.id, &self.session, &findings),
+            rows: totals.rows,
+            bytes: totals.bytes,
+            attempts: sources.iter().map(|source| source.attempts).sum(),
+            sources,
+            restarts: totals.restarts,
+            cost_micro_credits: totals.cost,
+            steps: StepTime::all(&totals.times),
+            duration_us: at_unix_ms.saturating_sub(began_unix_ms).saturating_mul(1_000),
+            outcome: code.map_or(Outcome::Done, Outcome::of),
+            code: code.map(|code| code.to_string()),
+            cut: false,
+        }));
+        match admission {
+            Some(admission) => admission.record(record),
+            // Nothing was given away; the log that refuses has said so itself.
+            None => drop(self.ctx().audit.record(record)),
+        }
     }
 }
 
@@ -387,7 +440,8 @@ impl Drop for Query {
 }
 
 fn open_row(coordinator: &Coordinator, id: QueryId, request: &StatementRequest) -> QueryEntry {
-    let (ctx, session) = (&coordinator.ctx, &request.session);
+    let ctx = &coordinator.ctx;
+    let session = &request.session;
     let record = QueryRecord::new(id, ctx.node, session, &request.sql, ctx.environment.clock.unix_ms());
     let row = coordinator.history.query(record);
     if let Some(ModelTask::Repair(took)) = session.options.written_by {
@@ -396,18 +450,7 @@ fn open_row(coordinator: &Coordinator, id: QueryId, request: &StatementRequest) 
     row
 }
 
-/// For a statement that nobody waits for any more.
+/// The error of a statement that nobody waits for any more.
 pub fn caller_gone() -> MeshError {
     MeshError::new(ErrorCode::Cancelled, "the statement's reader has gone")
-}
-
-/// What a statement is told whose actor ends under it. One that outlives the grace of a drain continues elsewhere.
-pub fn lost(ctx: &NodeCtx) -> MeshError {
-    let leaves = ctx.stopping.is_cancelled() || !ctx.mesh.state().holds(ctx.node, &Role::Coordinator);
-    let error = if leaves {
-        MeshError::new(ErrorCode::ShuttingDown, "the coordinator is shutting down")
-    } else {
-        MeshError::internal("the statement's actor was lost")
-    };
-    error.at_node(ctx.node)
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use greylag_cluster::environment::Cores;
-use greylag_protocol::{ErrorCode, MeshError, Result, SourceName};
+use greylag_protocol::{ErrorCode, MeshError, Result, messages::control::Decision};
 
 use super::{decision::request, state::Query};
 use crate::{
@@ -14,52 +14,42 @@ use crate::{
     ports::planner::{ParsedStatement, References},
 };
 
-/// As [`resolve`]. `None` if parsing would hold up other work on these cores.
-pub async fn resolve_on(query: &Query, changed: Option<SourceName>, cores: Cores) -> Result<Option<References>> {
-    if cores != Cores::Shared || query.findings.lock().references.is_some() {
-        return resolve(query, changed).await.map(Some);
-    }
-    if let Some(source) = changed {
-        query.coordinator.catalog.renew(source).await;
-    }
-    let expanding = query.coordinator.catalog.expand_briefly(&query.session, query.get_native_sql());
-    let (ctx, Some(sql)) = (query.ctx(), expanding.await?) else { return Ok(None) };
-    let known = ctx.results.get().and_then(|cache| cache.find_statement(&sql));
-    let Some(statement) = known.map_or_else(|| ctx.engine.parse_briefly(&sql), |known| Ok(Some(known)))? else {
-        return Ok(None);
-    };
-    find_tables(query, statement).await.map(Some)
+/// What the names of a statement stand for.
+pub(super) enum Resolved {
+    Tables(References),
+    /// The statement names tables that exist, but that its principal may not know of. The caller gets the `error` of an
+    /// unknown table, and the audit log gets the rest.
+    Hidden {
+        error: MeshError,
+        references: References,
+        denial: Box<Decision>,
+    },
 }
 
-/// `changed`: a source whose tables are not what the catalog says.
-pub async fn resolve(query: &Query, changed: Option<SourceName>) -> Result<References> {
-    let known = &query.coordinator.catalog;
-    if let Some(source) = changed {
-        known.renew(source).await;
+/// Parses a text in the engine's SQL, with the queries of views in their place. Returns `None` if that would hold up
+/// other work on these cores.
+pub(super) async fn parse(query: &Query, sql: &str, cores: Cores) -> Result<Option<Arc<dyn ParsedStatement>>> {
+    let catalog = &query.coordinator.catalog;
+    if cores != Cores::Shared {
+        return catalog.parse_with_views(&query.session, sql).await.map(Some);
     }
-    let parsed = query.findings.lock().references.as_ref().map(|references| references.statement.clone());
-    let statement = match parsed {
-        Some(statement) => statement,
-        None => known.parse_with_views(&query.session, query.get_native_sql()).await?,
-    };
-    find_tables(query, statement).await
+    let Some(sql) = catalog.expand_briefly(&query.session, sql).await? else { return Ok(None) };
+    let ctx = query.ctx();
+    match ctx.results.get().and_then(|cache| cache.find_statement(&sql)) {
+        Some(statement) => Ok(Some(statement)),
+        None => ctx.engine.parse_briefly(&sql),
+    }
 }
 
-async fn find_tables(query: &Query, statement: Arc<dyn ParsedStatement>) -> Result<References> {
-    let known = &query.coordinator.catalog;
-    match known.references(&statement, &query.session).await {
+/// Resolves the statement's names among the tables that its principal may know of.
+pub(super) async fn resolve(query: &Query, statement: Arc<dyn ParsedStatement>) -> Result<Resolved> {
+    match query.coordinator.catalog.references(&statement, &query.session).await {
         Ok(references) => {
             query.history.redacted(statement.redacted());
-            query.findings.lock().references = Some(references.clone());
-            Ok(references)
+            Ok(Resolved::Tables(references))
         }
         Err(error) if query.session.principal.is_admin() || !is_about_names(error.code) => Err(error),
-        Err(error) => {
-            let whole = known.view().catalog.clone();
-            let tables = statement.tables(&whole);
-            Err(unknown(query, tables.map(|tables| References { statement, catalog: whole, tables }).ok(), error)
-                .await?)
-        }
+        Err(error) => find_hidden(query, statement, error).await,
     }
 }
 
@@ -67,18 +57,19 @@ fn is_about_names(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::UnknownTable | ErrorCode::AmbiguousTable | ErrorCode::NoEdge)
 }
 
-/// Returns the error for the caller. If the tables exist the denial goes to the audit. A policy actor is asked either
-/// way, so that the time does not tell which it was.
-async fn unknown(query: &Query, named: Option<References>, error: MeshError) -> Result<MeshError> {
-    let named = named.and_then(|references| Some((request(query.id, &query.session, &references).ok()?, references)));
-    let (authorization, references) = match named {
-        Some((authorization, references)) => (authorization, Some(references)),
-        None => (AuthorizationRequest::of(query.id, &query.session, vec![catalog::nothing()]), None),
-    };
-    if let (Decided::Denied(denial, _), Some(references)) = (decide(query.ctx(), &authorization).await?, references) {
+/// Finds out whether the tables of an `error` about names exist after all. A policy actor is asked either way, so that
+/// the time does not tell which it was.
+async fn find_hidden(query: &Query, statement: Arc<dyn ParsedStatement>, error: MeshError) -> Result<Resolved> {
+    let whole = query.coordinator.catalog.view().catalog.clone();
+    if let Ok(tables) = statement.tables(&whole)
+        && let references = (References { statement, catalog: whole, tables })
+        && let Ok(authorization) = request(query.id, &query.session, &references)
+    {
+        let Decided::Denied(denial, _) = decide(query.ctx(), &authorization).await? else { return Err(error) };
         query.history.redacted(references.statement.redacted());
-        let mut findings = query.findings.lock();
-        (findings.references, findings.denial) = (Some(references), Some(denial));
+        return Ok(Resolved::Hidden { error, references, denial });
     }
-    Ok(error)
+    let about_nothing = AuthorizationRequest::of(query.id, &query.session, vec![catalog::nothing()]);
+    decide(query.ctx(), &about_nothing).await?;
+    Err(error)
 }

@@ -12,12 +12,8 @@ use greylag_cluster::environment::Cores;
 use greylag_config::AuditMode;
 use greylag_protocol::{MeshError, Result};
 
-use super::{
-    planning::{Authorized, Prepared},
-    restart::Restarts,
-    state::Query,
-};
-use crate::{audit::UnderWay, task::computed};
+use super::{prepared::Prepared, progress::Progress, state::Query};
+use crate::task::computed;
 
 /// Longest text that begins on shared threads, bytes. A shorter one leaves them if it takes many steps to parse.
 const SHORT_BYTES_MAX: usize = 4 << 10;
@@ -39,45 +35,6 @@ impl From<MeshError> for Interrupt {
     }
 }
 
-/// What a statement takes along to other threads.
-pub struct Progress {
-    /// What the steps run on.
-    pub cores: Cores,
-    /// Its plan, from a description or from other threads.
-    pub prepared: Option<Prepared>,
-    /// Its decision, if planning was interrupted.
-    pub authorized: Option<Authorized>,
-    /// Whether the plan fits the versions that it is to read.
-    pub is_pinned: bool,
-    pub restarts: Restarts,
-    /// Its entry among the running statements of the audit log.
-    pub noted: Option<Arc<UnderWay>>,
-}
-
-impl Progress {
-    fn new(query: &Query) -> Self {
-        let (prepared, restarts) = (query.take_described(), Restarts::after(query.resumes_after()));
-        let cores = choose_first_cores(query, prepared.as_ref());
-        Self { cores, prepared, authorized: None, is_pinned: false, restarts, noted: None }
-    }
-
-    /// Keeps the decision, so that planning can begin again on a thread of its own.
-    pub fn postpone_planning(&mut self, authorized: Authorized) -> Interrupt {
-        self.authorized = Some(authorized);
-        Interrupt::NEEDS_OWN_THREAD
-    }
-
-    /// Returns the plan if it can run on these cores, and keeps it for more cores otherwise.
-    pub fn require_cores(&mut self, prepared: Prepared) -> Result<Prepared, Interrupt> {
-        let needed = prepared.plan.cores();
-        if needed <= self.cores {
-            return Ok(prepared);
-        }
-        self.prepared = Some(prepared);
-        Err(Interrupt::NeedsCores(needed))
-    }
-}
-
 fn choose_first_cores(query: &Query, described: Option<&Prepared>) -> Cores {
     // In strict mode the statement's note waits for the disk, and its thread with it.
     let least = if query.ctx().audit.mode() == AuditMode::Strict { Cores::One } else { Cores::Shared };
@@ -90,23 +47,29 @@ fn choose_first_cores(query: &Query, described: Option<&Prepared>) -> Cores {
 
 /// Runs `steps` on the fewest cores that suffice. `permit` is held until their threads stand still, and `what` names
 /// them if they panic.
-pub async fn run_on_fewest_cores<T, F>(
+pub(super) async fn run_on_fewest_cores<T, F>(
     query: &Arc<Query>,
     permit: impl Any + Clone + Send,
     what: &'static str,
-    steps: impl Fn(Arc<Query>, Progress) -> F + Copy + Send + 'static,
+    steps: impl Fn(Arc<Query>, Box<Progress>) -> F + Copy + Send + 'static,
 ) -> Result<T>
 where
     T: Send + 'static,
-    F: Future<Output = (Result<T, Interrupt>, Progress)> + Send,
+    F: Future<Output = (Result<T, Interrupt>, Box<Progress>)> + Send,
 {
-    let mut progress = Progress::new(query);
+    let described = query.take_described();
+    let cores = choose_first_cores(query, described.as_ref());
+    let mut progress = Box::new(Progress::new(query, cores, described));
     loop {
-        let (cores, shared) = (progress.cores, query.clone());
+        let cores = progress.cores;
+        let shared = query.clone();
         let work = async move {
             match steps(shared, progress).await {
                 (Ok(outcome), _) => Ok(ControlFlow::Break(outcome)),
-                (Err(Interrupt::NeedsCores(cores)), kept) => Ok(ControlFlow::Continue(Progress { cores, ..kept })),
+                (Err(Interrupt::NeedsCores(cores)), mut kept) => {
+                    kept.cores = cores;
+                    Ok(ControlFlow::Continue(kept))
+                }
                 (Err(Interrupt::Failed(error)), _) => Err(error),
             }
         };

@@ -12,7 +12,7 @@ use arrow::{
     datatypes::{DataType, Int16Type, Int32Type, Int64Type},
 };
 use greylag_protocol::{
-    MeshError, SourceName,
+    ErrorCode, MeshError, SourceName,
     resume::{Digest, Digests, ResumePoint},
 };
 
@@ -93,6 +93,16 @@ pub enum Refusal {
     Closed,
     /// The rows cannot be stored or are inconsistent; the buffer has failed with this error.
     Failed(MeshError),
+}
+
+impl Refusal {
+    /// Returns the error of a run whose rows were refused.
+    pub fn into_error(self) -> MeshError {
+        match self {
+            Self::Failed(error) => error,
+            Self::Fenced | Self::Closed => MeshError::new(ErrorCode::Cancelled, "nobody reads this run any more"),
+        }
+    }
 }
 
 /// Result of offering a batch.

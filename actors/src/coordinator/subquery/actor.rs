@@ -11,14 +11,15 @@ use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::{
     Subquery,
-    attempt::{AttemptActor, AttemptMessage, AttemptOptions, AttemptState},
+    arguments::AttemptOptions,
+    attempt::{AttemptActor, AttemptMessage, AttemptState},
     core::{Effect, Event},
     edges,
 };
 use crate::{
     coordinator::{
         edges::{find_restart_grace, some_edge},
-        query::lost,
+        lost,
     },
     supervision::tree::{ActorState, TreeEntry},
     task::TaskGuard,
@@ -27,7 +28,7 @@ use crate::{
 /// Starts an actor for a sub-query, which begins with these effects. It is supervised by the query's.
 pub async fn spawn(subquery: Subquery, effects: Vec<Effect>) -> Result<()> {
     let gone = || MeshError::new(ErrorCode::Cancelled, "the statement has ended");
-    let supervisor = subquery.run.facts.supervisor.clone().ok_or_else(gone)?;
+    let supervisor = subquery.run.facts().supervisor.clone().ok_or_else(gone)?;
     let spawned = Actor::spawn_linked(None, SubqueryActor, (subquery, effects), supervisor).await;
     spawned.map(|_| ()).map_err(|error| MeshError::internal(format!("a sub-query's actor did not start: {error}")))
 }
@@ -52,7 +53,7 @@ impl Drop for SubqueryState {
     fn drop(&mut self) {
         let Subquery { core, plan, buffer, run, .. } = &self.subquery;
         if !core.is_over() {
-            buffer.fail(lost(&run.facts.ctx).of_source(plan.source.clone()));
+            buffer.fail(lost(&run.facts().ctx).of_source(plan.source.clone()));
         }
     }
 }
@@ -67,7 +68,7 @@ impl Actor for SubqueryActor {
         myself: ActorRef<SubqueryMessage>,
         (subquery, effects): Self::Arguments,
     ) -> Result<SubqueryState, ActorProcessingErr> {
-        let facts = &subquery.run.facts;
+        let facts = subquery.run.facts();
         let row = facts.ctx.tree().register(&subquery.name(), &format!("query/{}", facts.query));
         row.set(ActorState::Running);
         // There is one actor for a sub-query.
@@ -147,7 +148,7 @@ impl SubqueryState {
 
     async fn perform(&mut self, myself: &ActorRef<SubqueryMessage>, effect: Effect) -> Vec<Effect> {
         let subquery = &mut self.subquery;
-        let facts = &subquery.run.facts;
+        let facts = subquery.run.facts();
         match effect {
             Effect::Fence { attempt } => {
                 let found = subquery.buffer.fence(attempt);
@@ -200,13 +201,13 @@ impl SubqueryState {
         let me = myself.clone();
         self.timer = Some(TaskGuard::control(async move {
             if or_edge {
-                let pause = pause.max(find_restart_grace(&run.facts.ctx, &plan.source));
+                let pause = pause.max(find_restart_grace(&run.facts().ctx, &plan.source));
                 // Which of the two it was does not matter.
-                let _ = timeout(pause, some_edge(&run.facts.ctx, &plan.source)).await;
+                let _ = timeout(pause, some_edge(&run.facts().ctx, &plan.source)).await;
             } else {
                 sleep(pause).await;
             }
-            let edges = edges(&run.facts, &plan, snapshot.as_ref());
+            let edges = edges(run.facts(), &plan, snapshot.as_ref());
             let _ = me.cast(SubqueryMessage::Happened(Event::Waited { attempt, edges }));
         }));
     }

@@ -1,52 +1,24 @@
 //! One attempt at an edge. [`perform`] does its work; where the edge is remote, or an earlier attempt has failed, an
 //! actor owns the task that does it, reports the outcome and takes the task along when it dies.
 
-use std::sync::Arc;
-
-use greylag_protocol::{AttemptId, MeshError, NodeId, resume::ResumePoint};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
-use ractor_cluster::RactorMessage;
-
 use super::{
-    core::{Event, Rule},
+    arguments::AttemptArguments,
+    core::Event,
     receive::{self, Outcome},
 };
 use crate::{
-    coordinator::{
-        query::RunFacts,
-        replay_buffer::{ReplayBuffer, core::KeyPosition},
-    },
     disclosure::without_values,
     history::Attempt,
-    ports::planner::SubqueryPlan,
     supervision::tree::{ActorState, TreeEntry},
     task::{TaskGuard, caught},
     trace::{Span, SpanKind},
 };
+use greylag_protocol::MeshError;
+
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use ractor_cluster::RactorMessage;
 
 pub struct AttemptActor;
-
-/// Why an attempt is made, and with what it has to begin: see `Effect::StartAttempt`.
-#[derive(Debug, Clone)]
-pub struct AttemptOptions {
-    pub rule: Rule,
-    pub resume: ResumePoint,
-    pub reattach: Option<(u32, Rule)>,
-    /// Where `resume` ends, for a source that can begin there.
-    pub key_position: Option<KeyPosition>,
-}
-
-pub struct AttemptArguments {
-    pub facts: Arc<RunFacts>,
-    pub plan: Arc<SubqueryPlan>,
-    /// Name of the snapshot that it reads.
-    pub snapshot: Option<String>,
-    pub id: AttemptId,
-    pub edge: NodeId,
-    pub options: AttemptOptions,
-    pub buffer: ReplayBuffer,
-    pub parent_name: String,
-}
 
 #[derive(RactorMessage)]
 pub enum AttemptMessage {

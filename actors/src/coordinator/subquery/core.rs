@@ -17,6 +17,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use greylag_protocol::{Backoff, ErrorClass, ErrorCode, MeshError, NodeId, SourceName, resume::ResumePoint};
 
+pub use crate::coordinator::edges::Candidate;
 use crate::coordinator::{circuits::Condition, replay_buffer::core::Fenced};
 
 /// Pauses before repeated attempts. With the longest a restart still begins within a second.
@@ -59,16 +60,6 @@ impl Rule {
             Self::R5 => "R5",
         }
     }
-}
-
-/// An edge that serves the source according to the replicated state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Candidate {
-    pub node: NodeId,
-    /// This very node, or a node it has a link to.
-    pub linked: bool,
-    /// How the source behind it has done lately.
-    pub condition: Condition,
 }
 
 /// Fixed facts of one sub-query.

@@ -13,7 +13,8 @@ use greylag_protocol::{NodeId, Result};
 
 use super::{
     Subquery, actor,
-    attempt::{self, AttemptOptions},
+    arguments::AttemptOptions,
+    attempt,
     core::{Candidate, Effect, Rule},
 };
 use crate::{
@@ -28,7 +29,7 @@ pub fn is_well(edges: &[Candidate], own: NodeId) -> bool {
 
 /// The options of the first attempt, if it is to be made at this node.
 pub fn first_attempt(subquery: &Subquery, effects: &[Effect]) -> Option<AttemptOptions> {
-    let own = subquery.run.facts.ctx.node;
+    let own = subquery.run.facts().ctx.node;
     let [Effect::Fence { .. }, Effect::StartAttempt { edge, rule: rule @ (Rule::First | Rule::R5), resume, .. }] =
         effects
     else {
@@ -49,7 +50,7 @@ pub struct LocalRows {
 
 impl LocalRows {
     pub fn new(subquery: Subquery, options: AttemptOptions, rows: Released) -> Self {
-        let environment = subquery.run.facts.ctx.environment.clone();
+        let environment = subquery.run.facts().ctx.environment.clone();
         let attempt = environment.queries.within(drive(subquery, options).boxed());
         Self { rows, attempt: Some(attempt), task: None, environment }
     }
@@ -59,7 +60,7 @@ async fn drive(mut subquery: Subquery, options: AttemptOptions) {
     let attempt = subquery.core.attempt();
     subquery.buffer.fence(attempt);
     subquery.buffer.resume(attempt);
-    let arguments = subquery.attempt(attempt, subquery.run.facts.ctx.node, options);
+    let arguments = subquery.attempt(attempt, subquery.run.facts().ctx.node, options);
     let outcome = attempt::perform(&arguments).await;
     let effects = subquery.core.on(outcome.into_event(attempt));
     if effects == [Effect::Finish] {

@@ -3,16 +3,19 @@
 //! | file | what |
 //! |---|---|
 //! | `core` | which edge gets the next attempt, and when one may be repeated; pure |
+//! | `parent` | what a sub-query knows of its run, and what it reports to it |
 //! | `local` | the first attempt at an edge of this node, in the plan's own task |
 //! | `actor` | a sub-query that is remote, or whose first attempt has failed |
-//! | `attempt`, `receive` | one attempt, and the rows that come of it |
+//! | `arguments`, `attempt`, `receive` | one attempt, and the rows that come of it |
 
 mod actor;
+mod arguments;
 mod attempt;
 pub mod core;
 #[cfg(test)]
 mod core_test;
 mod local;
+mod parent;
 mod receive;
 
 use std::{
@@ -31,14 +34,15 @@ use ractor::ActorRef;
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
 
+pub use self::parent::{ParentRun, RunFacts};
 use self::{
     actor::SubqueryMessage,
-    attempt::{AttemptArguments, AttemptOptions},
+    arguments::{AttemptArguments, AttemptOptions},
     core::{Candidate, Event, SubqueryConfig, SubqueryCore},
 };
 use super::{
     edges::candidates,
-    query::{Run, RunFacts, metering::even_bytes_of},
+    metering::even_bytes_of,
     replay_buffer::{Released, ReplayBuffer, core::Buffering},
 };
 use crate::{
@@ -133,7 +137,7 @@ fn too_many(lost: &[NodeId]) -> bool {
 
 /// One opening of a sub-query by a running plan.
 pub struct Opening {
-    pub run: Arc<Run>,
+    pub run: Arc<dyn ParentRun>,
     pub plan: Arc<SubqueryPlan>,
     /// How often the run had opened this sub-query before.
     pub partition: u32,
@@ -145,7 +149,7 @@ pub struct Opening {
 /// What is known of a sub-query, whether an actor keeps it alive or the plan's own task does.
 pub struct Subquery {
     core: SubqueryCore,
-    run: Arc<Run>,
+    run: Arc<dyn ParentRun>,
     plan: Arc<SubqueryPlan>,
     partition: u32,
     snapshot: Option<Snapshot>,
@@ -159,9 +163,10 @@ pub struct Subquery {
 /// query cannot go on.
 pub async fn open(opening: Opening) -> Result<BatchStream> {
     let (mut subquery, released) = Subquery::new(opening);
-    let (meter, kept_back) = (subquery.run.facts.meter.clone(), subquery.run.facts.kept_back);
+    let meter = subquery.run.facts().meter.clone();
+    let kept_back = subquery.run.facts().kept_back;
     let edges = subquery.edges();
-    let own_is_well = local::is_well(&edges, subquery.run.facts.ctx.node);
+    let own_is_well = local::is_well(&edges, subquery.run.facts().ctx.node);
     let effects = subquery.core.on(Event::Opened { edges });
     let first_attempt = if own_is_well { local::first_attempt(&subquery, &effects) } else { None };
     let rows: BatchStream = match first_attempt {
@@ -183,7 +188,8 @@ pub async fn open(opening: Opening) -> Result<BatchStream> {
 impl Subquery {
     fn new(opening: Opening) -> (Self, Released) {
         let Opening { run, plan, partition, buffering, snapshot } = opening;
-        let (facts, actor) = (&run.facts, Arc::new(OnceLock::<ActorRef<SubqueryMessage>>::new()));
+        let facts = run.facts();
+        let actor = Arc::new(OnceLock::<ActorRef<SubqueryMessage>>::new());
         let reader = actor.clone();
         let (buffer, released) =
             ReplayBuffer::new(buffering, &facts.room, Some(plan.source.clone()), move |complete| {
@@ -196,7 +202,10 @@ impl Subquery {
         let core = SubqueryCore::new(SubqueryConfig {
             source: plan.source.clone(),
             own: facts.ctx.node,
-            preferred: snapshot.as_ref().filter(|of| of.names_versions && plan.part.is_none()).map(|of| of.edge),
+            preferred: snapshot
+                .as_ref()
+                .filter(|pinned| pinned.names_versions && plan.part.is_none())
+                .map(|pinned| pinned.edge),
             attempts_max: facts.ctx.limits.subquery_attempts_max.max(1),
             run: facts.run,
             spread,
@@ -208,17 +217,17 @@ impl Subquery {
 
     /// The edges that could serve it now.
     fn edges(&self) -> Vec<Candidate> {
-        edges(&self.run.facts, &self.plan, self.snapshot.as_ref())
+        edges(self.run.facts(), &self.plan, self.snapshot.as_ref())
     }
 
     fn name(&self) -> String {
-        format!("query/{}/{}.{}", self.run.facts.query, self.plan.ordinal, self.partition)
+        format!("query/{}/{}.{}", self.run.facts().query, self.plan.ordinal, self.partition)
     }
 
     fn attempt(&self, attempt: u32, edge: NodeId, options: AttemptOptions) -> AttemptArguments {
-        let subquery = SubqueryId { query: self.run.facts.query, ordinal: self.plan.ordinal };
+        let subquery = SubqueryId { query: self.run.facts().query, ordinal: self.plan.ordinal };
         AttemptArguments {
-            facts: self.run.facts.clone(),
+            facts: self.run.facts().clone(),
             plan: self.plan.clone(),
             snapshot: self.snapshot.as_ref().map(|snapshot| snapshot.shared.name.clone()),
             id: AttemptId { subquery, partition: self.partition, attempt },

@@ -24,7 +24,7 @@ use greylag_protocol::{
 };
 use tokio::time::Instant;
 
-use super::{attempt::AttemptArguments, core::Rule};
+use super::{arguments::AttemptArguments, core::Rule};
 use crate::{
     NodeCtx,
     coordinator::{

@@ -1,5 +1,9 @@
 //! Runs a statement at the coordinator that shares a process with its largest source, so that the result crosses the
-//! network and the table does not. `send` is the side of the client's coordinator, `serve` that of the other.
+//! network and the table does not. `send` is the side of the client's coordinator, and `accept_moved` that of the
+//! other.
+//!
+//! Most clients cannot be sent to another node, and only statements that end with groups or a small limit move: the rows
+//! of others would cross the network anyway.
 //!
 //! Only the execution moves. The client's coordinator has admitted, authorized and planned the statement, and it charges
 //! and records it. The other one gets a decision and makes a plan of its own, and declines if they differ from these.
@@ -11,33 +15,31 @@
 //! coordinator can still run the statement itself.
 
 mod send;
-mod serve;
 
 use greylag_governance::{audit::SourceRead, quota::Usage};
 use greylag_protocol::{
-    MeshError, QueryId, claims::Claims, frame::FrameKind, messages::control::TableName, obligation::TableObligation,
-    principal::Principal, request::Request, schema::WireSchema, statement::SessionOptions,
+    MeshError, claims::Claims, frame::FrameKind, principal::Principal, request::Request, statement::SessionOptions,
 };
 use serde::{Deserialize, Serialize};
 
-pub use self::{
-    send::run_elsewhere,
-    serve::{accept, run_here},
-};
-use super::{planning::Prepared, state::Query};
+pub(super) use self::send::run_elsewhere;
+pub use super::agreed::Agreed;
+// These items have moved, and programs may still name them here.
+#[doc(hidden)]
+pub use crate::coordinator::{accept_moved::accept, query::pipeline::run_here};
 
 #[derive(Debug, Serialize, Deserialize)]
-struct MovedStatement {
-    agreed: Agreed,
-    principal: Principal,
-    gateway: String,
-    claims: Claims,
-    /// With the time that is left.
-    options: SessionOptions,
-    /// With the queries of views in their place.
-    sql: String,
+pub(in crate::coordinator) struct MovedStatement {
+    pub agreed: Agreed,
+    pub principal: Principal,
+    pub gateway: String,
+    pub claims: Claims,
+    /// The timeout in these options is the time that is left.
+    pub options: SessionOptions,
+    /// The text with the queries of views in their place.
+    pub sql: String,
     /// Schema and batch in Arrow IPC.
-    parameters: Option<(Vec<u8>, Vec<u8>)>,
+    pub parameters: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Request for MovedStatement {
@@ -46,30 +48,10 @@ impl Request for MovedStatement {
     const FRAME: FrameKind = FrameKind::Request;
 }
 
-/// What both coordinators must have decided and planned alike.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Agreed {
-    pub query: QueryId,
-    tables: Vec<TableName>,
-    obligations: Vec<TableObligation>,
-    columns: WireSchema,
-    /// The versions that the client's coordinator has pinned.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    versions: Vec<(TableName, String)>,
-}
-
-impl Agreed {
-    fn of(query: &Query, Prepared { grant, plan, .. }: &Prepared) -> Self {
-        let versions = query.pins.lock().list_versions();
-        let (tables, obligations) = (grant.tables().to_vec(), grant.obligations().to_vec());
-        Self { query: grant.query(), tables, obligations, columns: WireSchema(plan.schema()), versions }
-    }
-}
-
 /// How the run has ended, and what it has used.
 #[derive(Debug, Serialize, Deserialize)]
-struct Report {
-    error: Option<MeshError>,
-    usage: Usage,
-    sources: Vec<SourceRead>,
+pub(in crate::coordinator) struct Report {
+    pub error: Option<MeshError>,
+    pub usage: Usage,
+    pub sources: Vec<SourceRead>,
 }

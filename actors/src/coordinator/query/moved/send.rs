@@ -23,11 +23,11 @@ use crate::{
     coordinator::{
         circuits::Condition,
         edges::candidates,
-        query::{execute::refused, partial, planning::Prepared, restart::Restarts, state::Query},
+        query::{partial, prepared::Prepared, run::RunInputs, state::Query},
         replay_buffer::{
             ReplayBuffer,
             check::Verified,
-            core::{BufferedBatch, Buffering},
+            core::{BufferedBatch, Buffering, Refusal},
         },
         subquery::core::Rule,
     },
@@ -43,9 +43,14 @@ const ATTEMPT: u32 = 1;
 
 /// The result of the statement from another coordinator. `None` if it is to run here: no other is better placed, or
 /// that one has declined or was lost.
-pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restarts) -> Option<Result<BatchStream>> {
-    let source = prepared.plan.largest_source().filter(|_| restarts.run() == 1 && query.moved.is_none())?;
-    // Some of these show what only this node knows.
+pub(in crate::coordinator::query) async fn run_elsewhere(inputs: RunInputs<'_>) -> Option<Result<BatchStream>> {
+    let RunInputs { query, prepared, pins, restarts, .. } = inputs;
+    let source = prepared.plan.largest_source()?;
+    // A statement moves only for its first run, and the snapshots of a transaction stay here.
+    if restarts.run() > 1 || query.moved.is_some() || pins.transaction.is_some() {
+        return None;
+    }
+    // Some system tables show what only this node knows.
     if prepared.grant.tables().iter().any(|table| system_catalog::schema_of(table).is_some()) {
         return None;
     }
@@ -54,19 +59,19 @@ pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restar
         return None;
     }
     // An older node would ignore the zone, and lacks the functions that translations use.
-    let (options, level) = (&query.session.options, query.ctx().mesh.state().level);
+    let options = &query.session.options;
+    let level = query.ctx().mesh.state().level;
     if options.time_zone.is_some() && level < Level::TIME_ZONES || !options.dialect.is_native() && level < Level::AGENTS
     {
         return None;
     }
-    // The snapshots of a transaction stay here.
-    let node = beside(query, source).filter(|_| query.pins.lock().transaction.is_none())?;
+    let node = beside(query, source)?;
     let entry = query.coordinator.history.attempt(describe_move(query, prepared, source, node));
-    let (buffer, rows) = ReplayBuffer::new(Buffering::Spool, &query.room, None, |_| ());
+    let (buffer, rows) = ReplayBuffer::new(Buffering::Spool, &query.runs.room, None, |_| ());
     let report = tokio::select! {
         biased;
         lost = node_lost(query.ctx(), node) => Err(lost),
-        report = call(query, prepared, node, &buffer) => report,
+        report = call(inputs, node, &buffer) => report,
     };
     let error = match report.map(|report| account(query, node, report)) {
         Ok(Ok(())) => {
@@ -81,12 +86,12 @@ pub async fn run_elsewhere(query: &Query, prepared: &Prepared, restarts: &Restar
             entry.failed(&error);
             return None;
         }
-        Err(error) => query.lost.record_loss(&query.ctx().mesh, node, error.at_node(node)).await,
+        Err(error) => query.runs.lost.record_loss(&query.ctx().mesh, node, error.at_node(node)).await,
         Ok(Err(error)) => error,
     };
     entry.failed(&error);
     query.history.restarted();
-    query.meter.read_again();
+    query.runs.meter.read_again();
     None
 }
 
@@ -110,15 +115,16 @@ fn is_final(error: &MeshError) -> bool {
 
 /// Counts what the other coordinator has used as the statement's own. Returns how its run has ended.
 fn account(query: &Query, node: NodeId, Report { error, usage, sources }: Report) -> Result<()> {
-    query.read_elsewhere.lock().insert(node, sources);
-    query.meter.source_worked(Duration::from_millis(usage.source_ms));
-    query.meter.computed(Duration::from_millis(usage.cpu_ms));
-    let within_budget = query.meter.scanned(usage.rows_scanned, usage.bytes_scanned);
+    query.runs.read_elsewhere.lock().insert(node, sources);
+    query.runs.meter.source_worked(Duration::from_millis(usage.source_ms));
+    query.runs.meter.computed(Duration::from_millis(usage.cpu_ms));
+    let within_budget = query.runs.meter.scanned(usage.rows_scanned, usage.bytes_scanned);
     error.map_or(within_budget, Err)
 }
 
-async fn call(query: &Query, prepared: &Prepared, node: NodeId, buffer: &ReplayBuffer) -> Result<Report> {
-    let request = request(query, prepared)?.encode()?;
+async fn call(inputs: RunInputs<'_>, node: NodeId, buffer: &ReplayBuffer) -> Result<Report> {
+    let query = inputs.query;
+    let request = request(inputs)?.encode()?;
     let (send, recv) = query.ctx().mesh.open(node, StreamTag::Statement).await?;
     let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv));
     writer.write_frame(MovedStatement::FRAME, request.into()).await?;
@@ -128,13 +134,15 @@ async fn call(query: &Query, prepared: &Prepared, node: NodeId, buffer: &ReplayB
     loop {
         match reader.read_frame().await? {
             Some((FrameKind::Batch, payload)) => {
-                let batch = BufferedBatch::new(decoder.batch(payload)?, &query.digests);
-                buffer.push(ATTEMPT, batch).await.map_err(refused)?;
+                let batch = BufferedBatch::new(decoder.batch(payload)?, &query.runs.digests);
+                buffer.push(ATTEMPT, batch).await.map_err(Refusal::into_error)?;
             }
             Some((FrameKind::Trailer, payload)) => {
                 let report: Report = wire::decode(&payload, SMALL_BYTES_MAX)?;
                 if report.error.is_none() {
-                    buffer.complete(Verified::in_process(ATTEMPT, report.usage.rows_returned)).map_err(refused)?;
+                    buffer
+                        .complete(Verified::in_process(ATTEMPT, report.usage.rows_returned))
+                        .map_err(Refusal::into_error)?;
                 }
                 return Ok(report);
             }
@@ -143,18 +151,19 @@ async fn call(query: &Query, prepared: &Prepared, node: NodeId, buffer: &ReplayB
     }
 }
 
-fn request(query: &Query, prepared: &Prepared) -> Result<MovedStatement> {
+fn request(inputs: RunInputs<'_>) -> Result<MovedStatement> {
+    let RunInputs { query, prepared, pins, span, .. } = inputs;
     let encoded = |values: &RecordBatch| -> Result<_> {
         let mut encoder = Encoder::new(values.schema(), Compression::None)?;
         Ok((encoder.schema()?, encoder.batch(values)?))
     };
     let timeout = Some(query.deadline.saturating_duration_since(Instant::now()));
     Ok(MovedStatement {
-        agreed: Agreed::of(query, prepared),
+        agreed: Agreed::new(prepared, pins.list_versions()),
         principal: query.session.principal.clone(),
         gateway: query.session.gateway.to_string(),
         claims: query.session.claims.clone(),
-        options: SessionOptions { timeout, trace: *query.step_span.lock(), ..query.session.options.for_planning() },
+        options: SessionOptions { timeout, trace: span, ..query.session.options.for_planning() },
         sql: prepared.references.statement.text().to_owned(),
         parameters: query.parameters.as_ref().map(encoded).transpose()?,
     })

@@ -13,7 +13,6 @@ use greylag_protocol::{
     frame::FrameKind,
     ipc::{Decoder, Encoder},
     request::Request,
-    resume::ResumePoint,
     state::Role,
     statement::Session,
 };
@@ -23,24 +22,16 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Agreed, MovedStatement, Report};
-use crate::{
-    NodeCtx,
-    coordinator::{
-        query::{
-            audit::sources_read,
-            cost, execute, pipeline,
-            planning::{self, Planned},
-            restart::{Restarts, RunFailure, reject_unrepeatable},
-            start,
-            state::{Query, StatementRequest},
-            tables,
-        },
-        statements::{Statements, TIMEOUT_MAX},
+use super::{
+    TIMEOUT_MAX,
+    query::{
+        StatementRequest,
+        moved::{MovedStatement, Report},
+        sources_read, start,
     },
-    exchange::compression,
-    task::computed,
+    statements::Statements,
 };
+use crate::{NodeCtx, exchange::compression, task::computed};
 
 /// Longest time between a stream's tag and the end of its request.
 const REQUEST_MAX: Duration = Duration::from_secs(5);
@@ -54,7 +45,8 @@ pub async fn accept(ctx: Arc<NodeCtx>, streams: Arc<Mutex<mpsc::Receiver<Incomin
             FrameWriter::new(incoming.send).reset(ErrorCode::QueueFull);
             continue;
         }
-        let (ctx, work) = (ctx.clone(), serve(ctx.clone(), incoming));
+        let work = serve(ctx.clone(), incoming);
+        let ctx = ctx.clone();
         serving.spawn(async move { computed(&ctx.computing, Cores::Shared, "a moved statement", (), work).await });
     }
     ctx.stopping.cancelled().await;
@@ -90,7 +82,9 @@ async fn answer(ctx: &Arc<NodeCtx>, peer: NodeId, mut reader: FrameReader, write
     let parameters = parameters.map(|(schema, values)| Decoder::new(&schema)?.batch(values.into())).transpose()?;
     let (coordinator, request) = Statements::new(ctx.clone()).request(&session, &sql, parameters).await?;
     let started = start(&coordinator, StatementRequest { moved: Some(agreed), ..request }, None).await;
-    let (meter, mut running) = started.map(|(query, running)| (query.meter.clone(), running))?;
+    let (query, mut running) = started?;
+    let meter = query.runs.meter.clone();
+    drop(query);
     let mut encoder = Encoder::new(running.schema, compression(ctx, peer))?;
     writer.write_frame(FrameKind::Schema, encoder.schema()?.into()).await?;
     let error = loop {
@@ -102,31 +96,4 @@ async fn answer(ctx: &Arc<NodeCtx>, peer: NodeId, mut reader: FrameReader, write
     };
     let sources = sources_read(&coordinator.history, running.query, &[]);
     writer.send(FrameKind::Trailer, &Report { error, usage: meter.usage(), sources }).await
-}
-
-/// The steps of an admitted statement of another coordinator. It runs once: that coordinator repeats it if need be.
-pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
-    let restarts = Restarts::after(ResumePoint::default());
-    let tables = tables::resolve(&query, None).await?;
-    query.pins.lock().adopt_versions(agreed.versions.clone());
-    let authorized = pipeline::authorize(&query, tables, &restarts, !agreed.versions.is_empty()).await?;
-    let prepared = match planning::plan(&query, authorized, &restarts, Cores::All).await? {
-        Planned::Ready(prepared) if !prepared.plan.is_distributed() && Agreed::of(&query, &prepared) == agreed => {
-            prepared
-        }
-        _ => return Err(MeshError::new(ErrorCode::StaleDecision, "this coordinator knows other policies or tables")),
-    };
-    cost::check(&query, &prepared).await?;
-    query.announce(&prepared)?;
-    execute::run(&query, &prepared, None, &restarts).await.map_err(|failure| match failure {
-        RunFailure::Lost { cause, .. } => MeshError { code: ErrorCode::SubqueryLost, ..cause },
-        RunFailure::NoSnapshot(error)
-        | RunFailure::OutOfMemory(error)
-        | RunFailure::StagesOutOfMemory(error)
-        | RunFailure::NoDisk(error)
-        | RunFailure::Failed(error) => error,
-        // The client's coordinator repeats it.
-        RunFailure::CommonTables(error) => MeshError { code: ErrorCode::SubqueryLost, ..error },
-        RunFailure::Unrepeatable => reject_unrepeatable(),
-    })
 }

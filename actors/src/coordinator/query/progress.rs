@@ -1,0 +1,63 @@
+//! What the steps of a statement have found so far. The pipeline owns it, and lends each step the parts that it needs,
+//! so nothing here is locked. It moves with the statement when that changes its threads.
+
+use std::sync::Arc;
+
+use greylag_cluster::environment::Cores;
+use greylag_protocol::dialect::Translation;
+
+use super::{
+    partial::Omissions,
+    pins::Pins,
+    prepared::{Authorized, Prepared},
+    quota::ChargeAccount,
+    restart::Restarts,
+    state::Query,
+};
+use crate::{audit::UnderWay, ports::planner::ParsedStatement, result_cache::Miss};
+
+pub(super) struct Progress {
+    /// The cores that the steps run on.
+    pub cores: Cores,
+    /// Where the statement goes on, if it has been interrupted for more cores.
+    pub postponed: Option<Postponed>,
+    /// The statement's entry among the running ones of the audit log.
+    pub under_way: Option<Arc<UnderWay>>,
+    /// The plan that a description has left. Its versions are not pinned yet.
+    pub described: Option<Prepared>,
+    /// Set once a statement of another dialect has been translated.
+    pub translation: Option<Arc<Translation>>,
+    /// Set once the text has been parsed.
+    pub statement: Option<Arc<dyn ParsedStatement>>,
+    pub pins: Pins,
+    pub omissions: Omissions,
+    /// Set if the result is to be kept in the result cache.
+    pub miss: Option<Miss>,
+    /// Set once credits are reserved. A statement that is planned again keeps its account.
+    pub account: Option<ChargeAccount>,
+    pub restarts: Restarts,
+}
+
+/// A step that needs more cores than the statement had.
+pub(super) enum Postponed {
+    Planning(Authorized),
+    Execution(Prepared),
+}
+
+impl Progress {
+    pub(super) fn new(query: &Query, cores: Cores, described: Option<Prepared>) -> Self {
+        Self {
+            cores,
+            postponed: None,
+            under_way: None,
+            statement: described.as_ref().map(|described| described.references.statement.clone()),
+            described,
+            translation: None,
+            pins: Pins::default(),
+            omissions: Omissions::default(),
+            miss: None,
+            account: None,
+            restarts: Restarts::after(query.resumes_after()),
+        }
+    }
+}
