@@ -15,6 +15,8 @@ mod imports;
 #[cfg(test)]
 mod lints;
 #[cfg(test)]
+mod modules;
+#[cfg(test)]
 mod purity;
 #[cfg(test)]
 mod shape;
