@@ -59,6 +59,9 @@ fn may_quote(code: ErrorCode) -> bool {
 
 /// Replaces each literal by `?` in SQL that Greylag itself has written. All of its writers double a quote within
 /// quotes.
+///
+/// The protocol's `Tokens` cannot do this: it does not know MySQL's backticks, so an apostrophe in a column's name would
+/// start a string, and the next value would be shown as words.
 pub fn without_values(sql: &str) -> String {
     let mut out = String::with_capacity(sql.len());
     let mut rest = sql.char_indices().peekable();

@@ -230,7 +230,7 @@ async fn begin_call(
 
 fn reject_reply(request: &str, source: &SourceName, edge: NodeId) -> MeshError {
     let message = format!("the edge returned an unexpected reply to `{request}`");
-    MeshError::new(ErrorCode::MalformedFrame, message).of_source(source.clone()).at_node(edge)
+    MeshError::malformed_frame(message).of_source(source.clone()).at_node(edge)
 }
 
 /// Sends a request that has one reply to the edge of another node.
@@ -248,7 +248,7 @@ async fn call_edge(
     };
     let late = || {
         let message = format!("the edge did not reply within {} ms", within.as_millis());
-        MeshError::new(ErrorCode::SourceUnreachable, message)
+        MeshError::source_unreachable(message)
     };
     let outcome = timeout_at(Instant::now() + within, call).await.unwrap_or_else(|_| Err(late()));
     outcome.map_err(|error: MeshError| error.of_source(source.clone()).at_node(edge))

@@ -209,10 +209,7 @@ impl Coordinator {
         let found = match self.running.lock().get(&query) {
             Some(found) if found.owner.admits(principal) => found.query.upgrade(),
             Some(_) => {
-                return Err(MeshError::new(
-                    ErrorCode::Denied,
-                    "only an admin may cancel another principal's statement",
-                ));
+                return Err(MeshError::denied("only an admin may cancel another principal's statement"));
             }
             None => None,
         };
@@ -242,7 +239,7 @@ impl Coordinator {
         let stopped: Vec<Arc<Query>> = stopped.filter_map(|running| running.query.upgrade()).collect();
         drop(running);
         for query in stopped {
-            let revoked = MeshError::new(ErrorCode::Unauthenticated, "the credential has been revoked");
+            let revoked = MeshError::unauthenticated("the credential has been revoked");
             query.end(Ending::Cancelled(revoked));
         }
     }

@@ -56,7 +56,7 @@ impl Statements {
     ) -> Result<(Arc<Coordinator>, StatementRequest)> {
         if sql.len() > SQL_BYTES_MAX {
             let message = format!("a statement of {} bytes is over the limit of {SQL_BYTES_MAX}", sql.len());
-            return Err(MeshError::new(ErrorCode::Syntax, message));
+            return Err(MeshError::syntax(message));
         }
         self.check_stays()?;
         self.check_ticket_options(&session.options)?;

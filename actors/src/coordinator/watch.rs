@@ -128,7 +128,7 @@ impl Watch {
     async fn run(&self) -> Result<RecordBatch> {
         let (coordinator, ctx) = (&self.coordinator, &self.coordinator.ctx);
         if !credential_holds(ctx, &self.session.principal) {
-            return Err(MeshError::new(ErrorCode::Unauthenticated, "the credential has been revoked"));
+            return Err(MeshError::unauthenticated("the credential has been revoked"));
         }
         let late = |_| MeshError::new(ErrorCode::QueueFull, "a watched statement has waited for too long");
         let until = Instant::now() + RUN_MAX;
@@ -203,7 +203,7 @@ async fn result(
     findings.lock().references = Some(references.clone());
     if let Some(table) = references.tables.iter().find(|table| table.source != RESERVED_NAMES[0]) {
         let message = format!("only system tables can be watched, and `{table}` is none");
-        return Err(MeshError::new(ErrorCode::Unsupported, message));
+        return Err(MeshError::unsupported(message));
     }
     let grant = match decide(ctx, &decision::request(query, session, &references)?).await? {
         Decided::Permitted(grant) => grant,
@@ -222,7 +222,7 @@ async fn result(
         bytes += batch_bytes(&batch);
         if bytes > BYTES_MAX {
             let message = format!("a watched result can have at most {BYTES_MAX} bytes: select fewer columns or rows");
-            return Err(MeshError::new(ErrorCode::Unsupported, message));
+            return Err(MeshError::unsupported(message));
         }
         batches.push(batch);
     }

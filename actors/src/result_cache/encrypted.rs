@@ -13,7 +13,7 @@ use greylag_cluster::{
     Mesh,
     cipher::{Cipher, KEY_BYTES_MIN},
 };
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{ErrorCode, MeshError, Result, duration::DAY_MS};
 use parking_lot::Mutex;
 use ring::hmac;
 use tokio::{
@@ -36,7 +36,6 @@ const ENTRY_BYTES_MIN: usize = 128 << 10;
 const ENTRY_BYTES_MAX: u64 = 16 << 20;
 /// The most objects that are deleted at a time.
 const DELETIONS_MAX: usize = 8;
-const DAY_MS: u64 = 86_400_000;
 
 pub(super) struct EncryptedTiers {
     mesh: Mesh,
@@ -85,7 +84,7 @@ impl EncryptedTiers {
     pub(super) async fn open(parts: CacheParts, mesh: Mesh) -> Result<Option<Self>> {
         if parts.key.as_ref().is_some_and(|key| key.len() < KEY_BYTES_MIN) {
             let message = format!("`cache.key` must have at least {KEY_BYTES_MIN} bytes");
-            return Err(MeshError::new(ErrorCode::InvalidConfig, message));
+            return Err(MeshError::invalid_config(message));
         }
         let mut disk = None;
         if parts.config.disk_bytes_max > 0 {

@@ -147,7 +147,7 @@ impl CatalogCore {
                 }
                 (None, None) => {
                     view.pending.insert(name.clone());
-                    let reason = MeshError::new(ErrorCode::SourceUnreachable, "it has not listed its tables yet");
+                    let reason = MeshError::source_unreachable("it has not listed its tables yet");
                     catalog.unavailable.insert(name.clone(), reason.of_source(name.clone()));
                 }
             }

@@ -111,7 +111,7 @@ pub fn watched(ctx: &Arc<NodeCtx>, session: &Session, access: Arc<ResultAccess>,
             let batch = batches.next().await?;
             let now = ctx.mesh.state().governance.decided_since;
             let refusal = if !credential_holds(&ctx, &principal) {
-                Some(MeshError::new(ErrorCode::Unauthenticated, "the credential has been revoked"))
+                Some(MeshError::unauthenticated("the credential has been revoked"))
             } else if now == since {
                 None
             } else {

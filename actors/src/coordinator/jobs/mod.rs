@@ -89,7 +89,7 @@ impl Jobs {
         if let Some(known) = all.get(&id) {
             return match known.owner.is(principal) {
                 true => Ok(known.job.clone()),
-                false => Err(MeshError::new(ErrorCode::Denied, "the job belongs to another principal")),
+                false => Err(MeshError::denied("the job belongs to another principal")),
             };
         }
         // No principal can take all places: one that has its share gives up a finished job of its own.

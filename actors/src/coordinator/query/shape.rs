@@ -1,5 +1,6 @@
 //! The shape of a statement's text: SQL's own words and signs, in one pass over the bytes and without recursion. It is
-//! noted before the text is parsed.
+//! noted before the text is parsed. The protocol's `Tokens` would allocate for every word and string, and does not know
+//! backticks.
 //!
 //! INVARIANT: of the text nothing is kept but SQL's own words and signs. In a text that cannot be parsed anything else
 //! may be a value.

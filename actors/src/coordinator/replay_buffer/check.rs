@@ -45,7 +45,7 @@ impl StreamCheck {
         if rows == 0 || rows > self.batch_rows {
             let message =
                 format!("batch {} of attempt {} has an invalid number of rows: {rows}", self.batches + 1, self.attempt);
-            return Err(MeshError::new(ErrorCode::MalformedFrame, message));
+            return Err(MeshError::malformed_frame(message));
         }
         self.batches += 1;
         self.rows += rows;

@@ -230,7 +230,7 @@ async fn receive(arguments: &AttemptArguments, entry: &AttemptEntry, reader: &mu
         let reply: EdgeReply = reader.recv(FrameKind::Reply).await?;
         let EdgeReply::Began { snapshot, after_key: after } = reply else {
             let message = "an edge began the answer to a sub-query with something else";
-            return Err(MeshError::new(ErrorCode::MalformedFrame, message).into());
+            return Err(MeshError::malformed_frame(message).into());
         };
         after_key = after;
         began(arguments, entry, snapshot, after);
@@ -263,7 +263,7 @@ async fn receive(arguments: &AttemptArguments, entry: &AttemptEntry, reader: &mu
             }
             Some((kind, _)) => {
                 let message = format!("a {kind:?} frame came among the batches of an edge");
-                return Err(MeshError::new(ErrorCode::MalformedFrame, message).into());
+                return Err(MeshError::malformed_frame(message).into());
             }
             None => return Err(check.truncated().into()),
         }
@@ -284,12 +284,12 @@ fn same_columns(desired: &SchemaRef, got: &SchemaRef) -> Result<()> {
     if columns(desired) == columns(got) {
         return Ok(());
     }
-    Err(MeshError::new(ErrorCode::MalformedFrame, "an edge answered with other columns than it was asked for"))
+    Err(MeshError::malformed_frame("an edge answered with other columns than it was asked for"))
 }
 
 /// The batch under the plan's own schema, metadata included.
 fn under(schema: &SchemaRef, batch: RecordBatch) -> Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     RecordBatch::try_new_with_options(schema.clone(), batch.columns().to_vec(), &options)
-        .map_err(|error| MeshError::new(ErrorCode::MalformedFrame, format!("an edge's batch does not fit: {error}")))
+        .map_err(|error| MeshError::malformed_frame(format!("an edge's batch does not fit: {error}")))
 }
