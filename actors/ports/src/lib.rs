@@ -13,6 +13,7 @@ pub mod edge;
 mod edge_directory;
 mod grant;
 pub mod history;
+pub mod logical_type;
 pub mod planner;
 pub mod postgres_catalog;
 pub mod stop;

@@ -4,6 +4,22 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use greylag_config::{AdbcDriver, Egress, NodeConfig, Sources};
+use greylag_connectors_base::{
+    options::did_you_mean,
+    secrets::{check_references, resolve_options},
+};
+use greylag_connectors_databases::{
+    adbc::{self, AdbcConnector},
+    flight_sql::{self, FlightSqlConnector},
+    mysql::{self, MySqlConnector},
+    postgres::{self, PostgresConnector},
+    sqlite::{self, SqliteConnector},
+};
+use greylag_connectors_files as files;
+use greylag_connectors_files::{
+    FilesConnector,
+    rest::{self, RestConnector},
+};
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
 use greylag_ports::{
@@ -15,19 +31,7 @@ use greylag_protocol::{
     state::{SourceSpec, Trigger},
 };
 
-use crate::{
-    adbc::{self, AdbcConnector},
-    files::FilesConnector,
-    flight_sql::{self, FlightSqlConnector},
-    metered::Metered,
-    mysql::{self, MySqlConnector},
-    options::did_you_mean,
-    postgres::{self, PostgresConnector},
-    rest::{self, RestConnector},
-    secrets::{check_references, resolve_options},
-    sqlite::{self, SqliteConnector},
-    webhook::Webhook,
-};
+use crate::{metered::Metered, webhook::Webhook};
 
 /// All kinds, in the order shown to users.
 pub const KINDS: [&str; 9] = ["sqlite", "files", "postgres", "mysql", "delta", "iceberg", "rest", "adbc", "flight_sql"];
@@ -82,7 +86,7 @@ impl ConnectorFactory for Connectors {
         check_references(spec)?;
         match spec.kind.as_str() {
             "sqlite" => sqlite::validate(spec),
-            "files" | "delta" | "iceberg" => crate::files::validate(spec),
+            "files" | "delta" | "iceberg" => files::validate(spec),
             "postgres" => postgres::validate(spec),
             "mysql" => mysql::validate(spec),
             "rest" => rest::validate(spec),

@@ -10,6 +10,10 @@ use std::{
 use async_trait::async_trait;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use greylag_config::{Egress, Sources};
+use greylag_connectors_base::{
+    egress::{Origin, check_encryption, translate_request_error},
+    threads::await_io,
+};
 use greylag_ports::edge::Receiver;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
@@ -18,11 +22,6 @@ use greylag_protocol::{
 use reqwest::header::CONTENT_TYPE;
 use ring::hmac;
 use url::Url;
-
-use crate::{
-    egress::{Origin, check_encryption, translate_request_error},
-    files::store::await_io,
-};
 
 const REPLY_MAX: Duration = Duration::from_secs(15);
 const KEY_BYTES_MIN: usize = 24;

@@ -40,6 +40,33 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "greylag-ports",
         ],
     ),
+    ("greylag-connectors-base", &["greylag-features", "greylag-protocol", "greylag-config", "greylag-ports"]),
+    ("greylag-connectors-conformance", &["greylag-features", "greylag-protocol", "greylag-ports"]),
+    (
+        "greylag-connectors-databases",
+        &[
+            "greylag-features",
+            "greylag-macros",
+            "greylag-protocol",
+            "greylag-config",
+            "greylag-ports",
+            "greylag-connectors-base",
+            "greylag-connectors-conformance",
+        ],
+    ),
+    (
+        "greylag-connectors-files",
+        &[
+            "greylag-features",
+            "greylag-macros",
+            "greylag-protocol",
+            "greylag-config",
+            "greylag-ports",
+            "greylag-engine",
+            "greylag-connectors-base",
+            "greylag-connectors-conformance",
+        ],
+    ),
     (
         "greylag-connectors",
         &[
@@ -49,6 +76,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "greylag-config",
             "greylag-ports",
             "greylag-engine",
+            "greylag-connectors-base",
+            "greylag-connectors-conformance",
+            "greylag-connectors-databases",
+            "greylag-connectors-files",
         ],
     ),
     ("greylag-client", &["greylag-protocol"]),
@@ -110,8 +141,14 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 ];
 
 /// Crates in which DataFusion may appear.
-const WITH_DATAFUSION: [&str; 5] =
-    ["greylag-engine", "greylag-connectors", "greylag-demo", "greylag-simulations", "greylag-tests"];
+const WITH_DATAFUSION: [&str; 6] = [
+    "greylag-engine",
+    "greylag-connectors-files",
+    "greylag-connectors",
+    "greylag-demo",
+    "greylag-simulations",
+    "greylag-tests",
+];
 
 /// Third-party crates that only these of our crates may use.
 const ONLY_IN: [(&str, &[&str]); 13] = [
@@ -119,7 +156,7 @@ const ONLY_IN: [(&str, &[&str]); 13] = [
     ("prqlc", &["greylag-dialects"]),
     ("rmcp", &["greylag-gateways"]),
     ("async-graphql", &["greylag-gateways"]),
-    ("iceberg-arrow-ipc", &["greylag-connectors"]),
+    ("iceberg-arrow-ipc", &["greylag-connectors-files"]),
     ("rmp-serde", &["greylag-protocol"]),
     ("bincode", &["greylag-cluster"]),
     ("postcard", &["greylag-protocol", "greylag-cluster"]),
@@ -132,12 +169,16 @@ const ONLY_IN: [(&str, &[&str]); 13] = [
 
 /// The dependencies of each package by name, development dependencies included.
 fn manifests() -> BTreeMap<String, BTreeSet<String>> {
+    read_dependencies(&["dependencies", "dev-dependencies", "build-dependencies"])
+}
+
+/// The dependencies of each package by name, from these sections of its manifest.
+fn read_dependencies(sections: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
     let mut all = BTreeMap::new();
     for file in files("toml").into_iter().filter(|f| f.path.ends_with("Cargo.toml")) {
         let table: toml::Table = file.text.parse().unwrap();
         let Some(package) = table.get("package") else { continue };
         let name = package["name"].as_str().unwrap().to_owned();
-        let sections = ["dependencies", "dev-dependencies", "build-dependencies"];
         let dependencies =
             sections.iter().filter_map(|s| table.get(*s)?.as_table()).flat_map(|t| t.keys().cloned()).collect();
         all.insert(name, dependencies);
@@ -161,6 +202,60 @@ fn ours_import_ours_only_downwards() {
         }
     }
     assert_none("crates may only depend on the crates listed in the import table", breaches);
+}
+
+/// Our crates that Cargo compiles for the tests of `package`, and the third-party crates that their manifests name.
+fn list_compiled_for_tests(package: &str) -> BTreeSet<String> {
+    let libraries = read_dependencies(&["dependencies", "build-dependencies"]);
+    let mut pending: Vec<String> = manifests()[package].iter().cloned().collect();
+    let mut compiled = BTreeSet::new();
+    while let Some(name) = pending.pop() {
+        if compiled.insert(name.clone()) {
+            pending.extend(libraries.get(&name).into_iter().flatten().cloned());
+        }
+    }
+    compiled
+}
+
+#[test]
+fn a_change_to_a_role_compiles_neither_the_engine_nor_the_connectors() {
+    assert!(list_compiled_for_tests("greylag-python").contains("greylag-actors"), "indirect imports are not found");
+    let is_below_roles =
+        |name: &String| name == "greylag-ports" || name == "greylag-engine" || name.starts_with("greylag-connectors");
+    let mut breaches = Vec::new();
+    for name in manifests().into_keys().filter(is_below_roles) {
+        let compiled = list_compiled_for_tests(&name);
+        for upper in ["greylag-actors", "greylag-cluster"] {
+            if compiled.contains(upper) {
+                breaches.push(format!("`{name}` depends on `{upper}`"));
+            }
+        }
+    }
+    assert_none("the ports, the engine and the connectors must not depend on the actors or the cluster", breaches);
+}
+
+#[test]
+fn database_connectors_are_built_and_tested_without_datafusion() {
+    let mut breaches = Vec::new();
+    for name in ["greylag-connectors-base", "greylag-connectors-databases"] {
+        for dependency in list_compiled_for_tests(name) {
+            if dependency.starts_with("datafusion") {
+                breaches.push(format!("`{name}` depends on `{dependency}`"));
+            }
+        }
+    }
+    assert_none("the database connectors and their base must not depend on DataFusion", breaches);
+}
+
+#[test]
+fn the_conformance_suite_is_not_in_the_product() {
+    let mut breaches = Vec::new();
+    for (name, dependencies) in read_dependencies(&["dependencies", "build-dependencies"]) {
+        if dependencies.contains("greylag-connectors-conformance") {
+            breaches.push(name);
+        }
+    }
+    assert_none("the conformance suite replaces the allocator, so it must be a development dependency", breaches);
 }
 
 #[test]

@@ -1,67 +1,12 @@
-//! What a connector says about a logical type, and which operations follow from that.
+//! The operations that follow from what a connector reports about a logical type.
 
-use std::{fmt::Display, mem::discriminant, sync::Arc};
+use std::{fmt::Display, mem::discriminant};
 
-use arrow::datatypes::Field;
 use datafusion::error::DataFusionError;
-use greylag_protocol::{ErrorCode, MeshError, schema::LOGICAL_TYPE_MARK};
-use serde::{Deserialize, Serialize};
+pub use greylag_ports::logical_type::{LogicalType, RangeOf, Rules};
+use greylag_protocol::{ErrorCode, MeshError};
 
 use crate::error::external;
-
-/// The type of a text column, or of the elements of a list of texts.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct LogicalType {
-    /// As the source writes it.
-    pub name: String,
-    pub rules: Rules,
-    /// The schema of its operators in PostgreSQL, if sub-queries can use them.
-    pub operator_schema: Option<String>,
-}
-
-/// How values compare.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Rules {
-    Uuid,
-    /// Its order depends on the release of MariaDB that created the table.
-    MariaDbUuid,
-    /// Labels in their order.
-    Enum(Vec<String>),
-    /// Sorted by the position of the label, but compared as text.
-    MySqlEnum(Vec<String>),
-    /// Sorted as a number with a bit for each label, but compared as text.
-    MySqlSet(Vec<String>),
-    /// `citext`. In a database with the locale `C`, only ASCII has lower case.
-    CaseInsensitive {
-        only_ascii: bool,
-    },
-    /// `inet` and `cidr`.
-    Network {
-        prints_mask: bool,
-    },
-    Range(RangeOf),
-    Jsonb,
-    /// Equal as `jsonb` is, but with an order of its own, and a literal beside it is a JSON string.
-    MySqlJson,
-    /// By length, with 24 hours for a day and 30 days for a month.
-    Interval,
-    /// Dates or numbers in a file that can be read in two ways, so that they have no order. With what to do about it.
-    Ambiguous(String),
-    /// Only the source knows. The type is canonical if equal values have equal texts.
-    Opaque {
-        is_canonical: bool,
-    },
-}
-
-/// The type of a range's bounds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum RangeOf {
-    Integer,
-    Numeric,
-    Date,
-    Timestamp,
-    Timestamptz,
-}
 
 /// What an operation needs to know of two values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,45 +26,26 @@ pub(crate) enum Method {
     SortKey,
 }
 
-impl Rules {
-    /// The rules of a type that every PostgreSQL has.
-    pub fn find_builtin(name: &str) -> Option<Self> {
-        Some(match name {
-            "uuid" => Self::Uuid,
-            "inet" | "cidr" => Self::Network { prints_mask: name == "cidr" },
-            "jsonb" => Self::Jsonb,
-            "int4range" | "int8range" => Self::Range(RangeOf::Integer),
-            "numrange" => Self::Range(RangeOf::Numeric),
-            "daterange" => Self::Range(RangeOf::Date),
-            "tsrange" => Self::Range(RangeOf::Timestamp),
-            "tstzrange" => Self::Range(RangeOf::Timestamptz),
-            _ => return None,
-        })
-    }
+/// The operations that a logical type supports, and the errors for all others.
+pub(crate) trait TypeOperations {
+    /// What to compare for a relation. Returns `None` if the values do not determine the relation.
+    fn find_method(&self, relation: Relation) -> Option<Method>;
+
+    /// Whether values of both types can be compared by the rules of either.
+    fn is_compatible(&self, other: &Self) -> bool;
+
+    /// Whether any expression over the type is a text in the source, as for MySQL's `ENUM`.
+    fn decays_to_text(&self) -> bool;
+
+    /// The error for an operation that the type does not support (GL1005).
+    fn refuse_operation(&self, operation: impl Display) -> DataFusionError;
+
+    /// The error for a text that is no value of the type (GL1008). It omits the text, which may come from a row.
+    fn reject_text(&self) -> DataFusionError;
 }
 
-impl LogicalType {
-    pub fn new(name: impl Into<String>, rules: Rules) -> Self {
-        Self { name: name.into(), rules, operator_schema: None }
-    }
-
-    /// The field as a column of this type.
-    pub fn mark_field(&self, field: Field) -> Field {
-        field.with_metadata([(LOGICAL_TYPE_MARK.to_owned(), self.write_mark())].into())
-    }
-
-    pub(crate) fn write_mark(&self) -> String {
-        serde_json::to_string(self).unwrap_or_default()
-    }
-
-    /// The type of a source's column. One that only a later release knows is opaque.
-    pub fn read_mark(field: &Field) -> Option<Arc<Self>> {
-        let known = serde_json::from_str(field.metadata().get(LOGICAL_TYPE_MARK)?);
-        Some(Arc::new(known.unwrap_or_else(|_| Self::new("unknown", Rules::Opaque { is_canonical: false }))))
-    }
-
-    /// `None` if the values do not tell.
-    pub(crate) fn find_method(&self, relation: Relation) -> Option<Method> {
+impl TypeOperations for LogicalType {
+    fn find_method(&self, relation: Relation) -> Option<Method> {
         use Relation::{Equality, Order};
         match (&self.rules, relation) {
             (Rules::Uuid, _)
@@ -134,8 +60,7 @@ impl LogicalType {
         }
     }
 
-    /// Whether values of both types can be compared by the rules of either.
-    pub(crate) fn is_compatible(&self, other: &Self) -> bool {
+    fn is_compatible(&self, other: &Self) -> bool {
         match (&self.rules, &other.rules) {
             (Rules::Uuid | Rules::MariaDbUuid, Rules::Uuid | Rules::MariaDbUuid)
             | (Rules::Ambiguous(_), Rules::Ambiguous(_))
@@ -148,13 +73,11 @@ impl LogicalType {
         }
     }
 
-    /// Whether any expression over it is a text in the source, as for MySQL's `ENUM`.
-    pub(crate) fn decays_to_text(&self) -> bool {
+    fn decays_to_text(&self) -> bool {
         matches!(self.rules, Rules::MySqlEnum(_) | Rules::MySqlSet(_))
     }
 
-    /// GL1005.
-    pub(crate) fn refuse_operation(&self, operation: impl Display) -> DataFusionError {
+    fn refuse_operation(&self, operation: impl Display) -> DataFusionError {
         let subject = match &self.rules {
             Rules::Ambiguous(advice) => format!("this text, because {advice}"),
             _ => format!("the type `{}`", self.name),
@@ -164,8 +87,7 @@ impl LogicalType {
         external(MeshError::unsupported(message))
     }
 
-    /// GL1008, without the value, which may come from a row.
-    pub(crate) fn reject_text(&self) -> DataFusionError {
+    fn reject_text(&self) -> DataFusionError {
         if matches!(self.rules, Rules::Ambiguous(_)) {
             return self.refuse_operation("a comparison with a date");
         }

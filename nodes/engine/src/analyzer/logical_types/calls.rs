@@ -17,7 +17,7 @@ use super::{
     },
 };
 use crate::{
-    catalog::logical_type::{LogicalType, Method, RangeOf, Relation, Rules},
+    catalog::logical_type::{LogicalType, Method, RangeOf, Relation, Rules, TypeOperations},
     functions::{
         call::Scalar,
         scalar_function, snowflake,

@@ -18,7 +18,7 @@ use super::{
     operands::{Meaning, Scope, read_untyped},
 };
 use crate::{
-    catalog::logical_type::{LogicalType, Rules},
+    catalog::logical_type::{LogicalType, Rules, TypeOperations},
     error::{external, unsupported},
 };
 

@@ -20,7 +20,7 @@ use super::{
     plans::rewrite_plan,
 };
 use crate::{
-    catalog::logical_type::{LogicalType, Method, Relation, Rules},
+    catalog::logical_type::{LogicalType, Method, Relation, Rules, TypeOperations},
     functions::{read_json, scalar_function},
     limits::stop::check,
     trees::rewriter,

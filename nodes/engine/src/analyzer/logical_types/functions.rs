@@ -24,7 +24,8 @@ use datafusion::{
 use greylag_protocol::text::calendar::DAY_NANOS;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::logical_type::{LogicalType, Rules};
+use super::keys::TypeValues;
+use crate::catalog::logical_type::{LogicalType, Rules, TypeOperations};
 
 pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 /// The sort key of an interval: its length in nanoseconds.

@@ -12,10 +12,18 @@ use crate::{
     functions::{json::normalize, network::Network, range::Range},
 };
 
-impl LogicalType {
+/// Reads single values of a logical type.
+pub(crate) trait TypeValues {
     /// A text as the source would print it after reading it, or as it is if that does not matter. `None` if it is no
     /// value of the type.
-    pub(crate) fn read_text<'a>(&self, text: &'a str) -> Option<Cow<'a, str>> {
+    fn read_text<'a>(&self, text: &'a str) -> Option<Cow<'a, str>>;
+
+    /// The sort key of a value. `None` if the text is no value of the type, or the type has no sort keys.
+    fn make_key(&self, text: &str) -> Option<String>;
+}
+
+impl TypeValues for LogicalType {
+    fn read_text<'a>(&self, text: &'a str) -> Option<Cow<'a, str>> {
         match &self.rules {
             Rules::Uuid => read_uuid(text).map(Cow::Owned),
             // MariaDB finds no row for other texts, where PostgreSQL fails.
@@ -34,8 +42,7 @@ impl LogicalType {
         }
     }
 
-    /// `None` if the text is no value of the type, or the type has no sort keys.
-    pub(super) fn make_key(&self, text: &str) -> Option<String> {
+    fn make_key(&self, text: &str) -> Option<String> {
         let position = |labels: &[String], text: &str| labels.iter().position(|label| label == text);
         match &self.rules {
             Rules::Enum(labels) => Some(format!("{:08x}", position(labels, text)?)),

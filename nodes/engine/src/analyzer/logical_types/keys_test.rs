@@ -4,6 +4,7 @@
 
 use proptest::{prelude::*, test_runner::RngSeed};
 
+use super::keys::TypeValues;
 use crate::{
     catalog::logical_type::{LogicalType, Rules},
     functions::number_key::make_number_key,

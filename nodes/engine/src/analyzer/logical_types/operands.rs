@@ -8,8 +8,11 @@ use datafusion::{
     logical_expr::{Expr, ExprSchemable, cast},
 };
 
-use super::functions::{INTERVAL, Operation, find_element};
-use crate::catalog::logical_type::{LogicalType, Method, Relation, Rules};
+use super::{
+    functions::{INTERVAL, Operation, find_element},
+    keys::TypeValues,
+};
+use crate::catalog::logical_type::{LogicalType, Method, Relation, Rules, TypeOperations};
 
 /// What is known of an expression, or of the elements of a list, beyond the Arrow type.
 #[derive(Debug, Clone, Default)]

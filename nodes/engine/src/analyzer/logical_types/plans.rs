@@ -24,7 +24,7 @@ use super::{
 use crate::{
     catalog::{
         SourceTable,
-        logical_type::{LogicalType, Relation, Rules},
+        logical_type::{LogicalType, Relation, Rules, TypeOperations},
     },
     limits::stop::check,
     trees::rewriter,

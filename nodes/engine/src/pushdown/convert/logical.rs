@@ -6,8 +6,8 @@ use greylag_protocol::schema::Dialect;
 
 use super::{BaseColumn, Operand, Pushable, Scope, condition::comparison_op, operand};
 use crate::{
-    analyzer::logical_types::unwrap_comparison,
-    catalog::logical_type::Rules,
+    analyzer::logical_types::{TypeValues, unwrap_comparison},
+    catalog::logical_type::{Rules, TypeOperations},
     pushdown::{
         dialects::{literal, text_of},
         find_capabilities,

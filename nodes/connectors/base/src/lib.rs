@@ -1,0 +1,15 @@
+//! What all connectors share: options, credentials, the pool of connections, TLS, the rules for outgoing requests, and
+//! exact conversions of values. It knows no kind of source, and does not depend on DataFusion.
+
+#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
+
+pub mod conversion;
+pub mod declared;
+pub mod egress;
+pub mod errors;
+pub mod exact;
+pub mod options;
+pub mod pool;
+pub mod secrets;
+pub mod threads;
+pub mod tls;

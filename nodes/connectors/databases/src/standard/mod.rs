@@ -1,0 +1,44 @@
+//! What the connectors share whose sources take standard SQL and return Arrow: ADBC drivers and Flight SQL servers.
+
+pub(crate) mod catalog;
+pub(crate) mod rows;
+pub(crate) mod sql;
+
+use greylag_connectors_base::{errors::shortened, options::OptionReader};
+use greylag_ports::edge::{Options, SECRET_OPTIONS};
+use greylag_protocol::Result;
+
+pub(crate) const OPTIONS: [&str; 7] = ["user", "password", "token", "catalog", "schemas", "quote", "connections_max"];
+
+#[derive(Debug, Clone)]
+pub(crate) struct Settings {
+    pub catalog: Option<String>,
+    /// Empty for all.
+    pub schemas: Vec<String>,
+    /// Around names.
+    pub quote: char,
+    pub connections_max: usize,
+}
+
+impl Settings {
+    pub(crate) fn parse(reader: &OptionReader<'_>) -> Result<Self> {
+        let schemas = reader.text("schemas").into_iter().flat_map(|list| list.split(','));
+        Ok(Self {
+            catalog: reader.text("catalog").map(str::to_owned),
+            schemas: schemas.map(|name| name.trim().to_owned()).collect(),
+            quote: if reader.choice("quote", &["double", "backtick"])? == "double" { '"' } else { '`' },
+            connections_max: reader.number("connections_max", 16, 1..=256)?,
+        })
+    }
+}
+
+/// The first line of another system's message, without the source's credentials.
+pub(crate) fn redact_message(message: &str, options: &Options) -> String {
+    let in_url = options.get("url").and_then(|url| url.rsplit_once('@')?.0.rsplit(':').next());
+    let secrets = SECRET_OPTIONS.iter().filter_map(|key| options.get(*key).map(String::as_str)).chain(in_url);
+    shortened(
+        &secrets
+            .filter(|secret| !secret.is_empty())
+            .fold(message.to_owned(), |text, secret| text.replace(secret, "***")),
+    )
+}

@@ -1,0 +1,75 @@
+//! The packed columns of one table in the node's cache.
+//!
+//! INVARIANT: they belong to the files of one version of the table. A table whose files have changed is a new table
+//! with an empty cache, and nothing of a changed file is read.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use greylag_engine::{CacheKey, Cached, NodeMemory};
+
+use super::packed::Block;
+
+/// Assumed bytes of a packed value.
+const VALUE_BYTES: usize = 4;
+
+/// Position of a file among those of its table.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FileNumber(pub(crate) usize);
+
+/// A file, and the position of a row group in it.
+pub(super) type RowGroup = (FileNumber, usize);
+
+/// One column of a row group.
+pub(super) type Blocks = Arc<Vec<Block>>;
+
+#[derive(Debug)]
+pub(crate) struct TableCache {
+    table: u64,
+    memory: NodeMemory,
+}
+
+impl TableCache {
+    pub(crate) fn new(memory: NodeMemory) -> Self {
+        static TABLES: AtomicU64 = AtomicU64::new(0);
+        Self { table: TABLES.fetch_add(1, Ordering::Relaxed), memory }
+    }
+
+    /// Whether so many values probably fit. A scan of more would displace its own first row groups with its last.
+    pub(super) fn has_room(&self, values: usize) -> bool {
+        values.saturating_mul(VALUE_BYTES) < self.memory.cache_capacity()
+    }
+
+    /// Notes that these columns are read. Returns whether all of them were read before: most that are read once are not
+    /// read again, and packing them would be wasted.
+    pub(super) fn note(&self, group: RowGroup, columns: &[usize]) -> bool {
+        let keys = columns.iter().map(|column| self.key(group, *column));
+        let new: Vec<_> = keys.filter(|key| self.memory.cached(key).is_none()).collect();
+        new.iter().for_each(|key| self.memory.cache(*key, Cached::Read, 0));
+        new.is_empty()
+    }
+
+    pub(super) fn get(&self, group: RowGroup, column: usize) -> Option<Blocks> {
+        match self.memory.cached(&self.key(group, column))? {
+            Cached::Value(blocks) => blocks.downcast().ok(),
+            Cached::Read => None,
+        }
+    }
+
+    pub(super) fn put(&self, group: RowGroup, column: usize, blocks: Blocks) {
+        let bytes = blocks.iter().map(Block::bytes).sum();
+        self.memory.cache(self.key(group, column), Cached::Value(blocks), bytes);
+    }
+
+    fn key(&self, (FileNumber(file), row_group): RowGroup, column: usize) -> CacheKey {
+        CacheKey { table: self.table, file, row_group, column }
+    }
+}
+
+impl Drop for TableCache {
+    fn drop(&mut self) {
+        self.memory.forget(self.table);
+    }
+}

@@ -1,0 +1,117 @@
+//! Scans of Parquet files for the rows with certain keys: those of a join, or one number or date.
+//!
+//! `pruning` leaves out the row groups and pages that cannot have a key. If the keys are spread over all pages, nearly
+//! all the time goes into decompressing values that nobody wants. So `cache` keeps the columns of a row group that is
+//! searched again, in the form of `packed`, from which single rows can be taken. `scan` puts these together.
+//!
+//! INVARIANT: a partition returns all its rows that meet the conditions, in the order of the files, whatever is cached.
+//! It may return others too: DataFusion checks each row again.
+
+mod cache;
+#[cfg(test)]
+mod keyed_test;
+mod packed;
+mod pruning;
+mod scan;
+
+use std::{fmt, sync::Arc};
+
+use datafusion::{
+    catalog::Session,
+    common::{Statistics, tree_node::TreeNodeRecursion},
+    datasource::listing::PartitionedFile,
+    error::Result,
+    execution::{SendableRecordBatchStream, TaskContext},
+    physical_expr::{EquivalenceProperties, PhysicalExpr},
+    physical_plan::{
+        DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
+        execution_plan::{Boundedness, EmissionType},
+        statistics::StatisticsArgs,
+        stream::RecordBatchStreamAdapter,
+    },
+};
+use futures::{StreamExt, TryStreamExt, stream};
+
+use crate::parts;
+
+pub(crate) use self::{
+    cache::{FileNumber, TableCache},
+    scan::KeyedScan,
+};
+
+/// The scan as an operator.
+#[derive(Debug)]
+pub(crate) struct KeyedScanExec {
+    scan: Arc<KeyedScan>,
+    /// By partition.
+    files: Vec<Vec<PartitionedFile>>,
+    statistics: Arc<Statistics>,
+    properties: Arc<PlanProperties>,
+}
+
+impl KeyedScanExec {
+    /// Divides the files among `readers` partitions. The session's other partitions stay empty: DataFusion would fill
+    /// them batch by batch, and the sizes of batches depend on the cache.
+    pub(crate) fn new(
+        state: &dyn Session,
+        scan: KeyedScan,
+        files: &[PartitionedFile],
+        readers: usize,
+        statistics: Statistics,
+    ) -> Self {
+        let partitions = state.config().target_partitions().max(readers);
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new(scan.schema.clone()),
+            Partitioning::UnknownPartitioning(partitions),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        );
+        Self {
+            files: (0..partitions as u64).map(|index| parts::part(files, index, readers as u64)).collect(),
+            statistics: Arc::new(statistics.project(Some(&scan.columns)).to_inexact()),
+            scan: Arc::new(scan),
+            properties: Arc::new(properties),
+        }
+    }
+}
+
+impl DisplayAs for KeyedScanExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for KeyedScanExec {
+    fn name(&self) -> &str {
+        "KeyedScanExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        Ok(self.statistics.clone())
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let (scan, files) = (self.scan.clone(), self.files.get(partition).cloned().unwrap_or_default());
+        let rows = stream::iter(files).then(move |file| scan.clone().read(file, context.clone())).try_flatten();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
+    }
+}

@@ -1,0 +1,253 @@
+//! Reads the rows with certain keys from one file: each row group that may have some from the cache or from the file.
+
+use std::sync::Arc;
+
+use arrow::{
+    array::RecordBatch,
+    datatypes::{DataType, SchemaRef},
+};
+use datafusion::{
+    catalog::Session,
+    common::internal_datafusion_err,
+    datasource::{
+        listing::PartitionedFile,
+        physical_plan::{
+            ParquetFileReaderFactory,
+            parquet::{ParquetAccessPlan, RowGroupAccess, RowGroupAccessPlanFilter},
+        },
+        source::DataSource,
+    },
+    error::Result,
+    execution::{
+        TaskContext,
+        memory_pool::{MemoryConsumer, MemoryReservation},
+    },
+    logical_expr::Expr,
+    physical_expr::PhysicalExpr,
+    physical_plan::metrics::ExecutionPlanMetricsSet,
+};
+use futures::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use greylag_engine::{SearchedKeys, thresholds::CACHED_PAGES_PART_MIN};
+use parquet::{arrow::arrow_reader::statistics::StatisticsConverter, basic::Type, file::metadata::ParquetMetaData};
+
+use super::{
+    cache::{Blocks, FileNumber, TableCache},
+    packed::{Block, can_pack},
+    pruning::prune,
+};
+use crate::parquet_files::{ChargedReaders, ParquetTable};
+
+/// Rows of each block but the last of a row group. Smaller row groups are not cached.
+const BLOCK_ROWS: usize = 8192;
+
+type Batches = BoxStream<'static, Result<RecordBatch>>;
+
+/// What is read of each file.
+#[derive(Debug)]
+pub(crate) struct KeyedScan {
+    /// Of the rows that it returns.
+    pub(super) schema: SchemaRef,
+    /// Their columns, by position in `table`.
+    pub(super) columns: Vec<usize>,
+    table: SchemaRef,
+    /// By position in `schema`; at least one.
+    keys: Vec<(usize, Arc<SearchedKeys>)>,
+    /// All conditions, over the columns of `table`.
+    condition: Arc<dyn PhysicalExpr>,
+    readers: ChargedReaders,
+    /// `None` if the columns cannot be cached.
+    cache: Option<Arc<TableCache>>,
+}
+
+impl KeyedScan {
+    /// `None` if no condition asks for keys.
+    pub(crate) fn of(
+        state: &dyn Session,
+        table: &ParquetTable,
+        columns: Vec<usize>,
+        conditions: &[Expr],
+        readers: &ChargedReaders,
+    ) -> Result<Option<Self>> {
+        let schema = Arc::new(table.schema.project(&columns)?);
+        let keys = conditions.iter().filter_map(SearchedKeys::of_condition).filter_map(|(column, keys)| {
+            let (at, field) = schema.column_with_name(&column.name)?;
+            (field.data_type().is_integer() || *field.data_type() == DataType::Date32).then_some((at, keys))
+        });
+        let keys: Vec<_> = keys.collect();
+        if keys.is_empty() {
+            return Ok(None);
+        }
+        let condition = table.join_conditions(state, conditions)?;
+        let rows = table.statistics.num_rows.get_value().copied().unwrap_or(usize::MAX);
+        let is_packed = schema.fields().iter().all(|field| can_pack(field.data_type()));
+        let cache =
+            (is_packed && table.cache.has_room(rows.saturating_mul(columns.len()))).then(|| table.cache.clone());
+        Ok(Some(Self {
+            schema,
+            columns,
+            table: table.schema.clone(),
+            keys,
+            condition,
+            readers: readers.clone(),
+            cache,
+        }))
+    }
+
+    /// The rows of a file, or of its range.
+    pub(super) async fn read(self: Arc<Self>, file: PartitionedFile, context: Arc<TaskContext>) -> Result<Batches> {
+        let mut reader = self.readers.create_reader(0, file.clone(), None, &ExecutionPlanMetricsSet::new())?;
+        let footer = reader.get_metadata(None).await?;
+        let mut within = RowGroupAccessPlanFilter::new(ParquetAccessPlan::new_all(footer.num_row_groups()));
+        file.range.iter().for_each(|range| within.prune_by_range(footer.row_groups(), range));
+        let mut access = within.build();
+        let leaves = footer.file_metadata().schema_descr();
+        for (at, keys) in &self.keys {
+            // Files of one table may have their columns in any order.
+            let field = self.schema.field(*at);
+            let Some(leaf) = leaves.columns().iter().position(|leaf| leaf.path().parts() == [field.name().as_str()])
+            else {
+                continue;
+            };
+            // The values of a narrower type would be compared with bounds of another type.
+            if leaves.column(leaf).physical_type() == Type::INT32 && field.data_type().primitive_width() == Some(8) {
+                continue;
+            }
+            let column = StatisticsConverter::from_column_index(leaf, field, leaves)?;
+            prune(&mut access, &footer, &column, keys, reader.as_mut()).await?;
+        }
+        let number = file.extensions.get::<FileNumber>().copied();
+        let number = number.ok_or_else(|| internal_datafusion_err!("a file has no number"))?;
+        let file = Arc::new(OpenFile { scan: self, file, number, footer, access, context });
+        Ok(stream::iter(file.steps()).then(move |step| file.clone().rows(step)).try_flatten().boxed())
+    }
+
+    /// The rows of one block that have the keys.
+    fn matching(&self, columns: &[Blocks], block: usize) -> Option<Result<RecordBatch>> {
+        let found = self.keys.iter().map(|(at, keys)| columns[*at][block].find(keys));
+        let rows: Vec<usize> = found.reduce(|one, other| Some(&one? & &other?))??.set_indices().collect();
+        let values = columns.iter().zip(self.schema.fields());
+        let values = values.map(|(blocks, field)| blocks[block].take(&rows, field.data_type()));
+        (!rows.is_empty()).then(|| Ok(RecordBatch::try_new(self.schema.clone(), values.collect::<Result<_, _>>()?)?))
+    }
+}
+
+/// Row groups that are read at a time.
+enum Step {
+    File(Vec<usize>),
+    Cache(usize),
+}
+
+struct OpenFile {
+    scan: Arc<KeyedScan>,
+    file: PartitionedFile,
+    number: FileNumber,
+    footer: Arc<ParquetMetaData>,
+    /// The row groups and pages that may have keys.
+    access: ParquetAccessPlan,
+    context: Arc<TaskContext>,
+}
+
+impl OpenFile {
+    fn steps(&self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for group in self.access.row_group_index_iter() {
+            match steps.last_mut() {
+                _ if self.uses_cache(group) => steps.push(Step::Cache(group)),
+                Some(Step::File(groups)) => groups.push(group),
+                _ => steps.push(Step::File(vec![group])),
+            }
+        }
+        steps
+    }
+
+    /// Whether a row group is cached, or is worth it.
+    fn uses_cache(&self, group: usize) -> bool {
+        let KeyedScan { cache: Some(cache), columns, .. } = self.scan.as_ref() else { return false };
+        let rows = self.footer.row_group(group).num_rows() as usize;
+        match &self.access.inner()[group] {
+            RowGroupAccess::Selection(pages) if (pages.row_count() as f64) < rows as f64 * CACHED_PAGES_PART_MIN => {
+                columns.iter().all(|column| cache.get((self.number, group), *column).is_some())
+            }
+            _ => rows >= BLOCK_ROWS && cache.note((self.number, group), columns),
+        }
+    }
+
+    async fn rows(self: Arc<Self>, step: Step) -> Result<Batches> {
+        let groups = match step {
+            Step::File(groups) => groups,
+            Step::Cache(group) => match self.packed(group).await {
+                Some((columns, charged)) => {
+                    let blocks = 0..columns.first().map_or(0, |blocks| blocks.len());
+                    let batches = blocks.filter_map(move |block| {
+                        let _charged = &charged;
+                        self.scan.matching(&columns, block)
+                    });
+                    return Ok(stream::iter(batches).boxed());
+                }
+                None => vec![group],
+            },
+        };
+        let mut access = ParquetAccessPlan::new_none(self.access.len());
+        groups.into_iter().for_each(|group| access.set(group, self.access.inner()[group].clone()));
+        let batch_rows = self.context.session_config().batch_size();
+        self.decode(access, self.scan.columns.clone(), Some(self.scan.condition.clone()), batch_rows)
+    }
+
+    /// The columns of a row group from the cache, into which missing ones are read. They are charged to the sub-query,
+    /// since the cache may drop them meanwhile. `None` if that fails: reading only the matching rows may succeed, or else
+    /// reports the error.
+    async fn packed(&self, group: usize) -> Option<(Vec<Blocks>, MemoryReservation)> {
+        let cache = self.scan.cache.as_ref()?;
+        let charged = MemoryConsumer::new("cached columns of a Parquet file").register(&self.scan.readers.memory);
+        let mut columns = Vec::new();
+        for column in self.scan.columns.iter().copied() {
+            let blocks = match cache.get((self.number, group), column) {
+                Some(blocks) => blocks,
+                None => {
+                    let blocks = self.pack(group, column, charged.new_empty()).await?;
+                    cache.put((self.number, group), column, blocks.clone());
+                    blocks
+                }
+            };
+            charged.try_grow(blocks.iter().map(Block::bytes).sum()).ok()?;
+            columns.push(blocks);
+        }
+        Some((columns, charged))
+    }
+
+    async fn pack(&self, group: usize, column: usize, charged: MemoryReservation) -> Option<Blocks> {
+        let mut access = ParquetAccessPlan::new_none(self.access.len());
+        access.scan(group);
+        let mut batches = self.decode(access, vec![column], None, BLOCK_ROWS).ok()?;
+        let (mut blocks, mut left) = (Vec::new(), self.footer.row_group(group).num_rows() as usize);
+        while let Some(batch) = batches.try_next().await.ok()? {
+            // The blocks of all columns must have the same rows.
+            let block = Block::of(batch.column(0)).filter(|_| batch.num_rows() == left.min(BLOCK_ROWS))?;
+            charged.try_grow(block.bytes()).ok()?;
+            blocks.push(block);
+            left -= batch.num_rows();
+        }
+        (left == 0).then(|| Arc::new(blocks))
+    }
+
+    /// Has DataFusion read from the file.
+    fn decode(
+        &self,
+        access: ParquetAccessPlan,
+        columns: Vec<usize>,
+        condition: Option<Arc<dyn PhysicalExpr>>,
+        batch_rows: usize,
+    ) -> Result<Batches> {
+        let readers = ChargedReaders { footer: Some(self.footer.clone()), ..self.scan.readers.clone() };
+        let config = readers
+            .configure_scan(&self.scan.table, true, condition)
+            .with_file(self.file.clone().with_extension(access))
+            .with_projection_indices(Some(columns))?
+            .with_batch_size(Some(batch_rows))
+            .build();
+        Ok(config.open(0, self.context.clone())?.boxed())
+    }
+}

@@ -1,0 +1,96 @@
+//! Rewrites DataFusion's expressions over a table to expressions over one of its files, by the rules of
+//! [`conform`](crate::conform).
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, FieldRef, SchemaRef};
+use datafusion::{
+    common::{
+        ScalarValue,
+        tree_node::{Transformed, TransformedResult, TreeNode},
+    },
+    error::Result,
+    logical_expr::{ColumnarValue, Volatility, create_udf},
+    physical_expr::{
+        PhysicalExpr, ScalarFunctionExpr,
+        expressions::{CastExpr, Column, Literal},
+    },
+    physical_expr_adapter::{DefaultPhysicalExprAdapterFactory, PhysicalExprAdapter, PhysicalExprAdapterFactory},
+};
+use greylag_connectors_base::conversion::convert;
+use greylag_protocol::{ErrorCode, MeshError};
+
+use crate::{
+    conform::{find_column, is_plain_cast, list_names},
+    fault::external,
+};
+
+#[derive(Debug)]
+pub(super) struct ConformingFactory;
+
+impl PhysicalExprAdapterFactory for ConformingFactory {
+    fn create(&self, table: SchemaRef, file: SchemaRef) -> Result<Arc<dyn PhysicalExprAdapter>> {
+        let is_same = |(wanted, own): (&FieldRef, &FieldRef)| {
+            wanted.name() == own.name() && wanted.data_type() == own.data_type()
+        };
+        if table.fields().len() >= file.fields().len() && table.fields().iter().zip(file.fields()).all(is_same) {
+            return DefaultPhysicalExprAdapterFactory.create(table, file);
+        }
+        Ok(Arc::new(Conforming { names: (list_names(table.fields()), list_names(file.fields())), table, file }))
+    }
+}
+
+#[derive(Debug)]
+struct Conforming {
+    table: SchemaRef,
+    file: SchemaRef,
+    /// Of both.
+    names: (Vec<String>, Vec<String>),
+}
+
+impl PhysicalExprAdapter for Conforming {
+    fn rewrite(&self, expr: Arc<dyn PhysicalExpr>) -> Result<Arc<dyn PhysicalExpr>> {
+        let rewritten = expr.transform_up(|expr| match expr.downcast_ref::<Column>() {
+            Some(column) => self.read_column(column.name()).map(Transformed::yes),
+            None => Ok(Transformed::no(expr)),
+        });
+        rewritten.data()
+    }
+}
+
+impl Conforming {
+    fn read_column(&self, name: &str) -> Result<Arc<dyn PhysicalExpr>> {
+        let wanted = &self.table.fields()[self.table.index_of(name)?];
+        let Some(at) = find_column(name, &self.names.0, &self.names.1) else {
+            return Ok(Arc::new(Literal::new(ScalarValue::try_new_null(wanted.data_type())?)));
+        };
+        let (own, to) = (self.file.field(at), wanted.data_type());
+        let column = Arc::new(Column::new(own.name(), at));
+        Ok(match own.data_type() {
+            from if from == to => column,
+            // DataFusion can skip row groups through a cast.
+            from if is_plain_cast(from, to) => Arc::new(CastExpr::new(column, to.clone(), None)),
+            from => Arc::new(call_conversion(column, from, wanted)),
+        })
+    }
+}
+
+fn call_conversion(column: Arc<dyn PhysicalExpr>, from: &DataType, wanted: &FieldRef) -> ScalarFunctionExpr {
+    let field = wanted.clone();
+    let function = move |arguments: &[ColumnarValue]| {
+        let converted = convert(&ColumnarValue::values_to_arrays(arguments)?[0], field.data_type()).map_err(|_| {
+            let message =
+                format!("a file has a value in column `{}` that `{}` cannot hold", field.name(), field.data_type());
+            external(MeshError::new(ErrorCode::ValueOutOfRange, message))
+        });
+        converted.map(ColumnarValue::Array)
+    };
+    let function = create_udf(
+        "conform",
+        vec![from.clone()],
+        wanted.data_type().clone(),
+        Volatility::Immutable,
+        Arc::new(function),
+    );
+    ScalarFunctionExpr::new("conform", Arc::new(function), vec![column], wanted.clone(), Arc::default())
+}

@@ -1,0 +1,233 @@
+//! Describes a table of Parquet files from their footers: columns, types, rows.
+
+use std::sync::Arc;
+
+use arrow::datatypes::{DataType, Field, IntervalUnit, Schema, SchemaRef, TimeUnit};
+use datafusion::{
+    common::{ColumnStatistics, ScalarValue, Statistics, stats::Precision},
+    datasource::physical_plan::parquet::{Int96Coercer, metadata::DFParquetMetadata},
+};
+use greylag_connectors_base::{conversion::simplify_field, errors::refused};
+use greylag_engine::number;
+use greylag_protocol::{ErrorCode, MeshError, Result, schema::RowGroups};
+use parquet::{
+    arrow::{arrow_reader::statistics::StatisticsConverter, parquet_to_arrow_schema},
+    basic::{ConvertedType, LogicalType},
+    file::metadata::ParquetMetaData,
+    schema::types::SchemaDescriptor,
+};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::{
+    ParquetTable,
+    dictionary::distinct,
+    footer::report_damage,
+    footprint::{Bytes, Footprint},
+};
+use crate::{
+    Context,
+    conform::{find_column, list_names, list_spellings, unite_names, unite_types},
+    layout::Member,
+    partitions::{Partitions, parse_path},
+    table::{Meaning, Table},
+};
+
+/// The columns of a file. Equal files share them.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Columns {
+    schema: SchemaRef,
+    names: Vec<String>,
+    meanings: Vec<Meaning>,
+}
+
+/// What is kept of a footer.
+#[derive(Debug)]
+pub(crate) struct Summary {
+    pub columns: Arc<Columns>,
+    rows: u64,
+    groups: u64,
+    /// Of positions, sizes and statistics. Copies of the file have the same.
+    pub digest: u128,
+    /// By column.
+    footprint: Vec<Bytes>,
+    /// Columns that have only the value that the path gives them.
+    repeated: Vec<String>,
+    /// By column, with the number of different texts. Kept for a part of the files only.
+    estimates: Option<Vec<(ColumnStatistics, Option<u64>)>>,
+}
+
+/// Blocks.
+pub(crate) fn summarise(context: &Context, file: &Member, keeps_estimates: bool) -> Result<Summary> {
+    let (open, name) = (context.store.open(&file.facts)?, &file.facts.name);
+    let (footer, stated) = open.block_on(context.footers.load(&open, false))?;
+    let (leaves, pairs) = (footer.file_metadata().schema_descr(), footer.file_metadata().key_value_metadata());
+    let read = parquet_to_arrow_schema(leaves, pairs).map_err(|error| report_damage(name, &error))?;
+    let read = Int96Coercer::new(leaves, &read, &TimeUnit::Microsecond).coerce().unwrap_or(read);
+    let columns = describe_columns(&read, &stated);
+    // Readers look columns up by name, and would read the first column for both.
+    if let Some((_, twice)) = columns.names.iter().enumerate().find(|(at, name)| columns.names[..*at].contains(name)) {
+        return Err(refused(format!("`{name}` has the column `{twice}` twice")));
+    }
+    let (mut footprint, mut hasher) = (Footprint::default(), Xxh3::new());
+    footprint.add(&footer);
+    hasher.update(&file.facts.bytes.to_le_bytes());
+    for chunk in footer.row_groups().iter().flat_map(|group| group.columns()) {
+        hasher.update(
+            [chunk.num_values(), chunk.data_page_offset(), chunk.compressed_size()]
+                .map(i64::to_le_bytes)
+                .as_flattened(),
+        );
+        let bounds = chunk.statistics().into_iter().flat_map(|known| [known.min_bytes_opt(), known.max_bytes_opt()]);
+        bounds.flatten().for_each(|bound| hasher.update(bound));
+    }
+    let estimate = || {
+        let known = DFParquetMetadata::statistics_from_parquet_metadata(&footer, &columns.schema).ok()?.to_inexact();
+        Some(
+            known.column_statistics.into_iter().zip(columns.names.iter().map(|name| distinct(&footer, name))).collect(),
+        )
+    };
+    let repeated = parse_path(&file.path)
+        .into_iter()
+        .filter(|(key, value)| has_only(&footer, &read, key, value.as_deref()) == Some(true));
+    Ok(Summary {
+        rows: footer.file_metadata().num_rows().unsigned_abs(),
+        groups: footer.num_row_groups() as u64,
+        digest: hasher.digest128(),
+        footprint: columns.names.iter().map(|name| footprint.of([name.as_str()].into_iter())).collect(),
+        repeated: repeated.map(|(key, _)| key).collect(),
+        estimates: keeps_estimates.then(estimate).flatten(),
+        columns: Arc::new(columns),
+    })
+}
+
+/// The leaves of both schemas are in the same order.
+fn describe_columns(read: &Schema, stated: &SchemaDescriptor) -> Columns {
+    let mut leaves = stated.columns().iter();
+    let columns = read.fields().iter().map(|field| {
+        let mut meaning = Meaning::Plain;
+        let field = simplify_field(field, &mut |_| {
+            let leaf = leaves.next()?;
+            match (leaf.converted_type(), leaf.logical_type_ref()) {
+                (ConvertedType::INTERVAL, _) => return Some(DataType::Interval(IntervalUnit::MonthDayNano)),
+                (ConvertedType::JSON, _) => meaning = Meaning::Json,
+                (_, Some(LogicalType::Uuid)) => meaning = Meaning::Uuid,
+                _ => return None,
+            }
+            Some(DataType::Utf8)
+        });
+        let meaning = if field.data_type().is_nested() { Meaning::Plain } else { meaning };
+        (field, meaning)
+    });
+    let (fields, meanings): (Vec<_>, _) = columns.unzip();
+    Columns { schema: Arc::new(Schema::new(fields)), names: list_names(read.fields()), meanings }
+}
+
+/// Whether the statistics show that all rows have this value in a column.
+fn has_only(footer: &ParquetMetaData, schema: &Schema, column: &str, value: Option<&str>) -> Option<bool> {
+    let converter = StatisticsConverter::try_new(column, schema, footer.file_metadata().schema_descr()).ok()?;
+    let (groups, converter) = (footer.row_groups(), converter.with_missing_null_counts_as_zero(false));
+    let nulls = converter.row_group_null_counts(groups).ok()?;
+    let Some(value) = value else {
+        return Some(nulls.iter().zip(groups).all(|(nulls, group)| nulls == Some(group.num_rows().unsigned_abs())));
+    };
+    let is_value = |bounds: Arc<dyn arrow::array::Array>| {
+        let value = ScalarValue::try_from_string(value.to_owned(), bounds.data_type()).ok();
+        value.is_some() && (0..bounds.len()).all(|at| ScalarValue::try_from_array(&bounds, at).ok() == value)
+    };
+    let (least, greatest) = (converter.row_group_mins(groups).ok()?, converter.row_group_maxes(groups).ok()?);
+    Some(nulls.iter().all(|nulls| nulls == Some(0)) && is_value(least) && is_value(greatest))
+}
+
+type Files = [(Member, Arc<Summary>)];
+
+/// The columns of all files by name. A column that a file lacks is NULL there.
+fn unite_columns(files: &Files, names: &[String]) -> Result<(Vec<Field>, Vec<Meaning>)> {
+    let mut columns: Vec<_> = names.iter().map(|name| (Field::new(name, DataType::Null, false), None)).collect();
+    for (file, summary) in files.chunk_by(|a, b| Arc::ptr_eq(&a.1.columns, &b.1.columns)).map(|alike| &alike[0]) {
+        for (field, meaning) in &mut columns {
+            let Some(at) = find_column(field.name(), names, &summary.columns.names) else {
+                field.set_nullable(true);
+                continue;
+            };
+            let (own, own_meaning) = (summary.columns.schema.field(at), &summary.columns.meanings[at]);
+            let Some(united) = unite_types(field.data_type(), own.data_type()) else {
+                let (name, there, before) = (field.name(), own.data_type(), field.data_type());
+                return Err(refused(format!(
+                    "column `{name}` is `{there}` in `{}` and `{before}` before",
+                    file.facts.name
+                )));
+            };
+            if !own.data_type().is_null() {
+                *meaning = Some(if meaning.as_ref().is_none_or(|known| known == own_meaning) {
+                    own_meaning.clone()
+                } else {
+                    Meaning::Plain
+                });
+            }
+            *field = Field::new(field.name(), united, field.is_nullable() || own.is_nullable());
+        }
+    }
+    Ok(columns.into_iter().map(|(field, meaning)| (field, meaning.unwrap_or_default())).unzip())
+}
+
+pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> Result<Table> {
+    let (types, names) = (&context.settings.types, unite_names(files.iter().map(|(_, of)| &of.columns.names[..])));
+    let (mut fields, meanings) = unite_columns(files, &names)?;
+    let stores = |of: &Arc<Summary>, key: &str| {
+        of.columns.names.iter().any(|name| name.eq_ignore_ascii_case(key))
+            && !of.repeated.iter().any(|name| name == key)
+    };
+    let partitions = Partitions::of_paths((name, types), files, &mut fields, stores)?;
+    if let Some(stray) =
+        types.stray(name, &fields[names.len()..].iter().map(|key| key.name().as_str()).collect::<Vec<_>>())
+    {
+        let message = format!("option `types`: `{name}.{stray}` is in Parquet files, which declare their own types");
+        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+    }
+    let (schema, rows) = (Arc::new(Schema::new(fields)), files.iter().map(|(_, of)| of.rows).sum::<u64>());
+    let (mut footprint, mut hasher) = (Footprint::default(), Xxh3::new());
+    for (_, summary) in files {
+        hasher.update(&summary.digest.to_le_bytes());
+        summary.columns.names.iter().zip(&summary.footprint).for_each(|(name, bytes)| footprint.widen(name, *bytes));
+    }
+    let (statistics, distinct) = merge_estimates(files, &schema, rows);
+    let facts = files.iter().map(|(file, of)| (file.facts.clone(), Some(of.rows)));
+    let mut spellings = list_spellings(&names, files.iter().map(|(_, of)| &of.columns.names[..]));
+    spellings.extend_from_slice(&partitions.spellings);
+    let provider =
+        ParquetTable::new(context, &schema, facts.collect(), partitions, statistics.clone(), footprint.clone());
+    let mut table = Table::new(Arc::new(provider), &schema, &meanings).with_spellings(spellings);
+    for ((native, column), distinct) in table.native.iter_mut().zip(&statistics.column_statistics).zip(distinct) {
+        native.range = column.min_value.get_value().and_then(number).zip(column.max_value.get_value().and_then(number));
+        (native.distinct, native.nulls) = (distinct, column.null_count.get_value().map(|nulls| *nulls as u64));
+    }
+    Ok(Table {
+        rows: Some(rows),
+        bytes: files.iter().map(|(file, _)| file.facts.bytes).sum(),
+        row_groups: Some(RowGroups { count: files.iter().map(|(_, of)| of.groups).sum(), digest: hasher.digest128() }),
+        footprint: Some(footprint),
+        ..table
+    })
+}
+
+/// Estimates for the choice between plans: no result is taken from them, except the number of rows. And for each column
+/// the number of different texts, which the files of one table mostly share.
+fn merge_estimates(files: &Files, schema: &SchemaRef, rows: u64) -> (Statistics, Vec<Option<u64>>) {
+    let mut distinct = vec![Some(0); schema.fields().len()];
+    let of_files = files.iter().filter_map(|(_, summary)| {
+        let (estimates, own) = (summary.estimates.as_ref()?, &summary.columns.schema);
+        let mut known = Statistics::new_unknown(schema).with_num_rows(Precision::Inexact(summary.rows as usize));
+        for (at, field) in schema.fields().iter().enumerate() {
+            let column = own.column_with_name(field.name()).filter(|(_, own)| own.data_type() == field.data_type());
+            let (statistics, texts) =
+                column.map_or((ColumnStatistics::new_unknown(), None), |(at, _)| estimates[at].clone());
+            (known.column_statistics[at], distinct[at]) =
+                (statistics, distinct[at].zip(texts).map(|(most, own)| own.max(most)));
+        }
+        Some(known)
+    });
+    let merged = Statistics::try_merge_iter(&of_files.collect::<Vec<_>>(), schema)
+        .unwrap_or_else(|_| Statistics::new_unknown(schema));
+    distinct.iter_mut().for_each(|texts| *texts = texts.filter(|texts| *texts > 0));
+    (merged.with_num_rows(Precision::Exact(rows as usize)), distinct)
+}

@@ -1,0 +1,175 @@
+//! Reads the footers of Parquet files, repairs what Arrow's reader would misread, and keeps the latest ones.
+
+use std::sync::Arc;
+
+use greylag_connectors_base::errors::refused;
+use greylag_protocol::{MeshError, Result};
+use lru::LruCache;
+use parking_lot::Mutex;
+use parquet::{
+    arrow::ARROW_SCHEMA_META_KEY,
+    basic::{ConvertedType, Type as PhysicalType},
+    errors::{ParquetError, Result as ParquetResult},
+    file::metadata::{FileMetaData, PageIndexPolicy, ParquetMetaData, ParquetMetaDataReader},
+    schema::types::{SchemaDescriptor, Type, TypePtr},
+};
+
+use super::{statistics::without_misleading, thrift::drop_column_hints};
+use crate::store::OpenFile;
+
+/// Bytes of the first read from the end of a file.
+const TAIL_BYTES: u64 = 64 << 10;
+/// Maximum bytes of a footer with its page index.
+const FOOTER_BYTES_MAX: u64 = 256 << 20;
+/// Memory for the footers of one source.
+const CACHE_BYTES_MAX: usize = 64 << 20;
+/// A full cache takes one of so many footers (bimodal insertion). Otherwise, each scan of a table that does not fit
+/// would evict every footer just before it is needed.
+const ADMISSION_PERIOD: usize = 16;
+
+#[derive(Debug)]
+pub(crate) struct Footers(Mutex<Cache>);
+
+#[derive(Debug)]
+struct Cache {
+    /// By the stamps of their files, with their bytes.
+    footers: LruCache<u128, (Arc<ParquetMetaData>, usize)>,
+    bytes: usize,
+    /// Footers that have not fitted.
+    surplus: usize,
+}
+
+impl Default for Footers {
+    fn default() -> Self {
+        Self(Mutex::new(Cache { footers: LruCache::unbounded(), bytes: 0, surplus: 0 }))
+    }
+}
+
+pub(super) fn report_damage(name: &str, error: &ParquetError) -> MeshError {
+    refused(format!("`{name}` cannot be read as Parquet: {error}"))
+}
+
+impl Footers {
+    /// The repaired footer, with its page index.
+    pub(crate) async fn fetch(&self, file: &OpenFile) -> Result<Arc<ParquetMetaData>> {
+        let known = self.0.lock().footers.get(&file.facts.stamp).map(|(footer, _)| footer.clone());
+        match known {
+            Some(footer) => Ok(footer),
+            None => Ok(self.load(file, true).await?.0),
+        }
+    }
+
+    /// The repaired footer, and the columns as the file states them. Unless it `needs_index`, that is read only if it costs
+    /// no further read.
+    pub(super) async fn load(
+        &self,
+        file: &OpenFile,
+        needs_index: bool,
+    ) -> Result<(Arc<ParquetMetaData>, Arc<SchemaDescriptor>)> {
+        let (name, size) = (&file.facts.name, file.facts.bytes);
+        let mut tail = file.read_range(size.saturating_sub(TAIL_BYTES)..size).await?;
+        let (mut policy, mut is_complete) = (PageIndexPolicy::Optional, true);
+        let stated = loop {
+            let mut reader = ParquetMetaDataReader::new().with_page_index_policy(policy);
+            match reader.try_parse_sized(&tail, size).and_then(|()| reader.finish()) {
+                Ok(footer) => break footer,
+                Err(ParquetError::NeedMoreData(_)) if !needs_index && is_complete => {
+                    (policy, is_complete) = (PageIndexPolicy::Skip, false)
+                }
+                Err(ParquetError::NeedMoreData(bytes))
+                    if bytes > tail.len() && bytes as u64 <= size.min(FOOTER_BYTES_MAX) =>
+                {
+                    tail = file.read_range(size - bytes as u64..size).await?;
+                }
+                Err(_) if policy != PageIndexPolicy::Skip => policy = PageIndexPolicy::Skip,
+                Err(error) => break parse_without_hints(&tail).ok_or_else(|| report_damage(name, &error))?,
+            }
+        };
+        let columns = stated.file_metadata().schema_descr_ptr();
+        let footer = repair_footer(stated)
+            .and_then(|footer| without_misleading(Arc::new(footer)))
+            .map_err(|error| report_damage(name, &error))?;
+        if is_complete {
+            self.keep(file.facts.stamp, &footer);
+        }
+        Ok((footer, columns))
+    }
+
+    fn keep(&self, stamp: u128, footer: &Arc<ParquetMetaData>) {
+        let size = footer.memory_size();
+        let Cache { footers, bytes, surplus } = &mut *self.0.lock();
+        if *bytes + size > CACHE_BYTES_MAX {
+            *surplus += 1;
+            if size > CACHE_BYTES_MAX || !surplus.is_multiple_of(ADMISSION_PERIOD) {
+                return;
+            }
+        }
+        *bytes += size;
+        *bytes -= footers.put(stamp, (footer.clone(), size)).map_or(0, |(_, replaced)| replaced);
+        while *bytes > CACHE_BYTES_MAX
+            && let Some((_, (_, oldest))) = footers.pop_lru()
+        {
+            *bytes -= oldest;
+        }
+    }
+}
+
+fn parse_without_hints(tail: &[u8]) -> Option<ParquetMetaData> {
+    let (rest, length) = tail.strip_suffix(b"PAR1")?.split_last_chunk()?;
+    let footer = &rest[rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?..];
+    ParquetMetaDataReader::decode_metadata(&drop_column_hints(footer)?).ok()
+}
+
+/// Counts the rows by the row groups, ignores a dictionary at offset 0, and changes the types of [`repair_type`].
+fn repair_footer(footer: ParquetMetaData) -> ParquetResult<ParquetMetaData> {
+    let (file, groups) = (footer.file_metadata().clone(), footer.row_groups());
+    let rows = groups
+        .iter()
+        .try_fold(0_i64, |rows, group| rows.checked_add(group.num_rows()).filter(|_| group.num_rows() >= 0));
+    let rows = rows.ok_or_else(|| ParquetError::General("a row group has a negative number of rows".into()))?;
+    let has_zero =
+        groups.iter().flat_map(|group| group.columns()).any(|chunk| chunk.dictionary_page_offset() == Some(0));
+    let is_misread = |converted| matches!(converted, ConvertedType::INTERVAL | ConvertedType::ENUM);
+    let has_misread = file.schema_descr().columns().iter().any(|column| is_misread(column.converted_type()));
+    if rows == file.num_rows() && !has_zero && !has_misread {
+        return Ok(footer);
+    }
+    let mut pairs = file.key_value_metadata().cloned();
+    // Arrow's own description would not fit the changed types.
+    pairs.iter_mut().for_each(|pairs| pairs.retain(|pair| !has_misread || pair.key != ARROW_SCHEMA_META_KEY));
+    let columns = Arc::new(SchemaDescriptor::new(repair_type(&file.schema_descr().root_schema_ptr())?));
+    let file = FileMetaData::new(
+        file.version(),
+        rows,
+        file.created_by().map(Into::into),
+        pairs,
+        columns,
+        file.column_orders().cloned(),
+    );
+    let mut old = footer.into_builder();
+    let mut groups = old.take_row_groups();
+    for chunk in groups
+        .iter_mut()
+        .flat_map(|group| group.columns_mut())
+        .filter(|chunk| chunk.dictionary_page_offset() == Some(0))
+    {
+        *chunk = chunk.clone().into_builder().set_dictionary_page_offset(None).build()?;
+    }
+    let new = ParquetMetaData::new(file, groups).into_builder();
+    Ok(new.set_column_index(old.take_column_index()).set_offset_index(old.take_offset_index()).build())
+}
+
+/// Arrow would drop the months of an interval, so it gets the bytes. And it would take the labels of an enum for bytes.
+fn repair_type(node: &TypePtr) -> ParquetResult<TypePtr> {
+    let info = node.get_basic_info();
+    let leaf = |physical| Type::primitive_type_builder(info.name(), physical).with_repetition(info.repetition());
+    Ok(Arc::new(match (node.as_ref(), info.converted_type()) {
+        (Type::GroupType { basic_info, fields }, _) => Type::GroupType {
+            basic_info: basic_info.clone(),
+            fields: fields.iter().map(repair_type).collect::<ParquetResult<_>>()?,
+        },
+        (_, ConvertedType::INTERVAL) => leaf(PhysicalType::FIXED_LEN_BYTE_ARRAY).with_length(12).build()?,
+        (_, ConvertedType::ENUM) => leaf(PhysicalType::BYTE_ARRAY).with_converted_type(ConvertedType::UTF8).build()?,
+        _ => return Ok(node.clone()),
+    }))
+}

@@ -1,0 +1,138 @@
+//! Decides which statistics of Parquet files may be used to skip row groups and pages. DataFusion trusts all of them,
+//! and some hide rows:
+//!
+//! - **Floating point.** The maximum excludes `NaN`, which is greater than any number; writers disagree on the sign of
+//!   zero, and Bloom filters distinguish the two zeros.
+//! - **Order.** Old writers compared texts, decimals and unsigned numbers as signed bytes.
+//! - **NULLs.** A file need not state how many there are, and DataFusion then assumes none: `IS NULL` would find
+//!   nothing.
+//!
+//! If a column has such statistics, all its statistics are ignored.
+
+use std::sync::Arc;
+
+use parquet::{
+    basic::{LogicalType, SortOrder, Type},
+    errors::Result,
+    file::{
+        metadata::{ColumnChunkMetaData, ParquetMetaData},
+        page_index::column_index::ColumnIndexMetaData,
+        statistics::Statistics,
+    },
+};
+
+/// The footer without statistics that could hide rows; the same one if it has none.
+pub(super) fn without_misleading(footer: Arc<ParquetMetaData>) -> Result<Arc<ParquetMetaData>> {
+    if footer.row_groups().iter().flat_map(|group| group.columns()).all(|chunk| !is_misleading(chunk)) {
+        return Ok(footer);
+    }
+    let mut builder = ParquetMetaData::clone(&footer).into_builder();
+    let mut pages = builder.take_column_index();
+    for (chunks, pages) in footer.row_groups().iter().zip(pages.iter_mut().flatten()) {
+        for (_, pages) in chunks.columns().iter().zip(pages).filter(|(chunk, _)| is_misleading(chunk)) {
+            *pages = ColumnIndexMetaData::NONE;
+        }
+    }
+    let mut groups = Vec::with_capacity(footer.num_row_groups());
+    for group in builder.take_row_groups() {
+        let mut group = group.into_builder();
+        let chunks =
+            group.take_columns().into_iter().map(|chunk| if is_misleading(&chunk) { bare(chunk) } else { Ok(chunk) });
+        let chunks = chunks.collect::<Result<Vec<_>>>()?;
+        groups.push(group.set_column_metadata(chunks).build()?);
+    }
+    Ok(Arc::new(builder.set_row_groups(groups).set_column_index(pages).build()))
+}
+
+fn bare(chunk: ColumnChunkMetaData) -> Result<ColumnChunkMetaData> {
+    chunk
+        .into_builder()
+        .clear_statistics()
+        .set_bloom_filter_offset(None)
+        .set_bloom_filter_length(None)
+        .set_column_index_offset(None)
+        .set_column_index_length(None)
+        .build()
+}
+
+fn is_misleading(chunk: &ColumnChunkMetaData) -> bool {
+    let statistics = chunk.statistics();
+    let has_any =
+        statistics.is_some() || chunk.bloom_filter_offset().is_some() || chunk.column_index_offset().is_some();
+    has_any
+        && (is_float(chunk) || statistics.is_some_and(|known| is_misordered(chunk, known) || hides_nulls(chunk, known)))
+}
+
+fn is_float(chunk: &ColumnChunkMetaData) -> bool {
+    let is_half = matches!(chunk.column_descr().logical_type_ref(), Some(LogicalType::Float16));
+    is_half || matches!(chunk.column_type(), Type::FLOAT | Type::DOUBLE)
+}
+
+fn is_misordered(chunk: &ColumnChunkMetaData, statistics: &Statistics) -> bool {
+    let order = chunk.column_descr().sort_order();
+    let is_signed = match chunk.column_type() {
+        Type::BOOLEAN => true,
+        Type::INT32 | Type::INT64 => order == SortOrder::SIGNED,
+        _ => false,
+    };
+    order == SortOrder::UNDEFINED || (statistics.is_min_max_deprecated() && !is_signed)
+}
+
+fn hides_nulls(chunk: &ColumnChunkMetaData, statistics: &Statistics) -> bool {
+    statistics.null_count_opt().is_none() && chunk.column_descr().max_def_level() > 0
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use arrow::array::{ArrayRef, Float64Array, Int64Array, RecordBatch, StringArray};
+    use parquet::{
+        data_type::ByteArray,
+        file::metadata::{PageIndexPolicy, ParquetMetaDataReader},
+    };
+
+    use super::*;
+    use crate::conformance_test::parquet_bytes;
+
+    fn footer() -> ParquetMetaData {
+        let batch = RecordBatch::try_from_iter_with_nullable([
+            ("number", Arc::new(Int64Array::from(vec![Some(1), None])) as ArrayRef, true),
+            ("key", Arc::new(Int64Array::from(vec![1, 2])) as ArrayRef, false),
+            ("text", Arc::new(StringArray::from(vec!["a", "ä"])) as ArrayRef, false),
+            ("float", Arc::new(Float64Array::from(vec![1.0, f64::NAN])) as ArrayRef, false),
+        ]);
+        let batch = batch.unwrap();
+        let bytes = bytes::Bytes::from(parquet_bytes(std::slice::from_ref(&batch), batch.schema()));
+        ParquetMetaDataReader::new().with_page_index_policy(PageIndexPolicy::Required).parse_and_finish(&bytes).unwrap()
+    }
+
+    /// The same footer with other statistics of one column.
+    fn with(footer: ParquetMetaData, column: usize, statistics: Statistics) -> ParquetMetaData {
+        let mut builder = footer.into_builder();
+        let mut group = builder.take_row_groups().remove(0).into_builder();
+        let mut chunks = group.take_columns();
+        chunks[column] = chunks[column].clone().into_builder().set_statistics(statistics).build().unwrap();
+        builder.add_row_group(group.set_column_metadata(chunks).build().unwrap()).build()
+    }
+
+    /// For each column, whether it keeps the statistics of its row group, and of its pages.
+    fn kept(footer: ParquetMetaData) -> (Vec<bool>, Vec<bool>) {
+        let trusted = without_misleading(Arc::new(footer)).unwrap();
+        assert!(Arc::ptr_eq(&without_misleading(trusted.clone()).unwrap(), &trusted), "a second pass changes nothing");
+        let chunks = trusted.row_group(0).columns().iter().map(|chunk| chunk.statistics().is_some()).collect();
+        let pages = trusted.column_index().unwrap()[0].iter();
+        (chunks, pages.map(|pages| !matches!(pages, ColumnIndexMetaData::NONE)).collect())
+    }
+
+    #[test]
+    fn statistics_that_hide_rows_are_left_out() {
+        let only = |kept: [bool; 4]| (kept.to_vec(), kept.to_vec());
+        assert_eq!(kept(footer()), only([true, true, true, false]));
+        let no_nulls_told = || Statistics::int64(Some(1), Some(2), None, None, false);
+        assert_eq!(kept(with(footer(), 0, no_nulls_told())), only([false, true, true, false]));
+        assert_eq!(kept(with(footer(), 1, no_nulls_told())), only([true, true, true, false]), "it has no NULLs");
+        let old = |text: &str| Some(ByteArray::from(text));
+        let signed_bytes = Statistics::byte_array(old("ä"), old("a"), None, Some(0), true);
+        assert_eq!(kept(with(footer(), 2, signed_bytes)), only([true, true, false, false]));
+    }
+}

@@ -1,0 +1,133 @@
+//! The options of a source of files or lake tables, parsed. docs/files.md explains them.
+
+use std::time::Duration;
+
+use encoding_rs::Encoding;
+use glob::Pattern;
+use greylag_connectors_base::{declared::DeclaredTypes, options::OptionReader};
+use greylag_ports::edge::Options;
+use greylag_protocol::{
+    Result,
+    duration::{DURATION_FORM, parse_duration},
+    state::{MEMORIES, SourceSpec, WRITABLE},
+};
+
+use crate::{
+    layout::Format,
+    store::{self, StoreOptions},
+    text::{DateOrder, TextOptions},
+};
+
+const COMMON_OPTIONS: [&str; 4] = ["path", "table", "ignore", "files_max"];
+const FILE_OPTIONS: [&str; 13] = [
+    "format",
+    "types",
+    "header",
+    "delimiter",
+    "null",
+    "sample_rows",
+    "encoding",
+    "skip_rows",
+    "empty_rows",
+    "quote",
+    "decimal_mark",
+    "date_order",
+    "unpack_ratio_max",
+];
+const CATALOG_OPTIONS: [&str; 6] = ["catalog", "warehouse", "prefix", "token", "credential", "scope"];
+const FORMATS: [&str; 9] = ["auto", "parquet", "csv", "ndjson", "json", "tsv", "xlsx", "delta", "iceberg"];
+
+const FILES_MAX: usize = 1_000_000;
+const SAMPLE_ROWS_MAX: usize = 10_000_000;
+const SKIP_ROWS_MAX: usize = 1_000;
+/// Logs shrink to a hundredth; deflate cannot go far below a thousandth.
+const UNPACK_RATIO_MAX: u64 = 500;
+
+#[derive(Debug)]
+pub(crate) struct Settings {
+    pub store: StoreOptions,
+    /// `None`: by extension and content.
+    pub format: Option<Format>,
+    pub table: Option<String>,
+    pub ignored: Vec<Pattern>,
+    pub files_max: usize,
+    pub types: DeclaredTypes,
+    pub text: TextOptions,
+    /// The URL of an Iceberg REST catalog.
+    pub catalog: Option<String>,
+    /// Set if the source is writable: how long replaced versions stay readable.
+    pub retention: Option<Duration>,
+    pub has_memories: bool,
+}
+
+impl Settings {
+    pub(crate) fn parse(spec: &SourceSpec, options: &Options) -> Result<Self> {
+        let own: &[&str] = match spec.kind.as_str() {
+            "delta" => &[WRITABLE, MEMORIES, "retention"],
+            "iceberg" => &CATALOG_OPTIONS,
+            _ => &FILE_OPTIONS,
+        };
+        let reader = OptionReader::new(spec, options, &[&COMMON_OPTIONS, own, &store::OPTIONS].concat())?;
+        let format = if spec.kind == "files" { reader.choice("format", &FORMATS)? } else { &spec.kind };
+        let ignored = reader.text("ignore").into_iter().flat_map(|list| list.split(',')).map(|pattern| {
+            Pattern::new(pattern.trim()).map_err(|error| reader.invalid(format!("option `ignore`: {}", error.msg)))
+        });
+        Ok(Self {
+            store: StoreOptions::parse(&reader)?,
+            format: Format::parse(format),
+            table: reader.text("table").map(str::to_owned),
+            ignored: ignored.collect::<Result<_>>()?,
+            files_max: reader.number("files_max", FILES_MAX, 1..=100 * FILES_MAX)?,
+            types: DeclaredTypes::parse(reader.raw("types").unwrap_or_default())
+                .map_err(|error| reader.invalid(format!("option `types`: {error}")))?,
+            text: parse_text_options(&reader, format == "tsv")?,
+            retention: parse_retention(&reader)?,
+            has_memories: reader.flag(MEMORIES, false)?,
+            catalog: store::parse_address(&reader, "catalog")?,
+        })
+    }
+}
+
+fn parse_retention(reader: &OptionReader<'_>) -> Result<Option<Duration>> {
+    if !reader.flag(WRITABLE, false)? {
+        let given = ["retention", MEMORIES].into_iter().find(|key| reader.text(key).is_some());
+        return given.map_or(Ok(None), |key| Err(reader.invalid(format!("option `{key}` needs `writable: true`"))));
+    }
+    if reader.text("table").or(reader.text("ignore")).is_some() || reader.required("path")?.contains(['*', '?', '[']) {
+        return Err(reader.invalid("a writable source is a whole folder, without wildcards, `table` or `ignore`"));
+    }
+    let retention = parse_duration(reader.text("retention").unwrap_or("1 hour"));
+    retention.map(Some).ok_or_else(|| reader.invalid(format!("option `retention` must be {DURATION_FORM}")))
+}
+
+fn parse_text_options(reader: &OptionReader<'_>, is_tsv: bool) -> Result<TextOptions> {
+    let delimiter = match reader.text("delimiter").map(str::as_bytes) {
+        None => is_tsv.then_some(b'\t'),
+        Some(b"tab" | b"\\t") => Some(b'\t'),
+        Some([byte]) if !matches!(byte, b'"' | b'\n' | b'\r') => Some(*byte),
+        _ => return Err(reader.invalid("option `delimiter` must be one ASCII character or `tab`, and not a quote")),
+    };
+    let encoding = reader.text("encoding").map(|label| {
+        let label = label.replace("latin-1", "latin1");
+        let unknown = || reader.invalid("option `encoding` must be a name such as `utf-16le` or `windows-1252`");
+        Encoding::for_label_no_replacement(label.as_bytes()).ok_or_else(unknown)
+    });
+    let given = |key: &str, range| reader.text(key).map(|_| reader.number(key, 0, range)).transpose();
+    let chosen = |key: &str, choices| reader.text(key).map(|_| reader.choice(key, choices)).transpose();
+    let null = reader.raw("null").unwrap_or_default();
+    Ok(TextOptions {
+        header: reader.flag("header", true)?,
+        delimiter,
+        has_quotes: chosen("quote", &["\"", "none"])?.map(|quote| quote != "none"),
+        null: if null == "\"\"" { Vec::new() } else { null.into() },
+        is_quoted_null: null == "\"\"",
+        encoding: encoding.transpose()?,
+        skip_rows: given("skip_rows", 0..=SKIP_ROWS_MAX)?,
+        skips_empty_rows: chosen("empty_rows", &["skip", "keep"])?.map(|what| what == "skip"),
+        sample_rows: given("sample_rows", 1..=SAMPLE_ROWS_MAX)?,
+        has_decimal_comma: chosen("decimal_mark", &[".", ","])?.map(|mark| mark == ","),
+        date_order: chosen("date_order", &["dmy", "mdy"])?
+            .map(|order| if order == "dmy" { DateOrder::DayFirst } else { DateOrder::MonthFirst }),
+        unpack_ratio_max: reader.number("unpack_ratio_max", UNPACK_RATIO_MAX, 1..=u64::from(u32::MAX))?,
+    })
+}

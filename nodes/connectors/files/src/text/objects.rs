@@ -1,0 +1,98 @@
+//! JSON objects that come from no file, as rows: their types are inferred and their values converted as in files.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use arrow::{
+    array::{ArrayRef, BinaryArray, cast::AsArray},
+    datatypes::DataType,
+};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use greylag_connectors_base::{declared::write_declaration, errors::refused};
+use greylag_protocol::{ErrorCode, MeshError, Result};
+
+use super::{
+    TextOptions, Value,
+    column::{Reading, TextColumn},
+    json::{Keys, read_object},
+    sample::Sampled,
+    spelling::Spelling,
+};
+use crate::table::Meaning;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ObjectColumn {
+    pub name: String,
+    pub data_type: DataType,
+    pub is_json: bool,
+    pub is_inferred: bool,
+}
+
+impl ObjectColumn {
+    pub(crate) fn find_meaning(&self) -> Meaning {
+        if self.is_json { Meaning::Json } else { Meaning::Plain }
+    }
+}
+
+/// What all objects that were added have in common.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ObjectSample {
+    keys: Keys,
+    columns: BTreeMap<usize, Sampled>,
+}
+
+impl ObjectSample {
+    pub(crate) fn add_objects(&mut self, objects: &[&str]) -> Result<()> {
+        let (options, mut row) = (TextOptions::default(), Vec::new());
+        for object in objects {
+            read_object(object, &mut self.keys, &mut row).map_err(refuse_row)?;
+            row.iter().enumerate().for_each(|(at, value)| self.columns.entry(at).or_default().add(value, &options));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn list_columns(&self) -> Vec<ObjectColumn> {
+        let describe = |(name, sampled): (&String, &Sampled)| {
+            let Reading { data_type, meaning, .. } = sampled.choose_reading(name, None, &TextOptions::default());
+            ObjectColumn { name: name.clone(), data_type, is_json: meaning == Meaning::Json, is_inferred: true }
+        };
+        self.keys.names.iter().zip(self.columns.values()).map(describe).collect()
+    }
+}
+
+/// An array for each column. Other keys are left out, and missing ones are NULL. `table` is for messages.
+pub(crate) fn convert_objects(table: &str, objects: &[&str], columns: &[ObjectColumn]) -> Result<Vec<ArrayRef>> {
+    let (mut keys, mut row, mut builders) = (Keys::default(), Vec::new(), Vec::new());
+    for column in columns {
+        let (data_type, meaning, is_inferred) = (column.data_type.clone(), column.find_meaning(), column.is_inferred);
+        let builder = TextColumn::new(&Reading { data_type, spelling: Spelling::default(), meaning, is_inferred });
+        builders.push((keys.find_or_add(column.name.as_bytes(), 0).map_err(refuse_row)?, builder, column));
+    }
+    for object in objects {
+        read_object(object, &mut keys, &mut row).map_err(refuse_row)?;
+        for (place, builder, column) in &mut builders {
+            builder.append(row.get(*place).unwrap_or(&Value::default())).map_err(|_| refuse_value(table, column))?;
+        }
+    }
+    let finish = |(_, mut builder, column): (_, TextColumn, &ObjectColumn)| match column.data_type {
+        DataType::Binary => decode_base64(&builder.finish()).ok_or_else(|| refuse_value(table, column)),
+        _ => Ok(builder.finish()),
+    };
+    builders.into_iter().map(finish).collect()
+}
+
+fn decode_base64(texts: &ArrayRef) -> Option<ArrayRef> {
+    let values = texts.as_binary::<i32>().iter().map(|text| text.map(|text| STANDARD.decode(text)).transpose());
+    Some(Arc::new(values.collect::<Result<BinaryArray, _>>().ok()?))
+}
+
+fn refuse_row(what: &str) -> MeshError {
+    refused(format!("a row {what}"))
+}
+
+fn refuse_value(table: &str, ObjectColumn { name, data_type, .. }: &ObjectColumn) -> MeshError {
+    let example = write_declaration(table, name, "text");
+    let message = format!(
+        "a value of column `{name}` does not fit `{data_type}`; declare another type, as in `types: {example}`"
+    );
+    MeshError::new(ErrorCode::ValueOutOfRange, message)
+}
