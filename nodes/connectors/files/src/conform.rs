@@ -5,6 +5,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Field, FieldRef, Fields};
+use greylag_connectors_base::conversion::simplify_field;
 
 /// The names of all files, in the order in which they first occur. Names that differ only in case are one column,
 /// unless a file has both.
@@ -120,4 +121,15 @@ pub(crate) fn is_plain_cast(from: &DataType, to: &DataType) -> bool {
     let may_round = matches!(from, DataType::Int64 | DataType::UInt64) && to.is_floating();
     let changes_unit = matches!((from, to), (DataType::Timestamp(a, _), DataType::Timestamp(b, _)) if a != b);
     !may_round && !changes_unit && !to.is_nested() && !matches!(from, DataType::FixedSizeBinary(_) | DataType::Null)
+}
+
+/// The field with the types that tables of files have.
+pub(crate) fn simplify_column(field: &Field) -> Field {
+    simplify_field(field, &mut |leaf| match leaf {
+        DataType::LargeUtf8 => Some(DataType::Utf8),
+        DataType::LargeBinary => Some(DataType::Binary),
+        DataType::Timestamp(unit, Some(_)) => Some(DataType::Timestamp(*unit, Some("UTC".into()))),
+        _ => None,
+    })
+    .with_nullable(true)
 }

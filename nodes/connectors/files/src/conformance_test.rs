@@ -24,7 +24,7 @@ use greylag_protocol::{Result, SourceName, state::SourceSpec};
 use parquet::{arrow::ArrowWriter, file::properties::WriterProperties};
 use tempfile::TempDir;
 
-use crate::{FilesConnector, layout::Format};
+use crate::{FilesConnector, format::Format};
 
 /// A temporary folder for one test.
 pub(crate) struct Folder {

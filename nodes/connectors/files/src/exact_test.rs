@@ -13,7 +13,7 @@ use greylag_protocol::ErrorCode;
 use crate::{
     conformance_test::Folder,
     files_test::{ask, integers, rows, types},
-    layout::Format,
+    format::Format,
 };
 
 const DECIMAL: DataType = DataType::Decimal128(38, 0);

@@ -1,11 +1,13 @@
 //! Maps the errors of DataFusion and other libraries to mesh errors. Messages that may contain a row's value are dropped.
 
-use std::io;
+use std::{error::Error, io};
 
 use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
-use greylag_connectors_base::errors::{find_cause, refused, shortened};
+use greylag_connectors_base::errors::{find_cause, list_causes, refused, shortened};
 use greylag_protocol::{ErrorCode, MeshError};
+
+use crate::store::translate_store_error;
 
 /// Begins the message for a page that cannot be decoded. The libraries do not say of which file.
 pub(crate) const DAMAGED_PAGE: &str = "a page of a Parquet file is damaged";
@@ -63,4 +65,20 @@ fn other(error: &DataFusionError) -> MeshError {
         DataFusionError::ExecutionJoin(_) => MeshError::internal("a task reading files failed unexpectedly"),
         _ => MeshError::new(ErrorCode::Execution, "a value could not be computed"),
     }
+}
+
+/// A library's error about a table, unless it only wraps one of the store or of the network.
+pub(crate) fn translate_lake_error(table: &str, error: &(dyn Error + 'static)) -> MeshError {
+    let of_store =
+        || list_causes(error).find_map(|cause| cause.downcast_ref()).map(|cause| translate_store_error(table, cause));
+    let of_network = || {
+        list_causes(error)
+            .find_map(|cause| cause.downcast_ref::<iceberg_reqwest::Error>())
+            .filter(|cause| !cause.is_decode())?;
+        Some(MeshError::new(ErrorCode::SourceUnreachable, format!("`{table}`: the catalog does not answer")))
+    };
+    find_cause(error)
+        .or_else(of_store)
+        .or_else(of_network)
+        .unwrap_or_else(|| refused(shortened(&format!("`{table}` cannot be read: {error}").replace("\n- ", " "))))
 }

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     FilesConnector,
     conformance_test::{Folder, csv_bytes, ndjson_text, parquet_bytes, spec},
-    layout::Format,
+    format::Format,
     validate,
 };
 

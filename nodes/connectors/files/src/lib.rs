@@ -4,11 +4,12 @@
 //! | module | does |
 //! |---|---|
 //! | `store` | lists files and reads their bytes |
-//! | `layout` | decides which files form which table |
+//! | `format`, `layout` | decide which files form which table |
 //! | `source` | finds a version of a table: in a `folder`, or in one of the `lakes` |
-//! | `parquet_files`, `keyed`, `text` | describe and scan files of one format |
+//! | `parquet_files`, `text` | describe and scan files of one format |
 //! | `conform`, `partitions` | unite the columns of several files, and leave out files |
 //! | `session`, `run`, `views` | plan and run a sub-query |
+//! | `delta_log` | reads the log of a Delta table |
 //! | `writing` | writes the Delta tables of materialized views |
 //! | `rest` | is the connector for REST APIs, whose replies are scanned like JSON files |
 //!
@@ -23,9 +24,11 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
 
 mod conform;
+mod delta_log;
 mod fault;
 mod folder;
-mod keyed;
+mod footprint;
+mod format;
 mod lakes;
 mod layout;
 mod parquet_files;

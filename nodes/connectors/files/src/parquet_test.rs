@@ -22,7 +22,7 @@ use parquet::{
 use crate::{
     conformance_test::Folder,
     files_test::{ask, integers, numbers, table_of},
-    layout::Format,
+    format::Format,
 };
 
 #[tokio::test]

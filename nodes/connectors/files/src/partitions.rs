@@ -18,11 +18,11 @@ use datafusion::{
     logical_expr::Expr,
     physical_expr::create_physical_expr,
 };
-use greylag_connectors_base::{conversion::convert, declared::DeclaredTypes, errors::refused};
+use greylag_connectors_base::{conversion::convert, errors::refused};
 use greylag_protocol::Result;
 use percent_encoding::percent_decode_str;
 
-use crate::{layout::Member, text::type_texts};
+use crate::layout::Member;
 
 /// What Hive writes for NULL.
 const NULL_VALUE: &str = "__HIVE_DEFAULT_PARTITION__";
@@ -48,13 +48,14 @@ pub(crate) struct Partitions {
 }
 
 impl Partitions {
-    /// Those that the paths of files name. Keys that are not among `fields` are appended. If a file `stores` values of a
-    /// key itself, these take precedence.
+    /// The partitions that the paths of files name. Keys that are not among `fields` are appended, with the type that
+    /// `type_values` gives their values. If a file `stores` values of a key itself, these take precedence.
     pub(crate) fn of_paths<T>(
-        (table, types): (&str, &DeclaredTypes),
+        table: &str,
         files: &[(Member, T)],
         fields: &mut Vec<Field>,
         stores: impl Fn(&T, &str) -> bool,
+        type_values: impl Fn(&str, &[Option<&str>]) -> Option<ArrayRef>,
     ) -> Result<Self> {
         let (mut keys, mut distinct, mut of_file) = (Vec::<String>::new(), BTreeMap::new(), Vec::new());
         let mut written = BTreeSet::new();
@@ -80,7 +81,7 @@ impl Partitions {
                 Some(column) => {
                     convert(&(Arc::new(StringArray::from(texts)) as ArrayRef), fields[column].data_type()).ok()
                 }
-                None => type_texts(&texts, types.get(table, key)),
+                None => type_values(key, &texts),
             };
             let values =
                 values.ok_or_else(|| refused(format!("a folder `{key}=..` of `{table}` does not fit its type")))?;

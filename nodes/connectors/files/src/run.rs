@@ -33,8 +33,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     fault::{DAMAGED_PAGE, fault},
-    keyed::KeyedScanExec,
-    parquet_files::LastRead,
+    parquet_files::{KeyedScanExec, LastRead},
     session::{Sessions, TableSession, TableSet, plan_subquery},
     views::{compact_type, compact_views},
 };

@@ -13,9 +13,8 @@ use greylag_protocol::{
 };
 
 use crate::{
-    layout::Format,
+    format::Format,
     store::{self, StoreOptions},
-    text::{DateOrder, TextOptions},
 };
 
 const COMMON_OPTIONS: [&str; 4] = ["path", "table", "ignore", "files_max"];
@@ -58,6 +57,30 @@ pub(crate) struct Settings {
     /// Set if the source is writable: how long replaced versions stay readable.
     pub retention: Option<Duration>,
     pub has_memories: bool,
+}
+
+/// What a source declares about its text files. `None` is left to a guess.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TextOptions {
+    pub header: bool,
+    pub delimiter: Option<u8>,
+    pub has_quotes: Option<bool>,
+    /// The text for NULL, and whether it is that in quotes too.
+    pub null: Vec<u8>,
+    pub is_quoted_null: bool,
+    pub encoding: Option<&'static Encoding>,
+    pub skip_rows: Option<usize>,
+    pub skips_empty_rows: Option<bool>,
+    pub sample_rows: Option<usize>,
+    pub has_decimal_comma: Option<bool>,
+    pub date_order: Option<DateOrder>,
+    pub unpack_ratio_max: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DateOrder {
+    DayFirst,
+    MonthFirst,
 }
 
 impl Settings {

@@ -22,8 +22,9 @@ use parking_lot::Mutex;
 use crate::{
     Context,
     folder::Folder,
+    format::Format,
     lakes::{self, Catalog, Lake},
-    layout::{Content, Format, Group, TableKey, arrange},
+    layout::{Content, Group, TableKey, arrange},
     session::{Sessions, TableSet},
     settings::Settings,
     store::{Place, Store},

@@ -7,14 +7,16 @@ use std::sync::{
 
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
+use greylag_connectors_base::errors::refused;
 use greylag_ports::logical_type::{LogicalType, Rules};
 use greylag_protocol::{
+    Result,
     schema::{NativeColumn, RowGroups, TableSchema, WireSchema},
     versions::{AMBIGUOUS_TEXT, AsOf, Pin},
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{layout::TableKey, parquet_files::Footprint};
+use crate::{footprint::Footprint, layout::TableKey};
 
 /// What a text column holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -155,5 +157,16 @@ pub(crate) struct Version {
 impl Version {
     pub(crate) fn into_pin(self, described: Option<TableSchema>) -> Pin {
         Pin { version: self.name, shown: self.shown, is_lasting: self.is_lasting, content: self.content, described }
+    }
+}
+
+/// The time that `AS OF` names, in Unix milliseconds. GL3003 for a future time, whose version could still change.
+pub(crate) fn find_moment(as_of: &AsOf) -> Result<Option<i64>> {
+    let now_ms = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64);
+    match as_of {
+        AsOf::Version(_) | AsOf::Reference(_) => Ok(None),
+        AsOf::UnixMs(ms) if *ms <= now_ms => Ok(Some(*ms)),
+        AsOf::AgoMs(ms @ 0..) => Ok(Some(now_ms - ms)),
+        AsOf::UnixMs(_) | AsOf::AgoMs(_) => Err(refused("the time after AS OF lies in the future")),
     }
 }

@@ -7,7 +7,7 @@ use greylag_protocol::{
     schema::{SourceSchema, TableSchema},
 };
 
-use super::{driver::Session, duckdb};
+use super::{driver::Session, duckdb_catalog};
 use crate::standard::catalog::{
     TablePlace, assemble_source, assemble_table, describe_column, find_info, read_texts, report_odd_listing,
 };
@@ -18,8 +18,11 @@ const VENDOR: [u32; 2] = [0, 1];
 pub(super) fn describe_source(session: &mut Session) -> Result<SourceSchema> {
     let info: Vec<_> = session.connection.get_info(None).into_iter().flatten().map_while(Result::ok).collect();
     let version = VENDOR.map(|code| find_info(&info, code).unwrap_or_else(|| "unknown".to_owned())).join(" ");
-    let tables =
-        if session.driver.file.is_some() { duckdb::describe_tables(session)? } else { describe_tables(session)? };
+    let tables = if session.driver.file.is_some() {
+        duckdb_catalog::describe_tables(session)?
+    } else {
+        describe_tables(session)?
+    };
     Ok(assemble_source(&session.driver.spec, &session.driver.settings, version, tables))
 }
 

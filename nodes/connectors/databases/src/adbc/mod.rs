@@ -1,13 +1,14 @@
 //! Connector for the ADBC drivers that the node's configuration names. docs/warehouses.md has its options.
 //!
-//! `driver` opens connections, `statement` runs one, `catalog` lists tables, and `duckdb` has what is known of that
-//! system. A driver's calls block, so each runs on a thread.
+//! `driver` opens connections, `statement` runs one, `catalog` lists tables, and `duckdb` and `duckdb_catalog` have
+//! what is known of that system. A driver's calls block, so each runs on a thread.
 //!
 //! INVARIANT: a declared source chooses neither a library nor an option of its driver that the node has not listed.
 
 mod catalog;
 mod driver;
 mod duckdb;
+mod duckdb_catalog;
 #[cfg(test)]
 mod live_test;
 mod statement;

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::{
     driver::{Driver, Session},
-    duckdb,
+    duckdb, duckdb_catalog,
 };
 
 /// A driver ignores a cancellation that comes just before the statement begins, so it is repeated.
@@ -33,7 +33,7 @@ pub(super) fn start(
     let (batches, own) = (sender.clone(), canceller.clone());
     let reading = runtime.spawn_blocking(move || {
         driver.use_session(lease, |session| {
-            duckdb::check_definitions(session, &definitions)?;
+            duckdb_catalog::check_definitions(session, &definitions)?;
             let outcome = send_rows(session, &sql, &own, &batches);
             own.lock().take();
             outcome

@@ -14,10 +14,10 @@ use greylag_protocol::{
 use mysql_async::Row;
 
 use super::{
-    definition::{self, Table},
-    foreign_keys,
+    definition, foreign_keys,
     ranges::{self, Ranged},
-    session::{Session, text},
+    row::text,
+    session::{Session, Table},
     types::Declared,
 };
 use crate::server::comment;

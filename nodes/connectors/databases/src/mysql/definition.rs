@@ -7,11 +7,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
-use super::{errors, session::Session, settings::Purpose};
+use super::{
+    errors,
+    session::{Session, Table},
+    settings::Purpose,
+};
 use crate::definition::{named, table_of};
-
-/// Schema and name.
-pub(super) type Table = (String, String);
 
 /// Returns the names of the tables' definitions, without those that the account may not read.
 pub(super) async fn read(session: &mut Session, tables: &[Table]) -> Result<BTreeMap<Table, String>> {

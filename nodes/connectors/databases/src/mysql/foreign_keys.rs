@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use greylag_protocol::{Result, schema::ForeignKey};
 
 use super::{
-    definition::Table,
-    session::{Session, text},
+    row::text,
+    session::{Session, Table},
 };
 
 /// Each column of a key as a key of its own, in key order. `schemas` is a list of literals.

@@ -16,6 +16,7 @@ mod definition;
 mod errors;
 mod foreign_keys;
 mod ranges;
+mod row;
 mod session;
 mod settings;
 mod shared;

@@ -4,8 +4,8 @@ use arrow::datatypes::{DataType, Field};
 use greylag_protocol::Result;
 
 use super::{
-    definition::{Table, quoted},
-    session::Session,
+    definition::quoted,
+    session::{Session, Table},
 };
 
 /// Smaller tables have no such statistics: no plan depends on them.

@@ -8,11 +8,11 @@ use std::time::Duration;
 use futures::FutureExt;
 use greylag_connectors_base::pool::Lease;
 use greylag_protocol::{ErrorCode, MeshError, Result};
-use mysql_async::{Conn, Row, Statement, Value, prelude::Queryable};
+use mysql_async::{Conn, Row, Statement, prelude::Queryable};
 
 use super::{
-    definition::Table,
     errors,
+    row::text,
     settings::{Purpose, Settings},
     target::Target,
 };
@@ -215,13 +215,5 @@ async fn read_row(conn: &mut Conn, sql: &str) -> Result<Row> {
     row.ok_or_else(|| MeshError::new(ErrorCode::SourceRefused, format!("`{sql}` returned no row")))
 }
 
-/// A field of a row as text; empty if it is NULL or missing.
-pub(super) fn text(row: &Row, index: usize) -> std::borrow::Cow<'_, str> {
-    match row.as_ref(index) {
-        Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes),
-        Some(Value::NULL) | None => "".into(),
-        Some(Value::Int(number)) => number.to_string().into(),
-        Some(Value::UInt(number)) => number.to_string().into(),
-        Some(other) => other.as_sql(true).into(),
-    }
-}
+/// The schema and the name of a table.
+pub(super) type Table = (String, String);

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use mysql_async::Row;
 
-use super::session::text;
+use super::row::text;
 
 /// Values that every transaction needs: all rows, as UTF-8, and an `IS NULL` that finds only NULL.
 const REQUIRED: [(&str, &str); 5] = [

@@ -17,8 +17,8 @@ use ring::digest;
 
 use super::{
     errors::{self, ServerError},
+    host::Host,
     passfile::read_password,
-    target::Host,
     url::{Parameters, refuse_parameter},
     wire::Wire,
 };

@@ -21,7 +21,8 @@ use super::{
     foreign_keys,
     held::{Held, REPEATABLE_READ},
     logical_types,
-    session::{Session, TextRow},
+    quoting::literal,
+    session::{Session, TextRow, text},
     shared::can_export,
     types::{MONEY_DIGITS, NO_MODIFIER, PgType, Scalar, field},
 };
@@ -397,21 +398,6 @@ impl Building {
     }
 }
 
-/// A field of a row; empty if it is NULL or missing.
-pub(super) fn text(row: &TextRow, index: usize) -> &str {
-    row.get(index).and_then(|field| field.as_deref()).unwrap_or_default()
-}
-
-/// As a string literal, whatever `standard_conforming_strings` is.
-pub(super) fn literal(text: &str) -> String {
-    let prefix = if text.contains('\\') { "E" } else { "" };
-    format!("{prefix}'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
-}
-
-pub(super) fn identifier(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -428,10 +414,5 @@ mod tests {
         ] {
             assert_eq!(collation_is_binary(provider, collate), binary, "{provider} {collate}");
         }
-    }
-
-    #[test]
-    fn literals_are_closed() {
-        assert_eq!(literal("a'b\\"), r"E'a''b\\'");
     }
 }

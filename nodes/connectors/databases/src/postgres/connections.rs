@@ -21,7 +21,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{failover::Failover, held::Held, session::Session, target::Target};
+use super::{failover::Failover, session::Session, target::Target};
 use crate::server::Reloading;
 
 /// An older connection is replaced, so that changes of the account's settings and of the servers' roles take effect.
@@ -66,13 +66,6 @@ impl Connections {
             returned: Notify::new(),
             answers: AtomicBool::new(false),
         })
-    }
-
-    /// A working connection, idle or new. GL3010 if none becomes free.
-    pub(super) async fn acquire(self: &Arc<Self>, wait: Duration) -> Result<Held> {
-        let lease = self.pool.lease(wait).await?;
-        let session = self.find_session(&lease).await?;
-        Ok(Held::new(self.clone(), lease, session))
     }
 
     pub(super) fn put_back(&self, lease: Lease<Session>, mut session: Session) {
@@ -131,7 +124,8 @@ impl Connections {
         outcome
     }
 
-    async fn find_session(&self, lease: &Lease<Session>) -> Result<Session> {
+    /// A working session for this lease, idle or new. GL3010 if the server has no connection left.
+    pub(super) async fn find_session(&self, lease: &Lease<Session>) -> Result<Session> {
         if !self.is_scarce() {
             if let Some(session) = take_idle(lease).await {
                 return Ok(session);

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
 use super::{
-    catalog::literal,
     qualify::qualify_names,
+    quoting::literal,
     session::{Session, TextRow},
 };
 

@@ -21,7 +21,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::{
     errors,
-    target::Host,
+    host::Host,
     url::{Parameters, refuse_parameter},
 };
 use crate::server::ServerOptions;

@@ -12,10 +12,11 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     authentication::Binding,
+    host::Host,
+    route::{Route, resolve_host},
     session::Session,
     setup::set_up,
-    socket::{Route, resolve_host},
-    target::{Host, ServerKind, Target},
+    target::{ServerKind, Target},
 };
 
 /// An address that has not answered for so long counts as silent.

@@ -39,9 +39,17 @@ enum Owner {
 }
 
 impl Held {
-    pub(super) fn new(connections: Arc<Connections>, lease: Lease<Session>, session: Session) -> Self {
-        let (session, owner) = (Some(session), Some(Owner::Pool(lease)));
-        Self { connections, session, has_failed: false, owner, runtime: Handle::current() }
+    /// Takes a working connection, idle or new. GL3010 if none becomes free.
+    pub(super) async fn acquire(connections: &Arc<Connections>, wait: Duration) -> Result<Self> {
+        let lease = connections.pool.lease(wait).await?;
+        let session = connections.find_session(&lease).await?;
+        Ok(Self {
+            connections: connections.clone(),
+            session: Some(session),
+            has_failed: false,
+            owner: Some(Owner::Pool(lease)),
+            runtime: Handle::current(),
+        })
     }
 
     /// Borrows the session of a transaction that has the savepoint [`BORROWED`]. GL3014 if it is lost.

@@ -4,12 +4,13 @@
 //! allocate every row separately, which costs more than decoding it. It cannot write: transactions are read-only, and
 //! statements other than queries are refused.
 //!
-//! - What to connect to: `url`, `target`, `settings`, `passfile`.
-//! - Connecting: `failover`, `socket`, `encryption`, `authentication`, `session`, `setup` (detects poolers), `wire`.
+//! - What to connect to: `url`, `target`, `host`, `socket`, `settings`, `passfile`.
+//! - Connecting: `failover`, `route`, `encryption`, `authentication`, `session`, `setup` (detects poolers), `wire`.
 //! - Sharing connections: `connections`, `held` (one in use), `abandon` (cancelling).
 //! - A sub-query: `statement`, `qualify`, `definition` (detects changed tables), `snapshot` (names what a transaction
 //!   sees), `shared` (snapshots that several sub-queries read), `decode` (rows to Arrow), `errors`.
 //! - The source's schema: `catalog`, `types`.
+//! - SQL text: `quoting`.
 
 mod abandon;
 mod authentication;
@@ -22,9 +23,12 @@ mod errors;
 mod failover;
 mod foreign_keys;
 mod held;
+mod host;
 mod logical_types;
 mod passfile;
 mod qualify;
+mod quoting;
+mod route;
 mod session;
 mod settings;
 mod setup;
@@ -152,11 +156,11 @@ impl PostgresConnector {
 
     /// A connection that can see `view`.
     async fn acquire(&self, view: &View, wait: Duration) -> Result<Held> {
-        let Some(shared) = &view.shared else { return self.connections.acquire(wait).await };
+        let Some(shared) = &view.shared else { return Held::acquire(&self.connections, wait).await };
         if let Some(held) = self.snapshots.borrow_pinned(shared).await? {
             return Ok(held);
         }
-        self.connections.acquire(wait).await.map_err(|error| match error.code {
+        Held::acquire(&self.connections, wait).await.map_err(|error| match error.code {
             // The snapshot itself may have taken the server's last connection. The next one will be pinned.
             ErrorCode::SourceBusy if self.connections.is_server_full() => {
                 MeshError::new(ErrorCode::SnapshotLost, error.message)
@@ -225,7 +229,7 @@ impl Connector for PostgresConnector {
     async fn schema(&self) -> Result<SourceSchema> {
         let mut expiry = Expiry::new(CATALOG_TIMEOUT, CancellationToken::new());
         let read = expiry.bound(async {
-            let held = self.connections.acquire(CATALOG_TIMEOUT).await?;
+            let held = Held::acquire(&self.connections, CATALOG_TIMEOUT).await?;
             catalog::read(held, &self.source, &self.schemas, self.schemas_explicit).await
         });
         let schema = read.await.map_err(|error| error.of_source(self.source.clone()))?;

@@ -6,10 +6,10 @@ use greylag_protocol::{ErrorCode, Result};
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::{
-    catalog::{identifier, literal},
     live_test::spec,
     passfile::match_line,
     qualify::qualify_names,
+    quoting::{identifier, literal},
     settings::Settings,
     target::Target,
     url::Parameters,

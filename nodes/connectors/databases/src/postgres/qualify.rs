@@ -11,7 +11,7 @@
 //! This is no parser. It relies on the push-down's writer, which quotes every column, puts a blank after an operator,
 //! and parenthesises operands.
 
-use super::catalog::literal;
+use super::quoting::literal;
 
 const OPERATORS: [&str; 14] = ["=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%", "||", "~~", "!~~"];
 const FUNCTIONS: [&str; 9] = ["count", "sum", "min", "max", "avg", "bool_and", "bool_or", "convert_to", "decode"];

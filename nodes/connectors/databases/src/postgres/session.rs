@@ -11,8 +11,7 @@ use tokio::{
 
 use super::{
     errors::{self, ServerError},
-    setup::Profile,
-    socket::Route,
+    route::Route,
     target::Target,
     wire::{READY, Wire},
 };
@@ -212,6 +211,25 @@ pub(super) fn text_row(body: &[u8]) -> Result<TextRow> {
         });
     }
     Ok(row)
+}
+
+/// A field of a row; empty if it is NULL or missing.
+pub(super) fn text(row: &TextRow, index: usize) -> &str {
+    row.get(index).and_then(|field| field.as_deref()).unwrap_or_default()
+}
+
+/// What is known of a session's server and account.
+#[derive(Default)]
+pub(super) struct Profile {
+    /// Whether other clients may use the server process between two transactions.
+    pub is_pooled: bool,
+    /// Statements that begin each transaction behind a pooler.
+    pub local_settings: String,
+    /// The account's own time limit, milliseconds; 0 if it has none.
+    pub own_timeout_ms: u64,
+    pub connection_limit: Option<u64>,
+    /// Whether the search path may hide built-in operators, functions or types.
+    pub hides_built_ins: bool,
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use greylag_protocol::Result;
 
 use super::{
-    catalog::{identifier, literal},
+    quoting::{identifier, literal},
     url::refuse_parameter,
 };
 

@@ -9,10 +9,9 @@
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
 use super::{
-    catalog::text,
     errors::ServerError,
     qualify,
-    session::{Session, TextRow},
+    session::{Profile, Session, TextRow, text},
     settings::Settings,
     target::{ServerKind, Target},
 };
@@ -28,20 +27,6 @@ const LIMITS: &str = "SET LOCAL search_path = pg_catalog; SELECT rolconnlimit, d
 /// With this setting the server does not go on computing for a node that died. Not every operating system has it.
 const CLIENT_CHECK: &str = "client_connection_check_interval";
 const CLIENT_CHECK_VERSION_MIN: u32 = 14;
-
-/// What is known of a session's server and account.
-#[derive(Default)]
-pub(super) struct Profile {
-    /// Whether other clients may use the server process between two transactions.
-    pub is_pooled: bool,
-    /// Statements that begin each transaction behind a pooler.
-    pub local_settings: String,
-    /// The account's own time limit, milliseconds; 0 if it has none.
-    pub own_timeout_ms: u64,
-    pub connection_limit: Option<u64>,
-    /// Whether the search path may hide built-in operators, functions or types.
-    pub hides_built_ins: bool,
-}
 
 pub(super) async fn set_up(session: &mut Session, target: &Target, kind: ServerKind) -> Result<()> {
     if let Some(version) = session.version.filter(|version| *version < VERSION_MIN) {

@@ -56,7 +56,7 @@ pub(super) fn can_export(held: &Held) -> bool {
 
 impl Snapshots {
     pub(super) async fn take(self: &Arc<Self>, connections: &Arc<Connections>) -> Result<HeldSnapshot> {
-        let mut held = connections.acquire(LEASE_WAIT_MAX).await?;
+        let mut held = Held::acquire(connections, LEASE_WAIT_MAX).await?;
         if can_export(&held) && !connections.is_server_full() {
             // Runs in its own task: if dropped halfway, it would leave a reply that the next call takes for its own.
             let snapshots = self.clone();
@@ -65,7 +65,7 @@ impl Snapshots {
                 Ok(Err(error)) => tracing::debug!(%error, "the source did not export a snapshot"),
                 Err(error) => return Err(MeshError::internal(format!("a snapshot was not taken: {error}"))),
             }
-            held = connections.acquire(LEASE_WAIT_MAX).await?;
+            held = Held::acquire(connections, LEASE_WAIT_MAX).await?;
         }
         self.pin(held).await
     }

@@ -13,9 +13,9 @@
 use greylag_protocol::{ErrorCode, MeshError, Result, messages::edge::Keyset};
 
 use super::{
-    catalog::{identifier, literal},
     held::{Held, REPEATABLE_READ},
     qualify::qualify_names,
+    quoting::{identifier, literal},
     session::{Session, first_field},
 };
 

@@ -2,13 +2,14 @@
 //!
 //! INVARIANT: every parameter of a URL takes effect or is refused by name.
 
-use std::{net::IpAddr, time::Duration};
+use std::time::Duration;
 
 use greylag_protocol::Result;
 
 use super::{
     authentication::Account,
     encryption::Encryption,
+    host::Host,
     settings::Settings,
     socket::SocketOptions,
     url::{Parameters, refuse_parameter, refuse_url},
@@ -63,25 +64,6 @@ pub(super) enum ServerKind {
     ReadOnly,
     Primary,
     Standby,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Host {
-    /// A name, an address, or the folder of a Unix socket.
-    pub name: String,
-    /// If set, the name is not looked up.
-    pub address: Option<IpAddr>,
-    pub port: u16,
-}
-
-impl Host {
-    pub(super) fn is_unix(&self) -> bool {
-        self.address.is_none() && self.name.starts_with('/')
-    }
-
-    pub(super) fn is_loopback(&self) -> bool {
-        self.address.map_or(self.name == "localhost", |address| address.is_loopback())
-    }
 }
 
 impl Target {

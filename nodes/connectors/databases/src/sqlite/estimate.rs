@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 
 use rusqlite::{Connection, OptionalExtension};
 
-use super::{keys::Index, schema::Table};
+use super::{
+    keys::Index,
+    table::{Table, quoted},
+};
 
 /// Maximum rows to count; beyond it, the number is estimated. Takes some milliseconds.
 const COUNTED_ROWS_MAX: u64 = 100_000;
@@ -107,9 +110,4 @@ fn counted(connection: &Connection, table: &Table) -> rusqlite::Result<u64> {
         (Ok(Some(first)), Ok(Some(last))) => Ok(last.abs_diff(first).saturating_add(1).max(rows)),
         _ => Ok(rows),
     }
-}
-
-/// Quotes an identifier.
-pub(super) fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }

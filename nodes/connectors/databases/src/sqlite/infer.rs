@@ -9,9 +9,8 @@ use rusqlite::types::ValueRef;
 
 use super::{
     affinity::Affinity,
-    estimate::quoted,
-    schema::{Column, SCHEMA, Table},
     session::Session,
+    table::{Column, SCHEMA, Table, quoted},
 };
 
 /// Maximum instructions of SQLite's virtual machine to read one table: some hundredths of a second. A view may take

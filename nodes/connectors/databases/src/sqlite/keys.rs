@@ -12,7 +12,7 @@ use rusqlite::Connection;
 
 use super::{
     affinity::Affinity,
-    schema::{Column, SCHEMA, Table},
+    table::{Column, SCHEMA, Table},
 };
 
 /// One index.

@@ -36,6 +36,7 @@ mod run;
 mod schema;
 mod session;
 mod stop;
+mod table;
 mod value;
 mod verify;
 
@@ -185,7 +186,7 @@ impl Connector for SqliteConnector {
                 kind: "sqlite".to_owned(),
                 dialect: Dialect::Sqlite,
                 version: format!("SQLite {}", rusqlite::version()),
-                default_schema: schema::SCHEMA.to_owned(),
+                default_schema: table::SCHEMA.to_owned(),
                 tables: schema::describe(session, &source.settings)?,
             })
         })

@@ -22,7 +22,7 @@ use rusqlite::{
     hooks::{AuthAction, AuthContext, Authorization},
 };
 
-use super::{estimate::quoted, fault::fault, stop::Stop};
+use super::{fault::fault, stop::Stop, table::quoted};
 
 /// How long a statement waits for a writer's lock before the source counts as busy.
 const BUSY_WAIT: Duration = Duration::from_millis(500);

@@ -18,10 +18,10 @@ use parking_lot::Mutex;
 
 use super::{
     Settings,
-    estimate::quoted,
     fault::fault,
-    schema::{SCHEMA, promised},
+    schema::promised,
     session::{FileIdentity, Read, Session},
+    table::{SCHEMA, quoted},
     value::Column,
 };
 

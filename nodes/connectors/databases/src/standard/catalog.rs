@@ -15,10 +15,11 @@ use greylag_protocol::{
     state::SourceSpec,
 };
 
-use super::{Settings, sql::Naming};
+use super::{
+    Settings,
+    sql::{Naming, UNNAMED_SCHEMA},
+};
 
-/// Stands for the schema of tables that are in none.
-pub(crate) const UNNAMED_SCHEMA: &str = "main";
 pub(crate) const TABLES_MAX: usize = 10_000;
 /// They describe the system itself, and are left out unless option `schemas` names them.
 const OWN_SCHEMAS: [&str; 2] = ["information_schema", "pg_catalog"];

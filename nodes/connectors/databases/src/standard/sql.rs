@@ -3,7 +3,8 @@
 
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
-use super::catalog::UNNAMED_SCHEMA;
+/// Stands for the schema of tables that are in none.
+pub(crate) const UNNAMED_SCHEMA: &str = "main";
 
 /// `has_schemas` is false if the source's tables are in none.
 #[derive(Debug, Clone)]

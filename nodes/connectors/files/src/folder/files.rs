@@ -11,7 +11,8 @@ use greylag_protocol::{MeshError, Result};
 
 use crate::{
     Context,
-    layout::{Format, Hint, Member, strip_packing},
+    format::{Format, Hint, strip_packing},
+    layout::Member,
     parquet_files,
     table::Table,
     text::{self, Sheet, TextFile},

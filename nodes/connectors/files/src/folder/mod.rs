@@ -23,7 +23,8 @@ use xxhash_rust::xxh3::Xxh3;
 use self::files::{Outcome, Summary, Tables, build_tables, choose_format, summarise};
 use crate::{
     Context,
-    layout::{Content, Format, Group, Member, TableKey, arrange},
+    format::Format,
+    layout::{Content, Group, Member, TableKey, arrange},
     store::{Listing, Place},
     table::{Table, Version, Wanted},
 };

@@ -25,9 +25,8 @@ use super::{
     iceberg::{Iceberg, MetadataSource},
     iceberg_metadata::explain_rejection,
     iceberg_storage::SourceStorage,
-    translate,
 };
-use crate::{Context, layout::TableKey, store::Place};
+use crate::{Context, fault::translate_lake_error, layout::TableKey, store::Place};
 
 const REQUEST_MAX: Duration = Duration::from_secs(60);
 /// The crate does not renew the token that it gets for a `credential`, so it is made anew this often.
@@ -84,11 +83,12 @@ impl Catalog {
         }
         let http = Client::builder().redirect(Policy::none()).timeout(REQUEST_MAX).build();
         let builder = RestCatalogBuilder::default()
-            .with_client(http.map_err(|error| translate(address, &error))?)
+            .with_client(http.map_err(|error| translate_lake_error(address, &error))?)
             .with_storage_factory(Arc::new(storage.clone()))
             .with_runtime(Runtime::new(get_io_runtime()?));
-        let client =
-            Arc::new(builder.load("source", properties.clone()).await.map_err(|error| translate(address, &error))?);
+        let client = Arc::new(
+            builder.load("source", properties.clone()).await.map_err(|error| translate_lake_error(address, &error))?,
+        );
         *known = Some((Instant::now(), client.clone()));
         Ok(client)
     }
@@ -148,7 +148,7 @@ impl Catalog {
 /// An answer that cannot be parsed is quoted in the crate's message. It may contain keys, so it is only looked at.
 fn explain_error(address: &str, error: &iceberg::Error) -> MeshError {
     let Some(cause) = list_causes(error).find_map(|cause| cause.downcast_ref()) else {
-        return translate(address, error);
+        return translate_lake_error(address, error);
     };
     let text = error.to_string();
     let quoted = text.split_once("json: ").unwrap_or_default().1;

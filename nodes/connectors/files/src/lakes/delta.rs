@@ -16,9 +16,8 @@ use datafusion::{
     common::{ScalarValue, Statistics, stats::Precision},
 };
 use delta_kernel::{
-    Engine, FileMeta, KernelError, Snapshot, SnapshotRef,
+    FileMeta, Snapshot, SnapshotRef,
     engine::{arrow_conversion::TryFromKernel, arrow_data::ArrowEngineData},
-    history_manager::{HistoryCommitType, error::LogHistoryError, latest_version_as_of},
     scan::{
         Scan as KernelScan,
         state::{ScanFile, transform_to_logical},
@@ -29,21 +28,20 @@ use delta_kernel::{
 use futures::StreamExt;
 use greylag_connectors_base::{errors::refused, threads::blocking};
 use greylag_macros::outline_futures;
-use greylag_protocol::{MeshError, Result, schema::RowGroups, versions::AsOf};
+use greylag_protocol::{Result, schema::RowGroups, versions::AsOf};
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use super::{
-    Lake, Recent,
-    delta_engine::{ConfinedEngine, ROOT},
-    find_moment, refuse_feature, report_replaced, translate,
-};
+use super::{Lake, Recent, refuse_feature, report_replaced};
 use crate::{
     Context,
-    parquet_files::{Footprint, ParquetTable},
+    delta_log::{Log, engine::ConfinedEngine, name_version},
+    fault::translate_lake_error,
+    footprint::Footprint,
+    parquet_files::ParquetTable,
     partitions::Partitions,
     pieces::{Divisible, Piece, PieceTable, Scan, assemble_batch, stream_blocking},
-    store::{FileFacts, Place, join_path, refuse_count, translate_store_error},
+    store::{FileFacts, Place, join_path},
     table::{Table, Version, Wanted},
     writing::{check_privacy, find_run, open_staged, restore_columns},
 };
@@ -120,66 +118,7 @@ impl Lake for Delta {
     }
 }
 
-pub(crate) fn name_version(snapshot: &Snapshot) -> String {
-    format!("{}/{}", snapshot.table_configuration().metadata().id(), snapshot.version())
-}
-
-#[derive(Clone)]
-pub(crate) struct Log {
-    pub engine: Arc<dyn Engine>,
-    pub folder: String,
-}
-
 impl Log {
-    pub(crate) fn translate(&self, error: KernelError) -> MeshError {
-        match error {
-            KernelError::Backtraced { source, .. } => self.translate(*source),
-            KernelError::ObjectStore(error) => translate_store_error(&self.folder, &error),
-            KernelError::LogHistory(error) if matches!(*error, LogHistoryError::TimestampOutOfRange { .. }) => {
-                refused(format!("`{}` has no version of that time or earlier", self.folder))
-            }
-            error => translate(&self.folder, &error),
-        }
-    }
-
-    pub(crate) fn open_snapshot(&self, wanted: &Wanted) -> Result<SnapshotRef> {
-        let (engine, builder) = (self.engine.as_ref(), || Snapshot::builder_for(ROOT));
-        let latest = || builder().build(engine).map_err(|error| self.translate(error));
-        let version = match wanted {
-            Wanted::Latest => return latest(),
-            Wanted::Pinned(name) => name.rsplit('/').next().and_then(|number| number.parse().ok()),
-            Wanted::Past(AsOf::Version(number)) => u64::try_from(*number).ok(),
-            Wanted::Past(as_of) => match find_moment(as_of)? {
-                Some(ms) => {
-                    let found = latest_version_as_of(&*latest()?, engine, ms, HistoryCommitType::Recreatable);
-                    Some(found.map_err(|error| self.translate(error))?.version)
-                }
-                None => None,
-            },
-        };
-        let version = version
-            .ok_or_else(|| refused(format!("`{}` is a Delta table, whose versions are numbers", self.folder)))?;
-        builder().at_version(version).build(engine).map_err(|error| {
-            let error = self.translate(error);
-            MeshError { message: format!("version {version}: {}", error.message), ..error }
-        })
-    }
-
-    /// The files of a scan, by path.
-    pub(crate) fn list_files(&self, scan: &KernelScan, most: usize) -> Result<Vec<ScanFile>> {
-        let mut files = Vec::new();
-        for batch in scan.scan_metadata(self.engine.as_ref()).map_err(|error| self.translate(error))? {
-            files = batch
-                .and_then(|batch| batch.visit_scan_files(files, Vec::push))
-                .map_err(|error| self.translate(error))?;
-            if files.len() > most {
-                return Err(refuse_count(most));
-            }
-        }
-        files.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok(files)
-    }
-
     fn build_table(&self, context: &Arc<Context>, place: &Place, snapshot: SnapshotRef) -> Result<Table> {
         check_privacy(context, &self.folder, &snapshot)?;
         let scan = snapshot.clone().scan_builder().build().map_err(|error| self.translate(error))?;
@@ -188,8 +127,8 @@ impl Log {
         {
             return Err(refuse_feature(&self.folder, &format!("the type `variant` in column `{}`", column.name())));
         }
-        let stated =
-            Schema::try_from_kernel(snapshot.schema().as_ref()).map_err(|error| translate(&self.folder, &error))?;
+        let stated = Schema::try_from_kernel(snapshot.schema().as_ref())
+            .map_err(|error| translate_lake_error(&self.folder, &error))?;
         let (schema, meanings) = restore_columns(&stated);
         let files = self.list_files(&scan, context.settings.files_max)?;
         let located = files
@@ -262,7 +201,7 @@ impl Log {
         let (root, name) = (scan.table_root(), join_path(&self.folder, &file.path));
         let kept =
             file.dv_info.get_selection_vector(self.engine.as_ref(), root).map_err(|error| self.translate(error))?;
-        let location = root.join(&file.path).map_err(|error| translate(&name, &error))?;
+        let location = root.join(&file.path).map_err(|error| translate_lake_error(&name, &error))?;
         let meta = FileMeta { location, last_modified: file.modification_time, size: file.size.unsigned_abs() };
         let batches = self.engine.parquet_handler().read_parquet_files(&[meta], scan.physical_schema().clone(), None);
         let (log, mut kept) = (Self { folder: name, ..self }, kept.unwrap_or_default().into_iter());
@@ -276,7 +215,7 @@ impl Log {
             // The vector ends with the last deleted row.
             let is_kept: Vec<bool> = kept.by_ref().chain(std::iter::repeat(true)).take(batch.num_rows()).collect();
             let batch = filter_record_batch(&batch, &BooleanArray::from(is_kept))
-                .map_err(|error| translate(&log.folder, &error))?;
+                .map_err(|error| translate_lake_error(&log.folder, &error))?;
             assemble_batch(&output, batch.columns(), batch.num_rows(), &log.folder)
         }))
     }

@@ -29,18 +29,20 @@ use iceberg::{
 use iceberg_arrow_ipc::writer::StreamWriter;
 
 use super::{
-    Lake, Recent, find_moment,
+    Lake, Recent,
     iceberg_filter::{select_filterable, translate_conditions},
     iceberg_metadata::parse_metadata,
     iceberg_storage::SourceStorage,
     iceberg_task::check_task,
-    refuse_feature, report_replaced, simplify_column, translate,
+    refuse_feature, report_replaced,
 };
 use crate::{
     Context,
+    conform::simplify_column,
+    fault::translate_lake_error,
     pieces::{Divisible, Piece, PieceTable, Scan, assemble_batch},
     store::{Place, is_iceberg_metadata, join_path, refuse_count},
-    table::{Meaning, Table, Version, Wanted},
+    table::{Meaning, Table, Version, Wanted, find_moment},
 };
 
 /// Knows the current metadata of a table.
@@ -80,7 +82,7 @@ impl MetadataSource for MetadataFolder {
             Some((_, metadata)) => metadata,
             None => {
                 let path = join_path(&folder, newest);
-                let content = storage.read(&path).await.map_err(|error| translate(&path, &error))?;
+                let content = storage.read(&path).await.map_err(|error| translate_lake_error(&path, &error))?;
                 Arc::new(blocking(move || parse_metadata(&path, &content)).await?)
             }
         };
@@ -152,7 +154,7 @@ impl Iceberg {
         snapshot: Option<i64>,
         schema_id: i32,
     ) -> Result<Table> {
-        let failed = |error: iceberg::Error| translate(&self.name, &error);
+        let failed = |error: iceberg::Error| translate_lake_error(&self.name, &error);
         let stated = metadata.schema_by_id(schema_id).ok_or_else(|| report_replaced(&self.name))?;
         // The crate would return its raw bytes, without the values that a writer has shredded.
         let variants = stated.field_id_to_fields().values().filter(|field| field.field_type.is_variant());
@@ -172,7 +174,9 @@ impl Iceberg {
             });
         let (fields, meanings): (Vec<_>, Vec<_>) = columns.unzip();
         let table = IcebergTable::builder()
-            .metadata(give_schema(metadata, snapshot, schema_id).map_err(|error| translate(&self.name, &error))?)
+            .metadata(
+                give_schema(metadata, snapshot, schema_id).map_err(|error| translate_lake_error(&self.name, &error))?,
+            )
             .identifier(TableIdent::from_strs(["source", "table"]).map_err(failed)?)
             .file_io(FileIOBuilder::new(Arc::new(storage.clone())).build())
             .runtime(Runtime::new(get_io_runtime()?))
@@ -268,7 +272,7 @@ struct Snapshot {
 impl Divisible for Snapshot {
     async fn list_pieces(self: Arc<Self>, scan: Scan<'_>) -> Result<Vec<Piece>> {
         let Some(id) = self.id else { return Ok(Vec::new()) };
-        let failed = |error: iceberg::Error| translate(&self.name, &error);
+        let failed = |error: iceberg::Error| translate_lake_error(&self.name, &error);
         // Rows are counted by any column.
         let counted =
             scan.schema.fields().iter().min_by_key(|field| field.data_type().primitive_width().unwrap_or(usize::MAX));
@@ -314,10 +318,11 @@ impl Reading {
         let (name, stated) = (task.data_file_path().to_owned(), task.file_size_in_bytes());
         let task = check_task(task, storage, own, &self.filtered).await?;
         let reader = table.reader_builder().with_data_file_concurrency_limit(1).with_batch_size(batch_rows).build();
-        let read = reader.read(stream::iter([Ok(task)]).boxed()).map_err(|error| translate(&name, &error))?;
+        let read =
+            reader.read(stream::iter([Ok(task)]).boxed()).map_err(|error| translate_lake_error(&name, &error))?;
         let (storage, path) = (storage.clone(), name.clone());
         let converted = read.stream().map(move |batch| {
-            let batch = batch.map_err(|error| translate(&name, &error))?;
+            let batch = batch.map_err(|error| translate_lake_error(&name, &error))?;
             let mut crossing = StreamWriter::try_new(Vec::new(), &batch.schema()).map_err(report_crossing)?;
             crossing.write(&batch).and_then(|()| crossing.finish()).map_err(report_crossing)?;
             let read =

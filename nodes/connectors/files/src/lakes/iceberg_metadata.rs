@@ -10,8 +10,8 @@ use iceberg::spec::{TableMetadata, Transform, Type};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{iceberg_storage::WHOLE_BYTES_MAX, refuse_feature, translate};
-use crate::fault::translate_io_error;
+use super::{iceberg_storage::WHOLE_BYTES_MAX, refuse_feature};
+use crate::fault::{translate_io_error, translate_lake_error};
 
 const FORMAT_VERSION_MAX: u64 = 3;
 
@@ -34,7 +34,8 @@ pub(super) fn parse_metadata(path: &str, content: &[u8]) -> Result<TableMetadata
 
 /// Why the `metadata` of a table has caused this error.
 pub(super) fn explain_rejection(table: &str, metadata: &Value, error: &serde_json::Error) -> MeshError {
-    find_unknown_feature(metadata).map_or_else(|| translate(table, error), |feature| refuse_feature(table, &feature))
+    find_unknown_feature(metadata)
+        .map_or_else(|| translate_lake_error(table, error), |feature| refuse_feature(table, &feature))
 }
 
 fn find_unknown_feature(metadata: &Value) -> Option<String> {

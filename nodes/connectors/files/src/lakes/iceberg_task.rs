@@ -18,9 +18,8 @@ use parquet::{
     schema::types::{SchemaDescriptor, Type},
 };
 
-use super::{
-    iceberg_nested::reshape_field, iceberg_storage::SourceStorage, refuse_feature, simplify_column, translate,
-};
+use super::{iceberg_nested::reshape_field, iceberg_storage::SourceStorage, refuse_feature};
+use crate::{conform::simplify_column, fault::translate_lake_error};
 
 /// The task as it can be read safely, or GL3003. `columns` are the table's, and `filtered` those that conditions name.
 pub(super) async fn check_task(
@@ -40,7 +39,7 @@ pub(super) async fn check_task(
     }
     let path = task.data_file_path();
     let stored = storage.fetch_footer(path).await?.file_metadata().schema_descr_ptr();
-    let types = parquet_to_arrow_schema(&stored, None).map_err(|error| translate(path, &error))?;
+    let types = parquet_to_arrow_schema(&stored, None).map_err(|error| translate_lake_error(path, &error))?;
     let mut is_filter_safe = true;
     for (field, column) in fields.iter_mut().zip(columns.fields()) {
         let at = find_column(&task, field, &stored);
@@ -68,7 +67,7 @@ pub(super) async fn check_task(
     }
     // DataFusion checks all conditions again.
     let filter = task.predicate().filter(|_| is_filter_safe).cloned();
-    rebuild_task(&task, fields, filter).map_err(|error| translate(path, &error))
+    rebuild_task(&task, fields, filter).map_err(|error| translate_lake_error(path, &error))
 }
 
 /// Its position among the file's columns: by its id, or else by the table's name mapping, or else by position.

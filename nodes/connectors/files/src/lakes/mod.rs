@@ -4,8 +4,7 @@
 //! INVARIANT: a version never changes, and a feature that cannot be read is refused by its name.
 
 mod catalog;
-pub(crate) mod delta;
-pub(crate) mod delta_engine;
+mod delta;
 mod iceberg;
 mod iceberg_filter;
 mod iceberg_metadata;
@@ -13,21 +12,18 @@ mod iceberg_nested;
 mod iceberg_storage;
 mod iceberg_task;
 
-use std::{collections::VecDeque, error::Error, sync::Arc};
+use std::{collections::VecDeque, sync::Arc};
 
-use arrow::datatypes::{DataType, Field};
 use async_trait::async_trait;
-use greylag_connectors_base::{
-    conversion::simplify_field,
-    errors::{find_cause, list_causes, refused, shortened},
-};
-use greylag_protocol::{ErrorCode, MeshError, Result, versions::AsOf};
+use greylag_connectors_base::errors::{refused, shortened};
+use greylag_protocol::{MeshError, Result};
 use parking_lot::Mutex;
 
 use crate::{
     Context,
-    layout::{Format, refuse_part_of_lake},
-    store::{Place, Store, is_iceberg_metadata, join_path, translate_store_error},
+    format::Format,
+    layout::refuse_part_of_lake,
+    store::{Place, Store, is_iceberg_metadata, join_path},
     table::{Version, Wanted},
 };
 
@@ -85,48 +81,10 @@ impl Recent {
     }
 }
 
-/// Unix milliseconds, if it names a time. GL3003 for one that has not come: its version could still change.
-fn find_moment(as_of: &AsOf) -> Result<Option<i64>> {
-    let now_ms = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64);
-    match as_of {
-        AsOf::Version(_) | AsOf::Reference(_) => Ok(None),
-        AsOf::UnixMs(ms) if *ms <= now_ms => Ok(Some(*ms)),
-        AsOf::AgoMs(ms @ 0..) => Ok(Some(now_ms - ms)),
-        AsOf::UnixMs(_) | AsOf::AgoMs(_) => Err(refused("the time after AS OF lies in the future")),
-    }
-}
-
 fn report_replaced(table: &str) -> MeshError {
     refused(format!("the version of `{table}` that was pinned no longer exists: it has expired, or been replaced"))
 }
 
 fn refuse_feature(table: &str, feature: &str) -> MeshError {
     refused(shortened(&format!("`{table}` has {feature}, which is not supported")))
-}
-
-/// A library's error about a table, unless it only wraps one of the store or of the network.
-fn translate(table: &str, error: &(dyn Error + 'static)) -> MeshError {
-    let of_store =
-        || list_causes(error).find_map(|cause| cause.downcast_ref()).map(|cause| translate_store_error(table, cause));
-    let of_network = || {
-        list_causes(error)
-            .find_map(|cause| cause.downcast_ref::<iceberg_reqwest::Error>())
-            .filter(|cause| !cause.is_decode())?;
-        Some(MeshError::new(ErrorCode::SourceUnreachable, format!("`{table}`: the catalog does not answer")))
-    };
-    find_cause(error)
-        .or_else(of_store)
-        .or_else(of_network)
-        .unwrap_or_else(|| refused(shortened(&format!("`{table}` cannot be read: {error}").replace("\n- ", " "))))
-}
-
-/// The field with the types that tables of files have.
-pub(crate) fn simplify_column(field: &Field) -> Field {
-    simplify_field(field, &mut |leaf| match leaf {
-        DataType::LargeUtf8 => Some(DataType::Utf8),
-        DataType::LargeBinary => Some(DataType::Binary),
-        DataType::Timestamp(unit, Some(_)) => Some(DataType::Timestamp(*unit, Some("UTC".into()))),
-        _ => None,
-    })
-    .with_nullable(true)
 }

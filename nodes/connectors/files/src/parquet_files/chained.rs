@@ -17,7 +17,7 @@ use datafusion::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::ChargedReaders;
+use super::reader::ChargedReaders;
 
 /// Files of one scan. Up to here it is worth its memory: the optimizer sees no statistics of a chain.
 pub(super) const SCAN_FILES_MAX: usize = 16_384;

@@ -18,18 +18,15 @@ use parquet::{
 };
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{
-    ParquetTable,
-    dictionary::distinct,
-    footer::report_damage,
-    footprint::{Bytes, Footprint},
-};
+use super::{ParquetTable, dictionary::distinct, footer::report_damage};
 use crate::{
     Context,
     conform::{find_column, list_names, list_spellings, unite_names, unite_types},
+    footprint::{Bytes, Footprint},
     layout::Member,
     partitions::{Partitions, parse_path},
     table::{Meaning, Table},
+    text::type_texts,
 };
 
 /// The columns of a file. Equal files share them.
@@ -177,7 +174,8 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> 
         of.columns.names.iter().any(|name| name.eq_ignore_ascii_case(key))
             && !of.repeated.iter().any(|name| name == key)
     };
-    let partitions = Partitions::of_paths((name, types), files, &mut fields, stores)?;
+    let partitions =
+        Partitions::of_paths(name, files, &mut fields, stores, |key, texts| type_texts(texts, types.get(name, key)))?;
     if let Some(stray) =
         types.stray(name, &fields[names.len()..].iter().map(|key| key.name().as_str()).collect::<Vec<_>>())
     {

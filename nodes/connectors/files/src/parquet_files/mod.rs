@@ -6,7 +6,7 @@ mod chained;
 mod describe;
 mod dictionary;
 mod footer;
-mod footprint;
+mod keyed;
 mod reader;
 mod statistics;
 mod thrift;
@@ -31,11 +31,12 @@ use greylag_protocol::messages::edge::TablePart;
 
 use self::{
     chained::{ChainedScan, SCAN_FILES_MAX},
-    footprint::Bytes,
+    keyed::{KeyedScan, TableCache},
+    reader::{ChargedReaders, FileNumber},
 };
 use crate::{
     Context,
-    keyed::{FileNumber, KeyedScan, KeyedScanExec, TableCache},
+    footprint::{Bytes, Footprint},
     partitions::Partitions,
     parts,
     store::FileFacts,
@@ -44,8 +45,8 @@ use crate::{
 pub(crate) use self::{
     describe::{Summary, build_table, summarise},
     footer::Footers,
-    footprint::Footprint,
-    reader::{ChargedReaders, LastRead},
+    keyed::KeyedScanExec,
+    reader::LastRead,
 };
 
 /// Longest rows whose texts are read as views. A view keeps the whole page in memory, also if few of its rows remain.

@@ -35,13 +35,16 @@ use super::adapter::ConformingFactory;
 use crate::{
     Context,
     fault::external,
-    keyed::FileNumber,
     store::{FileFacts, OpenFile},
 };
 
 /// Unit of `INT96` timestamps, as in [`describe`](super::describe). Nanoseconds, DataFusion's default, overflow before
 /// 1677 and after 2262.
 const INT96_UNIT: &str = "us";
+
+/// Position of a file among those of its table.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FileNumber(pub(crate) usize);
 
 /// The file that each thread of a sub-query has last read from, for the message about a damaged page.
 #[derive(Debug, Default)]

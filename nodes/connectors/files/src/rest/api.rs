@@ -30,7 +30,7 @@ use tokio::{
 };
 use url::Url;
 
-use super::settings::Requests;
+use super::{filters::set_parameter, settings::Requests};
 
 /// Requests for one page, with retries and redirects.
 const ATTEMPTS_MAX: u32 = 6;
@@ -179,15 +179,6 @@ fn check_size(bytes: usize, most: usize) -> Result<()> {
         return Err(refused(format!("it is over {most} bytes; request smaller pages, or raise `page_bytes_max`")));
     }
     Ok(())
-}
-
-/// Replaces any value that it has. Other parameters keep their spelling, which a server may have signed.
-pub(super) fn set_parameter(mut url: Url, name: &str, value: &str) -> Url {
-    let is_other = |pair: &&str| url::form_urlencoded::parse(pair.as_bytes()).any(|(own, _)| own != name);
-    let others = url.query().unwrap_or_default().split('&').filter(is_other).collect::<Vec<_>>().join("&");
-    url.set_query(Some(&others));
-    url.query_pairs_mut().append_pair(name, value);
-    url
 }
 
 fn read_header<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {

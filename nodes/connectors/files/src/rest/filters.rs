@@ -10,8 +10,6 @@ use datafusion::{
 };
 use url::Url;
 
-use super::api::set_parameter;
-
 /// Values of an `IN` that are requested one by one. With more, the table is read whole.
 const VALUES_MAX: usize = 32;
 /// Servers refuse long URLs.
@@ -116,6 +114,16 @@ fn write_value(value: &ScalarValue) -> Option<String> {
     let text = array_value_to_string(&value.to_array().ok()?, 0).ok()?;
     let is_date = text.starts_with(|c: char| c.is_ascii_digit());
     ((1..=VALUE_BYTES_MAX).contains(&text.len()) && (is_date || !of.is_temporal())).then_some(text)
+}
+
+/// Sets a query parameter, in place of any value that it has. Other parameters keep their spelling, which a server may
+/// have signed.
+pub(super) fn set_parameter(mut url: Url, name: &str, value: &str) -> Url {
+    let is_other = |pair: &&str| url::form_urlencoded::parse(pair.as_bytes()).any(|(own, _)| own != name);
+    let others = url.query().unwrap_or_default().split('&').filter(is_other).collect::<Vec<_>>().join("&");
+    url.set_query(Some(&others));
+    url.query_pairs_mut().append_pair(name, value);
+    url
 }
 
 #[cfg(test)]

@@ -11,7 +11,8 @@ use url::Url;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::{
-    api::{Api, Reply, set_parameter},
+    api::{Api, Reply},
+    filters::set_parameter,
     json_path::Document,
     settings::{Paging, TableSettings},
 };

@@ -22,7 +22,7 @@ use super::{
     DEPTH_MAX, Entry, EntryKind, FileFacts, Listing, Location, Place, Selection, is_hidden, is_iceberg_metadata,
     join_path, place::is_pattern, refuse_count,
 };
-use crate::layout::Format;
+use crate::format::Format;
 
 /// Inode, size, and the times of the last modification and status change. The first three can be restored after a change
 /// (`cp -p`, `rsync --inplace`); programs cannot set the last.

@@ -20,7 +20,7 @@ use greylag_protocol::{ErrorCode, MeshError, Result};
 use object_store::{ObjectStore, path::Path as ObjectPath};
 
 use self::remote::Remote;
-use crate::layout::Format;
+use crate::format::Format;
 
 pub use self::history::{open_history_store, open_node_store};
 pub(crate) use self::{

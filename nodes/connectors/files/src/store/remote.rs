@@ -24,7 +24,7 @@ use super::{
     place::is_pattern,
     refuse_count,
 };
-use crate::layout::Format;
+use crate::format::Format;
 
 /// Folders that are listed at a time.
 const LISTINGS_MAX: usize = 16;

@@ -7,7 +7,7 @@ use std::io::Read;
 use greylag_connectors_base::errors::refused;
 use greylag_protocol::Result;
 
-use super::{csv::Dialect, decode::Input, json};
+use super::{Chunk, csv::Dialect, decode::Input, json};
 use crate::fault::translate_io_error;
 
 pub(super) const CHUNK_BYTES: usize = 1 << 20;
@@ -17,14 +17,6 @@ const ROW_BYTES_MAX: usize = 64 << 20;
 pub(super) enum Syntax {
     Csv(Dialect),
     Json { is_array: bool },
-}
-
-pub(super) struct Chunk {
-    pub bytes: Vec<u8>,
-    /// The line that it begins on.
-    pub line: u64,
-    pub is_first: bool,
-    pub is_last: bool,
 }
 
 pub(super) struct Chunks {

@@ -12,7 +12,8 @@ use std::borrow::Cow;
 use greylag_connectors_base::errors::refused;
 use greylag_protocol::Result;
 
-use super::{COLUMNS_MAX, Kind, RowSink, TextOptions, Value, chunks::Chunk};
+use super::{COLUMNS_MAX, Chunk, Kind, RowSink, Value};
+use crate::settings::TextOptions;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Dialect {

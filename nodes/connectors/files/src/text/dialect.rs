@@ -2,11 +2,12 @@
 //! rows the same number of fields.
 
 use super::{
-    TextOptions, Value,
+    Value,
     chunks::CHUNK_BYTES,
     csv::{Dialect, Records, is_blank_line, is_gap},
     header::find_header,
 };
+use crate::settings::TextOptions;
 
 const DELIMITERS: [u8; 4] = *b",;\t|";
 /// Records that are compared.

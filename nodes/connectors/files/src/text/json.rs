@@ -7,7 +7,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use greylag_connectors_base::errors::refused;
 use greylag_protocol::Result;
 
-use super::{COLUMNS_MAX, Kind, RowSink, Value, chunks::Chunk};
+use super::{COLUMNS_MAX, Chunk, Kind, RowSink, Value};
 
 /// Deepest nesting of objects and lists.
 const DEPTH_MAX: usize = 128;

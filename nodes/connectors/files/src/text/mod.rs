@@ -29,11 +29,8 @@ mod xlsx;
 
 use std::borrow::Cow;
 
-use encoding_rs::Encoding;
-
 pub(crate) use self::{
     sheet::{Sheet, TextFile},
-    spelling::DateOrder,
     table::{build_table, type_texts},
 };
 
@@ -41,24 +38,6 @@ pub(crate) use self::{
 const COLUMNS_MAX: usize = 10_000;
 /// Stands for a formula that was never computed. It fits no type, but can be declared as the text for NULL.
 const NO_RESULT: &str = "#NO_RESULT";
-
-/// What a source declares. `None` is left to a guess.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct TextOptions {
-    pub header: bool,
-    pub delimiter: Option<u8>,
-    pub has_quotes: Option<bool>,
-    /// The text for NULL, and whether it is that in quotes too.
-    pub null: Vec<u8>,
-    pub is_quoted_null: bool,
-    pub encoding: Option<&'static Encoding>,
-    pub skip_rows: Option<usize>,
-    pub skips_empty_rows: Option<bool>,
-    pub sample_rows: Option<usize>,
-    pub has_decimal_comma: Option<bool>,
-    pub date_order: Option<DateOrder>,
-    pub unpack_ratio_max: u64,
-}
 
 /// What a file says about the type of a value.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -107,3 +86,12 @@ impl<'a> Value<'a> {
 trait RowSink: FnMut(&[Value<'_>], u64) -> greylag_protocol::Result<bool> {}
 
 impl<F: FnMut(&[Value<'_>], u64) -> greylag_protocol::Result<bool>> RowSink for F {}
+
+/// Whole rows of a file, which one thread parses.
+struct Chunk {
+    pub bytes: Vec<u8>,
+    /// The line that it begins on.
+    pub line: u64,
+    pub is_first: bool,
+    pub is_last: bool,
+}

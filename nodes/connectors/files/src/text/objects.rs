@@ -11,13 +11,13 @@ use greylag_connectors_base::{declared::write_declaration, errors::refused};
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
 use super::{
-    TextOptions, Value,
+    Value,
     column::{Reading, TextColumn},
     json::{Keys, read_object},
     sample::Sampled,
     spelling::Spelling,
 };
-use crate::table::Meaning;
+use crate::{settings::TextOptions, table::Meaning};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ObjectColumn {

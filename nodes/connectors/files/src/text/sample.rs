@@ -5,12 +5,15 @@ use arrow::datatypes::{DataType, TimeUnit};
 use greylag_connectors_base::exact;
 
 use super::{
-    Kind, TextOptions, Value,
+    Kind, Value,
     column::{Reading, has_offset, parse_boolean, parse_time},
     number::Numbers,
-    spelling::{DateOrder, Marks, Spelling, is_iso, respell_moment, respell_number},
+    spelling::{Marks, Spelling, is_iso, respell_moment, respell_number},
 };
-use crate::table::Meaning;
+use crate::{
+    settings::{DateOrder, TextOptions},
+    table::Meaning,
+};
 
 /// Time zone of timestamps whose texts have one. Their own offsets are not kept, as in PostgreSQL's `timestamptz`.
 const ZONE: &str = "UTC";

@@ -16,8 +16,8 @@ use greylag_protocol::{ErrorCode, MeshError, Result, statement::BatchStream};
 use tokio::sync::mpsc;
 
 use super::{
-    Kind, Value,
-    chunks::{Chunk, Syntax},
+    Chunk, Kind, Value,
+    chunks::Syntax,
     column::{Reading, TextColumn},
     json::Keys,
     sheet::{Origin, RowReader, Sheet, TextFile},

@@ -15,8 +15,8 @@ use greylag_connectors_base::errors::refused;
 use greylag_protocol::Result;
 
 use super::{
-    RowSink, TextOptions, Value,
-    chunks::{CHUNK_BYTES, Chunk, Chunks, Syntax},
+    Chunk, RowSink, Value,
+    chunks::{CHUNK_BYTES, Chunks, Syntax},
     csv,
     decode::{Input, advise_encoding, guess_encoding, transcode, unpack},
     dialect::guess_dialect,
@@ -27,7 +27,8 @@ use super::{
 };
 use crate::{
     fault::translate_io_error,
-    layout::{Format, strip_packing},
+    format::{Format, strip_packing},
+    settings::TextOptions,
     store::{FileFacts, Store},
 };
 

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::settings::DateOrder;
+
 /// The marks in a column's numbers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Marks {
@@ -12,12 +14,6 @@ pub(super) enum Marks {
     Grouped,
     /// `1200,5` and `1.200,5`
     Comma,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DateOrder {
-    DayFirst,
-    MonthFirst,
 }
 
 /// How the values of one column are written.

@@ -10,13 +10,13 @@ use greylag_connectors_base::{declared::DeclaredTypes, errors::refused};
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
 use super::{
-    Kind, TextOptions, Value,
+    Kind, Value,
     chunks::Syntax,
     column::{Reading, TextColumn},
     sample::Sampled,
     scan::TextTable,
     sheet::{Origin, Sheet},
-    spelling::{DateOrder, Marks},
+    spelling::Marks,
 };
 use crate::{
     Context,
@@ -24,6 +24,7 @@ use crate::{
     layout::Member,
     partitions::{Partitions, parse_path},
     pieces::PieceTable,
+    settings::{DateOrder, TextOptions},
     table::{Meaning, Table},
 };
 
@@ -72,7 +73,9 @@ pub(crate) fn build_table(
     let mut fields =
         names.iter().zip(&readings).map(|(name, of)| Field::new(name, of.data_type.clone(), true)).collect();
     let stores = |sheet: &Arc<Sheet>, key: &str| sheet.columns.iter().any(|name| name.eq_ignore_ascii_case(key));
-    let partitions = Partitions::of_paths((name, &settings.types), &files, &mut fields, stores)?;
+    let partitions = Partitions::of_paths(name, &files, &mut fields, stores, |key, texts| {
+        type_texts(texts, settings.types.get(name, key))
+    })?;
     if fields.is_empty() {
         let file = files.first().map_or(name, |(file, _)| &file.facts.name);
         return Err(refused(format!("`{file}` has no columns; declare them in option `types`")));

@@ -7,8 +7,11 @@ use calamine::{DataRef, Reader, SheetType, Xlsx};
 use greylag_connectors_base::errors::{find_cause, refused};
 use greylag_protocol::{MeshError, Result};
 
-use super::{COLUMNS_MAX, Kind, NO_RESULT, RowSink, TextOptions, Value, decode::check_ratio};
-use crate::store::{FileReader, OpenFile};
+use super::{COLUMNS_MAX, Kind, NO_RESULT, RowSink, Value, decode::check_ratio};
+use crate::{
+    settings::TextOptions,
+    store::{FileReader, OpenFile},
+};
 
 /// Maximum unpacked bytes of the parts that are held in memory: all but the sheets.
 const HELD_BYTES_MAX: u64 = 512 << 20;

@@ -14,7 +14,7 @@ use super::{
     folder::TableFolder,
     log::{LOG, TableLog, TableVersion},
 };
-use crate::{lakes::delta::Log, table::Wanted};
+use crate::{delta_log::Log, table::Wanted};
 
 /// Commits between two checkpoints.
 pub(super) const CHECKPOINT_EVERY: u64 = 10;

@@ -18,7 +18,7 @@ use greylag_protocol::{
     messages::write::{NUMERIC, TEXT_TYPES, TYPE_MARK, choose_stored_field},
 };
 
-use crate::{lakes::simplify_column, table::Meaning};
+use crate::{conform::simplify_column, table::Meaning};
 
 /// From the year 1 to 9999.
 const DAYS: RangeInclusive<i64> = -719_162..=2_932_896;

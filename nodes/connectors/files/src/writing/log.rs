@@ -16,10 +16,7 @@ use serde_json::{Value, json};
 
 use super::{find_run, folder::TableFolder};
 use crate::{
-    lakes::{
-        delta::{Log, name_version},
-        delta_engine::ConfinedEngine,
-    },
+    delta_log::{Log, engine::ConfinedEngine, name_version},
     store::join_path,
     table::Wanted,
 };

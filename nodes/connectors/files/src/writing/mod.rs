@@ -42,7 +42,8 @@ use self::{
 };
 use crate::{
     Context,
-    parquet_files::{Footprint, ParquetTable},
+    footprint::Footprint,
+    parquet_files::ParquetTable,
     partitions::Partitions,
     store::{Place, join_path},
     table::{Table, Version},

@@ -9,8 +9,6 @@
 //!
 //! INVARIANT: each entry is in a group or is listed as skipped, and a fault concerns only its own group.
 
-mod names;
-
 use std::{collections::BTreeMap, sync::Arc};
 
 use greylag_connectors_base::errors::refused;
@@ -19,13 +17,11 @@ use greylag_protocol::{
     versions::{FileRow, FileStatus},
 };
 
-use self::names::{has_precedence, parse_name};
 use crate::{
+    format::{Format, Hint, has_precedence, parse_name},
     settings::Settings,
     store::{Entry, EntryKind, FileFacts, Place, join_path},
 };
-
-pub(crate) use self::names::{Format, Hint, strip_packing};
 
 /// The schema of all tables but those of lakes in deeper folders.
 pub(crate) const SCHEMA: &str = "main";

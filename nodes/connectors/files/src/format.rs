@@ -65,7 +65,7 @@ pub(crate) fn strip_packing(name: &str) -> &str {
 }
 
 /// The name of the table that the file would be on its own, and what its extensions say.
-pub(super) fn parse_name(name: &str) -> (&str, Hint) {
+pub(crate) fn parse_name(name: &str) -> (&str, Hint) {
     let unpacked = strip_packing(name);
     let (stem, extension) = unpacked.rsplit_once('.').unwrap_or((unpacked, ""));
     let extension = extension.to_ascii_lowercase();
@@ -85,7 +85,7 @@ pub(super) fn parse_name(name: &str) -> (&str, Hint) {
 }
 
 /// Whether every release has made a table of a file with this name. It then keeps its name against other files.
-pub(super) fn has_precedence(name: &str) -> bool {
+pub(crate) fn has_precedence(name: &str) -> bool {
     let extension = name.rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
     ["parquet", "parq", "csv", "ndjson", "jsonl", "json"].contains(&extension.as_str())
 }

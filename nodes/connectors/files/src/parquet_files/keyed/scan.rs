@@ -34,11 +34,14 @@ use greylag_engine::{SearchedKeys, thresholds::CACHED_PAGES_PART_MIN};
 use parquet::{arrow::arrow_reader::statistics::StatisticsConverter, basic::Type, file::metadata::ParquetMetaData};
 
 use super::{
-    cache::{Blocks, FileNumber, TableCache},
+    cache::{Blocks, TableCache},
     packed::{Block, can_pack},
     pruning::prune,
 };
-use crate::parquet_files::{ChargedReaders, ParquetTable};
+use crate::parquet_files::{
+    ParquetTable,
+    reader::{ChargedReaders, FileNumber},
+};
 
 /// Rows of each block but the last of a row group. Smaller row groups are not cached.
 const BLOCK_ROWS: usize = 8192;

@@ -11,13 +11,10 @@ use std::sync::{
 use greylag_engine::{CacheKey, Cached, NodeMemory};
 
 use super::packed::Block;
+use crate::parquet_files::reader::FileNumber;
 
 /// Assumed bytes of a packed value.
 const VALUE_BYTES: usize = 4;
-
-/// Position of a file among those of its table.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct FileNumber(pub(crate) usize);
 
 /// A file, and the position of a row group in it.
 pub(super) type RowGroup = (FileNumber, usize);

@@ -19,7 +19,7 @@ use url::Url;
 use crate::store::Store;
 
 /// With this scheme, the kernel sorts listings, which disks and some stores return in any order.
-pub(super) const ROOT: &str = "file:///";
+pub(crate) const ROOT: &str = "file:///";
 
 #[derive(Clone)]
 pub(crate) struct ConfinedEngine(pub Arc<dyn Engine>);

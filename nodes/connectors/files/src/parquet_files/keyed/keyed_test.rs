@@ -26,7 +26,7 @@ use crate::{
     FilesConnector,
     conformance_test::Folder,
     files_test::{integers, numbers, query, table_of},
-    layout::Format,
+    format::Format,
 };
 
 const ROWS: i64 = 60_000;

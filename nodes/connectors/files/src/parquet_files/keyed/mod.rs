@@ -34,10 +34,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::parts;
 
-pub(crate) use self::{
-    cache::{FileNumber, TableCache},
-    scan::KeyedScan,
-};
+pub(crate) use self::{cache::TableCache, scan::KeyedScan};
 
 /// The scan as an operator.
 #[derive(Debug)]
