@@ -9,6 +9,7 @@ pub mod egress;
 pub mod errors;
 pub mod exact;
 pub mod options;
+pub mod permits;
 pub mod pool;
 pub mod secrets;
 pub mod threads;

@@ -13,13 +13,12 @@ use std::{
     time::Duration,
 };
 
-use greylag_ports::bounds::{Bound, Taken};
+use greylag_ports::bounds::Bound;
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName};
 use parking_lot::Mutex;
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::Instant,
-};
+use tokio::time::Instant;
+
+use crate::permits::{Permit, Permits};
 
 /// An idle connection older than this is closed rather than used.
 const IDLE_MAX: Duration = Duration::from_secs(300);
@@ -28,9 +27,7 @@ pub const LEASE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct Pool<C> {
-    leases: Arc<Semaphore>,
-    /// Connections in use.
-    bound: Arc<Bound>,
+    permits: Permits,
     idle: Mutex<Vec<(C, Instant)>>,
     /// Connections that were leased in an earlier generation are not taken back.
     generation: AtomicU64,
@@ -40,9 +37,7 @@ pub struct Pool<C> {
 /// put back.
 #[derive(Debug)]
 pub struct Lease<C> {
-    /// Dropped before the permit.
-    _taken: Taken,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
     pool: Arc<Pool<C>>,
     generation: u64,
 }
@@ -50,42 +45,37 @@ pub struct Lease<C> {
 impl<C> Pool<C> {
     pub fn new(source: &SourceName, connections_max: usize) -> Arc<Self> {
         Arc::new(Self {
-            leases: Arc::new(Semaphore::new(connections_max)),
-            bound: Bound::named("source.connections_max", source.to_string(), connections_max as u64),
+            permits: Permits::new("source.connections_max", source, connections_max),
             idle: Mutex::new(Vec::new()),
             generation: AtomicU64::new(0),
         })
     }
 
     pub fn bound(&self) -> Arc<Bound> {
-        self.bound.clone()
+        self.permits.bound()
     }
 
     /// GL3010 when every connection stays in use for `wait` (at most [`LEASE_WAIT_MAX`]).
     pub async fn lease(self: &Arc<Self>, wait: Duration) -> Result<Lease<C>> {
         let wait = wait.min(LEASE_WAIT_MAX);
-        match tokio::time::timeout(wait, self.leases.clone().acquire_owned()).await {
-            Ok(Ok(permit)) => Ok(self.grant_lease(permit)),
-            Ok(Err(_)) => Err(MeshError::internal("a connection pool was closed")),
-            Err(_) => {
-                self.bound.refuse();
-                let (all, waited) = (self.bound.max(), wait.as_millis());
-                let message =
-                    format!("all {all} connections stayed in use for {waited} ms; see option `connections_max`");
-                Err(MeshError::new(ErrorCode::SourceBusy, message))
-            }
-        }
+        let Some(permit) = self.permits.acquire(wait).await else {
+            let all = self.bound().max();
+            let waited = wait.as_millis();
+            let message = format!("all {all} connections stayed in use for {waited} ms; see option `connections_max`");
+            return Err(MeshError::new(ErrorCode::SourceBusy, message));
+        };
+        Ok(self.grant_lease(permit))
     }
 
     /// A lease, if one is free now.
     pub fn try_lease(self: &Arc<Self>) -> Option<Lease<C>> {
-        let permit = self.leases.clone().try_acquire_owned().ok()?;
+        let permit = self.permits.try_acquire()?;
         Some(self.grant_lease(permit))
     }
 
-    fn grant_lease(self: &Arc<Self>, permit: OwnedSemaphorePermit) -> Lease<C> {
+    fn grant_lease(self: &Arc<Self>, permit: Permit) -> Lease<C> {
         let generation = self.generation.load(Ordering::Relaxed);
-        Lease { _taken: self.bound.taken(), _permit: permit, pool: self.clone(), generation }
+        Lease { _permit: permit, pool: self.clone(), generation }
     }
 
     /// Closes idle connections now, and the others when they are put back.

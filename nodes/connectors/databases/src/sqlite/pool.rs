@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use greylag_ports::bounds::{Bound, Taken};
+use greylag_connectors_base::permits::{Permit, Permits};
+use greylag_ports::bounds::Bound;
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::session::{FileIdentity, Session};
 
@@ -24,22 +24,16 @@ const THREAD_WAIT: Duration = Duration::from_secs(5);
 pub(super) struct Pool {
     path: PathBuf,
     idle: Mutex<Vec<Session>>,
-    threads: Arc<Semaphore>,
-    /// Threads in use.
-    bound: Arc<Bound>,
+    threads: Permits,
 }
-
-/// A permit to use a thread, until dropped.
-pub(super) type Thread = (Taken, OwnedSemaphorePermit);
 
 impl Pool {
     pub(super) fn new(source: &SourceName, path: PathBuf) -> Self {
-        let bound = Bound::named("source.threads_max", source.to_string(), THREADS_MAX as u64);
-        Self { path, idle: Mutex::default(), threads: Arc::new(Semaphore::new(THREADS_MAX)), bound }
+        Self { path, idle: Mutex::default(), threads: Permits::new("source.threads_max", source, THREADS_MAX) }
     }
 
     pub(super) fn bound(&self) -> Arc<Bound> {
-        self.bound.clone()
+        self.threads.bound()
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -47,21 +41,15 @@ impl Pool {
     }
 
     /// Waits for a permit to use one of the source's threads; GL3010 if none becomes free in time.
-    pub(super) async fn thread(&self) -> Result<Thread> {
-        match tokio::time::timeout(THREAD_WAIT, self.threads.clone().acquire_owned()).await {
-            Ok(Ok(permit)) => Ok((self.bound.taken(), permit)),
-            Ok(Err(_)) => Err(MeshError::internal("the thread pool of an SQLite source was closed")),
-            Err(_) => {
-                self.bound.refuse();
-                Err(MeshError::new(ErrorCode::SourceBusy, format!("all {THREADS_MAX} threads are in use")))
-            }
-        }
+    pub(super) async fn thread(&self) -> Result<Permit> {
+        let permit = self.threads.acquire(THREAD_WAIT).await;
+        permit.ok_or_else(|| MeshError::new(ErrorCode::SourceBusy, format!("all {THREADS_MAX} threads are in use")))
     }
 
     /// Threads in use.
     #[cfg(test)]
     pub(super) fn busy(&self) -> usize {
-        THREADS_MAX - self.threads.available_permits()
+        self.threads.bound().used() as usize
     }
 
     /// A connection to the file that the path names now. Blocks.
