@@ -52,7 +52,11 @@ pub struct Connectors {
 impl Connectors {
     /// Batches that connectors read are charged to `memory`.
     pub fn new(memory: NodeMemory) -> Self {
-        let (permissions, egress, drivers, mesh, connections) = Default::default();
+        let permissions = Default::default();
+        let egress = Default::default();
+        let drivers = Default::default();
+        let mesh = Default::default();
+        let connections = Default::default();
         Self { memory, permissions, egress, drivers, mesh, connections }
     }
 
@@ -60,10 +64,11 @@ impl Connectors {
         Self { permissions, ..self }
     }
 
-    /// With all that a node's configuration allows to sources.
+    /// Applies all that a node's configuration allows to sources.
     pub fn for_node(self, config: &NodeConfig, mesh: MeshId) -> Self {
         let permissions = Sources { allow_writes: config.sources.allow_writes || config.dev, ..config.sources };
-        let (egress, drivers) = (config.egress.clone(), config.adbc.clone());
+        let egress = config.egress.clone();
+        let drivers = config.adbc.clone();
         Self { egress, drivers, mesh: Some(mesh), ..self.with_permissions(permissions) }
     }
 

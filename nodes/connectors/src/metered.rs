@@ -26,7 +26,8 @@ impl Metered {
 
     /// Ends after the first batch for which there is no room (GL5004).
     fn charged(&self, rows: BatchStream) -> BatchStream {
-        let (memory, source) = (self.memory.query(), self.source.clone());
+        let memory = self.memory.query();
+        let source = self.source.clone();
         let charged = rows.map(move |batch| {
             batch.and_then(|batch| memory.hold(batch).map_err(|error| error.of_source(source.clone())))
         });

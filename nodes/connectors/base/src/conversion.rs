@@ -64,7 +64,8 @@ pub fn convert(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError> 
                 Some(column) => convert(column, field.data_type()),
                 None => Ok(new_null_array(field.data_type(), own.len())),
             });
-            let (columns, nulls) = (columns.collect::<Result<_, _>>()?, own.nulls().cloned());
+            let columns = columns.collect::<Result<_, _>>()?;
+            let nulls = own.nulls().cloned();
             Arc::new(StructArray::try_new_with_length(fields.clone(), columns, nulls, own.len())?)
         }
         (DataType::List(_), DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _)) => {

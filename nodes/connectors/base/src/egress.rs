@@ -24,7 +24,7 @@ pub const CONNECT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone)]
 pub struct Origin {
-    /// Its requests must go to [`Self::url`]'s origin, on the runtime of `await_io`.
+    /// The client's requests must go to [`Self::url`]'s origin, on the runtime of `await_io`.
     pub client: Client,
     pub url: Url,
     egress: Arc<Egress>,

@@ -108,7 +108,8 @@ pub async fn many_rows_come_once_each(subject: &dyn Subject) {
 async fn check_many(mut stream: BatchStream) -> BTreeSet<i64> {
     let mut seen = BTreeSet::new();
     while let Some(batch) = stream.try_next().await.unwrap() {
-        let (ids, words) = (batch.column(0).as_primitive::<Int64Type>(), batch.column(1).as_string::<i32>());
+        let ids = batch.column(0).as_primitive::<Int64Type>();
+        let words = batch.column(1).as_string::<i32>();
         for (id, words) in ids.values().iter().zip(words) {
             assert!(seen.insert(*id), "row {id} came twice");
             assert_eq!(words, Some(many_words(*id).as_str()));
@@ -160,7 +161,8 @@ pub async fn a_type_that_cannot_be_had_is_refused_by_name(subject: &dyn Subject)
 pub async fn cancelling_stops_the_source(subject: &dyn Subject) {
     subject.load(Fixture::Many).await;
     let query = endless(subject);
-    let (cancel, reader) = (query.cancel.clone(), read(subject.open().await, query));
+    let cancel = query.cancel.clone();
+    let reader = read(subject.open().await, query);
     let reader = tokio::spawn(reader);
     reach(PATIENCE, || async { subject.running().await == 1 }).await;
     cancel.cancel();
@@ -234,7 +236,8 @@ pub async fn nothing_can_be_written(subject: &dyn Subject) {
 pub async fn what_cannot_work_fails_for_good(subject: &dyn Subject) {
     subject.load(Fixture::Everything).await;
     let connector = subject.open().await;
-    let (table, id) = (subject.table("everything"), subject.quote("id"));
+    let table = subject.table("everything");
+    let id = subject.quote("id");
     for sql in [
         format!("SELECT {id} FROM {}", subject.table("no_such_table")),
         format!("SELECT {} FROM {table}", subject.quote("no_such_column")),
@@ -267,7 +270,8 @@ pub async fn a_slow_reader_holds_memory_down(subject: &dyn Subject) {
     let connector = subject.open().await;
     let before = memory::mark();
     let mut stream = connector.query(unordered(subject, Fixture::Many)).await.unwrap();
-    let (mut rows, mut batches) = (0, 0);
+    let mut rows = 0;
+    let mut batches = 0;
     while let Some(batch) = within(PATIENCE, stream.next()).await {
         rows += batch.unwrap().num_rows();
         batches += 1;

@@ -10,7 +10,8 @@ use greylag_connectors_base::conversion::simplify_field;
 /// The names of all files, in the order in which they first occur. Names that differ only in case are one column,
 /// unless a file has both.
 pub(crate) fn unite_names<'a>(files: impl Iterator<Item = &'a [String]>) -> Vec<String> {
-    let (mut united, mut before): (Vec<String>, &[String]) = (Vec::new(), &[]);
+    let mut united: Vec<String> = Vec::new();
+    let mut before: &[String] = &[];
     for names in files.filter(|names| std::mem::replace(&mut before, names) != *names) {
         for name in names {
             if !united.iter().any(|known| known == name || (is_alike(known, name) && !names.contains(known))) {
@@ -47,7 +48,7 @@ pub(crate) fn list_names(fields: &Fields) -> Vec<String> {
 /// The narrowest type that holds the values of both.
 pub(crate) fn unite_types(a: &DataType, b: &DataType) -> Option<DataType> {
     use DataType::{Date32, Date64, FixedSizeList, LargeList, List, Map, Null, Struct, Time32, Time64, Timestamp};
-    let is_bytes = |of: &DataType| matches!(of, DataType::Binary | DataType::LargeBinary);
+    let is_bytes = |data_type: &DataType| matches!(data_type, DataType::Binary | DataType::LargeBinary);
     Some(match (a, b) {
         _ if a == b => a.clone(),
         (Null, other) | (other, Null) => other.clone(),
@@ -89,12 +90,13 @@ fn unite_numbers(a: &DataType, b: &DataType) -> Option<DataType> {
     if a.is_floating() || b.is_floating() {
         return Some(DataType::Float64);
     }
-    let (width_a, width_b) = (a.primitive_width()?, b.primitive_width()?);
+    let width_a = a.primitive_width()?;
+    let width_b = b.primitive_width()?;
     if a.is_integer() && b.is_integer() {
         if a.is_signed_integer() == b.is_signed_integer() {
             return Some(if width_a > width_b { a } else { b }.clone());
         }
-        let signed_width = |of: &DataType, width| if of.is_signed_integer() { width } else { 2 * width };
+        let signed_width = |data_type: &DataType, width| if data_type.is_signed_integer() { width } else { 2 * width };
         return Some(match signed_width(a, width_a).max(signed_width(b, width_b)) {
             2 => Int16,
             4 => Int32,
@@ -103,11 +105,12 @@ fn unite_numbers(a: &DataType, b: &DataType) -> Option<DataType> {
         });
     }
     // Digits before and after the point.
-    let count_digits = |of: &DataType, width: usize| match of {
+    let count_digits = |data_type: &DataType, width: usize| match data_type {
         Decimal32(p, s) | Decimal64(p, s) | Decimal128(p, s) | Decimal256(p, s) => (i16::from(*p) - i16::from(*s), *s),
         _ => ((width as i16 * 5 + 1) / 2, 0),
     };
-    let ((whole_a, scale_a), (whole_b, scale_b)) = (count_digits(a, width_a), count_digits(b, width_b));
+    let (whole_a, scale_a) = count_digits(a, width_a);
+    let (whole_b, scale_b) = count_digits(b, width_b);
     let scale = scale_a.max(scale_b);
     match u8::try_from(whole_a.max(whole_b) + i16::from(scale)).ok()? {
         precision if precision <= DECIMAL128_MAX_PRECISION => Some(Decimal128(precision, scale)),

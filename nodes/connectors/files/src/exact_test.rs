@@ -108,7 +108,7 @@ async fn an_empty_field_is_null_and_an_empty_text_has_quotes() {
     let connector = folder.connect(&[("null", "\\N")]).await.unwrap();
     assert_eq!(rows(&connector, "t").await, ["x|", "y|", "|z"]);
     assert_eq!(rows(&connector, "word").await, ["-|\\N"]);
-    // For files in which every field is in quotes.
+    // This option is meant for files in which every field is in quotes.
     let connector = folder.connect(&[("null", "\"\"")]).await.unwrap();
     assert_eq!(rows(&connector, "t").await, ["x|-", "y|-", "-|z"]);
 }
@@ -165,7 +165,8 @@ async fn a_key_that_comes_late_is_not_left_out() {
 async fn a_large_file_is_looked_at_further_down_too() {
     const ROWS: usize = 200_000;
     let folder = Folder::new(Format::Csv);
-    let (mut csv, mut json) = (String::from("a,words\n"), String::new());
+    let mut csv = String::from("a,words\n");
+    let mut json = String::new();
     for row in 0..ROWS {
         let (a, late) = if row < ROWS / 2 { ("1", "") } else { ("1.25", ",\"late\":1") };
         writeln!(csv, "{a},some text of a length").unwrap();

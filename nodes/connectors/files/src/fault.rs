@@ -16,7 +16,7 @@ pub(crate) fn external(error: MeshError) -> DataFusionError {
     DataFusionError::External(Box::new(error))
 }
 
-/// For readers that unpack: the store's own errors are wrapped, so all others mean damage.
+/// Translates the error of a reader that decompresses. The store's own errors are wrapped, so all others mean damage.
 pub(crate) fn translate_io_error(name: &str, error: &io::Error) -> MeshError {
     find_cause(error).unwrap_or_else(|| refused(format!("`{name}` is damaged or cut short: {error}")))
 }

@@ -390,7 +390,8 @@ async fn a_file_that_changes_is_noticed_before_and_while_it_is_read() {
     // Changed during the query: rows of two states are never mixed. A file that is open stays what it was, so the one
     // that changes is the last of many.
     fs::remove_file(&file).unwrap();
-    let (rows, file) = (numbers(&(0..100_000).collect::<Vec<_>>()), folder.path("t/39.parquet"));
+    let rows = numbers(&(0..100_000).collect::<Vec<_>>());
+    let file = folder.path("t/39.parquet");
     (0..40).for_each(|part| _ = folder.parquet(&format!("t/{part:02}.parquet"), &rows));
     let schema = numbers(&[]).schema().as_ref().clone();
     let mut stream = connector.query(query("SELECT c FROM main.t", schema.clone())).await.unwrap();
@@ -464,7 +465,8 @@ async fn read_greatest(connector: &FilesConnector, basis: &Basis) -> Result<i64>
 
 #[tokio::test]
 async fn a_pinned_folder_is_read_as_it_was_or_not_at_all() {
-    let (folder, copy) = (Folder::new(Format::Csv), Folder::new(Format::Csv));
+    let folder = Folder::new(Format::Csv);
+    let copy = Folder::new(Format::Csv);
     copy.file("t/1.csv", "c\n1\n");
     folder.file("t/1.csv", "c\n1\n");
     let connector = folder.connect(&[]).await.unwrap();

@@ -47,7 +47,7 @@ pub(crate) enum Hint {
     Known(Format),
     /// A name that jobs give to their output. The file must have the format of its table.
     Part,
-    /// It is read if it has the format and a column of its table.
+    /// The file is read if it has the format and a column of its table.
     Maybe,
     /// Rows in a format that cannot be read.
     Unreadable,

@@ -35,7 +35,7 @@ pub(crate) struct Group {
     /// The file or folder in the source's folder that has all of it; `None` if there is no such one.
     pub scope: Option<String>,
     pub content: Content,
-    /// Its first entry, for messages.
+    /// The path of the group's first entry, for error messages.
     pub first: String,
     /// Whether more files may belong to it.
     pub is_open: bool,
@@ -44,7 +44,7 @@ pub(crate) struct Group {
 #[derive(Debug)]
 pub(crate) enum Content {
     Files(Vec<Member>),
-    /// With its folder.
+    /// A lake table, with its format and its folder.
     Lake(Format, String),
     Fault(MeshError),
 }
@@ -78,7 +78,9 @@ pub(crate) fn arrange(place: &Place, settings: &Settings, entries: Vec<Entry>) -
             layout.add(&key, Group { scope, content, first: name.clone(), is_open }, may_give_way(&entry))
         });
         if let Err(reason) = added {
-            let (table, reason, status) = (is_open.then_some(key.1), Some(reason.to_owned()), FileStatus::Skipped);
+            let table = is_open.then_some(key.1);
+            let reason = Some(reason.to_owned());
+            let status = FileStatus::Skipped;
             layout.skipped.push(FileRow { table, path: name, status, format: None, bytes, guessed: None, reason });
         }
     }
@@ -112,7 +114,8 @@ fn classify(place: &Place, settings: &Settings, entry: &Entry, is_open: bool) ->
         return Err("it matches option `ignore`");
     }
     let hint = settings.format.map_or(parse_name(entry.path.rsplit('/').next().unwrap_or_default()).1, Hint::Known);
-    let (full, lake) = (|| join_path(&place.folder, &entry.path), settings.format.filter(|format| format.is_lake()));
+    let full = || join_path(&place.folder, &entry.path);
+    let lake = settings.format.filter(|format| format.is_lake());
     match (&entry.kind, hint) {
         (EntryKind::Hidden, _) => Err("its name begins with `.` or `_`"),
         (EntryKind::Lake(found), _) if lake.is_some_and(|declared| declared != *found) => Err("it has another format"),

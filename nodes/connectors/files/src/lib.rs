@@ -131,7 +131,7 @@ impl FilesConnector {
 impl Connector for FilesConnector {
     async fn schema(&self) -> Result<SourceSchema> {
         let tables = self.source.describe_tables().await.map_err(|error| self.about(error))?;
-        let first = tables.first().filter(|_| self.source.context.settings.catalog.is_some());
+        let first = if self.source.context.settings.catalog.is_some() { tables.first() } else { None };
         Ok(SourceSchema {
             source: self.source.spec.name.clone(),
             kind: self.source.spec.kind.clone(),

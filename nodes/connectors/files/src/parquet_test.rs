@@ -28,7 +28,8 @@ use crate::{
 #[tokio::test]
 async fn a_replaced_file_of_equal_size_and_time_is_read_anew() {
     let folder = Folder::new(Format::Parquet);
-    let (parquet, csv) = (folder.path("t.parquet"), folder.path("u.csv"));
+    let parquet = folder.path("t.parquet");
+    let csv = folder.path("u.csv");
     folder.parquet("t.parquet", &numbers(&[1, 2, 3])).file("u.csv", "c\n1\n2\n");
     let connector = folder.connect(&[]).await.unwrap();
     let found = "SELECT c FROM main.t WHERE c > 5";

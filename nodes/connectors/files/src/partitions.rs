@@ -39,9 +39,9 @@ pub(crate) fn parse_path(path: &str) -> Vec<(String, Option<String>)> {
 pub(crate) struct Partitions {
     /// The positions of the keys among the table's columns.
     pub columns: Vec<usize>,
-    /// For each partition the value of each key; `None` where only the file knows.
+    /// The value of each key in each partition; `None` where only the file knows.
     pub constants: Vec<Vec<Option<ScalarValue>>>,
-    /// For each file, its partition.
+    /// The partition of each file.
     pub of_file: Vec<usize>,
     /// Pairs of a column and a key of it in another case.
     pub spellings: Vec<[String; 2]>,
@@ -57,13 +57,16 @@ impl Partitions {
         stores: impl Fn(&T, &str) -> bool,
         type_values: impl Fn(&str, &[Option<&str>]) -> Option<ArrayRef>,
     ) -> Result<Self> {
-        let (mut keys, mut distinct, mut of_file) = (Vec::<String>::new(), BTreeMap::new(), Vec::new());
+        let mut keys = Vec::<String>::new();
+        let mut distinct = BTreeMap::new();
+        let mut of_file = Vec::new();
         let mut written = BTreeSet::new();
         for (file, summary) in files {
             let mut pairs = BTreeMap::new();
             for (key, value) in parse_path(&file.path) {
                 let at = keys.iter().position(|known| known.eq_ignore_ascii_case(&key)).unwrap_or(keys.len());
-                if pairs.insert(at, Some(value).filter(|_| !stores(summary, &key))).is_some() {
+                let constant = if stores(summary, &key) { None } else { Some(value) };
+                if pairs.insert(at, constant).is_some() {
                     return Err(refused(format!("`{}` has the partition key `{key}` twice", file.facts.name)));
                 }
                 keys.extend((at == keys.len()).then(|| key.clone()));
@@ -72,7 +75,8 @@ impl Partitions {
             let next = distinct.len();
             of_file.push(*distinct.entry(pairs).or_insert(next));
         }
-        let (mut columns, mut constants) = (Vec::new(), vec![Vec::new(); distinct.len()]);
+        let mut columns = Vec::new();
+        let mut constants = vec![Vec::new(); distinct.len()];
         for (at, key) in keys.iter().enumerate() {
             let known: Vec<Option<&Option<String>>> = distinct.keys().map(|pairs| pairs.get(&at)?.as_ref()).collect();
             let texts: Vec<Option<&str>> = known.iter().map(|value| value.and_then(Option::as_deref)).collect();
@@ -87,7 +91,8 @@ impl Partitions {
                 values.ok_or_else(|| refused(format!("a folder `{key}=..` of `{table}` does not fit its type")))?;
             for (row, (partition, value)) in distinct.values().zip(&known).enumerate() {
                 let is_known = value.is_some() || column.is_none();
-                constants[*partition].push(ScalarValue::try_from_array(&values, row).ok().filter(|_| is_known));
+                let constant = if is_known { ScalarValue::try_from_array(&values, row).ok() } else { None };
+                constants[*partition].push(constant);
             }
             columns.push(column.unwrap_or(fields.len()));
             match column {
@@ -115,7 +120,7 @@ impl Partitions {
         (0..self.of_file.len()).filter(|file| is_kept[self.of_file[*file]]).collect()
     }
 
-    /// For each partition, whether the condition may hold. `None` if it needs other columns, or fails.
+    /// Whether the condition may hold in each partition. `None` if it needs other columns, or fails.
     fn evaluate(&self, state: &dyn Session, schema: &SchemaRef, condition: &Expr) -> Option<Vec<bool>> {
         let find_key = |name: &str| self.columns.iter().position(|column| schema.field(*column).name() == name);
         let keys: Vec<usize> =
@@ -130,7 +135,8 @@ impl Partitions {
         });
         let rows = RecordBatchOptions::new().with_row_count(Some(self.constants.len()));
         let batch = RecordBatch::try_new_with_options(columns.clone(), arrays.collect::<Option<_>>()?, &rows).ok()?;
-        let (columns, properties) = (DFSchema::try_from(columns).ok()?, state.execution_props());
+        let columns = DFSchema::try_from(columns).ok()?;
+        let properties = state.execution_props();
         let condition = create_physical_expr(condition, &columns, properties, &Default::default()).ok()?;
         let holds = condition.evaluate(&batch).ok()?.into_array(batch.num_rows()).ok()?;
         let verdicts = holds.as_boolean_opt()?.iter().zip(&self.constants);

@@ -8,12 +8,16 @@ use datafusion::datasource::listing::PartitionedFile;
 /// One of `count` parts of files, or of ranges of them. Nothing for an `index` beyond these.
 pub(crate) fn part(files: &[PartitionedFile], index: u64, count: u64) -> Vec<PartitionedFile> {
     let each = files.iter().map(PartitionedFile::effective_size).sum::<u64>().div_ceil(count.max(1));
-    let (from, to, mut before) = (each.saturating_mul(index), each.saturating_mul(index + 1), 0);
+    let from = each.saturating_mul(index);
+    let to = each.saturating_mul(index + 1);
+    let mut before = 0;
     let within = |file: &PartitionedFile| {
         let (start, end) = file.range();
-        let [start, end] = [from, to].map(|at| start + at.saturating_sub(before).min(end - start));
+        let locate = |at: u64| start + at.saturating_sub(before).min(end - start);
+        let part_start = locate(from);
+        let part_end = locate(to);
         before += file.effective_size();
-        (start < end).then(|| file.clone().with_range(start as i64, end as i64))
+        (part_start < part_end).then(|| file.clone().with_range(part_start as i64, part_end as i64))
     };
     files.iter().filter_map(within).collect()
 }

@@ -32,7 +32,7 @@ pub(crate) type Piece = Arc<dyn Fn(usize) -> BatchStream + Send + Sync>;
 
 pub(crate) struct Scan<'a> {
     pub state: &'a dyn Session,
-    /// Of the table.
+    /// The schema of the whole table.
     pub schema: &'a SchemaRef,
     /// The positions of the wanted columns, and their schema.
     pub columns: Vec<usize>,

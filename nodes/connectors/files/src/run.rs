@@ -80,7 +80,10 @@ async fn start(
     let mut tasks = JoinSet::new();
     let mut partitions = Vec::new();
     for at in 0..plan.output_partitioning().partition_count() {
-        let (plan, context, stop, memory) = (plan.clone(), context.clone(), stop.clone(), memory.clone());
+        let plan = plan.clone();
+        let context = context.clone();
+        let stop = stop.clone();
+        let memory = memory.clone();
         let (batches, receiver) = mpsc::channel(CHANNEL_BATCHES);
         partitions.push(receiver);
         let running = Running::new(source.get_sessions());
@@ -177,11 +180,12 @@ fn even(batches: SendableRecordBatchStream, rows: usize) -> impl Stream<Item = d
     })
 }
 
-/// For each column, whether it needs a cast. GL3003 if the number of columns differs, GL3006 if there is no exact cast.
+/// Whether each column needs a cast. GL3003 if the number of columns differs, GL3006 if there is no exact cast.
 fn casts(plan: &Arc<dyn ExecutionPlan>, desired: &SchemaRef) -> Result<Vec<bool>> {
     let given = plan.schema();
     if given.fields().len() != desired.fields().len() {
-        let (have, want) = (given.fields().len(), desired.fields().len());
+        let have = given.fields().len();
+        let want = desired.fields().len();
         return Err(refused(format!("the sub-query gives {have} columns where {want} are expected")));
     }
     let pairs = given.fields().iter().zip(desired.fields());

@@ -72,7 +72,8 @@ impl Sessions {
         Self { known: Mutex::new(LruCache::new(SESSIONS_MAX)), memory, running: Arc::default(), is_paged: false }
     }
 
-    /// For rows of unknown width that cost requests: operators gather few of them, and none reads ahead of a `LIMIT`.
+    /// Sessions for rows of unknown width that cost requests: operators gather few of them, and none reads ahead of a
+    /// `LIMIT`.
     pub(crate) fn for_pages(memory: NodeMemory) -> Self {
         Self { is_paged: true, ..Self::new(memory) }
     }
@@ -191,9 +192,11 @@ pub(crate) async fn plan_subquery(
     Ok((session.clone(), session.plan(sql).await?))
 }
 
-/// For coordinators that have pinned nothing. GL3015 if the tables are not those that the plan was made for.
+/// Finds the latest versions of the tables, for coordinators that have pinned nothing. GL3015 if the tables are not
+/// those that the plan was made for.
 async fn find_latest(source: &dyn TableSet, sql: &str, basis: &Basis) -> Result<Tables> {
-    let (parser, mut tables) = (&source.get_sessions().find_or_create(Tables::new())?.state, Tables::new());
+    let parser = &source.get_sessions().find_or_create(Tables::new())?.state;
+    let mut tables = Tables::new();
     let statement = parser.sql_to_statement(sql, &parser.config_options().sql_parser.dialect).map_err(fault)?;
     for key in parser.resolve_table_references(&statement).map_err(fault)?.iter().map(name_table) {
         match source.find_version(&key, None).await {

@@ -40,7 +40,7 @@ const REPORT_BYTES_MAX: usize = 32 << 20;
 #[derive(Clone)]
 enum Unit {
     Folder(Arc<Folder>),
-    /// With its format and location.
+    /// A lake table, with its format and location.
     Lake(Arc<dyn Lake>, Format, String),
 }
 
@@ -68,7 +68,9 @@ impl Source {
         let store = Store::new(&settings.store, permissions)?;
         let context = Arc::new(Context { settings, store, memory, footers: Default::default() });
         let catalog = Catalog::connect(&context, &options, permissions)?;
-        let ((units, readable), sessions) = (Default::default(), Sessions::new(context.memory.clone()));
+        let units = Default::default();
+        let readable = Default::default();
+        let sessions = Sessions::new(context.memory.clone());
         Ok(Self { spec: spec.clone(), options, context, catalog, units, readable, sessions })
     }
 
@@ -85,11 +87,13 @@ impl Source {
 
     /// Lists everything again. Also returns what is skipped.
     async fn discover(&self) -> Result<(Vec<Found>, Vec<FileRow>)> {
-        let (context, known) = (&self.context, self.units.lock().clone());
+        let context = &self.context;
+        let known = self.units.lock().clone();
         let find_lake = |key: &TableKey, location: &str| {
             known.get(key).filter(|unit| matches!(unit, Unit::Lake(_, _, known) if known == location)).cloned()
         };
-        let (mut found, mut skipped) = (Vec::<Found>::new(), Vec::new());
+        let mut found = Vec::<Found>::new();
+        let mut skipped = Vec::new();
         if let Some(catalog) = &self.catalog {
             for (key, lake) in catalog.list_tables().await? {
                 let name = format!("{}.{}", key.0, key.1);
@@ -115,7 +119,9 @@ impl Source {
 
     fn open_unit(&self, place: &Arc<Place>, key: &TableKey, group: &Group, known: Option<&Unit>) -> Unit {
         match (&group.content, known) {
-            (Content::Lake(format, folder), Some(unit @ Unit::Lake(_, of, at))) if of == format && at == folder => {
+            (Content::Lake(format, folder), Some(unit @ Unit::Lake(_, known_format, at)))
+                if known_format == format && at == folder =>
+            {
                 unit.clone()
             }
             (Content::Lake(format, folder), _) => {
@@ -128,9 +134,11 @@ impl Source {
 
     /// The latest version of every table, or `None` if it cannot be read. With `rows`, also those of `system.files`.
     async fn survey(&self, mut rows: Option<&mut Vec<FileRow>>) -> Result<BTreeMap<TableKey, Option<Arc<Table>>>> {
-        let ((found, skipped), lists_files) = (self.discover().await?, rows.is_some());
+        let (found, skipped) = self.discover().await?;
+        let lists_files = rows.is_some();
         let surveys: Vec<_> = found.into_iter().map(|found| survey_unit(found, lists_files)).collect();
-        let (mut surveys, mut tables) = (stream::iter(surveys).buffered(DESCRIBED_MAX), BTreeMap::new());
+        let mut surveys = stream::iter(surveys).buffered(DESCRIBED_MAX);
+        let mut tables = BTreeMap::new();
         while let Some((of_unit, files)) = surveys.next().await {
             // A table of its own comes after the workbook whose sheet has its name, and replaces that.
             tables.extend(of_unit);
@@ -151,7 +159,8 @@ impl Source {
     }
 
     pub(crate) async fn list_files(&self) -> Result<Vec<FileRow>> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         self.survey(Some(&mut rows)).await?;
         rows.sort_by(|a, b| (a.status, &a.path).cmp(&(b.status, &b.path)));
         let measure = |row: &FileRow| {
@@ -164,7 +173,8 @@ impl Source {
         });
         let fitting = fitting.count();
         if let Some(next) = rows.get(fitting) {
-            let (status, reason) = (next.status, Some(format!("{} more files are not listed", rows.len() - fitting)));
+            let status = next.status;
+            let reason = Some(format!("{} more files are not listed", rows.len() - fitting));
             rows.truncate(fitting);
             rows.push(FileRow {
                 table: None,
@@ -214,7 +224,7 @@ impl TableSet for Source {
         Err(MeshError::new(code, format!("table `{name}` is not known: it has no files any more")))
     }
 
-    /// Those of lakes are made again with their files as these are now.
+    /// Forgets the versions of lake tables, so that they are built again from the current state of their files.
     fn forget_versions(&self) {
         self.units.lock().retain(|_, unit| matches!(unit, Unit::Folder(_)));
     }
@@ -241,7 +251,8 @@ async fn survey_unit(
             };
             let (table, shown) = version.map(|version| (version.table, version.shown)).unzip();
             let status = if error.is_some() { FileStatus::Failed } else { FileStatus::Read };
-            let (format, bytes) = (Some(format.name().to_owned()), table.as_ref().map(|table| table.bytes));
+            let format = Some(format.name().to_owned());
+            let bytes = table.as_ref().map(|table| table.bytes);
             let row = FileRow {
                 table: Some(key.1.clone()),
                 path,

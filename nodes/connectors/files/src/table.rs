@@ -25,7 +25,7 @@ pub(crate) enum Meaning {
     Plain,
     Uuid,
     Json,
-    /// With what to do about it.
+    /// Dates or numbers that can be read in two ways. The string is advice for the user.
     Ambiguous(String),
     /// What a materialized view's query has returned: the name of the type, and how it compares.
     Stored(Option<String>, Option<LogicalType>),
@@ -51,11 +51,13 @@ impl Table {
     /// One without estimates. Columns after the last meaning are plain.
     pub(crate) fn new(provider: Arc<dyn TableProvider>, columns: &Schema, meanings: &[Meaning]) -> Self {
         static TABLES: AtomicU64 = AtomicU64::new(0);
-        let stored: Vec<_> = meanings.iter().enumerate().filter(|(_, of)| matches!(of, Meaning::Stored(..))).collect();
+        let stored: Vec<_> =
+            meanings.iter().enumerate().filter(|(_, meaning)| matches!(meaning, Meaning::Stored(..))).collect();
         let meanings = meanings.iter().chain(std::iter::repeat(&Meaning::Plain));
         let marked = columns.fields().iter().zip(meanings).map(|(field, meaning)| mark_column(field, meaning));
         let (fields, native): (Vec<_>, Vec<_>) = marked.unzip();
-        let definition: Vec<_> = fields.iter().zip(&native).map(|(field, of)| (field.name(), &of.type_name)).collect();
+        let definition: Vec<_> =
+            fields.iter().zip(&native).map(|(field, column)| (field.name(), &column.type_name)).collect();
         Self {
             id: TABLES.fetch_add(1, Ordering::Relaxed),
             provider,
@@ -128,7 +130,7 @@ fn mark_column(field: &Field, meaning: &Meaning) -> (Field, NativeColumn) {
         }
     };
     let comment = if let Meaning::Ambiguous(advice) = meaning { Some(advice.clone()) } else { None };
-    let field = logical.iter().fold(field.clone(), |field, of| of.mark_field(field));
+    let field = logical.iter().fold(field.clone(), |field, logical| logical.mark_field(field));
     // The edge itself compares with DataFusion.
     (field, NativeColumn { type_name, order_is_binary: true, comment, ..NativeColumn::default() })
 }
@@ -145,7 +147,7 @@ pub(crate) enum Wanted {
 #[derive(Debug, Clone)]
 pub(crate) struct Version {
     pub table: Arc<Table>,
-    /// With it, any edge of the source can find it again.
+    /// The name by which any edge of the source can find this version again.
     pub name: String,
     pub shown: String,
     /// See `Pin::is_lasting`.

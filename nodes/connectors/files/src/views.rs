@@ -55,7 +55,8 @@ where
     }?;
     let mut bytes = Vec::with_capacity(offsets[array.len()] as usize + INLINE_BYTES);
     for (row, (view, ends)) in array.views().iter().zip(offsets.windows(2)).enumerate() {
-        let (start, end) = (ends[0] as usize, ends[1] as usize);
+        let start = ends[0] as usize;
+        let end = ends[1] as usize;
         if end - start <= INLINE_BYTES {
             bytes.extend_from_slice(&view.to_le_bytes()[4..]);
             bytes.truncate(end);

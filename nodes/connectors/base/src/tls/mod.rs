@@ -48,7 +48,8 @@ pub fn build_client(
     versions: &[&'static SupportedProtocolVersion],
 ) -> Result<ClientConfig> {
     let provider = Arc::new(ring::default_provider());
-    let (mut roots, mut given) = (RootCertStore::empty(), Vec::new());
+    let mut roots = RootCertStore::empty();
+    let mut given = Vec::new();
     match authorities {
         None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
         Some(path) => {

@@ -39,7 +39,8 @@ impl Verifier {
             let parsed = ParsedCertificate::try_from(der)?;
             return verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, self.algorithms.all);
         }
-        let (signed, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
+        let signed = certificate.tbs_certificate.as_ref();
+        let signature = &certificate.signature_value.data;
         let is_issued = self.given.iter().filter_map(|given| parse_certificate(given).ok()).any(|authority| {
             authority.subject().as_raw() == certificate.issuer().as_raw()
                 && (authority.is_ca() || authority.version() == X509Version::V1)

@@ -28,11 +28,13 @@ pub(super) fn describe_source(session: &mut Session) -> Result<SourceSchema> {
 
 /// Tables that the account cannot describe are left out.
 fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>> {
-    let (driver, all, mut tables) = (session.driver.clone(), list_tables(session)?, Vec::new());
+    let driver = session.driver.clone();
+    let all = list_tables(session)?;
+    let mut tables = Vec::new();
     driver.settings.choose_naming(&all)?;
     for place in all.iter().filter(|place| driver.settings.includes(place)) {
-        let [catalog, schema] =
-            [&place.catalog, &place.schema].map(|name| Some(name.as_str()).filter(|name| !name.is_empty()));
+        let catalog = (!place.catalog.is_empty()).then_some(place.catalog.as_str());
+        let schema = (!place.schema.is_empty()).then_some(place.schema.as_str());
         match session.connection.get_table_schema(catalog, schema, &place.name) {
             Ok(columns) => {
                 tables.push(assemble_table(place, columns.fields().iter().map(|field| describe_column(field))))

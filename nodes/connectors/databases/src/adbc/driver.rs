@@ -46,8 +46,16 @@ pub(super) struct Driver {
     options: Options,
     config: AdbcDriver,
     library: ManagedDriver,
-    /// Open while a session uses it.
-    database: Mutex<(Option<FileIdentity>, Options, Weak<ManagedDatabase>)>,
+    database: Mutex<OpenDatabase>,
+}
+
+/// The database that was opened last, with the file and the options that it was opened with.
+#[derive(Default)]
+struct OpenDatabase {
+    identity: Option<FileIdentity>,
+    options: Options,
+    /// The database stays open while a session uses it.
+    database: Weak<ManagedDatabase>,
 }
 
 pub(super) struct Session {
@@ -106,11 +114,13 @@ impl Driver {
         let identity = self.file.as_deref().map(duckdb::identify_file).transpose()?;
         let options = reread_files(&self.spec, self.options.clone())?;
         let mut known = self.database.lock();
-        let database = match known.2.upgrade().filter(|_| known.0 == identity && known.1 == options) {
+        let reusable =
+            if known.identity == identity && known.options == options { known.database.upgrade() } else { None };
+        let database = match reusable {
             Some(database) => database,
             None => Arc::new(self.open_database(&options)?),
         };
-        *known = (identity, options, Arc::downgrade(&database));
+        *known = OpenDatabase { identity, options, database: Arc::downgrade(&database) };
         drop(known);
         let connection = database.new_connection().map_err(|error| self.translate_connecting(error))?;
         Ok(Session { connection, driver: self.clone(), _database: database })
@@ -171,7 +181,8 @@ impl Driver {
 /// Libraries stay loaded: their batches and threads outlive a source.
 fn load_library(config: &AdbcDriver) -> Result<ManagedDriver, Error> {
     static LOADED: Mutex<BTreeMap<(PathBuf, Option<String>), ManagedDriver>> = Mutex::new(BTreeMap::new());
-    let (key, mut loaded) = ((config.library.clone(), config.entrypoint.clone()), LOADED.lock());
+    let key = (config.library.clone(), config.entrypoint.clone());
+    let mut loaded = LOADED.lock();
     if let Some(known) = loaded.get(&key) {
         return Ok(known.clone());
     }
@@ -188,7 +199,7 @@ impl Session {
         Ok(statement)
     }
 
-    /// For small results.
+    /// Runs a statement and collects its result, which must be small.
     pub(super) fn read_all(&mut self, sql: &str) -> Result<Vec<RecordBatch>> {
         let mut statement = self.prepare(sql)?;
         let batches = statement.execute().map_err(|error| self.driver.translate(error))?;

@@ -21,7 +21,7 @@ pub(super) const DEFAULTS: [(&str, &str); 5] = [
     ("temp_directory", ""),
 ];
 pub(super) const FORCED: [(&str, &str); 2] = [("access_mode", "READ_ONLY"), ("lock_configuration", "true")];
-/// They forbid setting others.
+/// These options forbid setting others, so they are set last.
 pub(super) const SET_LAST: [&str; 2] = ["enable_external_access", "lock_configuration"];
 
 /// Device and inode.
@@ -53,8 +53,8 @@ pub(super) fn convert_infinity(batch: &RecordBatch) -> Result<RecordBatch, Arrow
 }
 
 fn convert_column(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
-    let of = column.data_type();
-    match (of, Infinity::BOTH.map(|end| end.encode(of))) {
+    let data_type = column.data_type();
+    match (data_type, Infinity::BOTH.map(|end| end.encode(data_type))) {
         (DataType::Date32, _) => {
             let days = column.as_primitive::<Date32Type>();
             Ok(Arc::new(days.unary::<_, Date32Type>(|day| if day == -i32::MAX { i32::MIN } else { day })))
@@ -62,9 +62,9 @@ fn convert_column(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
         (_, [Some(past), Some(future)]) => {
             let convert = |ticks| if ticks == -i64::MAX { past } else { future.min(ticks) };
             let ticks = arrow::compute::cast(column, &DataType::Int64)?;
-            arrow::compute::cast(&ticks.as_primitive::<Int64Type>().unary::<_, Int64Type>(convert), of)
+            arrow::compute::cast(&ticks.as_primitive::<Int64Type>().unary::<_, Int64Type>(convert), data_type)
         }
-        _ if of.is_nested() => {
+        _ if data_type.is_nested() => {
             let data = column.to_data();
             let children =
                 data.child_data().iter().map(|child| Ok(convert_column(&make_array(child.clone()))?.to_data()));

@@ -37,7 +37,7 @@ const COMPARED_ALIKE: [&str; 14] = [
     "TIMESTAMP WITH TIME ZONE",
 ];
 
-/// Their Arrow form loses a part of the value, or is DuckDB's own encoding.
+/// Types whose Arrow form loses a part of the value, or is DuckDB's own encoding.
 const UNSUPPORTED: [&str; 6] = ["UHUGEINT", "TIME WITH TIME ZONE", "BIT", "BIGNUM", "VARINT", "VARIANT"];
 
 /// A view's columns follow what it reads, so its definition is a digest of all tables and views. A macro may bring a
@@ -71,7 +71,9 @@ pub(super) fn check_definitions(session: &mut Session, planned: &[String]) -> Re
 
 /// A view that cannot be read, such as one over other files, is left out.
 pub(super) fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>> {
-    let (settings, keys, mut tables) = (session.driver.settings.clone(), read_rows(session, KEYS)?, Vec::new());
+    let settings = session.driver.settings.clone();
+    let keys = read_rows(session, KEYS)?;
+    let mut tables = Vec::new();
     let comments = read_rows(session, COLUMNS)?.into_iter().map(|[table, column, text]| ((table, column), text));
     let comments: BTreeMap<_, _> = comments.collect();
     for [schema, name, text, rows, remark, compares_texts, id] in read_rows(session, TABLES)? {

@@ -45,7 +45,9 @@ pub struct AdbcConnector {
 
 impl AdbcConnector {
     pub async fn open(spec: &SourceSpec, options: Options, drivers: &BTreeMap<String, AdbcDriver>) -> Result<Self> {
-        let (name, spec, drivers) = (spec.name.clone(), spec.clone(), drivers.clone());
+        let name = spec.name.clone();
+        let spec = spec.clone();
+        let drivers = drivers.clone();
         let opened = blocking(move || {
             let driver = Arc::new(Driver::load(spec, options, &drivers)?);
             let naming = match driver.file {
@@ -59,7 +61,8 @@ impl AdbcConnector {
     }
 
     async fn use_session<T: Send + 'static>(&self, work: fn(&mut Session) -> Result<T>) -> Result<T> {
-        let (driver, lease) = (self.driver.clone(), self.pool.lease(LEASE_WAIT_MAX).await?);
+        let driver = self.driver.clone();
+        let lease = self.pool.lease(LEASE_WAIT_MAX).await?;
         blocking(move || driver.use_session(lease, work)).await.map_err(|error| self.add_source(error))
     }
 
@@ -94,7 +97,8 @@ impl Connector for AdbcConnector {
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {
         basis.check_no_snapshot()?;
         let sql = self.naming.adapt_sql(&query.sql).map_err(|error| self.add_source(error))?;
-        let (driver, pool) = (self.driver.clone(), self.pool.clone());
+        let driver = self.driver.clone();
+        let pool = self.pool.clone();
         let started =
             async move { statement::start(driver, pool.lease(LEASE_WAIT_MAX).await?, sql, basis.definitions) };
         Ok(EdgeRows::plain(deliver_rows(&self.driver.spec.name, stream::once(started).try_flatten().boxed(), &query)))

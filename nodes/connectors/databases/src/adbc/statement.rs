@@ -29,8 +29,11 @@ pub(super) fn start(
     sql: String,
     definitions: Vec<String>,
 ) -> Result<BatchStream> {
-    let ((sender, receiver), canceller, runtime) = (mpsc::channel(1), Canceller::default(), get_io_runtime()?);
-    let (batches, own) = (sender.clone(), canceller.clone());
+    let (sender, receiver) = mpsc::channel(1);
+    let canceller = Canceller::default();
+    let runtime = get_io_runtime()?;
+    let batches = sender.clone();
+    let own = canceller.clone();
     let reading = runtime.spawn_blocking(move || {
         driver.use_session(lease, |session| {
             duckdb_catalog::check_definitions(session, &definitions)?;
@@ -54,7 +57,8 @@ pub(super) fn start(
 }
 
 fn send_rows(session: &mut Session, sql: &str, canceller: &Canceller, to: &Sender) -> Result<()> {
-    let (mut statement, driver) = (session.prepare(sql)?, &session.driver);
+    let mut statement = session.prepare(sql)?;
+    let driver = &session.driver;
     *canceller.lock() = Some(statement.get_cancel_handle());
     for batch in statement.execute().map_err(|error| driver.translate(error))? {
         let batch =

@@ -33,7 +33,7 @@ const MARKS_SQL: &str = "SELECT source, schema, \"table\", name, logical_type FR
                          WHERE source_type IS NOT NULL AND NOT masked";
 const LISTING_BYTES_MAX: u64 = 64 << 20;
 
-/// Its name and version.
+/// Returns the server's name and version.
 pub(super) async fn identify_server(client: &Arc<Client>) -> Result<[String; 2]> {
     let codes = [SqlInfo::FlightSqlServerName, SqlInfo::FlightSqlServerVersion].map(|code| code as u32);
     let info = match read_listing(client, CommandGetSqlInfo { info: codes.to_vec() }).await {
@@ -49,7 +49,8 @@ pub(super) async fn find_naming(client: &Arc<Client>, settings: &Settings) -> Re
 }
 
 pub(super) async fn describe_source(client: &Arc<Client>, settings: &Settings) -> Result<SourceSchema> {
-    let (server, mut tables) = (identify_server(client).await?, Vec::new());
+    let server = identify_server(client).await?;
+    let mut tables = Vec::new();
     let marks = if server[0] == GREYLAG { Some(list_marks(client, settings).await?) } else { None };
     let describe = |place: &TablePlace, field: &Field| match &marks {
         Some(marks) => {
@@ -62,8 +63,10 @@ pub(super) async fn describe_source(client: &Arc<Client>, settings: &Settings) -
     for batch in read_listing(client, command).await? {
         let schemas = batch.columns().get(4).and_then(|column| column.as_binary_opt::<i32>());
         for (place, encoded) in list_places(&batch)?.iter().zip(schemas.ok_or_else(report_odd_listing)?) {
-            let columns =
-                encoded.filter(|_| settings.includes(place)).and_then(|bytes| try_schema_from_ipc_buffer(bytes).ok());
+            if !settings.includes(place) {
+                continue;
+            }
+            let columns = encoded.and_then(|bytes| try_schema_from_ipc_buffer(bytes).ok());
             if let Some(columns) = columns.filter(|columns| !columns.fields().is_empty()) {
                 tables.push(assemble_table(place, columns.fields().iter().map(|field| describe(place, field))));
             }
@@ -83,9 +86,10 @@ async fn list_marks(client: &Arc<Client>, settings: &Settings) -> Result<BTreeMa
     };
     let mut marks = BTreeMap::new();
     for batch in batches {
-        let [columns, types] = [3, 4].map(|at| read_texts(batch.columns().get(at)));
+        let columns = read_texts(batch.columns().get(3));
+        let types = read_texts(batch.columns().get(4));
         let names = list_places(&batch)?.into_iter().zip(columns?);
-        marks.extend(names.map(|(of, column)| [of.catalog, of.schema, of.name, column]).zip(types?));
+        marks.extend(names.map(|(place, column)| [place.catalog, place.schema, place.name, column]).zip(types?));
     }
     Ok(marks)
 }
@@ -100,26 +104,33 @@ fn describe_mesh_column(given: &Field, mark: Option<&String>) -> (Field, NativeC
     let type_name = ["jsonb", "json", "uuid"].into_iter().find(is_marked_as).map_or(native.type_name, str::to_owned);
     let metadata =
         mark.iter().filter(|mark| !mark.is_empty()).map(|mark| (LOGICAL_TYPE_MARK.to_owned(), mark.to_string()));
-    let logical = LogicalType::read_mark(&field.clone().with_metadata(metadata.collect())).map(|of| match &of.rules {
-        Rules::MySqlEnum(_) | Rules::MySqlSet(_) => LogicalType::new(&of.name, Rules::Opaque { is_canonical: true }),
-        rules => LogicalType::new(&of.name, rules.clone()),
-    });
+    let logical =
+        LogicalType::read_mark(&field.clone().with_metadata(metadata.collect())).map(|logical| match &logical.rules {
+            Rules::MySqlEnum(_) | Rules::MySqlSet(_) => {
+                LogicalType::new(&logical.name, Rules::Opaque { is_canonical: true })
+            }
+            rules => LogicalType::new(&logical.name, rules.clone()),
+        });
     let may_be_logical = field.data_type().is_string() || matches!(field.data_type(), DataType::Interval(_));
     let order_is_binary = mark.map_or(!may_be_logical, String::is_empty) && !given.metadata().contains_key(MARK.0);
     (
-        logical.iter().fold(field, |field, of| of.mark_field(field)),
+        logical.iter().fold(field, |field, logical| logical.mark_field(field)),
         NativeColumn { type_name, order_is_binary, ..native },
     )
 }
 
 fn list_places(batch: &RecordBatch) -> Result<Vec<TablePlace>> {
-    let [catalogs, schemas, names] = [0, 1, 2].map(|at| read_texts(batch.columns().get(at)));
-    let rows = catalogs?.into_iter().zip(schemas?).zip(names?);
+    let catalogs = read_texts(batch.columns().first())?;
+    let schemas = read_texts(batch.columns().get(1))?;
+    let names = read_texts(batch.columns().get(2))?;
+    let rows = catalogs.into_iter().zip(schemas).zip(names);
     Ok(rows.map(|((catalog, schema), name)| TablePlace { catalog, schema, name }).collect())
 }
 
 async fn read_listing(client: &Arc<Client>, command: impl ProstMessageExt) -> Result<Vec<RecordBatch>> {
-    let (mut rows, mut batches, mut bytes) = (client.clone().execute(command).await?, Vec::new(), 0);
+    let mut rows = client.clone().execute(command).await?;
+    let mut batches = Vec::new();
+    let mut bytes = 0;
     while let Some(batch) = rows.try_next().await? {
         bytes += batch_bytes(&batch).max(1024);
         if bytes > LISTING_BYTES_MAX {

@@ -41,7 +41,8 @@ const AUTHORIZATION: &str = "authorization";
 /// What a server may send ahead of a reader. The connection has room for all streams, so none holds up another.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
-/// Of TCP: gRPC servers close a connection that sends pings this often.
+/// The interval of TCP keep-alive. gRPC's own pings are not used: servers close a connection that sends them this
+/// often.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// The option `endpoint`, with the scheme `http` or `https`.
@@ -65,7 +66,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// It connects with its first call.
+    /// The client connects with its first call.
     pub(super) fn new(
         spec: &SourceSpec,
         options: &Options,
@@ -107,7 +108,8 @@ impl Client {
                 reply => break (headers, reply.map_err(|status| self.translate(&status))?.into_inner()),
             }
         };
-        let tickets: Vec<Ticket> = info.endpoint.iter().map(|of| of.ticket.clone().unwrap_or_default()).collect();
+        let tickets: Vec<Ticket> =
+            info.endpoint.iter().map(|endpoint| endpoint.ticket.clone().unwrap_or_default()).collect();
         let unfinished = Unfinished(Some((self.service.clone(), headers.clone(), info)));
         let parts = stream::iter(tickets).then(move |ticket| self.clone().redeem(build_request(&headers, ticket)));
         let end = stream::once(async move { unfinished.finish() }).flat_map(|()| stream::empty());
@@ -137,7 +139,8 @@ impl Client {
         if let Some(session) = self.session.lock().clone() {
             return Ok(session);
         }
-        let (options, mut headers) = (reread_files(&self.spec, self.options.clone())?, self.headers.clone());
+        let options = reread_files(&self.spec, self.options.clone())?;
+        let mut headers = self.headers.clone();
         let credential = match ["token", "user", "password"].map(|key| options.get(key).map(String::as_str)) {
             [Some(token), ..] => format!("Bearer {token}"),
             [_, Some(user), password] => {
@@ -206,7 +209,8 @@ impl Unfinished {
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        let (Some((mut service, headers, info)), Ok(runtime)) = (self.0.take(), get_io_runtime()) else { return };
+        let Some((mut service, headers, info)) = self.0.take() else { return };
+        let Ok(runtime) = get_io_runtime() else { return };
         let action = Action::new("CancelFlightInfo", CancelFlightInfoRequest::new(info).encode_to_vec());
         let cancel =
             async move { service.do_action(build_request(&headers, action)).await?.into_inner().message().await };

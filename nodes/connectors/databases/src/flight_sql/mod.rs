@@ -48,7 +48,8 @@ impl FlightSqlConnector {
     pub async fn open(spec: &SourceSpec, options: Options, permissions: Sources, mesh: Option<MeshId>) -> Result<Self> {
         let reader = read_options(spec, &options)?;
         check_encryption("endpoint", &parse_endpoint(&reader)?, permissions)?;
-        let (settings, client) = (Settings::parse(&reader)?, Arc::new(Client::new(spec, &options, &reader, mesh)?));
+        let settings = Settings::parse(&reader)?;
+        let client = Arc::new(Client::new(spec, &options, &reader, mesh)?);
         let naming =
             catalog::find_naming(&client, &settings).await.map_err(|error| error.of_source(spec.name.clone()))?;
         Ok(Self { pool: Pool::new(&spec.name, settings.connections_max), client, settings, naming })
@@ -77,7 +78,8 @@ impl Connector for FlightSqlConnector {
 
     async fn query(&self, query: ConnectorQuery) -> Result<BatchStream> {
         let sql = self.naming.adapt_sql(&query.sql).map_err(|error| self.add_source(error))?;
-        let (client, pool) = (self.client.clone(), self.pool.clone());
+        let client = self.client.clone();
+        let pool = self.pool.clone();
         let started = async move {
             let lease = pool.lease(LEASE_WAIT_MAX).await?;
             let batches = client.execute(CommandStatementQuery { query: sql, transaction_id: None }).await?;

@@ -21,7 +21,8 @@ const CLOSE_PAUSE: Duration = Duration::from_millis(50);
 /// Closes the connection, and uses its lease to end it in the server too, which may go on computing otherwise.
 pub(super) async fn kill_connection(session: Session, lease: Lease<Session>, target: &Reloading<Target>) {
     // `KILL QUERY` would have no effect before the statement has begun.
-    let (sql, server) = (format!("KILL CONNECTION {}", session.conn.id()), session.server.clone());
+    let sql = format!("KILL CONNECTION {}", session.conn.id());
+    let server = session.server.clone();
     session.close();
     sleep(CLOSE_PAUSE).await;
     match timeout(STOP_MAX, send_kill(&sql, &server, lease, target)).await {

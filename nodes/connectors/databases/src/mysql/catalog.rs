@@ -149,19 +149,20 @@ impl Building {
     fn new(row: &Row) -> Self {
         let engine = text(row, 3).to_ascii_lowercase();
         let is_view = text(row, 2).contains("VIEW");
-        let number = |index: usize| text(row, index).parse().ok().filter(|_| !is_view);
+        let number = |index: usize| if is_view { None } else { text(row, index).parse().ok() };
         Self {
             enforced: !is_view && ENFORCING_ENGINES.contains(&engine.as_str()),
             rows: number(4),
             bytes: number(5),
-            // Of a view it is the word VIEW.
-            comment: comment(&text(row, 6)).filter(|_| !is_view),
+            // The comment of a view is the word VIEW.
+            comment: if is_view { None } else { comment(&text(row, 6)) },
             ..Self::default()
         }
     }
 
     fn index_column(&mut self, row: &Row) {
-        let (index, column) = (text(row, 2).into_owned(), text(row, 4).into_owned());
+        let index = text(row, 2).into_owned();
+        let column = text(row, 4).into_owned();
         let is_first = text(row, 6) == "1";
         if is_first && is_sorted(row) {
             self.sorted.insert(column.clone());
@@ -224,7 +225,8 @@ impl Building {
 
     fn finish(self, schema: String, name: String) -> TableSchema {
         let not_null = |column: &String| self.fields.iter().any(|field| field.name() == column && !field.is_nullable());
-        let (mut primary_key, mut unique) = (Vec::new(), Vec::new());
+        let mut primary_key = Vec::new();
+        let mut unique = Vec::new();
         for (index, columns) in &self.keys {
             if !self.enforced || self.partial.contains(index) || !columns.iter().all(not_null) {
                 continue;

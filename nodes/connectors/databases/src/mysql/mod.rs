@@ -2,7 +2,7 @@
 //! binary protocol, whose numbers are exact (the text protocol rounds `FLOAT`). Rows are streamed, never collected by
 //! the driver.
 //!
-//! It cannot write: transactions are read-only, and statements other than queries are refused.
+//! The connector cannot write: transactions are read-only, and statements other than queries are refused.
 //!
 //! Files: `url` and `target` (address, account, TLS), `session` (transactions), `settings` (session variables),
 //! `statement` (runs a sub-query), `abandon` (stops it), `definition` (detects changed tables), `shared` (snapshots that

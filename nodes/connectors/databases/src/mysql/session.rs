@@ -50,7 +50,8 @@ impl Session {
             read_row(&mut conn, "SELECT VERSION(), CONCAT_WS(':', @@hostname, @@port, @@server_id) LIMIT 1").await?;
         let is_mariadb = text(&about, 0).contains("MariaDB");
         let (product, oldest) = if is_mariadb { ("MariaDB", MARIADB_OLDEST) } else { ("MySQL", MYSQL_OLDEST) };
-        let (version, server) = (format!("{product} {}", text(&about, 0)), text(&about, 1).into_owned());
+        let version = format!("{product} {}", text(&about, 0));
+        let server = text(&about, 1).into_owned();
         let mut settings = Settings::new(is_mariadb);
         match read_row(&mut conn, &settings.select_own()).await {
             Ok(own) => settings.record_own(&own),

@@ -72,7 +72,8 @@ impl Settings {
     pub(super) fn adapt(&mut self, purpose: Purpose, left: Duration) -> Option<String> {
         let mut desired = self.own.clone();
         desired.extend(REQUIRED.map(|(name, value)| (name, value.to_owned())));
-        let (limit, (name, unit_ms)) = (left.min(TIME_LIMIT_MAX) + TIME_LIMIT_MARGIN, self.time_limit);
+        let limit = left.min(TIME_LIMIT_MAX) + TIME_LIMIT_MARGIN;
+        let (name, unit_ms) = self.time_limit;
         if self.get_time_limit().is_none_or(|own| limit < own) {
             desired.insert(name, (limit.as_millis() as f64 / unit_ms).to_string());
         }

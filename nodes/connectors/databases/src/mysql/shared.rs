@@ -71,7 +71,9 @@ impl Drop for Held {
         // Waits for a sub-query that still uses the connection; it ends with the statement, too.
         self.runtime.spawn(async move {
             let mut place = place.lock_owned().await;
-            let (Some(session), Some(lease)) = (place.session.take(), place.lease.take()) else { return };
+            let session = place.session.take();
+            let Some(lease) = place.lease.take() else { return };
+            let Some(session) = session else { return };
             session.release(lease).await;
         });
     }

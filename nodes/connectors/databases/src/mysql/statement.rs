@@ -109,7 +109,8 @@ impl Run {
 
 impl Producer for Run {
     async fn next_batch(&mut self) -> Result<Option<RecordBatch>> {
-        let (Some(session), Some(decoder)) = (self.session.as_mut(), self.decoder.as_mut()) else { return Ok(None) };
+        let Some(session) = self.session.as_mut() else { return Ok(None) };
+        let Some(decoder) = self.decoder.as_mut() else { return Ok(None) };
         let mut result: QueryResult<'_, '_, BinaryProtocol> = QueryResult::new(&mut session.conn);
         loop {
             let row = result.next().await.inspect_err(|_| self.at_work = false);
@@ -146,8 +147,12 @@ impl Producer for Run {
 
 impl Drop for Run {
     fn drop(&mut self) {
-        let (Some(mut session), Some(home)) = (self.session.take(), self.home.take()) else { return };
-        let (target, at_work, sends_rows) = (self.target.clone(), self.at_work, self.decoder.is_some());
+        let session = self.session.take();
+        let Some(home) = self.home.take() else { return };
+        let Some(mut session) = session else { return };
+        let target = self.target.clone();
+        let at_work = self.at_work;
+        let sends_rows = self.decoder.is_some();
         self.runtime.spawn(async move {
             let lease = match home {
                 Home::Pool(lease) => Some(lease),

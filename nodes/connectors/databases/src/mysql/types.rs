@@ -126,7 +126,8 @@ impl Declared {
     }
 
     fn decimal(&self) -> Option<DataType> {
-        let (precision, scale) = (self.precision?, i8::try_from(self.scale?).ok()?);
+        let precision = self.precision?;
+        let scale = i8::try_from(self.scale?).ok()?;
         let precision = u8::try_from(precision).ok()?;
         let decimal = if precision <= DECIMAL128_MAX_PRECISION { DataType::Decimal128 } else { DataType::Decimal256 };
         (scale <= precision.cast_signed()).then_some(decimal(precision, scale))

@@ -47,7 +47,8 @@ impl Url {
     pub(super) fn parse(text: &str) -> Result<Self> {
         let text = text.strip_prefix("mariadb://").map_or_else(|| text.to_owned(), |rest| format!("mysql://{rest}"));
         let (base, query) = text.split_once('?').unwrap_or((&text, ""));
-        let (mut of_client, mut of_driver) = (Vec::new(), Vec::new());
+        let mut of_client = Vec::new();
+        let mut of_driver = Vec::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             match PARAMETERS.iter().find(|known| fold_name(known) == fold_name(name)) {
@@ -103,10 +104,11 @@ impl Url {
         Ok(self)
     }
 
-    /// Of several parameters, the strictest one holds.
+    /// If several parameters set a TLS mode, the strictest one holds.
     fn raise_tls(&mut self, mode: TlsMode, is_optional: bool) {
         if (Some(mode), !is_optional) > (self.tls, !self.tls_is_optional) {
-            (self.tls, self.tls_is_optional) = (Some(mode), is_optional);
+            self.tls = Some(mode);
+            self.tls_is_optional = is_optional;
         }
     }
 }
@@ -133,7 +135,10 @@ fn decode_percent(text: &str) -> Option<String> {
     let mut parts = text.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {
-        let (code, rest) = part.split_at_checked(2).filter(|_| !part.starts_with('+'))?;
+        if part.starts_with('+') {
+            return None;
+        }
+        let (code, rest) = part.split_at_checked(2)?;
         bytes.push(u8::from_str_radix(code, 16).ok()?);
         bytes.extend(rest.bytes());
     }

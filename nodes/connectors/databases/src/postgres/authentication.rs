@@ -80,7 +80,7 @@ impl Account {
         if !self.methods.contains(&method) {
             return Err(refuse(&format!("parameter `require_auth` excludes the server's method, `{method}`")));
         }
-        let hash = certificate.filter(|_| self.binding != Binding::Disable).and_then(hash_certificate);
+        let hash = if self.binding == Binding::Disable { None } else { certificate.and_then(hash_certificate) };
         let (mechanism, binding) = match hash {
             Some(hash) if kind == SASL && offers(&data, SCRAM_SHA_256_PLUS) => {
                 (SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(hash))

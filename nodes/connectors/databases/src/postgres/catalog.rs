@@ -96,7 +96,9 @@ pub(super) async fn read(
         }
     }
     for row in read_rows(session, |is_detailed| columns_sql(&listed, is_detailed)).await? {
-        if let Some(table) = tables.get_mut(text(&row, 0)).filter(|_| is_utf8(text(&row, 1))) {
+        if let Some(table) = tables.get_mut(text(&row, 0))
+            && is_utf8(text(&row, 1))
+        {
             table.column(&row, &database);
         }
     }
@@ -154,7 +156,7 @@ fn is_utf8(name: &str) -> bool {
 struct DatabaseFacts {
     /// Whether text sorts in the server's encoding as in UTF-8, in which it is returned.
     order_survives_encoding: bool,
-    /// For the database's default collation.
+    /// Whether the database's default collation compares bytes.
     collation_is_binary: bool,
 }
 
@@ -313,7 +315,8 @@ impl Building {
     }
 
     fn column(&mut self, row: &TextRow, database: &DatabaseFacts) {
-        let (name, type_name) = (text(row, 1), text(row, 2));
+        let name = text(row, 1);
+        let type_name = text(row, 2);
         self.row_bytes += text(row, 10).parse().unwrap_or(WIDTH_GUESS_BYTES);
         let pg_type = match text(row, 3).parse().ok().and_then(PgType::of_oid) {
             // The number of dimensions is part of the column's declaration, not of the type of a result.
@@ -357,7 +360,8 @@ impl Building {
     }
 
     fn key_column(&mut self, row: &TextRow) {
-        let (index, column) = (text(row, 1), text(row, 3));
+        let index = text(row, 1);
+        let column = text(row, 3);
         match self.keys.last_mut() {
             Some((last, _, columns)) if last == index => columns.push(column.to_owned()),
             _ => self.keys.push((index.to_owned(), text(row, 2) == "t", vec![column.to_owned()])),
@@ -366,7 +370,8 @@ impl Building {
 
     fn finish(self) -> TableSchema {
         let not_null = |column: &String| self.fields.iter().any(|field| field.name() == column && !field.is_nullable());
-        let (mut primary_key, mut unique) = (Vec::new(), Vec::new());
+        let mut primary_key = Vec::new();
+        let mut unique = Vec::new();
         for (_, is_primary, columns) in &self.keys {
             match columns.iter().all(not_null) {
                 true if *is_primary => primary_key = columns.clone(),

@@ -155,7 +155,8 @@ fn take_files(parameters: &mut Parameters, server: &mut ServerOptions) -> Result
         }
     }
     if parameters.take_choice("sslcertmode", &[("disable", false), ("allow", true)])? == Some(false) {
-        (server.tls_cert, server.tls_key) = (None, None);
+        server.tls_cert = None;
+        server.tls_key = None;
     }
     if server.tls_cert.is_some() != server.tls_key.is_some() {
         return Err(refuse_parameter("sslcert", "and `sslkey` need each other"));

@@ -52,7 +52,7 @@ impl ServerError {
         MeshError::new(code, self.text())
     }
 
-    /// For an error before any row was read, whose message can therefore be shown.
+    /// Translates an error that came before any row was read, whose message can therefore be shown.
     pub(super) fn to_start_up_error(&self) -> MeshError {
         let code = match self.to_mesh().code {
             ErrorCode::Execution => ErrorCode::SourceRefused,

@@ -59,7 +59,8 @@ impl Held {
         if !session.wire.is_quiet().await {
             return Err(lost());
         }
-        let (connections, runtime) = (lender.connections.clone(), lender.runtime.clone());
+        let connections = lender.connections.clone();
+        let runtime = lender.runtime.clone();
         Ok(Self { connections, session: Some(session), has_failed: false, owner: Some(Owner::Lender(lender)), runtime })
     }
 
@@ -83,7 +84,10 @@ impl Held {
 
     /// Returns the session; in the background if the server has to be asked for anything.
     pub(super) fn release(&mut self) {
-        let (Some(session), Some(owner)) = (self.session.take(), self.owner.take()) else { return };
+        let session = self.session.take();
+        // The owner is given up even if the session was lost.
+        let Some(owner) = self.owner.take() else { return };
+        let Some(session) = session else { return };
         match owner {
             Owner::Pool(lease) if !session.wire.is_owed() && !session.in_transaction => {
                 self.connections.put_back(lease, session);

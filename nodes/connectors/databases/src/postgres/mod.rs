@@ -1,8 +1,8 @@
 //! Connector for PostgreSQL: reads tables of one database in the server's own binary format, directly into Arrow.
 //!
-//! It has its own client, which uses `postgres-protocol` only to encode messages and to authenticate: general clients
-//! allocate every row separately, which costs more than decoding it. It cannot write: transactions are read-only, and
-//! statements other than queries are refused.
+//! The connector has its own client, which uses `postgres-protocol` only to encode messages and to authenticate:
+//! general clients allocate every row separately, which costs more than decoding it. It cannot write: transactions are
+//! read-only, and statements other than queries are refused.
 //!
 //! - What to connect to: `url`, `target`, `host`, `socket`, `settings`, `passfile`.
 //! - Connecting: `failover`, `route`, `encryption`, `authentication`, `session`, `setup` (detects poolers), `wire`.

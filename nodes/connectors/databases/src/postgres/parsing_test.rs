@@ -111,7 +111,8 @@ proptest! {
         let line = format!("h:*:d:{0}:{0}", escape(&value, ':'));
         assert_eq!(match_line(&line, ["h", "1", "d", &value]).as_ref(), Some(&value));
         assert_eq!(match_line(&line, ["h", "1", "other", &value]), None);
-        let (name, text) = (identifier(&value), literal(&value));
+        let name = identifier(&value);
+        let text = literal(&value);
         let settings = Settings::parse(&format!("-c a={}", escape(&value, ' '))).unwrap();
         assert_eq!(settings.to_sql("LOCAL"), format!("SET LOCAL \"a\" = {text};"));
         assert_eq!(qualify_names(&format!("{name} = {text}")), format!("{name} OPERATOR(pg_catalog.=) {text}"));

@@ -28,13 +28,17 @@ pub(super) fn read_password(path: &Path, wanted: [&str; 4]) -> Result<String> {
 pub(super) fn match_line(mut line: &str, wanted: [&str; 4]) -> Option<String> {
     for value in wanted {
         let (field, rest) = split_field(line);
-        line = rest.filter(|_| field == value || line.starts_with("*:"))?;
+        if field != value && !line.starts_with("*:") {
+            return None;
+        }
+        line = rest?;
     }
     Some(split_field(line).0)
 }
 
 fn split_field(line: &str) -> (String, Option<&str>) {
-    let (mut field, mut letters) = (String::new(), line.chars());
+    let mut field = String::new();
+    let mut letters = line.chars();
     while let Some(letter) = letters.next() {
         match letter {
             ':' => return (field, Some(letters.as_str())),

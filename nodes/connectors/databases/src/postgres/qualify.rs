@@ -22,7 +22,8 @@ const USER_OID_MIN: u32 = 16_384;
 
 /// SQL for whether the search path may hide one of these. Overloads for a type of their own hide nothing.
 pub(super) fn detection_sql() -> String {
-    let (operators, functions) = (OPERATORS.map(literal).join(", "), FUNCTIONS.map(literal).join(", "));
+    let operators = OPERATORS.map(literal).join(", ");
+    let functions = FUNCTIONS.map(literal).join(", ");
     qualify_names(&format!(
         "SELECT (pg_catalog.current_schemas(true))[1] <> 'pg_catalog' OR EXISTS (SELECT FROM ( \
             SELECT ARRAY[oprleft, oprright] FROM pg_catalog.pg_operator \

@@ -57,7 +57,9 @@ impl Settings {
 
 /// Splits at white space; a backslash escapes the next character.
 fn split_words(text: &str) -> Vec<String> {
-    let (mut words, mut word, mut letters) = (Vec::new(), String::new(), text.chars());
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut letters = text.chars();
     while let Some(letter) = letters.next() {
         match letter {
             '\\' => word.extend(letters.next()),

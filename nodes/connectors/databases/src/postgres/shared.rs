@@ -83,7 +83,8 @@ impl Snapshots {
     async fn pin(&self, mut held: Held) -> Result<HeldSnapshot> {
         // The first query takes the snapshot.
         held.begin(REPEATABLE_READ, &format!("{KEEP_OPEN}; SELECT 1; SAVEPOINT {BORROWED}")).await?;
-        let (name, holder) = (format!("{PINNED}{:032x}", rand::random::<u128>()), Arc::new(Mutex::new(held)));
+        let name = format!("{PINNED}{:032x}", rand::random::<u128>());
+        let holder = Arc::new(Mutex::new(held));
         let mut pinned = self.pinned.lock();
         pinned.retain(|_, holder| holder.strong_count() > 0);
         pinned.insert(name.clone(), Arc::downgrade(&holder));
@@ -95,7 +96,7 @@ impl Snapshots {
         let most = (spare.connections.capacity() / 4).clamp(EXPORTERS_MIN, EXPORTERS_MAX);
         let mut exporters = self.exporters.lock().await;
         exporters.retain(|holder| holder.strong_count() > 0);
-        // It is listed again only if it still works.
+        // The latest exporter is listed again only if it still works.
         let latest = if exporters.len() as u64 >= most { exporters.pop() } else { None };
         let holder = latest.and_then(|latest| latest.upgrade()).unwrap_or_else(|| Arc::new(Mutex::new(spare)));
         let exporting = async {

@@ -4,11 +4,11 @@
 //! Between parsing and execution the server compares the definitions of its tables with those that the plan was made
 //! with (`definition`).
 //!
-//! It uses the extended protocol with binary results (text format for columns that are returned as text, so that every
-//! type can be read), and sends all messages at once. This takes one round trip, the row description comes from the
-//! very plan that produces the rows, and the protocol accepts one statement only. (`COPY (..) TO STDOUT (FORMAT
-//! BINARY)` carries the same bytes for the same work of the server, but describes no types: requesting them first
-//! doubles parsing and leaves a gap for DDL.)
+//! A statement uses the extended protocol with binary results (text format for columns that are returned as text, so
+//! that every type can be read), and sends all messages at once. This takes one round trip, the row description comes
+//! from the very plan that produces the rows, and the protocol accepts one statement only. (`COPY (..) TO STDOUT
+//! (FORMAT BINARY)` carries the same bytes for the same work of the server, but describes no types: requesting them
+//! first doubles parsing and leaves a gap for DDL.)
 //!
 //! INVARIANT: the stream ends without an error only after `CommandComplete` with the number of rows that were decoded.
 //! Anything else is an error.
@@ -198,9 +198,8 @@ impl Run {
 
     /// Decodes what has arrived, until a batch is full or the result ends.
     fn decode(&mut self) -> Result<Step> {
-        let (Some(session), Some(decoder)) = (self.held.session.as_mut(), self.decoder.as_mut()) else {
-            return Ok(Step::Over(None));
-        };
+        let Some(session) = self.held.session.as_mut() else { return Ok(Step::Over(None)) };
+        let Some(decoder) = self.decoder.as_mut() else { return Ok(Step::Over(None)) };
         while let Some(frame) = session.wire.take()? {
             let body = session.wire.body(frame);
             match frame.tag {
@@ -233,12 +232,13 @@ impl Run {
 fn put_statement(session: &mut Session, query: &ConnectorQuery, definitions: &Definitions) -> std::io::Result<()> {
     let qualified = session.profile.hides_built_ins.then(|| qualify_names(&query.sql));
     let sql = format!("{}{}", label_comment(&query.label), qualified.as_ref().unwrap_or(&query.sql));
-    let (is_pooled, outbox) = (session.profile.is_pooled, session.wire.outbox());
+    let is_pooled = session.profile.is_pooled;
+    let outbox = session.wire.outbox();
     frontend::parse("", &sql, [], outbox)?;
     if !definitions.is_empty() && !is_pooled {
         let name = definitions.statement_name();
         if !session.prepared.contains(&name) {
-            // It may already exist: after an error it is not known whether it was prepared.
+            // The prepared statement may already exist: after an error it is not known whether it was prepared.
             frontend::close(b'S', name, outbox)?;
             frontend::parse(name, &definitions.statement(), [], outbox)?;
         }

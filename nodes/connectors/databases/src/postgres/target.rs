@@ -48,7 +48,7 @@ pub(super) struct Target {
     pub hosts: Vec<Host>,
     pub shuffles_hosts: bool,
     pub server_kinds: &'static [ServerKind],
-    /// For each address.
+    /// The time limit for connecting to one address.
     pub connect_timeout: Duration,
     pub socket: SocketOptions,
     pub encryption: Encryption,
@@ -118,8 +118,12 @@ fn read_parameters(place: &Place) -> Result<Parameters> {
 }
 
 fn take_hosts(parameters: &mut Parameters) -> Result<Vec<Host>> {
-    let [names, addresses, ports] = ["host", "hostaddr", "port"]
-        .map(|name| parameters.take(name).map_or_else(Vec::new, |list| list.split(',').map(str::to_owned).collect()));
+    let mut take_list = |name| -> Vec<String> {
+        parameters.take(name).map_or_else(Vec::new, |list| list.split(',').map(str::to_owned).collect())
+    };
+    let names = take_list("host");
+    let addresses = take_list("hostaddr");
+    let ports = take_list("port");
     let count = names.len().max(addresses.len()).max(1);
     if count > HOSTS_MAX {
         return Err(refuse_url(&format!("names more than {HOSTS_MAX} hosts")));

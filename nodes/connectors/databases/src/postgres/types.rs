@@ -193,7 +193,8 @@ fn decimal(modifier: i32) -> DataType {
     if modifier < 4 {
         return UNCONSTRAINED;
     }
-    let (precision, scale) = (((modifier - 4) >> 16) & 0xffff, (((modifier - 4) & 0x7ff) ^ 1024) - 1024);
+    let precision = ((modifier - 4) >> 16) & 0xffff;
+    let scale = (((modifier - 4) & 0x7ff) ^ 1024) - 1024;
     // A negative scale means trailing zeros before the point; a scale above the precision, zeros after it.
     let (precision, scale) = if scale < 0 { (precision - scale, 0) } else { (precision.max(scale), scale) };
     match (u8::try_from(precision), i8::try_from(scale)) {

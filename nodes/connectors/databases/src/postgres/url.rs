@@ -96,10 +96,12 @@ impl Parameters {
     fn read_list(&mut self, mut rest: &str) -> Result<()> {
         while !rest.trim_ascii().is_empty() {
             let (name, after) = rest.split_once('=').unwrap_or_default();
-            let (name, after) = (name.trim_ascii(), after.trim_ascii_start());
+            let name = name.trim_ascii();
+            let after = after.trim_ascii_start();
             check_name(name)?;
             let quoted = after.strip_prefix('\'');
-            let (mut letters, mut value) = (quoted.unwrap_or(after).chars(), String::new());
+            let mut letters = quoted.unwrap_or(after).chars();
+            let mut value = String::new();
             loop {
                 match (letters.next(), quoted) {
                     (None, Some(_)) => return Err(refuse_parameter(name, "lacks its closing quote")),
@@ -139,7 +141,10 @@ fn decode_percent(text: &str) -> Result<String> {
     let mut pieces = text.split('%');
     let mut bytes = pieces.next().unwrap_or_default().as_bytes().to_vec();
     for piece in pieces {
-        let (digits, rest) = piece.split_at_checked(2).filter(|_| !piece.starts_with('+')).ok_or_else(invalid)?;
+        if piece.starts_with('+') {
+            return Err(invalid());
+        }
+        let (digits, rest) = piece.split_at_checked(2).ok_or_else(invalid)?;
         bytes.push(u8::from_str_radix(digits, 16).map_err(|_| invalid())?);
         bytes.extend(rest.bytes());
     }

@@ -149,10 +149,12 @@ impl Wire {
             self.buffer = vec![0; BUFFER_BYTES_STREAM];
         }
         if pending == 0 {
-            (self.start, self.end) = (0, 0);
+            self.start = 0;
+            self.end = 0;
         } else if self.start + needed > self.buffer.len() || self.end == self.buffer.len() {
             self.buffer.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, pending);
+            self.start = 0;
+            self.end = pending;
         }
         if needed > self.buffer.len() {
             self.buffer.resize(needed.next_power_of_two(), 0);
@@ -192,7 +194,8 @@ impl Wire {
     pub(super) fn shrink(&mut self) {
         if self.start == self.end && self.buffer.len() > BUFFER_BYTES_MIN {
             self.buffer = vec![0; BUFFER_BYTES_MIN];
-            (self.start, self.end) = (0, 0);
+            self.start = 0;
+            self.end = 0;
         }
     }
 }

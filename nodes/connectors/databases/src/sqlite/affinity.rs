@@ -93,7 +93,8 @@ fn is_integer_word(word: &str) -> bool {
 
 fn decimal(arguments: &str) -> Option<DataType> {
     let (precision, scale) = arguments.split_once(',').unwrap_or((arguments, "0"));
-    let (precision, scale): (u8, u8) = (precision.trim().parse().ok()?, scale.trim().parse().ok()?);
+    let precision: u8 = precision.trim().parse().ok()?;
+    let scale: u8 = scale.trim().parse().ok()?;
     ((1..=DECIMAL128_MAX_PRECISION).contains(&precision) && scale <= precision)
         .then_some(DataType::Decimal128(precision, scale.cast_signed()))
 }

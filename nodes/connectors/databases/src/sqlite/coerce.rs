@@ -42,7 +42,8 @@ pub(super) fn read_date(value: ValueRef<'_>) -> Option<i32> {
         return (read_nanos(value).filter(|nanos| nanos % DAY_NANOS == 0)? / DAY_NANOS).try_into().ok();
     };
     let (day, rest) = text.split_at_checked(DATE_BYTES)?;
-    exact::date(day).filter(|_| rest.is_empty() || read_nanos(value).is_some())
+    let days = exact::date(day)?;
+    (rest.is_empty() || read_nanos(value).is_some()).then_some(days)
 }
 
 /// The unscaled value, rounded half away from zero, as a database with decimals would have stored it.
@@ -58,13 +59,13 @@ pub(super) fn read_decimal(value: ValueRef<'_>, precision: u8, scale: i8) -> Opt
     }
 }
 
-/// For a number with more than `scale` digits after its point.
+/// Rounds a number that has more than `scale` digits after its point.
 fn round_decimal(text: &[u8], precision: u8, scale: i8) -> Option<i128> {
     let point = text.iter().position(|byte| *byte == b'.')?;
     let (kept, surplus) = text.split_at_checked(point + 1 + usize::try_from(scale).ok()?)?;
     let carry = i128::from(*surplus.first()? >= b'5');
     let rounded = exact::decimal(kept, precision, scale)? + if text.starts_with(b"-") { -carry } else { carry };
-    exact::within(rounded, precision).filter(|_| surplus.iter().all(u8::is_ascii_digit))
+    if surplus.iter().all(u8::is_ascii_digit) { exact::within(rounded, precision) } else { None }
 }
 
 fn read_nanos(value: ValueRef<'_>) -> Option<i128> {

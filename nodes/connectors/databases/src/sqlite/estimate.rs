@@ -64,7 +64,8 @@ pub(super) fn statistics(
 
 /// Reads both ends of an index. `None` if they are not integers. NULL comes first, so it is left out.
 fn range(connection: &Connection, table: &Table, column: &str) -> rusqlite::Result<Option<(i64, i64)>> {
-    let (column, table) = (quoted(column), quoted(&table.name));
+    let column = quoted(column);
+    let table = quoted(&table.name);
     let end = |order: &str| {
         let sql = format!(
             "SELECT CASE typeof({column}) WHEN 'integer' THEN {column} END FROM main.{table} \
@@ -104,8 +105,8 @@ fn counted(connection: &Connection, table: &Table) -> rusqlite::Result<u64> {
         return Ok(rows);
     }
     // May fail if a column is named `rowid`.
-    let (first, last) =
-        (one(format!("SELECT min(rowid) FROM main.{name}")), one(format!("SELECT max(rowid) FROM main.{name}")));
+    let first = one(format!("SELECT min(rowid) FROM main.{name}"));
+    let last = one(format!("SELECT max(rowid) FROM main.{name}"));
     match (first, last) {
         (Ok(Some(first)), Ok(Some(last))) => Ok(last.abs_diff(first).saturating_add(1).max(rows)),
         _ => Ok(rows),

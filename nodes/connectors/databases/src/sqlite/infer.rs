@@ -74,7 +74,7 @@ pub(super) fn complete(session: &Session, table: &Table, columns: &mut [Column])
         }
         column.data_type = Some(match seen.data_type() {
             // Only a column without a declaration waits for its first value, and only if that would be found.
-            // Those of FTS tables cannot have a declaration.
+            // The columns of FTS tables cannot have a declaration.
             DataType::Null if !saw_all || table.is_virtual || column.affinity != Affinity::Blob => DataType::Utf8,
             data_type => data_type,
         });

@@ -64,7 +64,8 @@ pub(super) fn read_foreign_keys(connection: &Connection, table: &Table) -> rusql
          JOIN main.sqlite_schema AS r ON r.type = 'table' AND r.name = k.\"table\" COLLATE NOCASE \
          ORDER BY k.id DESC, k.seq",
     )?;
-    let (mut rows, mut keys) = (list.query([&table.name])?, Vec::new());
+    let mut rows = list.query([&table.name])?;
+    let mut keys = Vec::new();
     while let Some(row) = rows.next()? {
         let column = ForeignKey {
             name: row.get::<_, i64>(0)?.to_string(),

@@ -85,7 +85,8 @@ async fn sqlite_never_compares_a_value_that_is_read_as_another() {
 async fn a_column_of_nulls_can_get_values() {
     let file = File::with("CREATE TABLE t (j json, u uuid); CREATE TABLE bare (c); INSERT INTO t VALUES (NULL, NULL)");
     let connector = file.connect(&[]).await;
-    let (t, bare) = (find_table(&*connector, "t").await, find_table(&*connector, "bare").await);
+    let t = find_table(&*connector, "t").await;
+    let bare = find_table(&*connector, "bare").await;
     file.write(r#"UPDATE t SET j = '{"a":1}', u = 'a0'; INSERT INTO bare VALUES (7)"#);
     assert_eq!(read_with(&*connector, &t).await.unwrap(), r#"{"a":1}, a0"#);
     assert_eq!(read_with(&*connector, &bare).await.unwrap_err().code, ErrorCode::TablesChanged);

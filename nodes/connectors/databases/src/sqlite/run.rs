@@ -52,7 +52,9 @@ pub(super) async fn run(source: Arc<Source>, query: ConnectorQuery, definitions:
     let (started, start) = oneshot::channel();
     let (batches, mut receiver) = mpsc::channel(CHANNEL_BATCHES);
     let outcome = Arc::new(OnceLock::new());
-    let (sql, schema, rows) = (query.sql, query.schema, query.batch_rows.max(1));
+    let sql = query.sql;
+    let schema = query.schema;
+    let rows = query.batch_rows.max(1);
     let work = Work { source, sql, definitions, schema, rows, stop, batches };
     let result = outcome.clone();
     tokio::task::spawn_blocking(move || {
@@ -144,7 +146,8 @@ impl Work {
             session.guard(false);
             return ended;
         }
-        let (path, settings) = (self.source.pool.path(), &self.source.settings);
+        let path = self.source.pool.path();
+        let settings = &self.source.settings;
         let before = self.source.verifier.version(path, settings)?;
         // Rolled back when dropped. The first read takes the snapshot.
         let transaction = session.connection().unchecked_transaction().map_err(fault)?;
@@ -175,7 +178,10 @@ impl Work {
     fn find_table<'a>(&'a self, column: &str, reads: &BTreeSet<Read>) -> &'a str {
         let tables = self.definitions.iter().filter_map(|known| Some(table_of(known)?.1));
         let mut tables = tables.filter(|table| reads.contains(&((*table).to_owned(), column.to_owned())));
-        tables.next().filter(|_| tables.next().is_none()).unwrap_or("<table>")
+        match tables.next() {
+            Some(table) if tables.next().is_none() => table,
+            _ => "<table>",
+        }
     }
 
     fn deliver(
@@ -194,7 +200,8 @@ impl Work {
         let mut columns = columns.collect::<Result<Vec<_>>>()?;
         let _ = started.send(());
         let mut rows = statement.raw_query();
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         while let Some(row) = rows.next().map_err(fault)? {
             for (at, column) in columns.iter_mut().enumerate() {
                 bytes += column.append(row.get_ref(at).map_err(fault)?)?;
@@ -202,7 +209,8 @@ impl Work {
             count += 1;
             if count == self.rows || bytes >= BATCH_BYTES {
                 self.hand_over(&mut columns)?;
-                (count, bytes) = (0, 0);
+                count = 0;
+                bytes = 0;
             }
         }
         if count > 0 { self.hand_over(&mut columns) } else { Ok(()) }

@@ -96,7 +96,7 @@ fn describe_table(
             type_name: type_name.to_owned(),
             order_is_binary: order(table, column, data_type, settings.verifies(&table.name)) != Order::Unknown,
             distinct: if column.rowid { statistics.rows } else { statistics.distinct.get(&column.name).copied() },
-            range: statistics.ranges.get(&column.name).copied().filter(|_| data_type.is_integer()),
+            range: if data_type.is_integer() { statistics.ranges.get(&column.name).copied() } else { None },
             nulls: None,
             comment: None,
         });
@@ -136,7 +136,7 @@ pub(super) fn definition(connection: &Connection, table: &str) -> rusqlite::Resu
 enum Order {
     /// The file cannot hold a value that is compared differently.
     Enforced,
-    /// They agree if every stored value has the right storage class, which is checked before each use.
+    /// The comparisons agree if every stored value has the right storage class, which is checked before each use.
     IfVerified,
     Unknown,
 }
@@ -192,7 +192,8 @@ fn columns(connection: &Connection, table: &Table, settings: &Settings, utf8: bo
     let mut statement = connection
         .prepare("SELECT name, type, \"notnull\", pk FROM pragma_table_xinfo(?1, 'main') WHERE hidden <> 1")?;
     let rows = statement.query_map([&table.name], |row| {
-        let (name, declared): (String, String) = (row.get(0)?, row.get(1)?);
+        let name: String = row.get(0)?;
+        let declared: String = row.get(1)?;
         let overridden = settings.types.get(&table.name, &name).cloned();
         Ok(Column {
             affinity: Affinity::of(&declared),
@@ -234,7 +235,10 @@ fn columns(connection: &Connection, table: &Table, settings: &Settings, utf8: bo
 /// of its own (`INTEGER PRIMARY KEY DESC` has one: <https://www.sqlite.org/lang_createtable.html#rowid>).
 fn rowid_alias(connection: &Connection, table: &Table, columns: &[Column]) -> rusqlite::Result<Option<usize>> {
     let mut key = columns.iter().enumerate().filter(|(_, column)| column.key > 0);
-    let (Some((at, column)), None, false) = (key.next(), key.next(), table.without_rowid) else { return Ok(None) };
+    let Some((at, column)) = key.next() else { return Ok(None) };
+    if key.next().is_some() || table.without_rowid {
+        return Ok(None);
+    }
     if !column.declared.eq_ignore_ascii_case("INTEGER") {
         return Ok(None);
     }

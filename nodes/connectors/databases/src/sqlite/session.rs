@@ -130,7 +130,7 @@ impl Session {
         self.connection.progress_handler(PROGRESS_OPS, Some(halt));
     }
 
-    /// For internal statements.
+    /// The connection, for internal statements.
     pub(super) fn connection(&self) -> &Connection {
         &self.connection
     }

@@ -374,7 +374,8 @@ async fn a_check_holds_for_the_very_state_that_is_read() {
         ));
         let connector = file.connect(&[("verify", "all")]).await;
         let stop = CancellationToken::new();
-        let (path, stopped) = (file.path.clone(), stop.clone());
+        let path = file.path.clone();
+        let stopped = stop.clone();
         let writer = std::thread::spawn(move || {
             let connection = Connection::open(path).unwrap();
             connection.busy_timeout(Duration::from_secs(5)).unwrap();
@@ -388,7 +389,8 @@ async fn a_check_holds_for_the_very_state_that_is_read() {
             }
             flips
         });
-        let (mut good, mut bad) = (0, 0);
+        let mut good = 0;
+        let mut bad = 0;
         while good < 30 || bad < 30 {
             match integers(&connector, "SELECT count(*) AS c FROM t WHERE d < '1996-01-02'").await {
                 Ok(count) => {

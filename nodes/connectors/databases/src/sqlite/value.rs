@@ -23,7 +23,7 @@ use super::coerce;
 
 /// Builds the array of one column.
 pub(super) struct Column {
-    /// For the advice in errors.
+    /// The table's name, for the advice in errors.
     table: String,
     name: String,
     data_type: DataType,

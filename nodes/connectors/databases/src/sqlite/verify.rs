@@ -85,7 +85,8 @@ impl Verifier {
         reads: &BTreeSet<Read>,
     ) -> Result<()> {
         let same = self.version(path, settings)? == before && session.identity() == before.identity;
-        let (promised, checked) = match self.remembered(before).filter(|_| same) {
+        let remembered = if same { self.remembered(before) } else { None };
+        let (promised, checked) = match remembered {
             Some(remembered) => remembered,
             None => (Arc::new(promised(session, settings)?), BTreeSet::new()),
         };

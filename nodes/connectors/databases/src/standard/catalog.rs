@@ -21,7 +21,7 @@ use super::{
 };
 
 pub(crate) const TABLES_MAX: usize = 10_000;
-/// They describe the system itself, and are left out unless option `schemas` names them.
+/// These schemas describe the system itself, and are left out unless option `schemas` names them.
 const OWN_SCHEMAS: [&str; 2] = ["information_schema", "pg_catalog"];
 
 /// Catalog and schema are empty if the source has none.

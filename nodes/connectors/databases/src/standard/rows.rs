@@ -16,7 +16,8 @@ use crate::server::{Expiry, Producer, pump};
 
 /// `batches` is dropped as soon as the sub-query is cancelled or late, also if nobody reads.
 pub(crate) fn deliver_rows(source: &SourceName, batches: BatchStream, query: &ConnectorQuery) -> BatchStream {
-    let (schema, most) = (query.schema.clone(), query.batch_rows.max(1));
+    let schema = query.schema.clone();
+    let most = query.batch_rows.max(1);
     let slice = move |batch: RecordBatch| {
         let rows = batch.num_rows();
         stream::iter((0..rows).step_by(most).map(move |at| Ok(batch.slice(at, most.min(rows - at)))))
@@ -49,7 +50,8 @@ fn conform_batch(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch>
 }
 
 fn check_width(given: &Schema, wanted: &Schema) -> Result<()> {
-    let (have, want) = (given.fields().len(), wanted.fields().len());
+    let have = given.fields().len();
+    let want = wanted.fields().len();
     if have == want {
         Ok(())
     } else {
@@ -58,7 +60,8 @@ fn check_width(given: &Schema, wanted: &Schema) -> Result<()> {
 }
 
 fn conform_column(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
-    let (name, to) = (field.name(), field.data_type());
+    let name = field.name();
+    let to = field.data_type();
     let plain = describe_column(&Field::new("", column.data_type().clone(), true)).0;
     // A driver that infers types from values may give any to a column of NULLs.
     let column = match column.logical_null_count() == column.len() {
@@ -83,9 +86,9 @@ fn conform_column(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
 }
 
 fn keeps_values(from: &DataType, to: &DataType) -> bool {
-    let find_scale = |of: &DataType| match of {
+    let find_scale = |data_type: &DataType| match data_type {
         DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => Some(*scale),
-        _ => of.is_integer().then_some(0),
+        _ => data_type.is_integer().then_some(0),
     };
     from.equals_datatype(to)
         || (from.is_string() && to.is_string())

@@ -18,8 +18,8 @@ impl Naming {
     /// GL1006 unless it is one `SELECT`.
     pub(crate) fn adapt_sql(&self, sql: &str) -> Result<String> {
         let refuse = || MeshError::new(ErrorCode::ReadOnly, "a sub-query must be one `SELECT`");
-        let (mut adapted, mut rest) =
-            (String::new(), Some(sql).filter(|sql| sql.starts_with("SELECT ")).ok_or_else(refuse)?);
+        let mut adapted = String::new();
+        let mut rest = Some(sql).filter(|sql| sql.starts_with("SELECT ")).ok_or_else(refuse)?;
         loop {
             let (bare, quoted) = rest.split_at(rest.find(['\'', '"']).unwrap_or(rest.len()));
             let mut words = bare.split(|c: char| !c.is_ascii_alphabetic());
@@ -50,7 +50,8 @@ pub(crate) fn enquote(text: &str, quote: char) -> String {
 /// What stands in the quotes that a text begins with, and what follows them.
 pub(crate) fn unquote(quoted: &str) -> Option<(String, &str)> {
     let quote = quoted.chars().next()?;
-    let (mut text, mut rest) = (String::new(), quoted);
+    let mut text = String::new();
+    let mut rest = quoted;
     loop {
         let (piece, after) = rest.strip_prefix(quote)?.split_once(quote)?;
         text.push_str(piece);

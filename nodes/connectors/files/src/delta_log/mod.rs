@@ -42,7 +42,8 @@ impl Log {
     }
 
     pub(crate) fn open_snapshot(&self, wanted: &Wanted) -> Result<SnapshotRef> {
-        let (engine, builder) = (self.engine.as_ref(), || Snapshot::builder_for(ROOT));
+        let engine = self.engine.as_ref();
+        let builder = || Snapshot::builder_for(ROOT);
         let latest = || builder().build(engine).map_err(|error| self.translate(error));
         let version = match wanted {
             Wanted::Latest => return latest(),

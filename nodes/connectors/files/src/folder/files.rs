@@ -91,7 +91,8 @@ pub(super) fn summarise(
     at: usize,
     format: Format,
 ) -> Result<Summary> {
-    let (member, name) = (&members[at], &members[at].facts.name);
+    let member = &members[at];
+    let name = &members[at].facts.name;
     let unpacked = strip_packing(&member.path);
     let problem = match member.hint {
         Hint::Known(own) if own != format => format!(
@@ -129,8 +130,10 @@ pub(super) fn build_tables(
     format: Format,
     files: &mut [(Member, Outcome)],
 ) -> Result<Tables> {
-    let model =
-        files.iter().filter(|(file, _)| file.hint != Hint::Maybe).find_map(|(_, of)| of.list_sheets().first().cloned());
+    let model = files
+        .iter()
+        .filter(|(file, _)| file.hint != Hint::Maybe)
+        .find_map(|(_, outcome)| outcome.list_sheets().first().cloned());
     for (_, outcome) in files.iter_mut().filter(|(file, _)| file.hint == Hint::Maybe) {
         let is_stranger =
             model.as_ref().is_some_and(|model| !outcome.list_sheets().iter().any(|sheet| model.shares_column(sheet)));
@@ -156,7 +159,9 @@ pub(super) fn build_tables(
     let sheets =
         || files.iter().flat_map(|(file, outcome)| outcome.list_sheets().iter().map(move |sheet| (file, sheet)));
     let names: BTreeSet<String> = sheets().map(|(_, sheet)| name_table(sheet)).collect();
-    if let Some((empty, _)) = files.first().filter(|_| names.is_empty()) {
+    if names.is_empty()
+        && let Some((empty, _)) = files.first()
+    {
         return Err(refused(format!("`{}` is empty", empty.facts.name)));
     }
     let tables = names.into_iter().map(|name| {

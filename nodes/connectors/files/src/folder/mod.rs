@@ -43,9 +43,9 @@ const OBJECTS_MAX: usize = 16;
 const SHARE_FILES: usize = 64;
 
 struct Listed {
-    /// Of the very files.
+    /// A digest that identifies the files themselves.
     identity: u128,
-    /// Of their content.
+    /// A digest of the files' content.
     content: u128,
     format: Format,
     files: Vec<(Member, Outcome)>,
@@ -85,7 +85,8 @@ fn read_clock_ms() -> i64 {
 
 impl Folder {
     pub(crate) fn new(context: &Arc<Context>, place: &Arc<Place>, key: &TableKey, scope: Option<String>) -> Self {
-        let (state, versions) = Default::default();
+        let state = Default::default();
+        let versions = Default::default();
         Self { context: context.clone(), place: place.clone(), key: key.clone(), scope, state, versions }
     }
 
@@ -179,12 +180,16 @@ impl Folder {
         if let Some(known) = self.versions.lock().iter().find(|listed| listed.identity == identity) {
             return Ok(Some(known.clone()));
         }
-        let (context, name, members) = (self.context.clone(), self.key.1.clone(), Arc::<[Member]>::from(members));
-        let (chooser, candidates) = (context.clone(), members.clone());
+        let context = self.context.clone();
+        let name = self.key.1.clone();
+        let members = Arc::<[Member]>::from(members);
+        let chooser = context.clone();
+        let candidates = members.clone();
         let Some(format) = blocking(move || choose_format(&chooser, &candidates)).await? else { return Ok(None) };
         let files = self.summarise_all(state, &members, format).await?;
         let listed = blocking(move || {
-            let (mut files, mut hasher) = (files, Xxh3::new());
+            let mut files = files;
+            let mut hasher = Xxh3::new();
             let tables = build_tables(&context, &name, format, &mut files);
             for (member, outcome) in &files {
                 hasher.update(format!("{} {} {}", member.path, member.facts.bytes, outcome.get_digest()).as_bytes());
@@ -218,8 +223,10 @@ impl Folder {
         let shares: Vec<_> = unknown
             .chunks(share)
             .map(|share| {
-                let (context, name, members, share) =
-                    (self.context.clone(), self.key.1.clone(), members.clone(), share.to_vec());
+                let context = self.context.clone();
+                let name = self.key.1.clone();
+                let members = members.clone();
+                let share = share.to_vec();
                 blocking(move || {
                     Ok(share
                         .into_iter()
@@ -228,7 +235,9 @@ impl Folder {
                 })
             })
             .collect();
-        let (mut shares, mut failures, mut before) = (stream::iter(shares).buffered(at_once), BTreeMap::new(), None);
+        let mut shares = stream::iter(shares).buffered(at_once);
+        let mut failures = BTreeMap::new();
+        let mut before = None;
         while let Some(share) = shares.next().await {
             for (at, summary) in share? {
                 match summary {
@@ -247,13 +256,15 @@ impl Folder {
         Ok(outcomes.collect())
     }
 
-    /// Its tables by name, `None` for one that cannot be read; and with `lists_files` its rows of `system.files`.
+    /// Returns the folder's tables by name, with `None` for one that cannot be read. If `lists_files` is set, it also
+    /// returns the folder's rows of `system.files`.
     pub(crate) async fn survey(
         &self,
         group: Group,
         lists_files: bool,
     ) -> (Vec<(String, Option<Arc<Table>>)>, Vec<FileRow>) {
-        let (name, path) = (&self.key.1, group.first.clone());
+        let name = &self.key.1;
+        let path = group.first.clone();
         let row = |status, reason| FileRow {
             table: Some(name.clone()),
             path: path.clone(),
@@ -274,7 +285,8 @@ impl Folder {
             Err(error) => return (vec![(name.clone(), None)], vec![row(FileStatus::Failed, Some(error.message))]),
         };
         let has_failure = listed.files.iter().any(|(_, outcome)| matches!(outcome, Outcome::Failed(_)));
-        let files = listed.files.iter().filter(|_| lists_files).map(|(member, outcome)| {
+        let reported = if lists_files { listed.files.as_slice() } else { &[] };
+        let files = reported.iter().map(|(member, outcome)| {
             let (status, reason) = match (outcome, &listed.tables) {
                 (Outcome::Failed(error), _) => (FileStatus::Failed, Some(error.message.clone())),
                 (Outcome::Skipped(reason), _) => (FileStatus::Skipped, Some(reason.clone())),
@@ -283,8 +295,9 @@ impl Folder {
             };
             let of_columns = listed.tables.iter().flatten().flat_map(|(_, (_, guesses))| guesses.iter().cloned());
             let guessed = outcome.list_guesses().into_iter().chain(of_columns).collect::<Vec<_>>().join("; ");
-            let (path, format, bytes) =
-                (member.facts.name.clone(), Some(listed.format.name().to_owned()), Some(member.facts.bytes));
+            let path = member.facts.name.clone();
+            let format = Some(listed.format.name().to_owned());
+            let bytes = Some(member.facts.bytes);
             FileRow {
                 path,
                 format,

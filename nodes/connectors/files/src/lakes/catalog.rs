@@ -46,7 +46,7 @@ struct Connection {
 
 struct Login {
     properties: HashMap<String, String>,
-    /// With the time when it was made from them.
+    /// The client, and the time when it was built from `properties`.
     client: Option<(Instant, Arc<RestCatalog>)>,
 }
 
@@ -69,7 +69,8 @@ impl Catalog {
 
     /// Later requests use the `token` or `credential` of these options.
     pub(crate) async fn update_keys(&self, options: &Options) {
-        let (properties, mut login) = (list_properties(&self.0.address, options), self.0.login.lock().await);
+        let properties = list_properties(&self.0.address, options);
+        let mut login = self.0.login.lock().await;
         if login.properties != properties {
             *login = Login { properties, client: None };
         }
@@ -121,7 +122,9 @@ impl Catalog {
     }
 
     pub(crate) async fn list_tables(&self) -> Result<Vec<(TableKey, Arc<dyn Lake>)>> {
-        let (mut namespaces, mut tables, mut at) = (self.list_namespaces(None).await?, Vec::new(), 0);
+        let mut namespaces = self.list_namespaces(None).await?;
+        let mut tables = Vec::new();
+        let mut at = 0;
         while let Some(namespace) = namespaces.get(at).cloned() {
             if namespaces.len() > NAMESPACES_MAX || namespace.len() > DEPTH_MAX {
                 return Err(refused(format!(
@@ -136,7 +139,8 @@ impl Catalog {
             namespaces.extend(children.into_iter().filter(|child| child.parent().as_ref() == Some(&namespace)));
             let listed = self.request(|client| async move { client.list_tables(&namespace).await }).await?;
             tables.extend(listed.into_iter().flatten().map(|table| -> (TableKey, Arc<dyn Lake>) {
-                let (key, name) = ((table.namespace().join("."), table.name().to_owned()), table.to_string());
+                let key = (table.namespace().join("."), table.name().to_owned());
+                let name = table.to_string();
                 (key, Arc::new(Iceberg::new(&self.0.context, name, Box::new(Listed { catalog: self.clone(), table }))))
             }));
             at += 1;

@@ -57,13 +57,16 @@ pub(super) struct Delta {
 
 impl Delta {
     pub(super) fn new(context: &Arc<Context>, place: &Arc<Place>, folder: &str) -> Self {
-        let (recent, latest) = Default::default();
+        let recent = Default::default();
+        let latest = Default::default();
         Self { context: context.clone(), place: place.clone(), folder: folder.to_owned(), recent, latest }
     }
 
     async fn load(&self, wanted: Wanted) -> Result<Version> {
         let engine = Arc::new(ConfinedEngine::new(&self.context.store, &self.folder)?);
-        let (context, place, recent) = (self.context.clone(), self.place.clone(), self.recent.clone());
+        let context = self.context.clone();
+        let place = self.place.clone();
+        let recent = self.recent.clone();
         let log = Log { engine, folder: self.folder.clone() };
         blocking(move || {
             let snapshot = log.open_snapshot(&wanted)?;
@@ -109,7 +112,9 @@ impl Lake for Delta {
             return self.load(wanted.clone()).await.map(Some);
         }
         let mut latest = self.latest.lock().await;
-        if let Some(known) = self.recent.find(&latest.1).filter(|_| latest.0 == log) {
+        if latest.0 == log
+            && let Some(known) = self.recent.find(&latest.1)
+        {
             return Ok(Some(known));
         }
         let version = self.load(Wanted::Latest).await?;
@@ -133,12 +138,10 @@ impl Log {
         let files = self.list_files(&scan, context.settings.files_max)?;
         let located = files
             .iter()
-            .map(|file| Ok((self.locate(context, place, file)?, file.stats.as_ref().map(|of| of.num_records))));
+            .map(|file| Ok((self.locate(context, place, file)?, file.stats.as_ref().map(|stats| stats.num_records))));
         let located: Vec<(Arc<FileFacts>, Option<u64>)> = located.collect::<Result<_>>()?;
-        let (rows, bytes) = (
-            located.iter().map(|(_, rows)| *rows).sum::<Option<u64>>(),
-            located.iter().map(|(file, _)| file.bytes).sum(),
-        );
+        let rows = located.iter().map(|(_, rows)| *rows).sum::<Option<u64>>();
+        let bytes = located.iter().map(|(file, _)| file.bytes).sum();
         let partitions = self.read_partitions(&snapshot, &schema, &files)?;
         let is_mapped = snapshot.table_configuration().column_mapping_mode() != ColumnMappingMode::None;
         let provider: Arc<dyn TableProvider> = if is_mapped || files.iter().any(|file| file.dv_info.has_vector()) {
@@ -166,22 +169,27 @@ impl Log {
     }
 
     fn read_partitions(&self, snapshot: &Snapshot, schema: &SchemaRef, files: &[ScanFile]) -> Result<Partitions> {
-        let (configuration, stated) = (snapshot.table_configuration(), snapshot.schema());
+        let configuration = snapshot.table_configuration();
+        let stated = snapshot.schema();
         let keys: Vec<_> =
             configuration.logical_partition_columns().iter().filter_map(|name| stated.field(name)).collect();
         let columns = keys.iter().filter_map(|key| schema.index_of(key.name()).ok()).collect();
-        let (mut partitions, mut known) = (Partitions { columns, ..Partitions::default() }, BTreeMap::new());
+        let mut partitions = Partitions { columns, ..Partitions::default() };
+        let mut known = BTreeMap::new();
         for file in files {
             let texts = keys
                 .iter()
                 .map(|key| file.partition_values.get(key.physical_name(configuration.column_mapping_mode())));
-            let (texts, next): (Vec<Option<&String>>, _) = (texts.collect(), known.len());
+            let texts: Vec<Option<&String>> = texts.collect();
+            let next = known.len();
             partitions.of_file.push(*known.entry(texts.clone()).or_insert(next));
             if known.len() > next {
                 let values = keys.iter().zip(texts).map(|(key, text)| {
-                    let KernelType::Primitive(of) = key.data_type() else { return None };
-                    let value =
-                        of.parse_scalar(text.map_or("", String::as_str)).and_then(|value| value.to_array(1)).ok()?;
+                    let KernelType::Primitive(primitive) = key.data_type() else { return None };
+                    let value = primitive
+                        .parse_scalar(text.map_or("", String::as_str))
+                        .and_then(|value| value.to_array(1))
+                        .ok()?;
                     ScalarValue::try_from_array(&value, 0).ok().map(Some)
                 });
                 let invalid = || refused(format!("`{}` has invalid partition values for `{}`", self.folder, file.path));
@@ -198,15 +206,18 @@ impl Log {
         file: ScanFile,
         output: SchemaRef,
     ) -> Result<impl Iterator<Item = Result<RecordBatch>> + Send> {
-        let (root, name) = (scan.table_root(), join_path(&self.folder, &file.path));
+        let root = scan.table_root();
+        let name = join_path(&self.folder, &file.path);
         let kept =
             file.dv_info.get_selection_vector(self.engine.as_ref(), root).map_err(|error| self.translate(error))?;
         let location = root.join(&file.path).map_err(|error| translate_lake_error(&name, &error))?;
         let meta = FileMeta { location, last_modified: file.modification_time, size: file.size.unsigned_abs() };
         let batches = self.engine.parquet_handler().read_parquet_files(&[meta], scan.physical_schema().clone(), None);
-        let (log, mut kept) = (Self { folder: name, ..self }, kept.unwrap_or_default().into_iter());
+        let log = Self { folder: name, ..self };
+        let mut kept = kept.unwrap_or_default().into_iter();
         Ok(batches.map_err(|error| log.translate(error))?.map(move |data| {
-            let (engine, transform) = (log.engine.as_ref(), file.transform.clone());
+            let engine = log.engine.as_ref();
+            let transform = file.transform.clone();
             let data = data.and_then(|data| {
                 transform_to_logical(engine, data, scan.physical_schema(), scan.logical_schema(), transform)
             });
@@ -224,7 +235,7 @@ impl Log {
 struct KernelTable {
     log: Log,
     snapshot: SnapshotRef,
-    /// Of its files by path.
+    /// The partitions of the table's files, which are sorted by path.
     partitions: Partitions,
 }
 
@@ -241,7 +252,8 @@ impl Divisible for KernelTable {
         let selected = self.partitions.select_files(scan.state, scan.schema, scan.conditions);
         // Rows are counted by a column that the files have. It comes last, so it is not returned.
         let is_stored = |column: &usize| !self.partitions.columns.contains(column);
-        let counted = (0..scan.schema.fields().len()).find(is_stored).filter(|_| !scan.columns.iter().any(is_stored));
+        let counted =
+            if scan.columns.iter().any(is_stored) { None } else { (0..scan.schema.fields().len()).find(is_stored) };
         let names: Vec<String> =
             scan.columns.iter().chain(&counted).map(|column| scan.schema.field(*column).name().clone()).collect();
         let output = scan.output;

@@ -56,7 +56,7 @@ struct MetadataFolder {
     context: Arc<Context>,
     place: Arc<Place>,
     folder: String,
-    /// With the stamp of its file.
+    /// The latest metadata, with the stamp of its file.
     latest: tokio::sync::Mutex<Option<(u128, Arc<TableMetadata>)>>,
 }
 
@@ -93,7 +93,7 @@ impl MetadataSource for MetadataFolder {
 }
 
 pub(super) struct Iceberg {
-    /// For messages.
+    /// The table's name in error messages.
     name: String,
     metadata: Box<dyn MetadataSource>,
     files_max: usize,
@@ -106,7 +106,8 @@ impl Iceberg {
     }
 
     pub(super) fn in_folder(context: &Arc<Context>, place: &Arc<Place>, folder: &str) -> Self {
-        let (place, latest) = (place.clone(), Default::default());
+        let place = place.clone();
+        let latest = Default::default();
         Self::new(
             context,
             folder.to_owned(),
@@ -274,9 +275,12 @@ impl Divisible for Snapshot {
         let Some(id) = self.id else { return Ok(Vec::new()) };
         let failed = |error: iceberg::Error| translate_lake_error(&self.name, &error);
         // Rows are counted by any column.
-        let counted =
-            scan.schema.fields().iter().min_by_key(|field| field.data_type().primitive_width().unwrap_or(usize::MAX));
-        let columns = scan.output.fields().iter().chain(counted.filter(|_| scan.columns.is_empty()));
+        let counted = if scan.columns.is_empty() {
+            scan.schema.fields().iter().min_by_key(|field| field.data_type().primitive_width().unwrap_or(usize::MAX))
+        } else {
+            None
+        };
+        let columns = scan.output.fields().iter().chain(counted);
         let mut builder = self.table.scan().snapshot_id(id).select(columns.map(|field| field.name()));
         if let Some(condition) = translate_conditions(scan.conditions, &self.filterable) {
             builder = builder.with_filter(condition);
@@ -315,12 +319,14 @@ struct Reading {
 impl Reading {
     async fn read_file(self: Arc<Self>, task: FileScanTask, batch_rows: usize) -> Result<BatchStream> {
         let Snapshot { table, own, storage, .. } = &*self.snapshot;
-        let (name, stated) = (task.data_file_path().to_owned(), task.file_size_in_bytes());
+        let name = task.data_file_path().to_owned();
+        let stated = task.file_size_in_bytes();
         let task = check_task(task, storage, own, &self.filtered).await?;
         let reader = table.reader_builder().with_data_file_concurrency_limit(1).with_batch_size(batch_rows).build();
         let read =
             reader.read(stream::iter([Ok(task)]).boxed()).map_err(|error| translate_lake_error(&name, &error))?;
-        let (storage, path) = (storage.clone(), name.clone());
+        let storage = storage.clone();
+        let path = name.clone();
         let converted = read.stream().map(move |batch| {
             let batch = batch.map_err(|error| translate_lake_error(&name, &error))?;
             let mut crossing = StreamWriter::try_new(Vec::new(), &batch.schema()).map_err(report_crossing)?;

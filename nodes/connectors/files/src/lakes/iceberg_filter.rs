@@ -13,7 +13,7 @@ use iceberg::{
     spec::{Datum, Schema as IcebergSchema, TableMetadata},
 };
 
-/// Those of the `columns` of `schema` that conditions may name. The crate would skip every file whose bounds have a
+/// Selects the `columns` of `schema` that conditions may name. The crate would skip every file whose bounds have a
 /// former type, so widened columns are left out; if former schemas have expired, all that may have been widened.
 pub(super) fn select_filterable(metadata: &TableMetadata, schema: &IcebergSchema, columns: &Schema) -> Schema {
     let has_history = (0..=schema.schema_id()).all(|id| metadata.schema_by_id(id).is_some());
@@ -39,7 +39,8 @@ fn translate(condition: &Expr, schema: &Schema) -> Option<Predicate> {
             Some(translate(left, schema)?.or(translate(right, schema)?))
         }
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => {
-            let (column, value) = (refer(left.try_as_col()?, schema)?.0, make_datum(right.as_literal()?)?);
+            let column = refer(left.try_as_col()?, schema)?.0;
+            let value = make_datum(right.as_literal()?)?;
             Some(match op {
                 Operator::Eq => column.equal_to(value),
                 Operator::Lt => column.less_than(value),
@@ -56,7 +57,8 @@ fn translate(condition: &Expr, schema: &Schema) -> Option<Predicate> {
         Expr::IsNull(value) => Some(refer(value.try_as_col()?, schema)?.0.is_null()),
         other => {
             let (column, keys) = SearchedKeys::of_condition(other)?;
-            let ((column, data_type), keys) = (refer(column, schema)?, keys.within(&(i64::MIN..=i64::MAX))?);
+            let (column, data_type) = refer(column, schema)?;
+            let keys = keys.within(&(i64::MIN..=i64::MAX))?;
             let bound = |key: &i64| match data_type {
                 DataType::Int64 => Some(Datum::long(*key)),
                 DataType::Int32 => i32::try_from(*key).ok().map(Datum::int),

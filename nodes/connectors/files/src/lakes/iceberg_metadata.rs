@@ -59,7 +59,10 @@ fn find_unknown_feature(metadata: &Value) -> Option<String> {
 
 /// The parser of JSON bounds the recursion.
 fn find_unknown_type(stated: &Value) -> Option<&str> {
-    let Value::Object(nested) = stated else { return stated.as_str().filter(|_| Type::deserialize(stated).is_err()) };
+    let Value::Object(nested) = stated else {
+        let name = stated.as_str()?;
+        return Type::deserialize(stated).is_err().then_some(name);
+    };
     let fields = list_items(&stated["fields"]).map(|field| &field["type"]);
     fields.chain(["element", "key", "value"].iter().filter_map(|part| nested.get(*part))).find_map(find_unknown_type)
 }

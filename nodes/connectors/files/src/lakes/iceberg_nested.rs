@@ -22,7 +22,8 @@ pub(super) fn reshape_field(field: &NestedFieldRef, stored: &Field) -> Option<Ne
         }
         (Type::Map(map), DataType::Map(entries, _)) => {
             let DataType::Struct(pair) = entries.data_type() else { return None };
-            let (key, value) = (pair.first()?, pair.get(1)?);
+            let key = pair.first()?;
+            let value = pair.get(1)?;
             Type::Map(MapType::new(reshape_field(&map.key_field, key)?, reshape_field(&map.value_field, value)?))
         }
         _ => return Some(field.clone()),

@@ -49,7 +49,8 @@ impl SourceStorage {
         let (context, place) = self.get_source()?;
         let moved = self.moved.as_ref().and_then(|(stated, folder)| {
             // Spark keeps the `./` of a relative location, but not that of its files.
-            let [path, stated] = [path, stated].map(|path| path.trim_start_matches("./"));
+            let path = path.trim_start_matches("./");
+            let stated = stated.trim_start_matches("./");
             Some(format!("{folder}/{}", path.strip_prefix(stated.trim_end_matches('/'))?.strip_prefix('/')?))
         });
         let facts = context.store.look_up(place, moved.as_deref().unwrap_or(path)).await?;

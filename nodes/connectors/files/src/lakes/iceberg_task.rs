@@ -29,7 +29,7 @@ pub(super) async fn check_task(
     filtered: &BTreeSet<String>,
 ) -> Result<FileScanTask> {
     let compared: BTreeSet<i32> =
-        task.deletes().iter().flat_map(|of| of.equality_ids.iter().flatten()).copied().collect();
+        task.deletes().iter().flat_map(|delete| delete.equality_ids.iter().flatten()).copied().collect();
     let is_read = |field: &NestedField| task.project_field_ids().contains(&field.id);
     let mut fields = task.schema().as_struct().fields().to_vec();
     let reads_nested = fields.iter().any(|field| is_read(field) && field.field_type.is_nested());
@@ -52,7 +52,9 @@ pub(super) async fn check_task(
             return Err(refuse("equality deletes, and a former type or no values for their"));
         }
         is_filter_safe &= is_as_stated || !filtered.contains(&field.name);
-        if let Some(at) = at.filter(|_| is_read(field)) {
+        if let Some(at) = at
+            && is_read(field)
+        {
             let own = &stored.root_schema().get_fields()[at];
             // The crate applies a name mapping only to whole columns, and would return NULL.
             if field.field_type.is_nested() && !own.get_basic_info().has_id() {
@@ -66,17 +68,18 @@ pub(super) async fn check_task(
         }
     }
     // DataFusion checks all conditions again.
-    let filter = task.predicate().filter(|_| is_filter_safe).cloned();
+    let filter = if is_filter_safe { task.predicate().cloned() } else { None };
     rebuild_task(&task, fields, filter).map_err(|error| translate_lake_error(path, &error))
 }
 
-/// Its position among the file's columns: by its id, or else by the table's name mapping, or else by position.
+/// The position of a field among the file's columns: by its id, or else by the table's name mapping, or else by
+/// position.
 fn find_column(task: &FileScanTask, field: &NestedField, stored: &SchemaDescriptor) -> Option<usize> {
     let mapping = task.name_mapping();
-    let mapped = mapping.and_then(|mapping| mapping.fields().iter().find(|of| of.field_id() == Some(field.id)));
+    let mapped = mapping.and_then(|mapping| mapping.fields().iter().find(|entry| entry.field_id() == Some(field.id)));
     stored.root_schema().get_fields().iter().zip(1..).position(|(column, number)| match column.get_basic_info() {
         info if info.has_id() => info.id() == field.id,
-        info if mapping.is_some() => mapped.is_some_and(|of| of.names().iter().any(|name| name == info.name())),
+        info if mapping.is_some() => mapped.is_some_and(|entry| entry.names().iter().any(|name| name == info.name())),
         _ => number == field.id,
     })
 }

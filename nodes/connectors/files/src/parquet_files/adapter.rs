@@ -44,7 +44,7 @@ impl PhysicalExprAdapterFactory for ConformingFactory {
 struct Conforming {
     table: SchemaRef,
     file: SchemaRef,
-    /// Of both.
+    /// The column names of the table and of the file.
     names: (Vec<String>, Vec<String>),
 }
 
@@ -64,7 +64,8 @@ impl Conforming {
         let Some(at) = find_column(name, &self.names.0, &self.names.1) else {
             return Ok(Arc::new(Literal::new(ScalarValue::try_new_null(wanted.data_type())?)));
         };
-        let (own, to) = (self.file.field(at), wanted.data_type());
+        let own = self.file.field(at);
+        let to = wanted.data_type();
         let column = Arc::new(Column::new(own.name(), at));
         Ok(match own.data_type() {
             from if from == to => column,

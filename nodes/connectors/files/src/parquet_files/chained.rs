@@ -61,7 +61,8 @@ impl PartitionStream for Chain {
     }
 
     fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let (scan, files) = (self.scan.clone(), self.files.clone());
+        let scan = self.scan.clone();
+        let files = self.files.clone();
         let links = stream::iter((0..files.len()).step_by(LINK_FILES))
             .map(move |first| scan.open(&files[first..files.len().min(first + LINK_FILES)], &context));
         Box::pin(RecordBatchStreamAdapter::new(self.output.clone(), links.try_flatten()))

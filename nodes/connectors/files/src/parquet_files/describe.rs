@@ -43,7 +43,7 @@ pub(crate) struct Summary {
     pub columns: Arc<Columns>,
     rows: u64,
     groups: u64,
-    /// Of positions, sizes and statistics. Copies of the file have the same.
+    /// A digest of positions, sizes and statistics. Copies of the file have the same digest.
     pub digest: u128,
     /// By column.
     footprint: Vec<Bytes>,
@@ -55,9 +55,11 @@ pub(crate) struct Summary {
 
 /// Blocks.
 pub(crate) fn summarise(context: &Context, file: &Member, keeps_estimates: bool) -> Result<Summary> {
-    let (open, name) = (context.store.open(&file.facts)?, &file.facts.name);
+    let open = context.store.open(&file.facts)?;
+    let name = &file.facts.name;
     let (footer, stated) = open.block_on(context.footers.load(&open, false))?;
-    let (leaves, pairs) = (footer.file_metadata().schema_descr(), footer.file_metadata().key_value_metadata());
+    let leaves = footer.file_metadata().schema_descr();
+    let pairs = footer.file_metadata().key_value_metadata();
     let read = parquet_to_arrow_schema(leaves, pairs).map_err(|error| report_damage(name, &error))?;
     let read = Int96Coercer::new(leaves, &read, &TimeUnit::Microsecond).coerce().unwrap_or(read);
     let columns = describe_columns(&read, &stated);
@@ -65,7 +67,8 @@ pub(crate) fn summarise(context: &Context, file: &Member, keeps_estimates: bool)
     if let Some((_, twice)) = columns.names.iter().enumerate().find(|(at, name)| columns.names[..*at].contains(name)) {
         return Err(refused(format!("`{name}` has the column `{twice}` twice")));
     }
-    let (mut footprint, mut hasher) = (Footprint::default(), Xxh3::new());
+    let mut footprint = Footprint::default();
+    let mut hasher = Xxh3::new();
     footprint.add(&footer);
     hasher.update(&file.facts.bytes.to_le_bytes());
     for chunk in footer.row_groups().iter().flat_map(|group| group.columns()) {
@@ -122,7 +125,8 @@ fn describe_columns(read: &Schema, stated: &SchemaDescriptor) -> Columns {
 /// Whether the statistics show that all rows have this value in a column.
 fn has_only(footer: &ParquetMetaData, schema: &Schema, column: &str, value: Option<&str>) -> Option<bool> {
     let converter = StatisticsConverter::try_new(column, schema, footer.file_metadata().schema_descr()).ok()?;
-    let (groups, converter) = (footer.row_groups(), converter.with_missing_null_counts_as_zero(false));
+    let groups = footer.row_groups();
+    let converter = converter.with_missing_null_counts_as_zero(false);
     let nulls = converter.row_group_null_counts(groups).ok()?;
     let Some(value) = value else {
         return Some(nulls.iter().zip(groups).all(|(nulls, group)| nulls == Some(group.num_rows().unsigned_abs())));
@@ -131,7 +135,8 @@ fn has_only(footer: &ParquetMetaData, schema: &Schema, column: &str, value: Opti
         let value = ScalarValue::try_from_string(value.to_owned(), bounds.data_type()).ok();
         value.is_some() && (0..bounds.len()).all(|at| ScalarValue::try_from_array(&bounds, at).ok() == value)
     };
-    let (least, greatest) = (converter.row_group_mins(groups).ok()?, converter.row_group_maxes(groups).ok()?);
+    let least = converter.row_group_mins(groups).ok()?;
+    let greatest = converter.row_group_maxes(groups).ok()?;
     Some(nulls.iter().all(|nulls| nulls == Some(0)) && is_value(least) && is_value(greatest))
 }
 
@@ -146,9 +151,12 @@ fn unite_columns(files: &Files, names: &[String]) -> Result<(Vec<Field>, Vec<Mea
                 field.set_nullable(true);
                 continue;
             };
-            let (own, own_meaning) = (summary.columns.schema.field(at), &summary.columns.meanings[at]);
+            let own = summary.columns.schema.field(at);
+            let own_meaning = &summary.columns.meanings[at];
             let Some(united) = unite_types(field.data_type(), own.data_type()) else {
-                let (name, there, before) = (field.name(), own.data_type(), field.data_type());
+                let name = field.name();
+                let there = own.data_type();
+                let before = field.data_type();
                 return Err(refused(format!(
                     "column `{name}` is `{there}` in `{}` and `{before}` before",
                     file.facts.name
@@ -168,11 +176,12 @@ fn unite_columns(files: &Files, names: &[String]) -> Result<(Vec<Field>, Vec<Mea
 }
 
 pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> Result<Table> {
-    let (types, names) = (&context.settings.types, unite_names(files.iter().map(|(_, of)| &of.columns.names[..])));
+    let types = &context.settings.types;
+    let names = unite_names(files.iter().map(|(_, summary)| &summary.columns.names[..]));
     let (mut fields, meanings) = unite_columns(files, &names)?;
-    let stores = |of: &Arc<Summary>, key: &str| {
-        of.columns.names.iter().any(|name| name.eq_ignore_ascii_case(key))
-            && !of.repeated.iter().any(|name| name == key)
+    let stores = |summary: &Arc<Summary>, key: &str| {
+        summary.columns.names.iter().any(|name| name.eq_ignore_ascii_case(key))
+            && !summary.repeated.iter().any(|name| name == key)
     };
     let partitions =
         Partitions::of_paths(name, files, &mut fields, stores, |key, texts| type_texts(texts, types.get(name, key)))?;
@@ -182,27 +191,33 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> 
         let message = format!("option `types`: `{name}.{stray}` is in Parquet files, which declare their own types");
         return Err(MeshError::new(ErrorCode::InvalidResource, message));
     }
-    let (schema, rows) = (Arc::new(Schema::new(fields)), files.iter().map(|(_, of)| of.rows).sum::<u64>());
-    let (mut footprint, mut hasher) = (Footprint::default(), Xxh3::new());
+    let schema = Arc::new(Schema::new(fields));
+    let rows = files.iter().map(|(_, summary)| summary.rows).sum::<u64>();
+    let mut footprint = Footprint::default();
+    let mut hasher = Xxh3::new();
     for (_, summary) in files {
         hasher.update(&summary.digest.to_le_bytes());
         summary.columns.names.iter().zip(&summary.footprint).for_each(|(name, bytes)| footprint.widen(name, *bytes));
     }
     let (statistics, distinct) = merge_estimates(files, &schema, rows);
-    let facts = files.iter().map(|(file, of)| (file.facts.clone(), Some(of.rows)));
-    let mut spellings = list_spellings(&names, files.iter().map(|(_, of)| &of.columns.names[..]));
+    let facts = files.iter().map(|(file, summary)| (file.facts.clone(), Some(summary.rows)));
+    let mut spellings = list_spellings(&names, files.iter().map(|(_, summary)| &summary.columns.names[..]));
     spellings.extend_from_slice(&partitions.spellings);
     let provider =
         ParquetTable::new(context, &schema, facts.collect(), partitions, statistics.clone(), footprint.clone());
     let mut table = Table::new(Arc::new(provider), &schema, &meanings).with_spellings(spellings);
     for ((native, column), distinct) in table.native.iter_mut().zip(&statistics.column_statistics).zip(distinct) {
         native.range = column.min_value.get_value().and_then(number).zip(column.max_value.get_value().and_then(number));
-        (native.distinct, native.nulls) = (distinct, column.null_count.get_value().map(|nulls| *nulls as u64));
+        native.distinct = distinct;
+        native.nulls = column.null_count.get_value().map(|nulls| *nulls as u64);
     }
     Ok(Table {
         rows: Some(rows),
         bytes: files.iter().map(|(file, _)| file.facts.bytes).sum(),
-        row_groups: Some(RowGroups { count: files.iter().map(|(_, of)| of.groups).sum(), digest: hasher.digest128() }),
+        row_groups: Some(RowGroups {
+            count: files.iter().map(|(_, summary)| summary.groups).sum(),
+            digest: hasher.digest128(),
+        }),
         footprint: Some(footprint),
         ..table
     })
@@ -213,14 +228,15 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> 
 fn merge_estimates(files: &Files, schema: &SchemaRef, rows: u64) -> (Statistics, Vec<Option<u64>>) {
     let mut distinct = vec![Some(0); schema.fields().len()];
     let of_files = files.iter().filter_map(|(_, summary)| {
-        let (estimates, own) = (summary.estimates.as_ref()?, &summary.columns.schema);
+        let estimates = summary.estimates.as_ref()?;
+        let own = &summary.columns.schema;
         let mut known = Statistics::new_unknown(schema).with_num_rows(Precision::Inexact(summary.rows as usize));
         for (at, field) in schema.fields().iter().enumerate() {
             let column = own.column_with_name(field.name()).filter(|(_, own)| own.data_type() == field.data_type());
             let (statistics, texts) =
                 column.map_or((ColumnStatistics::new_unknown(), None), |(at, _)| estimates[at].clone());
-            (known.column_statistics[at], distinct[at]) =
-                (statistics, distinct[at].zip(texts).map(|(most, own)| own.max(most)));
+            known.column_statistics[at] = statistics;
+            distinct[at] = distinct[at].zip(texts).map(|(most, own)| own.max(most));
         }
         Some(known)
     });

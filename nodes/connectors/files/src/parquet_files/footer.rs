@@ -66,15 +66,18 @@ impl Footers {
         file: &OpenFile,
         needs_index: bool,
     ) -> Result<(Arc<ParquetMetaData>, Arc<SchemaDescriptor>)> {
-        let (name, size) = (&file.facts.name, file.facts.bytes);
+        let name = &file.facts.name;
+        let size = file.facts.bytes;
         let mut tail = file.read_range(size.saturating_sub(TAIL_BYTES)..size).await?;
-        let (mut policy, mut is_complete) = (PageIndexPolicy::Optional, true);
+        let mut policy = PageIndexPolicy::Optional;
+        let mut is_complete = true;
         let stated = loop {
             let mut reader = ParquetMetaDataReader::new().with_page_index_policy(policy);
             match reader.try_parse_sized(&tail, size).and_then(|()| reader.finish()) {
                 Ok(footer) => break footer,
                 Err(ParquetError::NeedMoreData(_)) if !needs_index && is_complete => {
-                    (policy, is_complete) = (PageIndexPolicy::Skip, false)
+                    policy = PageIndexPolicy::Skip;
+                    is_complete = false;
                 }
                 Err(ParquetError::NeedMoreData(bytes))
                     if bytes > tail.len() && bytes as u64 <= size.min(FOOTER_BYTES_MAX) =>
@@ -122,10 +125,11 @@ fn parse_without_hints(tail: &[u8]) -> Option<ParquetMetaData> {
 
 /// Counts the rows by the row groups, ignores a dictionary at offset 0, and changes the types of [`repair_type`].
 fn repair_footer(footer: ParquetMetaData) -> ParquetResult<ParquetMetaData> {
-    let (file, groups) = (footer.file_metadata().clone(), footer.row_groups());
+    let file = footer.file_metadata().clone();
+    let groups = footer.row_groups();
     let rows = groups
         .iter()
-        .try_fold(0_i64, |rows, group| rows.checked_add(group.num_rows()).filter(|_| group.num_rows() >= 0));
+        .try_fold(0_i64, |rows, group| if group.num_rows() < 0 { None } else { rows.checked_add(group.num_rows()) });
     let rows = rows.ok_or_else(|| ParquetError::General("a row group has a negative number of rows".into()))?;
     let has_zero =
         groups.iter().flat_map(|group| group.columns()).any(|chunk| chunk.dictionary_page_offset() == Some(0));

@@ -70,7 +70,7 @@ pub(crate) struct ParquetTable {
     context: Arc<Context>,
     pub schema: SchemaRef,
     files: Arc<[Arc<FileFacts>]>,
-    /// Of each file.
+    /// The number of rows in each file.
     rows: Vec<Option<u64>>,
     partitions: Partitions,
     pub statistics: Statistics,
@@ -91,8 +91,8 @@ impl ParquetTable {
         let is_wide =
             footprint.of(schema.fields().iter().map(|field| field.name().as_str())).row > VIEWED_ROW_BYTES_MAX;
         let (files, rows): (Vec<_>, _) = files.into_iter().unzip();
-        let (schema, cache) =
-            (if is_wide { schema.clone() } else { as_read(schema) }, Arc::new(TableCache::new(context.memory.clone())));
+        let schema = if is_wide { schema.clone() } else { as_read(schema) };
+        let cache = Arc::new(TableCache::new(context.memory.clone()));
         Self { context: context.clone(), schema, files: files.into(), rows, partitions, statistics, footprint, cache }
     }
 
@@ -104,7 +104,7 @@ impl ParquetTable {
     }
 
     /// The values of a partition are given as exact statistics, and DataFusion puts them in the place of their columns.
-    /// Its own partition columns would have to come last, and be missing in all files.
+    /// DataFusion's own partition columns would have to come last, and be missing in all files.
     fn list_files(&self, selected: &[usize]) -> Vec<PartitionedFile> {
         let mut described: Vec<Option<Arc<Statistics>>> = vec![None; self.partitions.constants.len()];
         let files = selected.iter().map(|number| {
@@ -116,8 +116,9 @@ impl ParquetTable {
                         value.as_ref().and_then(|value| value.cast_to(self.schema.field(*column).data_type()).ok());
                     if let Some(value) = value.filter(|value| !value.is_null()).map(Precision::Exact) {
                         let known = &mut statistics.column_statistics[*column];
-                        (known.min_value, known.max_value, known.null_count) =
-                            (value.clone(), value, Precision::Exact(0));
+                        known.min_value = value.clone();
+                        known.max_value = value;
+                        known.null_count = Precision::Exact(0);
                     }
                 }
                 Arc::new(statistics)
@@ -141,7 +142,7 @@ impl TableProvider for ParquetTable {
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
-        // They only skip files, row groups and pages; DataFusion filters the remaining rows.
+        // The filters only skip files, row groups and pages; DataFusion filters the remaining rows.
         Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
     }
 
@@ -153,14 +154,16 @@ impl TableProvider for ParquetTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let selected = self.partitions.select_files(state, &self.schema, filters);
-        let (mut files, mut statistics) = (self.list_files(&selected), self.statistics.clone());
+        let mut files = self.list_files(&selected);
+        let mut statistics = self.statistics.clone();
         // DataFusion would take exact numbers for those of the files that remain.
         if selected.len() < self.files.len() {
             let rows = selected.iter().map(|file| self.rows[*file].map(|rows| rows as usize)).sum::<Option<usize>>();
             statistics = statistics.to_inexact().with_num_rows(rows.map_or(Precision::Absent, Precision::Inexact));
         }
         if let Some(part) = state.config().get_extension::<TablePart>() {
-            (files, statistics) = (parts::part(&files, part.index.into(), part.count.into()), statistics.to_inexact());
+            files = parts::part(&files, part.index.into(), part.count.into());
+            statistics = statistics.to_inexact();
         }
         let desired = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
         let held = self.footprint.of(desired.iter().map(|at| self.schema.field(*at).name().as_str()));
@@ -184,7 +187,8 @@ impl TableProvider for ParquetTable {
         // A count of all rows is answered from the statistics.
         let is_count = desired.is_empty() && matches!(statistics.num_rows, Precision::Exact(_));
         if files.len() > SCAN_FILES_MAX && !is_count {
-            let (table, condition) = (self.schema.clone(), self.join_conditions(state, filters)?);
+            let table = self.schema.clone();
+            let condition = self.join_conditions(state, filters)?;
             return ChainedScan { readers, table, columns: desired, condition, filters_first }.plan(&files, partitions);
         }
         if state.config().options().execution.enable_file_stream_work_stealing && !is_count {

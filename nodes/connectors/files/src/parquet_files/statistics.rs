@@ -115,7 +115,7 @@ mod tests {
         builder.add_row_group(group.set_column_metadata(chunks).build().unwrap()).build()
     }
 
-    /// For each column, whether it keeps the statistics of its row group, and of its pages.
+    /// Whether each column keeps the statistics of its row group, and of its pages.
     fn kept(footer: ParquetMetaData) -> (Vec<bool>, Vec<bool>) {
         let trusted = without_misleading(Arc::new(footer)).unwrap();
         assert!(Arc::ptr_eq(&without_misleading(trusted.clone()).unwrap(), &trusted), "a second pass changes nothing");

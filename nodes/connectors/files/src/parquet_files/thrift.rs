@@ -38,7 +38,8 @@ impl<'a> Copier<'a> {
     fn copy_struct(&mut self, path: Option<&[i64]>, depth: usize) -> Option<()> {
         let mut field = 0_i64;
         loop {
-            let (start, header) = (self.output.len(), self.copy_bytes(1)?[0]);
+            let start = self.output.len();
+            let header = self.copy_bytes(1)?[0];
             field = match header >> 4 {
                 _ if header == 0 => return Some(()),
                 0 => (self.copy_varint()? >> 1) as i64,

@@ -66,7 +66,7 @@ pub(super) struct Reply {
 
 enum Attempt {
     Done(Reply),
-    /// With the status, and the URL to try.
+    /// The request must be repeated. The values are the reply's status and the URL to try.
     Again(StatusCode, Url),
 }
 
@@ -101,7 +101,8 @@ impl Api {
         let _permit = self.permits.acquire().await;
         self.await_quiet_time().await?;
         let response = self.build_request(url.clone())?.send().await.map_err(translate_request_error)?;
-        let (status, headers) = (response.status(), response.headers().clone());
+        let status = response.status();
+        let headers = response.headers().clone();
         let moved = read_header(&headers, &LOCATION).and_then(|location| url.join(location).ok());
         match (status.as_u16(), parse_retry_after(&headers, SystemTime::now()), moved) {
             (204, ..) => Ok(Attempt::Done(Reply { url: url.clone(), headers, body: None })),
@@ -155,7 +156,8 @@ impl Api {
     }
 
     async fn read_body(&self, mut response: Response) -> Result<Vec<u8>> {
-        let (mut body, most) = (Vec::new(), self.requests.page_bytes_max);
+        let mut body = Vec::new();
+        let most = self.requests.page_bytes_max;
         let explain = |error| report_unreachable(format!("it breaks off: {}", translate_request_error(error).message));
         while let Some(chunk) = response.chunk().await.map_err(explain)? {
             check_size(body.len() + chunk.len(), most)?;

@@ -40,14 +40,16 @@ struct Server {
 }
 
 async fn start_server() -> Server {
-    let (listener, pages) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Pages::default());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let pages = Pages::default();
     let types = ["everything", "empty", "silent"].map(|table| TYPES.replace('@', table)).join(", ");
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let own = [("endpoint", &*endpoint), ("types", &types), ("rows", "$.data"), ("next", "$.next")];
     let tables = [("silent.path", "silent"), ("silent.sample_pages", "0"), ("bad.path", "bad/0")];
     pages.lock().insert("/bad/0".into(), r#"{"data": [{"n": 1}], "next": 1}"#.into());
     pages.lock().insert("/bad/1".into(), r#"{"data": [{"n": 4242.5}]}"#.into());
-    let (served, mut clients) = (pages.clone(), JoinSet::new());
+    let served = pages.clone();
+    let mut clients = JoinSet::new();
     let accepting = tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             clients.spawn(serve_client(client, served.clone()));
@@ -75,7 +77,7 @@ fn write_object(batch: &RecordBatch, row: usize) -> String {
         let value = match field.data_type() {
             _ if column.is_null(row) => "null".to_owned(),
             DataType::Binary => format!("\"{}\"", STANDARD.encode(column.as_binary::<i32>().value(row))),
-            of if of.is_numeric() || *of == DataType::Boolean => text,
+            data_type if data_type.is_numeric() || *data_type == DataType::Boolean => text,
             _ => serde_json::Value::from(text).to_string(),
         };
         format!("\"{}\":{value}", field.name())
@@ -93,7 +95,8 @@ impl Subject for Server {
 
     async fn load(&self, fixture: Fixture) {
         let rows = fixture.batches().flat_map(|batch| (0..batch.num_rows()).map(move |row| write_object(&batch, row)));
-        let (name, rows) = (fixture.name(), rows.collect::<Vec<_>>());
+        let name = fixture.name();
+        let rows = rows.collect::<Vec<_>>();
         for (at, page) in rows.chunks(PAGE_ROWS).chain([&rows[..0]]).enumerate() {
             let next = if page.is_empty() { String::new() } else { (at + 1).to_string() };
             self.pages
@@ -104,8 +107,10 @@ impl Subject for Server {
     }
 
     async fn open(&self) -> Arc<dyn Connector> {
-        let (spec, options) = (declare_source("rest", &[]), self.options.lock().clone());
-        let (memory, egress) = (NodeMemory::new(1 << 30, 1 << 30), Egress { allow: vec!["127.0.0.1".into()] });
+        let spec = declare_source("rest", &[]);
+        let options = self.options.lock().clone();
+        let memory = NodeMemory::new(1 << 30, 1 << 30);
+        let egress = Egress { allow: vec!["127.0.0.1".into()] };
         let connector =
             Arc::new(RestConnector::open(&spec, options, memory, Sources::default(), &egress).await.unwrap());
         connector.schema().await.unwrap();

@@ -41,7 +41,8 @@ impl Filter {
         let split =
             operators.into_iter().find_map(|operator| Some((entry.split_once(&operator.to_string())?, operator)));
         let ((column, parameter), operator) = split.unwrap_or(((entry, entry), Operator::Eq));
-        let [column, parameter] = [column, parameter].map(|name| name.trim().to_owned());
+        let column = column.trim().to_owned();
+        let parameter = parameter.trim().to_owned();
         let is_name = |name: &str| !name.is_empty() && !name.contains(['<', '>', '=', '!']);
         (is_name(&column) && is_name(&parameter)).then_some(Self { column, operator, parameter })
     }
@@ -51,15 +52,15 @@ impl Filter {
         use Operator::{Eq, Gt, GtEq, Lt, LtEq};
         let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return None };
         let is_implied = *op == self.operator || matches!((op, self.operator), (Eq | Gt, GtEq) | (Eq | Lt, LtEq));
-        right.as_literal().filter(|_| is_implied && self.is_about(left))
+        if is_implied && self.is_about(left) { right.as_literal() } else { None }
     }
 
     /// The values, if the condition is an `IN` or the `OR` that the optimizer makes of a short one.
     fn list_values<'a>(&self, condition: &'a Expr) -> Option<Vec<&'a ScalarValue>> {
         match condition {
             _ if self.operator != Operator::Eq => None,
-            Expr::InList(of) if !of.negated && self.is_about(&of.expr) => {
-                of.list.iter().map(Expr::as_literal).collect()
+            Expr::InList(in_list) if !in_list.negated && self.is_about(&in_list.expr) => {
+                in_list.list.iter().map(Expr::as_literal).collect()
             }
             _ => split_binary(condition, Operator::Or).into_iter().map(|one| self.find_value(one)).collect(),
         }
@@ -80,7 +81,9 @@ pub(super) fn plan_listings(mut url: Url, filters: &[Filter], conditions: &[Expr
         let mut values = conditions
             .iter()
             .flat_map(|condition| filter.find_value(condition).cloned().or_else(|| find_flag(filter, condition)));
-        if let Some(text) = values.find_map(|value| write_value(&value)).filter(|_| filter.is_unset(&url)) {
+        if let Some(text) = values.find_map(|value| write_value(&value))
+            && filter.is_unset(&url)
+        {
             url = set_parameter(url, &filter.parameter, &text);
         }
     }
@@ -106,14 +109,14 @@ fn find_flag(filter: &Filter, condition: &Expr) -> Option<ScalarValue> {
 
 /// Dates and times in ISO notation. `None` for values without a usual spelling.
 fn write_value(value: &ScalarValue) -> Option<String> {
-    let of = value.data_type();
-    let is_plain = of.is_integer() || of.is_decimal() || of.is_string();
-    if !is_plain && !matches!(of, DataType::Boolean | DataType::Date32 | DataType::Timestamp(..)) {
+    let data_type = value.data_type();
+    let is_plain = data_type.is_integer() || data_type.is_decimal() || data_type.is_string();
+    if !is_plain && !matches!(data_type, DataType::Boolean | DataType::Date32 | DataType::Timestamp(..)) {
         return None;
     }
     let text = array_value_to_string(&value.to_array().ok()?, 0).ok()?;
     let is_date = text.starts_with(|c: char| c.is_ascii_digit());
-    ((1..=VALUE_BYTES_MAX).contains(&text.len()) && (is_date || !of.is_temporal())).then_some(text)
+    ((1..=VALUE_BYTES_MAX).contains(&text.len()) && (is_date || !data_type.is_temporal())).then_some(text)
 }
 
 /// Sets a query parameter, in place of any value that it has. Other parameters keep their spelling, which a server may

@@ -94,7 +94,10 @@ impl TableSet for Tables {
             return Err(MeshError::new(ErrorCode::Unsupported, "a table of a REST source has no past versions"));
         };
         let unknown = || MeshError::new(ErrorCode::UnknownTable, format!("table `{name}` is not known"));
-        let found = self.by_name.get(name).filter(|_| key.0 == SCHEMA).ok_or_else(unknown)?;
+        if key.0 != SCHEMA {
+            return Err(unknown());
+        }
+        let found = self.by_name.get(name).ok_or_else(unknown)?;
         let table = match version {
             Some(definition) => found.build_table(&definition)?,
             None => found.describe().await?,
@@ -113,7 +116,9 @@ impl TableSet for Tables {
 impl Connector for RestConnector {
     async fn schema(&self) -> Result<SourceSchema> {
         let described = join_all(self.tables.by_name.values().map(RestTable::describe)).await;
-        if let Some(Err(error)) = described.first().filter(|_| described.iter().all(Result::is_err)) {
+        if let Some(Err(error)) = described.first()
+            && described.iter().all(Result::is_err)
+        {
             return Err(self.add_source(error.clone()));
         }
         let keys = self.tables.by_name.keys().map(|name| (SCHEMA.to_owned(), name.clone()));
@@ -134,7 +139,8 @@ impl Connector for RestConnector {
     async fn pin(&self, tables: Vec<PinRequest>) -> Result<Vec<Pin>> {
         let mut pins = Vec::new();
         for PinRequest { schema, table, definition, version } in tables {
-            let (key, known) = ((schema, table), Some(definition.clone()).filter(|text| !text.is_empty()));
+            let key = (schema, table);
+            let known = Some(definition.clone()).filter(|text| !text.is_empty());
             let found = self.tables.find_version(&key, version.or(known)).await;
             let found = found.map_err(|error| self.add_source(error))?;
             let described = (found.name != definition).then(|| describe_table(&key, Some(&found.table)));

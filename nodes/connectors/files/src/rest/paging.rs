@@ -124,7 +124,8 @@ fn find_next_link(mut header: &str) -> Option<&str> {
 }
 
 fn split_unquoted(text: &str, separator: char) -> impl Iterator<Item = &str> {
-    let (mut is_quoted, mut is_escaped) = (false, false);
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     text.split(move |c| {
         is_quoted ^= c == '"' && !is_escaped;
         is_escaped = is_quoted && !is_escaped && c == '\\';
@@ -141,7 +142,8 @@ mod tests {
     #[test]
     fn the_next_link_is_found_among_any_others() {
         let noise = ["", "; a", r#"; title="x, <y>; rel=next""#, r#";t="\"; rel=next, \\""#, "; ü=1"];
-        let (next, other) = (["rel=next", r#" REL = "last Next""#], ["rel=prev", r#"rel="next-archive""#, "x=next"]);
+        let next = ["rel=next", r#" REL = "last Next""#];
+        let other = ["rel=prev", r#"rel="next-archive""#, "x=next"];
         let mut random = StdRng::seed_from_u64(33);
         for _ in 0..2_000 {
             let wanted = random.random_range(0..5);

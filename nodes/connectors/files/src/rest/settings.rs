@@ -141,8 +141,11 @@ impl TableReader<'_> {
     fn parse(&self, endpoint: &Url, types: &DeclaredTypes) -> Result<TableSettings> {
         let Self { reader, name } = *self;
         let path = reader.raw(&self.choose_key("path")).unwrap_or_default().trim_start_matches('/');
-        let url = Url::parse(&format!("{}/{path}", endpoint.as_str().trim_end_matches('/'))).ok();
-        let url = url.filter(|_| !path.starts_with("http://") && !path.starts_with("https://"));
+        let url = if path.starts_with("http://") || path.starts_with("https://") {
+            None
+        } else {
+            Url::parse(&format!("{}/{path}", endpoint.as_str().trim_end_matches('/'))).ok()
+        };
         let filters = self.choose_key("filters");
         Ok(TableSettings {
             name: name.to_owned(),

@@ -117,8 +117,9 @@ impl RestTable {
 }
 
 fn write_definition(columns: &[ObjectColumn]) -> String {
-    let columns =
-        columns.iter().map(|of| serde_json::json!([of.name, of.data_type.to_string(), of.is_json, of.is_inferred]));
+    let columns = columns.iter().map(|column| {
+        serde_json::json!([column.name, column.data_type.to_string(), column.is_json, column.is_inferred])
+    });
     columns.collect::<serde_json::Value>().to_string()
 }
 
@@ -144,7 +145,8 @@ impl Divisible for Pages {
         let columns = scan.columns.iter().map(|at| self.columns[*at].clone()).collect();
         let wanted = Arc::new(Self { api: self.api.clone(), settings: self.settings.clone(), columns });
         let make_piece = |listing: Listing| -> Piece {
-            let (wanted, output) = (wanted.clone(), scan.output.clone());
+            let wanted = wanted.clone();
+            let output = scan.output.clone();
             Arc::new(move |batch_rows| wanted.clone().read_listing(listing.clone(), output.clone(), batch_rows))
         };
         Ok(plan_listings(self.settings.url.clone(), &self.settings.filters, scan.conditions)

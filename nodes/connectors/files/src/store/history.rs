@@ -42,7 +42,9 @@ pub fn open_node_store(
     if options.is_empty() {
         return Ok(None);
     }
-    let (name, kind, labels) = (SourceName::new(section)?, "files".to_owned(), BTreeMap::new());
+    let name = SourceName::new(section)?;
+    let kind = "files".to_owned();
+    let labels = BTreeMap::new();
     let spec = SourceSpec { name, kind, options: options.clone(), labels, replicas: 1 };
     let invalid = |why: &str| MeshError::new(ErrorCode::InvalidConfig, format!("`{section}.store`: {why}"));
     let parsed = parse_options(&spec, secrets.as_ref()).map_err(|error| invalid(&error.message))?;

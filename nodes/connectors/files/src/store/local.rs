@@ -72,7 +72,7 @@ pub(super) fn list(place: &Place, only: Option<&str>, most: usize) -> Result<Lis
 
 struct Walk<'a> {
     place: &'a Place,
-    /// With links resolved.
+    /// The source's folder, with links resolved.
     root: PathBuf,
     most: usize,
     listing: Listing,
@@ -101,7 +101,8 @@ impl Walk<'_> {
             } else if facts.is_dir() && !matches!(self.place.selection, Selection::Pattern(..)) {
                 problem = Some(format!("folder `{name}` is a link, and links to folders are not followed"));
             }
-            (real, found) = (target, facts);
+            real = target;
+            found = facts;
         }
         let changed_ms = found.ctime() * 1_000 + found.ctime_nsec() / 1_000_000;
         self.listing.changed_ms = self.listing.changed_ms.max(Some(changed_ms));
@@ -131,8 +132,9 @@ impl Walk<'_> {
             Err(error) if path.is_empty() => return Err(translate(real, &error)),
             Err(error) => return self.add(path, EntryKind::BadFolder(translate(real, &error))),
         };
-        let lake = children.iter().filter(|_| self.place.heeds_lakes()).filter_map(recognise_lake).min();
-        if let Some(format) = lake {
+        if self.place.heeds_lakes()
+            && let Some(format) = children.iter().filter_map(recognise_lake).min()
+        {
             return self.add(path, EntryKind::Lake(format));
         }
         for child in children {

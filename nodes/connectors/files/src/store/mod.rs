@@ -36,7 +36,7 @@ const DEPTH_MAX: usize = 32;
 /// One file, as it was when it was listed.
 #[derive(Debug)]
 pub(crate) struct FileFacts {
-    /// Its path or URL, for messages.
+    /// The file's path or URL, for error messages.
     pub name: String,
     pub bytes: u64,
     /// Digest of its name and of all that changes with its content.
@@ -46,7 +46,7 @@ pub(crate) struct FileFacts {
 
 #[derive(Debug)]
 enum Location {
-    /// With links resolved, and the identity that it had.
+    /// The file's path with links resolved, and its identity when it was listed.
     Local(PathBuf, local::Identity),
     Remote(ObjectPath, Option<String>),
 }
@@ -170,7 +170,8 @@ impl Store {
         let mut listing = match &self.remote {
             Some(remote) => remote.list(place, only, most).await?,
             None => {
-                let (place, only) = (place.clone(), only.map(str::to_owned));
+                let place = place.clone();
+                let only = only.map(str::to_owned);
                 blocking(move || local::list(&place, only.as_deref(), most)).await?
             }
         };
@@ -244,7 +245,7 @@ impl OpenFile {
         Ok(self.read_ranges(Vec::from([range])).await?.pop().unwrap_or_default())
     }
 
-    /// For threads that may block.
+    /// Reads a range on a thread that may block.
     pub(crate) fn read_blocking(&self, range: Range<u64>) -> Result<Bytes> {
         self.block_on(self.read_range(range))
     }

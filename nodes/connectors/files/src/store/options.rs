@@ -55,9 +55,9 @@ impl Bucket {
             _ => return None,
         };
         let (authority, key) = rest.split_once('/').unwrap_or((rest, ""));
-        let (name, account) = match authority.split_once('@').filter(|_| cloud == Cloud::Azure) {
-            Some((name, host)) => (name, host.split('.').next().map(str::to_owned)),
-            None => (authority, None),
+        let (name, account) = match authority.split_once('@') {
+            Some((name, host)) if cloud == Cloud::Azure => (name, host.split('.').next().map(str::to_owned)),
+            _ => (authority, None),
         };
         let is_valid = is_host_part(name) && account.as_deref().is_none_or(is_host_part);
         is_valid.then(|| (Self { cloud, name: name.to_owned(), account }, key.trim_matches('/')))

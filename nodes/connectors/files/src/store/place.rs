@@ -36,7 +36,7 @@ impl Place {
         Self { selection: Selection::File(name.to_owned()), ..Self::of_folder(folder) }
     }
 
-    /// Its folder is the last one without a wildcard.
+    /// The place that a pattern names. The folder of the place is the last one without a wildcard.
     pub(super) fn of_pattern(path: &str) -> Result<Self> {
         let wildcard = path.find(['*', '?', '[']).unwrap_or(path.len());
         let (folder, below) = path.split_at(path[..wildcard].rfind('/').map_or(0, |at| at + 1));
@@ -70,7 +70,8 @@ impl Place {
     /// Whether a file below this folder may be meant.
     pub(super) fn may_enter(&self, folder: &str) -> bool {
         let Selection::Pattern(_, parts) = &self.selection else { return self.get_file().is_none() };
-        let (names, fixed) = (folder.split('/'), parts.iter().take_while(|part| part.as_str() != "**"));
+        let names = folder.split('/');
+        let fixed = parts.iter().take_while(|part| part.as_str() != "**");
         let is_deep_enough = fixed.clone().count() < parts.len() || names.clone().count() < parts.len();
         is_deep_enough && fixed.zip(names).all(|(part, name)| part.matches_with(name, MATCHING))
     }

@@ -25,7 +25,7 @@ impl FileReader {
 }
 
 impl BufRead for FileReader {
-    /// Its errors contain a `MeshError`.
+    /// The errors of this reader wrap a `MeshError`.
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         let end = self.file.facts.bytes.min(self.position.saturating_add(self.block_bytes));
         if self.block.is_empty() && self.position < end {

@@ -67,7 +67,8 @@ impl Remote {
         url: &str,
         make: impl FnOnce(Arc<dyn ObjectStore>, ObjectPath) -> F,
     ) -> Result<T> {
-        let (request, url) = (make(self.get_client(), self.parse_key(url)?), url.to_owned());
+        let request = make(self.get_client(), self.parse_key(url)?);
+        let url = url.to_owned();
         await_io(async move { request.await.map_err(|error| translate_store_error(&url, &error)) }).await
     }
 
@@ -113,7 +114,8 @@ impl Remote {
     }
 
     pub(super) async fn list(&self, place: &Place, only: Option<&str>, most: usize) -> Result<Listing> {
-        let (mut objects, mut lakes) = (Vec::new(), BTreeMap::new());
+        let mut objects = Vec::new();
+        let mut lakes = BTreeMap::new();
         if let Some(url) = only.map(|name| join_path(&place.folder, name)) {
             if place.get_file().is_none() {
                 objects = self.list_below(&url, most + 1).await?;
@@ -126,7 +128,9 @@ impl Remote {
         while !folders.is_empty() && objects.len() <= most {
             let levels: Vec<_> = folders.drain(..).map(|folder| self.visit(place, folder, most)).collect();
             let mut levels = stream::iter(levels).buffered(LISTINGS_MAX);
-            while let Some(level) = levels.try_next().await?.filter(|_| objects.len() <= most) {
+            while let Some(level) = levels.try_next().await?
+                && objects.len() <= most
+            {
                 match level {
                     Level::Lake(folder, format) => _ = lakes.insert(folder, format),
                     Level::Content(more, below) => {
@@ -210,25 +214,29 @@ fn make_entries(
     };
     let objects: Vec<(String, ObjectMeta)> =
         objects.into_iter().map(|object| (shorten(&object.location), object)).collect();
-    for (path, _) in objects.iter().filter(|_| place.heeds_lakes()) {
-        let (folder, name) = path.rsplit_once('/').unwrap_or_default();
-        let (table, log) = folder.rsplit_once('/').unwrap_or(("", folder));
-        match log {
-            _ if table.split('/').any(is_hidden) || !(table.is_empty() || place.may_enter(table)) => {}
-            "_delta_log" => _ = lakes.insert(table.to_owned(), Format::Delta),
-            "metadata" if is_iceberg_metadata(name) && !lakes.contains_key(table) => {
-                _ = lakes.insert(table.to_owned(), Format::Iceberg)
+    if place.heeds_lakes() {
+        for (path, _) in &objects {
+            let (folder, name) = path.rsplit_once('/').unwrap_or_default();
+            let (table, log) = folder.rsplit_once('/').unwrap_or(("", folder));
+            match log {
+                _ if table.split('/').any(is_hidden) || !(table.is_empty() || place.may_enter(table)) => {}
+                "_delta_log" => _ = lakes.insert(table.to_owned(), Format::Delta),
+                "metadata" if is_iceberg_metadata(name) && !lakes.contains_key(table) => {
+                    _ = lakes.insert(table.to_owned(), Format::Iceberg)
+                }
+                _ => {}
             }
-            _ => {}
         }
     }
     let is_in_lake =
         |path: &str| lakes.contains_key("") || path.match_indices('/').any(|(at, _)| lakes.contains_key(&path[..at]));
     let mut entries = BTreeMap::new();
     for (path, object) in objects.into_iter().filter(|(path, _)| !path.is_empty() && !is_in_lake(path)) {
-        let (path, kind) = match path.split('/').position(is_hidden).filter(|_| place.get_file().is_none()) {
-            Some(depth) => (path.split('/').take(depth + 1).collect::<Vec<_>>().join("/"), EntryKind::Hidden),
-            None => (path.clone(), EntryKind::File(Arc::new(make_facts(join_path(&place.folder, &path), object)))),
+        let (path, kind) = match path.split('/').position(is_hidden) {
+            Some(depth) if place.get_file().is_none() => {
+                (path.split('/').take(depth + 1).collect::<Vec<_>>().join("/"), EntryKind::Hidden)
+            }
+            _ => (path.clone(), EntryKind::File(Arc::new(make_facts(join_path(&place.folder, &path), object)))),
         };
         entries.extend(place.has_file(&path).then_some((path, kind)));
     }
@@ -249,7 +257,8 @@ pub(super) async fn read_ranges(
     ranges: Vec<Range<u64>>,
 ) -> Result<Vec<Bytes>> {
     let Location::Remote(key, e_tag) = &facts.location else { return Err(MeshError::internal("a file is no object")) };
-    let (client, facts) = (&client, &facts);
+    let client = &client;
+    let facts = &facts;
     let translate = move |error| match error {
         NotFound { .. } | Precondition { .. } if e_tag.is_some() => facts.report_change(),
         error => translate_store_error(&facts.name, &error),

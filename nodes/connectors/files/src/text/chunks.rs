@@ -37,7 +37,9 @@ impl Chunks {
     }
 
     fn read_chunk(&mut self, mut input: Input) -> Result<Chunk> {
-        let (mut bytes, name, line) = (std::mem::take(&mut self.rest), &self.name, self.line);
+        let mut bytes = std::mem::take(&mut self.rest);
+        let name = &self.name;
+        let line = self.line;
         let cut = loop {
             let wanted = CHUNK_BYTES.max(bytes.len());
             bytes.reserve(if self.is_first { 0 } else { wanted });

@@ -103,7 +103,8 @@ impl TextColumn {
     }
 
     fn append_text(&mut self, kind: Kind, whole: &[u8]) -> Result<(), Misfit> {
-        let (is_inferred, spelling) = (self.is_inferred, self.spelling);
+        let is_inferred = self.is_inferred;
+        let spelling = self.spelling;
         let whole = (kind != Kind::Null).then_some(whole);
         let text = whole.map(<[u8]>::trim_ascii).filter(|text| !text.is_empty());
         let marks = if kind == Kind::Scalar { Marks::Point } else { spelling.marks };

@@ -26,7 +26,8 @@ pub(super) struct Dialect {
 impl Dialect {
     /// The position after the last whole record. Only quotes are looked at, which is much faster than parsing.
     pub(super) fn find_last_end(self, bytes: &[u8]) -> Option<usize> {
-        let (mut end, mut at) = (None, 0);
+        let mut end = None;
+        let mut at = 0;
         loop {
             let mut quotes =
                 memchr::memchr_iter(b'"', if self.has_quotes { &bytes[at..] } else { &[] }).map(|found| at + found);
@@ -42,15 +43,17 @@ impl Dialect {
     }
 }
 
-/// Its position, and whether doubled quotes come before it.
+/// Returns the position of the closing quote, and whether doubled quotes come before it.
 fn find_closing_quote(bytes: &[u8], opening: usize) -> Option<(usize, bool)> {
-    let (mut at, mut has_pairs) = (opening + 1, false);
+    let mut at = opening + 1;
+    let mut has_pairs = false;
     loop {
         at += memchr::memchr(b'"', &bytes[at..])?;
         if bytes.get(at + 1) != Some(&b'"') {
             return Some((at, has_pairs));
         }
-        (at, has_pairs) = (at + 2, true);
+        at += 2;
+        has_pairs = true;
     }
 }
 
@@ -92,7 +95,9 @@ impl<'a> Records<'a> {
     /// Reads the next record; false after the last. An empty line has no fields. The error completes "line 7".
     pub(super) fn read(&mut self, fields: &mut Vec<Value<'a>>) -> Result<bool, &'static str> {
         fields.clear();
-        let (bytes, Dialect { delimiter, has_quotes, line_end }, begin) = (self.bytes, self.dialect, self.at);
+        let bytes = self.bytes;
+        let Dialect { delimiter, has_quotes, line_end } = self.dialect;
+        let begin = self.at;
         if begin == bytes.len() {
             return Ok(false);
         }
@@ -132,7 +137,8 @@ impl<'a> Records<'a> {
     }
 
     fn read_quoted(&mut self, field: &'a [u8], closing: usize, has_pairs: bool) -> Result<Value<'a>, &'static str> {
-        let (inner, after) = (&field[1..closing], &field[closing + 1..]);
+        let inner = &field[1..closing];
+        let after = &field[closing + 1..];
         let lines = inner.iter().filter(|byte| **byte == self.dialect.line_end).count() as u64;
         if !after.trim_ascii().is_empty() {
             return match lines > 0 || inner.contains(&self.dialect.delimiter) {
@@ -175,7 +181,8 @@ pub(super) fn read_rows(
     options: &TextOptions,
     sink: &mut impl RowSink,
 ) -> Result<bool> {
-    let (mut records, mut fields) = (Records::new(&chunk.bytes, dialect, options, chunk.line), Vec::new());
+    let mut records = Records::new(&chunk.bytes, dialect, options, chunk.line);
+    let mut fields = Vec::new();
     loop {
         let line = records.line;
         if !records.read(&mut fields).map_err(|what| refused(format!("`{name}` line {line} {what}")))? {
@@ -209,8 +216,11 @@ mod tests {
     /// Line and fields of each record, NULL as `-`, and where each ends.
     fn read_all(text: &[u8]) -> Result<(Vec<String>, Vec<usize>), &'static str> {
         let options = TextOptions::default();
-        let (mut records, mut fields) = (Records::new(text, COMMAS, &options, 1), Vec::new());
-        let (mut printed, mut ends, mut line) = (Vec::new(), Vec::new(), 1);
+        let mut records = Records::new(text, COMMAS, &options, 1);
+        let mut fields = Vec::new();
+        let mut printed = Vec::new();
+        let mut ends = Vec::new();
+        let mut line = 1;
         while records.read(&mut fields)? {
             let texts =
                 fields.iter().map(|f| String::from_utf8_lossy(if f.kind == Kind::Null { b"-" } else { &f.bytes }));
@@ -262,7 +272,8 @@ mod tests {
 
     #[test]
     fn a_field_ends_at_its_first_mark() {
-        let (mut random, letters) = (StdRng::seed_from_u64(26), b",\n\r-+\x0b\x0c\0\x8a\xac\xffaaaaaaaaaaaaaaaaaaaaa");
+        let mut random = StdRng::seed_from_u64(26);
+        let letters = b",\n\r-+\x0b\x0c\0\x8a\xac\xffaaaaaaaaaaaaaaaaaaaaa";
         for _ in 0..20_000 {
             let text: Vec<u8> =
                 (0..random.random_range(0..30)).map(|_| letters[random.random_range(0..letters.len())]).collect();
@@ -273,7 +284,8 @@ mod tests {
 
     #[test]
     fn what_a_library_writes_is_read_back() {
-        let (mut random, letters) = (StdRng::seed_from_u64(26), ['a', ',', '"', '\n', '\r', ' ', 'é']);
+        let mut random = StdRng::seed_from_u64(26);
+        let letters = ['a', ',', '"', '\n', '\r', ' ', 'é'];
         for _ in 0..1_000 {
             let fields = [0; 3].map(|_| {
                 (0..random.random_range(1..6)).map(|_| letters[random.random_range(0..7)]).collect::<String>()

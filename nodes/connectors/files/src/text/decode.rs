@@ -48,7 +48,8 @@ pub(super) struct Unpacked {
 }
 
 pub(super) fn unpack(file: OpenFile, ratio_max: u64) -> Result<Unpacked> {
-    let (name, used) = (file.facts.name.clone(), Arc::<AtomicU64>::default());
+    let name = file.facts.name.clone();
+    let used = Arc::<AtomicU64>::default();
     let mut reader = Counted(FileReader::new(file), used.clone());
     let (packing, input): (_, Input) = match reader.fill_buf().map_err(|error| translate_io_error(&name, &error))? {
         [0x1f, 0x8b, ..] => ("gzip", Box::new(flate2::bufread::MultiGzDecoder::new(reader))),
@@ -138,7 +139,8 @@ pub(super) fn transcode(input: Input, encoding: &'static Encoding, name: &str) -
     if encoding == UTF_8 {
         return input;
     }
-    let (input, decoder) = (BufReader::new(input), Some(encoding.new_decoder_without_bom_handling()));
+    let input = BufReader::new(input);
+    let decoder = Some(encoding.new_decoder_without_bom_handling());
     Box::new(Transcoded {
         input,
         decoder,
@@ -161,7 +163,8 @@ impl Read for Transcoded {
             && let Some(decoder) = &mut self.decoder
         {
             let bytes = self.input.fill_buf()?;
-            let (is_last, mut text) = (bytes.is_empty(), String::with_capacity(3 * bytes.len() + 16));
+            let is_last = bytes.is_empty();
+            let mut text = String::with_capacity(3 * bytes.len() + 16);
             let (result, used) = decoder.decode_to_string_without_replacement(bytes, &mut text, is_last);
             if matches!(result, DecoderResult::Malformed(..)) {
                 return Err(io::Error::other(self.fault.clone()));

@@ -77,7 +77,9 @@ fn read_beginning<'a>(
     options: &'a TextOptions,
 ) -> Option<Beginning<'a>> {
     let mut records = Records::new(&head[offset..], dialect, options, line);
-    let (mut rows, mut starts, mut is_valid) = (Vec::new(), vec![(offset, line)], true);
+    let mut rows = Vec::new();
+    let mut starts = vec![(offset, line)];
+    let mut is_valid = true;
     while rows.len() < RECORDS_MAX {
         let mut fields = Vec::new();
         match records.read(&mut fields) {

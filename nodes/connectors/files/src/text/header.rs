@@ -44,8 +44,8 @@ pub(super) fn name_columns(header: &[Value<'_>], width: usize) -> Option<Vec<Str
     let given = (0..width)
         .map(|at| std::str::from_utf8(header.get(at).map_or(&[][..], |cell| &cell.bytes)).ok().map(str::trim));
     let given: Vec<&str> = given.collect::<Option<_>>()?;
-    let (mut taken, mut seen): (BTreeSet<String>, _) =
-        (given.iter().map(|name| (*name).to_owned()).collect(), BTreeSet::new());
+    let mut taken: BTreeSet<String> = given.iter().map(|name| (*name).to_owned()).collect();
+    let mut seen = BTreeSet::new();
     let names = given.iter().enumerate().map(|(at, name)| {
         if !name.is_empty() && seen.insert(name) {
             return (*name).to_owned();

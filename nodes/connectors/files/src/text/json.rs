@@ -16,7 +16,9 @@ const MALFORMED: &str = "is not a complete JSON object";
 
 /// The position after the last whole row. `outer` brackets are opened before the first.
 pub(super) fn find_last_end(bytes: &[u8], outer: usize) -> Option<usize> {
-    let (mut end, mut depth, mut at) = (None, 0_usize, 0);
+    let mut end = None;
+    let mut depth = 0_usize;
+    let mut at = 0;
     while let Some(byte) = bytes.get(at) {
         match byte {
             b'"' => at = find_string_end(bytes, at).unwrap_or(bytes.len()) - 1,
@@ -120,7 +122,8 @@ impl<'a> Parser<'a> {
     }
 
     fn read_value(&mut self, depth: usize) -> Parsed<Value<'a>> {
-        let (first, start) = (self.peek().ok_or(MALFORMED)?, self.at);
+        let first = self.peek().ok_or(MALFORMED)?;
+        let start = self.at;
         let kind = match first {
             b'"' => {
                 self.at = find_string_end(self.bytes, start).ok_or(MALFORMED)?;
@@ -190,8 +193,11 @@ pub(super) fn read_rows(
     keys: &mut Keys,
     sink: &mut impl RowSink,
 ) -> Result<bool> {
-    let (mut parser, mut row) = (Parser { bytes: &chunk.bytes, at: 0 }, Vec::new());
-    let (mut line, mut counted, mut is_open) = (chunk.line, 0, is_array);
+    let mut parser = Parser { bytes: &chunk.bytes, at: 0 };
+    let mut row = Vec::new();
+    let mut line = chunk.line;
+    let mut counted = 0;
+    let mut is_open = is_array;
     let mut needs_comma = is_array && !(chunk.is_first && parser.take(b'['));
     while parser.peek().is_some() {
         let has_comma = needs_comma && is_open && parser.take(b',');
@@ -226,7 +232,8 @@ mod tests {
     use super::*;
 
     fn read_all(text: &str) -> Result<Vec<String>> {
-        let (chunk, mut rows) = (Chunk { bytes: text.into(), line: 1, is_first: true, is_last: true }, Vec::new());
+        let chunk = Chunk { bytes: text.into(), line: 1, is_first: true, is_last: true };
+        let mut rows = Vec::new();
         read_rows("f", &chunk, text.starts_with('['), &mut Keys::default(), &mut |row: &[Value<'_>], line| {
             let values: Vec<_> = row.iter().map(|value| String::from_utf8_lossy(&value.bytes)).collect();
             rows.push(format!("{line}:{}", values.join("|")));

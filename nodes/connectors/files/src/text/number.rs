@@ -26,7 +26,7 @@ const PRINTED_FRACTION_DIGITS: usize = 10;
 enum Number<'a> {
     /// Digits before the point, and after it if there is one.
     Plain(&'a [u8], Option<&'a [u8]>),
-    /// With an exponent.
+    /// A number with an exponent.
     Scientific,
     /// `NaN` or an infinity.
     Word,

@@ -42,7 +42,8 @@ pub(crate) struct ObjectSample {
 
 impl ObjectSample {
     pub(crate) fn add_objects(&mut self, objects: &[&str]) -> Result<()> {
-        let (options, mut row) = (TextOptions::default(), Vec::new());
+        let options = TextOptions::default();
+        let mut row = Vec::new();
         for object in objects {
             read_object(object, &mut self.keys, &mut row).map_err(refuse_row)?;
             row.iter().enumerate().for_each(|(at, value)| self.columns.entry(at).or_default().add(value, &options));
@@ -61,9 +62,13 @@ impl ObjectSample {
 
 /// An array for each column. Other keys are left out, and missing ones are NULL. `table` is for messages.
 pub(crate) fn convert_objects(table: &str, objects: &[&str], columns: &[ObjectColumn]) -> Result<Vec<ArrayRef>> {
-    let (mut keys, mut row, mut builders) = (Keys::default(), Vec::new(), Vec::new());
+    let mut keys = Keys::default();
+    let mut row = Vec::new();
+    let mut builders = Vec::new();
     for column in columns {
-        let (data_type, meaning, is_inferred) = (column.data_type.clone(), column.find_meaning(), column.is_inferred);
+        let data_type = column.data_type.clone();
+        let meaning = column.find_meaning();
+        let is_inferred = column.is_inferred;
         let builder = TextColumn::new(&Reading { data_type, spelling: Spelling::default(), meaning, is_inferred });
         builders.push((keys.find_or_add(column.name.as_bytes(), 0).map_err(refuse_row)?, builder, column));
     }

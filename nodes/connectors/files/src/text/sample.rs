@@ -61,8 +61,10 @@ impl Moments {
     }
 
     fn merge(self, other: Self) -> Option<Self> {
-        let (has_offset, lacks_offset) = (self.has_offset | other.has_offset, self.lacks_offset | other.lacks_offset);
-        let (has_time, needs_order) = (self.has_time | other.has_time, self.needs_order | other.needs_order);
+        let has_offset = self.has_offset | other.has_offset;
+        let lacks_offset = self.lacks_offset | other.lacks_offset;
+        let has_time = self.has_time | other.has_time;
+        let needs_order = self.needs_order | other.needs_order;
         (!(has_offset && lacks_offset)).then_some(Self { has_time, has_offset, lacks_offset, needs_order })
     }
 
@@ -76,7 +78,8 @@ impl Moments {
 
 impl Default for Sampled {
     fn default() -> Self {
-        let (numbers, moments) = ([Some(Numbers::default()); 3], [Some(Moments::default()); 2]);
+        let numbers = [Some(Numbers::default()); 3];
+        let moments = [Some(Moments::default()); 2];
         Self { is_seen: false, is_boolean: true, is_time: true, has_json: false, numbers, moments, is_like_dates: true }
     }
 }
@@ -92,19 +95,27 @@ impl Sampled {
         if text.is_empty() {
             return;
         }
-        let (is_bare, is_scalar) = (value.kind == Kind::Bare, value.kind == Kind::Scalar);
+        let is_bare = value.kind == Kind::Bare;
+        let is_scalar = value.kind == Kind::Scalar;
         self.is_seen = true;
         self.is_boolean = self.is_boolean && (is_bare || is_scalar) && parse_boolean(text).is_some();
         self.is_time = self.is_time && is_bare && parse_time(text).is_some();
         for (numbers, marks) in self.numbers.iter_mut().zip(MARKS) {
             let is_allowed = is_bare && options.has_decimal_comma.is_none_or(|comma| comma == (marks == Marks::Comma));
-            let respell =
-                || if is_scalar { Some(text.into()) } else { respell_number(text, marks).filter(|_| is_allowed) };
+            let respell = || {
+                if is_scalar {
+                    Some(text.into())
+                } else if is_allowed {
+                    respell_number(text, marks)
+                } else {
+                    None
+                }
+            };
             numbers.take_if(|numbers| !respell().is_some_and(|text| numbers.add(&text)));
         }
         for (moments, order) in self.moments.iter_mut().zip(ORDERS) {
             let read = || Moments::read(text, options.date_order.unwrap_or(order), options.date_order.is_some());
-            *moments = moments.filter(|_| is_bare || is_iso(text)).and_then(|known| known.merge(read()?));
+            *moments = moments.and_then(|known| if is_bare || is_iso(text) { known.merge(read()?) } else { None });
         }
         // Without slashes, such values may as well be versions or part numbers.
         self.is_like_dates = self.is_like_dates

@@ -46,9 +46,12 @@ pub(super) struct TextTable {
 impl Divisible for TextTable {
     async fn list_pieces(self: Arc<Self>, scan: Scan<'_>) -> Result<Vec<Piece>> {
         let files = self.partitions.select_files(scan.state, scan.schema, scan.conditions);
-        let (threads, columns) = (scan.state.config().target_partitions(), Arc::<[usize]>::from(scan.columns));
+        let threads = scan.state.config().target_partitions();
+        let columns = Arc::<[usize]>::from(scan.columns);
         let make_piece = |file| -> Piece {
-            let (table, columns, output) = (self.clone(), columns.clone(), scan.output.clone());
+            let table = self.clone();
+            let columns = columns.clone();
+            let output = scan.output.clone();
             Arc::new(move |rows| Arc::new(FileScan::new(&table, file, &columns, output.clone(), rows)).read(threads))
         };
         Ok(files.into_iter().map(make_piece).collect())
@@ -68,16 +71,18 @@ struct FileScan {
     file: usize,
     supplies: Vec<Supply>,
     output: SchemaRef,
-    /// Of JSON: all that are columns, also those that only other files had in their samples.
+    /// All JSON keys that are columns, including keys that only other files had in their samples.
     keys: Keys,
-    /// For each place in a row, whether it is a column. `None` if others may be left out.
+    /// Whether each position in a row is a column. `None` if others may be left out.
     is_column: Option<Vec<bool>>,
     batch_rows: usize,
 }
 
 impl FileScan {
     fn new(table: &Arc<TextTable>, file: usize, columns: &[usize], output: SchemaRef, batch_rows: usize) -> Self {
-        let (names, sheet, mut keys) = (&table.names, &table.files[file].1, Keys::default());
+        let names = &table.names;
+        let sheet = &table.files[file].1;
+        let mut keys = Keys::default();
         let mut is_column: Vec<bool> = (0..sheet.width).map(|at| sheet.places.binary_search(&at).is_ok()).collect();
         if sheet.is_json() {
             let absent = names.iter().filter(|name| find_column(name, names, &sheet.columns).is_none());
@@ -124,9 +129,11 @@ impl FileScan {
     }
 
     fn convert_chunk(&self, chunk: &Chunk, syntax: Syntax) -> Result<Vec<RecordBatch>> {
-        let (TextFile { facts, options, .. }, width) = (self.get_file(), self.get_sheet().width);
+        let TextFile { facts, options, .. } = self.get_file();
+        let width = self.get_sheet().width;
         let mut reader = RowReader { name: &facts.name, syntax, width, keys: self.keys.clone(), options };
-        let (mut builder, mut batches) = (Builder::new(self), Vec::new());
+        let mut builder = Builder::new(self);
+        let mut batches = Vec::new();
         reader.read(chunk, &mut |row: &[Value<'_>], line| {
             if builder.add_row(row, line)? {
                 batches.extend(builder.finish()?);
@@ -141,7 +148,8 @@ impl FileScan {
     fn read_worksheet(self: Arc<Self>, start: u64) -> BatchStream {
         let (sender, mut batches) = mpsc::channel(1);
         let reading = blocking(move || {
-            let (file, mut builder) = (self.get_file(), Builder::new(&self));
+            let file = self.get_file();
+            let mut builder = Builder::new(&self);
             let send = |batch: Option<RecordBatch>| batch.is_none_or(|batch| sender.blocking_send(batch).is_ok());
             let mut sink =
                 |row: &[Value<'_>], line| Ok(line < start || !builder.add_row(row, line)? || send(builder.finish()?));
@@ -157,7 +165,8 @@ impl FileScan {
     }
 
     fn name_line(&self, line: u64) -> String {
-        let (name, sheet) = (&self.get_file().facts.name, self.get_sheet());
+        let name = &self.get_file().facts.name;
+        let sheet = self.get_sheet();
         match sheet.origin {
             Origin::Text { .. } => format!("`{name}` line {line}"),
             Origin::Workbook { .. } => format!("`{name}` sheet `{}` row {line}", sheet.name),
@@ -166,7 +175,8 @@ impl FileScan {
 
     /// Without the value, which may be hidden from whoever asks.
     fn report_misfit(&self, column: usize, value: &Value<'_>, line: u64) -> MeshError {
-        let (name, Reading { data_type, is_inferred, .. }) = (&self.table.names[column], &self.table.readings[column]);
+        let name = &self.table.names[column];
+        let Reading { data_type, is_inferred, .. } = &self.table.readings[column];
         let advice = match data_type {
             _ if value.kind == Kind::Error => "the cell has an error or a formula without a result; see option `null`",
             DataType::Utf8 => "it is not valid UTF-8: name the file's encoding in option `encoding`",
@@ -199,7 +209,8 @@ impl<'a> Builder<'a> {
 
     /// Returns whether the batch is full.
     fn add_row(&mut self, row: &[Value<'_>], line: u64) -> Result<bool> {
-        let (scan, null) = (self.scan, Value::default());
+        let scan = self.scan;
+        let null = Value::default();
         for (place, column, values) in &mut self.columns {
             let value = row.get(*place).unwrap_or(&null);
             values.append(value).map_err(|_| scan.report_misfit(*column, value, line))?;
@@ -220,7 +231,8 @@ impl<'a> Builder<'a> {
     }
 
     fn finish(&mut self) -> Result<Option<RecordBatch>> {
-        let (scan, rows) = (self.scan, std::mem::take(&mut self.rows));
+        let scan = self.scan;
+        let rows = std::mem::take(&mut self.rows);
         let mut built = self.columns.iter_mut().map(|(.., values)| values.finish());
         let arrays = scan.supplies.iter().filter_map(|supply| match supply {
             Supply::Field(..) => built.next(),

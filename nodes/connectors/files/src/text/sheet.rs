@@ -45,9 +45,9 @@ const HEADER_ROWS_MAX: usize = 100;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Origin {
-    /// With the position and the line of the first row.
+    /// A text file. `start` is the byte position and the line of the first row.
     Text { encoding: &'static Encoding, syntax: Syntax, start: (usize, u64) },
-    /// With the number of the first row.
+    /// A sheet of a workbook. `start` is the number of the first row.
     Workbook { start: u64 },
 }
 
@@ -57,9 +57,9 @@ pub(crate) struct Sheet {
     pub name: String,
     /// The columns that have a name or a value.
     pub columns: Vec<String>,
-    /// For those whose name has been trimmed, the text in the header of a CSV file.
+    /// The text in the header of a CSV file, for each column whose name has been trimmed.
     pub(super) padded: BTreeMap<String, String>,
-    /// Their positions in a row.
+    /// The positions of the columns in a row.
     pub(super) places: Vec<usize>,
     pub(super) samples: Vec<Sampled>,
     /// Fields of a row.
@@ -143,7 +143,8 @@ impl TextFile<'_> {
     }
 
     fn describe_text(self, format: Format, is_small: bool, has_bytes: bool) -> Result<Sheet> {
-        let (name, options) = (&self.facts.name, self.options);
+        let name = &self.facts.name;
+        let options = self.options;
         let mut unpacked = unpack(self.store.open(self.facts)?, options.unpack_ratio_max)?;
         let raw = self.read_head(&mut unpacked.input, CHUNK_BYTES)?;
         // The label `utf-16` says nothing about the order of bytes.
@@ -188,7 +189,8 @@ impl TextFile<'_> {
         encoding: &'static Encoding,
         guesses: &mut Vec<String>,
     ) -> Result<Header> {
-        let (name, options) = (&self.facts.name, self.options);
+        let name = &self.facts.name;
+        let options = self.options;
         let whole =
             head.iter().rposition(|byte| *byte == b'\n').or_else(|| head.iter().rposition(|byte| *byte == b'\r'));
         let head = if goes_on { whole.map_or(&[][..], |end| &head[..=end]) } else { head };
@@ -219,13 +221,18 @@ impl TextFile<'_> {
 
     /// Rows that cannot be parsed there are reported when the file is read.
     fn sample_places(self, reader: &mut RowReader<'_>, sampler: &mut Sampler, read: u64) -> Result<()> {
-        let (file, rest) = (self.store.open(self.facts)?, self.facts.bytes.saturating_sub(read));
-        for place in (1..=PLACES).filter(|_| rest >= CHUNK_BYTES as u64) {
+        let file = self.store.open(self.facts)?;
+        let rest = self.facts.bytes.saturating_sub(read);
+        if rest < CHUNK_BYTES as u64 {
+            return Ok(());
+        }
+        for place in 1..=PLACES {
             let start = read + rest / (PLACES + 1) * place;
             let bytes = file.read_blocking(start..self.facts.bytes.min(start + PLACE_BYTES))?;
             let lines = bytes.split_inclusive(|byte| *byte == b'\n').skip(1).take(PLACE_ROWS);
             let lines: Vec<&[u8]> = lines.filter(|line| line.ends_with(b"\n")).collect();
-            let (mut trial, mut copy) = (Sampler::default(), reader.clone());
+            let mut trial = Sampler::default();
+            let mut copy = reader.clone();
             let chunk = Chunk { bytes: lines.concat(), line: 1, is_first: false, is_last: false };
             let read = copy.read(&chunk, &mut |row: &[Value<'_>], _| {
                 trial.add_row(row, false, self.options);
@@ -243,8 +250,10 @@ impl TextFile<'_> {
 
     /// `None` if it is empty.
     fn describe_worksheet(self, workbook: &mut Workbook, name: String) -> Result<Option<Sheet>> {
-        let (options, skipped) = (self.options, self.options.skip_rows.unwrap_or(0) as u64);
-        let (mut rows, mut lines) = (Vec::<Vec<Value<'static>>>::new(), Vec::<u64>::new());
+        let options = self.options;
+        let skipped = self.options.skip_rows.unwrap_or(0) as u64;
+        let mut rows = Vec::<Vec<Value<'static>>>::new();
+        let mut lines = Vec::<u64>::new();
         workbook.read_rows(&name, options, &mut |row: &[Value<'_>], line: u64| {
             if lines.last().is_some_and(|last| last + 1 < line) {
                 rows.push(Vec::new());
@@ -292,9 +301,9 @@ impl TextFile<'_> {
 pub(super) struct RowReader<'a> {
     pub name: &'a str,
     pub syntax: Syntax,
-    /// Of CSV.
+    /// The number of fields in a row of CSV.
     pub width: usize,
-    /// Of JSON.
+    /// The keys of the JSON objects.
     pub keys: Keys,
     pub options: &'a TextOptions,
 }
@@ -310,10 +319,13 @@ impl RowReader<'_> {
 
     /// If it stops before the end, also returns about which part of the bytes that were fetched its rows have taken.
     fn sample(&mut self, chunks: Chunks, goes_on: bool) -> Result<(Sampler, Option<f64>)> {
-        let (options, mut sampler, mut bytes) = (self.options, Sampler::default(), 0);
+        let options = self.options;
+        let mut sampler = Sampler::default();
+        let mut bytes = 0;
         let wanted = options.sample_rows.unwrap_or(SAMPLE_ROWS) as u64;
         for chunk in chunks {
-            let (chunk, mut last_line) = (chunk?, 0);
+            let chunk = chunk?;
+            let mut last_line = 0;
             let read = self.read(&chunk, &mut |row: &[Value<'_>], line| {
                 sampler.add_row(row, sampler.rows >= wanted, options);
                 last_line = line;

@@ -50,7 +50,8 @@ fn replace_typography(text: &[u8]) -> Option<Vec<u8>> {
     let (whole, fraction) = text.split_at(text.find(['.', ',']).unwrap_or(text.len()));
     let groups: Vec<&str> = whole.split(['\u{a0}', '\u{202f}']).collect();
     let is_grouped = groups.len() == 1
-        || ((1..=3).contains(&groups[0].trim_start_matches('-').len()) && groups[1..].iter().all(|of| of.len() == 3));
+        || ((1..=3).contains(&groups[0].trim_start_matches('-').len())
+            && groups[1..].iter().all(|group| group.len() == 3));
     Some(groups.concat() + fraction).filter(|plain| is_grouped && plain.is_ascii()).map(String::into_bytes)
 }
 
@@ -69,7 +70,7 @@ pub(super) fn respell_moment(text: &[u8], spelling: Spelling) -> Option<(Cow<'_,
     let (first, mark, rest) = split_part(std::str::from_utf8(text).ok().filter(|text| text.len() <= 64)?);
     let (second, other_mark, rest) = split_part(rest);
     let (third, gap, clock) = split_part(rest);
-    let number = |text: &str| text.parse::<usize>().ok().filter(|_| text.len() <= 2);
+    let number = |text: &str| if text.len() <= 2 { text.parse::<usize>().ok() } else { None };
     let month =
         |name: &str| MONTHS.split(' ').position(|full| [full, &full[..3]].iter().any(|m| name.eq_ignore_ascii_case(m)));
     let is_numeric = mark == other_mark && ["/", ".", "-"].contains(&mark);
@@ -115,7 +116,10 @@ fn split_part(text: &str) -> (&str, &str, &str) {
 /// A time of day with 24 hours of two digits.
 pub(super) fn respell_clock(text: &str) -> Option<String> {
     let (hour, rest) = text.split_once(':')?;
-    let hour = hour.parse::<u32>().ok().filter(|_| hour.len() <= 2 && !hour.starts_with('+'))?;
+    if hour.len() > 2 || hour.starts_with('+') {
+        return None;
+    }
+    let hour = hour.parse::<u32>().ok()?;
     let lower = rest.to_ascii_lowercase();
     Some(match (lower.strip_suffix("am"), lower.strip_suffix("pm")) {
         (None, None) => format!("{hour:02}:{rest}"),
@@ -158,7 +162,8 @@ mod tests {
     #[test]
     fn what_chrono_prints_is_read_back() {
         let mut random = StdRng::seed_from_u64(26);
-        let (day_first, month_first) = (Some(DateOrder::DayFirst), Some(DateOrder::MonthFirst));
+        let day_first = Some(DateOrder::DayFirst);
+        let month_first = Some(DateOrder::MonthFirst);
         for _ in 0..500 {
             let day = NaiveDate::from_epoch_days(random.random_range(-20_000..40_000)).unwrap();
             let moment = day.and_hms_opt(random.random_range(0..24), random.random_range(0..60), 7).unwrap();

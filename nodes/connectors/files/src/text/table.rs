@@ -71,7 +71,7 @@ pub(crate) fn build_table(
     });
     let readings: Vec<Reading> = readings.collect();
     let mut fields =
-        names.iter().zip(&readings).map(|(name, of)| Field::new(name, of.data_type.clone(), true)).collect();
+        names.iter().zip(&readings).map(|(name, reading)| Field::new(name, reading.data_type.clone(), true)).collect();
     let stores = |sheet: &Arc<Sheet>, key: &str| sheet.columns.iter().any(|name| name.eq_ignore_ascii_case(key));
     let partitions = Partitions::of_paths(name, &files, &mut fields, stores, |key, texts| {
         type_texts(texts, settings.types.get(name, key))
@@ -80,11 +80,15 @@ pub(crate) fn build_table(
         let file = files.first().map_or(name, |(file, _)| &file.facts.name);
         return Err(refused(format!("`{file}` has no columns; declare them in option `types`")));
     }
-    let guesses =
-        names.iter().zip(&readings).filter_map(|(name, of)| describe_guess(name, of, &settings.text)).collect();
+    let guesses = names
+        .iter()
+        .zip(&readings)
+        .filter_map(|(name, reading)| describe_guess(name, reading, &settings.text))
+        .collect();
     let meanings: Vec<Meaning> = readings.iter().map(|reading| reading.meaning.clone()).collect();
     let rows = Some(files.iter().map(|(_, sheet)| sheet.rows).sum());
-    let (bytes, schema) = (files.iter().map(|(file, _)| file.facts.bytes).sum(), Arc::new(Schema::new(fields)));
+    let bytes = files.iter().map(|(file, _)| file.facts.bytes).sum();
+    let schema = Arc::new(Schema::new(fields));
     let spellings = [collect_spellings(&names, &files), partitions.spellings.clone()].concat();
     let content = Arc::new(TextTable { context: context.clone(), files, names, readings, partitions });
     Ok((
@@ -123,7 +127,8 @@ impl Sheet {
 fn check_overlap(files: &[(Member, Arc<Sheet>)]) -> Result<()> {
     let Some((first, sheet)) = files.first().filter(|(_, sheet)| !sheet.is_json()) else { return Ok(()) };
     let Some((stranger, _)) = files[1..].iter().find(|(_, other)| !sheet.shares_column(other)) else { return Ok(()) };
-    let (one, other) = (&stranger.facts.name, &first.facts.name);
+    let one = &stranger.facts.name;
+    let other = &first.facts.name;
     Err(refused(format!("the columns of `{one}` and `{other}` share no name; see the options `header` and `ignore`")))
 }
 
@@ -131,7 +136,10 @@ fn check_overlap(files: &[(Member, Arc<Sheet>)]) -> Result<()> {
 fn find_declared<'a>(types: &'a DeclaredTypes, table: &str, column: &str, columns: &[String]) -> Option<&'a DataType> {
     let is_own = types.of(table).any(|(name, _)| name == column);
     let is_of_another = |name: &str| name.eq_ignore_ascii_case(column) && columns.iter().any(|other| other == name);
-    types.get(table, column).filter(|_| is_own || !types.of(table).any(|(name, _)| is_of_another(name)))
+    if !is_own && types.of(table).any(|(name, _)| is_of_another(name)) {
+        return None;
+    }
+    types.get(table, column)
 }
 
 fn describe_guess(name: &str, reading: &Reading, options: &TextOptions) -> Option<String> {
@@ -151,8 +159,8 @@ fn describe_guess(name: &str, reading: &Reading, options: &TextOptions) -> Optio
 pub(crate) fn type_texts(texts: &[Option<&str>], declared: Option<&DataType>) -> Option<ArrayRef> {
     let values =
         || texts.iter().map(|text| text.map_or(Value::default(), |text| Value::new(Kind::Bare, text.as_bytes())));
-    let (mut sampled, options) =
-        (Sampled::default(), TextOptions { has_decimal_comma: Some(false), ..Default::default() });
+    let mut sampled = Sampled::default();
+    let options = TextOptions { has_decimal_comma: Some(false), ..Default::default() };
     values().for_each(|value| sampled.add(&value, &options));
     let mut column = TextColumn::new(&sampled.choose_reading("", None, &options).declare(declared));
     values().try_for_each(|value| column.append(&value)).ok()?;

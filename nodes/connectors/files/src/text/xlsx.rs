@@ -26,9 +26,10 @@ fn translate(name: &str, error: &(dyn std::error::Error + 'static)) -> MeshError
 }
 
 impl Workbook {
-    /// With `ratio_max`, everything is unpacked once before: the sizes that an archive states may be wrong.
+    /// If `ratio_max` is set, the whole file is decompressed once first: the sizes that an archive states may be wrong.
     pub(super) fn open(file: OpenFile, ratio_max: Option<u64>) -> Result<Self> {
-        let (name, bytes) = (file.facts.name.clone(), file.facts.bytes);
+        let name = file.facts.name.clone();
+        let bytes = file.facts.bytes;
         let mut input = FileReader::new(file);
         if let Some(ratio_max) = ratio_max {
             check_sizes(&mut input, &name, bytes, ratio_max)?;
@@ -46,9 +47,11 @@ impl Workbook {
     pub(super) fn read_rows(&mut self, sheet: &str, options: &TextOptions, sink: &mut impl RowSink) -> Result<()> {
         let name = &self.name;
         let mut cells = self.reader.worksheet_cells_reader(sheet).map_err(|error| translate(name, &error))?;
-        let (mut row, mut number) = (Vec::new(), 0);
+        let mut row = Vec::new();
+        let mut number = 0;
         while let Some(cell) = cells.next_cell_with_formula().map_err(|error| translate(name, &error))? {
-            let (line, column) = (u64::from(cell.pos.0) + 1, cell.pos.1 as usize);
+            let line = u64::from(cell.pos.0) + 1;
+            let column = cell.pos.1 as usize;
             let Some(mut value) = convert_cell(cell.value, cell.formula.is_some()) else { continue };
             if line != number && !row.is_empty() && !sink(&std::mem::take(&mut row), number)? {
                 return Ok(());
@@ -60,7 +63,8 @@ impl Workbook {
                 value.kind = Kind::Null;
             }
             row.resize(row.len().max(column + 1), Value::default());
-            (row[column], number) = (value, line);
+            row[column] = value;
+            number = line;
         }
         if row.is_empty() { Ok(()) } else { sink(&row, number).map(drop) }
     }
@@ -68,14 +72,16 @@ impl Workbook {
 
 fn check_sizes(input: &mut FileReader, name: &str, packed: u64, ratio_max: u64) -> Result<()> {
     let mut archive = zip::ZipArchive::new(input).map_err(|error| translate(name, &error))?;
-    let (mut unpacked, mut held) = (0, 0);
+    let mut unpacked = 0;
+    let mut held = 0;
     for at in 0..archive.len() {
         let mut part = archive.by_index(at).map_err(|error| translate(name, &error))?;
         let is_sheet = part.name_raw().starts_with(b"xl/worksheets/");
         while let count @ 1.. =
             io::copy(&mut part.by_ref().take(1 << 20), &mut io::sink()).map_err(|error| translate(name, &error))?
         {
-            (unpacked, held) = (unpacked + count, held + if is_sheet { 0 } else { count });
+            unpacked += count;
+            held += if is_sheet { 0 } else { count };
             check_ratio(name, unpacked, packed, ratio_max)?;
             if held > HELD_BYTES_MAX {
                 return Err(refused(format!("`{name}` has more than {HELD_BYTES_MAX} bytes besides its sheets")));
@@ -97,8 +103,8 @@ fn convert_cell(cell: DataRef<'_>, is_formula: bool) -> Option<Value<'static>> {
         DataRef::SharedString(text) => (Kind::Text, text.to_owned()),
         DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => (Kind::Text, text),
         DataRef::DateTime(time) if time.is_duration() || (0.0..1.0).contains(&time.as_f64()) => {
-            let (sign, ms) =
-                (if time.as_f64() < 0.0 { "-" } else { "" }, (time.as_f64().abs() * 86_400_000.0).round() as u64);
+            let sign = if time.as_f64() < 0.0 { "-" } else { "" };
+            let ms = (time.as_f64().abs() * 86_400_000.0).round() as u64;
             let clock =
                 format!("{sign}{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60, ms % 1_000);
             (Kind::Bare, clock.trim_end_matches(".000").to_owned())

@@ -114,8 +114,10 @@ impl Read<Decimal256Type, Value> for Decimal {
         let text = std::str::from_utf8(text).map_err(|_| Misfit::Malformed)?;
         // Arrow would drop further digits.
         let places = text.split_once('.').map_or(0, |(_, fraction)| fraction.trim_end_matches('0').len());
-        let parsed = parse_decimal::<Decimal256Type>(text, self.precision, self.scale).ok();
-        parsed.filter(|_| places <= self.scale.unsigned_abs().into()).ok_or(TOO_LARGE)
+        if places > usize::from(self.scale.unsigned_abs()) {
+            return Err(TOO_LARGE);
+        }
+        parse_decimal::<Decimal256Type>(text, self.precision, self.scale).map_err(|_| TOO_LARGE)
     }
 }
 

@@ -48,7 +48,10 @@ impl Column<Value> for ValidDates {
 /// Days since 1970-01-01.
 fn days(year: u16, month: u8, day: u8) -> Result<i32, Misfit> {
     // The year 0 is no leap year in MySQL.
-    exact::days(year.into(), month.into(), day.into()).filter(|_| (year, month, day) != (0, 2, 29)).ok_or(NO_SUCH_DATE)
+    if (year, month, day) == (0, 2, 29) {
+        return Err(NO_SUCH_DATE);
+    }
+    exact::days(year.into(), month.into(), day.into()).ok_or(NO_SUCH_DATE)
 }
 
 /// Microseconds since midnight.

@@ -83,7 +83,8 @@ async fn refusals_say_their_cause() {
     read_table(&*connector, "u").await.unwrap();
 
     root.query_drop("SET GLOBAL require_secure_transport = ON").await.unwrap();
-    let (plain, advised) = (ping_with(&server.url, &[]).await, ping_with(&server.url, &[("tls", "require")]).await);
+    let plain = ping_with(&server.url, &[]).await;
+    let advised = ping_with(&server.url, &[("tls", "require")]).await;
     root.query_drop("SET GLOBAL require_secure_transport = OFF").await.unwrap();
     assert!(plain.unwrap_err().message.contains("option `tls`"));
     advised.unwrap();

@@ -151,8 +151,8 @@ async fn a_statement_on_the_only_connection_is_killed() {
     let connector = open_with(&server.create_account("killer", "").await, &[("connections_max", "1")]).await.unwrap();
     let ten = find_table(&*connector, "ten").await;
     let mut query = select_all(&ten);
-    (query.sql, query.timeout) =
-        ("SELECT max(a.n + b.n + c.n) FROM series a, series b, series c".into(), Duration::from_secs(200));
+    query.sql = "SELECT max(a.n + b.n + c.n) FROM series a, series b, series c".into();
+    query.timeout = Duration::from_secs(200);
     let has_begun = format!("SELECT count(*) = 1 {RUNNING} AND COMMAND <> 'Prepare'");
     tokio::select! {
         _ = async { connector.query(query).await.unwrap().next().await } => panic!("the statement has ended"),

@@ -93,7 +93,8 @@ impl Server {
         for batch in fixture.batches() {
             if fixture == Fixture::Many {
                 // The texts need no escaping, and one statement per row would take minutes.
-                let (ids, words) = (batch.column(0).as_primitive::<Int64Type>(), batch.column(1).as_string::<i32>());
+                let ids = batch.column(0).as_primitive::<Int64Type>();
+                let words = batch.column(1).as_string::<i32>();
                 let rows: Vec<String> =
                     (0..batch.num_rows()).map(|row| format!("({},'{}')", ids.value(row), words.value(row))).collect();
                 admin.query_drop(format!("INSERT INTO {table} VALUES {}", rows.join(","))).await.unwrap();

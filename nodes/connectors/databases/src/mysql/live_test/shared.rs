@@ -91,8 +91,10 @@ impl Bank {
 async fn shared_while_money_moves_no_total_differs() {
     let bank = Bank::open().await;
     let stop = Arc::new(AtomicBool::new(false));
-    let (stopped, mut client) = (stop.clone(), bank.server.admin().await);
-    let (a, b) = (bank.server.table("a"), bank.server.table("b"));
+    let stopped = stop.clone();
+    let mut client = bank.server.admin().await;
+    let a = bank.server.table("a");
+    let b = bank.server.table("b");
     let moving = tokio::spawn(async move {
         let mut sum = 7;
         while !stopped.load(Ordering::Relaxed) {
@@ -120,7 +122,8 @@ async fn shared_while_money_moves_no_total_differs() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shared_snapshots_survive_a_sub_query_that_is_given_up() {
     let bank = Bank::open().await;
-    let (a, b) = (bank.server.table("a"), bank.server.table("b"));
+    let a = bank.server.table("a");
+    let b = bank.server.table("b");
     let held = bank.take().await;
     let basis = || Basis { snapshot: Some(held.shared.name.clone()), ..Basis::default() };
     bank.server.run(&format!("UPDATE {b} SET money = 0")).await;
@@ -145,7 +148,8 @@ async fn shared_snapshots_survive_a_sub_query_that_is_given_up() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plan_is_not_run_on_tables_that_have_changed_since() {
     let bank = Bank::open().await;
-    let (a, b) = (bank.server.table("a"), bank.server.table("b"));
+    let a = bank.server.table("a");
+    let b = bank.server.table("b");
     let sql = || format!("SELECT COUNT(*) AS n FROM {a} WHERE id IN (SELECT id FROM {b})");
     let mut definitions = bank.definitions().await;
     let run = async |definitions: &Vec<String>| {

@@ -112,7 +112,8 @@ async fn values_without_a_meaning_are_refused_by_name() {
 #[tokio::test]
 async fn foreign_keys_are_read_in_key_order() {
     let server = fixture().await;
-    let (parent, child) = (server.table("parent"), server.table("child"));
+    let parent = server.table("parent");
+    let child = server.table("child");
     let key = format!("CONSTRAINT link FOREIGN KEY (y, x) REFERENCES {parent} (a, b)");
     let tables =
         format!("CREATE TABLE {parent} (b INT, a INT, PRIMARY KEY (a, b)); CREATE TABLE {child} (x INT, y INT, {key})");

@@ -29,7 +29,8 @@ struct List {
 pub(super) fn column(element: Scalar, data_type: &DataType, rows: usize) -> Option<Box<BinaryColumn>> {
     let DataType::List(field) = data_type else { return None };
     let elements = scalar_column(element, field.data_type(), rows)?;
-    let (field, nulls) = (field.clone(), NullBufferBuilder::new(rows));
+    let field = field.clone();
+    let nulls = NullBufferBuilder::new(rows);
     Some(Box::new(List { field, element, elements, offsets: vec![0], nulls }))
 }
 

@@ -83,10 +83,12 @@ impl Read<Decimal128Type, [u8]> for AsDecimal {
 impl Read<Decimal256Type, [u8]> for AsWideDecimal {
     fn read(&self, bytes: &[u8]) -> Result<i256, Misfit> {
         let (negative, groups, weight) = split_number(bytes)?;
-        let (mut value, mut is_rounded) = (i256::ZERO, false);
+        let mut value = i256::ZERO;
+        let mut is_rounded = false;
         for (at, digits) in (0..).zip(groups).filter(|(_, digits)| **digits != [0, 0]) {
             // The group is worth 10^shift units.
-            let (digits, shift) = (group(*digits)?, (weight - at) * GROUP + self.scale);
+            let digits = group(*digits)?;
+            let shift = (weight - at) * GROUP + self.scale;
             let units = match usize::try_from(shift) {
                 Ok(shift) => {
                     let unit = *Decimal256Type::MAX_FOR_EACH_PRECISION.get(shift).ok_or(TOO_LARGE)? + i256::ONE;

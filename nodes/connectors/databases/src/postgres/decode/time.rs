@@ -60,7 +60,8 @@ impl Read<IntervalMonthDayNanoType, [u8]> for Interval {
         let bytes: [u8; 16] = exactly(bytes)?;
         let (micros, rest) = bytes.split_first_chunk::<8>().ok_or(Misfit::Malformed)?;
         let (days, months) = rest.split_first_chunk::<4>().ok_or(Misfit::Malformed)?;
-        let (micros, days) = (i64::from_be_bytes(*micros), i32::from_be_bytes(*days));
+        let micros = i64::from_be_bytes(*micros);
+        let days = i32::from_be_bytes(*days);
         let months = i32::from_be_bytes(exactly(months)?);
         if matches!((micros, days, months), (i64::MIN, i32::MIN, i32::MIN) | (i64::MAX, i32::MAX, i32::MAX)) {
             return Err(INFINITE);

@@ -127,7 +127,8 @@ async fn every_connection_counts_and_few_are_enough() {
 async fn a_limit_that_the_application_shares_is_waited_for() {
     let database = Database::create("account_shared", "UTF8", "ALTER ROLE account_shared CONNECTION LIMIT 4").await;
     let _application = join_all((0..3).map(|_| super::admin(&database.direct))).await;
-    let (source, basis) = (open(&database.direct).await, Basis::default());
+    let source = open(&database.direct).await;
+    let basis = Basis::default();
     source.ping().await.unwrap();
     for answer in join_all((0..4).map(|_| read(&source, "SELECT 'x'", &basis))).await {
         assert_eq!(answer.unwrap(), "x");

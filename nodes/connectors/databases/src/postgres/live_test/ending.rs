@@ -40,7 +40,8 @@ impl Fixture {
 async fn a_cancelled_query_stops_in_the_server() {
     let fixture = Fixture::with("cancel", "", &[("connections_max", "1")]).await;
     let sleeping = labelled(SLEEP, "cancel-me", DataType::Utf8);
-    let (token, connector) = (sleeping.cancel.clone(), fixture.connector.clone());
+    let token = sleeping.cancel.clone();
+    let connector = fixture.connector.clone();
     let running = tokio::spawn(async move { failure(&connector, sleeping).await });
     fixture.wait_until("cancel-me", true, Duration::from_secs(10)).await;
     token.cancel();

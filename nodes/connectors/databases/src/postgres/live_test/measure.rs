@@ -20,7 +20,8 @@ const TABLE: &str = "CREATE TABLE lineitem (l_orderkey int8 NOT NULL, l_partkey 
 async fn load(fixture: &Fixture, scale: f64) -> usize {
     let sink = fixture.admin.copy_in("COPY lineitem FROM STDIN (DELIMITER '|')").await.unwrap();
     let mut sink = std::pin::pin!(sink);
-    let (mut text, mut rows) = (String::new(), 0);
+    let mut text = String::new();
+    let mut rows = 0;
     for item in LineItemGenerator::new(scale, 1, 1).iter() {
         let start = text.len();
         write!(text, "{item}").unwrap();
@@ -76,11 +77,13 @@ async fn measure_lineitem() {
     let schema = fixture.connector.schema().await.unwrap().tables[0].columns.0.clone();
     let sql = format!("SELECT * FROM {}.lineitem", fixture.schema);
     for _ in 0..6 {
-        let (cpu, wall) = (cpu_seconds(), Instant::now());
+        let cpu = cpu_seconds();
+        let wall = Instant::now();
         let mut all = query(&sql, schema.clone());
         all.batch_rows = 8192;
         let mut stream = fixture.connector.query(all).await.unwrap();
-        let (mut seen, mut bytes) = (0, 0);
+        let mut seen = 0;
+        let mut bytes = 0;
         while let Some(batch) = stream.next().await {
             let batch = batch.unwrap();
             seen += batch.num_rows();

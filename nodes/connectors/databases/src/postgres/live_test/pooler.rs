@@ -59,7 +59,8 @@ async fn one_server_connection_is_enough_and_is_left_as_it_was() {
         ask(&client, "BEGIN").await;
         others.push(client);
     }
-    let (application, state) = (admin(&database.pooled).await, format!("SELECT pg_backend_pid(); {STATE}"));
+    let application = admin(&database.pooled).await;
+    let state = format!("SELECT pg_backend_pid(); {STATE}");
     let before = ask(&application, &state).await;
     let source = open(&database.pooled).await;
     let basis = plan_basis(&source).await;

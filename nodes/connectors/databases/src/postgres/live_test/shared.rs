@@ -62,7 +62,8 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn while_money_moves_between_two_tables_no_total_differs() {
     let mut fixture = Fixture::with("shared_money", SETUP, &[("connections_max", "1")]).await;
-    let (stop, schema) = (Arc::new(AtomicBool::new(false)), fixture.schema.clone());
+    let stop = Arc::new(AtomicBool::new(false));
+    let schema = fixture.schema.clone();
     let stopped = stop.clone();
     let moving = tokio::spawn(async move {
         let client = admin(&url()).await;

@@ -51,15 +51,19 @@ async fn the_same_content_has_the_same_name_and_goes_on_after_a_key() {
     let all: Vec<i64> = (1..=20_000).collect();
     let (ids, name, _) = fixture.ids("t", None).await;
     // Other sessions of this server may write at any time, which changes the name, so this is tried several times.
-    let (first, name) = (ids, name.expect("no name"));
+    let first = ids;
+    let name = name.expect("no name");
     assert_eq!(first, all);
-    let (mut went_on, mut tries) = (false, 0);
+    let mut went_on = false;
+    let mut tries = 0;
     let mut name = name;
     while !went_on && tries < 100 {
         let (ids, newer, after_key) = fixture.ids("t", Some((19_990, &name))).await;
         assert_eq!(after_key, newer.as_ref() == Some(&name));
         assert_eq!(ids, if after_key { &all[19_990..] } else { &all[..] });
-        (went_on, name, tries) = (after_key, newer.unwrap(), tries + 1);
+        went_on = after_key;
+        name = newer.unwrap();
+        tries += 1;
     }
     assert!(went_on, "never the same name twice in a row");
 }

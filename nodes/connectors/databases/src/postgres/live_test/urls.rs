@@ -93,12 +93,15 @@ async fn accounts_authenticate_as_the_url_says() {
 #[tokio::test]
 async fn the_first_suitable_host_that_answers_is_used() {
     const ROLE: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'standby' ELSE 'primary' END";
-    let (mut first, mut second) = (Server::create().await, Server::create().await);
+    let mut first = Server::create().await;
+    let mut second = Server::create().await;
     second.run_script("touch data/standby.signal");
     first.start("named");
     second.start("named");
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (primary, standby, silent) = (first.port, second.port, listener.local_addr().unwrap().port());
+    let primary = first.port;
+    let standby = second.port;
+    let silent = listener.local_addr().unwrap().port();
     let url = |a, b, more: &str| first.url(&format!("host=127.0.0.1,127.0.0.1&port={a},{b}&{more}"));
     for (a, b, kind, expected) in [
         (standby, primary, "any", Ok("standby")),
@@ -113,7 +116,8 @@ async fn the_first_suitable_host_that_answers_is_used() {
     ] {
         check_url(&url(a, b, &format!("target_session_attrs={kind}")), ROLE, expected).await;
     }
-    let (shuffled, mut seen) = (url(primary, standby, "load_balance_hosts=random"), BTreeSet::new());
+    let shuffled = url(primary, standby, "load_balance_hosts=random");
+    let mut seen = BTreeSet::new();
     while seen.len() < 2 {
         seen.insert(connect_and_read(&[("url", &shuffled)], ROLE).await.unwrap());
     }

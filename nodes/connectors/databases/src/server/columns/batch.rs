@@ -39,7 +39,8 @@ impl<V: ?Sized> BatchBuilder<V> {
         }
         let columns = schema.fields().iter().enumerate().map(|(index, field)| {
             column(index).ok_or_else(|| {
-                let (name, desired) = (field.name(), field.data_type());
+                let name = field.name();
+                let desired = field.data_type();
                 let message = format!("column `{name}` of type {} cannot be converted to {desired}", describe(index));
                 MeshError::new(ErrorCode::UnsupportedType, message)
             })
@@ -101,7 +102,8 @@ fn misfit_error(schema: &SchemaRef, index: usize, misfit: Misfit) -> MeshError {
             format!("column `{}` holds NULL, although it is NOT NULL", field.name()),
         ),
         Misfit::Range(what) => {
-            let (name, desired) = (field.name(), field.data_type());
+            let name = field.name();
+            let desired = field.data_type();
             let advice = match desired {
                 DataType::Date32 | DataType::Timestamp(..) => "leave its row out with a condition",
                 _ => "cast it to text in a `SELECT` or a view that reads only its table",

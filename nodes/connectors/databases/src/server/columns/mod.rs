@@ -19,7 +19,7 @@ pub(crate) use primitive::{Booleans, Primitive, Read};
 /// Why a value was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Misfit {
-    /// It violates the server's protocol.
+    /// The value violates the server's protocol.
     Malformed,
     /// NULL in a column that is NOT NULL.
     Null,

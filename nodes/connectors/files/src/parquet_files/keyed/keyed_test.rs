@@ -97,7 +97,8 @@ async fn the_cache_returns_the_rows_of_the_file_in_the_same_order() {
     let connector = folder.connect(&[]).await.unwrap();
     // Each case replaces the file that the one before has cached.
     for (seed, (column, keys)) in (0..).zip(cases) {
-        let (table, condition) = (table(seed), key_condition(&format!("\"{column}\""), &keys).unwrap());
+        let table = table(seed);
+        let condition = key_condition(&format!("\"{column}\""), &keys).unwrap();
         folder.file("t.parquet", written(&table, true));
         let first = read(&connector, &condition, None).await.unwrap();
         assert!(first.num_rows() > 0 && sorted(&first) == with_keys(&table, column, &keys), "{column}");
@@ -110,7 +111,8 @@ async fn the_cache_returns_the_rows_of_the_file_in_the_same_order() {
 
 #[tokio::test]
 async fn files_of_one_table_may_have_other_columns_in_another_order() {
-    let (folder, table) = (Folder::new(Format::Parquet), table(0));
+    let folder = Folder::new(Format::Parquet);
+    let table = table(0);
     for (name, columns) in [("a", &[0, 1][..]), ("b", &[1, 0]), ("c", &[0])] {
         folder.file(&format!("{name}.parquet"), written(&table.project(columns).unwrap(), true));
     }
@@ -155,7 +157,8 @@ async fn row_groups_and_pages_without_a_key_are_not_read() {
 
 #[tokio::test]
 async fn parts_have_each_row_once_and_are_refused_for_other_files() {
-    let (folder, table) = (Folder::new(Format::Parquet), table(0));
+    let folder = Folder::new(Format::Parquet);
+    let table = table(0);
     folder.file("a.parquet", written(&table.slice(0, 25_000), false));
     folder.file("b.parquet", written(&table.slice(25_000, 35_000), false));
     let connector = folder.connect(&[("table", "t")]).await.unwrap();

@@ -5,7 +5,7 @@
 //! searched again, in the form of `packed`, from which single rows can be taken. `scan` puts these together.
 //!
 //! INVARIANT: a partition returns all its rows that meet the conditions, in the order of the files, whatever is cached.
-//! It may return others too: DataFusion checks each row again.
+//! A partition may return other rows too: DataFusion checks each row again.
 
 mod cache;
 #[cfg(test)]
@@ -107,7 +107,8 @@ impl ExecutionPlan for KeyedScanExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let (scan, files) = (self.scan.clone(), self.files.get(partition).cloned().unwrap_or_default());
+        let scan = self.scan.clone();
+        let files = self.files.get(partition).cloned().unwrap_or_default();
         let rows = stream::iter(files).then(move |file| scan.clone().read(file, context.clone())).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }

@@ -52,7 +52,8 @@ pub(super) async fn prune(
 
 /// From each least to its greatest value; all numbers where one of them is not known.
 fn ranges(least: &ArrayRef, greatest: &ArrayRef) -> Result<Vec<RangeInclusive<i64>>> {
-    let (least, greatest) = (cast(least, &DataType::Int64)?, cast(greatest, &DataType::Int64)?);
+    let least = cast(least, &DataType::Int64)?;
+    let greatest = cast(greatest, &DataType::Int64)?;
     let pairs = least.as_primitive::<Int64Type>().iter().zip(greatest.as_primitive::<Int64Type>());
     let range = |pair| match pair {
         (Some(least), Some(greatest)) if least <= greatest => least..=greatest,
@@ -68,7 +69,9 @@ fn pages(
     group: usize,
     keys: &SearchedKeys,
 ) -> Option<RowSelection> {
-    let (bounds, offsets, chunk) = (footer.column_index()?, footer.offset_index()?, column.parquet_column_index()?);
+    let bounds = footer.column_index()?;
+    let offsets = footer.offset_index()?;
+    let chunk = column.parquet_column_index()?;
     bounds.get(group)?.get(chunk)?;
     offsets.get(group)?.get(chunk)?.page_locations().first()?;
     let groups = [group];

@@ -51,9 +51,9 @@ type Batches = BoxStream<'static, Result<RecordBatch>>;
 /// What is read of each file.
 #[derive(Debug)]
 pub(crate) struct KeyedScan {
-    /// Of the rows that it returns.
+    /// The schema of the rows that the scan returns.
     pub(super) schema: SchemaRef,
-    /// Their columns, by position in `table`.
+    /// The returned columns, by position in `table`.
     pub(super) columns: Vec<usize>,
     table: SchemaRef,
     /// By position in `schema`; at least one.
@@ -225,10 +225,14 @@ impl OpenFile {
         let mut access = ParquetAccessPlan::new_none(self.access.len());
         access.scan(group);
         let mut batches = self.decode(access, vec![column], None, BLOCK_ROWS).ok()?;
-        let (mut blocks, mut left) = (Vec::new(), self.footer.row_group(group).num_rows() as usize);
+        let mut blocks = Vec::new();
+        let mut left = self.footer.row_group(group).num_rows() as usize;
         while let Some(batch) = batches.try_next().await.ok()? {
             // The blocks of all columns must have the same rows.
-            let block = Block::of(batch.column(0)).filter(|_| batch.num_rows() == left.min(BLOCK_ROWS))?;
+            if batch.num_rows() != left.min(BLOCK_ROWS) {
+                return None;
+            }
+            let block = Block::of(batch.column(0))?;
             charged.try_grow(block.bytes()).ok()?;
             blocks.push(block);
             left -= batch.num_rows();
