@@ -27,7 +27,7 @@ use greylag_ports::{
     edge::{Connector, ConnectorFactory, Receiver, Secrets},
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, MeshId, Result,
+    MeshError, MeshId, Result,
     state::{SourceSpec, Trigger},
 };
 
@@ -136,13 +136,13 @@ impl ConnectorFactory for Connectors {
 
 fn unknown_kind(spec: &SourceSpec) -> MeshError {
     let message = format!("connector `{}` is not known{}", spec.kind, did_you_mean(&spec.kind, &KINDS));
-    MeshError::new(ErrorCode::InvalidResource, message).of_source(spec.name.clone())
+    MeshError::invalid_resource(message).of_source(spec.name.clone())
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use greylag_protocol::SourceName;
+    use greylag_protocol::{ErrorCode, SourceName};
 
     use super::*;
 

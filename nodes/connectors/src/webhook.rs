@@ -33,15 +33,21 @@ pub(crate) struct Webhook {
 
 impl Webhook {
     pub(crate) async fn open(trigger: &Trigger, secret: &str, permissions: Sources, egress: &Egress) -> Result<Self> {
-        let refuse = |why: &str| MeshError::new(ErrorCode::InvalidResource, why);
         let is_plain = |url: &Url| ["http", "https"].contains(&url.scheme()) && !url.authority().contains('@');
         let url = Url::parse(&trigger.url).ok().filter(is_plain);
-        let url = url.ok_or_else(|| refuse("`url` must be like `https://host/path`, without credentials"))?;
-        check_encryption("url", &url, permissions)
-            .map_err(|_| refuse("`url` has no TLS: use `https://`, or set `sources.allow_http` on the coordinators"))?;
+        let url = url.ok_or_else(|| {
+            MeshError::invalid_resource("`url` must be like `https://host/path`, without credentials")
+        })?;
+        check_encryption("url", &url, permissions).map_err(|_| {
+            MeshError::invalid_resource(
+                "`url` has no TLS: use `https://`, or set `sources.allow_http` on the coordinators",
+            )
+        })?;
         let key = BASE64_STANDARD.decode(secret.trim().trim_start_matches("whsec_")).ok();
         let key = key.filter(|key| key.len() >= KEY_BYTES_MIN);
-        let key = key.ok_or_else(|| refuse(&format!("`secret` must name at least {KEY_BYTES_MIN} bytes in Base64")))?;
+        let key = key.ok_or_else(|| {
+            MeshError::invalid_resource(format!("`secret` must name at least {KEY_BYTES_MIN} bytes in Base64"))
+        })?;
         let origin = Origin::open(url, trigger.tls_ca.as_deref().map(Path::new), egress).await?;
         Ok(Self { origin, key: hmac::Key::new(hmac::HMAC_SHA256, &key) })
     }

@@ -6,6 +6,7 @@
 //! A value that does not fit its declared type is GL3011, as in any other column.
 
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, TimeUnit};
+use greylag_protocol::name::quote_identifier;
 
 use crate::options::did_you_mean;
 
@@ -68,7 +69,7 @@ impl DeclaredTypes {
 pub fn write_declaration(table: &str, column: &str, type_name: &str) -> String {
     let write = |text: &str| match name(text) {
         Ok((bare, _)) if bare == text => bare,
-        _ => format!("\"{}\"", text.replace('"', "\"\"")),
+        _ => quote_identifier(text),
     };
     format!("{}.{}={type_name}", write(table), write(column))
 }

@@ -6,7 +6,7 @@
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use greylag_config::{Egress, Sources};
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use reqwest::{
     Client,
     dns::{Addrs, Name, Resolve, Resolving},
@@ -52,8 +52,8 @@ impl Origin {
     /// Only connects: a request would count against the server's rate limit.
     pub async fn ping(&self) -> Result<()> {
         match timeout(CONNECT_MAX, TcpStream::connect(&*self.list_addresses().await?)).await {
-            Ok(connected) => connected.map(drop).map_err(|error| report_unreachable(error.to_string())),
-            Err(_) => Err(report_unreachable(format!("no connection within {} s", CONNECT_MAX.as_secs()))),
+            Ok(connected) => connected.map(drop).map_err(|error| MeshError::source_unreachable(error.to_string())),
+            Err(_) => Err(MeshError::source_unreachable(format!("no connection within {} s", CONNECT_MAX.as_secs()))),
         }
     }
 
@@ -74,11 +74,12 @@ impl Resolve for CheckedResolver {
 
 async fn resolve_allowed(egress: &Egress, host: &str, port: u16) -> Result<Vec<SocketAddr>> {
     let found = tokio::net::lookup_host((host, port)).await;
-    let found = found.map_err(|error| report_unreachable(format!("`{host}` cannot be resolved: {error}")))?;
+    let found =
+        found.map_err(|error| MeshError::source_unreachable(format!("`{host}` cannot be resolved: {error}")))?;
     let allowed: Vec<SocketAddr> = found.filter(|address| egress.allows(host, address.ip())).collect();
     if allowed.is_empty() {
         let message = format!("the node may not call `{host}`; add it to `egress.allow` in the node's configuration");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     Ok(allowed)
 }
@@ -96,16 +97,12 @@ pub fn check_encryption(key: &str, url: &Url, permissions: Sources) -> Result<()
 /// Without the URL, which may contain a key.
 pub fn translate_request_error(error: reqwest::Error) -> MeshError {
     let error = error.without_url();
-    find_cause(&error).unwrap_or_else(|| report_unreachable(write_root(&error)))
+    find_cause(&error).unwrap_or_else(|| MeshError::source_unreachable(write_root(&error)))
 }
 
 /// The innermost cause.
 pub fn write_root(error: &(dyn std::error::Error + 'static)) -> String {
     list_causes(error).last().map(ToString::to_string).unwrap_or_default()
-}
-
-pub fn report_unreachable(message: String) -> MeshError {
-    MeshError::new(ErrorCode::SourceUnreachable, message)
 }
 
 /// GL6002 if the address has no TLS, and the node's configuration does not allow that.
@@ -114,5 +111,5 @@ pub fn check_transport(key: &str, address: &str, permissions: Sources) -> Result
         return Ok(());
     }
     let message = format!("option `{key}` has no TLS: use `https://`, or set `sources.allow_http` on the edge's node");
-    Err(MeshError::new(ErrorCode::InvalidResource, message))
+    Err(MeshError::invalid_resource(message))
 }

@@ -6,6 +6,7 @@
 
 use arrow::datatypes::TimeUnit;
 use chrono::NaiveDate;
+use greylag_protocol::duration::DAY_SECONDS;
 
 /// Number of significant decimal digits that a binary double always preserves.
 pub const DOUBLE_DIGITS: u8 = 15;
@@ -22,7 +23,7 @@ pub fn date(text: &[u8]) -> Option<i32> {
 /// zone means UTC. Fraction digits that the unit cannot hold must be zero.
 pub fn timestamp(text: &[u8], unit: TimeUnit) -> Option<i64> {
     let (day, rest) = text.split_at_checked(10)?;
-    let mut seconds = i64::from(date(day)?) * 86_400;
+    let mut seconds = i64::from(date(day)?) * DAY_SECONDS;
     let (mut fraction, digits_kept): (i64, u32) = match unit {
         TimeUnit::Second => (0, 0),
         TimeUnit::Millisecond => (0, 3),

@@ -8,7 +8,7 @@ use std::{fmt::Display, ops::RangeInclusive, str::FromStr};
 use greylag_config::nearest;
 use greylag_ports::edge::Options;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName,
+    MeshError, Result, SourceName,
     duration::{DURATION_FORM, parse_duration},
     state::{CACHE_TTL, JOIN_KEYS, SourceSpec},
 };
@@ -28,7 +28,7 @@ impl<'a> OptionReader<'a> {
             if !known.contains(&key.as_str()) && key != JOIN_KEYS && key != CACHE_TTL {
                 let message =
                     format!("option `{key}` is not known to kind `{}`{}", spec.kind, did_you_mean(key, known));
-                return Err(MeshError::new(ErrorCode::InvalidResource, message).of_source(spec.name.clone()));
+                return Err(MeshError::invalid_resource(message).of_source(spec.name.clone()));
             }
         }
         let reader = Self { source: &spec.name, options };
@@ -104,7 +104,7 @@ impl<'a> OptionReader<'a> {
 
     /// GL6002 about this source.
     pub fn invalid(&self, message: impl Into<String>) -> MeshError {
-        MeshError::new(ErrorCode::InvalidResource, message).of_source(self.source.clone())
+        MeshError::invalid_resource(message).of_source(self.source.clone())
     }
 }
 
@@ -119,6 +119,8 @@ pub fn did_you_mean(word: &str, known: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use greylag_protocol::ErrorCode;
+
     use super::*;
 
     fn spec(options: &[(&str, &str)]) -> SourceSpec {

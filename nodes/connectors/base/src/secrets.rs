@@ -7,7 +7,7 @@
 use std::{fs::File, io::Read};
 
 use greylag_ports::edge::{Options, SECRET_OPTIONS, Secrets};
-use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
+use greylag_protocol::{MeshError, Result, state::SourceSpec};
 
 /// Largest file that a reference may name, bytes.
 const SECRET_BYTES_MAX: u64 = 64 << 10;
@@ -24,7 +24,7 @@ impl Secrets for NodeSecrets {
                     std::env::VarError::NotPresent => "is not set",
                     std::env::VarError::NotUnicode(_) => "is not valid UTF-8",
                 };
-                invalid(format!("environment variable `{name}` {what} on this node"))
+                MeshError::invalid_resource(format!("environment variable `{name}` {what} on this node"))
             }),
             Reference::File(path) => read_secret(path),
         }
@@ -52,24 +52,24 @@ impl<'a> Reference<'a> {
         {
             return Ok(Self::File(path));
         }
-        Err(invalid("a credential must be a reference, `env:NAME` or `file:/path`, not the value itself"))
+        Err(MeshError::invalid_resource(
+            "a credential must be a reference, `env:NAME` or `file:/path`, not the value itself",
+        ))
     }
 }
 
 fn read_secret(path: &str) -> Result<String> {
     let mut text = String::new();
-    File::open(path)
-        .and_then(|file| file.take(SECRET_BYTES_MAX + 1).read_to_string(&mut text))
-        .map_err(|error| invalid(format!("credential file `{path}` cannot be read: {}", error.kind())))?;
+    File::open(path).and_then(|file| file.take(SECRET_BYTES_MAX + 1).read_to_string(&mut text)).map_err(|error| {
+        MeshError::invalid_resource(format!("credential file `{path}` cannot be read: {}", error.kind()))
+    })?;
     if text.len() as u64 > SECRET_BYTES_MAX {
-        return Err(invalid(format!("credential file `{path}` is larger than {SECRET_BYTES_MAX} bytes")));
+        return Err(MeshError::invalid_resource(format!(
+            "credential file `{path}` is larger than {SECRET_BYTES_MAX} bytes"
+        )));
     }
     let line = text.strip_suffix('\n').unwrap_or(&text);
     Ok(line.strip_suffix('\r').unwrap_or(line).to_owned())
-}
-
-fn invalid(message: impl Into<String>) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, message)
 }
 
 /// Refuses (GL6002) a source that holds a credential in plain text.
@@ -114,7 +114,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::io::Write;
 
-    use greylag_protocol::SourceName;
+    use greylag_protocol::{ErrorCode, SourceName};
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::{error::Error, io};
 
 use arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
-use greylag_connectors_base::errors::{find_cause, list_causes, refused, shortened};
+use greylag_connectors_base::errors::{find_cause, list_causes, shortened};
 use greylag_protocol::{ErrorCode, MeshError};
 
 use crate::store::translate_store_error;
@@ -18,7 +18,7 @@ pub(crate) fn external(error: MeshError) -> DataFusionError {
 
 /// Translates the error of a reader that decompresses. The store's own errors are wrapped, so all others mean damage.
 pub(crate) fn translate_io_error(name: &str, error: &io::Error) -> MeshError {
-    find_cause(error).unwrap_or_else(|| refused(format!("`{name}` is damaged or cut short: {error}")))
+    find_cause(error).unwrap_or_else(|| MeshError::source_refused(format!("`{name}` is damaged or cut short: {error}")))
 }
 
 pub(crate) fn fault(error: DataFusionError) -> MeshError {
@@ -28,30 +28,30 @@ pub(crate) fn fault(error: DataFusionError) -> MeshError {
     let root = error.find_root();
     match root {
         DataFusionError::External(_) => other(root),
-        DataFusionError::ParquetError(_) => refused(DAMAGED_PAGE),
+        DataFusionError::ParquetError(_) => MeshError::source_refused(DAMAGED_PAGE),
         DataFusionError::ArrowError(arrow, _) => in_arrow(arrow),
         DataFusionError::IoError(error) => {
-            MeshError::new(ErrorCode::SourceUnreachable, format!("a file cannot be read: {}", error.kind()))
+            MeshError::source_unreachable(format!("a file cannot be read: {}", error.kind()))
         }
         DataFusionError::ResourcesExhausted(message) => MeshError::new(ErrorCode::Memory, shortened(message)),
         DataFusionError::Execution(_) | DataFusionError::ExecutionJoin(_) => other(root),
         DataFusionError::Internal(message) => MeshError::internal(shortened(message)),
         // These messages contain only names of tables, columns and functions, and parts of the statement.
-        said => MeshError::new(ErrorCode::SourceRefused, shortened(&said.to_string())),
+        said => MeshError::source_refused(shortened(&said.to_string())),
     }
 }
 
 fn in_arrow(error: &ArrowError) -> MeshError {
     match error {
         ArrowError::IoError(_, error) => {
-            MeshError::new(ErrorCode::SourceUnreachable, format!("a file cannot be read: {}", error.kind()))
+            MeshError::source_unreachable(format!("a file cannot be read: {}", error.kind()))
         }
         ArrowError::MemoryError(message) => MeshError::new(ErrorCode::Memory, shortened(message)),
         ArrowError::OffsetOverflowError(bytes) => {
             let message = format!("the text in one batch takes {bytes} bytes; a column holds at most 2 GiB");
             MeshError::new(ErrorCode::Memory, message)
         }
-        ArrowError::ParquetError(_) => refused(DAMAGED_PAGE),
+        ArrowError::ParquetError(_) => MeshError::source_refused(DAMAGED_PAGE),
         error => {
             tracing::debug!(%error, "a sub-query over files failed");
             MeshError::new(ErrorCode::Execution, "a value could not be computed")
@@ -75,10 +75,9 @@ pub(crate) fn translate_lake_error(table: &str, error: &(dyn Error + 'static)) -
         list_causes(error)
             .find_map(|cause| cause.downcast_ref::<iceberg_reqwest::Error>())
             .filter(|cause| !cause.is_decode())?;
-        Some(MeshError::new(ErrorCode::SourceUnreachable, format!("`{table}`: the catalog does not answer")))
+        Some(MeshError::source_unreachable(format!("`{table}`: the catalog does not answer")))
     };
-    find_cause(error)
-        .or_else(of_store)
-        .or_else(of_network)
-        .unwrap_or_else(|| refused(shortened(&format!("`{table}` cannot be read: {error}").replace("\n- ", " "))))
+    find_cause(error).or_else(of_store).or_else(of_network).unwrap_or_else(|| {
+        MeshError::source_refused(shortened(&format!("`{table}` cannot be read: {error}").replace("\n- ", " ")))
+    })
 }

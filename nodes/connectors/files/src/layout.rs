@@ -11,7 +11,6 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use greylag_connectors_base::errors::refused;
 use greylag_protocol::{
     MeshError,
     versions::{FileRow, FileStatus},
@@ -140,7 +139,9 @@ fn classify(place: &Place, settings: &Settings, entry: &Entry, is_open: bool) ->
 /// Only its log says which of its files still count.
 pub(crate) fn refuse_part_of_lake(format: Format, folder: &str) -> MeshError {
     let format = if format == Format::Delta { "Delta" } else { "Iceberg" };
-    refused(format!("`path` names a part of the {format} table `{folder}`, with deleted rows: name that folder"))
+    MeshError::source_refused(format!(
+        "`path` names a part of the {format} table `{folder}`, with deleted rows: name that folder"
+    ))
 }
 
 impl Layout {
@@ -159,7 +160,7 @@ impl Layout {
             (_, fault @ Content::Fault(_)) => known.content = fault,
             _ => {
                 let message = format!("both `{}` and `{}` would be the table `{}`", known.first, new.first, key.1);
-                known.content = Content::Fault(refused(format!("{message}; see option `ignore`")));
+                known.content = Content::Fault(MeshError::source_refused(format!("{message}; see option `ignore`")));
             }
         }
         if !is_same {

@@ -18,8 +18,8 @@ use datafusion::{
     logical_expr::Expr,
     physical_expr::create_physical_expr,
 };
-use greylag_connectors_base::{conversion::convert, errors::refused};
-use greylag_protocol::Result;
+use greylag_connectors_base::conversion::convert;
+use greylag_protocol::{MeshError, Result};
 use percent_encoding::percent_decode_str;
 
 use crate::layout::Member;
@@ -67,7 +67,10 @@ impl Partitions {
                 let at = keys.iter().position(|known| known.eq_ignore_ascii_case(&key)).unwrap_or(keys.len());
                 let constant = if stores(summary, &key) { None } else { Some(value) };
                 if pairs.insert(at, constant).is_some() {
-                    return Err(refused(format!("`{}` has the partition key `{key}` twice", file.facts.name)));
+                    return Err(MeshError::source_refused(format!(
+                        "`{}` has the partition key `{key}` twice",
+                        file.facts.name
+                    )));
                 }
                 keys.extend((at == keys.len()).then(|| key.clone()));
                 written.insert((at, key));
@@ -87,8 +90,9 @@ impl Partitions {
                 }
                 None => type_values(key, &texts),
             };
-            let values =
-                values.ok_or_else(|| refused(format!("a folder `{key}=..` of `{table}` does not fit its type")))?;
+            let values = values.ok_or_else(|| {
+                MeshError::source_refused(format!("a folder `{key}=..` of `{table}` does not fit its type"))
+            })?;
             for (row, (partition, value)) in distinct.values().zip(&known).enumerate() {
                 let is_known = value.is_some() || column.is_none();
                 let constant = if is_known { ScalarValue::try_from_array(&values, row).ok() } else { None };

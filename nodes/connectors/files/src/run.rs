@@ -21,7 +21,6 @@ use datafusion::{
     physical_plan::{ExecutionPlan, ExecutionPlanProperties},
 };
 use futures::{Stream, StreamExt};
-use greylag_connectors_base::errors::refused;
 use greylag_engine::{QueryMemory, session::files::SubquerySession, stop::stoppable};
 use greylag_ports::{
     edge::{Basis, ConnectorQuery},
@@ -186,7 +185,7 @@ fn casts(plan: &Arc<dyn ExecutionPlan>, desired: &SchemaRef) -> Result<Vec<bool>
     if given.fields().len() != desired.fields().len() {
         let have = given.fields().len();
         let want = desired.fields().len();
-        return Err(refused(format!("the sub-query gives {have} columns where {want} are expected")));
+        return Err(MeshError::source_refused(format!("the sub-query gives {have} columns where {want} are expected")));
     }
     let pairs = given.fields().iter().zip(desired.fields());
     pairs
@@ -276,7 +275,10 @@ impl Reader {
 
     fn explain(&self, error: MeshError) -> MeshError {
         if error.message == DAMAGED_PAGE {
-            return refused(format!("{DAMAGED_PAGE}: `{}`", self.last_read.list_names().join("` or `")));
+            return MeshError::source_refused(format!(
+                "{DAMAGED_PAGE}: `{}`",
+                self.last_read.list_names().join("` or `")
+            ));
         }
         if error.code != ErrorCode::SnapshotLost {
             return error;

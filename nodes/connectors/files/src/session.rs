@@ -14,7 +14,6 @@ use datafusion::{
     execution::{SessionState, context::SQLOptions},
     logical_expr::LogicalPlan,
 };
-use greylag_connectors_base::errors::refused;
 use greylag_engine::{
     NodeMemory,
     session::files::{FilesConfig, for_files},
@@ -163,7 +162,7 @@ impl TableSession {
             if let LogicalPlan::TableScan(scan) = node
                 && self.find_table(&scan.table_name).is_none()
             {
-                unknown = Some(refused(format!("table `{}` is not known", scan.table_name.table())));
+                unknown = Some(MeshError::source_refused(format!("table `{}` is not known", scan.table_name.table())));
             }
             Ok(TreeNodeRecursion::Continue)
         })

@@ -63,7 +63,7 @@ impl Source {
         let settings = Settings::parse(spec, &options)?;
         if settings.retention.is_some() && !permissions.allow_writes {
             let message = "`writable: true` needs `sources.allow_writes` on the edge's node";
-            return Err(MeshError::new(ErrorCode::InvalidResource, message));
+            return Err(MeshError::invalid_resource(message));
         }
         let store = Store::new(&settings.store, permissions)?;
         let context = Arc::new(Context { settings, store, memory, footers: Default::default() });

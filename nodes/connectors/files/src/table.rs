@@ -7,10 +7,9 @@ use std::sync::{
 
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
-use greylag_connectors_base::errors::refused;
 use greylag_ports::logical_type::{LogicalType, Rules};
 use greylag_protocol::{
-    Result,
+    MeshError, Result,
     schema::{NativeColumn, RowGroups, TableSchema, WireSchema},
     versions::{AMBIGUOUS_TEXT, AsOf, Pin},
 };
@@ -169,6 +168,6 @@ pub(crate) fn find_moment(as_of: &AsOf) -> Result<Option<i64>> {
         AsOf::Version(_) | AsOf::Reference(_) => Ok(None),
         AsOf::UnixMs(ms) if *ms <= now_ms => Ok(Some(*ms)),
         AsOf::AgoMs(ms @ 0..) => Ok(Some(now_ms - ms)),
-        AsOf::UnixMs(_) | AsOf::AgoMs(_) => Err(refused("the time after AS OF lies in the future")),
+        AsOf::UnixMs(_) | AsOf::AgoMs(_) => Err(MeshError::source_refused("the time after AS OF lies in the future")),
     }
 }

@@ -5,7 +5,7 @@ mod verifier;
 
 use std::{path::Path, sync::Arc};
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use rustls::{
     ClientConfig, RootCertStore, SupportedProtocolVersion,
     crypto::{CryptoProvider, ring},
@@ -97,5 +97,5 @@ fn read_certificates(kind: &str, path: &Path) -> Result<Vec<CertificateDer<'stat
 }
 
 fn refuse_file(kind: &str, path: &Path, what: &str) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, format!("the {kind} file `{}` {what}", path.display()))
+    MeshError::invalid_resource(format!("the {kind} file `{}` {what}", path.display()))
 }

@@ -170,7 +170,7 @@ impl Driver {
         let message = self.redact(&message);
         tracing::debug!(message, "a statement of an ADBC driver failed");
         let hidden = "the statement failed; the driver's message may quote a row, so the edge logs it at level `debug`";
-        MeshError::new(ErrorCode::SourceRefused, if is_about_text { &message } else { hidden })
+        MeshError::source_refused(if is_about_text { &message } else { hidden })
     }
 
     fn redact(&self, message: &str) -> String {
@@ -207,8 +207,6 @@ impl Session {
     }
 
     pub(super) fn ping(&mut self) -> Result<()> {
-        self.read_all("SELECT 1")
-            .map(drop)
-            .map_err(|_| MeshError::new(ErrorCode::SourceUnreachable, "the connection was lost"))
+        self.read_all("SELECT 1").map(drop).map_err(|_| MeshError::source_unreachable("the connection was lost"))
     }
 }

@@ -33,8 +33,7 @@ pub(super) fn is_driver(config: &AdbcDriver) -> bool {
 }
 
 pub(super) fn identify_file(path: &Path) -> Result<FileIdentity> {
-    let missing =
-        |error| MeshError::new(ErrorCode::SourceUnreachable, format!("`{}` cannot be read: {error}", path.display()));
+    let missing = |error| MeshError::source_unreachable(format!("`{}` cannot be read: {error}", path.display()));
     path.metadata().map(|file| (file.dev(), file.ino())).map_err(missing)
 }
 

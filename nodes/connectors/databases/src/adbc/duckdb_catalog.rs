@@ -7,6 +7,7 @@ use arrow::datatypes::{DataType, Field, SchemaRef};
 use greylag_ports::logical_type::{LogicalType, Rules};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    name::quote_identifier,
     schema::{NativeColumn, TableSchema},
 };
 
@@ -16,7 +17,7 @@ use crate::{
     server::comment,
     standard::{
         catalog::{TablePlace, assemble_table, describe_column, read_texts},
-        sql::{enquote, unquote},
+        sql::unquote,
     },
 };
 
@@ -101,7 +102,7 @@ pub(super) fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>>
 }
 
 fn read_columns(session: &mut Session, place: &TablePlace) -> Result<(SchemaRef, Vec<[String; 3]>)> {
-    let table = format!("{}.{}", enquote(&place.schema, '"'), enquote(&place.name, '"'));
+    let table = format!("{}.{}", quote_identifier(&place.schema), quote_identifier(&place.name));
     let fields = session.prepare(&format!("SELECT * FROM {table} LIMIT 0"))?.execute().map(|rows| rows.schema());
     Ok((fields.map_err(|error| session.driver.translate(error))?, read_rows(session, &format!("DESCRIBE {table}"))?))
 }

@@ -9,10 +9,9 @@ use arrow::{
 };
 use arrow_flight::sql::{CommandGetSqlInfo, CommandGetTables, CommandStatementQuery, ProstMessageExt, SqlInfo};
 use futures::TryStreamExt;
-use greylag_connectors_base::errors::refused;
 use greylag_ports::logical_type::{LogicalType, Rules};
 use greylag_protocol::{
-    ErrorCode, Result,
+    ErrorCode, MeshError, Result,
     postgres::marked,
     row_bytes::batch_bytes,
     schema::{LOGICAL_TYPE_MARK, NativeColumn, SourceSchema},
@@ -134,7 +133,7 @@ async fn read_listing(client: &Arc<Client>, command: impl ProstMessageExt) -> Re
     while let Some(batch) = rows.try_next().await? {
         bytes += batch_bytes(&batch).max(1024);
         if bytes > LISTING_BYTES_MAX {
-            return Err(refused(format!("its list of tables is over {LISTING_BYTES_MAX} bytes")));
+            return Err(MeshError::source_refused(format!("its list of tables is over {LISTING_BYTES_MAX} bytes")));
         }
         batches.push(batch);
     }

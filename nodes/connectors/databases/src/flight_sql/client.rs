@@ -12,8 +12,8 @@ use arrow_flight::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures::{StreamExt, TryStreamExt, stream};
 use greylag_connectors_base::{
-    egress::{CONNECT_MAX, report_unreachable, write_root},
-    errors::{find_cause, refused},
+    egress::{CONNECT_MAX, write_root},
+    errors::find_cause,
     options::OptionReader,
     secrets::reread_files,
     threads::get_io_runtime,
@@ -127,7 +127,7 @@ impl Client {
         });
         let explain = move |error| match error {
             FlightError::Tonic(status) => self.translate(&status),
-            error => refused(
+            error => MeshError::source_refused(
                 find_cause(&error).map_or_else(|| "its result is not valid Arrow".to_owned(), |own| own.message),
             ),
         };
@@ -150,7 +150,7 @@ impl Client {
         };
         headers.insert(
             AUTHORIZATION,
-            credential.parse().map_err(|_| refused("option `token` contains a control character"))?,
+            credential.parse().map_err(|_| MeshError::source_refused("option `token` contains a control character"))?,
         );
         if options.contains_key("token") {
             return Ok(headers);
@@ -173,7 +173,7 @@ impl Client {
     /// Only messages about the call itself are passed on: others may quote a row.
     fn translate(&self, status: &Status) -> MeshError {
         if std::error::Error::source(status).is_some() {
-            return report_unreachable(write_root(status));
+            return MeshError::source_unreachable(write_root(status));
         }
         let options = reread_files(&self.spec, self.options.clone()).unwrap_or_else(|_| self.options.clone());
         let message = redact_message(status.message(), &options);
@@ -189,7 +189,7 @@ impl Client {
             (_, Code::Unimplemented) => ErrorCode::Unsupported,
             (_, Code::Unauthenticated | Code::PermissionDenied | Code::NotFound) => ErrorCode::SourceRefused,
             (_, other) => {
-                return refused(format!(
+                return MeshError::source_refused(format!(
                     "the server answers `{other:?}`; its message may quote a row, so the edge logs it at level `debug`"
                 ));
             }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use arrow::datatypes::{DataType, Field, Schema};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName,
+    MeshError, Result, SourceName,
     schema::{Dialect, ForeignKey, NativeColumn, SourceSchema, TableSchema},
 };
 use mysql_async::Row;
@@ -105,7 +105,7 @@ async fn check_schemas(session: &mut Session, schemas: &[String], names: &str) -
     let found = session.rows(&sql).await?;
     if let Some(missing) = schemas.iter().find(|name| !found.iter().any(|row| text(row, 0) == name.as_str())) {
         let message = format!("option `schemas`: the server has no database `{missing}` that the account may use");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     Ok(())
 }

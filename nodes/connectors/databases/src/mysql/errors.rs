@@ -56,31 +56,31 @@ pub(super) fn to_mesh(error: &Error) -> MeshError {
         Error::Io(IoError::Io(error)) if error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) => {
             let advice =
                 "option `tls_ca` names the server's CA, and `tls: verify-ca` accepts its certificate for any host";
-            MeshError::new(ErrorCode::SourceRefused, format!("TLS: {error}; {advice}"))
+            MeshError::source_refused(format!("TLS: {error}; {advice}"))
         }
         Error::Io(IoError::Io(error)) => lost(&format!("the connection failed: {error}")),
         // Not transient: the certificate would be refused again.
-        Error::Io(IoError::Tls(error)) => MeshError::new(ErrorCode::SourceRefused, format!("TLS: {error}")),
+        Error::Io(IoError::Tls(error)) => MeshError::source_refused(format!("TLS: {error}")),
         Error::Driver(DriverError::ConnectionClosed) => lost("the server closed the connection"),
         Error::Driver(DriverError::NoClientSslFlagFromServer) => {
-            MeshError::new(ErrorCode::SourceRefused, "the server does not offer TLS; see option `tls`")
+            MeshError::source_refused("the server does not offer TLS; see option `tls`")
         }
         Error::Driver(DriverError::MixedParams | DriverError::StmtParamsMismatch { .. } | DriverError::Params(_)) => {
-            MeshError::new(ErrorCode::SourceRefused, "the sub-query contains placeholders")
+            MeshError::source_refused("the sub-query contains placeholders")
         }
         Error::Driver(DriverError::UnknownAuthPlugin { .. } | DriverError::MysqlOldPasswordDisabled) => {
             let message = "the server requires an unsupported authentication method; \
                 use an account with caching_sha2_password or mysql_native_password";
-            MeshError::new(ErrorCode::SourceRefused, message)
+            MeshError::source_refused(message)
         }
         Error::Driver(DriverError::CleartextPluginDisabled) => {
             let message =
                 "the server asks for the password in clear text; allow it with `enable-cleartext-plugin` in the URL";
-            MeshError::new(ErrorCode::SourceRefused, message)
+            MeshError::source_refused(message)
         }
         // The driver's other messages may quote packets, so they are dropped.
         Error::Driver(_) | Error::Other(_) => lost("the server violated the MySQL protocol"),
-        Error::Url(_) => MeshError::new(ErrorCode::InvalidResource, "option `url` is not a MySQL URL"),
+        Error::Url(_) => MeshError::invalid_resource("option `url` is not a MySQL URL"),
     }
 }
 
@@ -111,7 +111,7 @@ fn server(error: &ServerError) -> MeshError {
 }
 
 fn lost(message: &str) -> MeshError {
-    MeshError::new(ErrorCode::SourceUnreachable, message)
+    MeshError::source_unreachable(message)
 }
 
 fn is_too_large(error: &std::io::Error) -> bool {

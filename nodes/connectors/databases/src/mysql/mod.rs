@@ -81,7 +81,7 @@ impl MySqlConnector {
             (false, Some(database)) => vec![database.clone()],
             (false, None) => {
                 let message = "option `url` names no database, and option `schemas` is missing";
-                return Err(MeshError::new(ErrorCode::InvalidResource, message));
+                return Err(MeshError::invalid_resource(message));
             }
         };
         Ok(Self {

@@ -59,7 +59,7 @@ impl Session {
             Err(error) if error.code == ErrorCode::SourceRefused && conn.server_version() < oldest => {
                 let (major, minor, patch) = oldest;
                 let message = format!("{version} is too old; the oldest supported version is {major}.{minor}.{patch}");
-                return Err(MeshError::new(ErrorCode::SourceRefused, message));
+                return Err(MeshError::source_refused(message));
             }
             Err(error) => return Err(error),
         }
@@ -112,7 +112,7 @@ impl Session {
         while let Some(row) = result.next().await.map_err(|error| errors::to_mesh(&error))? {
             if rows.len() >= CATALOG_ROWS_MAX {
                 let message = format!("the catalog has more than {CATALOG_ROWS_MAX} entries; see option `schemas`");
-                return Err(MeshError::new(ErrorCode::SourceRefused, message));
+                return Err(MeshError::source_refused(message));
             }
             rows.push(row);
         }
@@ -213,7 +213,7 @@ impl Session {
 /// The query needs a `LIMIT`, which overrides `sql_select_limit`.
 async fn read_row(conn: &mut Conn, sql: &str) -> Result<Row> {
     let row = conn.query_first(sql).await.map_err(|error| errors::to_mesh(&error))?;
-    row.ok_or_else(|| MeshError::new(ErrorCode::SourceRefused, format!("`{sql}` returned no row")))
+    row.ok_or_else(|| MeshError::source_refused(format!("`{sql}` returned no row")))
 }
 
 /// The schema and the name of a table.

@@ -87,7 +87,7 @@ impl Run {
             statement = session.prepare(&sql).await?;
         }
         if statement.num_params() != 0 {
-            return Err(MeshError::new(ErrorCode::SourceRefused, "the sub-query contains placeholders"));
+            return Err(MeshError::source_refused("the sub-query contains placeholders"));
         }
         if statement.num_columns() == 0 {
             return Err(MeshError::new(ErrorCode::ReadOnly, "the sub-query returns no result set"));

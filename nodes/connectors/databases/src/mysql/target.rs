@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use greylag_connectors_base::tls::{self, TlsMode};
-use greylag_protocol::{ErrorCode, MeshError, Result, ipc::BATCH_BYTES_MAX};
+use greylag_protocol::{MeshError, Result, host::is_loopback, ipc::BATCH_BYTES_MAX};
 use mysql_async::{ClientIdentity, Conn, DriverError, Error, Opts, OptsBuilder, SslOpts};
 
 use super::{
@@ -76,15 +76,10 @@ impl Target {
                 opened => opened,
             }
         };
-        let late =
-            |_| MeshError::new(ErrorCode::SourceUnreachable, "the server did not answer within `connect-timeout`");
+        let late = |_| MeshError::source_unreachable("the server did not answer within `connect-timeout`");
         let opened = tokio::time::timeout(self.connect_timeout.unwrap_or(Duration::MAX), opened).await.map_err(late)?;
         opened.map_err(|error| errors::to_mesh(&error))
     }
-}
-
-fn is_local(host: &str) -> bool {
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 /// The options, completed by what the URL says about TLS.
@@ -124,7 +119,7 @@ fn merge_tls(server: &ServerOptions, url: &Url, given: &Opts) -> Result<ServerOp
 }
 
 fn configure_tls(server: &ServerOptions, given: &Opts) -> Result<Option<SslOpts>> {
-    let mode = server.tls_for(given.socket().is_some() || is_local(given.ip_or_hostname()));
+    let mode = server.tls_for(given.socket().is_some() || is_loopback(given.ip_or_hostname()));
     if mode == TlsMode::Disable {
         return Ok(None);
     }
@@ -152,6 +147,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use greylag_protocol::{SourceName, state::SourceSpec};
+
+    use greylag_protocol::ErrorCode;
 
     use super::*;
 

@@ -5,7 +5,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use greylag_connectors_base::{options::did_you_mean, tls::TlsMode};
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use mysql_async::{Compression, Opts, OptsBuilder, UrlError};
 
 /// The supported options of the client. Case, `-` and `_` in their names do not matter.
@@ -114,7 +114,7 @@ impl Url {
 }
 
 pub(super) fn refuse_url(why: &str) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, format!("option `url`: {why}"))
+    MeshError::invalid_resource(format!("option `url`: {why}"))
 }
 
 fn parse_mode(word: &str) -> Result<TlsMode, &'static str> {
@@ -153,8 +153,7 @@ fn explain_refusal(error: UrlError) -> MeshError {
             refuse_url(&format!("parameter `{param}` is not supported{}", did_you_mean(&param, &PARAMETERS)))
         }
         UrlError::InvalidParamValue { param, .. } => refuse_url(&format!("parameter `{param}` has an invalid value")),
-        _ => MeshError::new(
-            ErrorCode::InvalidResource,
+        _ => MeshError::invalid_resource(
             "option `url` is not a MySQL URL; write mysql://user:password@host:port/database, \
              with special characters percent-encoded",
         ),

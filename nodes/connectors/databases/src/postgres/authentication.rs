@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use bytes::BytesMut;
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use postgres_protocol::{
     authentication::{
         md5_hash,
@@ -177,5 +177,5 @@ fn hash_certificate(der: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn refuse(what: &str) -> MeshError {
-    MeshError::new(ErrorCode::SourceRefused, what)
+    MeshError::source_refused(what)
 }

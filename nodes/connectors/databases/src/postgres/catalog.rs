@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use arrow::datatypes::Schema;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName,
+    MeshError, Result, SourceName,
     schema::{Dialect, ForeignKey, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
 };
 
@@ -81,7 +81,7 @@ pub(super) async fn read(
         let found = session.text_rows(&sql).await?;
         if let Some(missing) = schemas.iter().find(|name| !found.iter().any(|row| text(row, 0) == name.as_str())) {
             let message = format!("option `schemas`: the database has no schema `{missing}` that the account may use");
-            return Err(MeshError::new(ErrorCode::InvalidResource, message));
+            return Err(MeshError::invalid_resource(message));
         }
     }
     let database = DatabaseFacts {

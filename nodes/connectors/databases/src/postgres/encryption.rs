@@ -6,7 +6,7 @@
 use std::{io, path::PathBuf, sync::Arc};
 
 use greylag_connectors_base::tls::{self, TlsMode};
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use postgres_protocol::message::frontend;
 use rustls::{
     CertificateError, ClientConfig, SupportedProtocolVersion,
@@ -66,7 +66,7 @@ impl Encryption {
         }
         if server.tls == Some(TlsMode::Disable) && server.tls_ca.is_some() {
             let message = "a CA (`tls_ca`, `sslrootcert`) is given, but `sslmode` or `tls` is `disable`; remove one";
-            return Err(MeshError::new(ErrorCode::InvalidResource, message));
+            return Err(MeshError::invalid_resource(message));
         }
         if server.tls_ca.take_if(|path| path.as_os_str() == "system").is_some() {
             server.tls = Some(TlsMode::Verify);
@@ -101,14 +101,14 @@ impl Encryption {
     ) -> Result<TlsStream<TcpStream>> {
         let connector = TlsConnector::from(Arc::new(self.build_client(mode)?));
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| MeshError::new(ErrorCode::InvalidResource, "the host is not a name that TLS can verify"))?;
+            .map_err(|_| MeshError::invalid_resource("the host is not a name that TLS can verify"))?;
         if !self.is_direct {
             let mut request = bytes::BytesMut::new();
             frontend::ssl_request(&mut request);
             stream.write_all(&request).await.map_err(|error| errors::lost(&error))?;
             if stream.read_u8().await.map_err(|error| errors::lost(&error))? != b'S' {
                 let message = "the server does not offer TLS; see option `tls` or parameter `sslmode`";
-                return Err(MeshError::new(ErrorCode::SourceRefused, message));
+                return Err(MeshError::source_refused(message));
             }
         }
         connector.connect(name, stream).await.map_err(|error| self.explain_handshake(&error))
@@ -138,7 +138,7 @@ impl Encryption {
             None if self.is_direct => "; `sslnegotiation=direct` needs PostgreSQL 17 or later",
             None => return errors::lost(error),
         };
-        MeshError::new(ErrorCode::SourceRefused, format!("TLS: {error}{advice}"))
+        MeshError::source_refused(format!("TLS: {error}{advice}"))
     }
 }
 

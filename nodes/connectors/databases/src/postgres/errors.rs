@@ -120,12 +120,12 @@ pub(super) fn lost(error: &io::Error) -> MeshError {
         io::ErrorKind::UnexpectedEof => "the server closed the connection".to_owned(),
         _ => format!("the connection failed: {error}"),
     };
-    MeshError::new(ErrorCode::SourceUnreachable, what)
+    MeshError::source_unreachable(what)
 }
 
 /// The server violated the protocol. This connection cannot be used any more; another one may work.
 pub(super) fn malformed(what: &str) -> MeshError {
-    MeshError::new(ErrorCode::SourceUnreachable, format!("the server violated the PostgreSQL protocol: {what}"))
+    MeshError::source_unreachable(format!("the server violated the PostgreSQL protocol: {what}"))
 }
 
 #[cfg(test)]

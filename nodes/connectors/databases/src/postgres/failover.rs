@@ -99,20 +99,20 @@ async fn open_session(target: &Target, host: &Host, address: Option<SocketAddr>)
         }
     }
     refusals.dedup();
-    Err(MeshError::new(ErrorCode::SourceRefused, refusals.join("; then: ")))
+    Err(MeshError::source_refused(refusals.join("; then: ")))
 }
 
 async fn limit_wait<T>(target: &Target, work: impl Future<Output = Result<T>>) -> Result<T> {
     timeout(target.connect_timeout, work).await.unwrap_or_else(|_| {
         let message = format!("no answer within {} s (`connect_timeout`)", target.connect_timeout.as_secs());
-        Err(MeshError::new(ErrorCode::SourceUnreachable, message))
+        Err(MeshError::source_unreachable(message))
     })
 }
 
 /// A server's answer decides the code. Hosts are numbered, because the URL is a secret.
 fn combine_failures(failures: &BTreeMap<Candidate, MeshError>, hosts: usize) -> MeshError {
     let Some(first) = failures.values().min_by_key(|error| error.code == ErrorCode::SourceUnreachable) else {
-        return MeshError::new(ErrorCode::SourceUnreachable, "the host has no address");
+        return MeshError::source_unreachable("the host has no address");
     };
     if hosts == 1 {
         return first.clone();

@@ -2,17 +2,12 @@
 #![allow(clippy::unwrap_used)]
 
 use greylag_connectors_base::tls::TlsMode;
-use greylag_protocol::{ErrorCode, Result};
+use greylag_protocol::{ErrorCode, Result, name::quote_identifier};
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::{
-    live_test::spec,
-    passfile::match_line,
-    qualify::qualify_names,
-    quoting::{identifier, literal},
-    settings::Settings,
-    target::Target,
-    url::Parameters,
+    live_test::spec, passfile::match_line, qualify::qualify_names, quoting::literal, settings::Settings,
+    target::Target, url::Parameters,
 };
 use crate::server::ServerOptions;
 
@@ -111,7 +106,7 @@ proptest! {
         let line = format!("h:*:d:{0}:{0}", escape(&value, ':'));
         assert_eq!(match_line(&line, ["h", "1", "d", &value]).as_ref(), Some(&value));
         assert_eq!(match_line(&line, ["h", "1", "other", &value]), None);
-        let name = identifier(&value);
+        let name = quote_identifier(&value);
         let text = literal(&value);
         let settings = Settings::parse(&format!("-c a={}", escape(&value, ' '))).unwrap();
         assert_eq!(settings.to_sql("LOCAL"), format!("SET LOCAL \"a\" = {text};"));

@@ -1,13 +1,9 @@
-//! Writes string literals and identifiers for the statements that the connector itself sends.
+//! Writes string literals for the statements that the connector itself sends.
 
 /// Writes a string literal that means the same whatever `standard_conforming_strings` is.
 pub(super) fn literal(text: &str) -> String {
     let prefix = if text.contains('\\') { "E" } else { "" };
     format!("{prefix}'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
-}
-
-pub(super) fn identifier(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, path::Path};
 
 use greylag_connectors_base::tls::TlsMode;
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use rustls::pki_types::CertificateDer;
 use tokio::net::{TcpStream, UnixStream, lookup_host};
 
@@ -47,5 +47,5 @@ pub(super) async fn resolve_host(host: &Host) -> Result<Vec<Option<SocketAddr>>>
 }
 
 fn unreachable(error: &io::Error) -> MeshError {
-    MeshError::new(ErrorCode::SourceUnreachable, format!("no connection: {error}"))
+    MeshError::source_unreachable(format!("no connection: {error}"))
 }

@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use greylag_ports::bounds::Taken;
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 use postgres_protocol::message::frontend;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -140,7 +140,7 @@ impl Session {
                 b'T' => rows.clear(),
                 b'D' if rows.len() >= CATALOG_ROWS_MAX => {
                     let message = format!("the catalog has more than {CATALOG_ROWS_MAX} entries; see option `schemas`");
-                    failure.get_or_insert(MeshError::new(ErrorCode::SourceRefused, message));
+                    failure.get_or_insert(MeshError::source_refused(message));
                 }
                 b'D' => rows.push(text_row(body)?),
                 b'E' => {

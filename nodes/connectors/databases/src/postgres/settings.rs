@@ -1,12 +1,9 @@
 //! Server settings, as statements. Those of a URL's `options` are not sent at start-up as libpq does, because poolers
 //! refuse or drop them there.
 
-use greylag_protocol::Result;
+use greylag_protocol::{Result, name::quote_identifier};
 
-use super::{
-    quoting::{identifier, literal},
-    url::refuse_parameter,
-};
+use super::{quoting::literal, url::refuse_parameter};
 
 /// Assignments such as `"work_mem" = '8MB'`, in order.
 #[derive(Default)]
@@ -42,7 +39,7 @@ impl Settings {
             "search_path" | "temp_tablespaces" => quote_names(value),
             _ => literal(value),
         };
-        self.0.push(format!("{} = {value}", identifier(name)));
+        self.0.push(format!("{} = {value}", quote_identifier(name)));
     }
 
     pub(super) fn add_all(&mut self, others: &Self) {

@@ -6,7 +6,7 @@
 //!
 //! INVARIANT: no setting is changed that decides what a view, function or policy returns, except by the URL's `options`.
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result, duration::DAY_MS};
 
 use super::{
     errors::ServerError,
@@ -31,7 +31,7 @@ const CLIENT_CHECK_VERSION_MIN: u32 = 14;
 pub(super) async fn set_up(session: &mut Session, target: &Target, kind: ServerKind) -> Result<()> {
     if let Some(version) = session.version.filter(|version| *version < VERSION_MIN) {
         let message = format!("PostgreSQL {version} is too old; the oldest supported version is {VERSION_MIN}");
-        return Err(MeshError::new(ErrorCode::SourceRefused, message));
+        return Err(MeshError::source_refused(message));
     }
     let facts = read_row(session, target, FACTS).await?;
     check_kind(kind, text(&facts, 1) == "t", text(&facts, 2) == "on")?;
@@ -89,7 +89,7 @@ fn check_kind(kind: ServerKind, is_standby: bool, is_read_only: bool) -> Result<
         _ => return Ok(()),
     };
     // Transient: a failover may be under way.
-    Err(MeshError::new(ErrorCode::SourceUnreachable, format!("the server is {found}; see `target_session_attrs`")))
+    Err(MeshError::source_unreachable(format!("the server is {found}; see `target_session_attrs`")))
 }
 
 /// A time as PostgreSQL shows it (`0`, `500ms`, `30s`, `5min`, `1h`, `1d`) in milliseconds; 0 if it cannot be parsed.
@@ -101,7 +101,7 @@ fn timeout_setting_ms(text: &str) -> u64 {
         "s" => 1_000,
         "min" => 60_000,
         "h" => 3_600_000,
-        "d" => 86_400_000,
+        "d" => DAY_MS,
         _ => 1,
     };
     number.saturating_mul(scale)

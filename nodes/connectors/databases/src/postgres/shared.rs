@@ -107,7 +107,7 @@ impl Snapshots {
             }
         };
         let name = timeout(LEASE_WAIT_MAX, exporting).await.ok().transpose()?.and_then(first_field);
-        let name = name.ok_or_else(|| MeshError::new(ErrorCode::SourceUnreachable, "the server did not answer"))?;
+        let name = name.ok_or_else(|| MeshError::source_unreachable("the server did not answer"))?;
         exporters.push(Arc::downgrade(&holder));
         Ok(HeldSnapshot { shared: SharedSnapshot { name, one_by_one: false }, held: Box::new(holder) })
     }

@@ -10,12 +10,12 @@
 //! INVARIANT: no name rather than a wrong one. There is none on a replica, for a table with children or row security,
 //! or without the required privileges.
 
-use greylag_protocol::{ErrorCode, MeshError, Result, messages::edge::Keyset};
+use greylag_protocol::{ErrorCode, MeshError, Result, messages::edge::Keyset, name::quote_identifier};
 
 use super::{
     held::{Held, REPEATABLE_READ},
     qualify::qualify_names,
-    quoting::{identifier, literal},
+    quoting::literal,
     session::{Session, first_field},
 };
 
@@ -60,8 +60,8 @@ fn naming(Keyset { schema, table, .. }: &Keyset) -> String {
             pg_catalog.pg_control_checkpoint() checkpoint \
          WHERE n.nspname = {schema} AND c.relname = {table} AND c.relkind = 'r' \
          AND NOT c.relhassubclass AND NOT c.relrowsecurity AND NOT pg_catalog.pg_is_in_recovery()",
-        schema_name = identifier(schema),
-        table_name = identifier(table),
+        schema_name = quote_identifier(schema),
+        table_name = quote_identifier(table),
         schema = literal(schema),
         table = literal(table),
     ))

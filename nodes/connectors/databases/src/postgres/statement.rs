@@ -153,10 +153,7 @@ impl Run {
         })();
         if written.is_err() {
             session.wire.discard();
-            return Err(MeshError::new(
-                ErrorCode::SourceRefused,
-                "the sub-query's text contains a zero byte or is too long",
-            ));
+            return Err(MeshError::source_refused("the sub-query's text contains a zero byte or is too long"));
         }
         session.wire.put_sync();
         if !session.in_transaction {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 /// The parameters that have not been taken yet. `Debug` is left out on purpose: they hold credentials.
 #[derive(Default)]
@@ -152,9 +152,9 @@ fn decode_percent(text: &str) -> Result<String> {
 }
 
 pub(super) fn refuse_url(what: &str) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, format!("option `url` {what}"))
+    MeshError::invalid_resource(format!("option `url` {what}"))
 }
 
 pub(super) fn refuse_parameter(name: &str, what: &str) -> MeshError {
-    MeshError::new(ErrorCode::InvalidResource, format!("option `url`: parameter `{name}` {what}"))
+    MeshError::invalid_resource(format!("option `url`: parameter `{name}` {what}"))
 }

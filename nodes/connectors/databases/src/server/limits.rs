@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use greylag_protocol::{ErrorCode, MeshError};
+use greylag_protocol::{ErrorCode, MeshError, duration::DAY};
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
@@ -14,7 +14,7 @@ const SERVER_TIMEOUT_MS_MIN: u64 = 1024;
 const SERVER_TIMEOUT_MS_MAX: u64 = 1 << 30;
 
 /// Used when a timeout is too long to compute its deadline.
-const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 86_400);
+const TIMEOUT_MAX: Duration = DAY.saturating_mul(365);
 
 /// Ends a statement at its deadline, or when it is cancelled.
 pub(crate) struct Expiry {

@@ -6,10 +6,11 @@ use std::ops::{Range, RangeInclusive};
 
 use arrow::datatypes::TimeUnit;
 use greylag_connectors_base::exact;
+use greylag_protocol::duration::{DAY_MILLIS, DAY_SECONDS};
 use rusqlite::types::ValueRef;
 
 const SECOND_NANOS: i128 = 1_000_000_000;
-const DAY_NANOS: i128 = 86_400 * SECOND_NANOS;
+const DAY_NANOS: i128 = DAY_SECONDS as i128 * SECOND_NANOS;
 /// Julian days of the years 0 to 9999.
 const JULIAN_DAYS: Range<f64> = 1_721_059.5..5_373_484.5;
 const JULIAN_DAY_OF_1970: f64 = 2_440_587.5;
@@ -86,7 +87,7 @@ fn read_nanos(value: ValueRef<'_>) -> Option<i128> {
 
 /// To the millisecond, as in SQLite's own functions.
 fn read_julian_day(day: f64) -> Option<i128> {
-    JULIAN_DAYS.contains(&day).then(|| ((day - JULIAN_DAY_OF_1970) * 86_400e3).round() as i128 * 1_000_000)
+    JULIAN_DAYS.contains(&day).then(|| ((day - JULIAN_DAY_OF_1970) * DAY_MILLIS as f64).round() as i128 * 1_000_000)
 }
 
 /// The unit of a Unix time, by its digits. The gaps leave out `YYYYMMDDhhmmss` and the ticks of .NET and Windows.

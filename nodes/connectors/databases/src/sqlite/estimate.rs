@@ -3,12 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use greylag_protocol::name::quote_identifier;
 use rusqlite::{Connection, OptionalExtension};
 
-use super::{
-    keys::Index,
-    table::{Table, quoted},
-};
+use super::{keys::Index, table::Table};
 
 /// Maximum rows to count; beyond it, the number is estimated. Takes some milliseconds.
 const COUNTED_ROWS_MAX: u64 = 100_000;
@@ -64,8 +62,8 @@ pub(super) fn statistics(
 
 /// Reads both ends of an index. `None` if they are not integers. NULL comes first, so it is left out.
 fn range(connection: &Connection, table: &Table, column: &str) -> rusqlite::Result<Option<(i64, i64)>> {
-    let column = quoted(column);
-    let table = quoted(&table.name);
+    let column = quote_identifier(column);
+    let table = quote_identifier(&table.name);
     let end = |order: &str| {
         let sql = format!(
             "SELECT CASE typeof({column}) WHEN 'integer' THEN {column} END FROM main.{table} \
@@ -97,7 +95,7 @@ fn analysed(connection: &Connection, table: &Table) -> rusqlite::Result<Vec<(Opt
 /// Exact up to [`COUNTED_ROWS_MAX`]. Beyond it, the range of rowids, which is too large after deletions; for tables
 /// without rowids, the limit itself.
 fn counted(connection: &Connection, table: &Table) -> rusqlite::Result<u64> {
-    let name = quoted(&table.name);
+    let name = quote_identifier(&table.name);
     let one = |sql: String| connection.query_row(&sql, [], |row| row.get::<_, Option<i64>>(0));
     let rows = one(format!("SELECT count(*) FROM (SELECT 1 FROM main.{name} LIMIT {COUNTED_ROWS_MAX})"))?;
     let rows = rows.and_then(|rows| u64::try_from(rows).ok()).unwrap_or_default();

@@ -11,7 +11,7 @@ pub(super) fn fault(error: Error) -> MeshError {
         Error::MultipleStatement => {
             MeshError::new(ErrorCode::ReadOnly, "a sub-query must be one `SELECT`, and there are several statements")
         }
-        other => MeshError::new(ErrorCode::SourceRefused, format!("SQLite: {other}")),
+        other => MeshError::source_refused(format!("SQLite: {other}")),
     }
 }
 

@@ -5,12 +5,13 @@
 //! any other column, and SQLite's own order of such a column is never used.
 
 use arrow::datatypes::DataType;
+use greylag_protocol::name::quote_identifier;
 use rusqlite::types::ValueRef;
 
 use super::{
     affinity::Affinity,
     session::Session,
-    table::{Column, SCHEMA, Table, quoted},
+    table::{Column, SCHEMA, Table},
 };
 
 /// Maximum instructions of SQLite's virtual machine to read one table: some hundredths of a second. A view may take
@@ -65,8 +66,8 @@ pub(super) fn complete(session: &Session, table: &Table, columns: &mut [Column])
     if unknown.is_empty() {
         return;
     }
-    let names: Vec<String> = unknown.iter().map(|column| quoted(&column.name)).collect();
-    let sql = format!("SELECT {} FROM {SCHEMA}.{}", names.join(", "), quoted(&table.name));
+    let names: Vec<String> = unknown.iter().map(|column| quote_identifier(&column.name)).collect();
+    let sql = format!("SELECT {} FROM {SCHEMA}.{}", names.join(", "), quote_identifier(&table.name));
     let Some((seen, saw_all)) = session.briefly(LOOK_OPS_MAX, || look(session, &sql, names.len())) else { return };
     for (column, seen) in unknown.into_iter().zip(seen) {
         if is_bare_decimal(column) && !seen.wide {

@@ -194,7 +194,7 @@ impl Work {
         if statement.column_count() != width {
             let message =
                 format!("the sub-query gives {} columns where {width} are expected", statement.column_count());
-            return Err(MeshError::new(ErrorCode::SourceRefused, message));
+            return Err(MeshError::source_refused(message));
         }
         let columns = self.schema.fields().iter().map(|field| Column::new(self.find_table(field.name(), reads), field));
         let mut columns = columns.collect::<Result<Vec<_>>>()?;

@@ -258,9 +258,8 @@ fn check_declarations(table: &Table, columns: &[Column], settings: &Settings) ->
     let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
     match settings.types.stray(&table.name, &names) {
         None => Ok(()),
-        Some(stray) => Err(MeshError::new(
-            ErrorCode::InvalidResource,
-            format!("option `types`: table `{}` has no column `{stray}`", table.name),
-        )),
+        Some(stray) => {
+            Err(MeshError::invalid_resource(format!("option `types`: table `{}` has no column `{stray}`", table.name)))
+        }
     }
 }

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{ErrorCode, MeshError, Result, name::quote_identifier};
 use parking_lot::Mutex;
 use rusqlite::{
     Connection, OpenFlags, Statement,
@@ -22,7 +22,7 @@ use rusqlite::{
     hooks::{AuthAction, AuthContext, Authorization},
 };
 
-use super::{fault::fault, stop::Stop, table::quoted};
+use super::{fault::fault, stop::Stop};
 
 /// How long a statement waits for a writer's lock before the source counts as busy.
 const BUSY_WAIT: Duration = Duration::from_millis(500);
@@ -55,7 +55,7 @@ impl FileIdentity {
 }
 
 fn unreachable_file(path: &Path, why: &str) -> MeshError {
-    MeshError::new(ErrorCode::SourceUnreachable, format!("database file `{}`: {why}", path.display()))
+    MeshError::source_unreachable(format!("database file `{}`: {why}", path.display()))
 }
 
 /// State that the connection's hooks use.
@@ -180,7 +180,7 @@ impl Session {
         let mut list = self.connection.prepare(sql)?;
         for name in list.query_map([], |row| row.get::<_, String>(0))?.flatten() {
             // If the sub-query needs a table that fails here, it reports the same error.
-            let _ = self.connection.prepare(&format!("SELECT 1 FROM main.{}", quoted(&name)));
+            let _ = self.connection.prepare(&format!("SELECT 1 FROM main.{}", quote_identifier(&name)));
         }
         Ok(())
     }
@@ -201,7 +201,7 @@ impl Session {
             return Err(MeshError::new(ErrorCode::ReadOnly, "a sub-query must be one `SELECT`"));
         }
         if statement.parameter_count() > 0 {
-            return Err(MeshError::new(ErrorCode::SourceRefused, "a sub-query must not have parameters"));
+            return Err(MeshError::source_refused("a sub-query must not have parameters"));
         }
         Ok(statement)
     }

@@ -1,4 +1,4 @@
-//! Tables and columns as SQLite describes them, and their names in SQL.
+//! Tables and columns as SQLite describes them.
 
 use arrow::datatypes::DataType;
 
@@ -34,9 +34,4 @@ pub(super) struct Column {
     pub(super) overridden: bool,
     /// Text is compared byte by byte as UTF-8.
     pub(super) binary_text: bool,
-}
-
-/// Quotes an identifier.
-pub(super) fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use arrow::datatypes::{DataType, Field};
-use greylag_protocol::Result;
+use greylag_protocol::{Result, name::quote_identifier};
 use parking_lot::Mutex;
 
 use super::{
@@ -21,7 +21,7 @@ use super::{
     fault::fault,
     schema::promised,
     session::{FileIdentity, Read, Session},
-    table::{SCHEMA, quoted},
+    table::SCHEMA,
     value::Column,
 };
 
@@ -144,9 +144,9 @@ fn check(session: &Session, table: &str, columns: &[(&str, &DataType)]) -> Resul
     for (name, data_type) in columns {
         // NULL does not affect the order, so it is accepted here even if the column is NOT NULL.
         checks.push(Column::new(table, &Field::new(*name, (*data_type).clone(), true))?);
-        names.push(quoted(name));
+        names.push(quote_identifier(name));
     }
-    let sql = format!("SELECT {} FROM {SCHEMA}.{}", names.join(", "), quoted(table));
+    let sql = format!("SELECT {} FROM {SCHEMA}.{}", names.join(", "), quote_identifier(table));
     let mut statement = session.connection().prepare(&sql).map_err(fault)?;
     let mut rows = statement.raw_query();
     let mut built = 0;

@@ -7,9 +7,9 @@ use arrow::{
     compute::cast,
     datatypes::{DataType, Field, Schema},
 };
-use greylag_connectors_base::{conversion::simplify_field, errors::refused};
+use greylag_connectors_base::conversion::simplify_field;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    MeshError, Result,
     ipc::encode_schema,
     schema::{Dialect, NativeColumn, SourceSchema, TableSchema},
     state::SourceSpec,
@@ -49,13 +49,12 @@ impl Settings {
         if catalogs.len() > 1 || self.catalog.as_deref().is_some_and(|name| !known.is_empty() && !known.contains(name))
         {
             let known = known.into_iter().take(20).collect::<Vec<_>>().join("`, `");
-            return Err(MeshError::new(
-                ErrorCode::InvalidResource,
-                format!("set option `catalog` to one of `{known}`"),
-            ));
+            return Err(MeshError::invalid_resource(format!("set option `catalog` to one of `{known}`")));
         }
         if included().count() > TABLES_MAX {
-            return Err(refused(format!("it has more than {TABLES_MAX} tables; choose some with option `schemas`")));
+            return Err(MeshError::source_refused(format!(
+                "it has more than {TABLES_MAX} tables; choose some with option `schemas`"
+            )));
         }
         let catalog = catalogs.first().filter(|name| !name.is_empty()).map(ToString::to_string);
         let has_schemas = included().all(|table| !table.schema.is_empty());
@@ -138,5 +137,5 @@ pub(crate) fn find_info(batches: &[arrow::array::RecordBatch], code: u32) -> Opt
 }
 
 pub(crate) fn report_odd_listing() -> MeshError {
-    refused("its list of tables does not have the standard's columns")
+    MeshError::source_refused("its list of tables does not have the standard's columns")
 }

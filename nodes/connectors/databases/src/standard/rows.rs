@@ -7,7 +7,7 @@ use arrow::{
     datatypes::{DataType, Decimal128Type, Field, Schema, SchemaRef},
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_connectors_base::{conversion::convert, errors::refused};
+use greylag_connectors_base::conversion::convert;
 use greylag_ports::edge::ConnectorQuery;
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName, statement::BatchStream};
 
@@ -55,7 +55,7 @@ fn check_width(given: &Schema, wanted: &Schema) -> Result<()> {
     if have == want {
         Ok(())
     } else {
-        Err(refused(format!("the sub-query gives {have} columns where {want} are expected")))
+        Err(MeshError::source_refused(format!("the sub-query gives {have} columns where {want} are expected")))
     }
 }
 

@@ -9,7 +9,6 @@ use delta_kernel::{
     history_manager::{HistoryCommitType, error::LogHistoryError, latest_version_as_of},
     scan::{Scan as KernelScan, state::ScanFile},
 };
-use greylag_connectors_base::errors::refused;
 use greylag_protocol::{MeshError, Result, versions::AsOf};
 
 use self::engine::ROOT;
@@ -35,7 +34,7 @@ impl Log {
             KernelError::Backtraced { source, .. } => self.translate(*source),
             KernelError::ObjectStore(error) => translate_store_error(&self.folder, &error),
             KernelError::LogHistory(error) if matches!(*error, LogHistoryError::TimestampOutOfRange { .. }) => {
-                refused(format!("`{}` has no version of that time or earlier", self.folder))
+                MeshError::source_refused(format!("`{}` has no version of that time or earlier", self.folder))
             }
             error => translate_lake_error(&self.folder, &error),
         }
@@ -57,8 +56,9 @@ impl Log {
                 None => None,
             },
         };
-        let version = version
-            .ok_or_else(|| refused(format!("`{}` is a Delta table, whose versions are numbers", self.folder)))?;
+        let version = version.ok_or_else(|| {
+            MeshError::source_refused(format!("`{}` is a Delta table, whose versions are numbers", self.folder))
+        })?;
         builder().at_version(version).build(engine).map_err(|error| {
             let error = self.translate(error);
             MeshError { message: format!("version {version}: {}", error.message), ..error }

@@ -6,7 +6,6 @@ use std::{
 };
 
 use arrow::datatypes::DataType;
-use greylag_connectors_base::errors::refused;
 use greylag_protocol::{MeshError, Result};
 
 use crate::{
@@ -117,7 +116,7 @@ pub(super) fn summarise(
             return Ok(Summary::Text(format, sheets.into_iter().map(Arc::new).collect()));
         }
     };
-    Err(refused(format!("{problem}; option `ignore` leaves files out")))
+    Err(MeshError::source_refused(format!("{problem}; option `ignore` leaves files out")))
 }
 
 /// By name, each with what has been guessed about its columns.
@@ -162,7 +161,7 @@ pub(super) fn build_tables(
     if names.is_empty()
         && let Some((empty, _)) = files.first()
     {
-        return Err(refused(format!("`{}` is empty", empty.facts.name)));
+        return Err(MeshError::source_refused(format!("`{}` is empty", empty.facts.name)));
     }
     let tables = names.into_iter().map(|name| {
         let own =

@@ -106,7 +106,7 @@ impl Folder {
             Wanted::Past(_) => {
                 let message =
                     format!("AS OF is not supported for `{table}`: only Delta and Iceberg keep past versions");
-                return Err(MeshError::new(ErrorCode::Unsupported, message));
+                return Err(MeshError::unsupported(message));
             }
         };
         let name_files = |listed: &Listed| format!("{:x}-{:x}", listed.content, listed.identity);

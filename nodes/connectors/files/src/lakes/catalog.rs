@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use greylag_config::Sources;
 use greylag_connectors_base::{
     egress::check_transport,
-    errors::{list_causes, refused},
+    errors::list_causes,
     threads::{await_io, get_io_runtime},
 };
 use greylag_macros::outline_futures;
@@ -104,7 +104,7 @@ impl Catalog {
             Ok(answer) => Ok(Some(answer)),
             Err(error) if matches!(error.kind(), ErrorKind::TableNotFound | ErrorKind::NamespaceNotFound) => Ok(None),
             Err(error) if error.to_string().contains("status: 5") => {
-                Err(MeshError::new(ErrorCode::SourceUnreachable, format!("`{}` answers with an error", self.0.address)))
+                Err(MeshError::source_unreachable(format!("`{}` answers with an error", self.0.address)))
             }
             Err(error) => Err(explain_error(&self.0.address, &error)),
         }
@@ -127,7 +127,7 @@ impl Catalog {
         let mut at = 0;
         while let Some(namespace) = namespaces.get(at).cloned() {
             if namespaces.len() > NAMESPACES_MAX || namespace.len() > DEPTH_MAX {
-                return Err(refused(format!(
+                return Err(MeshError::source_refused(format!(
                     "the catalog has more than {NAMESPACES_MAX} namespaces, or {DEPTH_MAX} levels"
                 )));
             }

@@ -26,9 +26,9 @@ use delta_kernel::{
     table_features::ColumnMappingMode,
 };
 use futures::StreamExt;
-use greylag_connectors_base::{errors::refused, threads::blocking};
+use greylag_connectors_base::threads::blocking;
 use greylag_macros::outline_futures;
-use greylag_protocol::{Result, schema::RowGroups, versions::AsOf};
+use greylag_protocol::{MeshError, Result, schema::RowGroups, versions::AsOf};
 use percent_encoding::percent_decode_str;
 use url::Url;
 
@@ -192,7 +192,12 @@ impl Log {
                         .ok()?;
                     ScalarValue::try_from_array(&value, 0).ok().map(Some)
                 });
-                let invalid = || refused(format!("`{}` has invalid partition values for `{}`", self.folder, file.path));
+                let invalid = || {
+                    MeshError::source_refused(format!(
+                        "`{}` has invalid partition values for `{}`",
+                        self.folder, file.path
+                    ))
+                };
                 partitions.constants.push(values.collect::<Option<_>>().ok_or_else(invalid)?);
             }
         }

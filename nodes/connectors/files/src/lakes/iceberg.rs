@@ -12,10 +12,7 @@ use arrow::{
 };
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_connectors_base::{
-    errors::refused,
-    threads::{blocking, get_io_runtime},
-};
+use greylag_connectors_base::threads::{blocking, get_io_runtime};
 use greylag_macros::outline_futures;
 use greylag_protocol::{MeshError, Result, schema::RowGroups, statement::BatchStream, versions::AsOf};
 use iceberg::{
@@ -72,7 +69,7 @@ impl MetadataSource for MetadataFolder {
         let Some((newest, stamp)) = files.iter().max_by_key(|(name, _)| number(name)) else { return Ok(None) };
         let is_repeated = |wanted| files.iter().filter(|(name, _)| number(name) == wanted).count() > 1;
         if is_repeated(number(newest)) || is_repeated(Some(0)) {
-            return Err(refused(format!(
+            return Err(MeshError::source_refused(format!(
                 "`{folder}` does not show which metadata is current: use the table's catalog"
             )));
         }
@@ -143,7 +140,7 @@ impl Iceberg {
                 AsOf::Reference(name) => format!("branch or tag `{name}`"),
                 _ => "snapshot of that time or earlier".to_owned(),
             };
-            refused(format!("`{}` has no {missing}", self.name))
+            MeshError::source_refused(format!("`{}` has no {missing}", self.name))
         })?;
         Ok((Some(snapshot.snapshot_id()), snapshot.schema_id().unwrap_or(metadata.current_schema_id())))
     }
@@ -344,5 +341,7 @@ impl Reading {
 async fn check_size(storage: SourceStorage, path: String, stated: u64, error: MeshError) -> Result<RecordBatch> {
     let found = storage.metadata(&path).await;
     let bytes = found.ok().map(|found| found.size).filter(|bytes| *bytes != stated).ok_or(error)?;
-    Err(refused(format!("`{path}` has {bytes} bytes, but its manifest says {stated}: it was replaced or is damaged")))
+    Err(MeshError::source_refused(format!(
+        "`{path}` has {bytes} bytes, but its manifest says {stated}: it was replaced or is damaged"
+    )))
 }

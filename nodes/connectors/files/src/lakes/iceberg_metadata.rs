@@ -4,7 +4,6 @@
 use std::io::Read;
 
 use flate2::read::MultiGzDecoder;
-use greylag_connectors_base::errors::refused;
 use greylag_protocol::{MeshError, Result};
 use iceberg::spec::{TableMetadata, Transform, Type};
 use serde::Deserialize;
@@ -22,7 +21,9 @@ pub(super) fn parse_metadata(path: &str, content: &[u8]) -> Result<TableMetadata
         let mut input = MultiGzDecoder::new(content).take(WHOLE_BYTES_MAX + 1);
         input.read_to_end(&mut unpacked).map_err(|error| translate_io_error(path, &error))?;
         if input.limit() == 0 {
-            return Err(refused(format!("`{path}` has more than {WHOLE_BYTES_MAX} bytes when it is unpacked")));
+            return Err(MeshError::source_refused(format!(
+                "`{path}` has more than {WHOLE_BYTES_MAX} bytes when it is unpacked"
+            )));
         }
         &unpacked
     } else {

@@ -15,7 +15,7 @@ mod iceberg_task;
 use std::{collections::VecDeque, sync::Arc};
 
 use async_trait::async_trait;
-use greylag_connectors_base::errors::{refused, shortened};
+use greylag_connectors_base::errors::shortened;
 use greylag_protocol::{MeshError, Result};
 use parking_lot::Mutex;
 
@@ -82,9 +82,11 @@ impl Recent {
 }
 
 fn report_replaced(table: &str) -> MeshError {
-    refused(format!("the version of `{table}` that was pinned no longer exists: it has expired, or been replaced"))
+    MeshError::source_refused(format!(
+        "the version of `{table}` that was pinned no longer exists: it has expired, or been replaced"
+    ))
 }
 
 fn refuse_feature(table: &str, feature: &str) -> MeshError {
-    refused(shortened(&format!("`{table}` has {feature}, which is not supported")))
+    MeshError::source_refused(shortened(&format!("`{table}` has {feature}, which is not supported")))
 }

@@ -7,9 +7,9 @@ use datafusion::{
     common::{ColumnStatistics, ScalarValue, Statistics, stats::Precision},
     datasource::physical_plan::parquet::{Int96Coercer, metadata::DFParquetMetadata},
 };
-use greylag_connectors_base::{conversion::simplify_field, errors::refused};
+use greylag_connectors_base::conversion::simplify_field;
 use greylag_engine::number;
-use greylag_protocol::{ErrorCode, MeshError, Result, schema::RowGroups};
+use greylag_protocol::{MeshError, Result, schema::RowGroups};
 use parquet::{
     arrow::{arrow_reader::statistics::StatisticsConverter, parquet_to_arrow_schema},
     basic::{ConvertedType, LogicalType},
@@ -65,7 +65,7 @@ pub(crate) fn summarise(context: &Context, file: &Member, keeps_estimates: bool)
     let columns = describe_columns(&read, &stated);
     // Readers look columns up by name, and would read the first column for both.
     if let Some((_, twice)) = columns.names.iter().enumerate().find(|(at, name)| columns.names[..*at].contains(name)) {
-        return Err(refused(format!("`{name}` has the column `{twice}` twice")));
+        return Err(MeshError::source_refused(format!("`{name}` has the column `{twice}` twice")));
     }
     let mut footprint = Footprint::default();
     let mut hasher = Xxh3::new();
@@ -157,7 +157,7 @@ fn unite_columns(files: &Files, names: &[String]) -> Result<(Vec<Field>, Vec<Mea
                 let name = field.name();
                 let there = own.data_type();
                 let before = field.data_type();
-                return Err(refused(format!(
+                return Err(MeshError::source_refused(format!(
                     "column `{name}` is `{there}` in `{}` and `{before}` before",
                     file.facts.name
                 )));
@@ -189,7 +189,7 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> 
         types.stray(name, &fields[names.len()..].iter().map(|key| key.name().as_str()).collect::<Vec<_>>())
     {
         let message = format!("option `types`: `{name}.{stray}` is in Parquet files, which declare their own types");
-        return Err(MeshError::new(ErrorCode::InvalidResource, message));
+        return Err(MeshError::invalid_resource(message));
     }
     let schema = Arc::new(Schema::new(fields));
     let rows = files.iter().map(|(_, summary)| summary.rows).sum::<u64>();

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use greylag_connectors_base::errors::refused;
 use greylag_protocol::{MeshError, Result};
 use lru::LruCache;
 use parking_lot::Mutex;
@@ -46,7 +45,7 @@ impl Default for Footers {
 }
 
 pub(super) fn report_damage(name: &str, error: &ParquetError) -> MeshError {
-    refused(format!("`{name}` cannot be read as Parquet: {error}"))
+    MeshError::source_refused(format!("`{name}` cannot be read as Parquet: {error}"))
 }
 
 impl Footers {

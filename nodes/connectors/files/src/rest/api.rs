@@ -12,8 +12,7 @@ use std::{
 use chrono::DateTime;
 use flate2::read::MultiGzDecoder;
 use greylag_connectors_base::{
-    egress::{Origin, report_unreachable, translate_request_error},
-    errors::refused,
+    egress::{Origin, translate_request_error},
     secrets::reread_files,
     threads::{await_io, blocking},
 };
@@ -85,7 +84,9 @@ impl Api {
                 match self.attempt(&url).await {
                     Ok(Attempt::Done(reply)) => return Ok(reply),
                     Ok(Attempt::Again(status, _)) if attempts == ATTEMPTS_MAX => {
-                        return Err(refused(format!("the server answers {status}, after {ATTEMPTS_MAX} attempts")));
+                        return Err(MeshError::source_refused(format!(
+                            "the server answers {status}, after {ATTEMPTS_MAX} attempts"
+                        )));
                     }
                     Ok(Attempt::Again(status, moved)) if status.is_redirection() => url = moved,
                     // One retry covers a kept connection that the server has closed.
@@ -116,8 +117,12 @@ impl Api {
                 Ok(Attempt::Again(status, url.clone()))
             }
             (408 | 429 | 500 | 502..=504, ..) => Ok(Attempt::Again(status, url.clone())),
-            (401 | 403, ..) => Err(refused(format!("the server answers {status}; check the source's credentials"))),
-            _ => Err(refused(format!("the server answers {status}; check the table's `path` and `filters`"))),
+            (401 | 403, ..) => {
+                Err(MeshError::source_refused(format!("the server answers {status}; check the source's credentials")))
+            }
+            _ => Err(MeshError::source_refused(format!(
+                "the server answers {status}; check the table's `path` and `filters`"
+            ))),
         }
     }
 
@@ -127,14 +132,21 @@ impl Api {
             match until.saturating_duration_since(Instant::now()) {
                 Duration::ZERO => return Ok(()),
                 wait if wait <= WAIT_MAX => sleep_until(until).await,
-                wait => return Err(refused(format!("the server takes no requests for {} s more", wait.as_secs()))),
+                wait => {
+                    return Err(MeshError::source_refused(format!(
+                        "the server takes no requests for {} s more",
+                        wait.as_secs()
+                    )));
+                }
             }
         }
     }
 
     fn build_request(&self, mut url: Url) -> Result<RequestBuilder> {
         if url.origin() != self.origin.url.origin() {
-            return Err(refused("the server refers to another scheme, host or port than those of `endpoint`"));
+            return Err(MeshError::source_refused(
+                "the server refers to another scheme, host or port than those of `endpoint`",
+            ));
         }
         let options = reread_files(&self.spec, self.options.clone())?;
         let mut token = options.get("token");
@@ -147,7 +159,7 @@ impl Api {
             request = request.basic_auth(user, options.get("password"));
         }
         let Some(token) = token else { return Ok(request) };
-        let invalid = |_| MeshError::new(ErrorCode::InvalidResource, "option `token` contains a control character");
+        let invalid = |_| MeshError::invalid_resource("option `token` contains a control character");
         let value = HeaderValue::try_from(token).map_err(invalid)?;
         Ok(match &self.requests.token_header {
             Some(name) => request.header(name, value),
@@ -158,7 +170,8 @@ impl Api {
     async fn read_body(&self, mut response: Response) -> Result<Vec<u8>> {
         let mut body = Vec::new();
         let most = self.requests.page_bytes_max;
-        let explain = |error| report_unreachable(format!("it breaks off: {}", translate_request_error(error).message));
+        let explain =
+            |error| MeshError::source_unreachable(format!("it breaks off: {}", translate_request_error(error).message));
         while let Some(chunk) = response.chunk().await.map_err(explain)? {
             check_size(body.len() + chunk.len(), most)?;
             body.extend_from_slice(&chunk);
@@ -173,12 +186,15 @@ impl Api {
 fn inflate_body(packed: &[u8], most: usize) -> Result<Vec<u8>> {
     let mut body = Vec::new();
     let read = MultiGzDecoder::new(packed).take(most as u64 + 1).read_to_end(&mut body);
-    check_size(read.map_err(|error| refused(format!("it is not valid gzip: {error}")))?, most).map(|()| body)
+    check_size(read.map_err(|error| MeshError::source_refused(format!("it is not valid gzip: {error}")))?, most)
+        .map(|()| body)
 }
 
 fn check_size(bytes: usize, most: usize) -> Result<()> {
     if bytes > most {
-        return Err(refused(format!("it is over {most} bytes; request smaller pages, or raise `page_bytes_max`")));
+        return Err(MeshError::source_refused(format!(
+            "it is over {most} bytes; request smaller pages, or raise `page_bytes_max`"
+        )));
     }
     Ok(())
 }

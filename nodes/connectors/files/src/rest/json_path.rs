@@ -3,8 +3,7 @@
 
 use std::{cell::OnceCell, collections::BTreeMap};
 
-use greylag_connectors_base::errors::refused;
-use greylag_protocol::Result;
+use greylag_protocol::{MeshError, Result};
 use serde_json::{Value, value::RawValue};
 use serde_json_path::{JsonPath, PathElement};
 
@@ -45,7 +44,7 @@ pub(super) struct Document<'a> {
 impl<'a> Document<'a> {
     pub(super) fn parse(body: &'a [u8]) -> Result<Self> {
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-        let refuse = |error| refused(format!("it is not JSON: {error}"));
+        let refuse = |error| MeshError::source_refused(format!("it is not JSON: {error}"));
         let value = serde_json::from_slice(body).map_err(refuse)?;
         Ok(Self { value, root: Node::new(serde_json::from_slice(body).map_err(refuse)?) })
     }

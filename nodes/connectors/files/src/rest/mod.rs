@@ -91,7 +91,7 @@ impl RestConnector {
 impl TableSet for Tables {
     async fn find_version(&self, key: &TableKey, version: Option<String>) -> Result<Version> {
         let (name, None) = AsOf::split_name(&key.1) else {
-            return Err(MeshError::new(ErrorCode::Unsupported, "a table of a REST source has no past versions"));
+            return Err(MeshError::unsupported("a table of a REST source has no past versions"));
         };
         let unknown = || MeshError::new(ErrorCode::UnknownTable, format!("table `{name}` is not known"));
         if key.0 != SCHEMA {

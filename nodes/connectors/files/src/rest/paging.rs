@@ -4,7 +4,6 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use greylag_connectors_base::errors::refused;
 use greylag_protocol::{MeshError, Result};
 use reqwest::header::LINK;
 use url::Url;
@@ -51,10 +50,14 @@ impl Pager {
 
     async fn fetch_page(&mut self, url: Url) -> Result<Reply> {
         if self.pages > self.table.pages_max {
-            return Err(refused("there are more pages than `pages_max`; raise it, or request larger pages"));
+            return Err(MeshError::source_refused(
+                "there are more pages than `pages_max`; raise it, or request larger pages",
+            ));
         }
         if !self.visited.insert(xxh3_128(url.as_str().as_bytes())) {
-            return Err(refused("the server leads back to an earlier page; check `next` and `page_parameter`"));
+            return Err(MeshError::source_refused(
+                "the server leads back to an earlier page; check `next` and `page_parameter`",
+            ));
         }
         self.api.clone().fetch(url).await
     }
@@ -63,13 +66,14 @@ impl Pager {
         let Some(body) = &reply.body else { return read(&[]) };
         let page = Document::parse(body)?;
         let rows = page.list_rows(&self.table.rows).or_else(|| self.table.are_rows_optional.then(Vec::new));
-        let rows = rows
-            .ok_or_else(|| refused("it has nothing at the path `rows`; if that means no rows, set `rows_optional`"))?;
+        let rows = rows.ok_or_else(|| {
+            MeshError::source_refused("it has nothing at the path `rows`; if that means no rows, set `rows_optional`")
+        })?;
         let mut digest = Xxh3::new();
         rows.iter().for_each(|row| digest.update(row.as_bytes()));
         let is_repeated = std::mem::replace(&mut self.last_rows, digest.digest128()) == self.last_rows;
         if is_repeated && matches!(self.table.paging, Paging::Offset { .. } | Paging::Page { .. }) && !rows.is_empty() {
-            return Err(refused("it equals the page before, so the server ignores `page_parameter`"));
+            return Err(MeshError::source_refused("it equals the page before, so the server ignores `page_parameter`"));
         }
         self.rows += rows.len();
         self.next = match self.table.has_more.as_ref().map(|path| page.find_text(path)).as_ref().map(Option::as_deref) {
@@ -77,9 +81,13 @@ impl Pager {
             Some(Some("false")) => None,
             Some(Some("true")) => {
                 let next = self.find_next(reply, &page, true)?;
-                Some(next.ok_or_else(|| refused("it says that there are more pages, but names none; check `next`"))?)
+                Some(next.ok_or_else(|| {
+                    MeshError::source_refused("it says that there are more pages, but names none; check `next`")
+                })?)
             }
-            Some(_) => return Err(refused("it has neither `true` nor `false` at the path `has_more`")),
+            Some(_) => {
+                return Err(MeshError::source_refused("it has neither `true` nor `false` at the path `has_more`"));
+            }
         };
         read(&rows)
     }
@@ -104,8 +112,10 @@ impl Pager {
                     .find_map(|header| find_next_link(&String::from_utf8_lossy(header.as_bytes())).map(str::to_owned))
             }
         };
-        link.map(|link| reply.url.join(&link).map_err(|_| refused("its link to the next page is not a URL")))
-            .transpose()
+        link.map(|link| {
+            reply.url.join(&link).map_err(|_| MeshError::source_refused("its link to the next page is not a URL"))
+        })
+        .transpose()
     }
 }
 

@@ -10,7 +10,6 @@ use arrow::{
 use async_trait::async_trait;
 use datafusion::common::ScalarValue;
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_connectors_base::errors::refused;
 use greylag_macros::outline_futures;
 use greylag_protocol::{ErrorCode, MeshError, Result, statement::BatchStream};
 use parking_lot::Mutex;
@@ -75,9 +74,13 @@ impl RestTable {
         }
         let name = &self.settings.name;
         match self.list_columns(&sample).len() {
-            0 => Err(refused(format!("`{name}` has no row that shows its columns; declare them in option `types`"))),
+            0 => Err(MeshError::source_refused(format!(
+                "`{name}` has no row that shows its columns; declare them in option `types`"
+            ))),
             1..=COLUMNS_MAX => Ok(sample),
-            _ => Err(refused(format!("`{name}` has more than {COLUMNS_MAX} columns; check option `rows`"))),
+            _ => Err(MeshError::source_refused(format!(
+                "`{name}` has more than {COLUMNS_MAX} columns; check option `rows`"
+            ))),
         }
     }
 
@@ -179,7 +182,9 @@ impl Pages {
 
     fn convert_page(&self, objects: &[&str], output: &SchemaRef, batch_rows: usize) -> Result<Vec<RecordBatch>> {
         if objects.len() * self.columns.len() > CELLS_MAX {
-            return Err(refused(format!("it has more than {CELLS_MAX} values; request smaller pages")));
+            return Err(MeshError::source_refused(format!(
+                "it has more than {CELLS_MAX} values; request smaller pages"
+            )));
         }
         let name = &self.settings.name;
         let convert =

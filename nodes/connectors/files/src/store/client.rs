@@ -8,7 +8,7 @@ use std::{error::Error, sync::Arc, time::Duration};
 use greylag_config::Sources;
 use greylag_connectors_base::egress::check_transport;
 use greylag_protocol::{
-    ErrorCode::{InvalidResource, SourceRefused, SourceUnreachable},
+    ErrorCode::{SourceRefused, SourceUnreachable},
     MeshError, Result,
 };
 use object_store::{
@@ -56,10 +56,11 @@ pub(super) fn build_client(
     options: &StoreOptions,
     permissions: Sources,
 ) -> Result<Arc<dyn ObjectStore>> {
-    let invalid = |message: &str| MeshError::new(InvalidResource, message);
     let is_instance = options.get("credentials") == Some("instance");
     if is_instance && !permissions.allow_instance_credentials {
-        return Err(invalid("`credentials: instance` needs `sources.allow_instance_credentials` on the edge's node"));
+        return Err(MeshError::invalid_resource(
+            "`credentials: instance` needs `sources.allow_instance_credentials` on the edge's node",
+        ));
     }
     options.get("endpoint").map_or(Ok(()), |endpoint| check_transport("endpoint", endpoint, permissions))?;
     let backoff = BackoffConfig { init_backoff: Duration::from_millis(50), ..BackoffConfig::default() };
@@ -76,7 +77,7 @@ pub(super) fn build_client(
         Cloud::Azure => connection.build_azure(),
     };
     // The library's message may quote a key.
-    built.map_err(|_| invalid("the keys of the object store are malformed"))
+    built.map_err(|_| MeshError::invalid_resource("the keys of the object store are malformed"))
 }
 
 struct Connection<'a> {

@@ -46,7 +46,7 @@ pub fn open_node_store(
     let kind = "files".to_owned();
     let labels = BTreeMap::new();
     let spec = SourceSpec { name, kind, options: options.clone(), labels, replicas: 1 };
-    let invalid = |why: &str| MeshError::new(ErrorCode::InvalidConfig, format!("`{section}.store`: {why}"));
+    let invalid = |why: &str| MeshError::invalid_config(format!("`{section}.store`: {why}"));
     let parsed = parse_options(&spec, secrets.as_ref()).map_err(|error| invalid(&error.message))?;
     let bucket = parsed.bucket.as_ref().ok_or_else(|| invalid("`path` must be a URL such as `s3://bucket/prefix`"))?;
     let remote = Remote::new(bucket, &parsed, permissions).map_err(|error| invalid(&error.message))?;

@@ -13,7 +13,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use greylag_connectors_base::errors::refused;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use object_store::{ObjectStore, local::LocalFileSystem};
 use xxhash_rust::xxh3::xxh3_128;
@@ -94,7 +93,10 @@ impl Walk<'_> {
         let mut problem = None;
         if found.is_symlink() {
             let Ok((target, facts)) = fs::canonicalize(&real).and_then(|to| Ok((to.clone(), fs::metadata(to)?))) else {
-                return self.add_file(path, EntryKind::BadFile(refused(format!("`{name}` is a link to nothing"))));
+                return self.add_file(
+                    path,
+                    EntryKind::BadFile(MeshError::source_refused(format!("`{name}` is a link to nothing"))),
+                );
             };
             if !target.starts_with(&self.root) {
                 problem = Some(format!("`{name}` is a link to something outside the folder"));
@@ -108,11 +110,14 @@ impl Walk<'_> {
         self.listing.changed_ms = self.listing.changed_ms.max(Some(changed_ms));
         match problem {
             _ if found.is_dir() && !self.place.may_enter(&path) => Ok(()),
-            Some(problem) if found.is_dir() => self.add(path, EntryKind::BadFolder(refused(problem))),
-            Some(problem) => self.add_file(path, EntryKind::BadFile(refused(problem))),
+            Some(problem) if found.is_dir() => self.add(path, EntryKind::BadFolder(MeshError::source_refused(problem))),
+            Some(problem) => self.add_file(path, EntryKind::BadFile(MeshError::source_refused(problem))),
             None if found.is_dir() => self.enter(path, &real),
             None if found.is_file() => self.add_file(path, EntryKind::File(Arc::new(make_facts(name, real, &found)))),
-            None => self.add_file(path, EntryKind::BadFile(refused(format!("`{name}` is not a regular file")))),
+            None => self.add_file(
+                path,
+                EntryKind::BadFile(MeshError::source_refused(format!("`{name}` is not a regular file"))),
+            ),
         }
     }
 
@@ -123,7 +128,7 @@ impl Walk<'_> {
     fn enter(&mut self, path: String, real: &Path) -> Result<()> {
         if path.split('/').count() > DEPTH_MAX {
             let message = format!("folder `{}` is more than {DEPTH_MAX} folders deep", real.display());
-            return self.add(path, EntryKind::BadFolder(refused(message)));
+            return self.add(path, EntryKind::BadFolder(MeshError::source_refused(message)));
         }
         let read = fs::read_dir(real).and_then(|all| all.take(self.most + 1).collect::<io::Result<Vec<_>>>());
         let children = match read {
@@ -144,7 +149,10 @@ impl Walk<'_> {
                 _ if is_hidden(&name.to_string_lossy()) => self.add_file(below, EntryKind::Hidden)?,
                 Some(_) => self.visit(below, child.path(), child.metadata())?,
                 None => {
-                    let error = refused(format!("the name of `{}` is not valid UTF-8", child.path().display()));
+                    let error = MeshError::source_refused(format!(
+                        "the name of `{}` is not valid UTF-8",
+                        child.path().display()
+                    ));
                     let kind = if child.path().is_dir() { EntryKind::BadFolder } else { EntryKind::BadFile };
                     self.add_file(below, kind(error))?;
                 }
@@ -166,7 +174,8 @@ fn recognise_lake(child: &fs::DirEntry) -> Option<Format> {
 
 /// Links are refused, because libraries that read such a folder would follow them.
 pub(super) fn list_folder(folder: &str) -> Result<Vec<(String, u128)>> {
-    let refuse_link = |path: &Path| refused(format!("`{}` is a link, which a log must not have", path.display()));
+    let refuse_link =
+        |path: &Path| MeshError::source_refused(format!("`{}` is a link, which a log must not have", path.display()));
     let children = match fs::read_dir(folder) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(Vec::new()),
         Ok(_) if Path::new(folder).is_symlink() => return Err(refuse_link(folder.as_ref())),
@@ -184,14 +193,16 @@ pub(super) fn list_folder(folder: &str) -> Result<Vec<(String, u128)>> {
 }
 
 pub(super) fn locate(folder: &str, location: &str) -> Result<FileFacts> {
-    let outside = || refused(format!("`{location}` lies outside of `path`"));
+    let outside = || MeshError::source_refused(format!("`{location}` lies outside of `path`"));
     let path = location.strip_prefix("file://").or_else(|| location.strip_prefix("file:")).unwrap_or(location);
     let root = fs::canonicalize(folder).map_err(|error| translate(folder, &error))?;
     match fs::canonicalize(path).and_then(|real| Ok((fs::metadata(&real)?, real))) {
         Ok((file, real)) if real.starts_with(&root) && file.is_file() => Ok(make_facts(path.to_owned(), real, &file)),
         Ok(_) => Err(outside()),
         Err(_) if !Path::new(path).starts_with(folder) || path.contains("/../") => Err(outside()),
-        Err(error) if error.kind() == ErrorKind::NotFound => Err(refused(format!("`{path}` is missing"))),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            Err(MeshError::source_refused(format!("`{path}` is missing")))
+        }
         Err(error) => Err(translate(path, &error)),
     }
 }

@@ -102,7 +102,7 @@ pub(crate) fn join_path(folder: &str, name: &str) -> String {
 
 pub(crate) fn refuse_count(most: usize) -> MeshError {
     let message = format!("there are more than {most} files; choose a narrower `path`, or raise option `files_max`");
-    MeshError::new(ErrorCode::SourceRefused, message)
+    MeshError::source_refused(message)
 }
 
 pub(crate) struct Store {
@@ -233,7 +233,7 @@ impl OpenFile {
     pub(crate) async fn read_ranges(&self, ranges: Vec<Range<u64>>) -> Result<Vec<Bytes>> {
         if ranges.iter().any(|range| range.start > range.end || range.end > self.facts.bytes) {
             let message = format!("`{}` is damaged: it refers to bytes after its end", self.facts.name);
-            return Err(MeshError::new(ErrorCode::SourceRefused, message));
+            return Err(MeshError::source_refused(message));
         }
         match &self.handle {
             Handle::Local(file) => local::read_ranges(file, &self.facts, &ranges),

@@ -1,7 +1,7 @@
 //! What the option `path` names: a folder, and which of its files are meant.
 
 use glob::{MatchOptions, Pattern};
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{MeshError, Result};
 
 const MATCHING: MatchOptions =
     MatchOptions { case_sensitive: true, require_literal_separator: true, require_literal_leading_dot: true };
@@ -40,7 +40,7 @@ impl Place {
     pub(super) fn of_pattern(path: &str) -> Result<Self> {
         let wildcard = path.find(['*', '?', '[']).unwrap_or(path.len());
         let (folder, below) = path.split_at(path[..wildcard].rfind('/').map_or(0, |at| at + 1));
-        let invalid = |error| MeshError::new(ErrorCode::InvalidResource, format!("option `path`: {error}"));
+        let invalid = |error| MeshError::invalid_resource(format!("option `path`: {error}"));
         let parts = below.split('/').map(Pattern::new).collect::<Result<_, _>>().map_err(invalid)?;
         Ok(Self {
             selection: Selection::Pattern(Pattern::new(below).map_err(invalid)?, parts),

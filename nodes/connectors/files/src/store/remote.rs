@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use greylag_config::Sources;
-use greylag_connectors_base::{errors::refused, threads::await_io};
+use greylag_connectors_base::threads::await_io;
 use greylag_protocol::{MeshError, Result};
 use object_store::{
     Error::{NotFound, PermissionDenied, Precondition},
@@ -58,7 +58,7 @@ impl Remote {
     fn parse_key(&self, url: &str) -> Result<ObjectPath> {
         let is_own = |(other, _): &(Bucket, &str)| other.cloud == self.bucket.cloud && other.name == self.bucket.name;
         let key = Bucket::split_url(url).filter(is_own).and_then(|(_, key)| ObjectPath::parse(key).ok());
-        key.ok_or_else(|| refused(format!("`{url}` lies outside of `path`, or is not a valid key")))
+        key.ok_or_else(|| MeshError::source_refused(format!("`{url}` lies outside of `path`, or is not a valid key")))
     }
 
     /// Makes one request about a URL.
@@ -180,7 +180,7 @@ impl Remote {
     pub(super) fn locate(&self, folder: &str, url: &str, bytes: u64) -> Result<FileFacts> {
         let key = self.parse_key(url)?;
         if !key.prefix_matches(&self.parse_key(folder)?) {
-            return Err(refused(format!("`{url}` lies outside of `path`")));
+            return Err(MeshError::source_refused(format!("`{url}` lies outside of `path`")));
         }
         let stamp = xxh3_128(format!("{url} {bytes}").as_bytes());
         Ok(FileFacts { name: url.to_owned(), bytes, stamp, location: Location::Remote(key, None) })

@@ -4,8 +4,7 @@
 
 use std::io::Read;
 
-use greylag_connectors_base::errors::refused;
-use greylag_protocol::Result;
+use greylag_protocol::{MeshError, Result};
 
 use super::{Chunk, csv::Dialect, decode::Input, json};
 use crate::fault::translate_io_error;
@@ -57,7 +56,7 @@ impl Chunks {
             }
             if bytes.len() >= ROW_BYTES_MAX {
                 let what = format!("a row of more than {ROW_BYTES_MAX} bytes; perhaps a quote is not closed");
-                return Err(refused(format!("`{name}` line {line} begins {what}")));
+                return Err(MeshError::source_refused(format!("`{name}` line {line} begins {what}")));
             }
         };
         self.rest = bytes.split_off(cut);

@@ -9,8 +9,7 @@
 
 use std::borrow::Cow;
 
-use greylag_connectors_base::errors::refused;
-use greylag_protocol::Result;
+use greylag_protocol::{MeshError, Result};
 
 use super::{COLUMNS_MAX, Chunk, Kind, RowSink, Value};
 use crate::settings::TextOptions;
@@ -185,7 +184,10 @@ pub(super) fn read_rows(
     let mut fields = Vec::new();
     loop {
         let line = records.line;
-        if !records.read(&mut fields).map_err(|what| refused(format!("`{name}` line {line} {what}")))? {
+        if !records
+            .read(&mut fields)
+            .map_err(|what| MeshError::source_refused(format!("`{name}` line {line} {what}")))?
+        {
             return Ok(true);
         }
         match fields.len() {
@@ -193,7 +195,7 @@ pub(super) fn read_rows(
             0 => fields.push(Value::new(if options.null.is_empty() { Kind::Null } else { Kind::Bare }, &[][..])),
             count if count != width => {
                 let advice = "check the options `delimiter` and `skip_rows`";
-                return Err(refused(format!(
+                return Err(MeshError::source_refused(format!(
                     "`{name}` line {line} has {count} fields where {width} are expected; {advice}"
                 )));
             }

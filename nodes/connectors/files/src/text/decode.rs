@@ -12,7 +12,6 @@ use std::{
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
-use greylag_connectors_base::errors::refused;
 use greylag_protocol::{MeshError, Result};
 
 use crate::{
@@ -35,7 +34,9 @@ pub(super) fn check_ratio(name: &str, unpacked: u64, packed: u64, ratio_max: u64
     if unpacked <= UNPACKED_BYTES_FREE.max(packed.saturating_mul(ratio_max)) {
         return Ok(());
     }
-    Err(refused(format!("`{name}` unpacks to more than {ratio_max} times its size; see option `unpack_ratio_max`")))
+    Err(MeshError::source_refused(format!(
+        "`{name}` unpacks to more than {ratio_max} times its size; see option `unpack_ratio_max`"
+    )))
 }
 
 /// The content of a file.
@@ -57,7 +58,7 @@ pub(super) fn unpack(file: OpenFile, ratio_max: u64) -> Result<Unpacked> {
             ("zstd", Box::new(zstd::Decoder::with_buffer(reader).map_err(|error| translate_io_error(&name, &error))?))
         }
         head if NOT_TEXT.iter().any(|magic| head.starts_with(magic)) => {
-            return Err(refused(format!(
+            return Err(MeshError::source_refused(format!(
                 "`{name}` is not text, and not packed with gzip or zstd; check its extension"
             )));
         }
@@ -131,7 +132,10 @@ pub(super) fn guess_encoding(head: &[u8], goes_on: bool) -> &'static Encoding {
 }
 
 pub(super) fn advise_encoding(what: &str, encoding: &'static Encoding) -> MeshError {
-    refused(format!("{what} is not valid {}; name its encoding in option `encoding`", encoding.name()))
+    MeshError::source_refused(format!(
+        "{what} is not valid {}; name its encoding in option `encoding`",
+        encoding.name()
+    ))
 }
 
 /// UTF-8 is passed on as it is, and checked where it becomes text.

@@ -4,8 +4,7 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-use greylag_connectors_base::errors::refused;
-use greylag_protocol::Result;
+use greylag_protocol::{MeshError, Result};
 
 use super::{COLUMNS_MAX, Chunk, Kind, RowSink, Value};
 
@@ -213,14 +212,14 @@ pub(super) fn read_rows(
         } else {
             Err(MALFORMED)
         };
-        read.map_err(|what| refused(format!("`{name}` line {line} {what}")))?;
+        read.map_err(|what| MeshError::source_refused(format!("`{name}` line {line} {what}")))?;
         needs_comma = is_array;
         if !sink(&row, line)? {
             return Ok(false);
         }
     }
     if is_open && chunk.is_last {
-        return Err(refused(format!("`{name}` ends before its array does")));
+        return Err(MeshError::source_refused(format!("`{name}` ends before its array does")));
     }
     Ok(true)
 }

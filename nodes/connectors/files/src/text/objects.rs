@@ -7,7 +7,7 @@ use arrow::{
     datatypes::DataType,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use greylag_connectors_base::{declared::write_declaration, errors::refused};
+use greylag_connectors_base::declared::write_declaration;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
 use super::{
@@ -91,7 +91,7 @@ fn decode_base64(texts: &ArrayRef) -> Option<ArrayRef> {
 }
 
 fn refuse_row(what: &str) -> MeshError {
-    refused(format!("a row {what}"))
+    MeshError::source_refused(format!("a row {what}"))
 }
 
 fn refuse_value(table: &str, ObjectColumn { name, data_type, .. }: &ObjectColumn) -> MeshError {

@@ -10,7 +10,7 @@ use arrow::{
 use async_trait::async_trait;
 use datafusion::common::ScalarValue;
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_connectors_base::{errors::refused, threads::blocking};
+use greylag_connectors_base::threads::blocking;
 use greylag_macros::outline_futures;
 use greylag_protocol::{ErrorCode, MeshError, Result, statement::BatchStream};
 use tokio::sync::mpsc;
@@ -224,7 +224,7 @@ impl<'a> Builder<'a> {
             .is_some_and(|all| row.iter().enumerate().any(|(at, value)| is_stray(all.get(at), value)))
         {
             let what = "has a key or field that the sampled rows lack, so it is not a column: raise `sample_rows`";
-            return Err(refused(format!("{} {what}", scan.name_line(line))));
+            return Err(MeshError::source_refused(format!("{} {what}", scan.name_line(line))));
         }
         self.rows += 1;
         Ok(self.rows >= scan.batch_rows)

@@ -11,8 +11,7 @@ use std::{
 };
 
 use encoding_rs::{Encoding, UTF_8};
-use greylag_connectors_base::errors::refused;
-use greylag_protocol::Result;
+use greylag_protocol::{MeshError, Result};
 
 use super::{
     Chunk, RowSink, Value,
@@ -196,7 +195,9 @@ impl TextFile<'_> {
         let head = if goes_on { whole.map_or(&[][..], |end| &head[..=end]) } else { head };
         let usual = if strip_packing(name).to_ascii_lowercase().ends_with(".tsv") { b'\t' } else { b',' };
         let beginning = guess_dialect(head, usual, options).ok_or_else(|| {
-            refused(format!("`{name}` is empty, or its first row does not end within {CHUNK_BYTES} bytes"))
+            MeshError::source_refused(format!(
+                "`{name}` is empty, or its first row does not end within {CHUNK_BYTES} bytes"
+            ))
         })?;
         let dialect = beginning.dialect;
         guesses.extend(options.delimiter.is_none().then(|| format!("delimiter {:?}", char::from(dialect.delimiter))));

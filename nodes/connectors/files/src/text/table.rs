@@ -6,8 +6,8 @@ use arrow::{
     array::ArrayRef,
     datatypes::{DataType, Field, Schema},
 };
-use greylag_connectors_base::{declared::DeclaredTypes, errors::refused};
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_connectors_base::declared::DeclaredTypes;
+use greylag_protocol::{MeshError, Result};
 
 use super::{
     Kind, Value,
@@ -51,10 +51,7 @@ pub(crate) fn build_table(
         }
         // Keys of JSON that do not occur in the samples can be declared.
         if !files.iter().all(|(_, sheet)| sheet.is_json()) {
-            return Err(MeshError::new(
-                ErrorCode::InvalidResource,
-                format!("option `types`: table `{name}` has no column `{key}`"),
-            ));
+            return Err(MeshError::invalid_resource(format!("option `types`: table `{name}` has no column `{key}`")));
         }
         names.push(key.to_owned());
         samples.push(Sampled::default());
@@ -78,7 +75,7 @@ pub(crate) fn build_table(
     })?;
     if fields.is_empty() {
         let file = files.first().map_or(name, |(file, _)| &file.facts.name);
-        return Err(refused(format!("`{file}` has no columns; declare them in option `types`")));
+        return Err(MeshError::source_refused(format!("`{file}` has no columns; declare them in option `types`")));
     }
     let guesses = names
         .iter()
@@ -129,7 +126,9 @@ fn check_overlap(files: &[(Member, Arc<Sheet>)]) -> Result<()> {
     let Some((stranger, _)) = files[1..].iter().find(|(_, other)| !sheet.shares_column(other)) else { return Ok(()) };
     let one = &stranger.facts.name;
     let other = &first.facts.name;
-    Err(refused(format!("the columns of `{one}` and `{other}` share no name; see the options `header` and `ignore`")))
+    Err(MeshError::source_refused(format!(
+        "the columns of `{one}` and `{other}` share no name; see the options `header` and `ignore`"
+    )))
 }
 
 /// If two names differ only in case, each declaration applies to its exact name.

@@ -4,8 +4,8 @@
 use std::io::{self, Read, Seek};
 
 use calamine::{DataRef, Reader, SheetType, Xlsx};
-use greylag_connectors_base::errors::{find_cause, refused};
-use greylag_protocol::{MeshError, Result};
+use greylag_connectors_base::errors::find_cause;
+use greylag_protocol::{MeshError, Result, duration::DAY_MILLIS};
 
 use super::{COLUMNS_MAX, Kind, NO_RESULT, RowSink, Value, decode::check_ratio};
 use crate::{
@@ -22,7 +22,8 @@ pub(super) struct Workbook {
 }
 
 fn translate(name: &str, error: &(dyn std::error::Error + 'static)) -> MeshError {
-    find_cause(error).unwrap_or_else(|| refused(format!("`{name}` is no workbook, is damaged, or has a password")))
+    find_cause(error)
+        .unwrap_or_else(|| MeshError::source_refused(format!("`{name}` is no workbook, is damaged, or has a password")))
 }
 
 impl Workbook {
@@ -57,7 +58,9 @@ impl Workbook {
                 return Ok(());
             }
             if column >= COLUMNS_MAX {
-                return Err(refused(format!("`{name}` sheet `{sheet}` has more than {COLUMNS_MAX} columns")));
+                return Err(MeshError::source_refused(format!(
+                    "`{name}` sheet `{sheet}` has more than {COLUMNS_MAX} columns"
+                )));
             }
             if !options.null.is_empty() && *value.bytes == *options.null {
                 value.kind = Kind::Null;
@@ -84,7 +87,9 @@ fn check_sizes(input: &mut FileReader, name: &str, packed: u64, ratio_max: u64) 
             held += if is_sheet { 0 } else { count };
             check_ratio(name, unpacked, packed, ratio_max)?;
             if held > HELD_BYTES_MAX {
-                return Err(refused(format!("`{name}` has more than {HELD_BYTES_MAX} bytes besides its sheets")));
+                return Err(MeshError::source_refused(format!(
+                    "`{name}` has more than {HELD_BYTES_MAX} bytes besides its sheets"
+                )));
             }
         }
     }
@@ -104,7 +109,7 @@ fn convert_cell(cell: DataRef<'_>, is_formula: bool) -> Option<Value<'static>> {
         DataRef::String(text) | DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => (Kind::Text, text),
         DataRef::DateTime(time) if time.is_duration() || (0.0..1.0).contains(&time.as_f64()) => {
             let sign = if time.as_f64() < 0.0 { "-" } else { "" };
-            let ms = (time.as_f64().abs() * 86_400_000.0).round() as u64;
+            let ms = (time.as_f64().abs() * DAY_MILLIS as f64).round() as u64;
             let clock =
                 format!("{sign}{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60, ms % 1_000);
             (Kind::Bare, clock.trim_end_matches(".000").to_owned())

@@ -9,12 +9,11 @@ use arrow::{
     datatypes::{DataType, TimeUnit},
 };
 use greylag_connectors_base::exact;
+use greylag_protocol::duration::DAY_MICROS;
 use mysql_async::Value;
 
 use super::ValueColumn;
 use crate::server::columns::{Column, Misfit, Primitive, Read};
-
-const DAY_MICROS: i64 = 86_400_000_000;
 
 struct Date;
 struct Timestamp;

@@ -8,6 +8,7 @@ use arrow::{
     },
     datatypes::{DataType, IntervalUnit, TimeUnit},
 };
+use greylag_protocol::duration::DAY_MICROS;
 
 use super::{BinaryColumn, fixed::exactly};
 use crate::server::columns::{Misfit, Primitive, Read};
@@ -15,7 +16,6 @@ use crate::server::columns::{Misfit, Primitive, Read};
 /// Days from 1970-01-01 to 2000-01-01.
 const EPOCH_DAYS: i32 = 10_957;
 const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * DAY_MICROS;
-const DAY_MICROS: i64 = 86_400_000_000;
 const INFINITE: Misfit = Misfit::Range("an infinity");
 const OUT_OF_RANGE: Misfit = Misfit::Range("a time out of range");
 

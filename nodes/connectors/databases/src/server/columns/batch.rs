@@ -35,7 +35,7 @@ impl<V: ?Sized> BatchBuilder<V> {
     ) -> Result<Self> {
         if count != schema.fields().len() {
             let message = format!("the source returned {count} columns instead of {}", schema.fields().len());
-            return Err(MeshError::new(ErrorCode::SourceRefused, message));
+            return Err(MeshError::source_refused(message));
         }
         let columns = schema.fields().iter().enumerate().map(|(index, field)| {
             column(index).ok_or_else(|| {
@@ -93,10 +93,10 @@ impl<V: ?Sized> BatchBuilder<V> {
 fn misfit_error(schema: &SchemaRef, index: usize, misfit: Misfit) -> MeshError {
     let field = schema.field(index);
     match misfit {
-        Misfit::Malformed => MeshError::new(
-            ErrorCode::SourceUnreachable,
-            format!("the server violated its protocol: invalid value in column `{}`", field.name()),
-        ),
+        Misfit::Malformed => MeshError::source_unreachable(format!(
+            "the server violated its protocol: invalid value in column `{}`",
+            field.name()
+        )),
         Misfit::Null => MeshError::new(
             ErrorCode::ValueOutOfRange,
             format!("column `{}` holds NULL, although it is NOT NULL", field.name()),
