@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use greylag_ports::ByteLru;
 use greylag_protocol::{MeshError, Result};
-use lru::LruCache;
 use parking_lot::Mutex;
 use parquet::{
     arrow::ARROW_SCHEMA_META_KEY,
@@ -26,22 +26,15 @@ const CACHE_BYTES_MAX: usize = 64 << 20;
 /// would evict every footer just before it is needed.
 const ADMISSION_PERIOD: usize = 16;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Footers(Mutex<Cache>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Cache {
-    /// By the stamps of their files, with their bytes.
-    footers: LruCache<u128, (Arc<ParquetMetaData>, usize)>,
-    bytes: usize,
-    /// Footers that have not fitted.
+    /// The footers, by the stamps of their files.
+    footers: ByteLru<u128, Arc<ParquetMetaData>>,
+    /// The number of footers that were offered to a full cache.
     surplus: usize,
-}
-
-impl Default for Footers {
-    fn default() -> Self {
-        Self(Mutex::new(Cache { footers: LruCache::unbounded(), bytes: 0, surplus: 0 }))
-    }
 }
 
 pub(super) fn report_damage(name: &str, error: &ParquetError) -> MeshError {
@@ -51,7 +44,7 @@ pub(super) fn report_damage(name: &str, error: &ParquetError) -> MeshError {
 impl Footers {
     /// The repaired footer, with its page index.
     pub(crate) async fn fetch(&self, file: &OpenFile) -> Result<Arc<ParquetMetaData>> {
-        let known = self.0.lock().footers.get(&file.facts.stamp).map(|(footer, _)| footer.clone());
+        let known = self.0.lock().footers.get(&file.facts.stamp).cloned();
         match known {
             Some(footer) => Ok(footer),
             None => Ok(self.load(file, true).await?.0),
@@ -99,20 +92,15 @@ impl Footers {
 
     fn keep(&self, stamp: u128, footer: &Arc<ParquetMetaData>) {
         let size = footer.memory_size();
-        let Cache { footers, bytes, surplus } = &mut *self.0.lock();
-        if *bytes + size > CACHE_BYTES_MAX {
+        let Cache { footers, surplus } = &mut *self.0.lock();
+        if footers.bytes() + size > CACHE_BYTES_MAX {
             *surplus += 1;
             if size > CACHE_BYTES_MAX || !surplus.is_multiple_of(ADMISSION_PERIOD) {
                 return;
             }
         }
-        *bytes += size;
-        *bytes -= footers.put(stamp, (footer.clone(), size)).map_or(0, |(_, replaced)| replaced);
-        while *bytes > CACHE_BYTES_MAX
-            && let Some((_, (_, oldest))) = footers.pop_lru()
-        {
-            *bytes -= oldest;
-        }
+        footers.put(stamp, footer.clone(), size);
+        footers.shrink_to(CACHE_BYTES_MAX);
     }
 }
 

@@ -17,7 +17,7 @@ use greylag_connectors_base::{
     threads::{await_io, blocking},
 };
 use greylag_ports::edge::Options;
-use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
+use greylag_protocol::{ErrorCode, MeshError, Result, backoff::Backoff, state::SourceSpec};
 use parking_lot::Mutex;
 use reqwest::{
     RequestBuilder, Response, StatusCode,
@@ -33,8 +33,8 @@ use super::{filters::set_parameter, settings::Requests};
 
 /// Requests for one page, with retries and redirects.
 const ATTEMPTS_MAX: u32 = 6;
-/// Doubles with each retry.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// The pause before a retry. The attempts end before it reaches its maximum.
+const BACKOFF: Backoff = Backoff { min: Duration::from_millis(100), max: Duration::from_secs(2) };
 /// Longest `Retry-After` that a statement waits for. During a longer one it fails without a request.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
@@ -91,7 +91,7 @@ impl Api {
                     Ok(Attempt::Again(status, moved)) if status.is_redirection() => url = moved,
                     // One retry covers a kept connection that the server has closed.
                     Err(error) if error.code != ErrorCode::SourceUnreachable || attempts > 1 => return Err(error),
-                    Ok(Attempt::Again(..)) | Err(_) => sleep(FIRST_PAUSE * (1 << (attempts - 1))).await,
+                    Ok(Attempt::Again(..)) | Err(_) => sleep(BACKOFF.delay(attempts)).await,
                 }
             }
         })
