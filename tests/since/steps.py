@@ -65,6 +65,7 @@ READERS: dict[str, Readers | None] = {
     "tests/console/": Readers({"console"}),
     "tests/dialects/": Readers({"dialects"}, {"greylag-dialects"}),
     "tests/e2e/": Readers(crates={"greylag-tests"}),
+    "tests/harness/": Readers(CLIENT_STEPS | PACKAGE_STEPS | {"agents", "lakes"}),
     "tests/lakes/": Readers(PACKAGE_STEPS | {"lakes"}),
     "tests/lint-crates": Readers({"clippy"}),
     "tests/lint-scripts": Readers(),

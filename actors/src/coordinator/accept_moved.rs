@@ -38,7 +38,8 @@ const REQUEST_MAX: Duration = Duration::from_secs(5);
 
 /// Accepts streams until the node stops, at most `limits.peer_streams_max` at a time.
 pub async fn accept(ctx: Arc<NodeCtx>, streams: Arc<Mutex<mpsc::Receiver<Incoming>>>) -> Result<()> {
-    let (mut streams, mut serving) = (streams.lock().await, JoinSet::new());
+    let mut streams = streams.lock().await;
+    let mut serving = JoinSet::new();
     while let Some(incoming) = streams.recv().await {
         while serving.try_join_next().is_some() {}
         if serving.len() >= ctx.limits.peer_streams_max as usize {
@@ -55,7 +56,8 @@ pub async fn accept(ctx: Arc<NodeCtx>, streams: Arc<Mutex<mpsc::Receiver<Incomin
 
 async fn serve(ctx: Arc<NodeCtx>, Incoming { peer, send, recv }: Incoming) -> Result<()> {
     let stopped = send.stopped();
-    let (mut writer, reader) = (FrameWriter::new(send), FrameReader::new(recv));
+    let mut writer = FrameWriter::new(send);
+    let reader = FrameReader::new(recv);
     let answering = async {
         if let Err(error) = answer(&ctx, peer, reader, &mut writer).await {
             writer.send_error(&error.at_node(ctx.node)).await?;

@@ -40,7 +40,8 @@ impl Statements {
 
     /// GL5005 on a node that drains, while another coordinates: what has begun here may end, and nothing begins.
     pub fn check_stays(&self) -> Result<()> {
-        let (state, me) = (self.ctx.mesh.state(), self.ctx.node);
+        let state = self.ctx.mesh.state();
+        let me = self.ctx.node;
         if state.draining.contains(&me) && state.others_stay(me, &Role::Coordinator) {
             return Err(MeshError::new(ErrorCode::ShuttingDown, "the node drains").at_node(me));
         }
@@ -137,7 +138,8 @@ impl Statements {
         let within = Duration::from_millis(self.ctx.timing.call_timeout_ms);
         let others = peers.members(&Role::Coordinator).into_iter().filter(|node| *node != self.ctx.node);
         let requested = others.map(|node| {
-            let (peers, request) = (peers.clone(), request.clone());
+            let peers = peers.clone();
+            let request = request.clone();
             async move { peers.call(node, &Role::Coordinator, request, within).await }
         });
         Ok(futures::future::join_all(requested).await)

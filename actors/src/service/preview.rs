@@ -67,7 +67,9 @@ fn estimate_cost(query: &Query, prepared: &Prepared) -> Option<CostPreview> {
         return None;
     }
     let estimate = cost::estimate(&prepared.plan.subqueries());
-    let (rows, bytes, is_complete) = (estimate.rows, estimate.bytes, estimate.unknown == 0);
+    let rows = estimate.rows;
+    let bytes = estimate.bytes;
+    let is_complete = estimate.unknown == 0;
     let usage = Usage { statements: 1, rows_scanned: rows, bytes_scanned: bytes, ..Usage::default() };
     let prices = CostModel(query.ctx().mesh.state().governance.settings.value.prices);
     Some(CostPreview { rows, bytes, microcredits: prices.cost(&usage), is_complete })

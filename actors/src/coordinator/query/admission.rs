@@ -37,7 +37,7 @@ pub async fn enter(query: &Query) -> Result<Arc<Permit>> {
     let request = request(&query.session.principal, &query.ctx().mesh.state().governance.settings.value);
     let permit = match queue.enter_as(request) {
         Entry::Admitted(permit) => Some(permit),
-        // Its own coordinator has admitted it, and can run it at once.
+        // The client's coordinator has admitted a moved statement, and can run it at once.
         Entry::Queued(_) if query.moved.is_some() => {
             return Err(MeshError::new(ErrorCode::QueueFull, "the coordinator has no room for a statement of another"));
         }

@@ -42,7 +42,8 @@ impl Asker<'_> {
         ask: impl Fn(NodeId) -> F,
     ) -> Result<(NodeId, T)> {
         // From the first failure on, since an edge may work for long before it is lost.
-        let (mut failing_since, mut tries) = (None, 0);
+        let mut failing_since = None;
+        let mut tries = 0;
         loop {
             let (error, patience) = match self.choose_edge(source, tries) {
                 Ok(edge) => match self.await_answer(source, edge, ask(edge)).await {

@@ -77,8 +77,10 @@ struct Shared {
 
 impl Crew {
     pub fn new(run: Arc<Run>, read_elsewhere: ReadElsewhere) -> Self {
-        let (id, ended) = (RunId { query: run.facts.query, run: run.facts.run }, CancellationToken::new());
-        let (over_budget, own_tasks) = (SetOnce::new(), Mutex::default());
+        let id = RunId { query: run.facts.query, run: run.facts.run };
+        let ended = CancellationToken::new();
+        let over_budget = SetOnce::new();
+        let own_tasks = Mutex::default();
         let shared = Arc::new(Shared { run, id, ended: ended.clone(), read_elsewhere, over_budget, own_tasks });
         Self { shared, enlisted: OnceCell::new(), _end: ended.drop_guard() }
     }
@@ -105,7 +107,7 @@ impl Crew {
         }
     }
 
-    /// Those of workers that have been dismissed.
+    /// Lists the attempts of the workers that have been dismissed.
     pub fn list_attempts(&self) -> Vec<AttemptFigures> {
         let remotes = self.enlisted.get().into_iter().flat_map(|enlisted| enlisted.remotes.values());
         remotes.filter_map(|remote| remote.figures.get()).flat_map(|figures| figures.attempts.clone()).collect()
@@ -140,12 +142,14 @@ enum Orders {
 
 impl Enlisted {
     async fn ask_workers(shared: &Arc<Shared>) -> Result<Arc<Self>> {
-        let (ctx, brief) = (&shared.run.facts.ctx, shared.run.write_brief().await?);
+        let ctx = &shared.run.facts.ctx;
+        let brief = shared.run.write_brief().await?;
         let mut nodes = list_workers(ctx);
         nodes.retain(|node| !brief.excluded.contains(node));
         let others: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != ctx.node).collect();
         let all = [&others[..], &[ctx.node]].concat();
-        let own = ctx.directory.handle::<dyn LocalWorker>(&Role::Worker).filter(|_| nodes.contains(&ctx.node));
+        let is_worker = nodes.contains(&ctx.node);
+        let own = if is_worker { ctx.directory.handle::<dyn LocalWorker>(&Role::Worker) } else { None };
         let admitted = own.and_then(|worker| worker.admit_run(shared.id, all.clone()).ok());
         let asked = others.iter().map(|node| Remote::begin_run(shared, *node, &brief, &all));
         let mut remotes = BTreeMap::new();
@@ -234,7 +238,8 @@ impl Shared {
     /// This node's worker sends no reports.
     fn note_own_progress(&self) {
         let Some(own) = self.own_tasks.lock().as_ref().and_then(Weak::upgrade) else { return };
-        let (tasks, cpu_ms) = (own.measure_tasks().len() as u32, own.measure_compute().as_millis() as u64);
+        let tasks = own.measure_tasks().len() as u32;
+        let cpu_ms = own.measure_compute().as_millis() as u64;
         let facts = &self.run.facts;
         facts
             .history
@@ -243,7 +248,8 @@ impl Shared {
 
     /// Counts what a worker has used since its report `before`.
     fn count_report(&self, node: NodeId, Report { reading, loss, .. }: Report, before: &mut Usage) {
-        let (meter, now) = (&self.run.facts.meter, reading.usage);
+        let meter = &self.run.facts.meter;
+        let now = reading.usage;
         meter.source_worked(Duration::from_millis(now.source_ms.saturating_sub(before.source_ms)));
         meter.computed(Duration::from_millis(now.cpu_ms.saturating_sub(before.cpu_ms)));
         let rows = now.rows_scanned.saturating_sub(before.rows_scanned);
@@ -266,7 +272,8 @@ impl Remote {
             let content = Content::Begin { brief: Box::new(brief.clone()), nodes: nodes.to_vec() };
             let order = shared.sign_order(node, content, &[])?;
             let (send, recv) = ctx.mesh.open(node, StreamTag::Stage).await?;
-            let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv));
+            let mut writer = FrameWriter::new(send);
+            let mut reader = FrameReader::new(recv);
             writer.write_frame(FrameKind::Request, order.into()).await?;
             reader.recv::<Report>(FrameKind::Reply).await.map(|_| (writer, reader))
         };

@@ -70,7 +70,9 @@ impl Snapshots {
             .map(|s| ((s.ordinal, s.in_snapshot.unwrap_or(Openings::Once)), s.source.clone()))
             .collect();
         let ((tell, taken), guards) = (watch::channel(None), Guards::default());
-        let (facts, sources, kept) = (facts.clone(), readers.values().cloned().collect(), guards.clone());
+        let facts = facts.clone();
+        let sources = readers.values().cloned().collect();
+        let kept = guards.clone();
         let taking = TaskGuard::control(async move {
             tell.send_replace(Some(take_all(&facts, sources, &shared, &kept).await));
         });
@@ -123,14 +125,16 @@ async fn take_all(
     guards: &Guards,
 ) -> Result<Taken> {
     let RunFacts { ctx, circuits, query, excluded, .. } = facts;
-    let (asker, mut all) = (Asker { ctx, circuits, query: *query, excluded, spread: 0 }, Vec::new());
+    let asker = Asker { ctx, circuits, query: *query, excluded, spread: 0 };
+    let mut all = Vec::new();
     for source in sources {
         match take(asker, &source, facts.deadline).await? {
             Some(held) => all.push((source, held)),
             None => tracing::info!(query = %facts.query, %source, "the source has no snapshot to share"),
         }
     }
-    let (mut taken, mut occupies_later) = (BTreeMap::new(), false);
+    let mut taken = BTreeMap::new();
+    let mut occupies_later = false;
     for (source, (snapshot, guard)) in all.into_iter().rev() {
         if shared.contains(&source) || (occupies_later && snapshot.shared.one_by_one) {
             occupies_later |= snapshot.shared.one_by_one;
@@ -164,7 +168,8 @@ async fn ask(
     left: Duration,
 ) -> Result<Option<(SharedSnapshot, Box<dyn Any + Send>)>> {
     let (send, recv) = asker.ctx.mesh.open(edge, StreamTag::Data).await?;
-    let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv));
+    let mut writer = FrameWriter::new(send);
+    let mut reader = FrameReader::new(recv);
     let call = EdgeCall {
         version: EDGE_CALL_VERSION,
         parent: None,

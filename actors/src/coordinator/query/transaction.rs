@@ -66,7 +66,8 @@ impl Kept {
     }
 
     fn begin(age: Duration) -> Self {
-        let (expires, guards) = (Instant::now() + age, Guards::default());
+        let expires = Instant::now() + age;
+        let guards = Guards::default();
         let held = Arc::downgrade(&guards);
         let expiry = TaskGuard::control(async move {
             sleep_until(expires).await;

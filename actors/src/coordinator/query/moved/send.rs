@@ -97,7 +97,8 @@ pub(in crate::coordinator::query) async fn run_elsewhere(inputs: RunInputs<'_>) 
 
 /// A coordinator that has a healthy edge of the source, unless this one has an edge. Statements are spread over them.
 fn beside(query: &Query, source: &SourceName) -> Option<NodeId> {
-    let (ctx, state) = (query.ctx(), query.ctx().mesh.state());
+    let ctx = query.ctx();
+    let state = query.ctx().mesh.state();
     let mut edges = candidates(ctx, &query.coordinator.circuits, source);
     if edges.iter().any(|edge| edge.node == ctx.node) {
         return None;
@@ -126,7 +127,8 @@ async fn call(inputs: RunInputs<'_>, node: NodeId, buffer: &ReplayBuffer) -> Res
     let query = inputs.query;
     let request = request(inputs)?.encode()?;
     let (send, recv) = query.ctx().mesh.open(node, StreamTag::Statement).await?;
-    let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv));
+    let mut writer = FrameWriter::new(send);
+    let mut reader = FrameReader::new(recv);
     writer.write_frame(MovedStatement::FRAME, request.into()).await?;
     writer.finish()?;
     let mut decoder = Decoder::new(&reader.expect(FrameKind::Schema).await?)?;
