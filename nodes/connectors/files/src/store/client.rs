@@ -18,7 +18,10 @@ use object_store::{
     gcp::{GcpCredential, GoogleCloudStorageBuilder},
 };
 
-use super::options::{Bucket, Cloud, StoreOptions};
+use super::{
+    options::{Bucket, Cloud, StoreOptions},
+    xml_guard::{GuardedConnector, TooManyAttributes},
+};
 
 /// Longest request, with its body.
 const REQUEST_MAX: Duration = Duration::from_secs(120);
@@ -36,14 +39,17 @@ pub(crate) fn translate_store_error(name: &str, error: &object_store::Error) -> 
         _ => between("status code: ", ' ').and_then(|status| status.parse::<u16>().ok()),
     };
     let code = between("<Code>", '<').map(|code| format!(" {code}")).unwrap_or_default();
+    let root = std::iter::successors(Some(error as &(dyn Error + 'static)), |error| (*error).source()).last();
     let (class, cause) = match status {
+        None if root.is_some_and(|root| root.is::<TooManyAttributes>()) => {
+            (SourceRefused, TooManyAttributes.to_string())
+        }
         Some(status @ (408 | 429 | 500..)) => (SourceUnreachable, format!("the store answers {status}{code}")),
         Some(status @ (401 | 403)) => (SourceRefused, format!("access is denied ({status}{code}); check the keys")),
         Some(404) => (SourceRefused, format!("it does not exist (404{code})")),
         Some(status) => (SourceRefused, format!("the store answers {status}{code}; check `region` and `endpoint`")),
         None if text.contains("redirect") => (SourceRefused, "the bucket is in another `region`".to_owned()),
         None => {
-            let root = std::iter::successors(Some(error as &dyn Error), |error| (*error).source()).last();
             let root = root.map(ToString::to_string).filter(|root| !root.contains("://"));
             (SourceUnreachable, root.unwrap_or_else(|| "the request failed".to_owned()))
         }
@@ -96,6 +102,7 @@ impl Connection<'_> {
             .with_bucket_name(&self.bucket.name)
             .with_region(self.options.get("region").unwrap_or("us-east-1"))
             .with_client_options(self.client)
+            .with_http_connector(GuardedConnector)
             .with_retry(self.retry);
         if let Some(endpoint) = self.options.get("endpoint") {
             builder = builder.with_endpoint(endpoint.trim_end_matches('/'));
@@ -114,6 +121,7 @@ impl Connection<'_> {
         let mut builder = GoogleCloudStorageBuilder::new()
             .with_bucket_name(&self.bucket.name)
             .with_client_options(self.client)
+            .with_http_connector(GuardedConnector)
             .with_retry(self.retry);
         if let Some(endpoint) = self.options.get("endpoint") {
             builder = builder.with_base_url(endpoint.trim_end_matches('/'));
@@ -135,6 +143,7 @@ impl Connection<'_> {
             .with_container_name(&self.bucket.name)
             .with_account(self.bucket.account.as_deref().or(self.options.get("account")).unwrap_or_default())
             .with_client_options(self.client)
+            .with_http_connector(GuardedConnector)
             .with_retry(self.retry);
         if let Some(endpoint) = self.options.get("endpoint") {
             builder = builder.with_endpoint(endpoint.to_owned());

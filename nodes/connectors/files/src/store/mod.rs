@@ -10,6 +10,7 @@ mod options;
 mod place;
 mod reader;
 mod remote;
+mod xml_guard;
 
 use std::{ops::Range, path::PathBuf, sync::Arc};
 
