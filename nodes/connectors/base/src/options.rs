@@ -11,6 +11,7 @@ use greylag_protocol::{
     MeshError, Result, SourceName,
     duration::{DURATION_FORM, parse_duration},
     state::{CACHE_TTL, JOIN_KEYS, SourceSpec},
+    suggestion::suggest_names,
 };
 use reqwest::header::{AUTHORIZATION, COOKIE, HOST, HeaderMap, HeaderName};
 
@@ -111,7 +112,7 @@ impl<'a> OptionReader<'a> {
 /// `; did you mean ...?` with the nearest of `known`, or the whole list if none is near.
 pub fn did_you_mean(word: &str, known: &[&str]) -> String {
     match nearest(word, known.iter().copied()) {
-        Some(near) => format!("; did you mean `{near}`?"),
+        Some(near) => suggest_names(&[near]),
         None => format!("; known are `{}`", known.join("`, `")),
     }
 }

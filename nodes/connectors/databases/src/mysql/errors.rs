@@ -58,10 +58,12 @@ pub(super) fn to_mesh(error: &Error) -> MeshError {
                 "option `tls_ca` names the server's CA, and `tls: verify-ca` accepts its certificate for any host";
             MeshError::source_refused(format!("TLS: {error}; {advice}"))
         }
-        Error::Io(IoError::Io(error)) => lost(&format!("the connection failed: {error}")),
+        Error::Io(IoError::Io(error)) => MeshError::source_unreachable(format!("the connection failed: {error}")),
         // Not transient: the certificate would be refused again.
         Error::Io(IoError::Tls(error)) => MeshError::source_refused(format!("TLS: {error}")),
-        Error::Driver(DriverError::ConnectionClosed) => lost("the server closed the connection"),
+        Error::Driver(DriverError::ConnectionClosed) => {
+            MeshError::source_unreachable("the server closed the connection")
+        }
         Error::Driver(DriverError::NoClientSslFlagFromServer) => {
             MeshError::source_refused("the server does not offer TLS; see option `tls`")
         }
@@ -79,7 +81,7 @@ pub(super) fn to_mesh(error: &Error) -> MeshError {
             MeshError::source_refused(message)
         }
         // The driver's other messages may quote packets, so they are dropped.
-        Error::Driver(_) | Error::Other(_) => lost("the server violated the MySQL protocol"),
+        Error::Driver(_) | Error::Other(_) => MeshError::source_unreachable("the server violated the MySQL protocol"),
         Error::Url(_) => MeshError::invalid_resource("option `url` is not a MySQL URL"),
     }
 }
@@ -108,10 +110,6 @@ fn server(error: &ServerError) -> MeshError {
         format!("MySQL returned error {code}, SQLSTATE {state}; its text may quote values, see `perror {code}`")
     };
     MeshError::new(code, message)
-}
-
-fn lost(message: &str) -> MeshError {
-    MeshError::source_unreachable(message)
 }
 
 fn is_too_large(error: &std::io::Error) -> bool {

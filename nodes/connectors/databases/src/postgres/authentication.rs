@@ -75,10 +75,16 @@ impl Account {
             CLEARTEXT => "password",
             MD5 => "md5",
             SASL if offers(&data, SCRAM_SHA_256) => SCRAM,
-            _ => return Err(refuse("the server asks for an unsupported authentication method; use `scram-sha-256`")),
+            _ => {
+                return Err(MeshError::source_refused(
+                    "the server asks for an unsupported authentication method; use `scram-sha-256`",
+                ));
+            }
         };
         if !self.methods.contains(&method) {
-            return Err(refuse(&format!("parameter `require_auth` excludes the server's method, `{method}`")));
+            return Err(MeshError::source_refused(format!(
+                "parameter `require_auth` excludes the server's method, `{method}`"
+            )));
         }
         let hash = if self.binding == Binding::Disable { None } else { certificate.and_then(hash_certificate) };
         let (mechanism, binding) = match hash {
@@ -86,7 +92,9 @@ impl Account {
                 (SCRAM_SHA_256_PLUS, ChannelBinding::tls_server_end_point(hash))
             }
             _ if self.binding == Binding::Require => {
-                return Err(refuse("`channel_binding=require` needs TLS and a server that offers SCRAM-SHA-256-PLUS"));
+                return Err(MeshError::source_refused(
+                    "`channel_binding=require` needs TLS and a server that offers SCRAM-SHA-256-PLUS",
+                ));
             }
             Some(_) => (SCRAM_SHA_256, ChannelBinding::unrequested()),
             None => (SCRAM_SHA_256, ChannelBinding::unsupported()),
@@ -114,7 +122,7 @@ impl Account {
                 let read = |name| read_password(path, [name, &host.port.to_string(), &self.database, &self.user]);
                 read(host.name.as_str()).or_else(|error| if host.is_unix() { read("localhost") } else { Err(error) })
             }
-            (None, None) => Err(refuse("the server requires a password, but none is configured")),
+            (None, None) => Err(MeshError::source_refused("the server requires a password, but none is configured")),
         }
     }
 }
@@ -131,9 +139,13 @@ fn parse_methods(list: &str) -> Result<Vec<&'static str>> {
 
 async fn exchange_scram(wire: &mut Wire, mechanism: &str, mut scram: ScramSha256) -> Result<()> {
     send_answer(wire, |outbox| frontend::sasl_initial_response(mechanism, scram.message(), outbox)).await?;
-    scram.update(&expect_request(wire, SASL_CONTINUE).await?).map_err(|_| refuse("the SCRAM exchange failed"))?;
+    scram
+        .update(&expect_request(wire, SASL_CONTINUE).await?)
+        .map_err(|_| MeshError::source_refused("the SCRAM exchange failed"))?;
     send_answer(wire, |outbox| frontend::sasl_response(scram.message(), outbox)).await?;
-    scram.finish(&expect_request(wire, SASL_FINAL).await?).map_err(|_| refuse("the server failed verification"))
+    scram
+        .finish(&expect_request(wire, SASL_FINAL).await?)
+        .map_err(|_| MeshError::source_refused("the server failed verification"))
 }
 
 async fn send_answer(wire: &mut Wire, write: impl FnOnce(&mut BytesMut) -> std::io::Result<()>) -> Result<()> {
@@ -143,7 +155,7 @@ async fn send_answer(wire: &mut Wire, write: impl FnOnce(&mut BytesMut) -> std::
 
 async fn expect_request(wire: &mut Wire, expected: i32) -> Result<Vec<u8>> {
     let (kind, data) = read_request(wire).await?;
-    if kind == expected { Ok(data) } else { Err(refuse("the server failed verification")) }
+    if kind == expected { Ok(data) } else { Err(MeshError::source_refused("the server failed verification")) }
 }
 
 async fn read_request(wire: &mut Wire) -> Result<(i32, Vec<u8>)> {
@@ -174,8 +186,4 @@ fn hash_certificate(der: &[u8]) -> Option<Vec<u8>> {
         _ => return None,
     };
     Some(digest::digest(algorithm, der).as_ref().to_vec())
-}
-
-fn refuse(what: &str) -> MeshError {
-    MeshError::source_refused(what)
 }

@@ -15,6 +15,7 @@ use greylag_ports::logical_type::{LogicalType, Rules};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     decimal::UNCONSTRAINED,
+    duration::DAY_MICROS,
     messages::write::{NUMERIC, TEXT_TYPES, TYPE_MARK, choose_stored_field},
 };
 
@@ -22,7 +23,6 @@ use crate::{conform::simplify_column, table::Meaning};
 
 /// From the year 1 to 9999.
 const DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
-const DAY_US: i64 = 86_400_000_000;
 /// Significant digits that rounding has to leave: the fewest that PostgreSQL gives to a quotient.
 const DIGITS_MIN: u32 = 16;
 
@@ -63,7 +63,7 @@ pub(super) fn convert_for_storage(column: &ArrayRef, field: &Field) -> Result<Ar
     };
     let is_in_range = |stored: &ArrayRef| {
         let Some(Ok(ticks)) = to.is_temporal().then(|| cast(stored, &DataType::Int64)) else { return true };
-        let (ticks, day) = (ticks.as_primitive::<Int64Type>(), if *to == DataType::Date32 { 1 } else { DAY_US });
+        let (ticks, day) = (ticks.as_primitive::<Int64Type>(), if *to == DataType::Date32 { 1 } else { DAY_MICROS });
         [min(ticks), max(ticks)].into_iter().flatten().all(|tick| DAYS.contains(&tick.div_euclid(day)))
     };
     convert(column, to).ok().filter(is_kept).filter(is_in_range).ok_or_else(|| {

@@ -14,23 +14,24 @@ mod packed;
 mod pruning;
 mod scan;
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use datafusion::{
     catalog::Session,
-    common::{Statistics, tree_node::TreeNodeRecursion},
+    common::Statistics,
     datasource::listing::PartitionedFile,
     error::Result,
     execution::{SendableRecordBatchStream, TaskContext},
-    physical_expr::{EquivalenceProperties, PhysicalExpr},
+    physical_expr::EquivalenceProperties,
     physical_plan::{
-        DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
+        ExecutionPlan, Partitioning, PlanProperties,
         execution_plan::{Boundedness, EmissionType},
         statistics::StatisticsArgs,
         stream::RecordBatchStreamAdapter,
     },
 };
 use futures::{StreamExt, TryStreamExt, stream};
+use greylag_engine::{display_as_name, operator_methods};
 
 use crate::parts;
 
@@ -72,35 +73,10 @@ impl KeyedScanExec {
     }
 }
 
-impl DisplayAs for KeyedScanExec {
-    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
+display_as_name!(KeyedScanExec);
 
 impl ExecutionPlan for KeyedScanExec {
-    fn name(&self) -> &str {
-        "KeyedScanExec"
-    }
-
-    fn properties(&self) -> &Arc<PlanProperties> {
-        &self.properties
-    }
-
-    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        Vec::new()
-    }
-
-    fn apply_expressions(
-        &self,
-        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
-    ) -> Result<TreeNodeRecursion> {
-        Ok(TreeNodeRecursion::Continue)
-    }
-
-    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(self)
-    }
+    operator_methods!(name("KeyedScanExec"), properties(properties), no_inputs, no_expressions);
 
     fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
         Ok(self.statistics.clone())
