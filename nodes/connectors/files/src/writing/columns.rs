@@ -1,10 +1,15 @@
-//! Converts the columns of a materialized view to Delta's types, and gives them their own back when they are read. What
-//! Delta's types do not say is in the columns' metadata, which other readers ignore.
+//! Converts the columns of a materialized view to Delta's types, and restores their own types when they are read.
+//! Whatever a Delta type cannot express is kept in the column's metadata, which other readers ignore.
 //!
-//! INVARIANT: a value is stored exactly or fails its run. Only a wide decimal may be rounded, to [`DIGITS_MIN`] or more.
+//! Stored columns must get their types back. Otherwise an enum would sort as text for a reader of the table, but by its
+//! labels for a reader who gets the view's query instead.
+//!
+//! INVARIANT: a value is stored exactly or fails its run. The only exception is a wide decimal, which may be rounded to
+//! [`DIGITS_MIN`] or more significant digits.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
+use crate::{conform::simplify_column, table::Meaning};
 use arrow::{
     array::{ArrayRef, AsArray},
     compute::{cast, max, min},
@@ -19,64 +24,95 @@ use greylag_protocol::{
     messages::write::{NUMERIC, TEXT_TYPES, TYPE_MARK, choose_stored_field},
 };
 
-use crate::{conform::simplify_column, table::Meaning};
-
-/// From the year 1 to 9999.
+/// The dates that Delta can store, from the year 1 to 9999, in days since 1970.
 const DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
-/// Significant digits that rounding has to leave: the fewest that PostgreSQL gives to a quotient.
+/// Fewest significant digits that rounding must leave. PostgreSQL gives a quotient at least so many.
 const DIGITS_MIN: u32 = 16;
 
+/// Returns the columns with the types in which Delta stores them.
 pub(super) fn choose_columns(given: &Schema) -> Result<SchemaRef> {
     let fields = given.fields().iter().map(|field| choose_stored_field(field));
     Ok(Arc::new(Schema::new(fields.collect::<Result<Vec<_>>>()?)))
 }
 
-/// The columns of any Delta table as statements see them.
+/// Returns the columns of any Delta table as statements see them, and the meaning of each.
 pub(crate) fn restore_columns(stored: &Schema) -> (SchemaRef, Vec<Meaning>) {
     let (fields, meanings): (Vec<_>, _) = stored.fields().iter().map(|field| restore_column(field)).unzip();
     (Arc::new(Schema::new(fields)), meanings)
 }
 
+/// Converts a column to the type of `field`. Fails with GL3011 if a value would change, or is a date that Delta lacks.
+pub(super) fn convert_for_storage(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
+    let stored_type = field.data_type();
+    if let Ok(stored) = convert(column, stored_type)
+        && keeps_values(column, &stored, stored_type)
+        && has_storable_dates(&stored, stored_type)
+    {
+        return Ok(stored);
+    }
+    let name = field.name();
+    let message =
+        format!("a value of column `{name}` does not fit Delta's `{stored_type}`; round or cast it in the view");
+    Err(MeshError::new(ErrorCode::ValueOutOfRange, message))
+}
+
 fn restore_column(stored: &Field) -> (Field, Meaning) {
-    let (field, name) = (simplify_column(stored), stored.metadata().get(TYPE_MARK).map(String::as_str));
-    let name = match field.data_type() {
-        DataType::Decimal128(..) if name == Some(NUMERIC) => {
+    let field = simplify_column(stored);
+    let type_name = stored.metadata().get(TYPE_MARK).map(String::as_str);
+    let meaning = match field.data_type() {
+        DataType::Decimal128(..) if type_name == Some(NUMERIC) => {
             return (field.with_data_type(UNCONSTRAINED), Meaning::Plain);
         }
-        DataType::Utf8 => name.filter(|name| TEXT_TYPES.contains(name)),
-        DataType::List(item) if item.data_type().is_string() => None,
-        _ => return (field, Meaning::Plain),
+        DataType::Utf8 => restore_meaning(stored, type_name.filter(|name| TEXT_TYPES.contains(name))),
+        DataType::List(item) if item.data_type().is_string() => restore_meaning(stored, None),
+        _ => Meaning::Plain,
     };
-    // The operators of its database are not here, and without them an opaque type could not even be filtered.
-    let logical = LogicalType::read_mark(stored).filter(|of| !matches!(of.rules, Rules::Opaque { .. }));
-    let logical = logical.map(|of| LogicalType::new(&of.name, of.rules.clone()));
-    let is_plain = name.is_none() && logical.is_none();
-    (field, if is_plain { Meaning::Plain } else { Meaning::Stored(name.map(str::to_owned), logical) })
+    (field, meaning)
 }
 
-/// GL3011 if a value would change, or is a date that Delta does not have.
-pub(super) fn convert_for_storage(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
-    let (from, to) = (column.data_type(), field.data_type());
-    let is_kept = |stored: &ArrayRef| {
-        let is_alike = |back: ArrayRef| *back == **column || is_rounded(column, stored, &back) == Some(true);
-        from == to || from.is_null() || convert(stored, from).is_ok_and(is_alike)
+/// Returns the meaning of a column of strings. `text_type` is the name of its type, if that is one of `TEXT_TYPES`.
+fn restore_meaning(stored: &Field, text_type: Option<&str>) -> Meaning {
+    let logical_type = match LogicalType::read_mark(stored) {
+        // An opaque type stays plain text. Only its database has its operators, so it could not even be filtered here.
+        Some(marked) if !matches!(marked.rules, Rules::Opaque { .. }) => {
+            Some(LogicalType::new(&marked.name, marked.rules.clone()))
+        }
+        _ => None,
     };
-    let is_in_range = |stored: &ArrayRef| {
-        let Some(Ok(ticks)) = to.is_temporal().then(|| cast(stored, &DataType::Int64)) else { return true };
-        let (ticks, day) = (ticks.as_primitive::<Int64Type>(), if *to == DataType::Date32 { 1 } else { DAY_MICROS });
-        [min(ticks), max(ticks)].into_iter().flatten().all(|tick| DAYS.contains(&tick.div_euclid(day)))
-    };
-    convert(column, to).ok().filter(is_kept).filter(is_in_range).ok_or_else(|| {
-        let message =
-            format!("a value of column `{}` does not fit Delta's `{to}`; round or cast it in the view", field.name());
-        MeshError::new(ErrorCode::ValueOutOfRange, message)
-    })
+    if text_type.is_none() && logical_type.is_none() {
+        return Meaning::Plain;
+    }
+    Meaning::Stored(text_type.map(str::to_owned), logical_type)
 }
 
-/// Whether each value that has changed keeps enough digits. `None` if they are no wide decimals.
-fn is_rounded(given: &ArrayRef, stored: &ArrayRef, back: &ArrayRef) -> Option<bool> {
-    let pairs = given.as_primitive_opt::<Decimal256Type>()?.iter().zip(back.as_primitive_opt::<Decimal256Type>()?);
+/// Returns whether converting the stored values back gives the original ones, apart from permitted rounding.
+fn keeps_values(given: &ArrayRef, stored: &ArrayRef, stored_type: &DataType) -> bool {
+    let given_type = given.data_type();
+    if given_type == stored_type || given_type.is_null() {
+        return true;
+    }
+    let Ok(restored) = convert(stored, given_type) else { return false };
+    *restored == **given || is_rounded_precisely(given, stored, &restored)
+}
+
+/// Returns whether the values are wide decimals, and each one that has changed keeps enough digits.
+fn is_rounded_precisely(given: &ArrayRef, stored: &ArrayRef, restored: &ArrayRef) -> bool {
+    let Some(given) = given.as_primitive_opt::<Decimal256Type>() else { return false };
+    let Some(restored) = restored.as_primitive_opt::<Decimal256Type>() else { return false };
+    let Some(stored) = stored.as_primitive_opt::<Decimal128Type>() else { return false };
     let is_precise = |digits: i128| digits.unsigned_abs() >= 10_u128.pow(DIGITS_MIN - 1);
-    let mut values = pairs.zip(stored.as_primitive_opt::<Decimal128Type>()?);
-    Some(values.all(|((given, back), stored)| given == back || stored.is_some_and(is_precise)))
+    let mut values = given.iter().zip(restored).zip(stored);
+    values.all(|((given, restored), stored)| given == restored || stored.is_some_and(is_precise))
+}
+
+/// Returns whether all dates or timestamps of a column lie within [`DAYS`]. A column of another type passes.
+fn has_storable_dates(stored: &ArrayRef, stored_type: &DataType) -> bool {
+    if !stored_type.is_temporal() {
+        return true;
+    }
+    let Ok(ticks) = cast(stored, &DataType::Int64) else { return true };
+    let ticks = ticks.as_primitive::<Int64Type>();
+    let ticks_per_day = if *stored_type == DataType::Date32 { 1 } else { DAY_MICROS };
+    let is_storable = |tick: i64| DAYS.contains(&tick.div_euclid(ticks_per_day));
+    min(ticks).is_none_or(is_storable) && max(ticks).is_none_or(is_storable)
 }

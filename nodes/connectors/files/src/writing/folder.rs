@@ -1,6 +1,6 @@
 //! The folder of a written table, on disk or in an object store.
 //!
-//! INVARIANT: a file appears whole and durable, and never replaces another.
+//! INVARIANT: a file appears complete and durable, and never replaces another file.
 
 use std::{
     fs::{self, File},
@@ -11,18 +11,17 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use greylag_connectors_base::{
-    errors::refused,
-    threads::{await_io, blocking},
-};
+use greylag_connectors_base::threads::{await_io, blocking};
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 
-use super::report_conflict;
+use super::{errors::report_conflict, names::LOG_FOLDER};
 use crate::{Context, store::translate_store_error};
 
+/// Most files that are deleted at a time.
 const DELETIONS_MAX: usize = 8;
 
+/// A table's folder. The names in all methods are relative to it.
 #[derive(Clone)]
 pub(super) struct TableFolder {
     pub context: Arc<Context>,
@@ -30,84 +29,121 @@ pub(super) struct TableFolder {
 }
 
 impl TableFolder {
-    /// GL3017 if it exists, GL5006 if the disk is full.
+    /// Creates a file. Fails with GL3017 if it exists, and with GL5006 if the disk is full.
     pub(super) async fn create_file(&self, name: String, content: Vec<u8>) -> Result<()> {
         if self.context.store.is_remote() {
-            return self
-                .request(async move |store| {
-                    store.put_opts(&name.into(), content.into(), PutMode::Create.into()).await.map(drop)
-                })
-                .await;
+            self.request(async move |store| store.put_opts(&name.into(), content.into(), PutMode::Create.into()).await)
+                .await?;
+            return Ok(());
         }
         let path = Path::new(&self.path).join(name);
-        blocking(move || {
-            create_durably(&path, &content).map_err(|error| match error.kind() {
-                ErrorKind::AlreadyExists => report_conflict(),
-                ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-                    MeshError::new(ErrorCode::DiskFull, format!("there is no room for `{}`", path.display()))
-                }
-                _ => refused(format!("`{}` cannot be written: {error}", path.display())),
-            })
-        })
-        .await
+        blocking(move || create_durably(&path, &content).map_err(|error| translate_write_error(&path, &error))).await
     }
 
-    /// GL3003 if this folder is a link, or a step from it to `name`. It could lead to the table of somebody else.
+    /// Fails with GL3003 if this folder, or any step from it to `name`, is a symbolic link. A link could lead to the
+    /// table of another owner.
     pub(super) fn check_unlinked(&self, name: &str) -> Result<()> {
+        if self.context.store.is_remote() {
+            return Ok(());
+        }
         let whole = Path::new(&self.path).join(name.trim_start_matches('/'));
         let mut steps = whole.ancestors().take_while(|step| step.starts_with(&self.path));
-        match steps.find(|step| !self.context.store.is_remote() && step.is_symlink()) {
-            Some(link) => Err(refused(format!("`{}` is a link, which a written table cannot have", link.display()))),
-            None => Ok(()),
+        if let Some(link) = steps.find(|step| step.is_symlink()) {
+            let message = format!("`{}` is a link, which a written table cannot have", link.display());
+            return Err(MeshError::source_refused(message));
         }
+        Ok(())
     }
 
-    /// GL3017 if it is gone.
+    /// Reads a whole file. Fails with GL3017 if it is gone.
     pub(super) async fn read_file(&self, name: String) -> Result<Bytes> {
         self.check_unlinked(&name)?;
         self.request(async move |store| store.get(&name.into()).await?.bytes().await).await
     }
 
-    /// The files directly in one of its folders, or with `""` in itself.
-    pub(super) async fn list_files(&self, below: &'static str) -> Result<Vec<ObjectMeta>> {
-        self.request(async move |store| Ok(store.list_with_delimiter(Some(&below.into())).await?.objects)).await
+    /// Lists the files that lie directly in this folder.
+    pub(super) async fn list_files(&self) -> Result<Vec<ObjectMeta>> {
+        self.list_subfolder("").await
     }
 
-    /// In about this order.
+    /// Lists the files of the Delta log.
+    pub(super) async fn list_log_files(&self) -> Result<Vec<ObjectMeta>> {
+        self.list_subfolder(LOG_FOLDER).await
+    }
+
+    /// Deletes files concurrently, in roughly the given order. A file that is already gone is no error.
     pub(super) async fn delete_files(&self, files: Vec<ObjectMeta>) -> Result<()> {
-        let delete = async |store: Arc<dyn ObjectStore>, file: ObjectMeta| match store.delete(&file.location).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(()),
-            deleted => deleted,
-        };
         self.request(|store| {
-            stream::iter(files).map(Ok).try_for_each_concurrent(DELETIONS_MAX, move |file| delete(store.clone(), file))
+            let files = stream::iter(files).map(Ok);
+            files.try_for_each_concurrent(DELETIONS_MAX, move |file| delete_if_present(store.clone(), file))
         })
         .await
     }
 
+    /// Makes a call on an object store that is confined to this folder. A file that exists or is missing against the
+    /// call's expectation means that another writer was faster, and becomes GL3017.
     pub(super) async fn request<T: Send + 'static, F>(&self, call: impl FnOnce(Arc<dyn ObjectStore>) -> F) -> Result<T>
     where
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
         use object_store::Error::{AlreadyExists, NotFound, Precondition};
-        let called = call(self.context.store.confine_to(&self.path)?);
-        await_io(async { Ok(called.await) }).await?.map_err(|error| match error {
+        let pending = call(self.context.store.confine_to(&self.path)?);
+        let outcome = await_io(async { Ok(pending.await) }).await?;
+        outcome.map_err(|error| match error {
             AlreadyExists { .. } | Precondition { .. } | NotFound { .. } => report_conflict(),
             error => translate_store_error(&self.path, &error),
         })
     }
+
+    async fn list_subfolder(&self, name: &'static str) -> Result<Vec<ObjectMeta>> {
+        self.request(async move |store| Ok(store.list_with_delimiter(Some(&name.into())).await?.objects)).await
+    }
 }
 
-/// object_store's own files are not synchronised. A link, unlike a rename, fails if its name is taken.
+async fn delete_if_present(store: Arc<dyn ObjectStore>, file: ObjectMeta) -> object_store::Result<()> {
+    match store.delete(&file.location).await {
+        Err(object_store::Error::NotFound { .. }) => Ok(()),
+        deleted => deleted,
+    }
+}
+
+/// Creates a local file without object_store, which does not sync its files. The content is written to a temporary file
+/// that is then hard-linked: unlike a rename, a link fails if its name is taken.
 fn create_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension(format!("{:016x}.tmp", rand::random::<u64>()));
-    path.parent().map(fs::create_dir_all).transpose()?;
-    let written =
-        File::create_new(&temporary).and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()));
-    let linked = written.and_then(|()| fs::hard_link(&temporary, path));
-    // What a crash leaves is cleaned with the files of its run or version.
+    if let Some(folder) = path.parent() {
+        fs::create_dir_all(folder)?;
+    }
+    let linked = write_and_sync(&temporary, content).and_then(|()| fs::hard_link(&temporary, path));
+    // A temporary file that is left behind is cleaned together with the files of its run or version.
     let _ = fs::remove_file(temporary);
     linked?;
-    let folders = if path.parent().is_some_and(|folder| folder.ends_with(super::log::LOG)) { 3 } else { 1 };
-    path.ancestors().skip(1).take(folders).try_for_each(|folder| File::open(folder)?.sync_all())
+    sync_folders(path)
+}
+
+fn write_and_sync(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file = File::create_new(path)?;
+    file.write_all(content)?;
+    file.sync_all()
+}
+
+/// Makes the name of a new file durable. A commit may have created the log's folder and the table's folder too, so it
+/// syncs three folders: those two and the source's.
+fn sync_folders(file: &Path) -> io::Result<()> {
+    let is_commit = file.parent().is_some_and(|folder| folder.ends_with(LOG_FOLDER));
+    let folder_count = if is_commit { 3 } else { 1 };
+    for folder in file.ancestors().skip(1).take(folder_count) {
+        File::open(folder)?.sync_all()?;
+    }
+    Ok(())
+}
+
+fn translate_write_error(path: &Path, error: &io::Error) -> MeshError {
+    match error.kind() {
+        ErrorKind::AlreadyExists => report_conflict(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            MeshError::new(ErrorCode::DiskFull, format!("there is no room for `{}`", path.display()))
+        }
+        _ => MeshError::source_refused(format!("`{}` cannot be written: {error}", path.display())),
+    }
 }

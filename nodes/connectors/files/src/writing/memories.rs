@@ -1,7 +1,11 @@
-//! Commits to the table of memories. Changes that arrive during a commit share the next one: group commit.
+//! Commits changes to the table of memories. Changes that arrive during a commit share the next one (group commit).
 //!
-//! INVARIANT: a change is answered after its commit. A commit's run is the last `created` that it has given out, so
-//! both grow in the order of commits, whatever the clocks of the edges say.
+//! This table has no scheduled runs. Where the commit of a view stores its run, a commit of memories stores its *time
+//! bound*: a time in microseconds that no `created` value given out so far exceeds. The next commit gives out only
+//! later times.
+//!
+//! INVARIANT: a change is answered only after its commit. Time bounds and `created` values grow in the order of the
+//! commits, whatever the clocks of the edges say.
 
 use std::{
     collections::BTreeMap,
@@ -10,9 +14,9 @@ use std::{
 };
 
 use delta_kernel::Snapshot;
-use greylag_connectors_base::{errors::refused, threads::get_io_runtime};
+use greylag_connectors_base::threads::get_io_runtime;
 use greylag_protocol::{
-    ErrorCode, Result,
+    ErrorCode, MeshError, Result,
     memories::build_memory_schema,
     messages::write::MemoryChange,
     state::{MEMORIES, StoredVersion},
@@ -21,45 +25,55 @@ use tokio::sync::{Mutex, oneshot};
 
 use super::{
     clean::{CHECKPOINT_EVERY, clean_table},
+    errors::report_conflict,
     folder::TableFolder,
-    log::{FINGERPRINT, TableLog, TableVersion},
-    report_conflict,
-    segments::{Rewrite, is_segment},
+    log::{FINGERPRINT, TableLog, TableVersion, read_property},
+    segments::{Rewrite, TimedChange, is_segment},
 };
-use crate::{Context, store::join_path};
+use crate::{Context, store::join_path, table::Wanted};
 
-/// Unlike a view's table, this one cannot be computed again, so a new mesh takes it over.
+/// The application id of all commits. It names no mesh: unlike a view's table, this one cannot be computed again, so a
+/// new mesh has to be able to take it over.
 const APPLICATION: &str = "greylag/memories";
-/// Commits are frequent, and what is forgotten has to go.
+/// Longest time for which replaced versions stay. Commits are frequent, and forgotten memories have to leave the disk.
 const RETENTION_MAX: Duration = Duration::from_secs(300);
+const CLEANING_PAUSE_MIN: Duration = Duration::from_secs(1);
 const CLEANING_PAUSE_MAX: Duration = Duration::from_secs(60);
-
-type Waiting = (MemoryChange, oneshot::Sender<Result<u64>>);
 
 pub(crate) struct MemoryTable {
     log: TableLog,
-    /// Coordinators limit how many they send at a time.
-    waiting: parking_lot::Mutex<Vec<Waiting>>,
+    /// The changes for the next commit. The queue is bounded, because coordinators limit how many they send at a time.
+    waiting: parking_lot::Mutex<Vec<WaitingChange>>,
+    /// The lock of the one task that commits or cleans.
     turn: Mutex<()>,
 }
 
+struct WaitingChange {
+    change: MemoryChange,
+    /// The channel for the number of deleted memories.
+    reply: oneshot::Sender<Result<u64>>,
+}
+
 impl MemoryTable {
-    /// Creates the table if there is none.
+    /// Opens the table, or creates it if there is none, and starts the task that cleans it.
     pub(crate) async fn open(context: &Arc<Context>) -> Result<Arc<Self>> {
         let folder = TableFolder { context: context.clone(), path: join_path(context.store.get_path(), MEMORIES) };
         let retention = context.settings.retention.unwrap_or_default().min(RETENTION_MAX);
         let log = TableLog { folder, application: APPLICATION.into(), retention };
         let table = Arc::new(Self { log, waiting: Default::default(), turn: Mutex::new(()) });
-        table.read_base().await?;
-        let pause = retention.clamp(Duration::from_secs(1), CLEANING_PAUSE_MAX);
+        table.read_or_create().await?;
+        let pause = retention.clamp(CLEANING_PAUSE_MIN, CLEANING_PAUSE_MAX);
         get_io_runtime()?.spawn(keep_clean(Arc::downgrade(&table), pause));
         Ok(table)
     }
 
-    /// Returns the number of deleted memories. After GL3017 it may or may not have been made.
+    /// Commits a change, and returns how many memories it has deleted. After GL3017 it is unknown whether the change
+    /// was made.
     pub(crate) async fn apply_change(&self, change: MemoryChange) -> Result<u64> {
-        let (sender, mut outcome) = oneshot::channel();
-        self.waiting.lock().push((change, sender));
+        let (reply, mut outcome) = oneshot::channel();
+        self.waiting.lock().push(WaitingChange { change, reply });
+        // Either another caller commits this change with its own, or this caller gets the turn and commits for all. The
+        // channel closes without a reply if the committing caller is cancelled.
         tokio::select! {
             biased;
             outcome = &mut outcome => return outcome.map_err(|_| report_conflict())?,
@@ -68,52 +82,73 @@ impl MemoryTable {
         outcome.await.map_err(|_| report_conflict())?
     }
 
+    /// Commits the changes whose callers still wait, and answers each. The caller must hold the turn.
     async fn commit_waiting(&self) {
-        let waiting = std::mem::take(&mut *self.waiting.lock());
-        let (changes, senders): (Vec<_>, Vec<_>) = waiting.into_iter().filter(|(_, to)| !to.is_closed()).unzip();
-        let outcomes = self.commit_changes(&changes).await.unwrap_or_else(|error| vec![Err(error); changes.len()]);
-        // A caller may have left.
-        senders.into_iter().zip(outcomes).for_each(|(sender, outcome)| drop(sender.send(outcome)));
+        let mut waiting = std::mem::take(&mut *self.waiting.lock());
+        waiting.retain(|waiting| !waiting.reply.is_closed());
+        let changes: Vec<&MemoryChange> = waiting.iter().map(|waiting| &waiting.change).collect();
+        let outcomes = match self.commit_changes(&changes).await {
+            Ok(outcomes) => outcomes,
+            Err(error) => vec![Err(error); changes.len()],
+        };
+        for (waiting, outcome) in waiting.into_iter().zip(outcomes) {
+            // The caller may have left during the commit.
+            let _ = waiting.reply.send(outcome);
+        }
     }
 
-    async fn commit_changes(&self, changes: &[MemoryChange]) -> Result<Vec<Result<u64>>> {
-        let mut base = self.read_base().await?;
-        while let Some(foreign) = base.files.iter().find(|file| !is_segment(file)) {
-            let mut rewrite = Rewrite::new(&self.log.folder, base.version.run + 1);
-            rewrite.split_by_owner(foreign).await?;
-            base = self.commit_rewrite(&base, rewrite).await?;
+    /// Applies the changes in one commit, and returns the outcome of each in the same order.
+    async fn commit_changes(&self, changes: &[&MemoryChange]) -> Result<Vec<Result<u64>>> {
+        let base = self.split_foreign_files(self.read_or_create().await?).await?;
+        let now_unix_us = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+        let first_unix_us = now_unix_us.max(get_time_bound(&base) + 1);
+        let mut rewrite = Rewrite::new(&self.log.folder, first_unix_us + changes.len() as u64);
+        let mut outcomes_by_time = BTreeMap::new();
+        for (owner, own_changes) in group_by_owner(changes, first_unix_us) {
+            let outcomes = match rewrite.apply_changes(&base.files, owner, &own_changes).await {
+                Ok(outcomes) => outcomes,
+                // A damaged file fails only the changes of its owner.
+                Err(error) => vec![Err(error); own_changes.len()],
+            };
+            for (change, outcome) in own_changes.iter().zip(outcomes) {
+                outcomes_by_time.insert(change.created_unix_us, outcome);
+            }
         }
-        let first = (UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64).max(base.version.run + 1);
-        let mut rewrite = Rewrite::new(&self.log.folder, first + changes.len() as u64);
-        let (mut owners, mut outcomes) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
-        (first..).zip(changes).for_each(|timed| owners.entry(&timed.1.owner).or_default().push(timed));
-        for (owner, own) in owners {
-            // A damaged file fails only its owner.
-            let applied = rewrite.apply_changes(&base.files, owner, &own).await;
-            let applied = applied.unwrap_or_else(|error| vec![Err(error); own.len()]);
-            outcomes.extend(own.iter().map(|(created, _)| *created).zip(applied));
-        }
-        if !rewrite.added.is_empty() || !rewrite.removed.is_empty() {
+        if !rewrite.is_empty() {
             let latest = self.commit_rewrite(&base, rewrite).await?;
             if latest.version.number % CHECKPOINT_EVERY == 0 {
                 self.clean_files(&latest).await;
             }
         }
-        Ok(outcomes.into_values().collect())
+        Ok(outcomes_by_time.into_values().collect())
+    }
+
+    /// Replaces each file that another program has written by segments, with one commit for each file. Returns the
+    /// version that has only segments.
+    async fn split_foreign_files(&self, mut latest: TableVersion) -> Result<TableVersion> {
+        while let Some(foreign) = latest.files.iter().find(|file| !is_segment(file)) {
+            let mut rewrite = Rewrite::new(&self.log.folder, get_time_bound(&latest) + 1);
+            rewrite.split_by_owner(foreign).await?;
+            latest = self.commit_rewrite(&latest, rewrite).await?;
+        }
+        Ok(latest)
     }
 
     async fn commit_rewrite(&self, base: &TableVersion, rewrite: Rewrite<'_>) -> Result<TableVersion> {
-        let version = StoredVersion { number: base.version.number + 1, run: rewrite.run, ..base.version.clone() };
+        let version =
+            StoredVersion { number: base.version.number + 1, run: rewrite.time_bound_unix_us, ..base.version.clone() };
         let actions = self.log.write_actions(&version, &build_memory_schema(), &rewrite.removed, &rewrite.added)?;
         self.log.commit(version.number, actions).await
     }
 
-    async fn read_base(&self) -> Result<TableVersion> {
+    /// Returns the latest version, after creating the table if there is none.
+    async fn read_or_create(&self) -> Result<TableVersion> {
         if let Some(latest) = self.log.read_latest().await? {
             return Ok(latest);
         }
         match self.log.create_table(&build_memory_schema(), MEMORIES.into()).await {
-            Err(error) if error.code == ErrorCode::WriteConflict => self.log.read_version(None).await,
+            // Another edge has created the table in the meantime.
+            Err(error) if error.code == ErrorCode::WriteConflict => self.log.read_wanted(Wanted::Latest).await,
             created => created,
         }
     }
@@ -125,16 +160,34 @@ impl MemoryTable {
     }
 }
 
-/// GL3003 for memories in any other place than that for which decisions add the owner's filter.
+/// Fails with GL3003 for a table of memories that is read through any other source or folder than its own. Only there
+/// do policy decisions add the filter on the owner.
 pub(crate) fn check_privacy(context: &Context, folder: &str, table: &Snapshot) -> Result<()> {
-    let has_memories = table.table_properties().unknown_properties.get(FINGERPRINT).is_some_and(|of| of == MEMORIES);
-    if has_memories && !(context.settings.has_memories && folder == join_path(context.store.get_path(), MEMORIES)) {
-        return Err(refused("the table has private memories, which only a source with `memories: true` shows"));
+    if read_property(table, FINGERPRINT) != MEMORIES {
+        return Ok(());
     }
-    Ok(())
+    if context.settings.has_memories && folder == join_path(context.store.get_path(), MEMORIES) {
+        return Ok(());
+    }
+    Err(MeshError::source_refused("the table has private memories, which only a source with `memories: true` shows"))
 }
 
-/// What was forgotten goes even if nobody writes again. Ends with the table.
+/// Returns the time bound of a version, which is stored as its run.
+fn get_time_bound(table: &TableVersion) -> u64 {
+    table.version.run
+}
+
+/// Gives the changes consecutive times from `first_unix_us` on, and groups them by owner.
+fn group_by_owner<'a>(changes: &[&'a MemoryChange], first_unix_us: u64) -> BTreeMap<&'a str, Vec<TimedChange<'a>>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (created_unix_us, change) in (first_unix_us..).zip(changes.iter().copied()) {
+        groups.entry(change.owner.as_str()).or_default().push(TimedChange { created_unix_us, change });
+    }
+    groups
+}
+
+/// Cleans the table regularly, so that forgotten memories leave the disk even if nobody writes again. The task ends
+/// when the table is dropped.
 async fn keep_clean(table: Weak<MemoryTable>, pause: Duration) {
     loop {
         tokio::time::sleep(pause).await;

@@ -1,11 +1,11 @@
-//! Reads a written Parquet file by ranges, so that one column does not cost the whole file.
+//! Reads a written Parquet file by byte ranges, so that reading one column does not fetch the whole file.
 
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future::BoxFuture};
-use greylag_connectors_base::errors::{find_cause, refused};
-use greylag_protocol::{Result, statement::BatchStream};
+use greylag_connectors_base::errors::find_cause;
+use greylag_protocol::{MeshError, Result, statement::BatchStream};
 use object_store::ObjectStoreExt;
 use parquet::{
     arrow::{
@@ -18,26 +18,33 @@ use parquet::{
 
 use super::{folder::TableFolder, log::DataFile};
 
+/// Bytes at the end of a file that the first request fetches, in the hope that they contain the whole footer.
 const FOOTER_BYTES: usize = 8 << 10;
 
-struct RangeReader(TableFolder, DataFile);
+/// Reads the rows of a file, with all its columns or only the named one.
+pub(super) async fn read_parquet(folder: &TableFolder, file: &DataFile, column: Option<&str>) -> Result<BatchStream> {
+    // The errors of the store pass through the Parquet reader unchanged, so any other error means damage.
+    let damage = MeshError::source_refused(format!("`{}/{}` is damaged", folder.path, file.path));
+    let translate = move |error: ParquetError| find_cause(&error).unwrap_or_else(|| damage.clone());
+    let reader = RangeReader { folder: folder.clone(), file: file.clone() };
+    let builder = ParquetRecordBatchStreamBuilder::new(reader).await.map_err(&translate)?;
+    let projection = match column {
+        Some(name) => ProjectionMask::columns(builder.parquet_schema(), [name]),
+        None => ProjectionMask::all(),
+    };
+    let batches = builder.with_projection(projection).build().map_err(&translate)?;
+    Ok(batches.map_err(translate).boxed())
+}
 
-impl TableFolder {
-    pub(super) async fn read_parquet(&self, file: &DataFile, only: Option<&str>) -> Result<BatchStream> {
-        let damage = refused(format!("`{}/{}` is damaged", self.path, file.path));
-        let translate = move |error: ParquetError| find_cause(&error).unwrap_or_else(|| damage.clone());
-        let builder =
-            ParquetRecordBatchStreamBuilder::new(RangeReader(self.clone(), file.clone())).await.map_err(&translate)?;
-        let columns =
-            only.map_or(ProjectionMask::all(), |name| ProjectionMask::columns(builder.parquet_schema(), [name]));
-        Ok(builder.with_projection(columns).build().map_err(&translate)?.map_err(translate).boxed())
-    }
+struct RangeReader {
+    folder: TableFolder,
+    file: DataFile,
 }
 
 impl AsyncFileReader for RangeReader {
     fn get_bytes(&mut self, range: Range<u64>) -> BoxFuture<'_, errors::Result<Bytes>> {
-        let path = self.1.path.as_str().into();
-        let reading = self.0.request(move |store| async move { store.get_range(&path, range).await });
+        let path = self.file.path.as_str().into();
+        let reading = self.folder.request(move |store| async move { store.get_range(&path, range).await });
         Box::pin(async { reading.await.map_err(|error| ParquetError::External(Box::new(error))) })
     }
 
@@ -45,7 +52,8 @@ impl AsyncFileReader for RangeReader {
         &'a mut self,
         _: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, errors::Result<Arc<ParquetMetaData>>> {
-        let (reader, bytes) = (ParquetMetaDataReader::new().with_prefetch_hint(Some(FOOTER_BYTES)), self.1.bytes);
-        Box::pin(async move { reader.load_and_finish(self, bytes).await.map(Arc::new) })
+        let reader = ParquetMetaDataReader::new().with_prefetch_hint(Some(FOOTER_BYTES));
+        let file_bytes = self.file.bytes;
+        Box::pin(async move { reader.load_and_finish(self, file_bytes).await.map(Arc::new) })
     }
 }

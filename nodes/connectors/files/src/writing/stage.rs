@@ -1,7 +1,7 @@
-//! Writes the rows of a run as Parquet files, one at a time in memory.
+//! Stages the rows of a refresh: writes them as Parquet files, one file at a time in memory, and then their manifest.
 //!
-//! An increment replaces the rows from the watermark on, so it rewrites the files that have some. That also merges
-//! small increments: the last file grows with each until it is full.
+//! An incremental refresh replaces the rows from the watermark on, so it rewrites the *open* files, which have such
+//! rows. That also merges small increments: the last file grows with each of them until it is full.
 
 use arrow::{
     array::{AsArray, BooleanArray, Int64Array, RecordBatch},
@@ -9,7 +9,6 @@ use arrow::{
     datatypes::{DataType, Int64Type, SchemaRef},
 };
 use futures::TryStreamExt;
-use greylag_connectors_base::errors::refused;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, messages::write::Staging, schema::WireSchema, state::StoredVersion,
     statement::BatchStream,
@@ -21,23 +20,26 @@ use parquet::{
 };
 
 use super::{
-    Manifest,
-    clean::{delete_run_files, delete_unfinished},
+    clean::{delete_staged, delete_unfinished},
     columns::{choose_columns, convert_for_storage},
-    folder::TableFolder,
+    errors::{report_conflict, report_encoding_failure},
     log::{DataFile, TableLog, TableVersion},
-    report_conflict,
+    manifest::Manifest,
 };
 
+/// Size at which a file is closed.
 const FILE_BYTES: usize = 32 << 20;
-/// Of the first files of an increment, which the next may have to rewrite.
+/// Size at which the first files of an increment are closed. They are small because the next increment may have to
+/// rewrite them.
 const SMALL_FILE_BYTES: usize = 4 << 20;
+/// Number of files of an increment that are kept small.
 const SMALL_FILES_MAX: usize = 4;
 const ROW_GROUP_BYTES: usize = 8 << 20;
-/// More is rewritten after the new rows, whose statement would otherwise count as abandoned.
+/// Largest size of open files that are rewritten before the new rows are read. Larger ones are rewritten afterwards,
+/// because the statement that delivers the rows would count as abandoned in the meantime.
 const REWRITTEN_FIRST_BYTES_MAX: u64 = 64 << 20;
 
-/// Returns their name. After an error, their files are deleted.
+/// Stages rows as the version after `base`, and returns their name. After an error, their files are deleted.
 pub(super) async fn stage_rows(
     log: &TableLog,
     base: TableVersion,
@@ -47,127 +49,191 @@ pub(super) async fn stage_rows(
     if base.version.number != staging.base || base.version.run >= staging.run {
         return Err(report_conflict());
     }
-    delete_unfinished(&log.folder, base.version.run + 1..staging.run).await?;
+    let failed_runs = base.version.run + 1..staging.run;
+    delete_unfinished(&log.folder, failed_runs).await?;
     let name = format!("run-{}-{:016x}", staging.run, rand::random::<u64>());
     let columns = choose_columns(&staging.columns.0)?;
-    let writer = Writer { folder: &log.folder, name: &name, columns, staging, current: None, written: Vec::new() };
-    let staged = writer.write_version(log, base, rows).await;
-    if staged.is_err() {
-        // They are cleaned later otherwise.
-        let _ = delete_run_files(&log.folder, |file, _| file.starts_with(&name)).await;
+    let stager = Stager { log, name: &name, columns, staging, current: None, written: Vec::new() };
+    if let Err(error) = stager.write_version(base, rows).await {
+        // If this fails too, a later run deletes the files.
+        let _ = delete_staged(&log.folder, &name).await;
+        return Err(error);
     }
-    staged.map(|()| name)
+    Ok(name)
 }
 
-struct Writer<'a> {
-    folder: &'a TableFolder,
+/// Writes the files of one staged version.
+struct Stager<'a> {
+    log: &'a TableLog,
+    /// The name of the staged rows, with which the name of each file begins.
     name: &'a str,
+    /// The columns with the types in which they are stored.
     columns: SchemaRef,
     staging: Staging,
-    /// With the greatest value of the growing column, here and below.
-    current: Option<(ArrowWriter<Vec<u8>>, Option<i64>)>,
-    written: Vec<(DataFile, Option<i64>)>,
+    current: Option<FileInProgress>,
+    written: Vec<WrittenFile>,
 }
 
-impl Writer<'_> {
-    async fn write_version(mut self, log: &TableLog, base: TableVersion, mut rows: BatchStream) -> Result<()> {
-        let keeps_below = self.staging.keeps_below;
-        let (removed, mut files): (Vec<_>, Vec<_>) =
-            base.files.into_iter().partition(|file| file.is_open || keeps_below.is_none());
-        let is_little = removed.iter().map(|file| file.bytes).sum::<u64>() <= REWRITTEN_FIRST_BYTES_MAX;
-        let (first, last) = removed.split_at(if is_little { removed.len() } else { 0 });
-        self.rewrite_files(first).await?;
-        while let Some(batch) = rows.try_next().await? {
-            let columns = batch
-                .columns()
-                .iter()
-                .zip(self.columns.fields())
-                .map(|(column, field)| convert_for_storage(column, field));
-            let columns = columns.collect::<Result<_>>()?;
-            self.write_batch(RecordBatch::try_new(self.columns.clone(), columns).map_err(report_failure)?).await?;
+struct FileInProgress {
+    writer: ArrowWriter<Vec<u8>>,
+    /// The greatest value of the growing column so far.
+    greatest: Option<i64>,
+}
+
+struct WrittenFile {
+    path: String,
+    bytes: u64,
+    rows: u64,
+    /// The greatest value of the growing column in this file.
+    greatest: Option<i64>,
+}
+
+impl Stager<'_> {
+    async fn write_version(mut self, base: TableVersion, mut rows: BatchStream) -> Result<()> {
+        let replaces_all = self.staging.keeps_below.is_none();
+        let (removed, kept): (Vec<_>, Vec<_>) = base.files.into_iter().partition(|file| replaces_all || file.is_open);
+        let removed_bytes: u64 = removed.iter().map(|file| file.bytes).sum();
+        if removed_bytes <= REWRITTEN_FIRST_BYTES_MAX {
+            self.copy_kept_rows(&removed).await?;
+            self.write_new_rows(&mut rows).await?;
+        } else {
+            self.write_new_rows(&mut rows).await?;
+            self.copy_kept_rows(&removed).await?;
         }
-        self.rewrite_files(last).await?;
         self.close_file().await?;
-        let watermark = self.written.iter().filter_map(|(_, greatest)| *greatest).chain(keeps_below).max();
-        let added =
-            self.written.into_iter().map(|(file, greatest)| DataFile { is_open: greatest == watermark, ..file });
-        let (added, number): (Vec<_>, _) = (added.collect(), base.version.number + 1);
-        let version = StoredVersion {
-            number,
-            run: self.staging.run,
-            fingerprint: self.staging.fingerprint,
-            watermark,
-            ..base.version
-        };
-        let actions = log.write_actions(&version, &self.columns, &removed, &added)?;
-        files.extend(added);
-        let manifest = Manifest { base: version.name, number, columns: WireSchema(self.columns), files, actions };
-        self.folder
-            .create_file(format!("{}.json", self.name), serde_json::to_vec(&manifest).map_err(report_failure)?)
-            .await
+        let manifest = self.build_manifest(base.version, kept, &removed)?;
+        manifest.write(&self.log.folder, self.name).await
     }
 
-    async fn rewrite_files(&mut self, files: &[DataFile]) -> Result<()> {
-        let Some((at, below)) = self.staging.growing.zip(self.staging.keeps_below) else { return Ok(()) };
+    /// Copies the rows below the watermark out of the files that an increment removes. A full refresh copies nothing.
+    async fn copy_kept_rows(&mut self, files: &[DataFile]) -> Result<()> {
+        let Some(growing) = self.staging.growing else { return Ok(()) };
+        let Some(watermark) = self.staging.keeps_below else { return Ok(()) };
         for DataFile { path, .. } in files {
-            let damaged = || refused(format!("`{path}` is damaged; repair it with REFRESH MATERIALIZED VIEW .. FULL"));
-            let reader = ParquetRecordBatchReaderBuilder::try_new(self.folder.read_file(path.clone()).await?);
-            for batch in reader.and_then(|reader| reader.build()).map_err(|_| damaged())? {
-                let batch = batch.map_err(|_| damaged())?;
-                let stays = BooleanArray::from_unary(&read_growing(&batch, at)?, |value| value < below);
-                self.write_batch(filter_record_batch(&batch, &stays).map_err(report_failure)?).await?;
+            let content = self.log.folder.read_file(path.clone()).await?;
+            let reader = ParquetRecordBatchReaderBuilder::try_new(content).and_then(|builder| builder.build());
+            for batch in reader.map_err(|_| report_damage(path))? {
+                let batch = batch.map_err(|_| report_damage(path))?;
+                let is_kept = BooleanArray::from_unary(&read_growing(&batch, growing)?, |value| value < watermark);
+                self.write_batch(filter_record_batch(&batch, &is_kept).map_err(report_encoding_failure)?).await?;
             }
         }
         Ok(())
     }
 
+    async fn write_new_rows(&mut self, rows: &mut BatchStream) -> Result<()> {
+        while let Some(batch) = rows.try_next().await? {
+            let converted = self.convert_batch(&batch)?;
+            self.write_batch(converted).await?;
+        }
+        Ok(())
+    }
+
+    fn convert_batch(&self, batch: &RecordBatch) -> Result<RecordBatch> {
+        let mut columns = Vec::new();
+        for (column, field) in batch.columns().iter().zip(self.columns.fields()) {
+            columns.push(convert_for_storage(column, field)?);
+        }
+        RecordBatch::try_new(self.columns.clone(), columns).map_err(report_encoding_failure)
+    }
+
+    /// Appends a batch to the current file, and closes the file if it is full.
     async fn write_batch(&mut self, batch: RecordBatch) -> Result<()> {
-        let (file, greatest) = match &mut self.current {
-            _ if batch.num_rows() == 0 => return Ok(()),
-            Some(current) => current,
-            none => {
-                let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
-                none.insert((
-                    ArrowWriter::try_new(Vec::new(), self.columns.clone(), Some(properties)).map_err(report_failure)?,
-                    None,
-                ))
-            }
+        if batch.num_rows() == 0 {
+            return Ok(());
+        }
+        let file = match &mut self.current {
+            Some(file) => file,
+            none => none.insert(FileInProgress::new(self.columns.clone())?),
         };
-        if let Some(at) = self.staging.growing {
-            *greatest = max(&read_growing(&batch, at)?).max(*greatest);
-        }
-        file.write(&batch).map_err(report_failure)?;
-        if file.in_progress_size() >= ROW_GROUP_BYTES {
-            file.flush().map_err(report_failure)?;
-        }
-        let is_small = self.staging.keeps_below.is_some() && self.written.len() < SMALL_FILES_MAX;
-        if file.bytes_written() + file.in_progress_size() >= if is_small { SMALL_FILE_BYTES } else { FILE_BYTES } {
+        file.append(&batch, self.staging.growing)?;
+        if file.measure_bytes() >= self.choose_file_bytes() {
             self.close_file().await?;
         }
         Ok(())
     }
 
+    fn choose_file_bytes(&self) -> usize {
+        let is_incremental = self.staging.keeps_below.is_some();
+        if is_incremental && self.written.len() < SMALL_FILES_MAX { SMALL_FILE_BYTES } else { FILE_BYTES }
+    }
+
+    /// Stores the current file, if there is one.
     async fn close_file(&mut self) -> Result<()> {
-        let Some((mut file, greatest)) = self.current.take() else { return Ok(()) };
-        let rows = file.finish().map_err(report_failure)?.file_metadata().num_rows().unsigned_abs();
-        let (content, path) =
-            (std::mem::take(file.inner_mut()), format!("{}-{:05}.parquet", self.name, self.written.len()));
-        self.written
-            .push((DataFile { path: path.clone(), bytes: content.len() as u64, rows, is_open: false }, greatest));
-        self.folder.create_file(path, content).await
+        let Some(FileInProgress { mut writer, greatest }) = self.current.take() else { return Ok(()) };
+        let rows = writer.finish().map_err(report_encoding_failure)?.file_metadata().num_rows().unsigned_abs();
+        let content = std::mem::take(writer.inner_mut());
+        let path = format!("{}-{:05}.parquet", self.name, self.written.len());
+        self.written.push(WrittenFile { path: path.clone(), bytes: content.len() as u64, rows, greatest });
+        self.log.folder.create_file(path, content).await
+    }
+
+    /// Describes the version that consists of the base's `kept` files and the written ones.
+    fn build_manifest(&self, base: StoredVersion, kept: Vec<DataFile>, removed: &[DataFile]) -> Result<Manifest> {
+        // The watermark never falls, even if the rows that had it are gone from the source.
+        let watermark = self.written.iter().filter_map(|file| file.greatest).chain(self.staging.keeps_below).max();
+        let added: Vec<DataFile> = self.written.iter().map(|file| file.describe(watermark)).collect();
+        let version = StoredVersion {
+            number: base.number + 1,
+            run: self.staging.run,
+            fingerprint: self.staging.fingerprint.clone(),
+            watermark,
+            ..base.clone()
+        };
+        let actions = self.log.write_actions(&version, &self.columns, removed, &added)?;
+        Ok(Manifest {
+            base: base.name,
+            number: version.number,
+            columns: WireSchema(self.columns.clone()),
+            files: kept.into_iter().chain(added).collect(),
+            actions,
+        })
     }
 }
 
-/// GL3011 for NULL, which no increment would select.
-fn read_growing(batch: &RecordBatch, at: usize) -> Result<Int64Array> {
-    let values = batch.columns().get(at).and_then(|column| cast(column, &DataType::Int64).ok());
-    let values =
-        values.filter(|values| values.null_count() == 0).map(|values| values.as_primitive::<Int64Type>().clone());
-    values.ok_or_else(|| {
-        MeshError::new(ErrorCode::ValueOutOfRange, "the column of INCREMENTAL BY is NULL or too large in a row")
-    })
+impl FileInProgress {
+    fn new(columns: SchemaRef) -> Result<Self> {
+        let properties = WriterProperties::builder().set_compression(Compression::SNAPPY).build();
+        let writer = ArrowWriter::try_new(Vec::new(), columns, Some(properties)).map_err(report_encoding_failure)?;
+        Ok(Self { writer, greatest: None })
+    }
+
+    /// Appends a batch. `growing` is the position of the growing column, if the view has one.
+    fn append(&mut self, batch: &RecordBatch, growing: Option<usize>) -> Result<()> {
+        if let Some(growing) = growing {
+            let greatest_in_batch = max(&read_growing(batch, growing)?);
+            self.greatest = self.greatest.max(greatest_in_batch);
+        }
+        self.writer.write(batch).map_err(report_encoding_failure)?;
+        if self.writer.in_progress_size() >= ROW_GROUP_BYTES {
+            self.writer.flush().map_err(report_encoding_failure)?;
+        }
+        Ok(())
+    }
+
+    fn measure_bytes(&self) -> usize {
+        self.writer.bytes_written() + self.writer.in_progress_size()
+    }
 }
 
-pub(super) fn report_failure(error: impl std::fmt::Display) -> MeshError {
-    MeshError::internal(format!("rows cannot be encoded as Parquet: {error}"))
+impl WrittenFile {
+    fn describe(&self, watermark: Option<i64>) -> DataFile {
+        DataFile { path: self.path.clone(), bytes: self.bytes, rows: self.rows, is_open: self.greatest == watermark }
+    }
+}
+
+/// Reads the growing column as integers. Fails with GL3011 for NULL, because no increment would ever select that row.
+fn read_growing(batch: &RecordBatch, position: usize) -> Result<Int64Array> {
+    // The cast turns a value that is too large into NULL.
+    match batch.columns().get(position).and_then(|column| cast(column, &DataType::Int64).ok()) {
+        Some(values) if values.null_count() == 0 => Ok(values.as_primitive::<Int64Type>().clone()),
+        _ => {
+            let message = "the column of INCREMENTAL BY is NULL or too large in a row";
+            Err(MeshError::new(ErrorCode::ValueOutOfRange, message))
+        }
+    }
+}
+
+fn report_damage(path: &str) -> MeshError {
+    MeshError::source_refused(format!("`{path}` is damaged; repair it with REFRESH MATERIALIZED VIEW .. FULL"))
 }

@@ -1,0 +1,23 @@
+//! The names of the files in a written table's folder. Cleaning relies on them to tell which files it may delete.
+//!
+//! | name | content |
+//! |---|---|
+//! | `_delta_log/VERSION.json` | a commit; the version has 20 digits |
+//! | `_delta_log/VERSION.checkpoint.parquet` | a checkpoint |
+//! | `run-RUN-RANDOM-INDEX.parquet` | rows of a materialized view |
+//! | `run-RUN-RANDOM.json` | the manifest of those rows |
+//! | `run-RUN-OWNER-RANDOM.parquet` | a segment of memories |
+
+pub(super) const LOG_FOLDER: &str = "_delta_log";
+pub(super) const COMMIT_SUFFIX: &str = ".json";
+pub(super) const CHECKPOINT_SUFFIX: &str = ".checkpoint.parquet";
+pub(super) const MANIFEST_SUFFIX: &str = ".json";
+
+/// Returns the run in the name of staged rows or of a file that a run has written, or `None` for any other name.
+pub(crate) fn find_run(name: &str) -> Option<u64> {
+    if name.contains('/') {
+        return None;
+    }
+    let (run, _) = name.strip_prefix("run-")?.split_once('-')?;
+    run.parse().ok()
+}
