@@ -1,6 +1,9 @@
 //! Spans of distributed traces. Each node hands its own to an exporter when they end. A node that is killed loses its
 //! open ones, so the node that receives the rows of an attempt has a span of it too.
 //!
+//! Spans are made by hand, not from the log's spans: only listed attributes can leave a node, and a statement that is
+//! not traced allocates nothing.
+//!
 //! INVARIANT: no span has a literal of a statement, a join key, a value of a row, or the message of an error.
 
 use std::{

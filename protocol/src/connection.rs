@@ -1,4 +1,7 @@
 //! What a statement can learn about its client's connection, and do to it. Only the PostgreSQL gateway keeps any.
+//!
+//! `set_config` and `pg_cancel_backend` are functions like others, so their statements are authorized and audited. They
+//! reach their connection through a handle that never leaves the process.
 
 use std::{
     fmt,

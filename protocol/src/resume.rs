@@ -5,6 +5,8 @@
 //! It tells whether a source has returned the same rows again. Whoever could forge it could as well send other rows, so
 //! it is XXH3 and not a cryptographic hash, which took a third of the time of an extract.
 //!
+//! A batch that passes the plan unchanged is hashed once: see [`Digests`].
+//!
 //! INVARIANT: equal rows in equal batches give equal resume points, whatever the arrays' offsets and unused bytes are.
 //! Values hidden under a NULL are included: two runs that differ only there count as different, never the other way
 //! round.

@@ -3,6 +3,8 @@
 //!
 //! A token is listed in the log before it is signed, so that every token can be revoked.
 //!
+//! The log lists the valid tokens and not the revoked ones, since one wrong clock could empty a list of revocations.
+//!
 //! INVARIANT: a signature is given only to a node that holds the coordinator role in the replicated state and has
 //! signed its request; a request is valid for a short time and for one node. No token is signed that the log does not
 //! list.

@@ -1,6 +1,8 @@
 //! Runs the statements that do something instead of reading: `CREATE VIEW`, `CREATE SOURCE`, `COMMENT ON` and `DROP
 //! ...` are other ways to declare resources, `KILL QUERY 'id'` cancels a statement, and some forms of `SHOW` list what
 //! exists.
+//!
+//! The commands end in the same functions as the command line and HTTP, with the same checks and audit records.
 
 use std::sync::Arc;
 

@@ -1,6 +1,9 @@
 //! Issues bearer tokens to people who have signed in through an issuer. Unlike the issuer's own tokens, these are
 //! listed and can be revoked.
 //!
+//! The issuer's own tokens also often expire within minutes, and can be too long for a cookie. Only the HTTP server can
+//! request a token of the mesh, after it has exchanged the issuer's code itself.
+//!
 //! INVARIANT: such a token has the rights that the issuer's token had, and no caller can request one with a credential.
 
 use std::{sync::Arc, time::Duration};

@@ -2,6 +2,8 @@
 //! process finds it in the file and adds it to the chain. In strict mode the note is durable by then; otherwise a
 //! killed process loses nothing, but a power failure may lose the last moment.
 //!
+//! The notes are kept beside the chain, because a second record of each statement would double it.
+//!
 //! INVARIANT: every statement that is being parsed, planned or run is open in the file until it has ended.
 
 use std::sync::Arc;

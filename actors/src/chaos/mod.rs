@@ -2,6 +2,8 @@
 //! all nodes, lets `core` choose a fault, and sends it to its `target`. Neither belongs to a role, since roles get
 //! killed.
 //!
+//! A fault is a lease on its target, not an entry of the log. So it ends without a leader, a driver or a caller.
+//!
 //! INVARIANT: the guards count only nodes that have given this experiment their lease, and need a majority of voters
 //! among them. So two experiments cannot each rely on what the other takes.
 

@@ -1,5 +1,8 @@
 //! The calls about background statements. Any coordinator answers them, and asks the others about a job that it does
 //! not run itself. `jobs` keeps the jobs of this node.
+//!
+//! A background statement is a ticket, not an entry of the log. The ticket contains the whole statement, and a
+//! coordinator that does not know it starts it.
 
 use std::time::Duration;
 

@@ -1,6 +1,9 @@
 //! Whether this coordinator can read each source: it pings every edge on the path that sub-queries take, and the edge
 //! pings its source. It moves no edges: `roles::source_health` reports to the leader for that.
 //!
+//! An edge that reaches its database may still be cut off from a coordinator, or reject it. The edge shares one ping a
+//! second among all callers.
+//!
 //! INVARIANT: an outcome counts only for the version of the source that it was requested for.
 
 use std::{

@@ -6,6 +6,9 @@
 //! | a run at a worker | signed [`Order`]s: one that begins the run, then one for each task | a [`Report`] for the first, at intervals, and for the end of the orders |
 //! | rows of a task | a [`Fetch`], then [`Demand`]s | [`Piece`]s |
 //!
+//! Rows that wait between tasks stay with their sender, so receivers need no disk, and tasks cannot deadlock unless the
+//! same operators could in one process.
+//!
 //! INVARIANT: a partition is computed only as far as its reader has granted credit, and a receiver always reads its
 //! stream. So a partition that nobody reads holds up no other, exactly as within one process: the operator that divides
 //! the rows keeps those that wait, and spills them.

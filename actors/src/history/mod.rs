@@ -3,6 +3,8 @@
 //!
 //! History is for people and proves nothing. Unlike the audit log, it never holds up a statement: what cannot be
 //! written is dropped, and an event says so.
+//!
+//! History is local files and not replicated state, because statements would flood the Raft log.
 
 pub(crate) mod block;
 mod file_name;

@@ -1,5 +1,8 @@
 //! Decides what the caller of a management call may do. The caller administers either the mesh or one organisation.
 //!
+//! An organisation owns by name, and Cedar decides only within that. Its policies are checked when they are put, and
+//! then mean what any other does. Coordinators decide on management calls themselves, after catching up with the log.
+//!
 //! INVARIANT: whatever policies say, the administrator of an organisation reaches only what is named after that
 //! organisation, and only through the calls that are listed here.
 

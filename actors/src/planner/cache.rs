@@ -1,6 +1,10 @@
 //! Plans of statements that are repeated. A plan is kept from the second time on that its text comes: statements that
 //! come once would only displace the others.
 //!
+//! Planning a small statement can take longer than running it. Every statement is still authorized. The cache keeps no
+//! plans that contain the current time, that read `system` tables or that take more than 2 MiB, none of texts longer
+//! than 16 KiB, and none of `EXPLAIN`, `DESCRIBE` and `SHOW TABLES`.
+//!
 //! INVARIANT: a plan is returned only for the same text, values, options, obligations and schemas, decided on since the
 //! last change of policies.
 

@@ -1,5 +1,7 @@
 //! A materialized view's table is decided on as the tables that its rows came from, with their policies and tags.
 //!
+//! A row filter cannot be applied to a sum, so a reader whom policies restrict gets the view's query instead.
+//!
 //! INVARIANT: stored rows go only to a principal who may see every row and value that went into them, and only in the
 //! version whose inputs were decided on. What else lies in a writable source, but memories, is for administrators.
 

@@ -1,5 +1,8 @@
 //! Keeps memories private.
 //!
+//! Privacy is a row filter that is added to each decision, so caches, jobs and workers need no rule for it. It is no
+//! policy, because a policy could be dropped.
+//!
 //! INVARIANT: whatever policies permit, and also to administrators, the table of memories has only the reader's rows.
 
 use greylag_protocol::{

@@ -1,5 +1,7 @@
 //! A request to a role actor, together with its caller.
 //!
+//! Calls are signed, because ractor_cluster does not tell an actor who has called it.
+//!
 //! INVARIANT: an actor can read the request only through [`Call::authorize`], which checks the caller, so no role can
 //! omit that check.
 

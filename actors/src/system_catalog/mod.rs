@@ -4,6 +4,9 @@
 //! To add a table, declare it in the file of its subject, and list it in `registry.rs` and in
 //! [`greylag_ports::system_tables::NAMES`]. The compiler then asks for its rows.
 //!
+//! Policies treat a history table as a partition of the table that it continues. So a policy from before the history
+//! table existed cannot be bypassed through it.
+//!
 //! INVARIANT: a column keeps its name, type and position, because clients may read it by position. New columns go last.
 
 pub mod audit;

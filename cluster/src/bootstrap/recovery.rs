@@ -1,6 +1,8 @@
 //! Recovers a mesh that has lost its majority from the data directory of one voter. This is a restore whose backup is
 //! the voter's log: the node gets a new id and a new log, and all former members count as removed.
 //!
+//! The price is that edges have to join again.
+//!
 //! INVARIANT: no node belongs to both the former mesh and the recovered one. Voters that return can therefore neither
 //! vote in it nor send it their log, as they could if the survivor only shrank the membership of its own.
 

@@ -1,4 +1,7 @@
 //! Renews this node's certificate for as long as the node runs. A CA holder issues its own.
+//!
+//! A renewed certificate has the same key. The log identifies a member by its key, so a node whose certificate has
+//! expired can get a new one without a token.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,6 +1,8 @@
 //! The part of the state that an edge-only member receives: enough to serve the sources assigned to it. Its disk may be
 //! in untrusted hands, where even the names of tables, people and other sources are worth something.
 //!
+//! Such a member's log has the same positions as on other nodes, but contains these parts instead of commands.
+//!
 //! INVARIANT: this lists every field of the state, so that a new field does not compile until somebody has decided who
 //! may know it.
 

@@ -1,5 +1,7 @@
 //! Asks other members for the voters while no leader is heard. The leader may have joined while this node was away:
 //! only its log would name it, and an unknown node is refused.
+//!
+//! A certificate alone admits no peer, because it does not say what the join token allows.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,6 +1,9 @@
 //! The native half of the Python package: sessions, and results as Arrow. The public interface is in `greylag/`, and
 //! `greylag/_native.pyi` has the types of this module.
 //!
+//! A session is an embedded node or the Rust client. Statements run on Tokio's threads; the calling thread waits
+//! without the GIL, and wakes to check signals. Results leave through Arrow's C stream interface.
+//!
 //! INVARIANT: it installs no signal handler, allocator or logger in the program that imports it.
 
 mod batches;

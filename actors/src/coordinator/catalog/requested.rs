@@ -1,4 +1,7 @@
 //! Describes a table for a policy decision, with exactly the columns that a plan over the same catalog would see.
+//!
+//! The request contains the columns. If policy actors used their own catalog, a column that was just added could be
+//! shown to everybody.
 
 use std::sync::Arc;
 

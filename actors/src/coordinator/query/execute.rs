@@ -1,4 +1,7 @@
 //! Execution: pulls the plan's rows and pushes them to the output, as one run; and repeats a run that has lost rows.
+//!
+//! A lost worker repeats the whole run. Restarting single tasks would need their output on disk, at a price for every
+//! statement.
 
 use std::{
     pin::Pin,

@@ -4,6 +4,9 @@
 //!
 //! A coordinator that cannot reach the keeper uses an equal share of the rate. So a partition stops no statement, and
 //! can at most double a rate for as long as it is not noticed.
+//!
+//! Equal shares at all times would starve a client that uses one node, and leases in the log would take a commit each
+//! second.
 
 mod core;
 

@@ -10,6 +10,9 @@
 //! Where a run reads a snapshot of the source, every attempt reads that one. If it is gone R5 applies, whatever had
 //! come: rows of another moment would not fit those of the run's other sub-queries.
 //!
+//! Waiting for a source is not an attempt. While its circuit is open, a sub-query waits without using up its attempts,
+//! so a database that restarts does not count as lost.
+//!
 //! INVARIANT: the effect of a failure always begins with the fence of the next attempt's number, so that nothing an
 //! older attempt still sends is let in, whatever happens afterwards.
 

@@ -1,6 +1,9 @@
 //! The first attempt at an edge of this very node, in the task that reads its rows: a small result costs no other task
 //! and no actor. An attempt that goes on after its first batch continues in a task of its own, beside the plan; one
 //! that fails is handed to an actor.
+//!
+//! This path is taken unless the source has failed lately. The task after the first batch lets the source work while
+//! the plan computes.
 
 use std::{
     pin::Pin,

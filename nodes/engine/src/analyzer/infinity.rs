@@ -3,6 +3,8 @@
 //!
 //! Only plans that can meet it pay for this: those with such a literal, and, after the push-down, those that read dates
 //! from PostgreSQL.
+//!
+//! `infinity` is the end of a date's range, so comparisons need no help.
 
 use std::{
     collections::BTreeSet,

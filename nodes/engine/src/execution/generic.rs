@@ -2,6 +2,9 @@
 //! the values that they compare columns with. The push-down comes after the values, since what a source can do may
 //! depend on them.
 //!
+//! `WHERE k = 5`, `WHERE k = 6` and `WHERE k = $1` share a plan. This holds for numbers and strings that a `WHERE`
+//! compares with a column of such a type.
+//!
 //! INVARIANT: a statement returns the same rows with its generic plan as with one of its own. Where it is not certain
 //! that a value may be exchanged, the statement gets a plan of its own.
 

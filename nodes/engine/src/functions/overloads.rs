@@ -1,6 +1,8 @@
 //! Forms that PostgreSQL has of DataFusion's functions, or in which it returns another type. Statements get a function
 //! that stands for both until the types of its arguments are known.
 //!
+//! Only statements get our forms, and these are not sent to an edge.
+//!
 //! INVARIANT: edges keep DataFusion's functions under these names, because the coordinators of all releases write them.
 
 use std::{

@@ -7,6 +7,9 @@
 //! `parts` divides large ones. `convert` converts expressions, `ir` represents a `SELECT` and `dialects` turns it into
 //! SQL. `source_query` can add conditions to it later. `selectivity` and `estimate` guess sizes. `storage` knows which
 //! literals a source would truncate, and `casts` which columns it has to convert.
+//!
+//! datafusion-federation is not used. Its provider, optimizer rule and planner would all have to be replaced, and its
+//! SQL writer gives wrong rows for TPC-H queries 4 and 22.
 
 mod aggregate;
 mod capability;

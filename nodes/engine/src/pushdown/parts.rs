@@ -5,6 +5,10 @@
 //! takes longer than finding them. A part of Parquet files is a range of their row groups. A PostgreSQL table that
 //! cannot be divided is described as one row group.
 //!
+//! Parts of files or of a lake table read one pinned version, so a file that is replaced between two parts is noticed.
+//! A run notes the order in which it has merged the parts, so that the next run can reproduce its rows
+//! (`execution::merge`).
+//!
 //! INVARIANT: no row is missed or read twice. The parts of a database read one snapshot (`execution::snapshots`), and
 //! those of files name the row groups that they divide. If either is gone, the statement is planned again without
 //! parts.

@@ -4,6 +4,9 @@
 //!
 //! All other parts are left to `rule`, also joins whose rows the plan uses as they come: if the edge fails, the plan
 //! goes on with the rows of another attempt, and a join returns its rows in another order each time.
+//!
+//! If the edge has too little memory for the joins, the statement is planned again and the coordinator does the work,
+//! because it can spill to disk.
 
 use std::{collections::HashSet, sync::Arc};
 

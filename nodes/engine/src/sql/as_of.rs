@@ -1,5 +1,8 @@
 //! Time travel, which the parser lacks: `t FOR VERSION AS OF 3` becomes the name of that version, with the alias `t`.
 //!
+//! A past version is a table of its own, which the snapshot step adds to the statement's catalog. So planning and
+//! push-down need no rules for versions. Policies and the audit log know only the table's own name.
+//!
 //! INVARIANT: the clause is never dropped. Where its name is not that of a table, the statement fails.
 
 use arrow::{

@@ -1,6 +1,10 @@
 //! Data that clients receive and send back: tickets for a statement, handles of prepared statements, session cookies.
 //! Each contains all that is needed, so the gateway keeps no state between calls, and each is sealed.
 //!
+//! Tickets are signed with the issuing node's key, not with one that all gateways share. A shared key would have to
+//! come from the CA holders, without whom a restarted gateway could issue no tickets, and a removed node would still
+//! know it. Gateways remember the signatures that they have made or verified, so that most tickets are never verified.
+//!
 //! INVARIANT: what `open` returns was sealed by the mesh, for this purpose and this principal, and has not expired.
 
 use std::time::Duration;

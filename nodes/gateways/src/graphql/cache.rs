@@ -1,5 +1,7 @@
 //! Schemas by the content of their listings. Principals who see the same share one, which is built once, and a change
 //! of policies or tables leads to another.
+//!
+//! The key is the content of the caller's listing of tables, because what a principal sees can also depend on the time.
 
 use std::{
     collections::{BTreeMap, VecDeque},

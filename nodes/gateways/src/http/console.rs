@@ -1,6 +1,8 @@
 //! Serves the console: its page at `/`, and its other files below `/console/`. They are the same for everybody, so they
 //! need no credential, and are not part of the API.
 //!
+//! The content security policy allows no inline script or style, and no Trusted Types policy.
+//!
 //! INVARIANT: the page can load and call nothing but this server, and cannot turn a text into markup or code.
 
 use std::io::Read;

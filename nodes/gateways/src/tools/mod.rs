@@ -1,6 +1,8 @@
 //! The tools that a language model gets: over MCP, and in the loop that answers a question. Each is a few statements of
 //! the caller's session, so policies, quotas and the audit log apply as to any client.
 //!
+//! The tools read the system tables, so no second path to the catalog could disagree with policies.
+//!
 //! INVARIANT: no tool changes anything but its caller's memories. An answer has at most [`ANSWER_BYTES_MAX`], and
 //! all text from sources is inside JSON strings, under a notice that it is data.
 

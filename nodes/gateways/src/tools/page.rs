@@ -1,4 +1,7 @@
 //! One page of a result, small enough for a model.
+//!
+//! A page's handle is a position and a digest, not a job. A job for each call would involve all coordinators and the
+//! disk, and compute rows that no model reads. An open cursor would hold a permit while the model thinks.
 
 use std::{fmt, str::FromStr};
 

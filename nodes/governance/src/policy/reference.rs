@@ -4,6 +4,8 @@
 //! It is slow and of no use to a planner, because it needs the rows. It uses neither residuals nor row filters, and
 //! builds its own entities. Of Greylag's own code it relies on [`Policy`] for the annotations, and on the local time.
 //!
+//! Tests compare it with the decision engine and with every source, using random policies and rows.
+//!
 //! INVARIANT: nothing here is used to make a decision, so that the two can differ.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -37,6 +37,8 @@
 //! # }
 //! ```
 //!
+//! It is a whole node, so that its SQL cannot differ from a mesh's. Only its `Environment` is another one.
+//!
 //! INVARIANT: it opens no port, and its log, keys and credentials exist only in memory. Only rows that exceed a query's
 //! memory reach the disk.
 

@@ -11,6 +11,8 @@
 //!   sees), `shared` (snapshots that several sub-queries read), `decode` (rows to Arrow), `errors`.
 //! - The source's schema: `catalog`, `types`.
 //! - SQL text: `quoting`.
+//!
+//! Rows are read with the extended protocol and binary results, not with `COPY`, which describes no types.
 
 mod abandon;
 mod authentication;

@@ -4,6 +4,8 @@
 //! Behind one, settings are made for each transaction; on a direct connection once, which saves two round trips for
 //! each statement.
 //!
+//! Poolers are detected and not configured, because a forgotten option would harm the application.
+//!
 //! INVARIANT: no setting is changed that decides what a view, function or policy returns, except by the URL's `options`.
 
 use greylag_protocol::{MeshError, Result, duration::DAY_MS};

@@ -7,6 +7,9 @@
 //!
 //! Also reads a snapshot that another transaction holds (`shared`).
 //!
+//! Resuming after a key (R2) is decided here, at the edge, because it is correct only if the content has not changed.
+//! Other sources cannot prove that, and use R3.
+//!
 //! INVARIANT: no name rather than a wrong one. There is none on a replica, for a table with children or row security,
 //! or without the required privileges.
 

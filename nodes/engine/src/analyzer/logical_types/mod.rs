@@ -15,6 +15,9 @@
 //! | `operands`, `expressions`, `calls`, `casts` | expressions |
 //! | `plans`, `grouping` | nodes of a plan |
 //!
+//! Clients, masks and text functions need not know of logical types. The rule derives the types itself, because
+//! DataFusion loses a field's metadata in some expressions and keeps it through casts.
+//!
 //! INVARIANT: an operation has the source's result, or fails with GL1005, which names the type and the operation.
 
 mod calls;

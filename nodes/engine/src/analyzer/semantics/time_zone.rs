@@ -5,6 +5,9 @@
 //! WHERE opened::date = d AND opened + interval '1 day' > t
 //! WHERE timezone(opened)::date = d AND instant_plus(opened, interval '1 day') > timezone(t)
 //! ```
+//!
+//! Only the coordinator applies the zone. Instants stay in UTC in plans, sub-queries and row filters, and the result's
+//! type carries the zone to the client.
 
 use arrow::datatypes::DataType;
 use datafusion::{

@@ -1,4 +1,7 @@
 //! The tasks of one run on one node. They live as long as the run, and take from the memory of one query.
+//!
+//! The library's own worker is not used, since it keeps abandoned tasks for minutes and has one memory pool for all
+//! statements.
 
 use std::{
     collections::BTreeMap,

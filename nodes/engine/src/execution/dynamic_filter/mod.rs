@@ -6,6 +6,9 @@
 //! opened, and `pushdown::SourceQuery` adds them to its SQL. Edges that read files get more keys, in the compact form
 //! of `functions::key_set`; `build_keys` collects them.
 //!
+//! DataFusion has such filters too, but finds their columns by name, which is wrong when both tables have an `id`. This
+//! module follows columns by position. Keys pass no row filter that the source does not check itself.
+//!
 //! INVARIANT: a source may return rows that do not match, since the join checks every row. It must return all rows that
 //! do.
 

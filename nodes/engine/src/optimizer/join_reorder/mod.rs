@@ -4,6 +4,10 @@
 //!
 //! A database chooses the order of its own joins, so this module leaves statements over one database as they are.
 //! `cardinality` estimates rows from the sources' statistics. Without them, the statement's order stays.
+//!
+//! The order changes only if the statistics promise at most half as many rows between the joins: estimates are rough,
+//! and the statement's author may have measured. This runs before the push-down, so that tables of one source can come
+//! next to each other.
 
 pub(crate) mod cardinality;
 

@@ -7,6 +7,9 @@
 //!
 //! No index covers these expressions. So a filter, where NULL and false mean the same, also compares the bare column:
 //! `d < x AND <d exists>`, and `<value of t> < n AND t <= FROM_UNIXTIME(n + <margin>)`.
+//!
+//! The account's own settings apply, because views depend on them. So a `TIMESTAMP` travels as Unix time, which no time
+//! zone of the session changes.
 
 use std::ops::RangeInclusive;
 

@@ -1,5 +1,7 @@
 //! Standard SQL, for ADBC drivers and Flight SQL servers. A connector sets `order_is_binary` only for the columns of a
 //! system that it knows, so any other system gets nothing but columns, `count(*)` and `LIMIT`.
+//!
+//! All these systems share one dialect, so a further system needs no protocol level.
 
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;

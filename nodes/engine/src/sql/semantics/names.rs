@@ -3,6 +3,8 @@
 //!
 //! DataFusion also identifies columns by name and rejects `SELECT 1, 1` and `SELECT id AS a, id AS a`. So later
 //! duplicates get a suffix here, which is removed when a result leaves the engine.
+//!
+//! The names are given to the syntax tree, before anything is rewritten.
 
 use std::{
     collections::{HashMap, HashSet},

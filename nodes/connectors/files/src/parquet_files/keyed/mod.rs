@@ -4,6 +4,10 @@
 //! all the time goes into decompressing values that nobody wants. So `cache` keeps the columns of a row group that is
 //! searched again, in the form of `packed`, from which single rows can be taken. `scan` puts these together.
 //!
+//! DataFusion's own scan skips row groups and pages only for short lists of values. The cache holds numeric columns of
+//! the edge's own files, in memory that no query needs. It holds no results: every sub-query is authorized and run, and
+//! checks that the files are unchanged.
+//!
 //! INVARIANT: a partition returns all its rows that meet the conditions, in the order of the files, whatever is cached.
 //! A partition may return other rows too: DataFusion checks each row again.
 
