@@ -2,14 +2,10 @@
 
 use std::{error::Error, io};
 
-use greylag_protocol::{ErrorCode, MeshError};
+use greylag_protocol::MeshError;
 
 /// Maximum length of a message that is passed on, in characters.
 const MESSAGE_CHARS_MAX: usize = 600;
-
-pub fn refused(message: impl Into<String>) -> MeshError {
-    MeshError::new(ErrorCode::SourceRefused, message)
-}
 
 /// An error and its causes, the innermost last.
 pub fn list_causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
