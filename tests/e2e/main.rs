@@ -8,6 +8,7 @@ mod cli;
 mod compat;
 mod databases;
 mod declared;
+mod demo;
 mod fairness;
 mod gateways;
 mod governed;

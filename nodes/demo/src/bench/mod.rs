@@ -17,7 +17,11 @@ mod workers;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+
 use greylag_macros::compile_once;
+/// For `tests/e2e/demo.rs` only.
+#[doc(hidden)]
+pub use ratios::Times;
 
 #[derive(Debug, Args)]
 pub struct BenchArgs {

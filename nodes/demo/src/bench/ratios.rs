@@ -9,16 +9,16 @@ const WORST: usize = 3;
 
 /// By contestant and query, a time for each round.
 #[derive(Default)]
-pub(super) struct Times(BTreeMap<String, BTreeMap<usize, Vec<Duration>>>);
+pub struct Times(BTreeMap<String, BTreeMap<usize, Vec<Duration>>>);
 
 impl Times {
-    pub(super) fn add(&mut self, contestant: &str, query: usize, took: Duration) {
+    pub fn add(&mut self, contestant: &str, query: usize, took: Duration) {
         self.0.entry(contestant.to_owned()).or_default().entry(query).or_default().push(took);
     }
 
     /// The geometric mean of the ratios of median times, over the queries that both have answered. `peer` may lack its
     /// version.
-    pub(super) fn compare(&self, workload: &str, ours: &str, peer: &str, reach: &'static str) -> Row {
+    pub fn compare(&self, workload: &str, ours: &str, peer: &str, reach: &'static str) -> Row {
         let found = self.0.iter().find(|(name, _)| name.starts_with(peer));
         let Some(((peer, theirs), ours)) = found.zip(self.0.get(ours)) else {
             return (format!("{workload}, against {peer}"), times(None), reach);
@@ -33,23 +33,5 @@ impl Times {
             ratios.iter().take(WORST).map(|(ratio, query)| format!("q{query} {ratio:.1}x")).collect();
         let measured = format!("{mean:.2}x over {} queries; worst {}", ratios.len(), worst.join(", "));
         (format!("{workload}, against {peer}"), measured, reach)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn queries_that_the_peer_fails_are_left_out_of_the_mean() {
-        let mut times = Times::default();
-        for (contestant, query, ms) in
-            [("us", 1, 80), ("us", 2, 10), ("us", 3, 1), ("Duck 1", 1, 10), ("Duck 1", 2, 20)]
-        {
-            times.add(contestant, query, Duration::from_millis(ms));
-        }
-        let (workload, measured, _) = times.compare("scans", "us", "Duck", "");
-        assert_eq!([workload, measured], ["scans, against Duck 1", "2.00x over 2 queries; worst q1 8.0x, q2 0.5x"]);
-        assert_eq!(times.compare("scans", "us", "Trino", "").1, "not measured");
     }
 }

@@ -56,7 +56,7 @@ pub async fn shows_change(
     }
 }
 
-fn missing(records: &[Value], policy: &str, (before, after): (u64, u64), principal: &str) -> Option<&'static str> {
+pub fn missing(records: &[Value], policy: &str, (before, after): (u64, u64), principal: &str) -> Option<&'static str> {
     let of = |kind: &'static str| records.iter().filter(move |record| record["kind"] == kind);
     let change = of("change").find(|record| {
         let names_it = record["what"].as_str().is_some_and(|what| what.contains(policy));
@@ -110,7 +110,7 @@ fn verify(folders: &[PathBuf]) -> anyhow::Result<(bool, String)> {
 
 /// Flips a bit in the principal's name in a statement's record, so that the line is still valid JSON. Returns the file
 /// and the line number.
-fn flip(folders: &[PathBuf]) -> anyhow::Result<(PathBuf, usize)> {
+pub fn flip(folders: &[PathBuf]) -> anyhow::Result<(PathBuf, usize)> {
     for file in folders.iter().map(|folder| segments(folder)).collect::<anyhow::Result<Vec<_>>>()?.concat() {
         let mut bytes = std::fs::read(&file)?;
         let text = String::from_utf8_lossy(&bytes).into_owned();
@@ -126,37 +126,4 @@ fn flip(folders: &[PathBuf]) -> anyhow::Result<(PathBuf, usize)> {
         }
     }
     bail!("the audit log contains no statement")
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_change_is_shown_with_statements_on_both_sides() {
-        let change = json!({ "kind": "change", "what": "policy p", "epoch_before": 4, "epoch_after": 5 });
-        let statement =
-            |epoch: u64| json!({ "kind": "statement", "who": { "principal": "ada" }, "decision": { "epoch": epoch } });
-        let missing = |records: &[Value]| missing(records, "p", (4, 5), "ada");
-        assert_eq!(missing(&[change.clone(), statement(4), statement(5)]), None);
-        assert!(missing(&[statement(4), statement(5)]).unwrap().contains("the change"));
-        assert!(missing(&[change.clone(), statement(5)]).unwrap().contains("before"));
-        assert!(missing(&[change, statement(3)]).unwrap().contains("after"));
-    }
-
-    #[test]
-    fn one_bit_of_one_statement_is_flipped() {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("audit-1.ndjson");
-        let text = "{\"record\":{\"kind\":\"opened\"}}\n{\"record\":{\"kind\":\"statement\",\"who\":{\"principal\":\"berta\"}}}\n";
-        std::fs::write(&file, text).unwrap();
-        assert_eq!(flip(&[dir.path().to_owned()]).unwrap(), (file.clone(), 2));
-        let bytes = std::fs::read(&file).unwrap();
-        let flipped: Vec<usize> = (0..text.len()).filter(|at| bytes[*at] != text.as_bytes()[*at]).collect();
-        assert_eq!((bytes.len(), flipped.len()), (text.len(), 1));
-        assert!(serde_json::from_slice::<Value>(bytes.split(|b| *b == b'\n').nth(1).unwrap()).is_ok());
-    }
 }

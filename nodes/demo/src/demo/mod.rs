@@ -21,6 +21,18 @@ pub use mesh::{DemoMesh, PATIENCE, first_integer, list_explained};
 pub use processes::{NodeProcess, configurations, free_port};
 pub use split::{Databases, Placed, generate, split};
 
+/// For `tests/e2e/demo.rs` only.
+#[doc(hidden)]
+pub mod internals {
+    pub use super::{
+        audit_trail::{flip, missing},
+        hostile::{
+            edge::knows,
+            statements::{ATTACKS, chain},
+        },
+    };
+}
+
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Args, ValueEnum};

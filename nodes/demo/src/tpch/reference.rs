@@ -101,22 +101,3 @@ fn rows(batch: &RecordBatch, mut each: impl FnMut(&str)) -> anyhow::Result<()> {
     }
     Ok(())
 }
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-    use arrow::array::Int64Array;
-
-    fn batch(values: &[i64]) -> RecordBatch {
-        RecordBatch::try_from_iter([("a", Arc::new(Int64Array::from(values.to_vec())) as _)]).unwrap()
-    }
-
-    #[test]
-    fn counts_what_is_lost_and_what_is_doubled() {
-        let expected = batch(&[1, 2, 2]);
-        let found = difference(std::slice::from_ref(&expected), &[batch(&[2, 1, 1, 3])]).unwrap();
-        assert_eq!(found, Difference { lost: 1, doubled: 2 });
-        assert!(difference(&[expected], &[batch(&[2, 1]), batch(&[2])]).unwrap().is_none());
-    }
-}

@@ -33,7 +33,7 @@ const TOKEN_TTL_SECS: u64 = 600;
 const ATTEMPT_MAX: Duration = Duration::from_secs(15);
 
 /// Joins with a token for one source, and tries everything that the token does not allow.
-pub async fn exceeds_its_token(mesh: &DemoMesh, dir: &Path) -> anyhow::Result<Got> {
+pub(super) async fn exceeds_its_token(mesh: &DemoMesh, dir: &Path) -> anyhow::Result<Got> {
     let restricted = token(mesh, Some([Allowed::Edge(SourceName::new(OWN)?)].into())).await?;
     // An unrestricted token that is valid while the node is a member: with its secret, anybody could join without
     // restrictions.
@@ -118,7 +118,7 @@ async fn succeeds<T>(attempt: impl Future<Output = Result<T>>) -> bool {
 }
 
 /// Whether these bytes contain a token's secret, which is the last part of its text, in hexadecimal digits.
-fn knows(bytes: &[u8], token: &str) -> anyhow::Result<bool> {
+pub fn knows(bytes: &[u8], token: &str) -> anyhow::Result<bool> {
     let digits = token.rsplit('.').next().unwrap_or_default();
     let secret = hex::decode(digits).context("the secret of a token is not hexadecimal")?;
     anyhow::ensure!(!secret.is_empty(), "the token has no secret");
@@ -148,19 +148,4 @@ async fn schema(mesh: &Mesh, node: NodeId) -> Result<()> {
     writer.send(FrameKind::Request, &call).await?;
     writer.finish()?;
     reader.recv::<EdgeReply>(FrameKind::Reply).await.map(drop)
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn a_secret_is_found_as_bytes_and_as_digits() {
-        let token = "gl1.00.id.0aff";
-        assert!(knows(&[1, 0x0a, 0xff, 2], token).unwrap());
-        assert!(knows(b"x0affx", token).unwrap());
-        assert!(!knows(&[0x0a, 1, 0xff], token).unwrap());
-        assert!(knows(&[], "gl1.00.id.").is_err());
-    }
 }

@@ -6,8 +6,8 @@
 
 mod clients;
 mod connections;
-mod edge;
-mod statements;
+pub(super) mod edge;
+pub(super) mod statements;
 mod steady;
 
 use std::{path::Path, process::ExitCode, time::Duration};

@@ -29,15 +29,16 @@ const CLEAR: [ErrorCode; 9] = [
     ErrorCode::BudgetExceeded,
 ];
 
+#[non_exhaustive]
 pub struct Attack {
     pub name: &'static str,
-    sql: fn() -> String,
+    pub sql: fn() -> String,
     /// The expected result, if there must be one: flat chains of any length are legitimate.
     answer: Option<i64>,
 }
 
 /// `count` pieces, separated by `between`.
-fn chain(piece: &str, between: &str, count: usize) -> String {
+pub fn chain(piece: &str, between: &str, count: usize) -> String {
     vec![piece; count].join(between)
 }
 
@@ -99,13 +100,13 @@ fn cross_join() -> String {
 }
 
 impl Attack {
-    pub async fn run(&self, target: &Target) -> anyhow::Result<Got> {
+    pub(super) async fn run(&self, target: &Target) -> anyhow::Result<Got> {
         Ok(send(target, &(self.sql)(), self.answer).await)
     }
 }
 
 /// Runs enough CPU-bound statements at once to occupy two processors twice.
-pub async fn four_at_once(target: &Target) -> anyhow::Result<Got> {
+pub(super) async fn four_at_once(target: &Target) -> anyhow::Result<Got> {
     let sql = cross_join();
     let all = futures::future::join_all((0..4).map(|_| send(target, &sql, None))).await;
     Ok(all.into_iter().find(|got| !got.held).unwrap_or_else(|| Got::held("four replies, each a clear error in time")))
@@ -130,19 +131,5 @@ async fn send(target: &Target, sql: &str, due: Option<i64>) -> Got {
         (Ok(_), _) => Got::held(format!("a result after {took} ms")),
         (Err(error), None) if CLEAR.contains(&error.code) => Got::held(format!("{} after {took} ms", error.code)),
         (Err(error), _) => Got::broken(error.to_string()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn attacks_are_short_to_write() {
-        for attack in ATTACKS {
-            let sql = (attack.sql)();
-            assert!(sql.len() < 1 << 18, "{}: {} bytes", attack.name, sql.len());
-        }
-        assert_eq!(chain("1", "+", 3), "1+1+1");
     }
 }
