@@ -9,7 +9,8 @@ use std::{
     process::Command,
 };
 
-const INPUTS: [&str; 4] = ["src", "../governance/src", "../../protocol/src", "../../Cargo.lock"];
+const INPUTS: [&str; 5] =
+    ["src", "../../actors/ports/src", "../governance/src", "../../protocol/src", "../../Cargo.lock"];
 const SETTINGS: [&str; 2] = ["TARGET", "CARGO_CFG_TARGET_FEATURE"];
 
 fn main() -> io::Result<()> {
