@@ -1,7 +1,6 @@
 //! The conformance checks: one function for each guarantee that every connector must give.
 
 use std::{
-    collections::BTreeSet,
     future::Future,
     sync::Arc,
     time::{Duration, Instant},
@@ -100,22 +99,22 @@ pub async fn many_rows_come_once_each(subject: &dyn Subject) {
     subject.load(Fixture::Many).await;
     let connector = subject.open().await;
     let stream = connector.query(unordered(subject, Fixture::Many)).await.unwrap();
-    let ids = within(PATIENCE, check_many(stream)).await;
-    assert_eq!(ids, (0..MANY_ROWS as i64).collect());
+    within(PATIENCE, check_many(stream)).await;
 }
 
-/// Returns the ids received. Panics if an id repeats or has the wrong text.
-async fn check_many(mut stream: BatchStream) -> BTreeSet<i64> {
-    let mut seen = BTreeSet::new();
+/// Panics unless each row of [`Fixture::Many`] comes exactly once, with its text.
+async fn check_many(mut stream: BatchStream) {
+    let mut has_come = vec![false; MANY_ROWS];
     while let Some(batch) = stream.try_next().await.unwrap() {
         let ids = batch.column(0).as_primitive::<Int64Type>();
         let words = batch.column(1).as_string::<i32>();
         for (id, words) in ids.values().iter().zip(words) {
-            assert!(seen.insert(*id), "row {id} came twice");
+            let came_before = std::mem::replace(&mut has_come[usize::try_from(*id).unwrap()], true);
+            assert!(!came_before, "row {id} came twice");
             assert_eq!(words, Some(many_words(*id).as_str()));
         }
     }
-    seen
+    assert_eq!(has_come.iter().position(|has_come| !has_come), None, "this row is missing");
 }
 
 pub async fn several_sub_queries_run_at_once(subject: &dyn Subject) {
@@ -127,10 +126,8 @@ pub async fn several_sub_queries_run_at_once(subject: &dyn Subject) {
         streams.push(within(PATIENCE, connector.query(unordered(subject, Fixture::Many))).await.unwrap());
     }
     let last = streams.pop().unwrap();
-    assert_eq!(within(PATIENCE, check_many(last)).await.len(), MANY_ROWS);
-    for ids in within(PATIENCE, join_all(streams.into_iter().map(check_many))).await {
-        assert_eq!(ids.len(), MANY_ROWS);
-    }
+    within(PATIENCE, check_many(last)).await;
+    within(PATIENCE, join_all(streams.into_iter().map(check_many))).await;
 }
 
 pub async fn a_value_that_does_not_fit_is_refused_by_name(subject: &dyn Subject) {
@@ -189,7 +186,7 @@ pub async fn dropping_halfway_stops_the_source(subject: &dyn Subject) {
     reach(STOP_TIME, || async { subject.running().await == 0 }).await;
     // The connector is still usable afterwards.
     let stream = connector.query(unordered(subject, Fixture::Many)).await.unwrap();
-    assert_eq!(within(PATIENCE, check_many(stream)).await.len(), MANY_ROWS);
+    within(PATIENCE, check_many(stream)).await;
 }
 
 pub async fn the_deadline_stops_the_source(subject: &dyn Subject) {

@@ -12,6 +12,8 @@ use arrow::{
 
 /// Rows of [`Fixture::Many`]: about 100 MB with its text, so that a connector cannot hold it unnoticed.
 pub const MANY_ROWS: usize = 300_000;
+/// Length of each text of [`Fixture::Many`].
+const MANY_WORDS_BYTES: usize = 300;
 /// Columns of [`Fixture::Wide`].
 pub const WIDE_COLUMNS: usize = 300;
 /// Rows of [`Fixture::Wide`].
@@ -161,7 +163,9 @@ fn wide() -> RecordBatch {
 
 /// The text for an id in [`Fixture::Many`].
 pub fn many_words(id: i64) -> String {
-    format!("{id:>300}")
+    // A width in `format!` would write the padding one character at a time, which took most of the suite's time.
+    let digits = id.to_string();
+    " ".repeat(MANY_WORDS_BYTES - digits.len()) + &digits
 }
 
 fn many(first: usize) -> RecordBatch {
