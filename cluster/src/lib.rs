@@ -1,8 +1,6 @@
 //! Membership, consensus and transport: node identity and certificates, one QUIC endpoint, forming and joining a mesh,
 //! the Raft log and its replicated state, and placement of roles. This crate knows no SQL and starts no role.
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
-
 mod bootstrap;
 mod ca;
 pub mod cipher;

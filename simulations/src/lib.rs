@@ -15,7 +15,6 @@
 //! | `campaign`, `report` | many seeds in child processes, shrinking, and the report |
 //! | `scenarios` | a fixed scenario on turmoil's own network |
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic, reason = "test code"))]
 #![recursion_limit = "256"]
 
 mod campaign;

@@ -1,5 +1,7 @@
 //! Table tests of the bootstrap decisions.
 
+#![allow(clippy::unwrap_used, clippy::panic)]
+
 use std::collections::BTreeMap;
 
 use greylag_protocol::{ErrorCode, MeshError, MeshId, NodeUuid, messages::join::Candidate};

@@ -123,6 +123,7 @@ impl KnownPeers {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use greylag_protocol::messages::join::JoinReplyBody;
     use uuid::Uuid;
 

@@ -283,6 +283,7 @@ impl Drop for Aborting {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
     use tokio::{sync::oneshot, time::timeout};

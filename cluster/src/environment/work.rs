@@ -118,6 +118,7 @@ impl Drop for QueryThreads {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[tokio::test]

@@ -154,6 +154,7 @@ fn serial(subject: &[u8], unix_ms: u64) -> SerialNumber {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use greylag_protocol::ErrorCode;
     use uuid::Uuid;
 

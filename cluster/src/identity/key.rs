@@ -94,6 +94,7 @@ pub(super) fn made(error: rcgen::Error) -> MeshError {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

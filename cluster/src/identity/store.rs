@@ -263,6 +263,7 @@ pub(crate) fn broken(name: &str, error: &std::io::Error) -> MeshError {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn enrolment(authority: Option<Authority>, ca_certificate: &[u8]) -> Enrolment {

@@ -96,6 +96,7 @@ fn invalid(why: &str) -> MeshError {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use greylag_protocol::ErrorCode;
 
     use super::*;

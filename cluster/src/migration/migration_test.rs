@@ -1,6 +1,8 @@
 //! Conversions of the directories in tests/compat: interrupted, without space, damaged, and compared with the backups
 //! that the old releases made of the same state.
 
+#![allow(clippy::unwrap_used)]
+
 use std::{collections::BTreeMap, fs, path::Path, process::Command, sync::Arc};
 
 use greylag_protocol::{

@@ -1,5 +1,7 @@
 //! Tests the store with openraft's own suite, with power loss at any point, and with `kill -9` of a real process on a
 //! real disk.
+
+#![allow(clippy::expect_used)]
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::{

@@ -143,6 +143,7 @@ pub(crate) fn dialler(a: (NodeId, bool), b: (NodeId, bool)) -> NodeId {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use greylag_protocol::{
         NodeUuid,
         state::{Allowed, Member, MemberStatus},

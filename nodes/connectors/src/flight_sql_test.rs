@@ -1,6 +1,8 @@
 //! Runs the conformance suite against arrow-flight's server in front of DataFusion, which would also run a `DROP`.
 //! This test is not beside its connector, because that crate must not depend on DataFusion.
 
+#![allow(clippy::unwrap_used)]
+
 use std::sync::Arc;
 
 use arrow_flight::{

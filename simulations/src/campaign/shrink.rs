@@ -28,6 +28,7 @@ pub async fn shrink_list<T: Clone>(
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[tokio::test]

@@ -1,5 +1,7 @@
 //! Topology files: what they become, and how mistakes in them are reported.
 
+#![allow(clippy::unwrap_used, clippy::panic)]
+
 use std::path::{Path, PathBuf};
 
 use greylag_config::AuditMode;

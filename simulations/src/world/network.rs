@@ -182,6 +182,7 @@ impl Network {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::{schedule::derive_generator, topology::load_topology};
 

@@ -2,7 +2,7 @@
 //! each other in circles, where DataFusion may appear, what pure decision code must not use, how files begin,
 //! and what the documents must contain. Needs no large crate, and runs in seconds.
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "this crate has only tests")]
 
 #[cfg(test)]
 mod circles;

@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use crate::tree::root;
+use crate::tree::{assert_none, files, root};
 
 const CLEAN: [(&str, &str); 5] = [
     ("Cargo.toml", "[package]\nname = 'a'\nedition = '2024'\n[workspace]\n[profile.quick]\ninherits = 'dev'"),
@@ -39,4 +39,12 @@ fn lints_reach_every_kind_of_target_and_keep_the_binary() {
     assert!(!found.status.success());
     assert_eq!(said.matches("unneeded `return`").count(), 4, "{said}");
     assert_eq!(said.matches("unresolved link").count(), 2, "{said}");
+}
+
+#[test]
+fn a_crate_with_its_unit_tests_has_all_its_code_and_lints() {
+    let differs = |text: &str| text.contains("cfg(not(test") || text.contains("cfg_attr(test");
+    let ours = files("rs").into_iter().filter(|file| !file.path.starts_with("tests/tidy/"));
+    let breaches = ours.filter(|file| differs(&file.text)).map(|file| file.path).collect();
+    assert_none("clippy sees a crate only with its unit tests, so `test` must only add code", breaches);
 }

@@ -1,8 +1,6 @@
 //! What all connectors share: options, credentials, the pool of connections, TLS, the rules for outgoing requests, and
 //! exact conversions of values. It knows no kind of source, and does not depend on DataFusion.
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
-
 pub mod conversion;
 pub mod declared;
 pub mod egress;

@@ -3,8 +3,6 @@
 //! Each public module is one kind of source. `server` has what PostgreSQL and MySQL share, and `standard` has what ADBC
 //! and Flight SQL share.
 
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
-
 pub mod adbc;
 mod definition;
 pub mod flight_sql;

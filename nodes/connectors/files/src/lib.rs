@@ -21,8 +21,6 @@
 //! sub-query's rows depends only on the files and the statement.
 
 #![allow(unexpected_cfgs, reason = "the macro of `typetag` names a system that this compiler does not know")]
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used, clippy::panic))]
-
 mod conform;
 mod delta_log;
 mod fault;

@@ -1,6 +1,8 @@
 //! Checks that reading files stays within its memory limit. Memory is measured for the whole process, so run each test
 //! in its own process (`cargo nextest run`).
 
+#![allow(clippy::unwrap_used)]
+
 use std::{
     fs::File,
     io::Write,

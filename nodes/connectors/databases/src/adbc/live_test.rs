@@ -1,5 +1,7 @@
 //! Runs the conformance suite against DuckDB's own library, which `tests/databases` installs.
 
+#![allow(clippy::unwrap_used, clippy::expect_used)]
+
 use std::{path::PathBuf, sync::Arc};
 
 use adbc_core::{

@@ -90,6 +90,7 @@ pub(crate) fn label_comment(label: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -61,6 +61,7 @@ impl<T> Reloading<T> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use greylag_connectors_base::secrets::{NodeSecrets, resolve_options};
 
     use std::fs;

@@ -65,6 +65,7 @@ pub(crate) fn unquote(quoted: &str) -> Option<(String, &str)> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use rand::{Rng, SeedableRng, rngs::StdRng};
 
     use super::*;

@@ -1,5 +1,7 @@
 //! Runs the conformance suite against a server of pages. `tests/lakes/test_rest.py` has the kinds of paging and faults.
 
+#![allow(clippy::unwrap_used)]
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering},

@@ -131,6 +131,7 @@ pub(super) fn set_parameter(mut url: Url, name: &str, value: &str) -> Url {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use datafusion::prelude::{col, lit};
 
     use super::*;

@@ -67,6 +67,7 @@ fn count_attributes(xml: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use futures::TryStreamExt;
     use greylag_protocol::ErrorCode;
     use object_store::{ObjectStore, ObjectStoreExt, aws::AmazonS3Builder};

@@ -226,6 +226,7 @@ pub(super) fn read_rows(
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use rand::{Rng, SeedableRng, rngs::StdRng};
 
     use super::*;

@@ -131,6 +131,7 @@ pub(super) fn respell_clock(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use chrono::NaiveDate;
     use rand::{Rng, SeedableRng, rngs::StdRng};
 
