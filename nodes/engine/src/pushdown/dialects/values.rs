@@ -103,7 +103,8 @@ pub(super) fn timestamp(value: &ScalarValue) -> Option<(String, Option<&str>)> {
         TimeUnit::Nanosecond => (1_000_000_000, 9),
     };
     let (seconds, fraction) = (ticks.div_euclid(per_second), ticks.rem_euclid(per_second));
-    let (days, clock) = (seconds.div_euclid(DAY_SECONDS), seconds.rem_euclid(DAY_SECONDS));
+    let days = seconds.div_euclid(DAY_SECONDS);
+    let clock = seconds.rem_euclid(DAY_SECONDS);
     let mut out = day(days)?;
     let _ = write!(out, " {:02}:{:02}:{:02}", clock / 3600, clock / 60 % 60, clock % 60);
     if digits > 0 {
