@@ -131,7 +131,7 @@ pub(super) fn respell_clock(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![allow(clippy::unwrap_used, clippy::expect_used)]
     use chrono::NaiveDate;
     use rand::{Rng, SeedableRng, rngs::StdRng};
 
