@@ -246,6 +246,11 @@ pub struct AttemptFigures {
 pub trait SystemTables: Send + Sync {
     /// Names and schemas of the system tables.
     fn schemas(&self) -> Vec<(&'static str, SchemaRef)>;
+    /// Returns the schema that [`Self::schemas`] lists for this name.
+    fn find_schema(&self, table: &str) -> Option<SchemaRef> {
+        let (_, schema) = self.schemas().into_iter().find(|(name, _)| *name == table)?;
+        Some(schema)
+    }
     /// Whose view of the tables this is.
     fn get_session(&self) -> Option<&Session> {
         None

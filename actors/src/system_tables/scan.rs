@@ -125,6 +125,13 @@ impl SystemTables for Tables {
         system_catalog::schemas()
     }
 
+    fn find_schema(&self, table: &str) -> Option<SchemaRef> {
+        match SystemTable::find(table) {
+            Some(declared) => Some(declared.get_declaration().schema()),
+            None => greylag_ports::postgres_catalog::schema_of(table),
+        }
+    }
+
     fn get_session(&self) -> Option<&Session> {
         Some(&self.session)
     }

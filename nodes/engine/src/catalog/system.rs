@@ -29,7 +29,7 @@ pub(crate) const SYSTEM_TABLES: &str = "tables";
 
 /// One system table.
 pub(crate) struct SystemTable {
-    name: &'static str,
+    name: String,
     schema: SchemaRef,
     content: Arc<dyn SystemTables>,
 }
@@ -37,8 +37,8 @@ pub(crate) struct SystemTable {
 impl SystemTable {
     /// The table of this name, if there is one.
     pub(crate) fn find(name: &str, content: &Arc<dyn SystemTables>) -> Option<Self> {
-        let (name, schema) = content.schemas().into_iter().find(|(known, _)| *known == name)?;
-        Some(Self { name, schema, content: Arc::clone(content) })
+        let schema = content.find_schema(name)?;
+        Some(Self { name: name.to_owned(), schema, content: Arc::clone(content) })
     }
 }
 
@@ -61,7 +61,7 @@ impl TableProvider for SystemTable {
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
         let is_used = |filter: &Expr| {
-            self.content.uses_conditions(self.name)
+            self.content.uses_conditions(&self.name)
                 && find_conditions(std::slice::from_ref(filter)) != ScanConditions::default()
         };
         let judge = |filter: &&Expr| match is_used(filter) {
@@ -83,7 +83,7 @@ impl TableProvider for SystemTable {
             None => Arc::clone(&self.schema),
         };
         Ok(Arc::new(SystemScanExec {
-            name: self.name,
+            name: self.name.clone(),
             whole: Arc::clone(&self.schema),
             projection: projection.cloned(),
             conditions: find_conditions(filters),
@@ -100,7 +100,7 @@ impl TableProvider for SystemTable {
 
 /// Requests the rows when it is first polled.
 struct SystemScanExec {
-    name: &'static str,
+    name: String,
     whole: SchemaRef,
     projection: Option<Vec<usize>>,
     conditions: ScanConditions,
@@ -126,9 +126,11 @@ impl ExecutionPlan for SystemScanExec {
     operator_methods!(name("SystemScanExec"), properties(properties), no_inputs, no_expressions);
 
     fn execute(&self, _partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let (name, whole, projection) = (self.name, Arc::clone(&self.whole), self.projection.clone());
+        let name = self.name.clone();
+        let whole = Arc::clone(&self.whole);
+        let projection = self.projection.clone();
         let (content, conditions) = (Arc::clone(&self.content), self.conditions.clone());
-        let batches = futures::stream::once(async move { content.scan(name, &conditions).await }).try_flatten();
+        let batches = futures::stream::once(async move { content.scan(&name, &conditions).await }).try_flatten();
         let rows = batches.map(move |rows| {
             let rows = rows.and_then(|rows| conform(rows, &whole)).map_err(external)?;
             Ok(match &projection {

@@ -54,8 +54,7 @@ pub(crate) fn columns(
             }
         }
         Resolved::System(name) => {
-            let known = system.schemas().into_iter().find(|(known, _)| known == name);
-            let Some((_, schema)) = known else {
+            let Some(schema) = system.find_schema(name) else {
                 let message = format!("table `{}` is not known", table.name());
                 return Err(MeshError::new(ErrorCode::UnknownTable, message));
             };

@@ -55,10 +55,7 @@ impl Spelling<'_> {
                 self.in_files.extend(table.columns.list_spellings());
                 (table.columns.0.clone(), table.unsupported.as_slice())
             }
-            Resolved::System(name) => {
-                let (_, schema) = self.system.schemas().into_iter().find(|(known, _)| known == name)?;
-                (schema, [].as_slice())
-            }
+            Resolved::System(name) => (self.system.find_schema(name)?, [].as_slice()),
         };
         let hidden = self.grant.obligation(&full).map_or([].as_slice(), |obligation| &obligation.hidden);
         let names = schema.fields().iter().map(|field| field.name()).chain(unsupported.iter().map(|(name, _)| name));
