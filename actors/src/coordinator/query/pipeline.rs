@@ -125,8 +125,8 @@ async fn prepare_plan(query: &Query, progress: &mut Progress, purpose: Purpose) 
         };
         match query.step(Step::Planning, plan(query, authorized, progress)).await {
             Ok(Planned::Ready(prepared)) => return Ok(note_plan(query, prepared)),
-            Ok(Planned::Later(authorized)) => {
-                progress.postponed = Some(Postponed::Planning(authorized));
+            Ok(Planned::Later((references, grant))) => {
+                progress.postponed = Some(Postponed::Planning(Authorized { references, grant }));
                 return Err(Interrupt::NEEDS_OWN_THREAD);
             }
             Err(error) if progress.restarts.replans(&error) => {}

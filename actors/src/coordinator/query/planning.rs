@@ -8,13 +8,16 @@ use greylag_protocol::{
     ErrorCode, MeshError, Result, state::Role, statement::Session, step::Step, versions::AMBIGUOUS_TEXT,
 };
 
-pub use super::prepared::{Authorized, Prepared};
-use super::{crew::count_workers, restart::Restarts, state::Query};
+pub use super::prepared::Prepared;
+use super::{crew::count_workers, prepared, restart::Restarts, state::Query};
 use crate::{
     NodeCtx,
     coordinator::{Coordinator, HANDLE_WAIT_MAX, edges::LiveEdges, handle_within},
     ports::planner::{Grant, PlanRequest, Planner, References},
 };
+
+/// The tables of a statement that may be planned, and the decision about them.
+pub type Authorized = (References, Grant);
 
 /// What planning has come to.
 pub enum Planned {
@@ -55,13 +58,13 @@ pub fn request(
 /// does not fit its tables because these have changed: then it is to be resolved again.
 pub(super) async fn plan(
     query: &Query,
-    authorized: Authorized,
+    authorized: prepared::Authorized,
     explained: Vec<(Step, String)>,
     restarts: &Restarts,
     cores: Cores,
 ) -> Result<Planned> {
     let coordinator = &query.coordinator;
-    let Authorized { references, grant } = &authorized;
+    let prepared::Authorized { references, grant } = &authorized;
     let planner = planner(query.ctx()).await?;
     let request = PlanRequest {
         parameters: query.parameters.clone(),
@@ -70,7 +73,7 @@ pub(super) async fn plan(
         ..request(coordinator, &query.session, references, grant)
     };
     match planner.plan(query.id, request, cores).await {
-        Ok(None) => Ok(Planned::Later(authorized)),
+        Ok(None) => Ok(Planned::Later((authorized.references, authorized.grant))),
         Ok(Some(plan)) => {
             query.history.note_plan(plan.get_outline(), &plan.times());
             Ok(Planned::Ready(authorized.with_plan(plan)))
