@@ -39,10 +39,13 @@ struct GuardedClient(HttpClient);
 #[async_trait]
 impl HttpService for GuardedClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        if reads_object(&request) {
-            return self.0.execute(request).await;
+        let is_object = reads_object(&request);
+        let response = self.0.execute(request).await?;
+        // object_store does not parse the body of an error, and retries by its status even if the body breaks off.
+        if is_object || !response.status().is_success() {
+            return Ok(response);
         }
-        let (head, body) = self.0.execute(request).await?.into_parts();
+        let (head, body) = response.into_parts();
         let body = body.bytes().await?;
         if count_attributes(&body) > ATTRIBUTES_MAX {
             return Err(HttpError::new(HttpErrorKind::Decode, TooManyAttributes));
@@ -70,7 +73,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use futures::TryStreamExt;
     use greylag_protocol::ErrorCode;
-    use object_store::{ObjectStore, ObjectStoreExt, aws::AmazonS3Builder};
+    use object_store::{ObjectStore, ObjectStoreExt, PutMode, aws::AmazonS3Builder};
     use tokio::{
         io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
         net::TcpListener,
@@ -83,14 +86,22 @@ mod tests {
     async fn open_store(attributes: usize) -> (impl ObjectStore, usize) {
         let attributes: String = (0..attributes).map(|number| format!("<Other a{number} = ''/>")).collect();
         let body = format!("<ListBucketResult>{attributes}</ListBucketResult>");
-        let length = body.len();
+        (serve_replies(vec![write_reply("200 OK", body.len(), &body)]).await, body.len())
+    }
+
+    fn write_reply(status: &str, length: usize, body: &str) -> String {
+        format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
+    }
+
+    /// Starts a store that sends these replies in turn.
+    async fn serve_replies(replies: Vec<String>) -> impl ObjectStore {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
+            for reply in replies.iter().cycle() {
+                let (stream, _) = listener.accept().await.unwrap();
                 let mut lines = BufReader::new(stream).lines();
                 while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
-                let reply = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
                 lines.get_mut().write_all(reply.as_bytes()).await.unwrap();
             }
         });
@@ -101,7 +112,7 @@ mod tests {
             .with_access_key_id("id")
             .with_secret_access_key("secret")
             .with_http_connector(GuardedConnector);
-        (builder.build().unwrap(), length)
+        builder.build().unwrap()
     }
 
     #[tokio::test]
@@ -120,6 +131,15 @@ mod tests {
         let (store, length) = open_store(ATTRIBUTES_MAX + 1).await;
         let object = store.get(&"data.xml".into()).await.unwrap();
         assert_eq!(object.bytes().await.unwrap().len(), length);
+    }
+
+    #[tokio::test]
+    async fn a_write_is_retried_after_an_error_whose_body_breaks_off() {
+        let broken = write_reply("503 Slow Down", 100, "<Error>");
+        let done = write_reply("200 OK\r\netag: \"1\"", 0, "");
+        let store = serve_replies(vec![broken, done]).await;
+        let receipt = store.put_opts(&"empty".into(), "".into(), PutMode::Create.into()).await.unwrap();
+        assert_eq!(receipt.e_tag.unwrap(), "\"1\"");
     }
 
     #[test]
