@@ -14,6 +14,7 @@ pub const DOUBLE_DIGITS: u8 = 15;
 /// Days since 1970-01-01 of `YYYY-MM-DD`, years 0000 to 9999 of the proleptic Gregorian calendar.
 ///
 /// No other form is accepted, so that equal dates have equal texts, and texts sort like their dates.
+#[inline]
 pub fn date(text: &[u8]) -> Option<i32> {
     let [y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2] = text else { return None };
     days(digits(&[*y1, *y2, *y3, *y4])?, digits(&[*m1, *m2])?, digits(&[*d1, *d2])?)
@@ -89,6 +90,7 @@ pub fn decimal(text: &[u8], precision: u8, scale: i8) -> Option<i128> {
 }
 
 /// Unscaled value of a whole number.
+#[inline]
 pub fn decimal_from_integer(value: i64, precision: u8, scale: i8) -> Option<i128> {
     let factor = 10i128.checked_pow(u32::try_from(scale).ok()?)?;
     within(i128::from(value).checked_mul(factor)?, precision)
@@ -114,11 +116,13 @@ pub fn decimal_from_double(value: f64, precision: u8, scale: i8) -> Option<i128>
 }
 
 /// The unscaled value, if it has at most `precision` digits.
+#[inline]
 pub fn within(value: i128, precision: u8) -> Option<i128> {
     let bound = 10u128.checked_pow(u32::from(precision))?;
     (value.unsigned_abs() < bound).then_some(value)
 }
 
+#[inline]
 fn digits(bytes: &[u8]) -> Option<i64> {
     bytes.iter().try_fold(0i64, |value, b| b.is_ascii_digit().then(|| value * 10 + i64::from(b - b'0')))
 }
@@ -155,6 +159,7 @@ fn zone(text: &[u8]) -> Option<i64> {
 }
 
 /// Days since 1970-01-01, if the date exists.
+#[inline]
 pub fn days(year: i64, month: i64, day: i64) -> Option<i32> {
     let date = NaiveDate::from_ymd_opt(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?)?;
     Some(date.to_epoch_days())
