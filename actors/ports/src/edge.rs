@@ -6,7 +6,7 @@ use std::{any::Any, collections::BTreeMap, sync::Arc, time::Duration};
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    Epoch, ErrorCode, MeshError, Result,
     messages::edge::{Keyset, SharedSnapshot, TablePart},
     messages::write::{WriteReply, WriteRequest},
     resume::ResumePoint,
@@ -208,4 +208,10 @@ pub trait LocalEdge: Send + Sync + 'static {
     }
     /// Returns the round-trip time of the source.
     async fn ping(&self, timeout: Duration) -> Result<Duration>;
+}
+
+/// Returns GL2009, the error of a sub-query that was authorized before the last change of policies.
+pub fn stale(decided: Epoch, since: Epoch) -> MeshError {
+    let message = format!("the statement was authorized at epoch {decided}, but policies changed at epoch {since}");
+    MeshError::new(ErrorCode::StaleDecision, message)
 }

@@ -3,6 +3,8 @@
 
 use greylag_protocol::{Epoch, ErrorCode, MeshError, NodeId, SourceName, duration::DAY_MS, messages::edge::Subquery};
 
+pub use crate::ports::edge::stale;
+
 /// Longest time an edge waits for its own state to reach a sub-query's epoch, in milliseconds.
 pub const EPOCH_WAIT_MS_MAX: u64 = 2_000;
 /// How far in the future a sub-query's expiry may lie, in milliseconds: longer than any reasonable statement takes.
@@ -85,12 +87,6 @@ pub fn check(subquery: &Subquery, signer: NodeId, facts: &Facts) -> Check {
 /// The error for a caller that does not coordinate.
 pub(super) fn reject_caller(caller: NodeId) -> MeshError {
     MeshError::new(ErrorCode::BadSignature, format!("{caller} does not hold the coordinator role"))
-}
-
-/// The error GL2009.
-pub fn stale(decided: Epoch, since: Epoch) -> MeshError {
-    let message = format!("the statement was authorized at epoch {decided}, but policies changed at epoch {since}");
-    MeshError::new(ErrorCode::StaleDecision, message)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{purity::bare, tree::SourceFile};
+use crate::tree::{SourceFile, bare};
 
 /// The folder of a crate, followed by the names of modules or items in it.
 pub type Path = Vec<String>;
@@ -62,6 +62,10 @@ impl Modules {
                     }
                     if index == 0 {
                         return None;
+                    }
+                    // What a role's `port` exports is the role's interface, wherever it is defined.
+                    if at.last().is_some_and(|module| module == "port") {
+                        return Some(at);
                     }
                     let binding = self.0.get(&at)?.iter().find(|mention| mention.binds.as_deref() == Some(name));
                     return match binding {

@@ -1,7 +1,10 @@
 //! Rule 3: decision code is pure. Rule 4: batches never travel through mailboxes. Rule 5: only one file creates
 //! DataFusion sessions. Also, roles never import each other.
 
-use crate::tree::{SourceFile, assert_none, files};
+use crate::{
+    modules::Modules,
+    tree::{SourceFile, assert_none, bare, files},
+};
 
 /// Text that decision code must not contain.
 const IMPURE: [&str; 10] = [
@@ -20,14 +23,9 @@ const IMPURE: [&str; 10] = [
 fn decides(file: &SourceFile) -> bool {
     let path = &file.path;
     path.ends_with("/core.rs")
-        || path == "cluster/src/state/apply.rs"
+        || ["apply", "change", "checks", "members"].iter().any(|name| *path == format!("cluster/src/state/{name}.rs"))
         || path == "actors/src/coordinator/query/restart.rs"
         || (path.starts_with("cluster/src/placement/") && !path.ends_with("_test.rs"))
-}
-
-/// A line without its comment.
-pub(crate) fn bare(line: &str) -> &str {
-    line.split("//").next().unwrap_or(line)
 }
 
 #[test]
@@ -75,29 +73,41 @@ fn sessions_are_made_in_one_folder() {
     assert_none("only nodes/engine/src/execution/session/ may create DataFusion sessions", breaches);
 }
 
+/// Returns the role that a module belongs to. The coordinator's neighbours run as parts of the coordinator.
+fn find_role(module: &[String]) -> Option<&str> {
+    let [folder, name, ..] = module else { return None };
+    match (folder.as_str(), name.as_str()) {
+        ("actors", "coordinator" | "planner" | "policy" | "edge" | "worker") => Some(name),
+        ("actors", "admin" | "management" | "memories" | "scheduler" | "service" | "system_tables") => {
+            Some("coordinator")
+        }
+        _ => None,
+    }
+}
+
 #[test]
 fn roles_do_not_import_each_other() {
-    let roles = ["coordinator", "planner", "policy", "edge", "worker"];
+    let modules = Modules::read(&files("rs"));
     let mut breaches = Vec::new();
-    for file in files("rs") {
-        let Some(role) = roles.iter().find(|r| file.path.starts_with(&format!("actors/src/{r}/"))) else { continue };
-        for other in roles.iter().filter(|o| *o != role) {
-            for (number, line) in file.code().lines().enumerate() {
-                let names_it = bare(line).contains(&format!("crate::{other}::"));
-                // A role's `port` module is its public interface.
-                let by_port = bare(line).contains(&format!("crate::{other}::port"));
-                if names_it && !by_port {
-                    breaches.push(format!("{}:{} imports `{other}`", file.path, number + 1));
-                }
-            }
+    let mut imports_of_ports = 0;
+    for (from, to) in modules.list_imports() {
+        if find_role(from).zip(find_role(&to)).is_none_or(|(importer, imported)| importer == imported) {
+            continue;
+        }
+        // A role's `port` module is its public interface.
+        if to.get(2).is_some_and(|name| name == "port") {
+            imports_of_ports += 1;
+        } else {
+            breaches.push(format!("{} imports {}", from.join("/"), to.join("/")));
         }
     }
+    assert!(imports_of_ports > 0, "imports between roles are not found");
     assert_none("roles must communicate through messages, not imports", breaches);
 }
 
 #[test]
 fn only_the_policy_role_makes_grants() {
-    let builders = ["Grant::new(", ".with_obligations(", ".with_visible_metrics("];
+    let builders = ["Grant::new(", ".with_obligations(", ".with_reasons(", ".with_versions(", ".with_visible_metrics("];
     let makes_grants = |file: &SourceFile| builders.iter().any(|builder| file.code().contains(builder));
     let makers: Vec<String> =
         files("rs").into_iter().filter(|file| !file.is_test() && makes_grants(file)).map(|file| file.path).collect();

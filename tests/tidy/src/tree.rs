@@ -62,3 +62,8 @@ fn walk(root: &Path, dir: &Path, extension: &str, found: &mut Vec<SourceFile>) {
 pub fn assert_none(law: &str, breaches: Vec<String>) {
     assert!(breaches.is_empty(), "{law}:\n  {}", breaches.join("\n  "));
 }
+
+/// Returns a line without its comment.
+pub(crate) fn bare(line: &str) -> &str {
+    line.split("//").next().unwrap_or(line)
+}

@@ -34,11 +34,10 @@ use crate::{
             core::{BufferedBatch, KeyPosition, Refusal},
         },
     },
-    edge::core::stale,
     exchange::{compression, node_lost},
     history::AttemptEntry,
     ports::{
-        edge::{Basis, LocalSubquery},
+        edge::{Basis, LocalSubquery, stale},
         planner::SubqueryPlan,
     },
 };
