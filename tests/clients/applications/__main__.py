@@ -21,7 +21,7 @@ def main(target: str, *clients: str) -> int:
             try:
                 applications.compare(client, original, server)
                 print(f"ok      {client}", flush=True)
-            except AssertionError as error:
+            except (AssertionError, TimeoutError) as error:
                 failed += 1
                 print(f"FAILED  {client}: {error}", flush=True)
     return int(failed > 0)
