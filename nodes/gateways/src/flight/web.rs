@@ -5,20 +5,11 @@
 //! INVARIANT: a page of another site reaches the service only if its origin is listed, and has only the credential that
 //! it sends itself.
 
-use std::{
-    convert::Infallible,
-    future::poll_fn,
-    pin::{Pin, pin},
-    sync::Arc,
-    task::{Context, Poll, ready},
-    time::Duration,
-};
+use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use greylag_client::status::to_status;
 use greylag_macros::compile_once;
 use greylag_protocol::{ErrorCode, MeshError, Result};
-use http_body::{Body as HttpBody, Frame};
 use hyper::{
     HeaderMap, Method, Request, Response, StatusCode,
     body::Incoming,
@@ -29,7 +20,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto,
 };
-use tokio::{net::TcpListener, runtime::Handle, time::timeout};
+use tokio::{net::TcpListener, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{body::Body, service::LayerExt, transport::server::Connected};
 use tonic_web::GrpcWebLayer;
@@ -42,14 +33,12 @@ use super::{
 use crate::{
     front::{CLOSING_GRACE, serve_each},
     http::cors::allow_origin,
-    listener::{Connection, accept},
+    listener::{Connection, Drained, accept},
 };
 
 const PROTOCOLS: &[&[u8]] = &[b"h2", b"http/1.1"];
 /// Time for a request's headers to arrive over HTTP/1.1, also on a connection that is kept open.
 const HEADERS_TIME_MAX: Duration = Duration::from_secs(60);
-/// Time for the rest of a refused request to arrive. The listener limits its bytes until the client has authenticated.
-const DRAINING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Runs the gateway on this listener until `closing`, also for the pages of the sites in `origins`. GL6001 if the
 /// listener is not on loopback and the gateway has no TLS.
@@ -77,7 +66,7 @@ where
     let client = connection.connect_info();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(client.clone());
-        answer(service.clone(), request.map(|body| Drained(Some(body))), origins.clone())
+        answer(service.clone(), request.map(Drained::new), origins.clone())
     });
     // tonic's server cannot limit the headers of HTTP/1.1.
     let mut builder = auto::Builder::new(TokioExecutor::new());
@@ -134,32 +123,4 @@ where
 fn find_foreign_origin(headers: &HeaderMap) -> Option<HeaderValue> {
     let is_own = headers.get("sec-fetch-site").is_some_and(|site| site == "same-origin");
     headers.get(ORIGIN).filter(|_| !is_own).cloned()
-}
-
-/// A request's body whose rest is read also if the call is refused. Otherwise HTTP/1.1 closes the connection, and a
-/// client that is still sending gets a broken pipe in place of the error.
-struct Drained(Option<Incoming>);
-
-impl HttpBody for Drained {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
-        let Some(body) = &mut self.0 else { return Poll::Ready(None) };
-        let frame = ready!(Pin::new(body).poll_frame(cx));
-        if frame.is_none() {
-            self.0 = None;
-        }
-        Poll::Ready(frame)
-    }
-}
-
-impl Drop for Drained {
-    fn drop(&mut self) {
-        let Some((mut body, runtime)) = self.0.take().zip(Handle::try_current().ok()) else { return };
-        runtime.spawn(async move {
-            let draining = async { while let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {} };
-            let _ = timeout(DRAINING_TIME_MAX, draining).await;
-        });
-    }
 }

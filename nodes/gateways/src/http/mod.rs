@@ -47,7 +47,7 @@ use crate::{
     front::{CLOSING_GRACE, Front, serve_each},
     graphql::GraphQl,
     identity::{ConsoleAddress, Provider},
-    listener::{Connection, accept},
+    listener::{Connection, Drained, accept},
     metrics::Render,
 };
 
@@ -143,7 +143,7 @@ async fn answer(connection: Connection, router: axum::Router, closing: Cancellat
     let client = connection.connect_info();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(client.clone());
-        router.clone().call(request)
+        router.clone().call(request.map(Drained::new))
     });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -11,6 +11,7 @@
 
 mod accept;
 mod connections;
+mod drained;
 mod pool;
 mod request_bytes;
 mod socket;
@@ -18,6 +19,7 @@ mod socket;
 pub(crate) use accept::{Connection, accept};
 pub(crate) use connections::Client;
 pub use connections::{Connections, ListenerLimits};
+pub(crate) use drained::Drained;
 pub(crate) use request_bytes::{Charge, RequestBytes};
 
 /// A limit whose current use is counted where it is shown to operators.

@@ -13,6 +13,10 @@ use greylag_gateways::identity::{Provider, ProviderParts};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
 use reqwest::{Client, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 fn client() -> Client {
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -249,6 +253,27 @@ async fn orchestrators_are_told_why_a_node_is_not_ready() {
     let (status, text) = sent(site.client.get(format!("{}/health/ready", site.url))).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), json!({ "ready": false, "reasons": ["no leader"] }));
+}
+
+#[tokio::test]
+async fn a_connection_outlives_a_request_that_is_refused_before_its_body() {
+    let site = Site::open().await;
+    let host = site.url.trim_start_matches("http://");
+    for (path, status) in [("/v1/sql", b"HTTP/1.1 401"), ("/v1/nothing", b"HTTP/1.1 404")] {
+        let mut stream = TcpStream::connect(host).await.unwrap();
+        let head = format!("POST {path} HTTP/1.1\r\nhost: {host}\r\ncontent-length: 3\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut refusal = [0; 12];
+        soon(stream.read_exact(&mut refusal)).await.unwrap();
+        assert_eq!(&refusal, status);
+
+        stream.write_all(b"one").await.unwrap();
+        let next = format!("GET /health/live HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
+        stream.write_all(next.as_bytes()).await.unwrap();
+        let mut rest = String::new();
+        soon(stream.read_to_string(&mut rest)).await.unwrap();
+        assert!(rest.contains("HTTP/1.1 200"), "{path}: {rest}");
+    }
 }
 
 #[tokio::test]
