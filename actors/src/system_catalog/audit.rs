@@ -38,7 +38,7 @@ declare_table! {
         /// The action of a statement: `select`, `explain`, `describe`, `manage`, or `unread` if it was not parsed. For
         /// a change, it is the name of the call.
         action: String,
-        /// The text of the statement without its literals. For a change, it is the name of the changed object.
+        /// The text of the statement without its literals. For a change, it describes the target, and may be empty.
         statement: String,
         /// The full names of the tables that the statement references, separated by commas.
         tables: String,

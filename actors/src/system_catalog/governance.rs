@@ -112,7 +112,7 @@ declare_table! {
         organisation: Option<String>,
         /// The principal's roles, separated by commas.
         roles: String,
-        /// The principal that requested the token.
+        /// The principal or node that requested the token, or `sign-in` for a browser session.
         created_by: String,
         /// The time at which the token was issued.
         created: UnixMs,
@@ -155,7 +155,8 @@ declare_table! {
         permitted: bool,
         /// The reason why access is denied. It is NULL if access is permitted.
         reason: Option<String>,
-        /// The condition that limits the principal's rows. It is NULL if there is none, or if access is denied.
+        /// The condition by which policies limit the principal's rows. It is NULL if there is none, or if access is
+        /// denied. Memories are private without a policy, so that limit is not shown here.
         row_filter: Option<String>,
         /// The masked columns as `column: mask`, separated by commas.
         masks: String,

@@ -96,7 +96,7 @@ declare_table! {
         node: String,
         /// The actor's name within its node, such as `coordinator/catalog` or `edge/orders`.
         name: String,
-        /// The name of the actor's supervisor.
+        /// The name of the actor's supervisor. It is empty for a node's root.
         supervisor: String,
         /// The actor's state: `starting`, `running`, `backing off` or `stopped`.
         state: String,
@@ -114,7 +114,8 @@ declare_table! {
     struct BoundsRow {
         /// The id of the node that enforces the limit.
         node: String,
-        /// The name of the limit, which is its configuration key, such as `limits.running_statements_max`.
+        /// The name of the limit, such as `limits.running_statements_max`. If the limit can be configured, this is its
+        /// key.
         name: String,
         /// The object to which the limit applies, such as a source. It is empty if the node has only one such limit.
         object as "of": String,

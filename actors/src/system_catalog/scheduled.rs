@@ -24,14 +24,14 @@ declare_table! {
         node: Option<String>,
         /// The time at which the current or else the last refresh began. It is NULL before the first one.
         started: Option<UnixMs>,
-        /// The time at which the current rows were published. It is NULL until a refresh has succeeded.
+        /// The time at which the current rows were published. It is NULL until the view's present query has been
+        /// refreshed.
         published: Option<UnixMs>,
         /// The time of the next refresh. It is NULL during a refresh, if one is due at once, and if none is scheduled.
         due: Option<UnixMs>,
-        /// The published version of the storage table. It is NULL until a refresh has succeeded.
+        /// The published version of the storage table. It is NULL while `published` is.
         version: Option<u64>,
-        /// The number of published rows. It is NULL until a refresh has succeeded, and if the reader does not manage
-        /// the view.
+        /// The number of published rows. It is NULL while `published` is, and if the reader does not manage the view.
         rows: Option<u64>,
         /// The error of the last refresh. It is NULL if there was none, or if the reader does not manage the view.
         error: Option<String>,

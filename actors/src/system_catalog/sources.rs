@@ -76,7 +76,7 @@ declare_table! {
         source: String,
         /// The table to which the file belongs. It is NULL if the file belongs to none.
         table_name: Option<String>,
-        /// The path of the file or lake table within the source. It is NULL in a row about the listing itself, which
+        /// The path of the file or lake table as its edge sees it. It is NULL in a row about the listing itself, which
         /// has failed or is cut short.
         path: Option<String>,
         /// The outcome for the file: `read`, `skipped` or `failed`.

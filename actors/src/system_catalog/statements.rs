@@ -67,7 +67,8 @@ declare_table! {
         repair_us: Option<u64>,
         /// The time spent adding masks, in microseconds. It is NULL if metrics are hidden from the reader.
         masks_us: Option<u64>,
-        /// The time spent charging usage, in microseconds. It is NULL if metrics are hidden from the reader.
+        /// This column is always 0, because charging usage counts as execution. It is NULL if metrics are hidden from
+        /// the reader.
         metering_us: Option<u64>,
         /// The time spent recording the statement in the audit log, in microseconds. It is NULL if metrics are hidden
         /// from the reader.
@@ -89,7 +90,8 @@ declare_table! {
         own: bool,
         @deprecated door: String,
         @deprecated healing_us: Option<u64>,
-        /// The time at which the statement ended. It is NULL until then, and if metrics are hidden from the reader.
+        /// The time at which the statement ended. It is NULL until then, if its node was lost, and if metrics are
+        /// hidden from the reader.
         ended: Option<UnixMs>,
         /// The operators of the plan without their expressions, each indented below the one that reads it. It is NULL
         /// if there is no plan, or if metrics are hidden from the reader.
@@ -101,7 +103,7 @@ declare_table! {
         /// reader is neither the owner nor an administrator.
         missing_sources: Option<String>,
         /// The outcome at the result cache: `memory`, `disk`, `store`, `joined` (it waited for an equal statement) or
-        /// `miss`. It is NULL if the result cannot be cached, or if the reader is neither the owner nor an
+        /// `miss`. It is NULL if the cache was not asked, or if the reader is neither the owner nor an
         /// administrator.
         cache: Option<String>,
         /// The age of the cached result in milliseconds. It is NULL if no cached result was used, or if the reader is

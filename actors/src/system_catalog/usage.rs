@@ -18,7 +18,7 @@ declare_table! {
         agent: Option<String>,
         /// The number of statements that were metered.
         statements: u64,
-        /// The number of statements that were refused or stopped because a quota was used up.
+        /// The number of statements that were refused or stopped because a quota of credits was used up.
         refused: u64,
         /// The number of rows in the results.
         rows_returned: u64,
@@ -56,9 +56,9 @@ declare_table! {
         agent: Option<String>,
         /// The length of the period: `hour`, `day` or `month` for credits, or `second` for a rate of statements.
         period: String,
-        /// The time at which the period begins.
+        /// The time at which the period begins. It has no meaning for a rate.
         period_start: UnixMs,
-        /// The time at which the period ends.
+        /// The time at which the period ends. It has no meaning for a rate.
         period_end: UnixMs,
         /// The micro-credits that may be spent in each period. It is NULL for a rate, and if the limit was removed.
         limit_microcredits: Option<u64>,
