@@ -212,6 +212,7 @@ def test_only_the_own_tables_of_a_writable_source_are_written(mesh, shop, marts,
         ("INCREMENTAL BY region AS SELECT * FROM shop.orders", "integer, date or timestamp"),
         ("AS SELECT interval '1 day' AS n", "cast it to text"),
         ('AS SELECT 1 AS n, 2 AS "N"', "rename one"),
+        ("AS SELECT FROM shop.orders", "without columns"),
         ("AS SELECT * FROM system.audit", "cannot be materialized"),
     ]:
         assert words in mesh.error(f"CREATE MATERIALIZED VIEW v {rest}")

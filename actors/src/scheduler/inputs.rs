@@ -126,6 +126,9 @@ fn refuse_input(table: &TableName) -> MeshError {
 }
 
 fn check_storable(columns: &Schema) -> Result<()> {
+    if columns.fields().is_empty() {
+        return Err(MeshError::invalid_resource("Delta cannot store rows without columns; select at least one"));
+    }
     for field in columns.fields() {
         choose_stored_field(field)?;
     }
