@@ -103,6 +103,7 @@ def test_wrong_calls_say_why(mesh, table, scribe):
     for path, arguments, why in [
         ("", {"text": " "}, "`text` must be"),
         ("", {"text": "x" * 8193}, "8192 bytes"),
+        ("", {"text": "a\0b"}, "NUL"),
         ("", {"text": "x", "id": "a\n"}, "control"),
         ("", {"text": "x", "owner": "other"}, "unknown field"),
         ("/recall", {"limit": 101}, "from 1 to 100"),

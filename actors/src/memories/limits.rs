@@ -8,7 +8,10 @@ pub(super) const METADATA_BYTES_MAX: usize = 4 << 10;
 
 /// Checks that a text is not blank, not too long, and free of NUL. `field` names the text in the error.
 pub fn check_text(field: &str, text: &str, bytes_max: usize) -> Result<()> {
-    if text.trim().is_empty() || text.len() > bytes_max || text.contains('\0') {
+    if text.contains('\0') {
+        return Err(MeshError::invalid_resource(format!("`{field}` cannot contain the character NUL")));
+    }
+    if text.trim().is_empty() || text.len() > bytes_max {
         let message = format!("`{field}` must be 1 to {bytes_max} bytes of text");
         return Err(MeshError::invalid_resource(message));
     }
