@@ -7,7 +7,9 @@ It prints `everything`, or a line with the steps and a line with the crates whos
 here knows affects everything.
 """
 
+import functools
 import json
+import os
 import subprocess
 import sys
 from dataclasses import dataclass, field
@@ -150,6 +152,20 @@ def list_readers_of_page(page: str) -> list[str]:
     return sorted({path for path, _, text in matches if not text.lstrip().startswith(("//", "#", "/*", "--"))})
 
 
+@functools.cache
+def find_includers() -> dict[str, set[str]]:
+    """Returns for each file or folder the Rust files that compile it in. These may belong to another crate."""
+    pattern = r'(#\[path = |include(_str|_bytes)?!\()"[^"]+'
+    includers: dict[str, set[str]] = {}
+    for line in run_tool("git", "grep", "--untracked", "-zoE", pattern, "--", "*.rs").splitlines():
+        includer, _, inclusion = line.partition("\0")
+        _, _, relative = inclusion.partition('"')
+        included = os.path.normpath(Path(includer).parent / relative)
+        # A `mod.rs` brings the other files of its folder along.
+        includers.setdefault(included.removesuffix("mod.rs"), set()).add(includer)
+    return includers
+
+
 def add_file(selection: Selection, path: str, crates: list[Crate], only_tests: bool) -> None:
     owner = find_owner(path, crates)
     if owner is None:
@@ -178,7 +194,9 @@ def select_steps(paths: list[str], crates: list[Crate]) -> Selection:
             for reader in list_readers_of_page(path):
                 add_file(selection, reader, crates, only_tests=True)
         else:
-            add_file(selection, path, crates, only_tests=False)
+            includers = [files for prefix, files in find_includers().items() if path.startswith(prefix)]
+            for changed in {path}.union(*includers):
+                add_file(selection, changed, crates, only_tests=False)
             if not path.endswith(".rs"):
                 selection.steps.add("scripts")
     if "chaos" in selection.steps:

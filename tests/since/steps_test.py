@@ -1,6 +1,7 @@
 """Tests the choice of steps for `tests/run --since` on the files of this repository."""
 
 import re
+import subprocess
 import unittest
 
 from steps import READERS, ROOT, STEPS_OF_CRATE, list_crates, select_steps
@@ -24,6 +25,17 @@ class StepsTest(unittest.TestCase):
         selection = select("actors/src/cluster_test/quota_test.rs", "nodes/engine/tests/it/names.rs")
         self.assertEqual(selection.crates, {"greylag-actors", "greylag-engine"})
         self.assertFalse(selection.steps & {"e2e", "lakes", "sql", "scripts"})
+
+    def test_a_file_needs_the_crates_that_include_it(self):
+        for name in ["mod.rs", "other.rs"]:
+            selection = select(f"nodes/governance/tests/rows_as_cedar/random/{name}")
+            self.assertEqual(selection.crates, {"greylag-engine", "greylag-governance"})
+
+    def test_an_unknown_step_is_refused(self):
+        for name in ["units", "--lnog", "u.it"]:
+            done = subprocess.run([ROOT / "tests/run", name], capture_output=True, text=True, check=False)
+            self.assertEqual(done.returncode, 2)
+            self.assertIn(f"there is no step {name}", done.stderr)
 
     def test_a_page_needs_the_tests_that_read_it(self):
         self.assertIn("lakes", select("docs/triggers.md").steps)
