@@ -20,6 +20,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use greylag_config::Sources;
 use greylag_connectors_conformance::{Fixture, Loss, Subject, conformance, declare_source};
 use greylag_connectors_databases::flight_sql::FlightSqlConnector;
+use greylag_macros::outline_futures;
 use greylag_ports::edge::Connector;
 use parking_lot::Mutex;
 use prost::Message;
@@ -46,6 +47,7 @@ fn issue_ticket(command: &impl ProstMessageExt) -> Response<FlightInfo> {
 }
 
 #[async_trait]
+#[outline_futures]
 impl FlightSqlService for Service {
     type FlightService = Self;
 
@@ -118,6 +120,7 @@ impl Drop for Server {
 conformance!(start_server);
 
 #[async_trait]
+#[outline_futures]
 impl Subject for Server {
     fn kind(&self) -> &'static str {
         "flight_sql"

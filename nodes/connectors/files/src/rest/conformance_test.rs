@@ -17,6 +17,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use greylag_config::{Egress, Sources};
 use greylag_connectors_conformance::{Fixture, Loss, Subject, conformance, declare_source};
 use greylag_engine::NodeMemory;
+use greylag_macros::outline_futures;
 use greylag_ports::edge::Connector;
 use parking_lot::Mutex;
 use tokio::{
@@ -90,6 +91,7 @@ fn write_object(batch: &RecordBatch, row: usize) -> String {
 conformance!(start_server);
 
 #[async_trait]
+#[outline_futures]
 impl Subject for Server {
     fn kind(&self) -> &'static str {
         "rest"
