@@ -48,6 +48,7 @@ pub enum Subject<'a> {
 /// Answers questions about one principal, within one statement.
 pub struct Reference<'a> {
     policies: Vec<(&'a Policy, cedar_policy::Policy)>,
+    permit_all: cedar_policy::Policy,
     principal: EntityUid,
     /// The principal, the person for whom it acts, and the actions.
     entities: Vec<Entity>,
@@ -75,7 +76,10 @@ impl<'a> Reference<'a> {
             entities.push(entity(entity_uid("Action", name)?, [], vec![read.clone()])?);
         }
         entities.push(entity(entity_uid("Action", "manage")?, [], vec![])?);
+        let permit_all =
+            cedar_policy::Policy::parse(Some(PolicyId::new("\u{0}all")), "permit(principal, action, resource);");
         Ok(Self {
+            permit_all: permit_all.map_err(failed)?,
             policies: policies.iter().map(parse).collect::<Result<_>>()?,
             principal: entity_uid(type_of(principal.kind), &principal.id)?,
             entities,
@@ -148,8 +152,7 @@ impl<'a> Reference<'a> {
         if cedar.effect() == Effect::Permit {
             return self.ask(action, subject, [cedar.clone()]);
         }
-        let all = cedar_policy::Policy::parse(Some(PolicyId::new("\u{0}all")), "permit(principal, action, resource);");
-        Ok(!self.ask(action, subject, [cedar.clone(), all.map_err(failed)?])?)
+        Ok(!self.ask(action, subject, [cedar.clone(), self.permit_all.clone()])?)
     }
 
     fn ask(
