@@ -10,6 +10,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("greylag-protocol", &[]),
     ("greylag-features", &[]),
     ("greylag-macros", &[]),
+    ("greylag-counting-allocator", &[]),
     ("greylag-config", &["greylag-protocol"]),
     ("greylag-ports", &["greylag-protocol"]),
     ("greylag-cluster", &["greylag-macros", "greylag-protocol", "greylag-config", "greylag-ports"]),
@@ -35,13 +36,17 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "greylag-features",
             "greylag-macros",
             "greylag-protocol",
+            "greylag-counting-allocator",
             "greylag-dialects",
             "greylag-governance",
             "greylag-ports",
         ],
     ),
     ("greylag-connectors-base", &["greylag-features", "greylag-protocol", "greylag-config", "greylag-ports"]),
-    ("greylag-connectors-conformance", &["greylag-features", "greylag-protocol", "greylag-ports"]),
+    (
+        "greylag-connectors-conformance",
+        &["greylag-features", "greylag-counting-allocator", "greylag-protocol", "greylag-ports"],
+    ),
     (
         "greylag-connectors-databases",
         &[
@@ -83,7 +88,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     ("greylag-client", &["greylag-protocol"]),
-    ("greylag-gateways", &["greylag-macros", "greylag-protocol", "greylag-client", "greylag-governance"]),
+    (
+        "greylag-gateways",
+        &["greylag-macros", "greylag-counting-allocator", "greylag-protocol", "greylag-client", "greylag-governance"],
+    ),
     (
         "greylag-server",
         &[
@@ -248,14 +256,15 @@ fn database_connectors_are_built_and_tested_without_datafusion() {
 }
 
 #[test]
-fn the_conformance_suite_is_not_in_the_product() {
+fn the_counting_allocator_is_not_in_the_product() {
+    let counting = ["greylag-counting-allocator", "greylag-connectors-conformance"];
     let mut breaches = Vec::new();
     for (name, dependencies) in read_dependencies(&["dependencies", "build-dependencies"]) {
-        if dependencies.contains("greylag-connectors-conformance") {
+        if !counting.contains(&name.as_str()) && counting.iter().any(|other| dependencies.contains(*other)) {
             breaches.push(name);
         }
     }
-    assert_none("the conformance suite replaces the allocator, so it must be a development dependency", breaches);
+    assert_none("crates that replace the allocator must be development dependencies", breaches);
 }
 
 #[test]

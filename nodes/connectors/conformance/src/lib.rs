@@ -9,8 +9,6 @@
 
 pub mod checks;
 pub mod fixture;
-#[path = "../../../engine/tests/it/allocated.rs"]
-pub mod memory;
 pub mod text;
 
 use std::sync::Arc;
@@ -24,6 +22,7 @@ use greylag_ports::edge::Connector;
 use greylag_protocol::{SourceName, state::SourceSpec};
 
 pub use fixture::Fixture;
+pub use greylag_counting_allocator as memory;
 
 /// Label of the suite's sub-queries, which a server shows at the start of their text.
 pub const LABEL: &str = "conformance";

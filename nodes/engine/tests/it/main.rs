@@ -2,7 +2,6 @@
 //! DataFusion or SQLite, compared with plain DataFusion over the same rows.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod allocated;
 mod common_tables;
 mod compare;
 mod computing;

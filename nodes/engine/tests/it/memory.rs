@@ -9,13 +9,11 @@ use arrow::{
     datatypes::Int64Type,
 };
 use futures::TryStreamExt;
+use greylag_counting_allocator::{mark, peak};
 use greylag_engine::EngineConfig;
 use greylag_protocol::{ErrorCode, Result};
 
-use crate::{
-    allocated::{mark, peak},
-    world::World,
-};
+use crate::world::World;
 
 const QUERY_BYTES_MAX: u64 = 64 << 20;
 /// Allocations of the engine itself while it plans and runs: its own structures, and small batches that are not

@@ -1,42 +1,13 @@
 //! How much memory clients can make a node allocate by announcing messages that they never complete. The test counts
 //! all allocations of its process, so it must run in its own process (as with nextest) or alone.
 
-use std::{
-    alloc::{GlobalAlloc, Layout, System},
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use crate::fixture::{Opened, REQUEST_BYTES, Room, http2, open_with, rows, soon};
 use greylag_client::wire::REQUEST_BYTES_MAX;
+use greylag_counting_allocator::{mark, peak};
 use greylag_gateways::listener::ListenerLimits;
 use tokio::{io::AsyncWriteExt, net::TcpStream};
-
-struct Counting;
-
-static NOW: AtomicUsize = AtomicUsize::new(0);
-static PEAK: AtomicUsize = AtomicUsize::new(0);
-
-// SAFETY: every call is forwarded unchanged to the system allocator; only sizes are counted.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let now = NOW.fetch_add(layout.size(), Ordering::Relaxed) + layout.size();
-        PEAK.fetch_max(now, Ordering::Relaxed);
-        // SAFETY: the caller upholds the contract of `alloc`.
-        unsafe { System.alloc(layout) }
-    }
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        NOW.fetch_sub(layout.size(), Ordering::Relaxed);
-        // SAFETY: the caller upholds the contract of `dealloc`.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
 
 /// Calls per connection.
 const CALLS: u32 = 100;
@@ -78,15 +49,14 @@ async fn without_a_credential_no_message_is_buffered() {
     let server = open_with(limits, Arc::new(Room::of(8))).await;
     let steady = server.client("ada").await;
     rows(steady.query("one").await.unwrap()).await.unwrap();
-    let before = NOW.load(Ordering::Relaxed);
-    PEAK.store(before, Ordering::Relaxed);
+    let before = mark();
     let mut attackers = Vec::new();
     for authorization in [None, Some("Bearer wrong"), None, Some("Basic eDp5")] {
         let mut stream = unfinished(&server, authorization).await;
         refused(&mut stream, CALLS as usize).await;
         attackers.push(stream);
     }
-    let grown = PEAK.load(Ordering::Relaxed).saturating_sub(before);
+    let grown = peak().saturating_sub(before);
     assert!(grown < 16 << 20, "{grown} bytes were allocated for clients without a credential");
     rows(steady.query("one").await.unwrap()).await.unwrap();
 }
@@ -97,8 +67,7 @@ async fn with_a_credential_unfinished_messages_have_a_limit_together() {
     let server = open_with(limits, Arc::new(Room::of(8))).await;
     let steady = server.client("ada").await;
     rows(steady.query("one").await.unwrap()).await.unwrap();
-    let before = NOW.load(Ordering::Relaxed);
-    PEAK.store(before, Ordering::Relaxed);
+    let before = mark();
     let authorization = format!("Bearer {}", server.token("eve"));
     let mut attackers = Vec::new();
     // The limit for one principal, whatever the number of its connections.
@@ -109,7 +78,7 @@ async fn with_a_credential_unfinished_messages_have_a_limit_together() {
         waiting = 0;
         attackers.push(stream);
     }
-    let grown = PEAK.load(Ordering::Relaxed).saturating_sub(before);
+    let grown = peak().saturating_sub(before);
     assert!(grown < 48 << 20, "{grown} bytes were allocated for messages that one principal does not finish");
     rows(steady.query("one").await.unwrap()).await.unwrap();
     // Closing the connections releases the memory.

@@ -1,4 +1,7 @@
-//! Counts the bytes that this process has allocated through Rust: the current and the peak value.
+//! Counts the bytes that this process has allocated through Rust: the current and the peak value. A test binary that
+//! uses this crate gets it as its global allocator.
+//!
+//! It is a crate of its own so that it can be optimised: every allocation of those tests passes through it.
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
@@ -15,7 +18,10 @@ static COUNTING: Counting = Counting;
 
 fn grown(bytes: usize) {
     let live = LIVE.fetch_add(bytes, Relaxed) + bytes;
-    PEAK.fetch_max(live, Relaxed);
+    // Reading is cheaper than the atomic maximum, and a new peak is rare.
+    if live > PEAK.load(Relaxed) {
+        PEAK.fetch_max(live, Relaxed);
+    }
 }
 
 // SAFETY: every call is passed to the system's allocator unchanged.
