@@ -250,10 +250,17 @@ fn read_materialization(words: &mut Words<'_>) -> Result<Materialization> {
 
 /// `5 minutes`, `'5m'` or `INTERVAL '5' minute`, in milliseconds.
 fn read_interval(words: &mut Words<'_>, begin: usize) -> Result<u64> {
-    let (begin, sql) = (words.take_keyword_end("interval").unwrap_or(begin), words.sql);
-    let found = words.take(2).find_map(|(_, _, end)| parse_duration(&sql[begin..end].replace('\'', "")));
-    let invalid = || MeshError::syntax(format!("what follows REFRESH EVERY must be {DURATION_FORM}"));
-    Ok(found.ok_or_else(invalid)?.as_millis() as u64)
+    let begin = words.take_keyword_end("interval").unwrap_or(begin);
+    // The form with two tokens is tried first, because `0` is also a duration without its unit.
+    for last_token in [1, 0] {
+        let mut ahead = words.clone();
+        let Some((_, _, end)) = ahead.nth(last_token) else { continue };
+        if let Some(duration) = parse_duration(&words.sql[begin..end].replace('\'', "")) {
+            *words = ahead;
+            return Ok(duration.as_millis() as u64);
+        }
+    }
+    Err(MeshError::syntax(format!("what follows REFRESH EVERY must be {DURATION_FORM}")))
 }
 
 /// `(name AS aggregate, ...)`

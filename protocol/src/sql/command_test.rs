@@ -360,6 +360,14 @@ fn the_clauses_of_a_materialized_view_come_in_any_order() {
 }
 
 #[test]
+fn an_interval_of_zero_is_read_with_its_unit() {
+    let create = |interval: &str| format!("CREATE MATERIALIZED VIEW v REFRESH EVERY {interval} AS SELECT 1");
+    for interval in ["0 seconds", "INTERVAL '0' MINUTE", "0"] {
+        assert_eq!(parse(&create(interval), Coordinator), parse(&create("'0s'"), Coordinator), "{interval}");
+    }
+}
+
+#[test]
 fn the_spellings_of_other_systems_are_read() {
     for (theirs, ours) in [
         ("CREATE MATERIALIZED VIEW v AS SELECT 1 With Data; -- end", "CREATE MATERIALIZED VIEW v AS SELECT 1"),
