@@ -42,20 +42,22 @@ impl Nemesis {
 
     pub async fn run(self: &Arc<Self>, schedule: &Schedule) {
         let began = Instant::now();
-        let mut running = JoinSet::new();
+        // The tasks of the faults that have begun, by the time at which the schedule ends them.
+        let mut running: BTreeMap<u64, JoinSet<()>> = BTreeMap::new();
         for event in &schedule.events {
             let due = Duration::from_millis(event.at_ms).saturating_sub(began.elapsed());
             tokio::time::sleep(due).await;
+            wait_for_faults(&mut running, event.at_ms).await;
             if event.fault.is_alone() {
-                while running.join_next().await.is_some() {}
                 settle(&self.stage, &self.ledger).await;
                 self.clone().play(event.clone()).await;
                 settle(&self.stage, &self.ledger).await;
             } else {
-                running.spawn(self.clone().play(event.clone()));
+                let end_ms = event.at_ms + event.for_ms;
+                running.entry(end_ms).or_default().spawn(self.clone().play(event.clone()));
             }
         }
-        while running.join_next().await.is_some() {}
+        wait_for_faults(&mut running, u64::MAX).await;
     }
 
     async fn play(self: Arc<Self>, event: Event) {
@@ -195,6 +197,14 @@ impl Nemesis {
             self.stage.network.set(node, &whole)?;
         }
         Ok(())
+    }
+}
+
+/// Waits for the faults that the schedule ends by `at_ms`. A run that is behind its schedule would otherwise begin all
+/// overdue faults at once, also those that must not overlap.
+async fn wait_for_faults(running: &mut BTreeMap<u64, JoinSet<()>>, at_ms: u64) {
+    for (_, tasks) in running.range_mut(..=at_ms) {
+        while tasks.join_next().await.is_some() {}
     }
 }
 
