@@ -126,6 +126,9 @@ pub async fn run_with_prompt(
     let mut report = Report::new();
     let temporary = tempfile::tempdir()?;
     let dir = args.dir.clone().unwrap_or_else(|| temporary.path().to_owned());
+    if let Err(error) = std::fs::create_dir_all(&dir) {
+        anyhow::bail!("`--dir {}` cannot be created: {error}", dir.display());
+    }
     let databases = Databases { postgres: args.postgres.clone(), mysql: args.mysql.clone() };
     let (mut hung_up, mut terminated) = (signal(SignalKind::hangup())?, signal(SignalKind::terminate())?);
     let played = tokio::select! {
