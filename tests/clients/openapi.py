@@ -188,6 +188,9 @@ def call_statements(api: Api) -> None:
     failing = api.call("submitJob", {"sql": "SELECT 1 / (count(*) - 1) FROM system.nodes"})["job"]
     node.wait_for("the failure", lambda: api.call("getJob", job=failing, wait_ms=1000)["error"])
     api.call("runStatement", api.get_example("runStatement"))
+    for double in [0.9999999999999999, 123456789.12345679]:
+        comparison = {"sql": f"SELECT 1 WHERE $1 = '{double}'::float8", "parameters": [double]}
+        assert api.call("runStatement", comparison)["row_count"] == 1, double
     assert api.call("askQuestion", api.get_example("askQuestion"))["sql"] == ANSWER
     api.call("watchStatements", api.get_example("watchStatements"))
     api.call("watchStatements", {"statements": []}, status=400)

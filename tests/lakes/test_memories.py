@@ -46,6 +46,15 @@ def test_a_memory_is_stored_replaced_and_forgotten(mesh, table, scribe):
     assert scribe.call("/forget", all=True) == {"forgotten": 2} and read_delta(table) == []
 
 
+def test_doubles_in_metadata_keep_every_digit(table, scribe):
+    generator = random.Random(1)
+    doubles = [0.9999999999999999, 123456789.12345679]
+    doubles += [generator.random() * 10.0 ** generator.randint(-300, 300) for _ in range(100)]
+    scribe.call("", text="doubles", metadata={"values": doubles})
+    [found] = scribe.call("/recall", query="doubles")["memories"]
+    assert found["metadata"] == {"values": doubles}
+
+
 def test_rare_words_count_more(table, scribe):
     scribe.remember(bill="Invoices go out on Monday", cat="The cat is in", dog="The dog is out", sun="The sun is up")
     scribe.remember(city="彼は東京に住む", oil="ÖLPREIS fällt", other="A catalogue")
