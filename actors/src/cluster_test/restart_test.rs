@@ -3,6 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
+use greylag_cluster::placement::NODE_LABEL;
 use greylag_protocol::{ErrorCode, state::Role};
 use tokio::task::JoinHandle;
 
@@ -258,6 +259,37 @@ async fn with_no_second_edge_there_is_a_prompt_error(peers: PeersKind) {
     assert_eq!(error.source.as_ref().unwrap().as_str(), "a");
     assert!(error.node.is_none_or(|node| node == id), "{error}");
     node.shutdown().await;
+    world.stop().await;
+}
+
+/// A restarted coordinator is in this state until an outbound-only edge has dialled it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_coordinator_without_the_tables_of_a_source_waits_for_its_link_to_the_edge() {
+    let world = World::start(3, ROWS, Setup::default()).await;
+    // The leader keeps both its links, so that it counts the edge as live.
+    let (leader, _) = world.node(0).ctx().mesh.leader();
+    let mut followers = (0..3).filter(|which| Some(world.id(*which)) != leader);
+    let coordinator = world.node(followers.next().unwrap());
+    let edge = world.id(followers.next().unwrap());
+    let mesh = &coordinator.ctx().mesh;
+    mesh.block_links([(edge, tokio::time::Instant::now() + PATIENCE)].into());
+
+    let spec = SourceSpec {
+        name: SourceName::new("a").unwrap(),
+        kind: "fake".into(),
+        options: BTreeMap::new(),
+        labels: [(NODE_LABEL.into(), mesh.state().members[&edge].name.clone())].into(),
+        replicas: 1,
+    };
+    let role = Role::Edge(spec.name.clone());
+    world.put(Resource::Source(spec)).await;
+    until("the edge is live", || mesh.state().live_holders(&role) == [edge]).await;
+
+    let statements = coordinator.statements();
+    let running = tokio::spawn(async move { read(statements.execute(&anybody(), "stream a", None).await?).await });
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    mesh.block_links(BTreeMap::new());
+    assert_eq!(multiset(&outcome(running).await.unwrap()), whole(ROWS, 1));
     world.stop().await;
 }
 

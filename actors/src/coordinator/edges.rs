@@ -19,13 +19,16 @@ use greylag_protocol::{
     statement::BatchStream,
     versions::{FileRow, Pin, PinRequest},
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::circuits::{Circuits, Condition};
 use crate::{
     NodeCtx,
     ports::{coordinator::Snapshot, edge::LocalEdge, planner::EdgeDirectory},
 };
+
+/// Longest wait for a link to a live edge. An edge dials at least twice in this time.
+const LINK_MAX: Duration = Duration::from_secs(3);
 
 /// An edge that serves the source according to the replicated state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +87,16 @@ pub async fn some_edge(ctx: &NodeCtx, source: &SourceName) {
             return std::future::pending().await;
         }
     }
+}
+
+/// Waits briefly if the source has live edges, but this node has a link to none of them. That is usual after a start:
+/// this node cannot dial an outbound-only edge, and has to wait until the edge dials it.
+pub(crate) async fn await_link(ctx: &NodeCtx, source: &SourceName) {
+    if reachable(ctx, source).is_empty() {
+        return;
+    }
+    // If no link comes, the call that follows fails with the reason.
+    let _ = timeout(LINK_MAX, some_edge(ctx, source)).await;
 }
 
 /// How much longer an edge of the source is expected back. A node that stops cleanly is usually being restarted, and
@@ -183,8 +196,9 @@ pub async fn write_table(
     mut rows: BatchStream,
     within: Duration,
 ) -> Result<WriteReply> {
-    let (state, edges) = (ctx.mesh.state(), nearest(ctx, source));
-    let edge = edges.into_iter().find(|edge| state.find_level_of(*edge) >= Level::RESULTS);
+    await_link(ctx, source).await;
+    let state = ctx.mesh.state();
+    let edge = nearest(ctx, source).into_iter().find(|edge| state.find_level_of(*edge) >= Level::RESULTS);
     let edge =
         edge.ok_or_else(|| MeshError::new(ErrorCode::NoEdge, "no edge can write to it").of_source(source.clone()))?;
     if edge == ctx.node {

@@ -65,6 +65,7 @@ fn describe_file(source: &SourceName, file: FileRow) -> FilesRow {
 
 /// Asks the nearest edge that knows the request.
 async fn ask_edge(ctx: &Arc<NodeCtx>, source: &SourceName) -> Result<Vec<FileRow>> {
+    edges::await_link(ctx, source).await;
     let state = ctx.mesh.state();
     let knows_request = |edge: &NodeId| *edge == ctx.node || state.find_level_of(*edge) >= Level::VERSIONS;
     let Some(edge) = edges::nearest(ctx, source).into_iter().find(knows_request) else {

@@ -14,7 +14,7 @@ use tokio::{
 use super::core::{CatalogCore, CatalogView, Declared, Event, Fetch};
 use crate::{
     NodeCtx,
-    coordinator::edges::{get_schema, local_edge, nearest},
+    coordinator::edges::{await_link, get_schema, local_edge, nearest},
     supervision::tree::{ActorState, TreeEntry},
     task::{TaskGuard, caught},
 };
@@ -132,12 +132,15 @@ impl State {
         let (ctx, me) = (self.ctx.clone(), myself.clone());
         let Fetch { source, edge, ticket } = fetch;
         let name = source.clone();
+        let is_first_read = !self.core.has_schema(&source);
         let reading = TaskGuard::query(&self.ctx.environment, async move {
             let within = if has_files(&ctx.mesh.state(), &source) { FILES_READ_MAX } else { READ_MAX };
             if edge == ctx.node {
                 let mut roles = ctx.directory.watch();
                 let started = async { while local_edge(&ctx, &source).is_err() && roles.changed().await.is_ok() {} };
                 let _ = timeout(EDGE_START_MAX, started).await;
+            } else if is_first_read {
+                await_link(&ctx, &source).await;
             }
             let call = get_schema(&ctx, &source, edge, within);
             let result = caught("reading a schema", call).await.map(Arc::new);

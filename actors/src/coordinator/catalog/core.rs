@@ -128,6 +128,11 @@ impl CatalogCore {
         self.entries.values().filter(|e| e.reading.is_none()).filter_map(|e| e.due_ms).min()
     }
 
+    /// Whether the schema of the source's current version has been read.
+    pub(super) fn has_schema(&self, source: &SourceName) -> bool {
+        self.entries.get(source).is_some_and(|entry| entry.schema.is_some())
+    }
+
     pub fn view(&self) -> CatalogView {
         let mut catalog = Catalog::default();
         let mut view = CatalogView { epoch: self.epoch, refreshes: self.refreshes, ..CatalogView::default() };

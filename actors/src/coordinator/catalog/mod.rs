@@ -196,9 +196,11 @@ fn may_be_helped(error: &MeshError) -> bool {
     unknown || error.class() != ErrorClass::Permanent
 }
 
-/// Whether no further schema is expected soon: no source is being read or waits for an edge.
+/// Whether no further schema is expected soon: no source is being read, or waits for an edge or a link to one.
 fn is_final(view: &CatalogView) -> bool {
-    let hopeful = |(source, error): (&_, &MeshError)| error.code == ErrorCode::NoEdge || view.reading.contains(source);
+    let hopeful = |(source, error): (&_, &MeshError)| {
+        matches!(error.code, ErrorCode::NoEdge | ErrorCode::PeerUnreachable) || view.reading.contains(source)
+    };
     view.pending.is_empty() && !view.catalog.unavailable.iter().any(hopeful)
 }
 
