@@ -1,18 +1,15 @@
 //! "Did you mean": finds the known word closest to a mistyped one.
 
-use greylag_protocol::suggestion::suggest_names;
+use greylag_protocol::suggestion::{find_similar_names, suggest_names};
 
 /// Maximum edit distance for a suggestion.
 const EDITS_MAX: usize = 3;
 
 /// The known word with the smallest edit distance to `word`, if it is close enough to suggest.
 pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    known
-        .into_iter()
-        .map(|k| (strsim::levenshtein(word, k), k))
-        .filter(|(d, k)| *d <= EDITS_MAX && *d < k.len())
-        .min()
-        .map(|(_, k)| k)
+    // A short word must keep at least one of its characters.
+    let edits_max = |known: &str| EDITS_MAX.min(known.len().saturating_sub(1));
+    find_similar_names(word, known, edits_max).first().copied()
 }
 
 /// Adds a suggestion to a parser's error about an unknown key or word (`unknown field `a`, expected one of b, c`).

@@ -1,12 +1,10 @@
 //! Suggests similar names, by edit distance.
 
 use datafusion::common::utils::quote_identifier;
-use greylag_protocol::suggestion::suggest_names;
+use greylag_protocol::suggestion::{find_similar_names, suggest_names};
 
 /// Most names suggested.
 const OFFERED_MAX: usize = 3;
-/// Longest name in characters that is compared; longer ones are never suggested.
-const NAME_CHARS_MAX: usize = 64;
 
 /// `; did you mean `a`?`, or nothing if no name is similar.
 pub(crate) fn suggestion(desired: &str, names: &[&str]) -> String {
@@ -21,18 +19,10 @@ pub(crate) fn suggest_column(desired: &str, names: &[&str]) -> String {
 
 /// At most [`OFFERED_MAX`] names without duplicates, the nearest first. Case is ignored.
 pub(crate) fn nearest<'a>(desired: &str, names: &[&'a str]) -> Vec<&'a str> {
-    let is_compared = |name: &str| name.chars().count() <= NAME_CHARS_MAX;
-    if !is_compared(desired) {
-        return Vec::new();
-    }
-    let (desired, edits_max) = (desired.to_lowercase(), (desired.chars().count() / 3).max(1));
-    let edits = |name: &str| strsim::levenshtein(&desired, &name.to_lowercase());
-    let compared = names.iter().copied().filter(|name| is_compared(name));
-    let mut near: Vec<(usize, &str)> =
-        compared.map(|name| (edits(name), name)).filter(|(edits, _)| *edits <= edits_max).collect();
-    near.sort_unstable();
-    near.dedup();
-    near.into_iter().take(OFFERED_MAX).map(|(_, name)| name).collect()
+    let edits_max = (desired.chars().count() / 3).max(1);
+    let mut similar = find_similar_names(desired, names.iter().copied(), |_| edits_max);
+    similar.truncate(OFFERED_MAX);
+    similar
 }
 
 #[cfg(test)]
