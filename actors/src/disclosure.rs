@@ -14,7 +14,13 @@
 //! `docs/governance.md` lists what cannot be withheld (how long a reply takes, when a quota is spent).
 
 pub use greylag_ports::VisibleMetrics;
-use greylag_protocol::{ErrorCode, MeshError, obligation::TableObligation, owner::Owner, principal::Principal};
+use greylag_protocol::{
+    ErrorCode, MeshError,
+    obligation::TableObligation,
+    owner::Owner,
+    principal::Principal,
+    sql::{Lexeme, LexemeKind},
+};
 
 /// Whether policies hide rows or values of the statement's tables from its owner.
 pub fn is_kept_back(obligations: &[TableObligation]) -> bool {
@@ -59,54 +65,20 @@ fn may_quote(code: ErrorCode) -> bool {
 
 /// Replaces each literal by `?` in SQL that Greylag itself has written. All of its writers double a quote within
 /// quotes.
-///
-/// The protocol's `Tokens` cannot do this: it does not know MySQL's backticks, so an apostrophe in a column's name would
-/// start a string, and the next value would be shown as words.
 pub fn without_values(sql: &str) -> String {
-    let mut out = String::with_capacity(sql.len());
-    let mut rest = sql.char_indices().peekable();
-    let mut in_word = false;
-    while let Some((_, c)) = rest.next() {
-        match c {
-            '\'' => {
-                skip_quoted(&mut rest, '\'', |_| {});
-                out.push('?');
-            }
-            '"' | '`' => {
-                out.push(c);
-                skip_quoted(&mut rest, c, |c| out.push(c));
-                out.push(c);
-            }
-            _ if c.is_ascii_digit() && !in_word => {
-                // In `1.5e-3`, a sign belongs to the number only after its exponent.
-                let mut last = c;
-                while let Some((_, next)) = rest.next_if(|(_, next)| {
-                    next.is_ascii_alphanumeric()
-                        || *next == '.'
-                        || (matches!(last, 'e' | 'E') && matches!(next, '-' | '+'))
-                }) {
-                    last = next;
-                }
-                out.push('?');
-            }
-            _ => out.push(c),
-        }
-        in_word = c == '_' || (c.is_alphanumeric() && (in_word || !c.is_ascii_digit()));
+    let mut shown = String::with_capacity(sql.len());
+    let mut rest = sql;
+    while let Some(lexeme) = Lexeme::read(rest) {
+        // Only the two characters that open a comment are taken, so that the literals in it are replaced too.
+        let taken = if lexeme.kind == LexemeKind::Comment { &lexeme.text[..2] } else { lexeme.text };
+        shown.push_str(match lexeme.kind {
+            LexemeKind::Text if taken.starts_with('E') => "E?",
+            LexemeKind::Text | LexemeKind::Number => "?",
+            _ => taken,
+        });
+        rest = &rest[taken.len()..];
     }
-    out
-}
-
-/// Skips to the end of a quoted text, or to the end of the input if it is not closed.
-fn skip_quoted(rest: &mut std::iter::Peekable<std::str::CharIndices<'_>>, quote: char, mut each: impl FnMut(char)) {
-    while let Some((_, c)) = rest.next() {
-        if c == quote {
-            if rest.next_if(|(_, next)| *next == quote).is_none() {
-                return;
-            }
-            each(c);
-        }
-        each(c);
-    }
+    shown
 }
 
 #[cfg(test)]
@@ -161,6 +133,7 @@ mod tests {
             ("x = E'a\\\\''b' AND y = X'0A' OR z IN (-1, 0x1F,'')", "x = E? AND y = X? OR z IN (-?, ?,?)"),
             ("\"it's 1\" = 'unfinished 1", "\"it's 1\" = ?"),
             ("t2.c3 = 4 AND ü5 = 6", "t2.c3 = ? AND ü5 = ?"),
+            ("SELECT 1 /* part 2 of 4 */", "SELECT ? /* part ? of ? */"),
         ] {
             assert_eq!(without_values(sql), expected);
         }

@@ -7,6 +7,9 @@ mod command;
 mod command_test;
 mod copy;
 mod cursor;
+mod lexemes;
+#[cfg(test)]
+mod lexemes_test;
 mod prepared;
 mod setting;
 mod tokens;
@@ -15,5 +18,6 @@ mod words;
 pub use admin::{AdminCommand, Commented, Listing};
 pub use command::{Command, Handler};
 pub use copy::CopyFormat;
+pub use lexemes::{Lexeme, LexemeKind, split_lexemes};
 pub use setting::{DEFAULT_ISOLATION, Isolation};
 pub use tokens::{Placed, Token, Tokens, statements};

@@ -1,6 +1,8 @@
 //! Splits a text into statements and words, as far as gateways and the coordinator have to understand SQL before it
 //! is parsed: a `;` in a string does not end a statement.
 
+use super::lexemes::{Lexeme, LexemeKind};
+
 /// A word, quoted name, string, or a single other character.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Token {
@@ -42,119 +44,44 @@ impl<'a> Tokens<'a> {
     pub fn of(text: &'a str) -> Self {
         Self { text, at: 0 }
     }
-
-    fn rest(&self) -> &'a str {
-        &self.text[self.at..]
-    }
-
-    /// Moves behind blanks and comments, which can be nested.
-    fn skip(&mut self) {
-        loop {
-            let rest = self.rest();
-            let trimmed = rest.trim_start();
-            self.at += rest.len() - trimmed.len();
-            if trimmed.starts_with("--") {
-                self.at += trimmed.find('\n').unwrap_or(trimmed.len());
-            } else if trimmed.starts_with("/*") {
-                self.at += comment(trimmed);
-            } else {
-                return;
-            }
-        }
-    }
-
-    /// A quoted text that begins here. The quote is doubled inside, or escaped if `backslashes` have a meaning.
-    fn quoted(&mut self, quote: char, backslashes: bool) -> String {
-        let (mut content, rest) = (String::new(), self.rest());
-        let mut characters = rest.char_indices().skip(1).peekable();
-        while let Some((at, character)) = characters.next() {
-            if character == '\\' && backslashes {
-                content.extend(characters.next().map(|(_, escaped)| escaped));
-            } else if character != quote {
-                content.push(character);
-            } else if characters.next_if(|(_, next)| *next == quote).is_some() {
-                content.push(quote);
-            } else {
-                self.at += at + quote.len_utf8();
-                return content;
-            }
-        }
-        self.at = self.text.len();
-        content
-    }
-
-    /// `$$text$$` or `$tag$text$tag$`.
-    fn dollar_quoted(&mut self) -> Option<String> {
-        let rest = self.rest();
-        let tag = &rest[..=1 + rest[1..].find('$')?];
-        let is_tag = |c: char| c.is_alphanumeric() || c == '_';
-        if !tag[1..tag.len() - 1].chars().all(is_tag) || rest[1..].starts_with(|c: char| c.is_ascii_digit()) {
-            return None;
-        }
-        let inside = &rest[tag.len()..];
-        let end = inside.find(tag).unwrap_or(inside.len());
-        self.at += (2 * tag.len() + end).min(rest.len());
-        Some(inside[..end].to_owned())
-    }
-}
-
-/// Length of the comment at the beginning of a text.
-fn comment(text: &str) -> usize {
-    let (mut depth, mut at) = (0, 0);
-    while at < text.len() {
-        let rest = &text[at..];
-        let step = if rest.starts_with("/*") {
-            depth += 1;
-            2
-        } else if rest.starts_with("*/") {
-            depth -= 1;
-            2
-        } else {
-            rest.chars().next().map_or(1, char::len_utf8)
-        };
-        at += step;
-        if depth == 0 {
-            return at;
-        }
-    }
-    text.len()
 }
 
 impl Iterator for Tokens<'_> {
     type Item = Placed;
 
     fn next(&mut self) -> Option<Placed> {
-        self.skip();
-        let begin = self.at;
-        let rest = self.rest();
-        let first = rest.chars().next()?;
-        let is_word = |c: char| c.is_alphanumeric() || matches!(c, '_' | '$' | '.');
-        let token = match first {
-            '\'' => Token::Text(self.quoted('\'', false)),
-            '"' => Token::Name(self.quoted('"', false)),
-            'e' | 'E' if rest[1..].starts_with('\'') => {
-                self.at += 1;
-                Token::Text(self.quoted('\'', true))
+        loop {
+            let begin = self.at;
+            let (token, length) = read_token(&self.text[begin..])?;
+            self.at += length;
+            if let Some(token) = token {
+                return Some((token, begin, self.at));
             }
-            '$' => match self.dollar_quoted() {
-                Some(text) => Token::Text(text),
-                None => {
-                    self.at += 1;
-                    Token::Symbol('$')
-                }
-            },
-            first if is_word(first) => {
-                let end = rest.find(|c| !is_word(c)).unwrap_or(rest.len());
-                self.at += end;
-                Token::Word(rest[..end].to_lowercase())
-            }
-            other => {
-                self.at += other.len_utf8();
-                Token::Symbol(other)
-            }
-        };
-        Some((token, begin, self.at))
+        }
     }
+}
+
+/// Returns the first token of a text and its length in bytes. A blank or comment has only a length.
+fn read_token(text: &str) -> Option<(Option<Token>, usize)> {
+    let first = text.chars().next()?;
+    // Clients write PostgreSQL's SQL, in which a backtick quotes nothing.
+    if first == '`' {
+        return Some((Some(Token::Symbol(first)), 1));
+    }
+    let lexeme = Lexeme::read(text)?;
+    let token = match lexeme.kind {
+        LexemeKind::Blank | LexemeKind::Comment => None,
+        LexemeKind::Name => Some(Token::Name(lexeme.unquote())),
+        LexemeKind::Text => Some(Token::Text(lexeme.unquote())),
+        LexemeKind::Symbol if first != '.' => Some(Token::Symbol(first)),
+        // A name with points, such as that of a setting, is one word.
+        LexemeKind::Symbol | LexemeKind::Word | LexemeKind::Number => {
+            let is_in_word = |character: char| character.is_alphanumeric() || matches!(character, '_' | '$' | '.');
+            let length = text.find(|character| !is_in_word(character)).unwrap_or(text.len());
+            return Some((Some(Token::Word(text[..length].to_lowercase())), length));
+        }
+    };
+    Some((token, lexeme.text.len()))
 }
 
 /// The statements of a text that have any content, without the `;` between them.

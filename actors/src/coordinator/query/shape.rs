@@ -1,9 +1,10 @@
 //! The shape of a statement's text: SQL's own words and signs, in one pass over the bytes and without recursion. It is
-//! noted before the text is parsed. The protocol's `Tokens` would allocate for every word and string, and does not know
-//! backticks.
+//! noted before the text is parsed.
 //!
 //! INVARIANT: of the text nothing is kept but SQL's own words and signs. In a text that cannot be parsed anything else
 //! may be a value.
+
+use greylag_protocol::sql::{Lexeme, LexemeKind, split_lexemes};
 
 /// Bytes of a shape; the rest is left out.
 const SHAPE_BYTES_MAX: usize = 1_000;
@@ -76,45 +77,29 @@ const WORDS: [&str; 62] = [
 /// SQL's words and signs, `?` for each value and `_` for any other word.
 pub fn shape(sql: &str) -> String {
     let mut shape = String::new();
-    let mut rest = sql;
-    while let Some(first) = rest.chars().next() {
+    for shown in split_lexemes(sql).filter_map(show_lexeme) {
         if shape.len() >= SHAPE_BYTES_MAX {
             shape.push_str(" ...");
             break;
         }
-        let (length, shown) = token(rest, first);
-        if let Some(shown) = shown {
-            if !shape.is_empty() {
-                shape.push(' ');
-            }
-            shape.push_str(shown);
+        if !shape.is_empty() {
+            shape.push(' ');
         }
-        rest = rest.get(length..).unwrap_or_default();
+        shape.push_str(shown);
     }
     shape
 }
 
-/// Bytes of the first token, and what is shown of it.
-fn token(text: &str, first: char) -> (usize, Option<&str>) {
-    let while_of = |is: &dyn Fn(char) -> bool| text.find(|c| !is(c)).unwrap_or(text.len());
-    let upto =
-        |end: &str| text[first.len_utf8()..].find(end).map_or(text.len(), |at| first.len_utf8() + at + end.len());
-    match first {
-        _ if first.is_whitespace() => (while_of(&char::is_whitespace), None),
-        _ if text.starts_with("--") => (upto("\n"), None),
-        _ if text.starts_with("/*") => (upto("*/"), None),
-        '\'' => (upto("'"), Some("?")),
-        '"' => (upto("\""), Some("_")),
-        '`' => (upto("`"), Some("_")),
-        '0'..='9' => (while_of(&|c| c.is_alphanumeric() || c == '.' || c == '_'), Some("?")),
-        _ if first.is_alphabetic() || first == '_' => {
-            let length = while_of(&|c| c.is_alphanumeric() || c == '_');
-            let word = text[..length].to_ascii_uppercase();
-            (length, Some(WORDS.iter().find(|known| **known == word).copied().unwrap_or("_")))
-        }
-        _ if first.is_ascii_punctuation() => (1, Some(&text[..1])),
-        _ => (first.len_utf8(), Some("_")),
-    }
+/// Returns what stands for a lexeme in the shape. Blanks and comments are left out.
+fn show_lexeme(lexeme: Lexeme<'_>) -> Option<&str> {
+    let shown = match lexeme.kind {
+        LexemeKind::Blank | LexemeKind::Comment => return None,
+        LexemeKind::Text | LexemeKind::Number => "?",
+        LexemeKind::Word => WORDS.into_iter().find(|known| known.eq_ignore_ascii_case(lexeme.text)).unwrap_or("_"),
+        LexemeKind::Symbol if lexeme.text.bytes().all(|byte| byte.is_ascii_punctuation()) => lexeme.text,
+        _ => "_",
+    };
+    Some(shown)
 }
 
 #[cfg(test)]
@@ -131,7 +116,8 @@ mod tests {
             ),
             ("SELECT 'O'Brien', 0xAFFE, 1e9", "SELECT ? _ ?"),
             ("SELECT 0xAFFE, 1e9", "SELECT ? , ?"),
-            ("SELECT 'it''s' /* Ada */ FROM \"Ada\".`Ada`", "SELECT ? ? FROM _ . _"),
+            ("SELECT 'it''s' /* Ada */ FROM \"Ada\".`Ada`", "SELECT ? FROM _ . _"),
+            (r"SELECT $$not true!$$, E'it\'s all over' /* /* */ or not */", "SELECT ? , ?"),
             ("Ada's password is hunter2", "_ ?"),
             ("WÄHLE ÅÄ'", "_ _ ?"),
             ("/* never ends", ""),

@@ -9,16 +9,14 @@ use greylag_protocol::{
     ErrorCode, MeshError, Result,
     name::quote_identifier,
     schema::{NativeColumn, TableSchema},
+    sql::{LexemeKind, split_lexemes},
 };
 
 use super::driver::Session;
 use crate::{
     definition,
     server::comment,
-    standard::{
-        catalog::{TablePlace, assemble_table, describe_column, read_texts},
-        sql::unquote,
-    },
+    standard::catalog::{TablePlace, assemble_table, describe_column, read_texts},
 };
 
 const COMPARED_ALIKE: [&str; 14] = [
@@ -126,13 +124,9 @@ fn type_column(field: &Field, type_name: &str, compares_texts: bool) -> (Field, 
     (field, NativeColumn { type_name, order_is_binary, ..native })
 }
 
-fn list_labels(mut type_name: &str) -> Vec<String> {
-    let read_label = || {
-        let (label, rest) = unquote(&type_name[type_name.find('\'')?..])?;
-        type_name = rest;
-        Some(label)
-    };
-    std::iter::from_fn(read_label).collect()
+fn list_labels(type_name: &str) -> Vec<String> {
+    let labels = split_lexemes(type_name).filter(|lexeme| lexeme.kind == LexemeKind::Text);
+    labels.map(|label| label.unquote()).collect()
 }
 
 /// The first columns of a result, as texts.

@@ -11,6 +11,8 @@
 //! This is no parser. It relies on the push-down's writer, which quotes every column, puts a blank after an operator,
 //! and parenthesises operands.
 
+use greylag_protocol::sql::Lexeme;
+
 use super::quoting::literal;
 
 const OPERATORS: [&str; 14] = ["=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%", "||", "~~", "!~~"];
@@ -101,31 +103,15 @@ fn quote_element(token: &str) -> Option<String> {
     Some(format!("\"{}\"", text.replace("''", "'").replace('"', "\\\"")))
 }
 
-/// Splits into quoted texts and names, words, operators, and single characters.
+/// Splits into lexemes, but keeps the characters of an operator together.
 fn split_tokens(mut sql: &str) -> Vec<&str> {
-    let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
     let is_operator = |letter: char| "=<>+-*/%|~!".contains(letter);
     let mut tokens = Vec::new();
-    while let Some(first) = sql.chars().next() {
-        let length = match first {
-            'E' if sql.starts_with("E'") => measure_quoted(&sql[1..], '\'').map(|length| length + 1),
-            '\'' | '"' => measure_quoted(sql, first),
-            _ if is_word(first) => sql.find(|letter| !is_word(letter)),
-            _ if is_operator(first) => sql.find(|letter| !is_operator(letter)),
-            _ => Some(first.len_utf8()),
-        };
-        let (token, rest) = sql.split_at(length.unwrap_or(sql.len()));
+    while let Some(lexeme) = Lexeme::read(sql) {
+        let operator_length = sql.find(|letter| !is_operator(letter)).unwrap_or(sql.len());
+        let (token, rest) = sql.split_at(lexeme.text.len().max(operator_length));
         tokens.push(token);
         sql = rest;
     }
     tokens
-}
-
-/// Length of the quoted text at the start; `None` if nothing follows it. Quotes within it are doubled.
-fn measure_quoted(sql: &str, quote: char) -> Option<usize> {
-    let mut is_open = false;
-    sql.find(|letter| {
-        is_open ^= letter == quote;
-        !is_open && letter != quote
-    })
 }

@@ -1,7 +1,10 @@
 //! Adapts a sub-query to its source: the catalog before each table, and the source's quotes around names. It reads only
 //! what the engine writes, and refuses what could hide a second statement.
 
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    sql::{Lexeme, LexemeKind, split_lexemes},
+};
 
 /// Stands for the schema of tables that are in none.
 pub(crate) const UNNAMED_SCHEMA: &str = "main";
@@ -17,50 +20,55 @@ pub(crate) struct Naming {
 impl Naming {
     /// GL1006 unless it is one `SELECT`.
     pub(crate) fn adapt_sql(&self, sql: &str) -> Result<String> {
-        let refuse = || MeshError::new(ErrorCode::ReadOnly, "a sub-query must be one `SELECT`");
+        if !sql.starts_with("SELECT ") || !split_lexemes(sql).all(is_harmless) {
+            return Err(MeshError::new(ErrorCode::ReadOnly, "a sub-query must be one `SELECT`"));
+        }
         let mut adapted = String::new();
-        let mut rest = Some(sql).filter(|sql| sql.starts_with("SELECT ")).ok_or_else(refuse)?;
-        loop {
-            let (bare, quoted) = rest.split_at(rest.find(['\'', '"']).unwrap_or(rest.len()));
-            let mut words = bare.split(|c: char| !c.is_ascii_alphabetic());
-            if ["--", "/*", ";", "$", "`"].iter().any(|mark| bare.contains(mark))
-                || words.any(|word| word.eq_ignore_ascii_case("into") || word.eq_ignore_ascii_case("e"))
-            {
-                return Err(refuse());
+        let mut lexemes = split_lexemes(sql).peekable();
+        while let Some(lexeme) = lexemes.next() {
+            if lexeme.kind != LexemeKind::Name {
+                adapted.push_str(lexeme.text);
+                continue;
             }
-            adapted.push_str(bare);
-            let Some(quote) = quoted.chars().next() else { return Ok(adapted) };
-            let (text, after) = unquote(quoted).ok_or_else(refuse)?;
-            rest = after;
-            if quote == '"' && rest.starts_with('.') && (bare.ends_with(" FROM ") || bare.ends_with(" JOIN ")) {
-                rest = &rest[1..];
-                let schema = Some(&text).filter(|name| self.has_schemas || *name != UNNAMED_SCHEMA);
-                adapted.extend(self.catalog.iter().chain(schema).map(|name| enquote(name, self.quote) + "."));
+            let name = lexeme.unquote();
+            let begins_table = adapted.ends_with(" FROM ") || adapted.ends_with(" JOIN ");
+            if begins_table && lexemes.next_if(|next| next.text == ".").is_some() {
+                adapted.push_str(&self.write_qualifier(&name));
             } else {
-                adapted.push_str(&enquote(&text, if quote == '"' { self.quote } else { quote }));
+                adapted.push_str(&enquote(&name, self.quote));
             }
+        }
+        Ok(adapted)
+    }
+
+    /// Writes the catalog and the schema of a table as far as the source has them, each with its point.
+    fn write_qualifier(&self, schema: &str) -> String {
+        let mut names: Vec<&str> = self.catalog.as_deref().into_iter().collect();
+        if self.has_schemas || schema != UNNAMED_SCHEMA {
+            names.push(schema);
+        }
+        names.into_iter().map(|name| enquote(name, self.quote) + ".").collect()
+    }
+}
+
+/// Whether a lexeme neither writes nor ends the statement. Comments and all but the standard's quotes are refused too,
+/// because sources disagree on where they end.
+fn is_harmless(lexeme: Lexeme<'_>) -> bool {
+    match lexeme.kind {
+        LexemeKind::Comment => false,
+        LexemeKind::Name | LexemeKind::Text => lexeme.is_closed && lexeme.text.starts_with(['\'', '"']),
+        _ => {
+            // A source may begin a new word within the lexeme, as in `1into` or `1e'..'`.
+            let mut words = lexeme.text.split(|character: char| !character.is_ascii_alphabetic());
+            let has_refused_word =
+                words.any(|word| word.eq_ignore_ascii_case("into") || word.eq_ignore_ascii_case("e"));
+            !has_refused_word && !lexeme.text.contains([';', '$'])
         }
     }
 }
 
 pub(crate) fn enquote(text: &str, quote: char) -> String {
     format!("{quote}{}{quote}", text.replace(quote, &format!("{quote}{quote}")))
-}
-
-/// What stands in the quotes that a text begins with, and what follows them.
-pub(crate) fn unquote(quoted: &str) -> Option<(String, &str)> {
-    let quote = quoted.chars().next()?;
-    let mut text = String::new();
-    let mut rest = quoted;
-    loop {
-        let (piece, after) = rest.strip_prefix(quote)?.split_once(quote)?;
-        text.push_str(piece);
-        if !after.starts_with(quote) {
-            return Some((text, after));
-        }
-        text.push(quote);
-        rest = after;
-    }
 }
 
 #[cfg(test)]
@@ -89,7 +97,18 @@ mod tests {
     fn only_one_select_passes() {
         let naming = Naming { catalog: None, has_schemas: false, quote: '"' };
         assert_eq!(naming.adapt_sql(r#"SELECT 1 FROM "main"."t""#).unwrap(), r#"SELECT 1 FROM "t""#);
-        for sql in ["", "DROP TABLE t", "SELECT 1; SELECT 2", "SELECT 1 INTO t", "SELECT '", r"SELECT E'\'';x--'"] {
+        for sql in [
+            "",
+            "DROP TABLE t",
+            "SELECT 1; SELECT 2",
+            "SELECT 1 INTO t",
+            "SELECT '",
+            r"SELECT E'\'';x--'",
+            "SELECT 1into t",
+            "SELECT 1 /* a */",
+            "SELECT $$a$$",
+            "SELECT `a`",
+        ] {
             assert_eq!(naming.adapt_sql(sql).unwrap_err().code, ErrorCode::ReadOnly, "{sql}");
         }
     }
