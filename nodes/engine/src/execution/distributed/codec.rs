@@ -23,8 +23,10 @@ use datafusion::{
     logical_expr::{AggregateUDF, ColumnarValue, HigherOrderUDF, ScalarUDF, WindowUDF},
     physical_expr::{PhysicalExpr, expressions::Literal, scalar_subquery::ScalarSubqueryExpr},
     physical_plan::{
-        ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, ReplaceChildrenOptions, empty::EmptyExec,
+        ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, ReplaceChildrenOptions,
+        empty::EmptyExec,
         sorts::sort::SortExec,
+        windows::{BoundedWindowAggExec, WindowAggExec},
     },
 };
 use datafusion_distributed::DistributedCodec;
@@ -107,6 +109,18 @@ fn is_computing(node: &dyn ExecutionPlan) -> bool {
     }
 }
 
+/// DataFusion does not encode a window function's FILTER or IGNORE NULLS, nor that it reads its rows in reverse. These
+/// fields are private, and show only in the function's `Debug` text.
+fn loses_window_clause(node: &dyn ExecutionPlan) -> bool {
+    const LOST_FIELDS: [&str; 3] = ["filter: Some(", "ignore_nulls: true", "is_reversed: true"];
+    let whole = node.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr);
+    let bounded = node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
+    whole.or(bounded).unwrap_or_default().iter().any(|call| {
+        let fields = format!("{call:?}");
+        LOST_FIELDS.iter().any(|lost| fields.contains(lost))
+    })
+}
+
 /// For a task, the library puts empty inputs in place of those of a union that other tasks read. They must still claim
 /// the union's order: a join above keeps the order of its rows only if it is told that they have one.
 pub(super) fn order_empty_inputs(task: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
@@ -151,6 +165,8 @@ pub(super) fn encode_operator(node: &Arc<dyn ExecutionPlan>) -> Result<Operator>
         let mut bytes = Vec::new();
         DistributedCodec.try_encode(Arc::clone(node), &mut bytes, &converter)?;
         Kind::Exchanging(bytes)
+    } else if loses_window_clause(node.as_ref()) {
+        return not_impl_err!("a window with FILTER, IGNORE NULLS or a reversed order runs only on the coordinator");
     } else if is_computing(node.as_ref()) {
         let proto =
             PhysicalPlanNode::try_from_physical_plan_with_converter(Arc::clone(node), converter.functions, &converter)?;
