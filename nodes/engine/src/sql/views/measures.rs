@@ -200,4 +200,10 @@ mod tests {
         let outer = text("SELECT measure(revenue) FROM (SELECT * FROM sales) AS s").unwrap();
         assert!(outer.contains("measure(revenue)"), "{outer}");
     }
+
+    #[test]
+    fn placeholders_keep_their_order_beside_a_view() {
+        let text = expanded("SELECT * FROM views.sales OFFSET ? LIMIT ?", &views()).unwrap().unwrap();
+        assert!(text.ends_with("LIMIT $2 OFFSET $1"), "{text}");
+    }
 }

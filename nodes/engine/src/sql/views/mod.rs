@@ -26,7 +26,10 @@ use greylag_protocol::{
 };
 
 use self::measures::Measures;
-use super::{ast::folded, limits::text::Text, refusals::refuse_clauses, statement::one_statement};
+use super::{
+    ast::folded, limits::text::Text, placeholders::number_placeholders, refusals::refuse_clauses,
+    statement::one_statement,
+};
 use crate::{
     catalog::{MESH_CATALOG, resolve},
     error::{mesh_error, unsupported},
@@ -46,6 +49,8 @@ pub(crate) fn expanded(sql: &str, views: &Views) -> Result<Option<String>> {
             return Ok(described(&statement).and_then(|name| naming.view(name)).map(|view| columns_of(&view.name)));
         };
         refuse_clauses(query)?;
+        // The printed statement may have its clauses in another order.
+        number_placeholders(query)?;
         match visit_mut(query, &mut naming) {
             ControlFlow::Break(error) => Err(error),
             ControlFlow::Continue(()) if naming.found.bytes == 0 => Ok(None),
