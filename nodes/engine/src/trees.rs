@@ -9,7 +9,7 @@ use datafusion::{
         Column, DFSchema, Result,
         tree_node::{Transformed, TreeNode},
     },
-    logical_expr::{Aggregate, Expr as LogicalExpr, LogicalPlan, expr_rewriter::NamePreserver},
+    logical_expr::{Aggregate, Expr as LogicalExpr, LogicalPlan, SortExpr, expr_rewriter::NamePreserver},
     sql::sqlparser::ast::{
         Expr, ObjectName, Query, Select, SetExpr, Statement, TableFactor, Value, ValueWithSpan, Values, Visit,
         VisitMut, Visitor, VisitorMut,
@@ -179,3 +179,14 @@ forward!(VisitorMut:
     pre_visit_statement(&mut Statement) post_visit_statement(&mut Statement)
     pre_visit_value(&mut ValueWithSpan) post_visit_value(&mut ValueWithSpan)
 );
+
+/// A key that has come before decides nothing, and DataFusion's aggregates panic on it.
+pub(crate) fn drop_repeated_keys(keys: Vec<SortExpr>) -> Vec<SortExpr> {
+    let mut order: Vec<SortExpr> = Vec::with_capacity(keys.len());
+    for key in keys {
+        if order.iter().all(|earlier| earlier.expr != key.expr) {
+            order.push(key);
+        }
+    }
+    order
+}

@@ -103,3 +103,12 @@ SELECT k, rank() OVER (ORDER BY ARRAY[k] DESC NULLS LAST), (SELECT array_agg(k O
 SELECT id, (SELECT (SELECT min(b.k + u.id) FROM bag b) AS least ORDER BY 1 LIMIT 1) FROM users u;
 -- The first rows by an array include those with NULL in it, also when they come late.
 SELECT ARRAY[nullif(i, 90000)] AS list FROM generate_series(1, 100000) g (i) ORDER BY 1 DESC LIMIT 2;
+-- Workers get neither the FILTER of a window function nor its direction, so these stay on the coordinator.
+SELECT id, count(*) FILTER (WHERE id > 2) OVER (PARTITION BY id % 2) FROM users;
+SELECT id, lag(id) OVER (PARTITION BY id % 2 ORDER BY id), lag(id) OVER (PARTITION BY id % 2 ORDER BY id DESC) FROM users;
+-- differs: PostgreSQL has no IGNORE NULLS.
+-- rows: SELECT id, max(nullif(id, 3)) OVER (PARTITION BY id % 2 ORDER BY id ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS before FROM users
+SELECT id, lag(nullif(id, 3)) IGNORE NULLS OVER (PARTITION BY id % 2 ORDER BY id) AS before FROM users;
+-- differs: PostgreSQL has no pipes. The alias of a pipe hides an outer table of its name.
+-- rows: SELECT 2 AS x
+SELECT (SELECT 2 AS x |> AS t |> SELECT t.x) AS x FROM (VALUES (1)) t (x);

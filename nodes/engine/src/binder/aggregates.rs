@@ -68,10 +68,13 @@ impl Binder<'_> {
 
     /// Has the current query compute a value of its groups, and returns the reference by which a sub-query reads it.
     pub(super) fn lend_aggregate(&mut self, value: Expr) -> Result<Expr> {
-        let name = format!("__lent{}_{}", self.get_depth(), self.scope.lent_aggregates.len());
+        let known = self.scope.lent_aggregates.iter().position(|lent| lent.value == value);
+        let name = format!("__lent{}_{}", self.get_depth(), known.unwrap_or(self.scope.lent_aggregates.len()));
         let (_, field) = value.to_field(&self.get_schema())?;
         let field = field.as_ref().clone().with_name(&name).with_nullable(true);
-        self.scope.lent_aggregates.push(NamedColumn { name: name.as_str().into(), value });
+        if known.is_none() {
+            self.scope.lent_aggregates.push(NamedColumn { name: name.as_str().into(), value });
+        }
         Ok(Expr::OuterReferenceColumn(Arc::new(field), Column::from_name(name)))
     }
 
@@ -145,21 +148,42 @@ impl Binder<'_> {
 
     /// The expression for an aggregate, which may consist of other aggregates and of functions.
     pub(super) fn plan_aggregate(&self, parts: RawAggregateExpr) -> Result<Expr> {
-        let call = match self.offer_to_planners(parts, |planner, parts| planner.plan_aggregate(parts))? {
-            PlannerResult::Planned(expr) => return Ok(expr),
-            PlannerResult::Original(RawAggregateExpr { func, args, distinct, filter, order_by, null_treatment }) => {
-                AggregateFunction::new_udf(func, args, distinct, filter, order_by, null_treatment)
-            }
-        };
-        // DataFusion gives any single value the variance 0. `max(x) * 0` is NaN for a value that is not finite.
-        if let ("var_pop" | "stddev_pop", [value]) = (call.func.name(), &call.params.args[..])
-            && self.derive_type(value)?.is_floating()
+        if let ("string_agg", [value, delimiter]) = (parts.func.name(), &parts.args[..])
+            && (delimiter.any_column_refs() || delimiter.contains_outer() || self.derive_type(value)?.is_binary())
         {
-            let mut greatest = self.make_aggregate("max", vec![value.clone()])?;
-            greatest.params.filter.clone_from(&call.params.filter);
-            return Ok(Expr::AggregateFunction(call) + Expr::AggregateFunction(greatest) * lit(0.0_f64));
+            return self.join_with_delimiters(parts);
         }
-        Ok(Expr::AggregateFunction(call))
+        let has_lines = match (parts.func.name(), &parts.args[..]) {
+            ("json_agg", [Expr::ScalarFunction(row)]) if row.name() == "json_of_row" => true,
+            ("json_agg", [value]) => self.derive_type(value)?.is_nested(),
+            _ => false,
+        };
+        match self.offer_to_planners(parts, |planner, parts| planner.plan_aggregate(parts))? {
+            PlannerResult::Planned(expr) if has_lines => match expr.unalias() {
+                Expr::ScalarFunction(join) if join.name() == "json_of_values" => {
+                    self.call_function("json_of_lines", join.args)
+                }
+                other => Ok(other),
+            },
+            PlannerResult::Planned(expr) => Ok(expr),
+            PlannerResult::Original(RawAggregateExpr { func, args, distinct, filter, order_by, null_treatment }) => {
+                let call = AggregateFunction::new_udf(func, args, distinct, filter, order_by, null_treatment);
+                Ok(Expr::AggregateFunction(call))
+            }
+        }
+    }
+
+    /// DataFusion's `string_agg` takes only texts, and one delimiter for all rows. The others are collected as pairs.
+    fn join_with_delimiters(&self, mut parts: RawAggregateExpr) -> Result<Expr> {
+        let is_binary = self.derive_type(&parts.args[0])?.is_binary();
+        let piece_type = if is_binary { DataType::Binary } else { DataType::Utf8 };
+        if parts.distinct && parts.order_by.iter().any(|key| key.expr != parts.args[0]) {
+            return unsupported("`string_agg` with DISTINCT in the order of its delimiters");
+        }
+        let pair = parts.args.into_iter().map(|piece| cast(piece, piece_type.clone()));
+        parts.args = vec![self.call_function("make_array", pair.collect())?];
+        parts.func = self.make_aggregate("array_agg", Vec::new())?.func;
+        self.call_function("join_pairs", vec![self.plan_aggregate(parts)?])
     }
 
     pub(super) fn make_aggregate(&self, name: &str, args: Vec<Expr>) -> Result<AggregateFunction> {

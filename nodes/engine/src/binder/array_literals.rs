@@ -15,7 +15,7 @@ use datafusion::{
 use greylag_protocol::text::list::elements;
 
 /// Most dimensions of an array, as in PostgreSQL.
-const DIMENSIONS_MAX: usize = 6;
+pub(super) const DIMENSIONS_MAX: usize = 6;
 
 /// The array that a text stands for. `vector` is the type of one dimension. A text that is no array is left to the cast,
 /// which says what is wrong with it.

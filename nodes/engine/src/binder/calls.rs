@@ -23,6 +23,7 @@ use datafusion::{
 use greylag_protocol::{decimal::UNCONSTRAINED, text::list::elements};
 
 use super::{
+    array_literals::DIMENSIONS_MAX,
     literals::{adopt_type, find_element, find_text},
     mistakes::{Condition, reject},
     names::list_name_parts,
@@ -182,8 +183,26 @@ impl Binder<'_> {
                     false => self.require_planner("MAP", args, |planner, args| planner.plan_make_map(args))?,
                 }
             }
+            ("array_fill", [_, _]) => {
+                let args = self.bind_arguments(call, None)?;
+                self.fill_dimensions(args)?
+            }
             _ => return self.bind_snowflake_form(call),
         }))
+    }
+
+    /// The number of dimensions decides the type of `array_fill`, so several lengths have to be written out.
+    fn fill_dimensions(&self, mut args: Vec<Expr>) -> Result<Expr> {
+        match &mut args[..] {
+            [value, Expr::ScalarFunction(lengths)]
+                if lengths.name() == "make_array" && (2..=DIMENSIONS_MAX).contains(&lengths.args.len()) =>
+            {
+                lengths.args.drain(..).try_rfold(std::mem::take(value), |element, length| {
+                    self.call_function("array_fill", vec![element, self.call_function("make_array", vec![length])?])
+                })
+            }
+            _ => self.call_function("array_fill", args),
+        }
     }
 
     pub(super) fn make_unnest(&self, list: Expr, outer: bool, written: &ast::Expr) -> Result<Expr> {
@@ -258,6 +277,7 @@ impl Binder<'_> {
         };
         let mut args = self.bind_arguments(&Call { name: call.name.clone(), args: fixed, ..*call }, None)?;
         match list_written_elements(self.bind_expr(array)?)? {
+            Some(elements) if elements.is_empty() && call.name.starts_with("concat") => args.push(lit("")),
             Some(elements) => args.extend(elements),
             None if call.name == "format" => {}
             None => return Ok(None),

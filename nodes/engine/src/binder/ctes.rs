@@ -8,6 +8,7 @@ use datafusion::{
     logical_expr::{LogicalPlan, LogicalPlanBuilder, cast, planner::ContextProvider},
     sql::sqlparser::ast::{self, Ident, Query, SetExpr, SetOperator, SetQuantifier, TableAlias, With},
 };
+use greylag_ports::digest::digest_value;
 use greylag_protocol::decimal::UNCONSTRAINED;
 
 use super::{
@@ -59,10 +60,12 @@ impl Binder<'_> {
         let ast::Cte { alias, query, from: None, materialized: _, closing_paren_token: _ } = cte else {
             return unsupported("FROM after a common table");
         };
+        let references_before = self.outer_references;
         let mut result = if reads_itself { self.bind_recursion(alias, query)? } else { self.bind_inner_query(query)? };
         rename_columns(result.names.iter_mut(), alias)?;
         let name = folded(&alias.name);
-        self.ctes.push(Cte { result: Some(result.qualify(&name)?), name, uses: 0 });
+        let is_correlated = self.outer_references > references_before;
+        self.ctes.push(Cte { result: Some(result.qualify(&name)?), name, uses: 0, is_correlated });
         Ok(())
     }
 
@@ -71,6 +74,7 @@ impl Binder<'_> {
         let exact = folded(name);
         let Some(cte) = self.ctes.iter_mut().rfind(|cte| cte.name == exact) else { return Ok(None) };
         cte.uses += 1;
+        self.outer_references += usize::from(cte.is_correlated);
         if cte.result.is_none() {
             let message = format_args!("`{}` can read itself only in the part after its UNION", name.value);
             return reject(Condition::InvalidRecursion, name.span, message);
@@ -80,7 +84,7 @@ impl Binder<'_> {
 
     fn bind_recursion(&mut self, alias: &TableAlias, mut query: &Query) -> Result<QueryResult> {
         let own = self.ctes.len();
-        self.ctes.push(Cte { name: folded(&alias.name), result: None, uses: 0 });
+        self.ctes.push(Cte { name: folded(&alias.name), result: None, uses: 0, is_correlated: false });
         loop {
             if !ends_with_body(query) {
                 return unsupported("ORDER BY, LIMIT or OFFSET in a recursive query");
@@ -106,8 +110,9 @@ impl Binder<'_> {
         rename_columns(first.names.iter_mut(), alias)?;
         let names = first.names.clone();
         let mut start = name_distinctly(first)?;
-        self.recursions += 1;
-        let table = format!("{} {}", folded(&alias.name), self.recursions);
+        let next_number = self.recursions.len() + 1;
+        let number = self.recursions.entry(digest_value(query)).or_insert(next_number);
+        let table = format!("{} {number}", folded(&alias.name));
         for _ in 0..WIDENINGS_MAX {
             let types = self.derive_column_types(&start);
             start = cast_columns(start, &types)?;

@@ -123,7 +123,7 @@ impl Binder<'_> {
             Sql::Between { expr, negated, low, high } => self.bind_between(expr, *negated, low, high),
             // `sql::semantics` has rewritten the forms of these that the mesh supports.
             Sql::Like { negated, any: false, expr, pattern, escape_char: None } => {
-                Ok(Expr::Like(Like::new(*negated, self.bind_boxed(expr)?, self.bind_boxed(pattern)?, None, false)))
+                self.bind_like(expr, *negated, pattern)
             }
             Sql::ILike { negated, any: false, expr, pattern, escape_char: None } => {
                 Ok(Expr::Like(Like::new(*negated, self.bind_boxed(expr)?, self.bind_boxed(pattern)?, None, true)))
@@ -207,6 +207,16 @@ impl Binder<'_> {
             args.insert(1, lit(1_i64));
         }
         self.require_planner("SUBSTRING", args, |planner, args| planner.plan_substring(args))
+    }
+
+    fn bind_like(&mut self, value: &Sql, is_negated: bool, pattern: &Sql) -> Result<Expr> {
+        let mut value = self.bind_expr(value)?;
+        let mut pattern = self.bind_expr(pattern)?;
+        if self.derive_type(&pattern)?.is_binary() {
+            value = self.call_function("bytes_as_letters", vec![value])?;
+            pattern = self.call_function("bytes_as_letters", vec![pattern])?;
+        }
+        Ok(Expr::Like(Like::new(is_negated, Box::new(value), Box::new(pattern), None, false)))
     }
 
     fn bind_between(&mut self, value: &Sql, is_negated: bool, low: &Sql, high: &Sql) -> Result<Expr> {

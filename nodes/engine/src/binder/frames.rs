@@ -89,7 +89,8 @@ impl Binder<'_> {
             }
             _ if key_type.is_numeric() && distance.data_type().is_numeric() => {
                 if key_type.is_floating() {
-                    *key = cast(mem::take(key), DataType::Float64);
+                    // Adding 0.0 turns -0.0 into 0.0, which Arrow would sort after it.
+                    *key = cast(mem::take(key), DataType::Float64) + lit(0.0_f64);
                 } else if !key_type.is_integer() || !distance.data_type().is_integer() {
                     // The sum has the digits of both.
                     *key = mem::take(key) + lit(ScalarValue::new_zero(&distance.data_type())?);
@@ -102,8 +103,8 @@ impl Binder<'_> {
                 return unsupported(format_args!("RANGE with an offset of the type {offset} for a key of {key}"));
             }
         };
-        if text == "inf" || text == "NaN" {
-            return unsupported("RANGE with an offset that is not finite");
+        if text == "NaN" {
+            return reject(Condition::WindowingError, written.span(), "the offset of a frame is NaN");
         }
         Ok(ScalarValue::Utf8(Some(text)))
     }

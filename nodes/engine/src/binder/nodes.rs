@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use arrow::datatypes::DataType;
 use datafusion::{
     common::{
         Column, DFSchema, NullHandling, Result, UnnestOptions,
@@ -20,6 +21,7 @@ use datafusion::{
 };
 
 use super::scope::NamedColumn;
+pub(super) use crate::trees::drop_repeated_keys;
 use crate::{
     functions::call::unsupported,
     sql::semantics::names::add_suffix,
@@ -136,24 +138,15 @@ pub(super) fn is_literal(expr: &Expr) -> bool {
     }
 }
 
-/// A key that has come before decides nothing, and DataFusion's aggregates panic on it.
-pub(super) fn drop_repeated_keys(keys: Vec<SortExpr>) -> Vec<SortExpr> {
-    let mut order: Vec<SortExpr> = Vec::with_capacity(keys.len());
-    for key in keys {
-        if order.iter().all(|earlier| earlier.expr != key.expr) {
-            order.push(key);
-        }
-    }
-    order
-}
-
 /// Within an array or a row, NULL is always the greatest value, but Arrow applies NULLS FIRST or LAST there too. A key
-/// that asks for the other order therefore becomes two, of which the first only places the NULL values.
+/// that asks for the other order therefore becomes two, of which the first only places the NULL values. So does
+/// every row, since DataFusion refuses one as the first key of a window.
 pub(super) fn split_nested_keys(keys: Vec<SortExpr>, schema: &DFSchema) -> Vec<SortExpr> {
     let mut order = Vec::with_capacity(keys.len());
     for mut key in keys {
         let has_least_null = key.nulls_first == key.asc;
-        if has_least_null && key.expr.get_type(schema).is_ok_and(|found| found.is_nested()) {
+        let key_type = key.expr.get_type(schema).unwrap_or(DataType::Null);
+        if has_least_null && key_type.is_nested() || matches!(key_type, DataType::Struct(_)) {
             order.push(key.expr.clone().is_null().sort(!key.nulls_first, false));
             key.nulls_first = !key.asc;
         }

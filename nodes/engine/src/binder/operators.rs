@@ -6,17 +6,18 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::{
     common::{Result, ScalarValue, plan_err},
     logical_expr::{
-        Expr, Operator, binary_expr,
-        expr::{Placeholder, SetQuantifier},
+        Expr, Operator, binary_expr, cast,
+        expr::{Placeholder, SetComparison, SetQuantifier},
         lit,
         planner::{PlannerResult, RawBinaryExpr},
     },
-    sql::sqlparser::ast::{self, BinaryOperator, UnaryOperator, Value},
+    sql::sqlparser::ast::{self, BinaryOperator, Spanned, UnaryOperator, Value},
 };
 use greylag_protocol::{decimal::UNCONSTRAINED, text::list::elements};
 
 use super::{
     literals::{adopt_type, find_element, find_text},
+    mistakes::{Condition, reject},
     state::Binder,
 };
 use crate::{error::external, functions::call::unsupported, sql::ast::strip_brackets};
@@ -80,6 +81,11 @@ impl Binder<'_> {
     }
 
     pub(super) fn bind_in_list(&mut self, value: &ast::Expr, list: &[ast::Expr], is_negated: bool) -> Result<Expr> {
+        if let [only] = list
+            && let ast::Expr::Subquery(query) = strip_brackets(only)
+        {
+            return self.bind_in_subquery(value, query, is_negated);
+        }
         if self.is_row(value)? {
             let found = self.bind_row_list(value, list)?;
             return Ok(if is_negated { !found } else { found });
@@ -114,9 +120,14 @@ impl Binder<'_> {
         let Some(comparison) = find_comparison(op) else { return unsupported(format_args!("`{op}` with ANY or ALL")) };
         let is_all = matches!(quantifier, SetQuantifier::All);
         let is_membership = comparison == if is_all { Operator::NotEq } else { Operator::Eq };
-        let value = self.bind_expr(value)?;
+        let mut value = self.bind_expr(value)?;
         let value_type = self.derive_type(&value)?;
         let mut list = match self.bind_expr(strip_brackets(candidates))? {
+            // In a second pair of brackets, a sub-query is an array only if its column is one.
+            Expr::ScalarSubquery(subquery) if !subquery.subquery.schema().field(0).data_type().is_list() => {
+                let expr = Box::new(value);
+                return Ok(Expr::SetComparison(SetComparison { expr, subquery, op: comparison, quantifier }));
+            }
             Expr::Placeholder(Placeholder { id, field: None }) => {
                 // The values of the list may have more digits than the column.
                 let element = if value_type.is_decimal() { UNCONSTRAINED } else { value_type.clone() };
@@ -136,6 +147,14 @@ impl Binder<'_> {
         while !value_type.is_nested() && find_element(&self.derive_type(&list)?).is_some_and(DataType::is_list) {
             list = self.call_function("flatten", vec![list])?;
         }
+        match self.derive_type(&list)? {
+            // A `real` is compared with any other number as a double.
+            DataType::List(item) if is_real_beside_other(&value_type, item.data_type()) => {
+                value = cast(value, DataType::Float64);
+            }
+            other if other.is_list() || other.is_string() || other.is_null() => {}
+            _ => return reject(Condition::WrongObjectType, candidates.span(), "ANY and ALL take an array or a query"),
+        }
         match list {
             Expr::ScalarFunction(array) if array.name() == "make_array" && array.args.is_empty() => Ok(lit(is_all)),
             // `ARRAY['a']` is a `text[]`, so its items must not take the type of a `citext` as those of `IN` do.
@@ -152,6 +171,10 @@ impl Binder<'_> {
             }
         }
     }
+}
+
+fn is_real_beside_other(one: &DataType, other: &DataType) -> bool {
+    one != other && one.is_numeric() && other.is_numeric() && [one, other].contains(&&DataType::Float32)
 }
 
 /// Whether an array is written as `ARRAY[..]`, with nothing but text literals.

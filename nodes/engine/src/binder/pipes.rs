@@ -79,7 +79,8 @@ impl Binder<'_> {
             }
         }
         for (name, columns) in tables {
-            input.namespace.relations.push(Relation::new(std::ptr::null(), &name, columns.into()));
+            let written = self.written_names.get(&name).unwrap_or(&name);
+            input.namespace.relations.push(Relation::new(std::ptr::null(), written, columns.into()));
             self.qualifiers.push(name);
         }
         input

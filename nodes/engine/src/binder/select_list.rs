@@ -24,8 +24,8 @@ use crate::{
     functions::call::unsupported,
     limits::{COLUMNS_MAX, spend_steps, too_much},
     sql::{
-        ast::{folded, name_parts},
-        semantics::names::column_name,
+        ast::{folded, name_parts, strip_brackets},
+        semantics::names::{column_name, strip_suffix},
     },
 };
 
@@ -61,11 +61,18 @@ impl Binder<'_> {
     }
 
     fn bind_item(&mut self, expr: &ast::Expr, alias: Option<&Ident>, outputs: &mut Vec<NamedColumn>) -> Result<()> {
+        if let (ast::Expr::QualifiedWildcard(table, _), None) = (strip_brackets(expr), alias) {
+            outputs.extend(self.expand_table_star(&list_name_parts(table)?)?);
+            return Ok(());
+        }
         let value = self.bind_root(expr)?;
         let name = match (alias, name_parts(expr)) {
             (Some(alias), _) => folded(alias),
             (None, Some(parts)) => self.spell_name(parts)?,
-            (None, None) => column_name(expr),
+            (None, None) => match &value {
+                Expr::ScalarSubquery(query) => strip_suffix(query.subquery.schema().field(0).name()).to_owned(),
+                _ => column_name(expr),
+            },
         };
         self.add_output(NamedColumn { name: name.into(), value }, outputs)
     }

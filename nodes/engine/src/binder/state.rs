@@ -1,7 +1,7 @@
 //! What the binder knows while it walks one statement. The other modules add their methods to [`Binder`].
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     mem,
     sync::Arc,
 };
@@ -40,6 +40,8 @@ pub(super) struct Cte {
     /// `None` where a recursive CTE must not be read, such as in its own first part.
     pub(super) result: Option<QueryResult>,
     pub(super) uses: usize,
+    /// Whether it reads columns of an outer query.
+    pub(super) is_correlated: bool,
 }
 
 pub(super) struct Binder<'a> {
@@ -61,8 +63,10 @@ pub(super) struct Binder<'a> {
     pub(super) has_placeholders: bool,
     /// Counts the names that have been resolved in an outer scope.
     pub(super) outer_references: usize,
-    /// Counts the recursive CTEs, whose work tables need different names.
-    pub(super) recursions: usize,
+    /// Numbers the work tables of recursive CTEs, by the digests of their queries. Equal sub-queries so get equal plans.
+    pub(super) recursions: HashMap<[u8; 32], usize>,
+    /// The name in the statement that each qualifier stands for.
+    pub(super) written_names: HashMap<String, String>,
     /// Counts the shared items of all select lists.
     pub(super) shared_count: usize,
     copied: usize,
@@ -81,7 +85,8 @@ impl<'a> Binder<'a> {
             operand_types: None,
             has_placeholders: false,
             outer_references: 0,
-            recursions: 0,
+            recursions: HashMap::new(),
+            written_names: HashMap::new(),
             shared_count: 0,
             copied: 0,
         }
@@ -158,6 +163,7 @@ impl<'a> Binder<'a> {
             qualifier = format!("{name}_{number}");
         }
         self.qualifiers.push(qualifier.clone());
+        self.written_names.insert(qualifier.clone(), name.to_owned());
         qualifier
     }
 

@@ -130,7 +130,12 @@ impl Binder<'_> {
 
     fn bind_value_and_column(&mut self, value: &ast::Expr, query: &Query) -> Result<(Box<Expr>, Subquery)> {
         let value = self.bind_expr(value)?;
-        let column = self.bind_one_column(query)?.into_plan()?;
+        let mut column = self.bind_one_column(query)?.into_plan()?;
+        // DataFusion does not find the column of VALUES without a projection.
+        if column.head_output_expr()?.is_none() {
+            let values = list_columns(&column);
+            column = project(column, values)?;
+        }
         let column_type = column.schema().field(0).data_type();
         if let Some(types) = &mut self.operand_types {
             types.push(column_type.clone());

@@ -41,7 +41,9 @@ impl Binder<'_> {
             }
             Err(error) => mesh_error(error),
         };
-        if error.is_diagnosed() || !matches!(error.code, ErrorCode::InvalidStatement | ErrorCode::Internal) {
+        if error.is_diagnosed()
+            || !matches!(error.code, ErrorCode::InvalidStatement | ErrorCode::Internal | ErrorCode::Execution)
+        {
             return Err(external(error));
         }
         let (condition, message) = describe_mismatch(written, operands);

@@ -123,6 +123,11 @@ impl Binder<'_> {
             window.exclusion = None;
         }
         let mut args = self.bind_arguments(call, Some(function.signature()))?;
+        match (function.name(), &args[..]) {
+            ("ntile", [Expr::Literal(ScalarValue::Null, _)]) => return Ok(lit(ScalarValue::Int64(None))),
+            ("ntile", [count]) if count.any_column_refs() => return unsupported("`ntile` with a column as its count"),
+            _ => {}
+        }
         let default = self.take_default(function.name(), &mut args)?;
         let mut bound = make_window_call(function.into(), args, &window);
         bound.params.null_treatment = call.null_treatment;

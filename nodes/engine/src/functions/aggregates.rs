@@ -9,7 +9,7 @@ use std::{
 };
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, UInt32Array, make_comparator},
+    array::{Array, ArrayRef, AsArray, BinaryArray, UInt32Array, make_comparator},
     compute::{SortOptions, take},
     datatypes::DataType,
 };
@@ -59,8 +59,9 @@ const NAMES: [(&str, bool); 19] = [
     ("json_group_object", false),
 ];
 
-/// Functions that select one value from the sorted list of a group.
-pub(super) static LISTS: [Scalar; 2] = [
+/// Functions that make one value of the sorted list of a group.
+pub(super) static LISTS: [Scalar; 3] = [
+    scalar!(Times(4), "join_pairs" => form(&[List], Gives::Computed(|types| element_type(&[element_type(types)?])), join_pairs)),
     scalar!(Growth::PICKED, "value_at_fraction" => form(&[List, Double], Gives::Computed(element_type), at_fraction),
         form(&[List, List], Gives::Computed(|types| Ok(DataType::new_list(element_type(types)?, true))), at_fractions)),
     scalar!(Times(2), "value_most_frequent" => form(&[List], Gives::Computed(element_type), most_frequent)),
@@ -211,6 +212,24 @@ fn chosen(args: &Arguments, place: impl Fn(usize, usize, &ArrayRef) -> Option<Re
         Ok(place.and_then(|place| u32::try_from(from + place).ok()))
     });
     Ok(take(values, &places.collect::<Result<UInt32Array>>()?, None)?)
+}
+
+/// Joins pairs of a value and the delimiter that stands before it. A pair whose value is NULL is left out.
+fn join_pairs(args: &Arguments) -> Result<ArrayRef> {
+    let join = |pairs: ArrayRef| -> Result<Option<Vec<u8>>> {
+        let mut joined: Option<Vec<u8>> = None;
+        for pair in pairs.as_list_opt::<i32>().into_iter().flat_map(|pairs| pairs.iter()).flatten() {
+            let pair = arrow::compute::cast(&pair, &DataType::Binary)?;
+            let mut pieces = pair.as_binary::<i32>().iter();
+            let Some(value) = pieces.next().flatten() else { continue };
+            if let Some(before) = &mut joined {
+                before.extend(pieces.next().flatten().unwrap_or_default());
+            }
+            joined.get_or_insert_default().extend(value);
+        }
+        Ok(joined)
+    };
+    args.each::<Vec<u8>, BinaryArray>(|row| join(args.list(0, row)?).transpose())
 }
 
 fn at_fraction(args: &Arguments) -> Result<ArrayRef> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, DynComparator, Int32Array, Int64Array, make_comparator},
+    array::{Array, ArrayRef, AsArray, DynComparator, Int32Array, Int64Array, ListArray, StringArray, make_comparator},
     compute::{SortOptions, cast, interleave},
     datatypes::{DataType, UInt32Type},
 };
@@ -60,7 +60,12 @@ pub(super) static FUNCTIONS: [Scalar; 10] = [
         form(&[Any, Elements], Gives::Computed(list_first_type), fill_lists)),
 ];
 
-pub(super) static INTERNAL: [Scalar; 6] = [
+pub(super) static INTERNAL: [Scalar; 7] = [
+    // A cast to `varchar(n)[]`.
+    scalar!(Times(2), "cut_elements" => form(&[Any, Integer], SAME, |args| {
+        let length = args.integer(1, 0).and_then(|length| usize::try_from(length).ok());
+        cut_elements(args.column(0)?, length.unwrap_or(usize::MAX))
+    })),
     scalar!(Growth::Fixed, "raise_subscript" => form(&[Integer, Integer], Gives::Always(DataType::Int64), |args| {
         args.integers(|row| Some(Ok(args.integer(0, row)?.max(args.integer(1, row)?))))
     })),
@@ -124,6 +129,17 @@ fn pick_elements(
 
 fn list_counts(args: &Arguments, list: impl Fn(usize) -> Option<Result<Vec<i32>>>) -> Result<ArrayRef> {
     args.lists(list, |counts| Ok(Arc::new(Int32Array::from(counts))))
+}
+
+/// Cuts the texts within lists of any depth to so many characters.
+fn cut_elements(values: &ArrayRef, length: usize) -> Result<ArrayRef> {
+    if let Some(lists) = values.as_list_opt::<i32>() {
+        let (item, offsets, elements, nulls) = lists.clone().into_parts();
+        return Ok(Arc::new(ListArray::try_new(item, offsets, cut_elements(&elements, length)?, nulls)?));
+    }
+    let texts = cast(values, &DataType::Utf8)?;
+    let cut = texts.as_string::<i32>().iter().map(|text| Some(text?.chars().take(length).collect::<String>()));
+    Ok(cast(&cut.collect::<StringArray>(), values.data_type())?)
 }
 
 fn remove_elements(args: &Arguments) -> Result<ArrayRef> {

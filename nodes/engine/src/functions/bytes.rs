@@ -4,6 +4,10 @@ use arrow::{
     array::{ArrayRef, BinaryArray},
     datatypes::DataType,
 };
+use base64::{
+    Engine, alphabet,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
+};
 use datafusion::common::Result;
 
 use super::{
@@ -54,6 +58,23 @@ pub(super) static FUNCTIONS: [Scalar; 8] = [
         Some(check_encoding(args.text(1, row)?).map(|()| text))
     }))),
 ];
+
+pub(super) static INTERNAL: [Scalar; 1] = [
+    // `LIKE` matches byte strings as texts with one character for each byte.
+    scalar!(Times(2), "bytes_as_letters" => form(&[Bytes], Gives::Always(DataType::Utf8), |args| {
+        args.texts(|row| Some(Ok(args.bytes(0, row)?.iter().copied().map(char::from).collect())))
+    })),
+];
+
+/// DataFusion's function refuses the line breaks that PostgreSQL and MIME write.
+pub(super) static DECODE_BASE64: Scalar = scalar!(Times(2), "decode" => form(&[Text, Text], BYTES, |args| {
+    let padding = GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    let decoder = GeneralPurpose::new(&alphabet::STANDARD, padding.with_decode_allow_trailing_bits(true));
+    args.each::<Vec<u8>, BinaryArray>(|row| {
+        let text = args.text(0, row)?.replace([' ', '\t', '\r', '\n'], "");
+        Some(decoder.decode(text).or_else(|_| failed("a text is not a byte string in the format `base64`")))
+    })
+}));
 
 /// A negative `integer` has eight digits, not sixteen.
 pub(super) static TO_HEX: Scalar = scalar!(Constants, "to_hex" => form(&[Integer], Gives::Always(DataType::Utf8), |args| {

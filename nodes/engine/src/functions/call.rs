@@ -189,7 +189,7 @@ impl Form {
                 Some(known)
                     if known != *element && known.is_numeric() && (known.is_floating() || element.is_floating()) =>
                 {
-                    DataType::Float64
+                    if [&known, element].contains(&&DataType::Float64) { DataType::Float64 } else { DataType::Float32 }
                 }
                 Some(known) if !known.is_null() && !known.is_string() => comparison_coercion(&known, element)?,
                 _ => element.clone(),

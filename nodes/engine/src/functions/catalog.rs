@@ -11,7 +11,7 @@ use arrow::{
 use datafusion::common::Result;
 use greylag_protocol::{
     ErrorCode, MeshError,
-    postgres::{ColumnType, element_of, precision_and_scale, type_with},
+    postgres::{ColumnType, TYPES, element_of, precision_and_scale, type_with},
 };
 
 use super::{
@@ -53,7 +53,10 @@ pub(super) static FUNCTIONS: [Scalar; 4] = [
     })),
 ];
 
-pub(super) static INTERNAL: [Scalar; 4] = [
+pub(super) static INTERNAL: [Scalar; 5] = [
+    scalar!(Arguments(8), "fold_type_name" => form(&[Text], Gives::Always(DataType::Utf8), |args| {
+        args.texts(|row| Some(Ok(fold_type_name(args.text(0, row)?))))
+    })),
     scalar!(Arguments(4), "name_role" => form(&[Integer, Texts], Gives::Always(DataType::Utf8), |args| {
         args.texts(|row| Some(Ok(name_role(args.integer(0, row)?, &args.list_texts(1, row)?))))
     })),
@@ -68,6 +71,23 @@ pub(super) static INTERNAL: [Scalar; 4] = [
         args.booleans(|row| Some(asks_to_read(args.text(0, row)?, args.text(1, row)?)))
     })),
 ];
+
+/// The name in `pg_type` of a type as a statement writes it: `_int4` for `INT[]`, `varchar` for `varchar(3)`.
+fn fold_type_name(written: &str) -> String {
+    let folded = fold_relation_name(written);
+    let (element, prefix) = folded.split_once('[').map_or((folded.as_str(), ""), |(element, _)| (element, "_"));
+    let outside_brackets = element.trim_start_matches("pg_catalog.").split(['(', ')']).step_by(2);
+    let name = outside_brackets.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
+    let own = match name.as_str() {
+        quoted if written.contains('"') => quoted,
+        "char" => "bpchar",
+        "dec" | "decimal" => "numeric",
+        "float" if !element.contains('(') => "float8",
+        "int" => "int4",
+        other => TYPES.iter().find(|known| known.sql_name == other).map_or(other, |known| known.name),
+    };
+    format!("{prefix}{own}")
+}
 
 /// Finds a role's name among texts such as `10 greylag`, each with an oid and a name.
 fn name_role(oid: i64, roles: &[Option<&str>]) -> String {
@@ -170,8 +190,12 @@ fn written(oid: i64, modifier: i64) -> String {
     let (of, brackets) = match (type_with(oid), element_of(oid)) {
         (Some(of), _) => (of, ""),
         (None, Some(element)) => (element, "[]"),
+        (None, None) if oid == 0 => return "-".to_owned(),
         (None, None) => return "???".to_owned(),
     };
+    if of.name.starts_with("time") && modifier >= 0 {
+        return of.sql_name.replacen(' ', &format!("({modifier}) "), 1) + brackets;
+    }
     let kind = ColumnType { of, is_array: false, modifier: i32::try_from(modifier).unwrap_or(-1) };
     let limits = match precision_and_scale(kind.modifier).filter(|_| of.name == "numeric") {
         Some((precision, scale)) => format!("({precision},{scale})"),

@@ -1,4 +1,4 @@
-//! The functions behind `ANY` and `ALL` of an array, and behind a `LIMIT` that is computed for each row.
+//! The functions behind comparisons of arrays, `ANY` and `ALL`, and a `LIMIT` that is computed for each row.
 
 use std::cmp::Ordering;
 
@@ -9,7 +9,7 @@ use arrow::{
 };
 use datafusion::{
     common::{Result, ScalarValue, internal_err},
-    logical_expr::{Expr, lit, simplify::SimplifyContext},
+    logical_expr::{Expr, Operator, lit, simplify::SimplifyContext},
 };
 
 use super::{
@@ -25,8 +25,17 @@ use crate::limits::stop::check;
 
 /// Most elements of a constant array that become a list of `IN`.
 const LISTED_MAX: usize = 100_000;
+const NULL_IS_GREATEST: SortOptions = SortOptions { descending: false, nulls_first: false };
 
-pub(super) static INTERNAL: [Scalar; 2] = [
+pub(super) static INTERNAL: [Scalar; 3] = [
+    // The arguments are two arrays or rows, and the operator.
+    scalar!(Constants, "compare_nested" => form(&[Element, Element, Text], Gives::Always(DataType::Boolean), |args| {
+        let compare = make_comparator(args.column(0)?, args.column(1)?, NULL_IS_GREATEST)?;
+        args.booleans(|row| {
+            let order = compare(args.place(0, row)?.1, args.place(1, row)?.1);
+            Some(read_comparison(args.text(2, row)?).map(|holds| holds(order)))
+        })
+    })),
     // The arguments are the array, the value, the operator, and whether it has to hold for all elements.
     Scalar {
         names: &["compare_elements"],
@@ -43,21 +52,21 @@ pub(super) static INTERNAL: [Scalar; 2] = [
     })),
 ];
 
+/// Compares two arrays or rows. DataFusion's operators take NULL within them for the least value, but it is the greatest.
+pub(crate) fn compare_nested(left: Expr, op: Operator, right: Expr) -> Expr {
+    let [compare, ..] = &INTERNAL;
+    compare.function().call(vec![left, right, lit(op.to_string())])
+}
+
 /// One element can decide the result. Otherwise it is unknown if any comparison is.
 fn compare_elements(args: &Arguments) -> Result<ArrayRef> {
     let Some(lists) = args.column(0)?.as_list_opt::<i32>() else { return internal_err!("ANY and ALL take a list") };
     let elements = lists.values();
-    let compare =
-        make_comparator(&merge_zeros(args.column(1)?)?, &merge_zeros(elements)?, SortOptions::new(false, false))?;
+    let compare = make_comparator(&merge_zeros(args.column(1)?)?, &merge_zeros(elements)?, NULL_IS_GREATEST)?;
     args.booleans(|row| {
-        let holds = match args.text(2, row)? {
-            "=" => Ordering::is_eq,
-            "<>" => Ordering::is_ne,
-            "<" => Ordering::is_lt,
-            "<=" => Ordering::is_le,
-            ">" => Ordering::is_gt,
-            ">=" => Ordering::is_ge,
-            _ => return Some(failed("ANY and ALL take a comparison")),
+        let holds = match read_comparison(args.text(2, row)?) {
+            Ok(holds) => holds,
+            Err(error) => return Some(Err(error)),
         };
         let is_all = args.boolean(3, row)?;
         let (_, list) = args.place(0, row)?;
@@ -71,6 +80,18 @@ fn compare_elements(args: &Arguments) -> Result<ArrayRef> {
             }
         }
         check().map(|()| is_known.then_some(is_all)).transpose()
+    })
+}
+
+fn read_comparison(operator: &str) -> Result<fn(Ordering) -> bool> {
+    Ok(match operator {
+        "=" => Ordering::is_eq,
+        "<>" | "!=" => Ordering::is_ne,
+        "<" => Ordering::is_lt,
+        "<=" => Ordering::is_le,
+        ">" => Ordering::is_gt,
+        ">=" => Ordering::is_ge,
+        _ => return failed("the operator is no comparison"),
     })
 }
 

@@ -8,7 +8,7 @@
 //! | `records` | the text of a row |
 //! | `dates`, `timestamps`, `fields`, `zones`, `series`, `time_casts`, `formatting` | those of dates and times |
 //! | `catalog`, `encodings`, `connection` | those about PostgreSQL's catalog and the client's connection |
-//! | `aggregates`, `collecting`, `percentiles`, `sum_avg` | aggregates; `quotients` rounds averages and divisions |
+//! | `aggregates`, `collecting`, `percentiles`, `sum_avg`, `variances` | aggregates; `quotients` rounds averages and divisions |
 //! | `overloads` | more forms of DataFusion's functions, for statements |
 //! | `overrides`, `parts` | DataFusion's functions with a replaced implementation, also for edges |
 //! | `clauses`, `identity`, `key_set`, `unary` | functions that only plans call, like each module's `INTERNAL` ones |
@@ -27,12 +27,13 @@ mod arrays;
 mod bytes;
 pub(crate) mod call;
 mod catalog;
-mod clauses;
+pub(crate) mod clauses;
 mod collecting;
 pub(crate) mod connection;
 mod containment;
 mod dates;
 mod encodings;
+pub(crate) mod escapes;
 pub(crate) mod fields;
 mod formatting;
 pub(crate) mod growth;
@@ -65,6 +66,7 @@ pub(crate) mod time_casts;
 mod timestamps;
 pub(crate) mod unary;
 mod units;
+mod variances;
 pub(crate) mod zones;
 
 use std::{
@@ -140,7 +142,8 @@ fn scalars() -> impl Iterator<Item = &'static Scalar> {
 
 /// Those that other SQL is rewritten to.
 pub(crate) fn list_internal() -> impl Iterator<Item = &'static Scalar> {
-    let tables: [&[Scalar]; 16] = [
+    let tables: [&[Scalar]; 17] = [
+        &bytes::INTERNAL,
         &catalog::INTERNAL,
         &clauses::INTERNAL,
         &numeric::INTERNAL,
@@ -222,7 +225,9 @@ fn add_scalars(functions: &mut Vec<Arc<ScalarUDF>>) {
 }
 
 fn add_aggregates(functions: &mut Vec<Arc<AggregateUDF>>) {
-    for ours in [collecting::array_agg_udaf(), collecting::string_agg_udaf()] {
+    for ours in
+        [collecting::array_agg_udaf(), collecting::string_agg_udaf()].into_iter().chain(variances::list_functions())
+    {
         functions.retain(|theirs| theirs.name() != ours.name());
         functions.push(ours);
     }

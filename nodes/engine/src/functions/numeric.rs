@@ -45,12 +45,13 @@ macro_rules! in_degrees {
 
 pub(super) static SQRT: Scalar = of_one!("sqrt", f64::sqrt);
 pub(super) static EXP: Scalar = of_one!("exp", f64::exp);
-pub(super) static LN: Scalar = of_one!("ln", |value| positive(value).ln());
-pub(super) static LOG10: Scalar = of_one!("log10", |value| positive(value).log10());
+pub(super) static LN: Scalar =
+    scalar!(Fixed, "ln" => form(&[Decimal], NUMERIC, |args| round_results(args, |row| take_logarithm(args, 0, row))));
+pub(super) static LOG10: Scalar = scalar!(Fixed, "log10" => form(&[Decimal], NUMERIC, take_common_logarithms));
 pub(super) static LOG: Scalar = scalar!(Fixed, "log" =>
-form(&[Decimal], NUMERIC, |args| round_results(args, |row| Some(positive(read_double(args, 0, row)?).log10()))),
+form(&[Decimal], NUMERIC, take_common_logarithms),
 form(&[Decimal, Decimal], NUMERIC, |args| round_results(args, |row| {
-    Some(positive(read_double(args, 1, row)?).ln() / positive(read_double(args, 0, row)?).ln())
+    Some(take_logarithm(args, 1, row)? / take_logarithm(args, 0, row)?)
 })));
 pub(super) static POWER: Scalar = scalar!(Fixed, "power" => form(&[Decimal, Decimal], NUMERIC, raise_to_powers));
 pub(super) static FACTORIAL: Scalar = scalar!(Fixed, "factorial" =>
@@ -93,8 +94,19 @@ pub(super) static INTERNAL: [Scalar; 1] = [
     scalar!(Fixed, "round_to_numeric" => form(&[Double], NUMERIC, |args| round_results(args, |row| args.double(0, row)))),
 ];
 
-fn positive(value: f64) -> f64 {
-    if value > 0.0 { value } else { f64::NAN }
+/// The natural logarithm. Near 1 it depends on digits that a double of the value lacks, so 1 is subtracted first.
+fn take_logarithm(args: &Arguments, arg: usize, row: usize) -> Option<f64> {
+    let value = read_double(args, arg, row)?;
+    let (digits, scale) = args.decimal(arg, row)?;
+    Some(match 10_i128.checked_pow(scale.unsigned_abs().into()) {
+        Some(one) if (0.5..2.0).contains(&value) => ((digits - one) as f64 / one as f64).ln_1p(),
+        _ if value > 0.0 => value.ln(),
+        _ => f64::NAN,
+    })
+}
+
+fn take_common_logarithms(args: &Arguments) -> Result<ArrayRef> {
+    round_results(args, |row| Some(take_logarithm(args, 0, row)? / std::f64::consts::LN_10))
 }
 
 /// Exactly 0 at multiples of 180.

@@ -24,7 +24,7 @@ use super::{bytes, call::Scalar, fields, numeric, regex, template::is_strftime, 
 /// Whether a call is meant for our form, given that it accepts its types. Also gets the arguments that are literals.
 type Applies = fn(&[DataType], &[Option<&ScalarValue>]) -> bool;
 
-static OVERLOADS: [(&Scalar, Applies); 27] = [
+static OVERLOADS: [(&Scalar, Applies); 28] = [
     (&fields::DATE_PART, |_, _| true),
     (&timestamps::DATE_TRUNC, |_, _| true),
     (&timestamps::DATE_BIN, |_, _| true),
@@ -49,8 +49,9 @@ static OVERLOADS: [(&Scalar, Applies); 27] = [
     (&bytes::SUBSTR, has_bytes),
     (&bytes::OVERLAY, has_bytes),
     (&bytes::BTRIM, has_bytes),
-    (&bytes::ENCODE, is_escape_format),
-    (&bytes::DECODE, is_escape_format),
+    (&bytes::ENCODE, |_, literals| has_format(literals, "escape")),
+    (&bytes::DECODE, |_, literals| has_format(literals, "escape")),
+    (&bytes::DECODE_BASE64, |types, literals| types[0].is_string() && has_format(literals, "base64")),
     (&bytes::LTRIM, has_bytes),
     (&bytes::RTRIM, has_bytes),
     (&regex::SUBSTRING, |types, _| types[1].is_string()),
@@ -75,8 +76,8 @@ fn is_numeric(types: &[DataType], _: &[Option<&ScalarValue>]) -> bool {
     types.iter().any(DataType::is_decimal) && types.iter().all(|number| number.is_decimal() || number.is_integer())
 }
 
-fn is_escape_format(_: &[DataType], literals: &[Option<&ScalarValue>]) -> bool {
-    literals[1].and_then(|format| format.try_as_str().flatten()).is_some_and(|name| name.eq_ignore_ascii_case("escape"))
+fn has_format(literals: &[Option<&ScalarValue>], wanted: &str) -> bool {
+    literals[1].and_then(|format| format.try_as_str().flatten()).is_some_and(|name| name.eq_ignore_ascii_case(wanted))
 }
 
 fn has_bytes(types: &[DataType], _: &[Option<&ScalarValue>]) -> bool {

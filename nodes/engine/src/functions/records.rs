@@ -15,7 +15,7 @@ use crate::error::external;
 /// Most rows and arrays within each other. Each level doubles the quotes of those within it.
 const LEVELS_MAX: usize = 4;
 /// Characters that need quotes in a member.
-const QUOTED: [char; 5] = ['"', '\\', '(', ')', ','];
+const QUOTED: [char; 6] = ['"', '\\', '(', ')', ',', '\u{b}'];
 
 /// Whether the values of this type are rows, or arrays of rows.
 pub(crate) fn has_records(data_type: &DataType) -> bool {

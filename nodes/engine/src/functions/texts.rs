@@ -16,6 +16,7 @@ use super::{
         Kind::{Any, Text},
         Scalar, failed, form, repeating, scalar, unsupported,
     },
+    escapes::read_escapes,
     growth::{
         Growth::{Arguments as Times, Constants, Worst},
         Row,
@@ -44,7 +45,11 @@ const RESERVED: &str = " \
     unique user using values varchar variadic verbose when where window with xmlattributes xmlconcat xmlelement \
     xmlexists xmlforest xmlnamespaces xmlparse xmlpi xmlroot xmlserialize xmltable ";
 
-pub(super) static FUNCTIONS: [Scalar; 5] = [
+pub(super) static FUNCTIONS: [Scalar; 6] = [
+    scalar!(Times(3), "unistr" => form(&[Text], TEXT, |args| args.texts(|row| {
+        let text = read_escapes(args.text(0, row)?, '\\');
+        Some(text.map_or_else(|| failed("a text has an invalid Unicode escape: write `\\XXXX` or `\\+XXXXXX`"), Ok))
+    }))),
     scalar!(Times(8), "quote_literal" => form(&[Any], TEXT, |args| {
         args.texts(|row| args.place(0, row).map(|(array, row)| written(array, row).map(|text| literal(&text))))
     })),

@@ -346,6 +346,10 @@ impl Whole<'_> {
                 _ => None,
             };
             let Some(scalar) = self.scalar(&mut relation, &key)?.filter(is_key) else { return Ok(None) };
+            // The edge would give such a key the name of the sub-query's column, which another key may have.
+            if matches!(scalar, Scalar::Select(_)) {
+                return Ok(None);
+            }
             group.push(scalar.clone());
             columns.push(computed(columns.len(), &fields[columns.len()], scalar, distinct));
         }

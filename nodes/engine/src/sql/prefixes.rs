@@ -2,6 +2,7 @@
 
 use datafusion::sql::sqlparser::{
     ast::{Expr, Ident, helpers::attached_token::AttachedToken},
+    dialect::PostgreSqlDialect,
     keywords::Keyword,
     parser::{Parser, ParserError},
     tokenizer::{Token, Word},
@@ -57,6 +58,12 @@ pub(super) fn parse_prefix(parser: &mut Parser<'_>) -> Option<Result<Expr, Parse
         [Token::Word(word), next, _] if word.keyword == Keyword::INTERVAL && ends_name(next) => {
             Some(parser.parse_identifier().map(Expr::Identifier))
         }
+        // Without a unit after the number, `interval - 1` is a difference.
+        [Token::Word(word), Token::Plus | Token::Minus, _]
+            if word.keyword == Keyword::INTERVAL && !is_unit(&parser.peek_nth_token_ref(3).token) =>
+        {
+            Some(parser.parse_identifier().map(Expr::Identifier))
+        }
         // The parser would drop the qualifier of `interval day '1'`.
         [Token::Word(word), Token::Word(field), _]
             if word.keyword == Keyword::INTERVAL && FIELDS.contains(&field.keyword) =>
@@ -83,12 +90,18 @@ fn ends_name(token: &Token) -> bool {
     use Token::{Comma, Div, DoubleColon, EOF, Eq, Gt, GtEq, Lt, LtEq, Mul, Neq, RParen, SemiColon, StringConcat};
     match token {
         Token::Word(word) => {
-            use Keyword::{AS, ASC, BETWEEN, DESC, FROM, IN, IS, LIMIT};
-            matches!(word.keyword, AS | ASC | BETWEEN | DESC | FROM | IN | IS | LIMIT)
+            use Keyword::{AND, AS, ASC, BETWEEN, DESC, ELSE, END, FROM, GROUP, IN, IS, LIMIT, OR, ORDER, THEN, WHEN};
+            [AND, AS, ASC, BETWEEN, DESC, ELSE, END, FROM, GROUP, IN, IS, LIMIT, OR, ORDER, THEN, WHEN]
+                .contains(&word.keyword)
         }
         Comma | RParen | SemiColon | EOF | DoubleColon => true,
         other => matches!(other, Eq | Neq | Lt | LtEq | Gt | GtEq | Mul | Div | StringConcat),
     }
+}
+
+fn is_unit(token: &Token) -> bool {
+    matches!(token, Token::Word(word) if word.quote_style.is_none())
+        && Parser::new(&PostgreSqlDialect {}).with_tokens(vec![token.clone()]).next_token_is_temporal_unit()
 }
 
 fn parse_typed_literal(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {

@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Expr, Query, Select, Statement, TableFactor, Value, VisitorMut};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, Query, Select, Statement, TableFactor, Value, VisitorMut};
 use greylag_protocol::{MeshError, Result};
 
 use super::{
     ast::Copies,
-    semantics::{calls, casts, integers, patterns, precedence, set_functions, times, type_names},
+    semantics::{array_casts, calls, casts, integers, patterns, precedence, set_functions, times, type_names},
 };
 use crate::trees::{into_flow, visit_mut};
 
@@ -46,6 +46,7 @@ impl VisitorMut for Correcting {
         if let Expr::Cast { data_type, .. } = expr {
             type_names::name_array_type(data_type);
         }
+        into_flow(array_casts::cast_elements(expr))?;
         times::rewrite_time_with_offset(expr);
         integers::narrow_operands(expr);
         ControlFlow::Continue(())
@@ -59,6 +60,10 @@ impl VisitorMut for Correcting {
             Expr::Like { .. } | Expr::ILike { .. } => patterns::like(expr),
             Expr::SimilarTo { .. } => patterns::similar_to(expr),
             Expr::Substring { .. } => patterns::similar_substring(expr),
+            Expr::Cast { data_type: DataType::Array(_), .. } => {
+                array_casts::cut_elements(expr);
+                Ok(())
+            }
             Expr::Cast { .. } | Expr::TypedString(_) => times::rewrite_cast(expr).and_then(|()| casts::correct(expr)),
             Expr::Value(value) => {
                 // Bit strings are read as text, as bit columns are.

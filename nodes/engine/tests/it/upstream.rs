@@ -37,8 +37,10 @@ use crate::{data::Table, world::World};
 const OTHERS: [&str; 3] =
     ["optimizer/workarounds/filters", "optimizer/workarounds/nested_casts", "optimizer/workarounds/nested_loops"];
 /// No statement is known that shows their faults in DataFusion alone. `corrections.rs` has the one that showed the first
-/// here, and `tests/dialects/usage.py` a chain of aliases for the second.
-const UNPROVEN: [&str; 2] = ["optimizer/workarounds/sorts", "optimizer/workarounds/outer_joins"];
+/// here, and `tests/dialects/usage.py` a chain of aliases for the second. The third has a statement in
+/// `tests/sql/grammar/found.sql`.
+const UNPROVEN: [&str; 3] =
+    ["optimizer/workarounds/sorts", "optimizer/workarounds/outer_joins", "optimizer/workarounds/key_filters"];
 
 fn read_cases() -> Vec<[String; 3]> {
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/upstream.txt")).unwrap();

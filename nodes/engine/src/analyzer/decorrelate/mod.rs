@@ -213,28 +213,36 @@ impl Unnesting {
     fn outer_condition(&mut self, join: Join) -> Result<LogicalPlan> {
         let columns = join.schema.columns();
         let mut sides = [LogicalPlan::clone(&join.left), LogicalPlan::clone(&join.right)];
-        let conditions = join.filter.map(split_conjunction_owned).unwrap_or_default().into_iter().map(|condition| {
-            if !has_subquery(&condition) {
-                return Ok(condition);
-            }
-            let at = match [uses(&condition, &sides[0])?, uses(&condition, &sides[1])?] {
-                [true, true] => {
-                    let what = "a sub-query in the condition of an outer join, beside columns of both sides,";
-                    return Err(external(unsupported(what)));
-                }
-                [_, right] => usize::from(right),
-            };
-            let (mut side, name) = (std::mem::take(&mut sides[at]), self.name("holds"));
-            let mut own: Vec<Expr> = side.schema().columns().into_iter().map(Expr::Column).collect();
-            own.push(self.replaced(condition, &mut side, Place::Plain, false)?.alias(&name));
-            sides[at] = LogicalPlanBuilder::from(side).project(own)?.build()?;
-            Ok(Expr::Column(Column::from_name(name)))
-        });
+        let conditions = join.filter.map(split_conjunction_owned).unwrap_or_default();
+        let conditions = conditions.into_iter().map(|condition| self.compute_on_sides(condition, &mut sides));
         let filter = conjunction(conditions.collect::<Result<Vec<Expr>>>()?);
         let [left, right] = sides.map(Arc::new);
         let (kind, constraint, nulls) = (join.join_type, join.join_constraint, join.null_equality);
         let joined = Join::try_new(left, right, join.on, filter, kind, constraint, nulls, join.null_aware)?;
         with_columns(LogicalPlan::Join(joined), columns)
+    }
+
+    /// Replaces the largest parts of a condition that have a sub-query and use only one side with columns of that side.
+    fn compute_on_sides(&mut self, part: Expr, sides: &mut [LogicalPlan; 2]) -> Result<Expr> {
+        if !has_subquery(&part) {
+            return Ok(part);
+        }
+        let side = match [uses(&part, &sides[0])?, uses(&part, &sides[1])?] {
+            [true, true] if find_subquery(&part).is_some() => {
+                let what = "a sub-query in the condition of an outer join, with columns of both sides,";
+                return Err(external(unsupported(what)));
+            }
+            [true, true] => {
+                let computed = part.map_children(|operand| self.compute_on_sides(operand, sides).map(Transformed::yes));
+                return Ok(computed?.data);
+            }
+            [_, uses_right] => &mut sides[usize::from(uses_right)],
+        };
+        let name = self.name("holds");
+        let mut columns: Vec<Expr> = side.schema().columns().into_iter().map(Expr::Column).collect();
+        columns.push(self.replaced(part, side, Place::Plain, false)?.alias(&name));
+        *side = LogicalPlanBuilder::from(std::mem::take(side)).project(columns)?.build()?;
+        Ok(Expr::Column(Column::from_name(name)))
     }
 }
 

@@ -19,7 +19,7 @@ use datafusion::{
         Aggregate, Distinct, Expr, FetchType, Filter, Join, JoinConstraint, JoinType, Limit, LogicalPlan,
         LogicalPlanBuilder, Operator, Projection, SkipType, SortExpr, Union, Unnest, Window, binary_expr,
         expr::WindowFunction,
-        expr_rewriter::{NamePreserver, strip_outer_reference},
+        expr_rewriter::NamePreserver,
         lit,
         utils::{conjunction, merge_schema, split_conjunction_owned},
         when,
@@ -29,7 +29,7 @@ use datafusion::{
 use super::{
     Unnesting,
     checks::{has_equations_only, reads_alike_twice},
-    references::{Reference, depends_on, equation, keeps_left, outer_columns, with_subplan},
+    references::{Reference, depends_on, equation, keeps_left, outer_columns, read_outer_columns, with_subplan},
 };
 use crate::{
     error::{external, unsupported},
@@ -243,7 +243,7 @@ impl Carry<'_> {
                 Some((outer, inner)) => {
                     let name = self.unnesting.name("key");
                     columns.push(inner.clone().alias(&name));
-                    self.links.push((strip_outer_reference(outer.clone()), name));
+                    self.links.push((read_outer_columns(outer.clone(), self.outer)?, name));
                 }
                 None => rest.push(condition),
             }
@@ -287,13 +287,14 @@ impl Carry<'_> {
         let (mut groups, totals) = (inner(aggregate.group_expr)?, inner(aggregate.aggr_expr)?);
         groups.extend(self.keys(input.schema()));
         let grouped = Aggregate::try_new(Arc::new(input), groups, totals.clone())?;
-        if is_total { self.with_empty(grouped, totals) } else { Ok(LogicalPlan::Aggregate(grouped)) }
+        let grouped = self.unnesting.node(LogicalPlan::Aggregate(grouped))?;
+        if is_total { self.with_empty(grouped, totals) } else { Ok(grouped) }
     }
 
     /// An aggregate without GROUP BY returns a row also for no input: `count(*)` is 0 for outer rows without a match.
-    fn with_empty(&mut self, grouped: Aggregate, totals: Vec<Expr>) -> Result<LogicalPlan> {
-        let Source::Domain(domain) = &self.source else { return Ok(LogicalPlan::Aggregate(grouped)) };
-        let (domain, schema) = (domain.clone(), Arc::clone(&grouped.schema));
+    fn with_empty(&mut self, grouped: LogicalPlan, totals: Vec<Expr>) -> Result<LogicalPlan> {
+        let Source::Domain(domain) = &self.source else { return Ok(grouped) };
+        let (domain, schema) = (domain.clone(), Arc::clone(grouped.schema()));
         let there = self.unnesting.name("there");
         // The keys are renamed, since the domain has columns of the same names.
         let renamed: Vec<(String, String)> =
@@ -303,7 +304,7 @@ impl Carry<'_> {
         let results = &schema.columns()[renamed.len()..];
         columns.extend(results.iter().cloned().map(Expr::Column));
         columns.push(lit(true).alias(&there));
-        let right = LogicalPlanBuilder::from(LogicalPlan::Aggregate(grouped)).project(columns)?.build()?;
+        let right = LogicalPlanBuilder::from(grouped).project(columns)?.build()?;
         let column = |name: &String| Expr::Column(Column::from_name(name));
         let on = renamed.iter().map(|(name, new)| (column(name), column(new))).collect();
         let joined = Join::try_new(
@@ -429,7 +430,12 @@ impl Carry<'_> {
             }
         }
         let both = left.schema().join(right.schema())?;
-        let on = on.into_iter().map(|(l, r)| Ok((self.inner(l, &both)?, self.inner(r, &both)?)));
+        // The left side has the outer values, so a key of the right side that uses one is no key any more.
+        let (mixed, on): (Vec<_>, Vec<_>) = on.into_iter().partition(|(_, key)| key.contains_outer());
+        let equals =
+            if null_equality == NullEquality::NullEqualsNull { Operator::IsNotDistinctFrom } else { Operator::Eq };
+        let filter = conjunction(mixed.into_iter().map(|(own, other)| binary_expr(own, equals, other)).chain(filter));
+        let on = on.into_iter().map(|(own, other)| Ok((self.inner(own, &both)?, other)));
         let on = on.collect::<Result<Vec<_>>>()?;
         let filter = filter.map(|filter| self.inner(filter, &both)).transpose()?;
         let is_same = |(own, other): &(String, Expr)| {

@@ -16,6 +16,8 @@ use datafusion::{
     },
 };
 
+use crate::trees::rewriter;
+
 /// An outer column with its type.
 pub(super) type Reference = (FieldRef, Column);
 
@@ -120,6 +122,15 @@ pub(super) fn outer_columns(expr: &Expr) -> Vec<Reference> {
     });
     debug_assert!(walked.is_ok());
     found
+}
+
+/// Rewrites an expression for the query that has the columns `outer`. References to queries further out remain.
+pub(super) fn read_outer_columns(expr: Expr, outer: &DFSchema) -> Result<Expr> {
+    let read = expr.transform_up(rewriter(&mut |expr| match expr {
+        Expr::OuterReferenceColumn(_, column) if outer.has_column(&column) => Ok(Transformed::yes(column.into())),
+        expr => Ok(Transformed::no(expr)),
+    }))?;
+    Ok(read.data)
 }
 
 fn is_outer(expr: &Expr, outer: &DFSchema) -> bool {

@@ -9,7 +9,8 @@ use datafusion::{
     },
     functions_aggregate::expr_fn::{count, first_value, max, min},
     logical_expr::{
-        Expr, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, binary_expr,
+        Expr, ExprSchemable, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, Subquery,
+        binary_expr,
         expr::{Exists, InSubquery, SetComparison, SetQuantifier},
         lit, not,
         utils::conjunction,
@@ -22,11 +23,13 @@ use super::{
     pull_up::Related,
     references::{has_subquery, is_total_by_key, references},
     refreshed,
+    row_by_row::inline_value,
     single::{maybe_null, single},
     with_columns,
 };
 use crate::{
     error::{external, unsupported},
+    functions::clauses::compare_nested,
     trees::rewriter,
 };
 
@@ -156,7 +159,8 @@ impl Unnesting {
         let (least, greatest) = (self.name("least"), self.name("greatest"));
         let ends = vec![min(item.clone()).alias(&least), max(item.clone()).alias(&greatest)];
         let counts = self.counted(&related, &item, ends, input)?;
-        let compare = |op: Operator, end: &str| binary_expr(value.clone(), op, column(end));
+        let apply = if item.get_type(related.plan.schema())?.is_nested() { compare_nested } else { binary_expr };
+        let compare = |op: Operator, end: &str| apply(value.clone(), op, column(end));
         let differs = || compare(NotEq, &least).or(compare(NotEq, &greatest));
         let undecided = counts.undecided(&value);
         let decided = match (quantifier, op) {
@@ -198,6 +202,9 @@ impl Unnesting {
         // DataFusion evaluates an uncorrelated sub-query once, and joins aggregates itself.
         if outer.is_empty() {
             return Ok(Expr::ScalarSubquery(refreshed(&subquery)));
+        }
+        if let Some(value) = inline_value(&subquery.subquery, input.schema())? {
+            return Ok(value);
         }
         if place == Place::Plain && is_total_by_key(&subquery.subquery, input.schema())? {
             return Ok(Expr::ScalarSubquery(refreshed(&named(&subquery)?)));
@@ -267,7 +274,7 @@ impl Unnesting {
         let (on, right) = (related.on(), Arc::new(related.plan));
         let joined =
             Join::try_new(Arc::new(left), right, on, filter, join.join_type, JoinConstraint::On, related.nulls, false)?;
-        let joined = LogicalPlan::Join(joined);
+        let joined = self.join(joined)?;
         check_copies(&joined)?;
         with_columns(joined, columns)
     }

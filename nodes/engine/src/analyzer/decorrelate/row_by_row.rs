@@ -7,11 +7,11 @@
 //! ```
 
 use datafusion::{
-    common::Result,
+    common::{DFSchema, Result},
     logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, utils::conjunction},
 };
 
-use super::{Unnesting, check_copies, node_has_subquery};
+use super::{Unnesting, check_copies, node_has_subquery, references::read_outer_columns};
 
 pub(super) fn reads_no_table(mut plan: &LogicalPlan) -> Result<bool> {
     loop {
@@ -26,6 +26,17 @@ pub(super) fn reads_no_table(mut plan: &LogicalPlan) -> Result<bool> {
             _ => return Ok(false),
         };
     }
+}
+
+/// The value of a scalar sub-query that has nothing but a select list, as an expression of the outer query.
+pub(super) fn inline_value(plan: &LogicalPlan, outer: &DFSchema) -> Result<Option<Expr>> {
+    let LogicalPlan::Projection(projection) = plan else { return Ok(None) };
+    let has_one_row = matches!(&*projection.input, LogicalPlan::EmptyRelation(empty) if empty.produce_one_row);
+    let [value] = &projection.expr[..] else { return Ok(None) };
+    if !has_one_row || node_has_subquery(plan)? {
+        return Ok(None);
+    }
+    read_outer_columns(value.clone().unalias(), outer).map(Some)
 }
 
 impl Unnesting {

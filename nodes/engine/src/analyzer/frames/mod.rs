@@ -3,8 +3,8 @@
 //!
 //! - frames with EXCLUDE, and those whose offsets leave them empty
 //! - moving frames of aggregates that cannot take a row out again exactly, such as `stddev` and `bool_and`
-//! - RANGE over instants in a session's time zone, where a day need not have 24 hours
-//! - `lag`, `lead` and `nth_value` with an offset that differs from row to row
+//! - RANGE over instants in a session's time zone, where a day need not have 24 hours, and with an infinite offset
+//! - `lag`, `lead` and `nth_value` with an offset that is computed or NULL
 //!
 //! The work for such a call is the number of rows times the size of a frame.
 
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use arrow::{compute::SortOptions, datatypes::DataType};
 use datafusion::{
     common::{
-        DFSchema, Result,
+        DFSchema, Result, ScalarValue,
         config::ConfigOptions,
         tree_node::{Transformed, TreeNode},
     },
@@ -24,7 +24,7 @@ use datafusion::{
         Expr, ExprSchemable, LogicalPlan, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits,
         WindowFunctionDefinition, WindowUDF, cast,
         expr::{NullTreatment, WindowFunction, WindowFunctionParams},
-        lit,
+        lit, when,
     },
     optimizer::AnalyzerRule,
 };
@@ -82,9 +82,7 @@ fn needs_recomputing(call: &WindowFunction, schema: &DFSchema, has_zone: bool) -
         WindowFunctionDefinition::AggregateUDF(function) => {
             !frame.start_bound.is_unbounded() && (*distinct || !RETRACTING.contains(&function.name()))
         }
-        WindowFunctionDefinition::WindowUDF(_) => args.get(1).is_some_and(|offset| {
-            offset.any_column_refs() || offset.contains_outer() || offset.as_literal().is_some_and(|it| it.is_null())
-        }),
+        WindowFunctionDefinition::WindowUDF(_) => args.get(1).is_some_and(|offset| !is_known_count(offset)),
     };
 
     let is_zoned = match order_by.first() {
@@ -93,7 +91,16 @@ fn needs_recomputing(call: &WindowFunction, schema: &DFSchema, has_zone: bool) -
         }
         _ => false,
     };
-    Ok(is_wrong || is_zoned || is_empty(frame) || find_exclusion(&call.params).is_some())
+    let is_infinite = [&frame.start_bound, &frame.end_bound].into_iter().any(has_infinite_offset);
+    Ok(is_wrong || is_zoned || is_infinite || is_empty(frame) || find_exclusion(&call.params).is_some())
+}
+
+/// Whether an offset is a literal other than NULL, with or without casts.
+fn is_known_count(offset: &Expr) -> bool {
+    match offset {
+        Expr::Cast(cast) => is_known_count(&cast.expr),
+        other => other.as_literal().is_some_and(|count| !count.is_null()),
+    }
 }
 
 fn recompute(call: WindowFunction, schema: &DFSchema) -> Result<Expr> {
@@ -132,16 +139,28 @@ fn list_range_ends(key: &SortExpr, frame: &WindowFrame, schema: &DFSchema) -> Re
         other => other,
     };
     let value = cast(key.expr.clone(), wide.clone());
-    let [start, end] = [&frame.start_bound, &frame.end_bound].map(|bound| -> Result<Expr> {
-        let (distance, is_added) = match bound {
-            WindowFrameBound::Preceding(distance) if !distance.is_null() => (distance, !key.asc),
-            WindowFrameBound::Following(distance) if !distance.is_null() => (distance, key.asc),
-            _ => return Ok(value.clone()),
-        };
-        let distance = lit(if wide.is_numeric() { distance.cast_to(&wide)? } else { distance.clone() });
-        Ok(cast(if is_added { value.clone() + distance } else { value.clone() - distance }, wide.clone()))
-    });
+    let [start, end] =
+        [(&frame.start_bound, !key.asc), (&frame.end_bound, key.asc)].map(|(bound, is_upper)| -> Result<Expr> {
+            let (distance, is_added) = match bound {
+                WindowFrameBound::Preceding(distance) if !distance.is_null() => (distance, !key.asc),
+                WindowFrameBound::Following(distance) if !distance.is_null() => (distance, key.asc),
+                _ => return Ok(value.clone()),
+            };
+            let distance = lit(if wide.is_numeric() { distance.cast_to(&wide)? } else { distance.clone() });
+            let edge = cast(if is_added { value.clone() + distance } else { value.clone() - distance }, wide.clone());
+            if !has_infinite_offset(bound) {
+                return Ok(edge);
+            }
+            // Where two infinities cancel each other out, the frame has no edge.
+            let make_infinity = |is_positive: bool| lit(if is_positive { f64::INFINITY } else { f64::NEG_INFINITY });
+            when(value.clone().eq(make_infinity(!is_added)), make_infinity(is_upper)).otherwise(edge)
+        });
     Ok([value, start?, end?])
+}
+
+fn has_infinite_offset(bound: &WindowFrameBound) -> bool {
+    let (WindowFrameBound::Preceding(offset) | WindowFrameBound::Following(offset)) = bound else { return false };
+    *offset == ScalarValue::Float64(Some(f64::INFINITY))
 }
 
 /// Whether a frame ends before it begins, as `BETWEEN 1 PRECEDING AND 2 PRECEDING` does.

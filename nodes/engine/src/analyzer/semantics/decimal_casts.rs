@@ -30,6 +30,13 @@ const NARROW_PLACES_MAX: i32 = 10;
 
 pub(super) fn correct(to: Cast, schema: &DFSchema) -> Transformed<Expr> {
     let from = to.expr.get_type(schema).unwrap_or(DataType::Null);
+    if let DataType::Decimal128(precision, scale @ ..0) = *to.field.data_type() {
+        // Arrow rounds only a decimal to tens or hundreds, and few clients take a negative scale.
+        let exact = if from.is_floating() { call(&SIGNIFICANT, *to.expr) } else { cast(*to.expr, UNCONSTRAINED) };
+        let rounded = cast(exact, DataType::Decimal256(precision, scale));
+        let whole_digits = precision.saturating_add(scale.unsigned_abs()).min(DECIMAL128_MAX_PRECISION);
+        return Transformed::yes(cast(rounded, DataType::Decimal128(whole_digits, 0)));
+    }
     if to.field.name() != ANY_SCALE {
         return match from.is_floating() {
             true => Transformed::yes(cast(call(&SIGNIFICANT, *to.expr), to.field.data_type().clone())),

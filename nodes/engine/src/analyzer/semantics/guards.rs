@@ -19,11 +19,16 @@ use datafusion::{
     },
 };
 
-use super::{implied_keys::imply_key, overflow::checked_operator, wide::is_wide_arithmetic};
+use super::{
+    implied_keys::{imply_key, list_tables},
+    overflow::checked_operator,
+    wide::is_wide_arithmetic,
+};
 use crate::{
-    analyzer::logical_types::may_reject_text,
+    analyzer::{decorrelate::has_subquery, logical_types::may_reject_text},
     catalog::origins::is_joined_in_mesh,
     error::external,
+    functions::time_casts::READ_MOMENT,
     limits::{stop::check, too_much},
     trees::rewriter,
 };
@@ -32,6 +37,7 @@ use crate::{
 const COPIED_MAX: usize = 200_000;
 
 /// Preserves each CASE whose branches are conditions that may fail, and evaluates its own conditions in order.
+/// The arguments of an aggregate are evaluated only for the rows that pass its FILTER.
 pub(super) fn cases(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.transform_up(rewriter(&mut |expr| match expr {
         Expr::Case(mut case) if case.expr.is_none() => {
@@ -52,8 +58,69 @@ pub(super) fn cases(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> 
             }
             Ok(Transformed::new_transformed(Expr::Case(case), waits))
         }
+        Expr::AggregateFunction(mut call) => {
+            let keys = call.params.order_by.iter_mut().map(|key| &mut key.expr);
+            let waits = await_filter(call.params.args.iter_mut().chain(keys), call.params.filter.as_deref(), schema);
+            Ok(Transformed::new_transformed(Expr::AggregateFunction(call), waits))
+        }
+        Expr::WindowFunction(mut call) => {
+            let waits = await_filter(call.params.args.iter_mut(), call.params.filter.as_deref(), schema);
+            Ok(Transformed::new_transformed(Expr::WindowFunction(call), waits))
+        }
         expr => Ok(Transformed::no(expr)),
     }))
+}
+
+/// Makes each value that may fail NULL where the filter does not hold. Returns whether there was one.
+fn await_filter<'a>(values: impl Iterator<Item = &'a mut Expr>, filter: Option<&Expr>, schema: &DFSchema) -> bool {
+    let Some(filter) = filter.filter(|filter| can_copy(filter)) else { return false };
+    let mut waits = false;
+    for value in values.filter(|value| may_fail(value, schema)) {
+        let branch = (Box::new(filter.clone()), Box::new(std::mem::take(value)));
+        *value = Expr::Case(kept(vec![branch], None));
+        waits = true;
+    }
+    waits
+}
+
+fn can_copy(condition: &Expr) -> bool {
+    !condition.is_volatile() && !condition.contains_outer() && !has_subquery(condition)
+}
+
+/// The optimiser is about to merge a filter with the one below it, whose conditions may protect it:
+///
+/// ```text
+/// SELECT * FROM (SELECT x::int AS n FROM t WHERE x <> '*') s WHERE n > 0
+/// SELECT x::int AS n FROM t WHERE x <> '*' AND CASE WHEN x <> '*' THEN x::int > 0 ELSE false END
+/// ```
+///
+/// A condition waits only for those on its own table, so that it can still be pushed below a join.
+pub(crate) fn keep_filter_order(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let LogicalPlan::Filter(upper) = &node else { return Ok(Transformed::no(node)) };
+    let LogicalPlan::Filter(lower) = upper.input.as_ref() else { return Ok(Transformed::no(node)) };
+    let schema = lower.input.schema();
+    if !may_fail(&upper.predicate, schema) {
+        return Ok(Transformed::no(node));
+    }
+    let earlier = split_conjunction(&lower.predicate);
+    let guarded = split_conjunction_owned(upper.predicate.clone()).into_iter().map(|condition| {
+        let tables = list_tables(&condition);
+        if tables.len() != 1 || earlier.contains(&&condition) || !can_copy(&condition) || !may_fail(&condition, schema)
+        {
+            return condition;
+        }
+        let protects = |guard: &&Expr| list_tables(guard) == tables && can_copy(guard) && !may_fail(guard, schema);
+        match conjunction(earlier.iter().copied().filter(protects).cloned()) {
+            Some(guard) => wait_for(guard, condition),
+            None => condition,
+        }
+    });
+    let predicate = conjunction(guarded).unwrap_or_else(|| lit(true));
+    Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(predicate, Arc::clone(&upper.input))?)))
+}
+
+fn wait_for(guard: Expr, condition: Expr) -> Expr {
+    Expr::Case(kept(vec![(Box::new(guard), Box::new(condition))], Some(Box::new(lit(false)))))
 }
 
 /// Evaluates a condition that may fail only after those before it.
@@ -96,8 +163,7 @@ fn in_turn(condition: Expr, schema: &DFSchema) -> Result<Expr> {
                     let what = format_args!("{COPIED_MAX} terms in conditions that protect others from failing");
                     return Err(external(too_much(what)));
                 }
-                let when = vec![(Box::new(first), Box::new(condition))];
-                all.push(Expr::Case(kept(when, Some(Box::new(lit(false))))));
+                all.push(wait_for(first, condition));
             }
             None => {
                 before.push(condition.clone());
@@ -140,7 +206,11 @@ fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
                 matches!(binary.op, Operator::Divide | Operator::Modulo) && !is_constant(&binary.right)
             }
             Expr::ScalarFunction(call) => {
-                checked_operator(&call.func).is_some() || is_wide_arithmetic(&call.func) || may_reject_text(expr)
+                let reads_moments = call.name() == READ_MOMENT.name() && !is_constant(expr);
+                checked_operator(&call.func).is_some()
+                    || is_wide_arithmetic(&call.func)
+                    || may_reject_text(expr)
+                    || reads_moments
             }
             Expr::Cast(cast) => {
                 let (from, to) = (cast.expr.get_type(schema).unwrap_or(DataType::Null), cast.field.data_type());

@@ -37,7 +37,7 @@ pub(super) fn imply_key(condition: &Expr, schema: &DFSchema) -> Option<Expr> {
     Some(widen(left)?.eq(widen(right)?))
 }
 
-fn list_tables(expr: &Expr) -> BTreeSet<Option<&TableReference>> {
+pub(super) fn list_tables(expr: &Expr) -> BTreeSet<Option<&TableReference>> {
     expr.column_refs().into_iter().map(|column| column.relation.as_ref()).collect()
 }
 

@@ -4,7 +4,7 @@
 pub(crate) mod dates;
 pub(crate) mod decimal_casts;
 mod exact;
-mod guards;
+pub(crate) mod guards;
 mod implied_keys;
 pub(crate) mod numbers;
 pub(crate) mod operators;

@@ -15,6 +15,7 @@ use datafusion::{
         config::ConfigOptions,
         tree_node::{Transformed, TreeNode},
     },
+    functions_nested::expr_fn::{array_max, make_array},
     logical_expr::{
         BinaryExpr, Cast, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union, cast,
         expr::{InSubquery, ScalarFunction, SetComparison},
@@ -31,7 +32,10 @@ use super::{
 };
 use crate::{
     analyzer::decorrelate::{outer_types, update_lateral_types},
-    functions::overloads::{ADOPTING, adopts_literals, is_overloaded, resolve_overload},
+    functions::{
+        clauses::compare_nested,
+        overloads::{ADOPTING, adopts_literals, is_overloaded, resolve_overload},
+    },
     limits::stop::check,
     trees::{rewrite_keeping_names, rewriter},
 };
@@ -93,6 +97,11 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
     match expr {
         Expr::BinaryExpr(binary) => binary_expression(binary, schema),
         Expr::ScalarFunction(call) if is_overloaded(&call.func) => choose_overload(call, schema).map(Transformed::yes),
+        Expr::Between(between) if is_nested(&between.low, schema) || is_nested(&between.high, schema) => {
+            let above = compare_nested(Expr::clone(&between.expr), Operator::GtEq, *between.low);
+            let within = above.and(compare_nested(*between.expr, Operator::LtEq, *between.high));
+            Ok(Transformed::yes(if between.negated { !within } else { within }))
+        }
         Expr::Between(mut between) => {
             let mut sides = [between.expr.as_mut(), between.low.as_mut(), between.high.as_mut()];
             let changed = alike(&mut sides, schema) | dates::comparable(&mut sides, schema);
@@ -100,7 +109,8 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
         }
         Expr::InList(mut list) => {
             let mut sides: Vec<&mut Expr> = std::iter::once(list.expr.as_mut()).chain(&mut list.list).collect();
-            let changed = alike(&mut sides, schema) | dates::comparable(&mut sides, schema);
+            let changed =
+                read_as_reals(&mut sides, schema) | alike(&mut sides, schema) | dates::comparable(&mut sides, schema);
             let zeros = is_float(&list.expr, schema) && list.list.iter().any(is_zero);
             if zeros {
                 // A list of more than three values is looked up by bit pattern, where -0.0 differs from 0.0.
@@ -124,6 +134,10 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
         Expr::ScalarFunction(mut call) if CHOOSING.contains(&call.func.name()) => {
             let mut args: Vec<&mut Expr> = call.args.iter_mut().collect();
             let changed = alike(&mut args, schema) | dates::unite(&mut args, schema);
+            // DataFusion's function takes NULL within an array for the least value.
+            if call.name() == "greatest" && call.args.iter().any(|arg| is_nested(arg, schema)) {
+                return Ok(Transformed::yes(array_max(make_array(call.args))));
+            }
             Ok(Transformed::new_transformed(Expr::ScalarFunction(call), changed))
         }
         Expr::ScalarFunction(mut call) if call.func.name() == "character_length" => {
@@ -210,9 +224,13 @@ fn binary_expression(mut binary: BinaryExpr, schema: &DFSchema) -> Result<Transf
     }
     let mut sides = [binary.left.as_mut(), binary.right.as_mut()];
     match binary.op {
+        Lt | LtEq | Gt | GtEq if is_nested(sides[1], schema) => {
+            Ok(Transformed::yes(compare_nested(*binary.left, binary.op, *binary.right)))
+        }
         Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom => {
             let changed = dates::compare_whole_part(&mut sides, schema)?
                 | alike(&mut sides, schema)
+                | (!sides.iter().any(|side| is_exact_as_real(side)) && wide(&mut sides, schema))
                 | dates::comparable(&mut sides, schema)
                 | texts::same_bytes(&mut sides, schema)
                 | exact::comparable(&mut sides, schema);
@@ -237,6 +255,29 @@ fn binary_expression(mut binary: BinaryExpr, schema: &DFSchema) -> Result<Transf
         }
         _ => Ok(Transformed::no(Expr::BinaryExpr(binary))),
     }
+}
+
+fn is_nested(expr: &Expr, schema: &DFSchema) -> bool {
+    expr.get_type(schema).is_ok_and(|data_type| data_type.is_nested())
+}
+
+/// Whether it is an integer literal that a `real` holds without rounding.
+fn is_exact_as_real(expr: &Expr) -> bool {
+    matches!(expr.as_literal(), Some(ScalarValue::Int64(Some(number))) if number.unsigned_abs() <= 1 << f32::MANTISSA_DIGITS)
+}
+
+/// In `x IN (0.1, 0.2)` of a `real`, the constants are of that type too. A single one is compared as a double.
+fn read_as_reals(sides: &mut [&mut Expr], schema: &DFSchema) -> bool {
+    let [value, items @ ..] = sides else { return false };
+    let is_exact = |item: &&mut Expr| item.as_literal().is_some_and(|number| !number.data_type().is_floating());
+    let is_real = value.get_type(schema).is_ok_and(|data_type| data_type == DataType::Float32);
+    if !is_real || items.len() < 2 || !items.iter().all(is_exact) {
+        return false;
+    }
+    for item in items.iter_mut().filter(|item| !is_zero(item)) {
+        **item = cast(double(std::mem::take(*item)), DataType::Float32);
+    }
+    true
 }
 
 fn is_decimal(data_type: &DataType) -> bool {

@@ -32,6 +32,7 @@ use crate::{
     execution::{
         common_tables::CommonScanExec, distributed::staged::StagedExec, edge_scan::EdgeScanExec, hidden::HiddenExec,
     },
+    optimizer::workarounds::key_filters::remove_blocking_filters,
     pushdown::{keeps_value, scan::EdgeScan},
 };
 
@@ -75,14 +76,15 @@ pub(crate) fn attach(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPl
     if filters.is_empty() {
         return Ok(plan);
     }
-    plan.transform_up(|node| {
-        let Some(scan) = node.downcast_ref::<EdgeScanExec>() else { return Ok(Transformed::no(node)) };
-        Ok(match filters.remove(&scan.scan().ordinal) {
-            Some(filters) => Transformed::yes(Arc::new(scan.with_filters(filters)) as Arc<dyn ExecutionPlan>),
-            None => Transformed::no(node),
+    remove_blocking_filters(plan)?
+        .transform_up(|node| {
+            let Some(scan) = node.downcast_ref::<EdgeScanExec>() else { return Ok(Transformed::no(node)) };
+            Ok(match filters.remove(&scan.scan().ordinal) {
+                Some(filters) => Transformed::yes(Arc::new(scan.with_filters(filters)) as Arc<dyn ExecutionPlan>),
+                None => Transformed::no(node),
+            })
         })
-    })
-    .data()
+        .data()
 }
 
 /// Ordinals of the sub-queries that the keys of a join would narrow.

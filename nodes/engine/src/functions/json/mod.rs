@@ -99,7 +99,8 @@ pub(super) static FUNCTIONS: [Scalar; 18] = [
     })),
 ];
 
-pub(super) static INTERNAL: [Scalar; 16] = [
+pub(super) static INTERNAL: [Scalar; 17] = [
+    scalar!(Times(4), "json_of_lines" => form(&[List], Gives::Json, |args| args.texts(|row| write::join_lines(args, row)))),
     // An array of JSON values as one document.
     scalar!(Times(4), "json_of_documents" => form(&[List], Gives::Json, |args| args.texts(|row| write::join_documents(args, row)))),
     // The parts of `json_agg` and `json_object_agg`.

@@ -101,6 +101,15 @@ pub(super) fn joined(args: &Arguments, row: usize, begin: &str, end: &str) -> Op
     Some(json)
 }
 
+/// As [`joined`], for the rows or arrays of `json_agg`. Each one after the first begins a line, unless it is NULL.
+pub(super) fn join_lines(args: &Arguments, row: usize) -> Option<Result<String>> {
+    let values = args.list_texts(0, row)?.into_iter().enumerate().map(|(at, value)| match value {
+        Some(value) if at > 0 => format!("\n {value}"),
+        value => value.unwrap_or("null").to_owned(),
+    });
+    Some(Ok(format!("[{}]", values.collect::<Vec<_>>().join(", "))))
+}
+
 /// As [`joined`], for a list of other values.
 pub(super) fn elements_joined(args: &Arguments, row: usize) -> Option<Result<String>> {
     let (lists, place) = args.place(0, row)?;

@@ -6,10 +6,15 @@
 //! fails.
 
 use datafusion::{
-    common::{Result, tree_node::Transformed},
+    common::{
+        Result,
+        tree_node::{Transformed, TreeNode},
+    },
     logical_expr::{Expr, LogicalPlan},
     optimizer::{OptimizerConfig, OptimizerRule},
 };
+
+use crate::trees::{drop_repeated_keys, rewrite_keeping_names, rewriter};
 
 /// The rule that pushes conditions down.
 pub(super) const MOVES_CONDITIONS: &str = "push_down_filter";
@@ -42,4 +47,22 @@ pub(super) fn move_condition(
         return Ok(Transformed::no(plan));
     }
     rule.rewrite(plan, config)
+}
+
+/// Simplification can make two sort keys of an aggregate equal, as in `ORDER BY id, coalesce(id, 1)`.
+pub(super) fn drop_repeated_order(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    let has_keys = |part: &Expr| Ok(matches!(part, Expr::AggregateFunction(call) if call.params.order_by.len() > 1));
+    let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
+    if !aggregate.aggr_expr.iter().any(|call| call.exists(has_keys).unwrap_or_default()) {
+        return Ok(Transformed::no(node));
+    }
+    rewrite_keeping_names(node, &mut |expr| {
+        expr.transform_down(rewriter(&mut |expr| {
+            let Expr::AggregateFunction(mut call) = expr else { return Ok(Transformed::no(expr)) };
+            let count = call.params.order_by.len();
+            call.params.order_by = drop_repeated_keys(call.params.order_by);
+            let is_shorter = call.params.order_by.len() < count;
+            Ok(Transformed::new_transformed(Expr::AggregateFunction(call), is_shorter))
+        }))
+    })
 }

@@ -5,6 +5,7 @@ mod aggregates;
 mod dependencies;
 mod filters;
 mod joins;
+pub(crate) mod key_filters;
 mod nested_casts;
 pub(crate) mod nested_loops;
 mod outer_joins;
@@ -23,6 +24,8 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 
+use crate::analyzer::semantics::guards::keep_filter_order;
+
 /// Applies an optimizer rule unless it would change the plan's result.
 pub(crate) fn optimize(
     rule: &dyn OptimizerRule,
@@ -32,7 +35,9 @@ pub(crate) fn optimize(
     match rule.name() {
         joins::ELIMINATE_CROSS_JOIN => joins::eliminate_cross_join(rule, plan, config),
         joins::EXTRACT_EQUIJOIN => joins::extract_equijoin(rule, plan, config),
-        aggregates::MOVES_CONDITIONS => aggregates::move_condition(rule, plan, config),
+        aggregates::MOVES_CONDITIONS => {
+            keep_filter_order(plan)?.transform_data(|plan| aggregates::move_condition(rule, plan, config))
+        }
         aggregates::GROUPS_DISTINCT => aggregates::group_distinct(rule, plan, config),
         outer_joins::RULE if outer_joins::filters_opaque_values(&plan)? => Ok(Transformed::no(plan)),
         dependencies::DROPS_DISTINCT | dependencies::DROPS_SORT_KEYS => {
@@ -42,7 +47,8 @@ pub(crate) fn optimize(
         projections::RULE => projections::rewrite(rule, dependencies::forget_everywhere(plan)?, config)?
             .transform_data(nested_casts::separate_all_casts),
         nested_casts::SIMPLIFIES => nested_casts::separate_casts(plan)?
-            .transform_data(|plan| timestamp_casts::simplify_node(plan, |plan| rule.rewrite(plan, config))),
+            .transform_data(|plan| timestamp_casts::simplify_node(plan, |plan| rule.rewrite(plan, config)))?
+            .transform_data(aggregates::drop_repeated_order),
         _ => rule.rewrite(plan, config),
     }
 }
@@ -78,8 +84,11 @@ pub(crate) fn optimize_operators(
         sorts::MOVES_SORTS => apply(properties::true_ones(sorts::limits_apart(plan)?)?),
         sorts::CHECKS_ORDER => apply(sorts::complete(plan)?),
         AGGREGATES_STATISTICS => apply(Arc::clone(&plan)).or(Ok(plan)),
-        filters::PASSES_KEYS if !filters::names_are_clear(&plan) => filters::apply_where_clear(plan, apply),
-        name if filters::matches_by_name(name) && !filters::names_are_clear(&plan) => Ok(plan),
+        filters::PASSES_KEYS => key_filters::remove_blocking_filters(match filters::is_safe(&plan) {
+            true => apply(plan)?,
+            false => filters::apply_where_safe(plan, apply)?,
+        }),
+        name if filters::matches_by_name(name) && !filters::is_safe(&plan) => Ok(plan),
         _ => apply(plan),
     }
 }

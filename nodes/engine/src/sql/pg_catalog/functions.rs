@@ -4,19 +4,20 @@ use std::{collections::BTreeMap, ops::ControlFlow, sync::LazyLock};
 
 use datafusion::sql::sqlparser::{
     ast::{
-        AccessExpr, Expr, Function, FunctionArguments, Ident, ObjectName, TableAliasColumnDef, TableFactor, Value,
-        VisitorMut,
+        AccessExpr, Expr, Function, FunctionArguments, Ident, ObjectName, Spanned, TableAliasColumnDef, TableFactor,
+        Value, VisitorMut,
     },
     dialect::GenericDialect,
     parser::Parser,
 };
 use greylag_ports::postgres_catalog::schema_of;
+use greylag_protocol::{MeshError, Result, diagnosis::Condition};
 
 use super::{
     SCHEMAS,
     empty::is_empty_query,
     lists,
-    meanings::{FOR_READER, count_privilege_arguments, list_meanings},
+    meanings::{FOR_READER, count_arguments, count_privilege_arguments, list_meanings},
     origins::{Origin, Origins, is_expansion},
     own_name,
 };
@@ -85,6 +86,19 @@ impl VisitorMut for Binding<'_> {
             *expr = arg.map_or_else(|| literal(Value::Null), copy_expr);
         }
         ControlFlow::Continue(())
+    }
+}
+
+/// Returns GL1004 for a call of one of these functions with too many or too few arguments.
+pub(super) fn check_arguments(function: &Function) -> Result<()> {
+    let Some(name) = own_name(&function.name).filter(|name| PARSED.contains_key(name.as_str())) else { return Ok(()) };
+    match ast::find_plain_arguments(function) {
+        Some(args) if !count_arguments(&name).contains(&args.len()) => {
+            let error =
+                MeshError::invalid_statement(format!("function `{name}` does not take {} arguments", args.len()));
+            Err(error.diagnose(Condition::UndefinedFunction, ast::find_position(function.name.span())))
+        }
+        _ => Ok(()),
     }
 }
 

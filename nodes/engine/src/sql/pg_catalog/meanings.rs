@@ -4,6 +4,8 @@
 //! INVARIANT: a meaning has each argument at most once, so that nested calls do not multiply a statement. One that
 //! needs an argument twice makes it a column of the row `a`.
 
+use std::ops::RangeInclusive;
+
 const TRUE: &str = "true";
 const FALSE: &str = "false";
 const NO_TEXT: &str = "CAST(NULL AS TEXT)";
@@ -113,12 +115,12 @@ const LOOK_UPS: [(&str, &str); 19] = [
     ("pg_get_userbyid", "name_role($1, (SELECT array_agg(r.oid || ' ' || r.rolname) FROM pg_catalog.pg_roles AS r))"),
     ("pg_partition_ancestors", "$1"),
     ("session_user", USER),
-    ("to_regclass", "(SELECT min(r.oid) FROM pg_catalog.pg_relation_names AS r WHERE r.name = replace($1, '\"', ''))"),
+    ("to_regclass", "(SELECT min(r.oid) FROM pg_catalog.pg_relation_names AS r WHERE r.name = fold_relation_name($1))"),
     (
         "to_regnamespace",
-        "(SELECT min(n.oid) FROM pg_catalog.pg_namespace AS n WHERE n.nspname = replace($1, '\"', ''))",
+        "(SELECT min(n.oid) FROM pg_catalog.pg_namespace AS n WHERE n.nspname = fold_relation_name($1))",
     ),
-    ("to_regtype", "(SELECT min(t.oid) FROM pg_catalog.pg_type AS t WHERE $1 IN (t.typname, format_type(t.oid, -1)))"),
+    ("to_regtype", "(SELECT min(t.oid) FROM pg_catalog.pg_type AS t WHERE t.typname = fold_type_name($1))"),
     ("user", USER),
 ];
 
@@ -169,5 +171,41 @@ pub(super) fn count_privilege_arguments(function: &str) -> Option<usize> {
         }
         "has_column_privilege" => Some(3),
         _ => None,
+    }
+}
+
+/// Returns how many arguments one of these functions takes.
+pub(super) fn count_arguments(function: &str) -> RangeInclusive<usize> {
+    if let Some(count) = count_privilege_arguments(function) {
+        return count..=count + 1;
+    }
+    match function {
+        "current_catalog"
+        | "current_database"
+        | "current_role"
+        | "current_schema"
+        | "current_user"
+        | "inet_client_addr"
+        | "inet_server_addr"
+        | "inet_server_port"
+        | "pg_advisory_unlock_all"
+        | "pg_is_in_recovery"
+        | "pg_my_temp_schema"
+        | "pg_postmaster_start_time"
+        | "session_user"
+        | "txid_current"
+        | "user"
+        | "version" => 0..=0,
+        "current_setting"
+        | "obj_description"
+        | "pg_get_constraintdef"
+        | "pg_get_ruledef"
+        | "pg_get_triggerdef"
+        | "pg_get_viewdef"
+        | "pg_relation_size" => 1..=2,
+        "pg_get_indexdef" => 1..=3,
+        "col_description" | "pg_get_serial_sequence" | "shobj_description" => 2..=2,
+        "has_function_privilege" | "pg_get_expr" | "pg_has_role" => 2..=3,
+        _ => 1..=1,
     }
 }

@@ -25,7 +25,7 @@ use greylag_protocol::{MeshError, Result};
 
 use self::origins::Origins;
 use super::ast::function_name;
-use crate::trees::{into_result, visit_mut};
+use crate::trees::{into_flow, into_result, visit_mut};
 
 /// Rewrites a query. Statements without such parts stay as they are.
 pub(crate) fn rewrite(statement: &mut Statement) -> Result<()> {
@@ -72,7 +72,10 @@ impl VisitorMut for Rewriting {
             Expr::AnyOp { left, right, .. } | Expr::AllOp { left, right, .. } => {
                 lists::bound(left, right, &self.0);
             }
-            Expr::Function(_) => functions::call(expr, &self.0),
+            Expr::Function(function) => {
+                into_flow(functions::check_arguments(function))?;
+                functions::call(expr, &self.0);
+            }
             Expr::Identifier(_) => functions::call_bare(expr, &self.0),
             Expr::Cast { .. } => objects::cast(expr),
             Expr::BinaryOp { .. } | Expr::Collate { .. } => names::correct(expr, &self.0),

@@ -1,23 +1,22 @@
-//! Calls and operators that stand for other expressions: the clock, casts by the name of their type, named arguments,
+//! Calls and operators that stand for other expressions: the clock, casts by the name of their type,
 //! `OVERLAPS` and `LIKE ANY`.
 
-use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, TimezoneInfo,
-    UnaryOperator, Value,
-};
-use greylag_protocol::{MeshError, Result};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr, Ident, TimezoneInfo, UnaryOperator, Value};
+use greylag_protocol::Result;
 
-use super::type_names::{INSTANT, find_type};
+use super::{
+    named_arguments::order_arguments,
+    type_names::{INSTANT, find_type},
+};
 use crate::{
     functions::template::is_strftime,
     sql::ast::{
-        call, cast, find_arguments, find_plain_arguments, folded, function_name, literal, make_number, make_text, text,
+        call, cast, find_arguments, find_plain_arguments, function_name, literal, make_number, make_text, text,
     },
     trees::take_expr,
 };
 
 const LOCAL: DataType = DataType::Timestamp(Some(6), TimezoneInfo::None);
-const INTERVAL_PARTS: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
 
 /// DataFusion's `now()` is UTC without a time zone.
 fn read_clock() -> Expr {
@@ -27,9 +26,10 @@ fn read_clock() -> Expr {
 /// Call after the arguments are visited.
 pub(crate) fn rewrite_call(expr: &mut Expr) -> Result<()> {
     let Expr::Function(function) = expr else { return Ok(()) };
+    order_arguments(function)?;
     let Some(count) = find_plain_arguments(function).map(<[_]>::len) else { return Ok(()) };
     let name = function_name(&function.name);
-    if find_arguments(function).count() < count && name != "make_interval" {
+    if find_arguments(function).count() < count {
         return Ok(());
     }
     let has_quoted_percent = find_arguments(function).nth(1).is_some_and(|template| is_percent_quoted(template));
@@ -70,8 +70,6 @@ pub(crate) fn rewrite_call(expr: &mut Expr) -> Result<()> {
             literals.for_each(|document| *document = cast(take_expr(document), DataType::JSONB));
             return Ok(());
         }
-        ("make_interval", _) => call(Ident::new(name), order_arguments(&mut function.args)?),
-
         (name, 1) => match find_type(name) {
             Some(data_type) => cast(take_first(), data_type),
             None => return Ok(()),
@@ -85,25 +83,6 @@ pub(crate) fn rewrite_call(expr: &mut Expr) -> Result<()> {
 fn is_percent_quoted(template: &Expr) -> bool {
     let Expr::Value(written) = template else { return false };
     text(&written.value).is_some_and(|template| template.contains('%') && !is_strftime(template))
-}
-
-fn order_arguments(args: &mut FunctionArguments) -> Result<Vec<Expr>> {
-    let mut ordered = vec![make_number(0); INTERVAL_PARTS.len()];
-    let FunctionArguments::List(list) = args else { return Ok(ordered) };
-    for (position, arg) in list.args.iter_mut().enumerate() {
-        let (place, value) = match arg {
-            FunctionArg::Unnamed(value) => (Some(position), value),
-            FunctionArg::Named { name, arg, .. } | FunctionArg::ExprNamed { name: Expr::Identifier(name), arg, .. } => {
-                (INTERVAL_PARTS.iter().position(|part| *part == folded(name)), arg)
-            }
-            FunctionArg::ExprNamed { arg, .. } => (None, arg),
-        };
-        let (Some(place), FunctionArgExpr::Expr(value)) = (place.and_then(|at| ordered.get_mut(at)), value) else {
-            return Err(MeshError::invalid_statement(format!("`make_interval` takes {}", INTERVAL_PARTS.join(", "))));
-        };
-        *place = take_expr(value);
-    }
-    Ok(ordered)
 }
 
 /// Returns whether it was one of these operators.

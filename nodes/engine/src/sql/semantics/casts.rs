@@ -7,6 +7,7 @@ use datafusion::sql::sqlparser::ast::{
 use greylag_protocol::Result;
 
 use crate::{
+    error::unsupported,
     functions::without_exponent,
     sql::ast::{call, literal},
 };
@@ -19,7 +20,7 @@ pub(crate) fn correct(expr: &mut Expr) -> Result<()> {
     let length = match expr {
         Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
             padded = matches!(data_type, DataType::Character(_) | DataType::Char(_));
-            let length = length(data_type);
+            let length = find_length(data_type);
             if length.is_some() {
                 *data_type = DataType::Varchar(None);
             }
@@ -49,6 +50,9 @@ pub(crate) fn number(expr: &mut Expr) -> Result<()> {
         // A decimal point keeps it from being read as an integer.
         Some(plain) if plain.contains('.') => literal(Value::Number(plain, false)),
         Some(plain) => literal(Value::Number(format!("{plain}."), false)),
+        None if text.parse::<f64>().is_ok_and(f64::is_infinite) => {
+            return Err(unsupported("a number above the range of `double precision`"));
+        }
         None => {
             let text = Box::new(literal(Value::SingleQuotedString(text.clone())));
             let data_type = DataType::DoublePrecision;
@@ -59,7 +63,7 @@ pub(crate) fn number(expr: &mut Expr) -> Result<()> {
 }
 
 /// Length of a text type in characters: one for plain CHAR, unlimited for plain VARCHAR.
-fn length(data_type: &DataType) -> Option<Option<u64>> {
+pub(super) fn find_length(data_type: &DataType) -> Option<Option<u64>> {
     let (length, plain) = match data_type {
         DataType::Character(length) | DataType::Char(length) => (length, Some(1)),
         DataType::CharacterVarying(length)

@@ -11,11 +11,11 @@ use std::ops::ControlFlow;
 use arrow::datatypes::Field;
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, DataType, Expr, Ident, ObjectName, Query, Select, SelectItem, SetExpr, Statement,
-    TrimWhereField, VisitorMut,
+    TableFactor, TrimWhereField, VisitorMut,
 };
 
 use crate::{
-    sql::ast::folded,
+    sql::ast::{folded, strip_brackets},
     trees::{take_expr, visit_mut},
 };
 
@@ -38,13 +38,21 @@ pub(crate) fn name_columns(statement: &mut Statement) {
     let _ = visit_mut(statement, &mut Naming);
 }
 
-/// The binder names plain columns, because only it knows their spelling.
+/// The binder names plain columns and those of a `*`, because only it knows their spelling.
 fn name_item(item: &mut SelectItem) {
     if let SelectItem::UnnamedExpr(expr) = item
         && !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+        && !is_star(expr)
     {
         let alias = Ident::with_quote('"', column_name(expr));
         *item = SelectItem::ExprWithAlias { expr: take_expr(expr), alias };
+    }
+}
+
+fn is_star(expr: &Expr) -> bool {
+    match strip_brackets(expr) {
+        Expr::Subquery(query) => query_name(query).is_none(),
+        other => matches!(other, Expr::QualifiedWildcard(..)),
     }
 }
 
@@ -110,6 +118,11 @@ fn query_name(query: &Query) -> Option<String> {
     match select.projection.first()? {
         SelectItem::ExprWithAlias { alias, .. } => Some(folded(alias)),
         SelectItem::UnnamedExpr(expr) => Some(column_name(expr)),
+        // `sql::tokens` writes `((SELECT ..) UNION ..)` in this way.
+        SelectItem::Wildcard(_) => match &select.from.first()?.relation {
+            TableFactor::Derived { subquery, alias: None, .. } => query_name(subquery),
+            _ => None,
+        },
         _ => None,
     }
 }

@@ -2,12 +2,13 @@
 //! character before any other letter, and treats the pattern of SIMILAR TO as a regular expression. Patterns are
 //! rewritten for it; those of SIMILAR TO must be literals.
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, UnaryOperator, Value, ValueWithSpan};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr, Ident, UnaryOperator, Value, ValueWithSpan};
 use greylag_protocol::{MeshError, Result};
 
 use crate::{
     error::unsupported,
-    sql::ast::{call, literal, text},
+    sql::ast::{call, cast, literal, text},
+    trees::take_expr,
 };
 
 /// A character that no pattern contains, for an escape character while others are replaced.
@@ -54,6 +55,14 @@ fn computed_with_backslashes(pattern: Expr, escape: Option<char>) -> Expr {
 /// Rewrites the pattern as a regular expression.
 pub(crate) fn similar_to(expr: &mut Expr) -> Result<()> {
     let Expr::SimilarTo { negated, expr: value, pattern, escape_char } = expr else { return Ok(()) };
+    if is_null(pattern) || escape_char.as_ref().is_some_and(|escape| escape.value == Value::Null) {
+        *expr = Expr::BinaryOp {
+            left: Box::new(take_expr(value)),
+            op: BinaryOperator::PGRegexMatch,
+            right: Box::new(null_text()),
+        };
+        return Ok(());
+    }
     let Some(written) = literal_text(pattern) else {
         return Err(unsupported("SIMILAR TO with a pattern that is not a literal"));
     };
@@ -73,6 +82,12 @@ pub(crate) fn similar_to(expr: &mut Expr) -> Result<()> {
 /// ```
 pub(crate) fn similar_substring(expr: &mut Expr) -> Result<()> {
     let Expr::Substring { substring_from: Some(pattern), substring_for, .. } = expr else { return Ok(()) };
+    if let Some(mark) = substring_for
+        && (is_null(pattern) && literal_text(mark).is_some() || is_null(mark) && literal_text(pattern).is_some())
+    {
+        **pattern = null_text();
+        *substring_for = None;
+    }
     let Some(mark) = substring_for.as_deref().and_then(literal_text) else { return Ok(()) };
     let Some(written) = literal_text(pattern) else { return Ok(()) };
     if [written, mark].iter().all(|number| number.trim().parse::<i64>().is_ok()) {
@@ -87,6 +102,14 @@ pub(crate) fn similar_substring(expr: &mut Expr) -> Result<()> {
     **pattern = literal(Value::SingleQuotedString(regular));
     *substring_for = None;
     Ok(())
+}
+
+fn is_null(expr: &Expr) -> bool {
+    matches!(expr, Expr::Value(written) if written.value == Value::Null)
+}
+
+fn null_text() -> Expr {
+    cast(literal(Value::Null), DataType::Text)
 }
 
 fn literal_text(pattern: &Expr) -> Option<&str> {
@@ -179,6 +202,8 @@ fn translate_parts(pattern: &str, escape: Option<char>, has_marks: bool) -> Resu
             })?;
             match escaped {
                 '"' if has_marks && class.is_none() => parts.push(std::mem::take(&mut out)),
+                // As in a regular expression, `\d` is a digit.
+                _ if escaped.is_ascii_alphanumeric() => out.push(&format!("\\{escaped}")),
                 _ => out.push_plain(escaped),
             }
             class = class.map(|_| true);

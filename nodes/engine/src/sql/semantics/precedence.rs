@@ -32,6 +32,7 @@ pub(crate) fn next_precedence(parser: &Parser<'_>) -> Option<Result<u8, ParserEr
     match &parser.peek_token_ref().token {
         // PostgreSQL does not have `{a: 1}` and `a:b`.
         Token::Colon => None,
+        Token::Pipe | Token::Ampersand | Token::Sharp => Some(Ok(precedence_of(Precedence::PgOther))),
         // After a value it is no placeholder.
         Token::Placeholder(mark) if mark == "?" => Some(Ok(precedence_of(Precedence::PgOther))),
         token if find_null_test(token).is_some() => Some(Ok(precedence_of(Precedence::Is))),

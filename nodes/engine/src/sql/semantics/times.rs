@@ -17,12 +17,15 @@ use crate::{
         parse_interval::{Qualifier, limit_interval, parse_interval},
         time_casts::read_time_with_offset,
     },
-    sql::ast::{call, cast, find_arguments, function_name, literal, make_number, make_text, strip_brackets, text},
+    sql::ast::{
+        call, cast, find_arguments, find_plain_values, function_name, literal, make_number, make_text, strip_brackets,
+        text,
+    },
     trees::take_expr,
 };
 
 /// Fractional digits of a second in PostgreSQL.
-const SECOND_DIGITS: u64 = 6;
+pub(super) const SECOND_DIGITS: u64 = 6;
 /// Fractional digits of a second in Arrow's intervals.
 const INTERVAL_DIGITS: u64 = 9;
 const TIME: DataType = DataType::Time(None, TimezoneInfo::None);
@@ -186,7 +189,9 @@ fn describe_fields(fields: IntervalFields) -> Qualifier {
 pub(crate) fn rewrite_time_with_offset(expr: &mut Expr) {
     let mut operands: Vec<&mut Expr> = match expr {
         Expr::BinaryOp { left, op: BinaryOperator::Plus, right } => vec![left.as_mut(), right.as_mut()],
-        Expr::Function(function) if function_name(&function.name) == "timestamptz" => {
+        Expr::Function(function)
+            if function_name(&function.name) == "timestamptz" && find_plain_values(function).is_some() =>
+        {
             find_arguments(function).collect()
         }
         _ => return,

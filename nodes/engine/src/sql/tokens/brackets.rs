@@ -14,6 +14,7 @@ use crate::sql::{
 #[derive(Default)]
 struct Level {
     opening: usize,
+    has_select: bool,
     /// The JOINs that have no ON or USING yet.
     open_joins: Vec<usize>,
     last_join: usize,
@@ -52,12 +53,20 @@ impl Brackets {
             }
             // After a dot, any word is a name.
             _ if *edits.get_token(at.wrapping_sub(1)) == Token::Period => {}
-            (Token::Comma, _) | (_, Keyword::SELECT | Keyword::WHERE) => level.open_joins.clear(),
+            (Token::Comma, _) | (_, Keyword::WHERE) => level.open_joins.clear(),
+            (_, Keyword::SELECT) => {
+                level.has_select = true;
+                level.open_joins.clear();
+            }
+            (_, Keyword::FROM) if level.has_select && !edits.has_words(at - 1, "distinct") => {
+                remove_star(edits, at + 1)
+            }
             (_, Keyword::UNION | Keyword::INTERSECT | Keyword::EXCEPT) if !self.outer.is_empty() => {
                 begin_with_select(edits, level)
             }
             (_, Keyword::JOIN) => {
                 level.last_join = at;
+                remove_star(edits, at + 1);
                 level.open_joins.extend(needs_condition(edits, at).then_some(at));
             }
             (_, Keyword::ON) => close_join(edits, level, at),
@@ -79,6 +88,17 @@ impl Brackets {
             (_, Keyword::ESCAPE) if level.has_similar => edits.replace(at, [Token::make_keyword("FOR")]),
             _ => {}
         }
+    }
+}
+
+/// `FROM t *` reads a table with those that inherit from it, as `FROM t` does.
+fn remove_star(edits: &mut Edits, table: usize) {
+    let end = [table + 1, table + 3, table + 5].into_iter().find(|end| *edits.get_token(*end) != Token::Period);
+    if let Some(end) = end
+        && edits.is_name(table)
+        && *edits.get_token(end) == Token::Mul
+    {
+        edits.remove(end, 1);
     }
 }
 
@@ -159,7 +179,13 @@ fn begin_with_select(edits: &mut Edits, level: &Level) {
             ALL | AS | DISTINCT | EXCEPT | EXISTS | FROM | INTERSECT | JOIN | LATERAL | MATERIALIZED | UNION
         );
     let is_after_quantifier = level.follows(edits, "all") && !edits.is_name(level.opening.wrapping_sub(2));
-    if *edits.get_token(level.opening + 1) == Token::LParen && (!expects_query || is_after_quantifier) {
+    let is_after_distinct = ["select distinct", "select all", "distinct from"]
+        .iter()
+        .any(|words| edits.has_words(level.opening.wrapping_sub(2), words))
+        || level.follows(edits, "distinct") && *edits.get_token(level.opening.wrapping_sub(2)) == Token::LParen;
+    if *edits.get_token(level.opening + 1) == Token::LParen
+        && (!expects_query || is_after_quantifier || is_after_distinct)
+    {
         edits.replace(
             level.opening + 1,
             [Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM"), Token::LParen],

@@ -15,6 +15,7 @@ pub(crate) fn rewrite_tokens(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWith
     let mut brackets = Brackets::default();
     for position in 0..edits.count_positions() {
         words::rewrite_words(&mut edits, position);
+        words::read_unicode_name(&mut edits, position)?;
         brackets.rewrite_clause(&mut edits, position);
     }
     Ok(edits.apply())

@@ -1,9 +1,13 @@
 //! Rewrites short runs of tokens, wherever they stand.
 
 use datafusion::sql::sqlparser::{keywords::Keyword, tokenizer::Token};
+use greylag_protocol::{ErrorCode, MeshError, Result};
 
 use super::edits::{Edits, make_quoted};
-use crate::sql::markers::DISTINCT_SETS;
+use crate::{functions::escapes::read_escapes, sql::markers::DISTINCT_SETS};
+
+/// Most tokens of the name of a type, as in `timestamp(3) with time zone`.
+const TYPE_TOKENS_MAX: usize = 7;
 
 pub(super) fn rewrite_words(edits: &mut Edits, at: usize) {
     let previous = at.wrapping_sub(1);
@@ -15,7 +19,7 @@ pub(super) fn rewrite_words(edits: &mut Edits, at: usize) {
         }
         (Keyword::TRIM, Token::LParen) if edits.has_words(at + 2, "from") => edits.remove(at + 2, 1),
         // In `x::int ARRAY`, the parser would take the last word for an alias.
-        (Keyword::ARRAY, next) if *edits.get_token(at.wrapping_sub(2)) == Token::DoubleColon => match next {
+        (Keyword::ARRAY, next) if follows_type(edits, at) => match next {
             Token::LBracket => edits.remove(at, 1),
             _ => edits.replace(at, [Token::LBracket, Token::RBracket]),
         },
@@ -33,12 +37,85 @@ pub(super) fn rewrite_words(edits: &mut Edits, at: usize) {
         {
             edits.remove(at + 2, 1);
         }
+        // The parser takes an empty select list only before FROM.
+        (Keyword::SELECT, _) if is_bare_branch(edits, at) => {
+            let [select, from, value] = ["SELECT", "FROM", "TRUE"].map(Token::make_keyword);
+            edits.replace(at, [select.clone(), from, Token::LParen, select, value, Token::RParen]);
+        }
         (Keyword::NoKeyword, _) => {
             read_hexadecimal(edits, at);
             split_operator(edits, at);
+            split_exclusive_or(edits, at);
         }
         _ => {}
     }
+}
+
+/// Whether `::` and the name of a type, such as `varchar(3)` or `double precision`, stand before this position.
+fn follows_type(edits: &Edits, at: usize) -> bool {
+    use Keyword::{PRECISION, TIME, VARYING, WITH, WITHOUT, ZONE};
+    let mut is_in_brackets = false;
+    for before in (at.saturating_sub(TYPE_TOKENS_MAX)..at).rev() {
+        match edits.get_token(before) {
+            Token::Word(_) if *edits.get_token(before.wrapping_sub(1)) == Token::DoubleColon => return !is_in_brackets,
+            Token::RParen if !is_in_brackets => is_in_brackets = true,
+            Token::LParen if is_in_brackets => is_in_brackets = false,
+            Token::Number(..) | Token::Comma if is_in_brackets => {}
+            _ if matches!(edits.get_keyword(before), PRECISION | TIME | VARYING | WITH | WITHOUT | ZONE) => {}
+            _ => return false,
+        }
+    }
+    false
+}
+
+/// The tokenizer reads `4#1` as a number with the alias `#1`.
+fn split_exclusive_or(edits: &mut Edits, at: usize) {
+    let Token::Word(word) = edits.get_token(at) else { return };
+    let Some(operand) = word.value.strip_prefix('#') else { return };
+    if word.quote_style.is_some() || operand.is_empty() {
+        return;
+    }
+    let previous = at.wrapping_sub(1);
+    let follows_value = matches!(edits.get_token(previous), Token::Number(..) | Token::RParen);
+    if operand.bytes().all(|byte| byte.is_ascii_digit()) {
+        edits.replace(at, [Token::Sharp, Token::Number(operand.to_owned(), false)]);
+    } else if follows_value && edits.get_span(previous).end == edits.get_span(at).start {
+        edits.replace(at, [Token::Sharp, Token::make_word(operand, None)]);
+    }
+}
+
+/// Whether the word SELECT is a whole branch of a set operation.
+fn is_bare_branch(edits: &Edits, at: usize) -> bool {
+    use Keyword::{ALL, EXCEPT, INTERSECT, UNION};
+    let is_last = matches!(edits.get_token(at + 1), Token::RParen | Token::SemiColon | Token::EOF);
+    let previous = at.wrapping_sub(1);
+    let follows_operator = matches!(edits.get_keyword(previous), UNION | INTERSECT | EXCEPT | ALL);
+    let is_name = *edits.get_token(previous) == Token::Period || edits.has_words(previous, "as");
+    !is_name && matches!(edits.get_keyword(at + 1), UNION | INTERSECT | EXCEPT) || is_last && follows_operator
+}
+
+/// Reads a name with Unicode escapes: `U&"\00e4"`, or `U&"!00e4" UESCAPE '!'`.
+pub(super) fn read_unicode_name(edits: &mut Edits, at: usize) -> Result<()> {
+    let (Token::Ampersand, Token::Word(name)) = (edits.get_token(at + 1), edits.get_token(at + 2)) else {
+        return Ok(());
+    };
+    let is_joined = (at..at + 2).all(|at| edits.get_span(at).end == edits.get_span(at + 1).start);
+    if !edits.has_words(at, "u") || name.quote_style != Some('"') || !is_joined {
+        return Ok(());
+    }
+    let (escape, further_tokens) = match edits.get_token(at + 4) {
+        Token::SingleQuotedString(escape) if edits.has_words(at + 3, "uescape") => (escape.parse().ok(), 4),
+        _ => (Some('\\'), 2),
+    };
+    let Some(name) = escape.and_then(|escape| read_escapes(&name.value, escape)) else {
+        return Err(MeshError::new(
+            ErrorCode::Syntax,
+            "a name has an invalid Unicode escape: write `\\XXXX` or `\\+XXXXXX`",
+        ));
+    };
+    edits.replace(at, [make_quoted(&name)]);
+    edits.remove(at + 1, further_tokens);
+    Ok(())
 }
 
 /// Whether `TABLE name` is a whole query here, and not a column called `table`.

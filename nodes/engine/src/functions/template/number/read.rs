@@ -17,7 +17,15 @@ impl Numeral {
         if self.is_roman() || self.has(Item::Exponent) {
             return unsupported("`RN` or `EEEE` in a template for parsing");
         }
-        let mut reader = Reader { numeral: self, rest: text, sign: None, digits: String::new(), places: None };
+        let mut reader = Reader {
+            numeral: self,
+            rest: text,
+            sign: None,
+            digits: String::new(),
+            places: None,
+            is_plain: self.has(Item::Plain),
+            has_point: self.has(Item::Point),
+        };
         for item in &self.items {
             reader.read_item(*item);
         }
@@ -47,6 +55,10 @@ struct Reader<'a> {
     digits: String,
     /// How many of the digits follow the decimal point, once it has been read.
     places: Option<usize>,
+    /// Whether the template has `FM`.
+    is_plain: bool,
+    /// Whether the template has a decimal point.
+    has_point: bool,
 }
 
 impl Reader<'_> {
@@ -65,9 +77,9 @@ impl Reader<'_> {
     fn read_item(&mut self, item: Item) {
         match item {
             Item::Digit | Item::Zero | Item::Point => self.read_position(item),
-            Item::Group if !self.numeral.has(Item::Plain) => _ = self.take(|next| next == ','),
+            Item::Group if !self.is_plain => _ = self.take(|next| next == ','),
             Item::Currency => self.skip_symbol(),
-            Item::Ordinal(_) if !self.numeral.has(Item::Point) => {
+            Item::Ordinal(_) if !self.has_point => {
                 self.skip_symbol();
                 self.skip_symbol();
             }
@@ -98,7 +110,7 @@ impl Reader<'_> {
                 self.places = self.places.map(|places| places + 1);
                 true
             }
-            '.' if self.places.is_none() && numeral.has(Item::Point) => {
+            '.' if self.places.is_none() && self.has_point => {
                 self.places = Some(0);
                 true
             }
