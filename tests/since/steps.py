@@ -17,7 +17,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
-SQL_STEPS = {"sql", "staged", "functions", "grammar"}
+SQL_STEPS = {"sql", "staged", "functions", "grammar", "grammar-staged"}
 CLIENT_STEPS = {"adbc", "clients", "dialects"} | SQL_STEPS
 PACKAGE_STEPS = {"pack", "packages"}
 TOURS = {"demo", "tour", "hostile", "governance", "scale"}
@@ -74,7 +74,7 @@ READERS: dict[str, Readers | None] = {
     "tests/packages/": Readers(PACKAGE_STEPS),
     "tests/since/": Readers({"since"}),
     "tests/sql/": Readers(SQL_STEPS | {"clients"}, {"greylag-engine"}),
-    "tests/sql/grammar/": Readers({"grammar"}),
+    "tests/sql/grammar/": Readers({"grammar", "grammar-staged"}),
     "tests/sql/tpch/": None,
 }
 

@@ -18,6 +18,8 @@ from grammar.trial import Session, Verdict
 
 THREADS = 3
 PROGRESS_STATEMENTS = 5000
+# A run that refuses or skips more statements than this allows proves too little.
+COMPARED_SHARE_MIN = 0.9
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -30,6 +32,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--show", nargs="*", choices=["silent", "error", "refused"], default=["silent", "error"], help="what to reduce"
     )
+    parser.add_argument("--distribution", choices=["auto", "always"], default="auto", help="`always` uses stages")
     parser.add_argument("--gaps", action="store_true", help="list the pairs of forms that were not covered")
     parser.add_argument("--sql", action="append", help="judge this statement in each time zone instead")
     return parser.parse_args()
@@ -52,6 +55,8 @@ def run_seeds(servers: Servers, seeds: Sequence[int], report: Report) -> None:
                     raise
                 with lock:
                     report.add(statement, outcome)
+                    if outcome.verdict == Verdict.SILENT:
+                        print(f"seed {statement.seed} has {outcome.reason}", file=sys.stderr)
                     if report.verdicts.total() % PROGRESS_STATEMENTS == 0:
                         print(f"after {time.monotonic() - started:.0f} s: {report.summarise()}", file=sys.stderr)
 
@@ -65,8 +70,20 @@ def run_seeds(servers: Servers, seeds: Sequence[int], report: Report) -> None:
         future.result()
 
 
-def judge_texts(binary: Path, texts: list[str]) -> None:
-    with start_servers(binary) as servers, Session(servers) as session:
+def repeat_found(session: Session) -> int:
+    """Compares the statements of `found.sql`, and returns how many of them differ."""
+    lines = Path(__file__).with_name("found.sql").read_text().splitlines()
+    failures = 0
+    for text in (line for line in lines if not line.startswith("--")):
+        outcome = session.run(Part("{}", text), "UTC")
+        if outcome.verdict != Verdict.SAME:
+            print(f"{outcome.verdict.name} [found.sql] {text} | {outcome.detail}")
+            failures += 1
+    return failures
+
+
+def judge_texts(binary: Path, distribution: str, texts: list[str]) -> None:
+    with start_servers(binary, distribution) as servers, Session(servers) as session:
         for text in texts:
             for zone in SESSION_ZONES:
                 outcome = session.run(Part("{}", text), zone)
@@ -81,16 +98,20 @@ def main() -> int:
             print(f"{statement.part}; -- seed {statement.seed} {statement.zone}")
         return 0
     if options.sql:
-        judge_texts(options.binary.resolve(), options.sql)
+        judge_texts(options.binary.resolve(), options.distribution, options.sql)
         return 0
     report = Report()
     try:
-        with start_servers(options.binary.resolve()) as servers:
+        with start_servers(options.binary.resolve(), options.distribution) as servers:
             run_seeds(servers, seeds, report)
             with Session(servers) as session:
+                returned_faults = 0 if options.only else repeat_found(session)
                 print_faults(session, report, [Verdict(name) for name in options.show], options.reduce_seconds)
     finally:
         report.print_coverage(options.gaps)
         report.print_reasons()
         print(f"Summary grammar: {report.summarise()}")
-    return 1 if report.count_failed() else 0
+    if not options.only and report.count_compared() < COMPARED_SHARE_MIN * len(seeds):
+        print(f"fewer than {COMPARED_SHARE_MIN:.0%} of the statements were compared")
+        return 1
+    return 1 if report.count_failed() or returned_faults else 0

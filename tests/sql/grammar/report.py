@@ -48,6 +48,9 @@ class Report:
             self.covered_nestings |= nestings
             self.pairs.update(itertools.combinations(sorted(forms), 2))
 
+    def count_compared(self) -> int:
+        return self.verdicts[Verdict.SAME] + self.verdicts[Verdict.SILENT]
+
     def count_failed(self) -> int:
         return self.verdicts[Verdict.SILENT] + self.verdicts[Verdict.ERROR]
 

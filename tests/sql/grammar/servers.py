@@ -46,9 +46,14 @@ class Servers:
     mirror: Schema
     node: DevNode
     token: str
+    distribution: str
 
     def connect_mesh(self, zone: str = "UTC") -> Any:
-        headers = {"greylag-time-zone": zone, "greylag-timeout-ms": str(STATEMENT_MS_MAX)}
+        headers = {
+            "greylag-time-zone": zone,
+            "greylag-timeout-ms": str(STATEMENT_MS_MAX),
+            "greylag-distribution": self.distribution,
+        }
         return connect(self.node.ports["flight"], self.token, headers)
 
 
@@ -106,7 +111,7 @@ def declare_sources(servers: Servers, binary: Path, folder: Path) -> None:
 
 
 @contextlib.contextmanager
-def start_servers(binary: Path) -> Iterator[Servers]:
+def start_servers(binary: Path, distribution: str) -> Iterator[Servers]:
     with (
         tempfile.TemporaryDirectory() as folder,
         create_schema(is_reversed=False) as schema,
@@ -114,7 +119,7 @@ def start_servers(binary: Path) -> Iterator[Servers]:
     ):
         node = DevNode(binary, Path(folder), "[cache]\nmemory_bytes_max = 0\n")
         try:
-            servers = Servers(schema, mirror, node, node.wait_for_admin_token())
+            servers = Servers(schema, mirror, node, node.wait_for_admin_token(), distribution)
             declare_sources(servers, binary, Path(folder))
             yield servers
         except Exception:

@@ -81,7 +81,9 @@ class Session(contextlib.ExitStack):
         return Outcome(Verdict.SILENT, "other column names" if has_other_names else "other rows", comparison.why)
 
     def is_determined(self, part: Part, zone: str, expected: judge.Answer) -> bool:
-        """Asks PostgreSQL again, with the tables reversed and with another plan."""
+        """Asks PostgreSQL again, with the tables reversed and with another plan. A failure excuses no difference."""
         self.mirror.execute(f"SET TIME ZONE '{zone}'")
         again = judge.ask_postgres(self.mirror, self.servers.mirror.translate(part.text))
+        if again is None or again.rows is None:
+            return True
         return bool(judge.compare(expected, again, is_ordered(part)).kind == "same")
