@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from grammar.expressions import make_condition, make_local_value
 from grammar.ordering import make_sort_keys
-from grammar.scope import Column, Relation, Scope
+from grammar.scope import JOIN_PREFIX, Column, Relation, Scope
 from grammar.syntax import NOTHING, Part, loose_list, optional
 from grammar.tables import ARRAY, BOOL, INT, MOMENT, NUMERIC, TEXT
 
@@ -38,8 +38,10 @@ def make_aggregate(rows: Scope, relation: Relation, kind: str) -> Part:
         return Part("count(*){}", only, form="count(*)", kind=kind)
     distinct = optional("DISTINCT ", form="aggregate DISTINCT") if dice.chance(30) else NOTHING
     only = make_filter(rows, "aggregate FILTER")
-    if kind == INT and relation.aliases and dice.chance(18):
-        alias = dice.choice(list(relation.aliases))
+    # PostgreSQL 15 counts the whole row of a join also where an outer join has not found it.
+    tables = [alias for alias in relation.aliases if not alias.startswith(JOIN_PREFIX)]
+    if kind == INT and tables and dice.chance(18):
+        alias = dice.choice(tables)
         return Part("count({}{}.*){}", distinct, alias, only, form="count(t.*)", kind=kind)
     if kind == ARRAY or (kind == TEXT and dice.chance(70)):
         return make_sorted_aggregate(rows, kind, distinct, only)

@@ -18,3 +18,32 @@ SELECT id, lag(id) OVER (PARTITION BY k ORDER BY id), lag(id) OVER (PARTITION BY
 SELECT id, nth_value(id, 2) OVER (PARTITION BY k ORDER BY id), nth_value(id, 2) OVER (PARTITION BY k ORDER BY id DESC) FROM pg.a
 SELECT count(*) FROM (SELECT random() AS r FROM parquet.a) s WHERE r <> r
 SELECT k, stddev(id::float8), var_pop(id::float8) FROM parquet.b GROUP BY k
+SELECT id FROM pg.b p WHERE EXISTS (SELECT * FROM parquet.c, d r WHERE r.id = p.id)
+SELECT id FROM pg.b p WHERE k IN (SELECT c.id FROM parquet.c, d r WHERE r.id = p.id)
+SELECT id, (SELECT count(*) FROM parquet.c, d r WHERE r.id = p.id AND c.id = p.k) FROM pg.b p
+SELECT (SELECT sum(CASE WHEN id IS NOT NULL THEN 0.5 END) AS n FROM (SELECT DISTINCT * FROM parquet.b q WHERE 1 = b.id) a) FROM parquet.b
+SELECT * FROM (SELECT 'a' AS s, count(*) FROM pg.a, parquet.b HAVING count(*) >= 0) q WHERE s > 'b'
+SELECT s FROM parquet.a WHERE id NOT IN (id, 1) AND id IN (id, 4)
+SELECT id FROM parquet.a WHERE k NOT IN (1, 2) OR k NOT IN (3, 4)
+SELECT id FROM pg.a WHERE k IN (1, 2, 3, 4) AND k NOT IN (2, 5, 6, NULL)
+SELECT id, (k = 1 OR k = 2) AND (k = 3 OR k = 4), k IN (1, 2) AND k = ANY ('{3,4}'::int[]) AS f FROM pg.a
+SELECT a.id FROM pg.a JOIN parquet.b ON a.id = b.id AND 'b' = a.s WHERE a.s = 'b'
+SELECT a.id FROM pg.a JOIN parquet.b ON a.id = b.id AND 'a' < a.s WHERE a.s >= 'a'
+SELECT id FROM (SELECT id, s, 'a' AS u FROM pg.a WHERE s = 'a') q WHERE u = s
+SELECT id FROM (SELECT id, s, 'a' AS u FROM pg.a) q WHERE s >= 'a' AND u < s
+SELECT id FROM (SELECT id, s, 'a' AS u FROM pg.a) q WHERE s = 'a' AND s = u
+SELECT 1 FROM parquet.a LEFT JOIN (SELECT o.k AS id FROM views.vb o OFFSET 1) p ON 1 = p.id
+SELECT s FROM (SELECT s FROM pg.a ORDER BY 1 OFFSET 2) a ORDER BY s DESC
+SELECT s FROM (SELECT s FROM pg.a, parquet.b ORDER BY a.id, b.id LIMIT 7 OFFSET 9) a ORDER BY s DESC
+SELECT s FROM (SELECT s FROM pg.a, parquet.b ORDER BY a.id, b.id OFFSET 9) a ORDER BY s LIMIT 3
+SELECT s FROM (SELECT s FROM pg.a, parquet.b ORDER BY s OFFSET 11) a ORDER BY s LIMIT 3
+SELECT s FROM (SELECT s, b.id FROM pg.a, parquet.b ORDER BY s LIMIT 12 OFFSET 12) a ORDER BY s, id LIMIT 3
+SELECT n, id, rank() OVER (PARTITION BY n ORDER BY id DESC) FROM (SELECT n, max(c.id) OVER (PARTITION BY n ORDER BY c.k DESC RANGE BETWEEN CURRENT ROW AND UNBOUNDED FOLLOWING) AS id FROM pg.c, pg.b) s
+SELECT count(k) OVER (ORDER BY k ROWS 1 PRECEDING) AS x FROM pg.b ORDER BY x
+SELECT (SELECT greatest(0.5, 1.50) AS m EXCEPT SELECT 1.50) AS n, (SELECT greatest(1, 2) FROM pg.e) IS NULL AS f
+SELECT (SELECT b.k FROM (VALUES (1)) q (id) LEFT JOIN (VALUES (1)) b (k) ON true WHERE k >= 2) AS k
+SELECT (CASE WHEN id > 2 THEN 0 ELSE n END)::numeric AS n, (CASE WHEN id > 2 THEN 0 ELSE n END)::int AS id, k # k AS k FROM pg.b
+SELECT DISTINCT ON ((s, s) <= ANY (SELECT 'a', s)) s FROM d ORDER BY (s, s) <= ANY (SELECT 'a', s), 1
+SELECT extract(day FROM ((SELECT t) INTERSECT (SELECT t)))::int AS id FROM pg.c
+SELECT max(k) AS x FROM (SELECT a.* FROM views.vc a) b NATURAL JOIN parquet.b a GROUP BY k ORDER BY k, x LIMIT 1
+SELECT row_number() OVER (ORDER BY k, y), max('B') OVER (ORDER BY y, coalesce(1, k)) AS u FROM (VALUES (2, 3)) b (y, k) GROUP BY GROUPING SETS (ROLLUP (y), (k))

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from grammar.expressions import make_condition, make_leaf, make_literal
-from grammar.scope import Query, Relation, Request, Scope, list_unique
+from grammar.scope import JOIN_PREFIX, Query, Relation, Request, Scope, list_unique
 from grammar.syntax import FROM, NOTHING, Part, fixed_list, loose_list, optional
 from grammar.tables import BOOL, INT, LIKELY_TABLES, TABLES, TYPE_OF, UNQUALIFIED_TABLE, VIEWS
 
@@ -85,8 +85,8 @@ class FromClause:
             relation.keyed_aliases = list(relation.aliases)
         return relation
 
-    def give_alias(self, query: Query, template: str, form: str) -> Relation:
-        alias = self.take_alias()
+    def give_alias(self, query: Query, template: str, form: str, prefix: str = "") -> Relation:
+        alias = prefix + self.take_alias()
         columns = query.columns
         renaming = NOTHING
         if self.dice.chance(8) or not list_unique(columns):
@@ -119,7 +119,7 @@ class FromClause:
         right = self.make_lateral(left) if is_lateral else self.make_item(15)
         joined = self.connect(left, word, right)
         if dice.chance(8) and list_unique(joined.columns):
-            return self.give_alias(Query(joined.part, joined.columns), "({})", "join with an alias")
+            return self.give_alias(Query(joined.part, joined.columns), "({})", "join with an alias", JOIN_PREFIX)
         if dice.chance(8):
             return replace(joined, part=Part("({})", joined.part, form="join in brackets", kind=FROM), is_join=False)
         return joined

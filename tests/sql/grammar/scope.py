@@ -9,6 +9,8 @@ from dataclasses import dataclass, field, replace
 from grammar.syntax import Part
 from grammar.tables import LIKELY_TYPES, NAMES, TYPE_OF
 
+# The alias of a join begins with this.
+JOIN_PREFIX = "join_"
 NESTING_BUDGETS = [1, 1, 2, 2, 2, 3, 3, 3, 4, 6]
 PLACEMENTS = [["pg"], ["parquet"], ["parquet"], ["values"], ["pg", "parquet"], ["pg", "parquet", "values"]]
 

@@ -116,6 +116,8 @@ impl Binder<'_> {
         }
         let rows = QueryResult::of_plan(self.bind_inner_query(query)?.into_plan()?);
         let rows = rows.qualify(&self.reserve_qualifier("__row"))?.plan;
+        // No sub-query is bound within this qualifier, and an equal comparison has to get the same.
+        self.qualifiers.pop();
         let holds = self.enter_scope(Namespace::without_names(Arc::clone(rows.schema())), Clause::Where, |binder| {
             let columns = list_columns(&rows);
             let inner = match &columns[..] {

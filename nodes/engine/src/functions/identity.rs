@@ -17,6 +17,9 @@ pub(crate) static OPAQUE: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| make_ident
 /// Hides a cast from the simplifier.
 pub(crate) static EXACT_CAST: LazyLock<Arc<ScalarUDF>> =
     LazyLock::new(|| make_identity("exact_cast", Volatility::Immutable));
+/// Hides an `IN` list from the simplifier.
+pub(crate) static SEPARATE_LIST: LazyLock<Arc<ScalarUDF>> =
+    LazyLock::new(|| make_identity("separate_list", Volatility::Immutable));
 /// Stands between nested casts.
 pub(crate) static BARRIER: LazyLock<Arc<ScalarUDF>> =
     LazyLock::new(|| Unary::function("identity", Clone::clone, |values| Ok(Arc::clone(values))));

@@ -12,7 +12,7 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 
-use super::workarounds::{self, optimize_operators};
+use super::workarounds::{self, dependencies::ForgetInSubqueries, optimize_operators};
 use crate::{
     analyzer::{self, limits::plan::check as check_plan, operators::Planner},
     error::external,
@@ -30,6 +30,7 @@ pub(crate) fn with_stoppable_rules(mut builder: SessionStateBuilder) -> SessionS
     let optimizers = Optimizer::new().rules.into_iter().map(|rule| Arc::new(Stoppable(rule)) as _);
     let physical = PhysicalOptimizer::new().rules.into_iter().map(|rule| Arc::new(Stoppable(rule)) as _);
     builder
+        .with_relation_planners(vec![Arc::new(ForgetInSubqueries)])
         .with_analyzer_rules(analyzers.collect())
         .with_optimizer_rules(optimizers.collect())
         .with_physical_optimizer_rules(physical.collect())

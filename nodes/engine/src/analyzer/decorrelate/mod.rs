@@ -37,7 +37,7 @@ use datafusion::{
 };
 
 use self::{
-    references::{is_simple, subplans},
+    references::{has_distinct_names, is_simple, subplans},
     row_by_row::reads_no_table,
 };
 use super::limits::plan::check as check_plan;
@@ -46,6 +46,7 @@ use crate::{
     limits::stop::check,
 };
 pub(crate) use references::{depends_on, find_subquery, has_subquery, references};
+pub(crate) use replace::keep_subqueries_nullable;
 pub(crate) use single::{is_ours, list_functions};
 pub(crate) use types::{outer_types, update_lateral_types};
 
@@ -271,7 +272,7 @@ fn kept(condition: &Expr, input: &LogicalPlan) -> Result<Option<Expr>> {
             if !kept {
                 return Ok(None);
             }
-            Ok(Some(Expr::Exists(Exists { subquery: refreshed(&named(subquery)?), negated: *negated != not })))
+            Ok(prepare_join(subquery)?.map(|subquery| Expr::Exists(Exists { subquery, negated: *negated != not })))
         }
         Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
             let negated = *negated != not;
@@ -286,11 +287,17 @@ fn kept(condition: &Expr, input: &LogicalPlan) -> Result<Option<Expr>> {
             if !kept {
                 return Ok(None);
             }
-            let subquery = refreshed(&named(subquery)?);
-            Ok(Some(Expr::InSubquery(InSubquery { expr: expr.clone(), subquery, negated })))
+            Ok(prepare_join(subquery)?
+                .map(|subquery| Expr::InSubquery(InSubquery { expr: expr.clone(), subquery, negated })))
         }
         _ => Ok(None),
     }
+}
+
+/// The sub-query as DataFusion needs it for a join. `None` if DataFusion would confuse its columns.
+fn prepare_join(subquery: &Subquery) -> Result<Option<Subquery>> {
+    let prepared = refreshed(&named(subquery)?);
+    Ok(has_distinct_names(&prepared.subquery)?.then_some(prepared))
 }
 
 /// Gives the computed values of a sub-query unique names: DataFusion adds the columns that it joins by next to them.

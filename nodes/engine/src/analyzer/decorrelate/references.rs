@@ -1,6 +1,6 @@
 //! Finds the columns of an outer query that a sub-query uses, and how.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::datatypes::FieldRef;
 use datafusion::{
@@ -142,6 +142,21 @@ pub(super) fn uses_outer(expr: &Expr, own: &DFSchema, outer: &DFSchema) -> bool 
     let mut inner = Vec::new();
     subplans(expr, &mut |plan| drop(free(plan, &mut inner)));
     is_outer(expr, outer) || inner.iter().any(|(_, column)| !own.has_column(column) && outer.has_column(column))
+}
+
+/// Whether the columns that a sub-query returns, and those that it compares with outer ones, have different names.
+/// DataFusion joins a sub-query by these names alone, and would take `a.id` for `b.id`.
+pub(super) fn has_distinct_names(plan: &LogicalPlan) -> Result<bool> {
+    let mut columns: BTreeSet<Column> = plan.schema().columns().into_iter().collect();
+    plan.apply(|node| {
+        if let LogicalPlan::Filter(filter) = node {
+            let correlated = split_conjunction(&filter.predicate).into_iter().filter(|part| part.contains_outer());
+            columns.extend(correlated.flat_map(Expr::column_refs).cloned());
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    let names: BTreeSet<&str> = columns.iter().map(Column::name).collect();
+    Ok(names.len() == columns.len())
 }
 
 /// Whether outer columns are used only in the topmost filters.

@@ -19,7 +19,7 @@ use datafusion::{
 };
 
 use super::{
-    Place, Unnesting, check_copies, named,
+    Place, Unnesting, check_copies, node_has_subquery, prepare_join,
     pull_up::Related,
     references::{has_subquery, is_total_by_key, references},
     refreshed,
@@ -30,7 +30,7 @@ use super::{
 use crate::{
     error::{external, unsupported},
     functions::clauses::compare_nested,
-    trees::rewriter,
+    trees::{rewrite_keeping_names, rewriter},
 };
 
 fn column(name: &str) -> Expr {
@@ -193,21 +193,18 @@ impl Unnesting {
     /// `(plan)` as a value.
     fn scalar(&mut self, subquery: Subquery, input: &mut LogicalPlan, place: Place) -> Result<Expr> {
         let outer = references(&subquery.subquery, input.schema())?;
-        if outer.is_empty() && !is_total(&subquery.subquery) && !subquery.subquery.schema().field(0).is_nullable() {
-            // Without a row the value is NULL, even if the column is not nullable.
-            let plan = LogicalPlanBuilder::new_from_arc(Arc::clone(&subquery.subquery));
-            let plan = plan.project([maybe_null(item(&subquery.subquery))])?.build()?;
-            return Ok(Expr::ScalarSubquery(refreshed(&Subquery { subquery: Arc::new(plan), ..subquery })));
-        }
         // DataFusion evaluates an uncorrelated sub-query once, and joins aggregates itself.
         if outer.is_empty() {
-            return Ok(Expr::ScalarSubquery(refreshed(&subquery)));
+            return Ok(make_nullable(refreshed(&subquery))?.data);
         }
         if let Some(value) = inline_value(&subquery.subquery, input.schema())? {
             return Ok(value);
         }
-        if place == Place::Plain && is_total_by_key(&subquery.subquery, input.schema())? {
-            return Ok(Expr::ScalarSubquery(refreshed(&named(&subquery)?)));
+        if place == Place::Plain
+            && is_total_by_key(&subquery.subquery, input.schema())?
+            && let Some(prepared) = prepare_join(&subquery)?
+        {
+            return Ok(Expr::ScalarSubquery(prepared));
         }
         let plan = LogicalPlan::clone(&subquery.subquery);
         let (item, is_total) = (item(&plan), is_total(&plan));
@@ -278,6 +275,30 @@ impl Unnesting {
         check_copies(&joined)?;
         with_columns(joined, columns)
     }
+}
+
+/// Without a row, a scalar sub-query is NULL even if its column is not nullable.
+fn make_nullable(subquery: Subquery) -> Result<Transformed<Expr>> {
+    if is_total(&subquery.subquery) || subquery.subquery.schema().field(0).is_nullable() {
+        return Ok(Transformed::no(Expr::ScalarSubquery(subquery)));
+    }
+    let plan = LogicalPlanBuilder::new_from_arc(Arc::clone(&subquery.subquery));
+    let plan = plan.project([maybe_null(item(&subquery.subquery))])?.build()?;
+    Ok(Transformed::yes(Expr::ScalarSubquery(Subquery { subquery: Arc::new(plan), ..subquery })))
+}
+
+/// Repeats [`make_nullable`] for one node, since the optimiser may find that the column of a sub-query is never NULL.
+pub(crate) fn keep_subqueries_nullable(node: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    if !node_has_subquery(&node)? {
+        return Ok(Transformed::no(node));
+    }
+    let rewritten = rewrite_keeping_names(node, &mut |expr| {
+        expr.transform_up(rewriter(&mut |expr| match expr {
+            Expr::ScalarSubquery(subquery) if subquery.outer_ref_columns.is_empty() => make_nullable(subquery),
+            expr => Ok(Transformed::no(expr)),
+        }))
+    })?;
+    if rewritten.transformed { rewritten.map_data(LogicalPlan::recompute_schema) } else { Ok(rewritten) }
 }
 
 /// Whether an expression contains `(SELECT ..) IN (SELECT ..)` or similar.

@@ -20,6 +20,7 @@ use datafusion::{
         BinaryExpr, Cast, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union, cast,
         expr::{InSubquery, ScalarFunction, SetComparison},
         lit,
+        type_coercion::other::get_coerce_type_for_case_expression,
         utils::merge_schema,
     },
     optimizer::{AnalyzerRule, analyzer::type_coercion::TypeCoercionRewriter},
@@ -123,7 +124,8 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
             results.extend(case.else_expr.as_deref_mut());
             let mut changed = texts::adopt_literals(&mut results, schema, DataType::is_list)
                 | alike(&mut results, schema)
-                | dates::unite(&mut results, schema);
+                | dates::unite(&mut results, schema)
+                | settle_first_result(&mut results, schema);
             if let Some(operand) = &mut case.expr {
                 let whens = case.when_then_expr.iter_mut().map(|(when, _)| when.as_mut());
                 let mut compared: Vec<&mut Expr> = std::iter::once(operand.as_mut()).chain(whens).collect();
@@ -254,6 +256,21 @@ fn binary_expression(mut binary: BinaryExpr, schema: &DFSchema) -> Result<Transf
             Ok(Transformed::new_transformed(Expr::BinaryExpr(binary), changed))
         }
         _ => Ok(Transformed::no(Expr::BinaryExpr(binary))),
+    }
+}
+
+/// A CASE has the type of its first result until it is coerced, but the expressions around it need its real one now.
+fn settle_first_result(results: &mut [&mut Expr], schema: &DFSchema) -> bool {
+    let Ok(types) = results.iter().map(|result| result.get_type(schema)).collect::<Result<Vec<_>>>() else {
+        return false;
+    };
+    let Some(first) = types.iter().position(|data_type| !data_type.is_null()) else { return false };
+    match get_coerce_type_for_case_expression(&types, None) {
+        Some(common) if common != types[first] && common.is_numeric() => {
+            *results[first] = cast(std::mem::take(results[first]), common);
+            true
+        }
+        _ => false,
     }
 }
 

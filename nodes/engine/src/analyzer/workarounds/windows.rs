@@ -16,6 +16,10 @@ const COMPUTED: &str = "__window_order";
 
 pub(crate) fn correct(window: Window) -> Result<Transformed<LogicalPlan>> {
     check()?;
+    // The correction of a window below may have removed the column that tells grouping sets apart.
+    if window.schema.fields().len() != window.input.schema().fields().len() + window.window_expr.len() {
+        return Ok(Transformed::yes(correct(Window::try_new(window.window_expr, window.input)?)?.data));
+    }
     let columns: Vec<Expr> = list_lasting_columns(&window.schema).map(|(_, column)| column.into()).collect();
     let mut below: Vec<Expr> = list_lasting_columns(window.input.schema()).map(|(_, column)| column.into()).collect();
     let own = below.len();

@@ -23,10 +23,8 @@ use datafusion::{
     logical_expr::{AggregateUDF, ColumnarValue, HigherOrderUDF, ScalarUDF, WindowUDF},
     physical_expr::{PhysicalExpr, expressions::Literal, scalar_subquery::ScalarSubqueryExpr},
     physical_plan::{
-        ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, ReplaceChildrenOptions,
-        empty::EmptyExec,
+        ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, ReplaceChildrenOptions, empty::EmptyExec,
         sorts::sort::SortExec,
-        windows::{BoundedWindowAggExec, WindowAggExec},
     },
 };
 use datafusion_distributed::DistributedCodec;
@@ -48,7 +46,7 @@ use crate::{
     analyzer::{governed::GuardExec, recipes},
     execution::edge_scan::EdgeScanExec,
     limits::memory::Account,
-    optimizer::workarounds::properties::Forget,
+    optimizer::workarounds::properties::{Forget, find_window_calls},
     portable::{Portable, read_message},
     pushdown::scan::EdgeScan,
 };
@@ -113,9 +111,7 @@ fn is_computing(node: &dyn ExecutionPlan) -> bool {
 /// fields are private, and show only in the function's `Debug` text.
 fn loses_window_clause(node: &dyn ExecutionPlan) -> bool {
     const LOST_FIELDS: [&str; 3] = ["filter: Some(", "ignore_nulls: true", "is_reversed: true"];
-    let whole = node.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr);
-    let bounded = node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
-    whole.or(bounded).unwrap_or_default().iter().any(|call| {
+    find_window_calls(node).unwrap_or_default().iter().any(|call| {
         let fields = format!("{call:?}");
         LOST_FIELDS.iter().any(|lost| fields.contains(lost))
     })

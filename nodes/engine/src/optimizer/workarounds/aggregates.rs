@@ -40,8 +40,12 @@ pub(super) fn move_condition(
     plan: LogicalPlan,
     config: &dyn OptimizerConfig,
 ) -> Result<Transformed<LogicalPlan>> {
-    if let LogicalPlan::Filter(filter) = &plan
-        && let LogicalPlan::Aggregate(aggregate) = filter.input.as_ref()
+    // The rule merges consecutive filters, and pushes them on at once.
+    let mut input = &plan;
+    while let LogicalPlan::Filter(filter) = input {
+        input = &filter.input;
+    }
+    if let LogicalPlan::Aggregate(aggregate) = input
         && aggregate.group_expr.iter().all(|expr| matches!(expr, Expr::GroupingSet(_)))
     {
         return Ok(Transformed::no(plan));

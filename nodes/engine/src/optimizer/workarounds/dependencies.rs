@@ -9,7 +9,11 @@ use datafusion::{
         DFSchema, FunctionalDependencies, Result,
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
-    logical_expr::{Distinct, LogicalPlan},
+    logical_expr::{
+        Distinct, LogicalPlan,
+        planner::{PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning},
+    },
+    sql::sqlparser::ast::TableFactor,
 };
 
 /// The rules that get one node at a time, and read the notes of its input.
@@ -17,6 +21,27 @@ pub(super) const DROPS_DISTINCT: &str = "replace_distinct_aggregate";
 pub(super) const DROPS_SORT_KEYS: &str = "eliminate_duplicated_expr";
 /// This rule gets the whole plan, like the one that drops columns.
 pub(super) const DROPS_JOINS: &str = "eliminate_join";
+
+/// DataFusion's SQL planner, which edges use, adds the columns that it takes for determined to the keys of GROUP BY, and
+/// so splits groups. This planner removes the notes from each sub-query in FROM.
+#[derive(Debug)]
+pub(crate) struct ForgetInSubqueries;
+
+impl RelationPlanner for ForgetInSubqueries {
+    fn plan_relation(
+        &self,
+        mut item: TableFactor,
+        context: &mut dyn RelationPlannerContext,
+    ) -> Result<RelationPlanning> {
+        let TableFactor::Derived { alias: alias @ Some(_), .. } = &mut item else {
+            return Ok(RelationPlanning::Original(Box::new(item)));
+        };
+        // DataFusion offers the item here once more. Without its alias, it then passes.
+        let alias = alias.take();
+        let plan = forget_own(context.plan(item)?)?.data;
+        Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, alias))))
+    }
+}
 
 pub(super) fn forget_everywhere(plan: LogicalPlan) -> Result<LogicalPlan> {
     let found = plan.apply_with_subqueries(|node| {

@@ -2,8 +2,10 @@
 //! `tests/it/upstream.rs`, which fails once DataFusion is right: then delete both.
 
 mod aggregates;
-mod dependencies;
+mod comparisons;
+pub(crate) mod dependencies;
 mod filters;
+mod in_lists;
 mod joins;
 pub(crate) mod key_filters;
 mod nested_casts;
@@ -24,7 +26,7 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 
-use crate::analyzer::semantics::guards::keep_filter_order;
+use crate::analyzer::{decorrelate::keep_subqueries_nullable, semantics::guards::keep_filter_order};
 
 /// Applies an optimizer rule unless it would change the plan's result.
 pub(crate) fn optimize(
@@ -35,9 +37,9 @@ pub(crate) fn optimize(
     match rule.name() {
         joins::ELIMINATE_CROSS_JOIN => joins::eliminate_cross_join(rule, plan, config),
         joins::EXTRACT_EQUIJOIN => joins::extract_equijoin(rule, plan, config),
-        aggregates::MOVES_CONDITIONS => {
-            keep_filter_order(plan)?.transform_data(|plan| aggregates::move_condition(rule, plan, config))
-        }
+        aggregates::MOVES_CONDITIONS => keep_filter_order(plan)?
+            .transform_data(comparisons::put_constants_last)?
+            .transform_data(|plan| aggregates::move_condition(rule, plan, config)),
         aggregates::GROUPS_DISTINCT => aggregates::group_distinct(rule, plan, config),
         outer_joins::RULE if outer_joins::filters_opaque_values(&plan)? => Ok(Transformed::no(plan)),
         dependencies::DROPS_DISTINCT | dependencies::DROPS_SORT_KEYS => {
@@ -47,7 +49,11 @@ pub(crate) fn optimize(
         projections::RULE => projections::rewrite(rule, dependencies::forget_everywhere(plan)?, config)?
             .transform_data(nested_casts::separate_all_casts),
         nested_casts::SIMPLIFIES => nested_casts::separate_casts(plan)?
-            .transform_data(|plan| timestamp_casts::simplify_node(plan, |plan| rule.rewrite(plan, config)))?
+            .transform_data(keep_subqueries_nullable)?
+            .transform_data(|plan| {
+                let simplify = |plan| in_lists::simplify_node(plan, |plan| rule.rewrite(plan, config));
+                timestamp_casts::simplify_node(plan, simplify)
+            })?
             .transform_data(aggregates::drop_repeated_order),
         _ => rule.rewrite(plan, config),
     }
@@ -81,7 +87,7 @@ pub(crate) fn optimize_operators(
     match rule.name() {
         name if name != COOPERATES && is_bare_scan(&plan) => Ok(plan),
         LIMITS_WINDOWS => Ok(plan),
-        sorts::MOVES_SORTS => apply(properties::true_ones(sorts::limits_apart(plan)?)?),
+        sorts::MOVES_SORTS => sorts::move_around_offsets(properties::true_ones(sorts::limits_apart(plan)?)?, apply),
         sorts::CHECKS_ORDER => apply(sorts::complete(plan)?),
         AGGREGATES_STATISTICS => apply(Arc::clone(&plan)).or(Ok(plan)),
         filters::PASSES_KEYS => key_filters::remove_blocking_filters(match filters::is_safe(&plan) {

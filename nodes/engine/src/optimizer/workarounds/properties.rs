@@ -14,7 +14,12 @@ use datafusion::{
         tree_node::{Transformed, TransformedResult, TreeNode},
     },
     execution::{SendableRecordBatchStream, TaskContext},
-    physical_expr::{AcrossPartitions, EquivalenceProperties, PhysicalSortExpr, expressions::Column},
+    logical_expr::SetMonotonicity,
+    physical_expr::{
+        AcrossPartitions, EquivalenceProperties, PhysicalSortExpr,
+        expressions::Column,
+        window::{PlainAggregateWindowExpr, SlidingAggregateWindowExpr, WindowExpr},
+    },
     physical_plan::{
         ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, PlanProperties, ReplaceChildrenOptions,
         joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec},
@@ -65,18 +70,34 @@ fn varying(node: &Arc<dyn ExecutionPlan>, inputs: usize) -> Vec<bool> {
 
 /// The ordering of a window's input, if the window claims that its own results are sorted and they can be NULL.
 fn order_below(node: &Arc<dyn ExecutionPlan>) -> Option<EquivalenceProperties> {
-    let is_window = node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>();
+    let calls = find_window_calls(node.as_ref())?;
     let [input] = node.children().try_into().ok()?;
     let (schema, own) = (node.schema(), input.schema().fields().len());
     let may_begin_with_null = |sort: &PhysicalSortExpr| {
         let column = sort.expr.downcast_ref::<Column>();
         column.is_some_and(|column| column.index() >= own && schema.field(column.index()).is_nullable())
     };
-    let claims = is_window && node.equivalence_properties().oeq_class().iter().flatten().any(may_begin_with_null);
+    // Within partitions, the claim appears only after the sort for them has been added.
+    let claims = calls.iter().any(is_taken_for_monotonic)
+        || node.equivalence_properties().oeq_class().iter().flatten().any(may_begin_with_null);
     claims.then(|| {
         let orderings = input.equivalence_properties().oeq_class().iter().cloned();
         EquivalenceProperties::new_with_orderings(Arc::clone(&schema), orderings)
     })
+}
+
+fn is_taken_for_monotonic(call: &Arc<dyn WindowExpr>) -> bool {
+    let growing = call.as_any().downcast_ref().map(PlainAggregateWindowExpr::get_aggregate_expr);
+    let sliding = call.as_any().downcast_ref().map(SlidingAggregateWindowExpr::get_aggregate_expr);
+    let is_whole_partition = growing.is_some() && call.get_window_frame().end_bound.is_unbounded();
+    !is_whole_partition
+        && growing.or(sliding).is_some_and(|call| call.set_monotonicity() != SetMonotonicity::NotMonotonic)
+}
+
+/// The functions of a window operator. `None` for any other operator.
+pub(crate) fn find_window_calls(node: &dyn ExecutionPlan) -> Option<&[Arc<dyn WindowExpr>]> {
+    let whole = node.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr);
+    whole.or_else(|| node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr))
 }
 
 fn join_type(node: &Arc<dyn ExecutionPlan>) -> Option<JoinType> {

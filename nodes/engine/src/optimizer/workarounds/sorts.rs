@@ -3,6 +3,8 @@
 //! - A sort with a limit is pushed below a window that needs all rows, if the window's output is already sorted:
 //!   `count(*) OVER ()` then counts only the rows within the limit. The limit is kept separate while sorts are moved; a
 //!   later rule merges it back into the sort.
+//! - The sort below an OFFSET without a LIMIT is dropped, and a later sort is pushed below any OFFSET whose keys are no
+//!   longer among the columns. Other rows are then skipped.
 //! - Rows that are merged in the order of a column are not sorted by it first if the column was constant in one input
 //!   of a join. DataFusion then rejects its own plan; the missing sort is added here.
 
@@ -11,7 +13,7 @@ use std::sync::Arc;
 use datafusion::{
     common::{
         Result,
-        tree_node::{Transformed, TransformedResult, TreeNode},
+        tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion},
     },
     physical_expr::LexOrdering,
     physical_plan::{
@@ -22,12 +24,59 @@ use datafusion::{
     },
 };
 
+use super::properties::Forget;
 use crate::thresholds::TOP_ROWS_MAX;
 
 /// The rule that moves sorts.
 pub(super) const MOVES_SORTS: &str = "EnsureRequirements";
 /// The rule that checks whether rows arrive in the order that each operator requires.
 pub(super) const CHECKS_ORDER: &str = "SanityCheckPlan";
+
+/// The limit of an OFFSET that has none, while sorts are moved.
+const ALL_ROWS: usize = usize::MAX / 4;
+
+/// Moves sorts, but none past an OFFSET.
+pub(super) fn move_around_offsets(
+    plan: Arc<dyn ExecutionPlan>,
+    move_sorts: impl Fn(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let guarded = plan.transform_up(guard_offset)?;
+    let moved = move_sorts(guarded.data)?;
+    if guarded.transformed { moved.transform_up(|node| Ok(remove_limit(node))).data() } else { Ok(moved) }
+}
+
+fn guard_offset(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+    let Some(limit) = node.downcast_ref::<GlobalLimitExec>() else { return Ok(Transformed::no(node)) };
+    if limit.skip() == 0 || !node.exists(|below| Ok(below.is::<SortExec>()))? {
+        return Ok(Transformed::no(node));
+    }
+    let fetch = limit.fetch().unwrap_or(ALL_ROWS);
+    let input = Arc::clone(limit.input()).transform_down(|below| Ok(keep_sort(below)))?.data;
+    let limited = Arc::new(GlobalLimitExec::new(input, limit.skip(), Some(fetch)));
+    Ok(Transformed::yes(if node.output_ordering().is_some() { limited } else { Forget::over(limited) }))
+}
+
+/// DataFusion never drops a sort that has a limit.
+fn keep_sort(node: Arc<dyn ExecutionPlan>) -> Transformed<Arc<dyn ExecutionPlan>> {
+    match node.downcast_ref::<SortExec>() {
+        Some(sort) if sort.fetch().is_none() => Transformed::complete(Arc::new(sort.with_fetch(Some(ALL_ROWS)))),
+        _ if node.maintains_input_order() == [true] => Transformed::no(node),
+        _ => Transformed::new(node, false, TreeNodeRecursion::Stop),
+    }
+}
+
+fn remove_limit(node: Arc<dyn ExecutionPlan>) -> Transformed<Arc<dyn ExecutionPlan>> {
+    if node.fetch().is_none_or(|fetch| fetch < ALL_ROWS) {
+        return Transformed::no(node);
+    }
+    if let Some(limit) = node.downcast_ref::<LocalLimitExec>() {
+        return Transformed::yes(Arc::clone(limit.input()));
+    }
+    Transformed::yes(match node.downcast_ref::<GlobalLimitExec>() {
+        Some(limit) => Arc::new(GlobalLimitExec::new(Arc::clone(limit.input()), limit.skip(), None)),
+        None => node.with_fetch(None).unwrap_or(node),
+    })
+}
 
 /// Splits sorts with a limit above windows into a sort and a separate limit.
 pub(super) fn limits_apart(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {

@@ -7,7 +7,21 @@ use crate::pushdown::ir::{BinaryOp, IsTest, JoinKind, Scalar, Select, TableRef};
 
 /// The whole `SELECT`. `None` if the dialect lacks something that it contains.
 pub(super) fn write(grammar: &dyn Grammar, select: &Select) -> Option<String> {
-    Writer { grammar, aliases: aliases(select) }.select(select)
+    Writer { grammar, aliases: aliases(select), renamed: list_renamed(select) }.select(select)
+}
+
+/// The sub-queries whose columns get other names. DataFusion adds the columns of a sort key to the select list, where it
+/// cannot tell `t1.c1` from the alias `c1`.
+fn list_renamed(select: &Select) -> Vec<u32> {
+    if select.order.iter().all(|key| select.columns.iter().any(|column| column.scalar == key.scalar)) {
+        return Vec::new();
+    }
+    let has_columns = |table: &&TableRef| table.derived.as_ref().is_some_and(|inner| !inner.columns.is_empty());
+    list_tables(select).filter(has_columns).map(|table| table.id).collect()
+}
+
+fn list_tables(select: &Select) -> impl Iterator<Item = &TableRef> {
+    std::iter::once(&select.from).chain(select.joins.iter().map(|join| &join.table))
 }
 
 /// `t1`, `t2`, ... in the order of FROM; none for a single table.
@@ -15,8 +29,7 @@ fn aliases(select: &Select) -> BTreeMap<u32, String> {
     if select.joins.is_empty() && select.from.derived.is_none() {
         return BTreeMap::new();
     }
-    let tables = std::iter::once(&select.from).chain(select.joins.iter().map(|join| &join.table));
-    tables.enumerate().map(|(at, table)| (table.id, format!("t{}", at + 1))).collect()
+    list_tables(select).enumerate().map(|(at, table)| (table.id, format!("t{}", at + 1))).collect()
 }
 
 /// Longest chain of conditions that is written without parentheses. Sources build a tree as deep as the chain is long,
@@ -38,6 +51,7 @@ fn chained(mut parts: Vec<String>, word: &str) -> String {
 struct Writer<'a> {
     grammar: &'a dyn Grammar,
     aliases: BTreeMap<u32, String>,
+    renamed: Vec<u32>,
 }
 
 impl Writer<'_> {
@@ -46,7 +60,8 @@ impl Writer<'_> {
         for (at, column) in select.columns.iter().enumerate() {
             out.push_str(if at == 0 { "" } else { ", " });
             out.push_str(&self.scalar(&column.scalar)?);
-            if !matches!(&column.scalar, Scalar::Column { name, .. } if *name == column.name) {
+            if !matches!(&column.scalar, Scalar::Column { table, name } if *name == column.name && !self.renamed.contains(table))
+            {
                 let _ = write!(out, " AS {}", self.grammar.quote(&column.name));
             }
         }
@@ -92,9 +107,18 @@ impl Writer<'_> {
             None => format!("{}.{}", self.grammar.quote(&table.schema), self.grammar.quote(&table.name)),
         };
         Some(match self.aliases.get(&table.id) {
+            Some(alias) if self.renamed.contains(&table.id) => {
+                let columns = table.derived.iter().flat_map(|inner| &inner.columns);
+                let names: Vec<String> = columns.map(|column| self.rename(&column.name)).collect();
+                format!("{name} AS {alias} ({})", names.join(", "))
+            }
             Some(alias) => format!("{name} AS {alias}"),
             None => name,
         })
+    }
+
+    fn rename(&self, column: &str) -> String {
+        self.grammar.quote(&format!("inner_{column}"))
     }
 
     fn conditions(&self, all: &[Scalar]) -> Option<String> {
@@ -124,6 +148,7 @@ impl Writer<'_> {
     fn scalar(&self, scalar: &Scalar) -> Option<String> {
         Some(match scalar {
             Scalar::Column { table, name } => match self.aliases.get(table) {
+                Some(alias) if self.renamed.contains(table) => format!("{alias}.{}", self.rename(name)),
                 Some(alias) => format!("{alias}.{}", self.grammar.quote(name)),
                 None => self.grammar.quote(name),
             },

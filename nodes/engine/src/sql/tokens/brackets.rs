@@ -62,7 +62,7 @@ impl Brackets {
                 remove_star(edits, at + 1)
             }
             (_, Keyword::UNION | Keyword::INTERSECT | Keyword::EXCEPT) if !self.outer.is_empty() => {
-                begin_with_select(edits, level)
+                begin_with_select(edits, level, self.outer.last())
             }
             (_, Keyword::JOIN) => {
                 level.last_join = at;
@@ -171,7 +171,7 @@ fn enclose_offset(edits: &mut Edits, at: usize) {
 }
 
 /// As a value, `((SELECT 1) UNION ..)` would be read as a sub-query in two brackets. It gets a `SELECT * FROM`.
-fn begin_with_select(edits: &mut Edits, level: &Level) {
+fn begin_with_select(edits: &mut Edits, level: &Level, outer: Option<&Level>) {
     use Keyword::{ALL, AS, DISTINCT, EXCEPT, EXISTS, FROM, INTERSECT, JOIN, LATERAL, MATERIALIZED, UNION};
     let expects_query = level.opening == 0
         || matches!(
@@ -183,8 +183,12 @@ fn begin_with_select(edits: &mut Edits, level: &Level) {
         .iter()
         .any(|words| edits.has_words(level.opening.wrapping_sub(2), words))
         || level.follows(edits, "distinct") && *edits.get_token(level.opening.wrapping_sub(2)) == Token::LParen;
+    let is_argument = level.follows(edits, "from")
+        && outer.is_some_and(|call| {
+            ["extract", "overlay", "substring", "trim"].iter().any(|name| call.follows(edits, name))
+        });
     if *edits.get_token(level.opening + 1) == Token::LParen
-        && (!expects_query || is_after_quantifier || is_after_distinct)
+        && (!expects_query || is_after_quantifier || is_after_distinct || is_argument)
     {
         edits.replace(
             level.opening + 1,
