@@ -47,3 +47,6 @@ SELECT DISTINCT ON ((s, s) <= ANY (SELECT 'a', s)) s FROM d ORDER BY (s, s) <= A
 SELECT extract(day FROM ((SELECT t) INTERSECT (SELECT t)))::int AS id FROM pg.c
 SELECT max(k) AS x FROM (SELECT a.* FROM views.vc a) b NATURAL JOIN parquet.b a GROUP BY k ORDER BY k, x LIMIT 1
 SELECT row_number() OVER (ORDER BY k, y), max('B') OVER (ORDER BY y, coalesce(1, k)) AS u FROM (VALUES (2, 3)) b (y, k) GROUP BY GROUPING SETS (ROLLUP (y), (k))
+SELECT * FROM (SELECT * FROM parquet.b ORDER BY n, k, id LIMIT 3 OFFSET 1) a
+SELECT rank() OVER (ORDER BY id) FROM (SELECT id FROM parquet.a LIMIT 3 OFFSET 1) a
+WITH RECURSIVE h (y, id) AS (SELECT 1, (id + 1)::int FROM (VALUES (4)) c (id) UNION SELECT y + 1, 1::int FROM h WHERE y < 3) SELECT id FROM h

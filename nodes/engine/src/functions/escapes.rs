@@ -1,6 +1,6 @@
 //! Reads the Unicode escapes of `unistr` and of names such as `U&"\00e4"`.
 
-/// Replaces `\XXXX`, `\uXXXX`, `\+XXXXXX`, `\UXXXXXXXX` and `\\`, with `escape` for the backslash. Returns `None` for
+/// Replaces `\hhhh`, `\uhhhh`, `\+hhhhhh`, `\Uhhhhhhhh` and `\\`, with `escape` for the backslash. Returns `None` for
 /// any other escape, for NUL, and for half of a surrogate pair.
 pub(crate) fn read_escapes(mut text: &str, escape: char) -> Option<String> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());

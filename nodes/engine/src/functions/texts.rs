@@ -48,7 +48,7 @@ const RESERVED: &str = " \
 pub(super) static FUNCTIONS: [Scalar; 6] = [
     scalar!(Times(3), "unistr" => form(&[Text], TEXT, |args| args.texts(|row| {
         let text = read_escapes(args.text(0, row)?, '\\');
-        Some(text.map_or_else(|| failed("a text has an invalid Unicode escape: write `\\XXXX` or `\\+XXXXXX`"), Ok))
+        Some(text.map_or_else(|| failed("a text has an invalid Unicode escape: write `\\hhhh` or `\\+hhhhhh`"), Ok))
     }))),
     scalar!(Times(8), "quote_literal" => form(&[Any], TEXT, |args| {
         args.texts(|row| args.place(0, row).map(|(array, row)| written(array, row).map(|text| literal(&text))))

@@ -12,7 +12,7 @@ use arrow::{
         cast,
         kernels::numeric::{add, div, mul, rem, sub},
     },
-    datatypes::{DataType, Float32Type, Float64Type},
+    datatypes::{DataType, Field, FieldRef, Float32Type, Float64Type},
     error::ArrowError,
 };
 use datafusion::{
@@ -23,8 +23,8 @@ use datafusion::{
         tree_node::{Transformed, TreeNode},
     },
     logical_expr::{
-        BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ScalarFunctionArgs, ScalarUDF,
-        ScalarUDFImpl, Signature, Volatility, expr::ScalarFunction, utils::merge_schema,
+        BinaryExpr, ColumnarValue, Expr, ExprSchemable, LogicalPlan, Operator, ReturnFieldArgs, ScalarFunctionArgs,
+        ScalarUDF, ScalarUDFImpl, Signature, Volatility, expr::ScalarFunction, utils::merge_schema,
     },
     optimizer::AnalyzerRule,
     physical_expr_common::datum::apply,
@@ -275,6 +275,13 @@ impl ScalarUDFImpl for Checked {
             Some(side) => Ok(side.clone()),
             None => internal_err!("`{}` takes two arguments", self.operator),
         }
+    }
+
+    /// The nodes above were planned with the plain operator, which is nullable only if an operand is.
+    fn return_field_from_args(&self, args: ReturnFieldArgs) -> Result<FieldRef> {
+        let types: Vec<DataType> = args.arg_fields.iter().map(|field| field.data_type().clone()).collect();
+        let is_nullable = args.arg_fields.iter().any(|field| field.is_nullable());
+        Ok(Arc::new(Field::new(self.name(), self.return_type(&types)?, is_nullable)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {

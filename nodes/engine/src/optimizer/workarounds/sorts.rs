@@ -3,8 +3,8 @@
 //! - A sort with a limit is pushed below a window that needs all rows, if the window's output is already sorted:
 //!   `count(*) OVER ()` then counts only the rows within the limit. The limit is kept separate while sorts are moved; a
 //!   later rule merges it back into the sort.
-//! - The sort below an OFFSET without a LIMIT is dropped, and a later sort is pushed below any OFFSET whose keys are no
-//!   longer among the columns. Other rows are then skipped.
+//! - The sort below an OFFSET without a LIMIT is dropped. A later sort is pushed below an OFFSET, where it
+//!   changes which rows are skipped, and gets the LIMIT without the rows to skip.
 //! - Rows that are merged in the order of a column are not sorted by it first if the column was constant in one input
 //!   of a join. DataFusion then rejects its own plan; the missing sort is added here.
 
@@ -16,6 +16,7 @@ use datafusion::{
         tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion},
     },
     physical_expr::LexOrdering,
+    physical_optimizer::output_requirements::OutputRequirementExec,
     physical_plan::{
         ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, ReplaceChildrenOptions,
         limit::{GlobalLimitExec, LocalLimitExec},
@@ -40,6 +41,10 @@ pub(super) fn move_around_offsets(
     plan: Arc<dyn ExecutionPlan>,
     move_sorts: impl Fn(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
+    let needs_order = |node: &Arc<dyn ExecutionPlan>| node.required_input_ordering().iter().any(Option::is_some);
+    if !plan.exists(|node| Ok(node.is::<SortExec>() || needs_order(node)))? {
+        return move_sorts(plan);
+    }
     let guarded = plan.transform_up(guard_offset)?;
     let moved = move_sorts(guarded.data)?;
     if guarded.transformed { moved.transform_up(|node| Ok(remove_limit(node))).data() } else { Ok(moved) }
@@ -47,13 +52,15 @@ pub(super) fn move_around_offsets(
 
 fn guard_offset(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let Some(limit) = node.downcast_ref::<GlobalLimitExec>() else { return Ok(Transformed::no(node)) };
-    if limit.skip() == 0 || !node.exists(|below| Ok(below.is::<SortExec>()))? {
+    if limit.skip() == 0 {
         return Ok(Transformed::no(node));
     }
     let fetch = limit.fetch().unwrap_or(ALL_ROWS);
     let input = Arc::clone(limit.input()).transform_down(|below| Ok(keep_sort(below)))?.data;
     let limited = Arc::new(GlobalLimitExec::new(input, limit.skip(), Some(fetch)));
-    Ok(Transformed::yes(if node.output_ordering().is_some() { limited } else { Forget::over(limited) }))
+    // No sort follows the one that orders the result, whose order must stay known.
+    let is_last = node.exists(|below| Ok(below.is::<OutputRequirementExec>()))?;
+    Ok(Transformed::yes(if is_last { limited } else { Forget::over(limited) }))
 }
 
 /// DataFusion never drops a sort that has a limit.

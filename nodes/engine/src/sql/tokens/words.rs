@@ -110,7 +110,7 @@ pub(super) fn read_unicode_name(edits: &mut Edits, at: usize) -> Result<()> {
     let Some(name) = escape.and_then(|escape| read_escapes(&name.value, escape)) else {
         return Err(MeshError::new(
             ErrorCode::Syntax,
-            "a name has an invalid Unicode escape: write `\\XXXX` or `\\+XXXXXX`",
+            "a name has an invalid Unicode escape: write `\\hhhh` or `\\+hhhhhh`",
         ));
     };
     edits.replace(at, [make_quoted(&name)]);
