@@ -294,7 +294,8 @@ impl Carry<'_> {
     /// An aggregate without GROUP BY returns a row also for no input: `count(*)` is 0 for outer rows without a match.
     fn with_empty(&mut self, grouped: LogicalPlan, totals: Vec<Expr>) -> Result<LogicalPlan> {
         let Source::Domain(domain) = &self.source else { return Ok(grouped) };
-        let (domain, schema) = (domain.clone(), Arc::clone(grouped.schema()));
+        let domain = domain.clone();
+        let schema = Arc::clone(grouped.schema());
         let there = self.unnesting.name("there");
         // The keys are renamed, since the domain has columns of the same names.
         let renamed: Vec<(String, String)> =
