@@ -50,3 +50,4 @@ SELECT row_number() OVER (ORDER BY k, y), max('B') OVER (ORDER BY y, coalesce(1,
 SELECT * FROM (SELECT * FROM parquet.b ORDER BY n, k, id LIMIT 3 OFFSET 1) a
 SELECT rank() OVER (ORDER BY id) FROM (SELECT id FROM parquet.a LIMIT 3 OFFSET 1) a
 WITH RECURSIVE h (y, id) AS (SELECT 1, (id + 1)::int FROM (VALUES (4)) c (id) UNION SELECT y + 1, 1::int FROM h WHERE y < 3) SELECT id FROM h
+SELECT g, var_pop(DISTINCT x)::text AS s, count(DISTINCT y) FROM (VALUES (1, 'inf'::float8, 1), (2, 1, 1), (2, 4, 1)) v (g, x, y) GROUP BY g

@@ -168,9 +168,22 @@ impl Binder<'_> {
             PlannerResult::Planned(expr) => Ok(expr),
             PlannerResult::Original(RawAggregateExpr { func, args, distinct, filter, order_by, null_treatment }) => {
                 let call = AggregateFunction::new_udf(func, args, distinct, filter, order_by, null_treatment);
-                Ok(Expr::AggregateFunction(call))
+                self.guard_distinct_variance(call)
             }
         }
+    }
+
+    /// DataFusion gives a single distinct value the variance 0. `max(x) * 0` is NaN for a value that is not finite.
+    fn guard_distinct_variance(&self, call: AggregateFunction) -> Result<Expr> {
+        if let ("var_pop" | "stddev_pop", [value]) = (call.func.name(), &call.params.args[..])
+            && call.params.distinct
+            && self.derive_type(value)?.is_floating()
+        {
+            let mut greatest = self.make_aggregate("max", vec![value.clone()])?;
+            greatest.params.filter.clone_from(&call.params.filter);
+            return Ok(Expr::AggregateFunction(call) + Expr::AggregateFunction(greatest) * lit(0.0_f64));
+        }
+        Ok(Expr::AggregateFunction(call))
     }
 
     /// DataFusion's `string_agg` takes only texts, and one delimiter for all rows. The others are collected as pairs.
