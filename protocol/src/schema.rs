@@ -22,6 +22,8 @@ const PARTITION_OF: &str = "greylag.partition_of";
 const SPELLINGS: &str = "greylag.spellings";
 /// Key of the metadata that says why the columns of a table are left out.
 const WITHHELD: &str = "greylag.withheld";
+/// Key of the metadata that marks the attributes of a composite type.
+const COMPOSITE_TYPE: &str = "greylag.composite_type";
 
 impl WireSchema {
     /// Marks the columns as those of a partition. `ancestors` are schemas and tables, the root last. They are kept with
@@ -46,9 +48,23 @@ impl WireSchema {
         self.read_pairs(SPELLINGS)
     }
 
+    /// Marks the columns as the attributes of a composite type. Such a type is named and governed like a table, but it has
+    /// no rows, and no listing shows it.
+    pub fn mark_composite_type(self) -> Self {
+        let mut schema = Arc::unwrap_or_clone(self.0);
+        schema.metadata.insert(COMPOSITE_TYPE.into(), true.to_string());
+        schema.into()
+    }
+
+    /// See [`Self::mark_composite_type`].
+    pub fn is_composite_type(&self) -> bool {
+        self.0.metadata().contains_key(COMPOSITE_TYPE)
+    }
+
     /// The table without its columns. It keeps its ancestors, whose policies govern it.
     pub fn without_columns(&self) -> Self {
-        Self::from(Schema::empty()).with_ancestors(&self.ancestors())
+        let bare = Self::from(Schema::empty()).with_ancestors(&self.ancestors());
+        if self.is_composite_type() { bare.mark_composite_type() } else { bare }
     }
 
     /// The same, marked as a table that cannot be read. `reason` completes "table `t` cannot be read: ".
@@ -147,7 +163,8 @@ pub enum Dialect {
 }
 
 /// The tables of one source.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(from = "SentSchema<TableSchema>")]
 pub struct SourceSchema {
     pub source: SourceName,
     /// Connector kind as in the resource: `sqlite`, `files`, `postgres`, `mysql`.
@@ -157,8 +174,46 @@ pub struct SourceSchema {
     pub version: String,
     /// The default schema, used for `source.table`.
     pub default_schema: String,
-    /// Sorted by schema and name.
+    /// The tables are sorted by schema and name. Composite types follow them; see [`WireSchema::mark_composite_type`].
     pub tables: Vec<TableSchema>,
+}
+
+/// A [`SourceSchema`] in a message. Composite types have a field of their own, or earlier releases would list them.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "SourceSchema")]
+struct SentSchema<Table> {
+    source: SourceName,
+    kind: String,
+    dialect: Dialect,
+    version: String,
+    default_schema: String,
+    tables: Vec<Table>,
+    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    composite_types: Vec<Table>,
+}
+
+impl Serialize for SourceSchema {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (composite_types, tables) = self.tables.iter().partition(|table| table.columns.is_composite_type());
+        let sent: SentSchema<&TableSchema> = SentSchema {
+            source: self.source.clone(),
+            kind: self.kind.clone(),
+            dialect: self.dialect,
+            version: self.version.clone(),
+            default_schema: self.default_schema.clone(),
+            tables,
+            composite_types,
+        };
+        sent.serialize(serializer)
+    }
+}
+
+impl From<SentSchema<TableSchema>> for SourceSchema {
+    fn from(sent: SentSchema<TableSchema>) -> Self {
+        let SentSchema { source, kind, dialect, version, default_schema, mut tables, composite_types } = sent;
+        tables.extend(composite_types);
+        Self { source, kind, dialect, version, default_schema, tables }
+    }
 }
 
 /// One table or view.

@@ -63,6 +63,10 @@ pub trait ParsedStatement: Any + std::fmt::Debug + Send + Sync {
     fn has_union(&self) -> bool {
         false
     }
+    /// Whether it casts to the type of a row. Only such a statement gets a catalog with the sources' composite types.
+    fn names_row_type(&self) -> bool {
+        false
+    }
     /// Tables that it names, resolved against the catalog (see the engine for how one-part and two-part names resolve):
     /// sorted, each once. `system` tables have the source `greylag` and the schema `system`. Errors: GL1002, GL1009,
     /// GL3001.

@@ -114,18 +114,39 @@ mod tests {
     }
 
     #[test]
+    fn earlier_releases_take_no_composite_type_for_a_table() {
+        #[derive(serde::Deserialize)]
+        struct EarlierSchema {
+            tables: Vec<TableSchema>,
+        }
+        let table = make_table(1, 8, &DataType::Int64);
+        let composite = TableSchema { columns: table.columns.clone().mark_composite_type(), ..table.clone() };
+        let mut withheld = composite.clone();
+        withhold(&mut withheld, "it is too large");
+        let schema = make_source(vec![table.clone(), composite, withheld]);
+        let bytes = wire::encode(&schema, usize::MAX).unwrap();
+        assert_eq!(wire::decode::<SourceSchema>(&bytes, usize::MAX).unwrap(), schema);
+        assert_eq!(wire::decode::<EarlierSchema>(&bytes, usize::MAX).unwrap().tables, [table]);
+    }
+
+    fn make_source(tables: Vec<TableSchema>) -> SourceSchema {
+        SourceSchema {
+            source: SourceName::new("a").unwrap(),
+            kind: "postgres".into(),
+            dialect: Dialect::Postgres,
+            version: String::new(),
+            default_schema: "main".into(),
+            tables,
+        }
+    }
+
+    #[test]
     fn the_largest_tables_make_room_for_the_others() {
         for (bytes_max, expected) in
             [(100_000, [false; 3]), (30_000, [false, true, false]), (5_000, [true, true, false])]
         {
-            let mut schema = SourceSchema {
-                source: SourceName::new("a").unwrap(),
-                kind: "files".into(),
-                dialect: Dialect::DataFusion,
-                version: String::new(),
-                default_schema: "main".into(),
-                tables: [100, 300, 1].map(|columns| make_table(columns, 63, &DataType::Int64)).to_vec(),
-            };
+            let mut schema =
+                make_source([100, 300, 1].map(|columns| make_table(columns, 63, &DataType::Int64)).to_vec());
             withhold_largest(&mut schema, bytes_max);
             let withheld = schema.tables.iter().map(|table| table.columns.find_withholding_reason().is_some());
             assert_eq!(withheld.collect::<Vec<_>>(), expected, "{bytes_max}");

@@ -11,7 +11,7 @@ use std::{
 
 use greylag_protocol::{Backoff, Epoch, ErrorCode, MeshError, NodeId, Result, SourceName, schema::SourceSchema};
 
-use crate::ports::planner::Catalog;
+use crate::ports::planner::{Catalog, ParsedStatement};
 
 /// Waits after all edges of a source have failed.
 const RETRY: Backoff = Backoff { min: Duration::from_millis(200), max: Duration::from_secs(10) };
@@ -58,6 +58,8 @@ pub struct CatalogView {
     /// How often a statement has requested another read.
     pub refreshes: u64,
     pub catalog: Arc<Catalog>,
+    /// The same catalog with the sources' composite types among their tables.
+    pub catalog_with_types: Arc<Catalog>,
     /// Sources with neither a schema nor an error yet. They count as unavailable: any name may be one of their tables.
     pub pending: BTreeSet<SourceName>,
     /// The last error of each source whose last read failed, even if an older schema is still in use.
@@ -67,6 +69,11 @@ pub struct CatalogView {
 }
 
 impl CatalogView {
+    /// The catalog in which the names of this statement are resolved.
+    pub fn choose_catalog(&self, statement: &dyn ParsedStatement) -> &Arc<Catalog> {
+        if statement.names_row_type() { &self.catalog_with_types } else { &self.catalog }
+    }
+
     /// Whether the schema of every source is known.
     pub fn is_complete(&self) -> bool {
         self.pending.is_empty() && self.catalog.unavailable.is_empty()
@@ -78,6 +85,7 @@ struct Entry {
     version: u64,
     edges: Vec<NodeId>,
     schema: Option<Arc<SourceSchema>>,
+    schema_with_types: Option<Arc<SourceSchema>>,
     failure: Option<MeshError>,
     failures: u32,
     reading: Option<u64>,
@@ -157,6 +165,9 @@ impl CatalogCore {
                 }
             }
         }
+        let with_types = self.entries.values().filter_map(|entry| entry.schema_with_types.clone());
+        let sources = with_types.map(|schema| (schema.source.clone(), schema)).collect();
+        view.catalog_with_types = Arc::new(Catalog { sources, ..catalog.clone() });
         view.catalog = Arc::new(catalog);
         view
     }
@@ -182,7 +193,8 @@ impl CatalogCore {
         entry.reading = None;
         match result {
             Ok(schema) if schema.source == *source => {
-                entry.schema = Some(schema);
+                entry.schema = Some(remove_types(schema.clone()));
+                entry.schema_with_types = Some(schema);
                 entry.failure = None;
                 entry.failures = 0;
                 entry.due_ms = Some(now_ms + self.ttl_ms);
@@ -213,6 +225,13 @@ impl CatalogCore {
         }
         fetches
     }
+}
+
+fn remove_types(mut schema: Arc<SourceSchema>) -> Arc<SourceSchema> {
+    if schema.tables.iter().any(|table| table.columns.is_composite_type()) {
+        Arc::make_mut(&mut schema).tables.retain(|table| !table.columns.is_composite_type());
+    }
+    schema
 }
 
 impl Entry {

@@ -136,7 +136,7 @@ impl CatalogHandle {
                 self.renew(name.clone()).await;
             }
             let view = self.view();
-            let after = view.catalog.sources.get(name)?;
+            let after = view.catalog_with_types.sources.get(name)?;
             let find = |schema: &SourceSchema, table: &TableName| {
                 schema.tables.iter().find(|t| t.schema == table.schema && t.name == table.table).cloned()
             };
@@ -152,7 +152,7 @@ impl CatalogHandle {
     pub async fn references(&self, statement: &Arc<dyn ParsedStatement>, session: &Session) -> Result<References> {
         let mut views = self.views.clone();
         let mut view = settled(&mut views, self.ctx.mesh.state().epoch, Instant::now() + SETTLE_MAX).await;
-        let error = match known::references(&self.ctx, session, statement, &view.catalog).await {
+        let error = match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement)).await {
             Ok(references) => return Ok(references),
             Err(error) if !may_be_helped(&error) => return Err(error),
             Err(error) => error,
@@ -165,7 +165,7 @@ impl CatalogHandle {
             false => error,
             true => {
                 view = views.borrow_and_update().clone();
-                match known::references(&self.ctx, session, statement, &view.catalog).await {
+                match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement)).await {
                     Err(error) if may_be_helped(&error) => error,
                     outcome => return outcome,
                 }
@@ -180,7 +180,7 @@ impl CatalogHandle {
         loop {
             let changed = timeout_at(until, views.changed()).await;
             view = views.borrow_and_update().clone();
-            match known::references(&self.ctx, session, statement, &view.catalog).await {
+            match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement)).await {
                 Ok(references) => return Ok(references),
                 Err(error) if !may_be_helped(&error) || !matches!(changed, Ok(Ok(()))) => return Err(error),
                 Err(error) if view.refreshes > requested && is_final(&view) => return Err(error),

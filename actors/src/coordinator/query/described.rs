@@ -106,10 +106,11 @@ impl Prepared {
     /// Whether policies and the schemas of its sources are those it was made with.
     fn holds(&self, coordinator: &Coordinator) -> bool {
         let view = coordinator.catalog.view();
+        let current = view.choose_catalog(&*self.references.statement);
         let state = coordinator.ctx.mesh.state();
         let unchanged = |source: &str| {
             let Ok(source) = SourceName::new(source) else { return true };
-            match (self.references.catalog.sources.get(&source), view.catalog.sources.get(&source)) {
+            match (self.references.catalog.sources.get(&source), current.sources.get(&source)) {
                 (Some(before), Some(now)) => Arc::ptr_eq(before, now) || before == now,
                 (before, now) => before.is_none() && now.is_none(),
             }

@@ -60,7 +60,7 @@ fn is_about_names(code: ErrorCode) -> bool {
 /// Finds out whether the tables of an `error` about names exist after all. A policy actor is asked either way, so that
 /// the time does not tell which it was.
 async fn find_hidden(query: &Query, statement: Arc<dyn ParsedStatement>, error: MeshError) -> Result<Resolved> {
-    let whole = query.coordinator.catalog.view().catalog.clone();
+    let whole = query.coordinator.catalog.view().choose_catalog(&*statement).clone();
     if let Ok(tables) = statement.tables(&whole)
         && let references = (References { statement, catalog: whole, tables })
         && let Ok(authorization) = request(query.id, &query.session, &references)

@@ -1,5 +1,5 @@
 //! Reads from `pg_catalog` what a PostgreSQL database offers: tables of every kind that the account may read, their
-//! columns, keys and estimates.
+//! columns, keys and estimates, and the composite types that it may use.
 //!
 //! Sizes, statistics and comments are optional: if a lock, a missing privilege or an encoding keeps the server from
 //! returning them, the tables are read without.
@@ -53,9 +53,10 @@ const SETTINGS: &str = "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL D
 const FACTS: &str = "SELECT current_setting('server_version'), current_setting('server_encoding'), \
     coalesce(to_jsonb(d)->>'datlocprovider', 'c'), d.datcollate FROM pg_database d WHERE d.datname = current_database()";
 
-/// Kinds of relations: ordinary, partitioned and foreign tables, views, materialised views.
-const READABLE: &str = "c.relkind IN ('r', 'p', 'f', 'v', 'm') \
-    AND has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT')";
+/// Kinds of relations: ordinary, partitioned and foreign tables, views, materialised views, and composite types.
+const READABLE: &str = "c.relkind IN ('r', 'p', 'f', 'v', 'm', 'c') AND has_schema_privilege(n.oid, 'USAGE') \
+    AND CASE c.relkind WHEN 'c' THEN has_type_privilege(c.reltype, 'USAGE') \
+        ELSE has_any_column_privilege(c.oid, 'SELECT') END";
 
 /// Reads the whole catalog. `schemas` are exposed in the order given; `source.table` refers to the first. `explicit`
 /// says that they are configured, so each must exist.
@@ -120,6 +121,7 @@ pub(super) async fn read(
     session.end_transaction().await?;
     let mut tables: Vec<TableSchema> = tables.into_values().map(Building::finish).collect();
     tables.sort_by(|a, b| (&a.schema, &a.name).cmp(&(&b.schema, &b.name)));
+    tables.sort_by_key(|table| table.columns.is_composite_type());
     Ok(SourceSchema {
         source: source.clone(),
         kind: "postgres".into(),
@@ -228,7 +230,7 @@ fn columns_sql(listed: &str, is_detailed: bool) -> String {
             FROM unnest(CASE WHEN r.base IN ({RANGED}) AND a.attndims = 0 \
                 THEN s.histogram_bounds::text::text[] || s.most_common_vals::text::text[] END) b(value) \
             WHERE value NOT LIKE '%infinity') known(day)) v ON true \
-         WHERE {listed} AND has_column_privilege(c.oid, a.attnum, 'SELECT') \
+         WHERE {listed} AND (c.relkind = 'c' OR has_column_privilege(c.oid, a.attnum, 'SELECT')) \
          ORDER BY c.oid, a.attnum"
     )
 }
@@ -285,12 +287,14 @@ enum Kind {
     Enforced,
     /// A table whose rows may come from elsewhere.
     Loose,
+    CompositeType,
 }
 
 impl Building {
     fn new(row: &TextRow, reads_parts: bool) -> Self {
         let has_children = text(row, 4) == "t";
         let kind = match text(row, 3) {
+            "c" => Kind::CompositeType,
             "p" => Kind::Enforced,
             "r" if !has_children => Kind::Enforced,
             _ => Kind::Loose,
@@ -385,10 +389,11 @@ impl Building {
             (rows, _) if rows >= 0.0 && !(rows == 0.0 && self.kind == Kind::Loose) => Some(rows as u64),
             _ => None,
         };
+        let columns = WireSchema::from(Schema::new(self.fields)).with_ancestors(&self.ancestors);
         TableSchema {
             schema: self.schema,
             name: self.name,
-            columns: WireSchema::from(Schema::new(self.fields)).with_ancestors(&self.ancestors),
+            columns: if self.kind == Kind::CompositeType { columns.mark_composite_type() } else { columns },
             native: self.native,
             primary_key,
             unique,
