@@ -90,6 +90,8 @@ def test_a_wide_table_is_read_under_its_policies(
         # Planning so many columns or masks takes minutes in a build that is not optimised.
         return
     assert sorted(mesh.rows(f"SELECT * FROM {table}")) == [(1,) * len(names), (2,) * len(names)]
+    last_row = f"SELECT * FROM {table} WHERE {names[5]} > 0 ORDER BY {names[-1]} DESC LIMIT 1"
+    assert mesh.rows(last_row) == [(2,) * len(names)]
     expected = {name: 2 if at < 100 else None for at, name in enumerate(names) if at != 1}
     assert mesh.read(f"SELECT * FROM {table}", reader).to_pylist() == [expected]
 

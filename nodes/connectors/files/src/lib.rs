@@ -29,6 +29,7 @@ mod footprint;
 mod format;
 mod lakes;
 mod layout;
+mod long_select;
 mod parquet_files;
 mod partitions;
 mod parts;

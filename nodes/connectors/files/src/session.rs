@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use crate::{
     fault::fault,
     layout::{SCHEMA, TableKey},
+    long_select::plan_text,
     table::{Table, Version},
 };
 
@@ -138,7 +139,7 @@ impl TableSession {
         if let Some(planned) = self.plans.lock().get(sql) {
             return Ok(planned.clone());
         }
-        let plan = self.state.create_logical_plan(sql).await.map_err(fault)?;
+        let plan = plan_text(&self.state, sql).await.map_err(fault)?;
         self.check_reads(&plan)?;
         let plan = self.state.optimize(&plan).map_err(fault)?;
         let planned = Arc::new(Planned { keeps_order: keeps_order(&plan).map_err(fault)?, plan });
