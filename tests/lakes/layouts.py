@@ -187,7 +187,17 @@ SCHEMAS = [
     Case("csv_int_text", {"/a.csv": b"id,n\n1,7\n", "/b.csv": b"id,n\n2,007\n"}, rows=numbered("7", "007")),
 ]
 
+# A processor sets the sign bit of the NaN that it computes, and NumPy and pyarrow store that bit.
+SIGNED_NANS = {".parquet": to_parquet({"id": [1, 2, 3, 4], "x": [-float("nan"), float("nan"), 1.0, float("inf")]})}
+
 PARQUET_TYPES = [
+    Case("nan_compared", SIGNED_NANS, "SELECT id FROM {t} WHERE x < 2", [(3,)]),
+    Case("nan_looked_up", SIGNED_NANS, "SELECT id FROM {t} WHERE id = 1 AND x > 2", [(1,)]),
+    Case("nan_computed", SIGNED_NANS, "SELECT id FROM {t} WHERE x - x < 2", [(3,)]),
+    Case("nan_sorted", SIGNED_NANS, "SELECT id FROM {t} ORDER BY x, id LIMIT 3", [(3,), (4,), (1,)]),
+    Case("nan_aggregated", SIGNED_NANS, "SELECT count(DISTINCT x), min(x) FROM {t}", [(3, 1.0)]),
+    Case("nan_joined", SIGNED_NANS, "SELECT count(*) FROM {t} a JOIN {t} b USING (x)", [(6,)]),
+    Case("nan_ranked", SIGNED_NANS, "SELECT rank() OVER (ORDER BY x) FROM {t} ORDER BY id", [(3,), (3,), (1,), (2,)]),
     Case(
         "duckdb_interval",
         {".parquet": copy_from_duckdb("SELECT INTERVAL '14 months 3 days' AS term", "FORMAT parquet")[""]},

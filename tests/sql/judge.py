@@ -144,16 +144,20 @@ def ask_postgres(connection, sql):
 
 
 def ask_mesh(connection, sql, parameters=None):
+    with connection.cursor() as cursor:
+        return ask_cursor(cursor, sql, parameters)
+
+
+def ask_cursor(cursor, sql, parameters=None):
     try:
-        with connection.cursor() as cursor:
-            if parameters is not None:
-                cursor.execute(sql, parameters)
-                return Answer(of_arrow(cursor.fetch_arrow_table()))
-            # `execute` would prepare the statement first, so that it is planned twice.
-            cursor.adbc_statement.set_sql_query(sql)
-            stream, _ = cursor.adbc_statement.execute_query()
-            table = pyarrow.RecordBatchReader.from_stream(stream).read_all()
-            return Answer(of_arrow(table), names=table.column_names)
+        if parameters is not None:
+            cursor.execute(sql, parameters)
+            return Answer(of_arrow(cursor.fetch_arrow_table()))
+        # `execute` would prepare the statement first, so that it is planned twice.
+        cursor.adbc_statement.set_sql_query(sql)
+        stream, _ = cursor.adbc_statement.execute_query()
+        table = pyarrow.RecordBatchReader.from_stream(stream).read_all()
+        return Answer(of_arrow(table), names=table.column_names)
     except Exception as error:
         text = re.sub(r" \(\w+; [\w :\[\]]+\)$", "", " ".join(str(error).split()))
         found = re.search(r"(GL\d{4})[: ]*(.*)", text)

@@ -25,6 +25,7 @@ mod catalog;
 mod engine;
 mod error;
 mod execution;
+mod floats;
 mod functions;
 mod limits;
 mod nearest;

@@ -190,3 +190,11 @@ pub(crate) fn drop_repeated_keys(keys: Vec<SortExpr>) -> Vec<SortExpr> {
     }
     order
 }
+
+/// Whether an expression is a literal, with or without casts.
+pub(crate) fn is_literal(expr: &LogicalExpr) -> bool {
+    match expr {
+        LogicalExpr::Cast(cast) => is_literal(&cast.expr),
+        other => other.as_literal().is_some(),
+    }
+}

@@ -14,3 +14,9 @@ SELECT unnest(list::text[]) AS a, unnest(list) + 1 AS b FROM others;
 SELECT * FROM unnest((SELECT ARRAY[1, 2]), (SELECT ARRAY[3])) t (a, b);
 -- each bytes: 10239 | 10240 | -10240 | 10485247 | 10485248 | 9223372036854775807
 SELECT pg_size_pretty({bytes}::bigint);
+
+-- # Order of elements
+-- A sort by other keys leaves the elements of a list in their order.
+
+-- each page: OFFSET 0 | LIMIT 7 | OFFSET 25 LIMIT 30 | FETCH FIRST 2 ROWS WITH TIES
+SELECT i, generate_series(30, 1, -1) FROM generate_series(1, 40) s (i) ORDER BY i * 7 % 41 {page};

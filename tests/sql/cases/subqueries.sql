@@ -153,3 +153,10 @@ SELECT * FROM t WHERE team = 2 UNION ALL SELECT * FROM t WHERE team > 0;
 WITH RECURSIVE t AS (SELECT owner, count(*) AS n FROM tickets GROUP BY 1),
     r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r JOIN t ON t.owner = r.i)
 SELECT i, a.n, b.n FROM r JOIN t a ON a.owner = i JOIN t b ON b.owner = i;
+
+-- # Random values
+-- Each outer row gets random values of its own, also if other rows are equal to it.
+
+-- each pick: SELECT i FROM generate_series(1, 50) s (i) WHERE i % 2 = k ORDER BY random() LIMIT 1 | SELECT max(random()) FROM (VALUES (0), (1)) s (i) WHERE i = k | SELECT random() FROM (VALUES (2)) s (i) WHERE i > k
+SELECT count(a), count(DISTINCT a) > 2, count(DISTINCT b) > 2 FROM (SELECT ({pick}) a, ({pick}) b FROM (SELECT n % 2 FROM generate_series(1, 60) g (n)) o (k)) t;
+SELECT count(*), count(DISTINCT r) FROM (VALUES (1), (1), (NULL), (NULL)) o (k), LATERAL (SELECT random() r FROM (VALUES (1), (2)) s (i) WHERE i IS DISTINCT FROM k) l;

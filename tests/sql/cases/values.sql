@@ -20,12 +20,21 @@ SELECT 15500::numeric(3, -1);
 
 SELECT x IN (0.1, 0.2), x IN (0.1), x IN (0, 0.1), x = 0.1 FROM (VALUES (0.1::real)) v (x);
 SELECT x = ANY (l) FROM (VALUES (0.1, ARRAY[0.1::real])) v (x, l);
--- open: Arrow sorts a NaN with its sign bit set below all numbers.
-SELECT -x < 0 FROM (VALUES ('NaN'::float8), (1)) v (x);
+-- each made: -x | x - x | x * 0 | x / x | x::real - x::real | ('-' || x)::float8 | sum(x) OVER () - x
+SELECT {made} < 0, {made} = 'NaN'::float8 FROM (VALUES ('NaN'::float8), ('inf'), (1)) v (x);
+SELECT g, min(x), max(x) FROM (VALUES (1, 'NaN'::float8), (1, 1), (2, 1), (2, 'NaN'), (3, 'NaN'), (4, 'inf'), (5, '-inf')) v (g, x) GROUP BY g;
+SELECT i, rank() OVER (ORDER BY round(x)), count(*) OVER (PARTITION BY round(x)) FROM (VALUES (1, 0.1::float8), (2, -0.1), (3, 0.2)) v (i, x) ORDER BY round(x), i;
+-- each test: x IN (0, 1, 2, 3, y) | x = ANY (ARRAY[y, 1]) | x <> ALL (ARRAY[y]) | x < ANY (ARRAY[y]) | nullif(x, y) IS NULL | CASE x WHEN y THEN 1 END | CASE x WHEN 0 THEN 1 WHEN 1 THEN 2 END | x IS DISTINCT FROM y | ARRAY[x] = ARRAY[y] | ARRAY[x] < ARRAY[y] | x IN (SELECT y) | x IN (-y, 1) | x * 2 IN (y, 1) | x = ANY ('{0,1,2,3,4}') | array_position(ARRAY[y], x) | ARRAY[x] @> ARRAY[y] | x = 0 OR x = 1 OR x = 2 OR x = 3 OR x = 4 | x IN (1 - 1, 1, 2, 3, 4) | x NOT IN (SELECT 0::float8)
+SELECT {test} FROM (VALUES ('-0'::float8, 0::float8), (0, '-0'), ('NaN', 'NaN')) v (x, y);
+SELECT x - x, count(*) FROM (VALUES ('NaN'::float8), ('inf'), (1)) v (x) GROUP BY 1 ORDER BY 1;
+SELECT sum(x) > 0, avg(x) > 0, 'inf'::float8 - 'inf'::float8 > 0 FROM (VALUES ('inf'::float8), ('-inf')) v (x);
 SELECT 16777217 = 16777216::real, 16777216 = 16777216::real;
 SELECT array_position(ARRAY[0.1::real], 0.1), array_remove(ARRAY[0.1::real, 2::real], 2)::text;
 SELECT var_pop(x) = 2.5, var_pop(x::float8) = 2.5 FROM (VALUES (100000003), (100000004), (100000006), (100000007)) v (x);
 SELECT g, variance(x), stddev_pop(x) FILTER (WHERE x > 1), var_samp(DISTINCT x) FROM (VALUES (1, 1::float8), (1, 4), (1, 4), (2, 'inf'), (3, NULL)) v (g, x) GROUP BY g;
+-- each statistic: corr | covar_pop | covar_samp | regr_r2 | regr_slope | regr_sxy
+SELECT g, {statistic}(x, y), {statistic}(y, x) FROM (VALUES (1, 1e9::float8, 1), (1, 1e9 + 1, 3), (1, 1e9 + 5, 5), (2, 'NaN', 1), (2, 1, 2), (3, 1, 1), (3, 1, 2), (4, 1, 1), (5, NULL, 1)) v (g, x, y) GROUP BY g;
+SELECT corr(x, y) OVER (ORDER BY x ROWS 2 PRECEDING) FROM (VALUES (1, 1), (2, 3), (4, 4), (5, NULL), (7, 0)) v (x, y);
 SELECT round(log(1.000016, 8.452010e18), 7), round(ln(1.0000000001) * 1e10, 12);
 -- each frame: 'inf' PRECEDING AND 'inf' FOLLOWING | 'inf' PRECEDING AND 'inf' PRECEDING | 'inf' FOLLOWING AND 'inf' FOLLOWING | 1 PRECEDING AND CURRENT ROW
 SELECT i, sum(i) OVER (ORDER BY x RANGE BETWEEN {frame}), sum(i) OVER (ORDER BY x DESC RANGE BETWEEN {frame}) FROM (VALUES (1, '-inf'::float8), (2, '-0'), (4, 1), (8, 'inf'), (16, 'NaN'), (32, NULL)) v (i, x);

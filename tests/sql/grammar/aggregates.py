@@ -6,12 +6,13 @@ from grammar.expressions import make_condition, make_local_value
 from grammar.ordering import make_sort_keys
 from grammar.scope import JOIN_PREFIX, Column, Relation, Scope
 from grammar.syntax import NOTHING, Part, loose_list, optional
-from grammar.tables import ARRAY, BOOL, INT, MOMENT, NUMERIC, TEXT
+from grammar.tables import ARRAY, BOOL, DOUBLE, INT, MOMENT, NUMERIC, TEXT
 
 FUNCTIONS = {
     INT: ["sum", "sum", "count", "count", "min", "max"],
     TEXT: ["min", "max"],
     NUMERIC: ["sum", "min", "max"],
+    DOUBLE: ["sum", "min", "max"],
     BOOL: ["bool_and", "bool_or"],
     MOMENT: ["min", "max"],
 }

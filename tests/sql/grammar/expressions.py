@@ -2,7 +2,7 @@
 
 from grammar.scope import Request, Scope
 from grammar.syntax import Part, fixed_list, loose_list
-from grammar.tables import ARRAY, BOOL, INT, LITERALS, MOMENT, NUMERIC, TEXT
+from grammar.tables import ARRAY, BOOL, DOUBLE, INT, LITERALS, MOMENT, NUMERIC, TEXT
 
 COMPARISONS = ["=", "<>", "<>", "<", "<=", "<=", ">", ">=", ">="]
 # Each result type has templates, with the types of their operands.
@@ -24,6 +24,7 @@ OPERATIONS = {
         ("{}::date::text", [MOMENT]),
     ],
     NUMERIC: [("({} + {})", [NUMERIC, INT]), ("({} * 0.5)", [INT]), ("coalesce({}, {})", [INT, NUMERIC])],
+    DOUBLE: [("({} - {})", [DOUBLE, DOUBLE]), ("({} * {})", [DOUBLE, INT]), ("(- {})", [DOUBLE])],
     MOMENT: [
         ("date_trunc('day', {})", [MOMENT]),
         ("({} + interval '1 day')", [MOMENT]),

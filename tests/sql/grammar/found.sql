@@ -51,3 +51,27 @@ SELECT * FROM (SELECT * FROM parquet.b ORDER BY n, k, id LIMIT 3 OFFSET 1) a
 SELECT rank() OVER (ORDER BY id) FROM (SELECT id FROM parquet.a LIMIT 3 OFFSET 1) a
 WITH RECURSIVE h (y, id) AS (SELECT 1, (id + 1)::int FROM (VALUES (4)) c (id) UNION SELECT y + 1, 1::int FROM h WHERE y < 3) SELECT id FROM h
 SELECT g, var_pop(DISTINCT x)::text AS s, count(DISTINCT y) FROM (VALUES (1, 'inf'::float8, 1), (2, 1, 1), (2, 4, 1)) v (g, x, y) GROUP BY g
+-- An equation has the same column on both sides.
+SELECT ntile(4) OVER (ORDER BY k) FROM pg.b WHERE k % 2 = k
+SELECT b.s FROM (SELECT DISTINCT ON (a.s) a.s, 1 AS id FROM parquet.a ORDER BY a.s, id, s) b WHERE 1 - id = id ORDER BY s, id
+-- Two keys of a window are the same outer column.
+SELECT k FROM pg.h p WHERE r >= (SELECT p.r WHERE 1 = p.k ORDER BY r LIMIT 1)
+-- Both zeros are one key.
+SELECT k, r FROM pg.h ORDER BY r, k
+SELECT k, rank() OVER (ORDER BY r), count(*) OVER (PARTITION BY r) FROM parquet.h
+SELECT mode() WITHIN GROUP (ORDER BY r) FROM parquet.h
+-- A NaN is among the first groups.
+SELECT DISTINCT r FROM pg.h ORDER BY r LIMIT 3
+SELECT DISTINCT r FROM parquet.h GROUP BY CUBE (k, r) ORDER BY r DESC LIMIT 3
+-- The value before IN has a sub-query that reads the outermost query.
+SELECT (SELECT count(*) FROM d WHERE id + (SELECT c.id FROM parquet.c WHERE c.id >= b.k ORDER BY 1 LIMIT 1) NOT IN (SELECT a.id FROM parquet.a WHERE a.s <= d.s)) FROM pg.b
+-- A row in HAVING has a computed key.
+SELECT count(*) FROM pg.b GROUP BY k + 1 HAVING (k + 1, 'a') IN (SELECT id, s FROM pg.a)
+SELECT id FROM pg.b FULL JOIN d USING (id) GROUP BY id HAVING (id, 1) NOT IN (SELECT 1, 1)
+-- Constants are the keys of grouping sets.
+SELECT x, y FROM (SELECT 1 AS x, 5 AS y) q GROUP BY CUBE (y, x) ORDER BY x, y
+-- A sub-query returns the double by which its rows are numbered.
+SELECT r FROM parquet.h WHERE (r, 1) IN (SELECT h.r, k FROM views.va LIMIT 7)
+SELECT r FROM pg.h GROUP BY 1 HAVING -(-r) NOT IN (SELECT r)
+-- An edge sorts by a selected value that it computes from a sub-query.
+SELECT b.r, a.r AS p, CASE WHEN a.r >= ALL (SELECT r FROM parquet.h) THEN a.r ELSE b.r END AS r2 FROM parquet.h b CROSS JOIN parquet.h a ORDER BY r, r2, p LIMIT 2

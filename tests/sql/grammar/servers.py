@@ -18,12 +18,18 @@ from adbc import connect, rows
 from launcher import DevNode, run_command
 from node import wait_for
 
-from grammar.tables import BOOL, INT, MOMENT, NUMERIC, TABLES, TEXT, TYPE_OF, UNQUALIFIED_TABLE, VIEWS
+from grammar.tables import BOOL, DOUBLE, INT, MOMENT, NUMERIC, TABLES, TEXT, TYPE_OF, UNQUALIFIED_TABLE, VIEWS
 
 URL_VARIABLE = "GREYLAG_TEST_POSTGRES_URL"
 SOURCE_PREFIX = re.compile(r"\b(?:pg|parquet|views)\.")
 STATEMENT_MS_MAX = 20_000
-ARROW_TYPES = {INT: pyarrow.int32(), TEXT: pyarrow.string(), NUMERIC: pyarrow.decimal128(6, 2), BOOL: pyarrow.bool_()}
+ARROW_TYPES = {
+    INT: pyarrow.int32(),
+    TEXT: pyarrow.string(),
+    NUMERIC: pyarrow.decimal128(6, 2),
+    DOUBLE: pyarrow.float64(),
+    BOOL: pyarrow.bool_(),
+}
 
 
 @dataclass(frozen=True)

@@ -5,16 +5,18 @@ from dataclasses import dataclass
 INT = "int"
 TEXT = "text"
 NUMERIC = "numeric(6,2)"
+DOUBLE = "float8"
 BOOL = "boolean"
 MOMENT = "timestamptz"
 # Only the outermost query has columns of this type.
 ARRAY = "array"
 
-LIKELY_TYPES = [INT] * 10 + [TEXT] * 4 + [NUMERIC, BOOL, MOMENT]
+LIKELY_TYPES = [INT] * 10 + [TEXT] * 4 + [NUMERIC, DOUBLE, BOOL, MOMENT]
 NAMES = {
     INT: ["id", "k", "x", "y"],
     TEXT: ["s", "u", "s2", "u2"],
     NUMERIC: ["n", "m", "n2", "m2"],
+    DOUBLE: ["r", "p", "r2", "p2"],
     BOOL: ["f", "g", "f2", "g2"],
     MOMENT: ["t", "z", "t2", "z2"],
     ARRAY: ["l", "l2", "l3", "l4"],
@@ -24,6 +26,8 @@ LITERALS = {
     INT: ["1", "2", "0", "3", "2", "1", "4", "(-1)", "NULL::int"],
     TEXT: ["'a'", "'b'", "'B'", "''", "'ab'", "NULL::text"],
     NUMERIC: ["0.5", "1.50", "2.0", "(-0.25)", "NULL::numeric(6,2)"],
+    # These doubles are binary fractions, so a sum does not depend on the order of its terms.
+    DOUBLE: [f"{value}::float8" for value in ("0", "0.5", "2", "'NaN'", "'Infinity'", "NULL")],
     BOOL: ["true", "false", "true", "NULL::boolean"],
     MOMENT: ["timestamptz '2024-03-10'", "timestamptz '2024-03-30 23:30Z'", "NULL::timestamptz"],
 }
@@ -58,8 +62,11 @@ TABLES = {
     ),
     "d": Table(["s", "id", "f"], ["'a', 1, true", "'', 4, NULL", "'b', 2, false", "'a', 1, true", "NULL, 0, false"]),
     "e": Table(["id", "s", "t"], []),
+    "h": Table(
+        ["k", "r"], ["1, 2", "1, 'NaN'", "1, 0.5", "2, 'Infinity'", "NULL, '-0'", "3, 0", "0, '-Infinity'", "2, NULL"]
+    ),
 }
-LIKELY_TABLES = "aaaaaabbbbbcccccddde"
+LIKELY_TABLES = "aaaaaabbbbbcccccdddehhh"
 # This table has no copy in Parquet, so its name needs no source, and a CTE can hide it.
 UNQUALIFIED_TABLE = "d"
 

@@ -51,7 +51,9 @@ class Session(contextlib.ExitStack):
         super().__init__()
         self.servers = servers
         self.postgres = {zone: self.enter_context(servers.schema.connect(zone)) for zone in SESSION_ZONES}
-        self.mesh = {zone: self.enter_context(servers.connect_mesh(zone)) for zone in SESSION_ZONES}
+        connections = {zone: self.enter_context(servers.connect_mesh(zone)) for zone in SESSION_ZONES}
+        # The driver collects its garbage whenever a cursor closes, so each cursor serves many statements.
+        self.mesh = {zone: self.enter_context(connection.cursor()) for zone, connection in connections.items()}
         self.mirror = self.enter_context(servers.mirror.connect())
         self.mirror.execute("SET enable_hashagg = off; SET enable_hashjoin = off")
 
@@ -63,9 +65,9 @@ class Session(contextlib.ExitStack):
             return Outcome(Verdict.SKIPPED, f"PostgreSQL: {generalise(expected.message)}", str(expected))
         if len(expected.rows) > ROWS_MAX:
             return Outcome(Verdict.SKIPPED, "too many rows")
-        got = judge.ask_mesh(self.mesh[zone], part.text)
+        got = judge.ask_cursor(self.mesh[zone], part.text)
         if got.rows is None:
-            if got.code == "no code" and judge.ask_mesh(self.mesh[zone], "SELECT 1").rows is None:
+            if got.code == "no code" and judge.ask_cursor(self.mesh[zone], "SELECT 1").rows is None:
                 raise ConnectionError(f"the node stopped answering during {part}")
             verdict = Verdict.REFUSED if got.code == "GL1005" else Verdict.ERROR
             return Outcome(verdict, f"{got.code} {generalise(got.message)}", str(got))

@@ -11,10 +11,15 @@ from grammar.expressions import make_leaf, make_local_value
 from grammar.ordering import make_sort_keys
 from grammar.scope import Scope
 from grammar.syntax import NOTHING, Part, loose_list, optional
-from grammar.tables import ARRAY, INT, MOMENT, NUMERIC
+from grammar.tables import ARRAY, DOUBLE, INT, MOMENT, NUMERIC
 
 BOUNDS = ["UNBOUNDED PRECEDING", "{} PRECEDING", "CURRENT ROW", "{} FOLLOWING", "UNBOUNDED FOLLOWING"]
-DISTANCES = {INT: ["0", "1", "1", "2"], NUMERIC: ["0.5", "1"], MOMENT: ["interval '1 hour'", "'30 days'::interval"]}
+DISTANCES = {
+    INT: ["0", "1", "1", "2"],
+    NUMERIC: ["0.5", "1"],
+    DOUBLE: ["0.5", "2"],
+    MOMENT: ["interval '1 hour'", "'30 days'::interval"],
+}
 
 
 class Windows:

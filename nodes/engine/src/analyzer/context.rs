@@ -3,9 +3,9 @@
 //!
 //! INVARIANT: a table that the grant does not cover cannot be planned (GL2005), whatever the statement's parse said.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
-use arrow::datatypes::{DataType, SchemaRef};
+use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use datafusion::{
     catalog::TableFunctionArgs,
     common::{DFSchema, Result, TableReference, plan_err},
@@ -34,9 +34,9 @@ use super::{
     semantics::{operators::PostgresOperators, truth::SmallNumbers},
 };
 use crate::{
-    catalog::{Resolved, SourceTable, SystemTable, resolve},
+    catalog::{Resolved, SourceTable, SystemTable, logical_type::LogicalType, resolve},
     error::{external, mesh_error},
-    functions::{connection, overloads::add_overloads},
+    functions::{call::unsupported, connection, overloads::add_overloads},
     limits::{self, memory::Account},
     nearest::suggestion,
 };
@@ -52,6 +52,14 @@ pub(crate) struct VisibleTable {
     pub(crate) primary_key: Vec<String>,
     /// Pairs of a column and another spelling that it has in the table's files.
     pub(crate) spellings: Vec<[String; 2]>,
+}
+
+/// A column of a table or of a composite type, as a member of the type of its rows.
+pub(crate) struct Attribute {
+    pub(crate) field: FieldRef,
+    /// The source's name for the column's type.
+    pub(crate) type_name: String,
+    pub(crate) logical_type: Option<Arc<LogicalType>>,
 }
 
 /// The binder's view of one statement's world.
@@ -118,6 +126,9 @@ impl<'a> StatementContext<'a> {
             VisibleTable { name: resolved.name(), source, primary_key: Vec::new(), spellings: Vec::new() };
         if let Resolved::Source { source, index } = &resolved {
             let table = &source.tables[*index];
+            if table.columns.is_composite_type() {
+                return plan_err!("`{name}` is a composite type, which has no rows");
+            }
             let mut masks = self.grant.obligation(&visible.name).into_iter().flat_map(|obligation| &obligation.masks);
             if !masks.any(|mask| table.primary_key.contains(&mask.column)) {
                 visible.primary_key.clone_from(&table.primary_key);
@@ -125,6 +136,22 @@ impl<'a> StatementContext<'a> {
             visible.spellings.extend(table.columns.list_spellings());
         }
         Ok(visible)
+    }
+
+    /// Lists the columns of a table or a composite type, without those that policies hide.
+    pub(crate) fn find_row_type(&self, name: &TableReference) -> Result<Vec<Attribute>> {
+        let resolved = resolve(self.catalog, name).map_err(external)?;
+        let governed = self.open_table(&resolved).map_err(external)?.schema();
+        let visible: HashSet<&String> = governed.fields().iter().map(|field| field.name()).collect();
+        let Resolved::Source { source, index } = resolved else { return unsupported("a system table as a type") };
+        let table = SourceTable::new(source, index);
+        let columns = table.columns().fields().iter().enumerate().filter(|(_, field)| visible.contains(field.name()));
+        let attributes = columns.map(|(at, field)| {
+            table.readable(at).map_err(external)?;
+            let type_name = table.table().native.get(at).map(|native| native.type_name.clone()).unwrap_or_default();
+            Ok(Attribute { field: Arc::clone(field), type_name, logical_type: table.logical_types()[at].clone() })
+        });
+        attributes.collect()
     }
 
     fn open_table(&self, resolved: &Resolved) -> greylag_protocol::Result<Arc<dyn TableSource>> {

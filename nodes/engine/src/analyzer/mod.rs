@@ -45,7 +45,7 @@ use self::{
     decorrelate::Decorrelate,
     infinity::InfiniteLiterals,
     logical_types::LogicalTypes,
-    semantics::{numbers, overflow, time_zone::SessionZone, wide},
+    semantics::{floats, numbers, overflow, time_zone::SessionZone, wide},
     workarounds::{grouping_sets, windows},
 };
 use crate::{
@@ -95,6 +95,7 @@ pub(crate) fn planned(plan: LogicalPlan) -> Result<LogicalPlan> {
 fn is_ours(function: &ScalarUDF) -> bool {
     overflow::checked_operator(function).is_some()
         || wide::is_wide_arithmetic(function)
+        || floats::is_ours(function)
         || infinity::is_ours(function)
         || logical_types::is_ours(function)
         || unary::is_unary(function)

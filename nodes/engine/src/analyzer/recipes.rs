@@ -23,7 +23,8 @@ use super::{
     limits,
     logical_types::TypedFunction,
     memory::{self, Charged, ChargedAggregate, ChargedWindow},
-    semantics::{decimal_casts, overflow, rounding, texts, wide},
+    semantics::{decimal_casts, floats, overflow, rounding, texts, wide},
+    workarounds::extremes,
 };
 use crate::{
     functions,
@@ -41,6 +42,7 @@ static SCALARS: LazyLock<Catalogue<ScalarUDF>> = LazyLock::new(|| {
         decorrelate::list_functions(),
         governed::list_functions(),
         memory::list_functions(),
+        floats::list_functions(),
         overflow::list_functions(),
         rounding::list_functions(),
         texts::list_functions(),
@@ -48,8 +50,9 @@ static SCALARS: LazyLock<Catalogue<ScalarUDF>> = LazyLock::new(|| {
     ];
     Catalogue::new(all.concat(), ScalarUDF::name)
 });
-static AGGREGATES: LazyLock<Catalogue<AggregateUDF>> =
-    LazyLock::new(|| Catalogue::new(functions::list_aggregates(), AggregateUDF::name));
+static AGGREGATES: LazyLock<Catalogue<AggregateUDF>> = LazyLock::new(|| {
+    Catalogue::new([functions::list_aggregates(), extremes::list_functions()].concat(), AggregateUDF::name)
+});
 static WINDOWS: LazyLock<Catalogue<WindowUDF>> =
     LazyLock::new(|| Catalogue::new(SessionStateDefaults::default_window_functions(), WindowUDF::name));
 static HIGHER: LazyLock<Catalogue<HigherOrderUDF>> =

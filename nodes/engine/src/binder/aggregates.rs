@@ -23,7 +23,7 @@ use super::{
     scope::{Clause, NamedColumn},
     state::Binder,
 };
-use crate::functions::call::unsupported;
+use crate::{analyzer::semantics::floats::normalize_key, functions::call::unsupported};
 
 /// Aggregates whose results show the order of their rows. Without ORDER BY, they take the order of their input.
 pub(super) const ORDER_SENSITIVE: [&str; 12] = [
@@ -142,6 +142,8 @@ impl Binder<'_> {
         let data_type = self.derive_type(value)?;
         if data_type.is_floating() {
             *value = std::mem::take(value) + lit(ScalarValue::new_zero(&data_type)?);
+        } else {
+            normalize_key(value, &self.get_schema());
         }
         Ok(())
     }
@@ -168,22 +170,9 @@ impl Binder<'_> {
             PlannerResult::Planned(expr) => Ok(expr),
             PlannerResult::Original(RawAggregateExpr { func, args, distinct, filter, order_by, null_treatment }) => {
                 let call = AggregateFunction::new_udf(func, args, distinct, filter, order_by, null_treatment);
-                self.guard_distinct_variance(call)
+                self.correct_statistic(call)
             }
         }
-    }
-
-    /// DataFusion gives a single distinct value the variance 0. `max(x) * 0` is NaN for a value that is not finite.
-    fn guard_distinct_variance(&self, call: AggregateFunction) -> Result<Expr> {
-        if let ("var_pop" | "stddev_pop", [value]) = (call.func.name(), &call.params.args[..])
-            && call.params.distinct
-            && self.derive_type(value)?.is_floating()
-        {
-            let mut greatest = self.make_aggregate("max", vec![value.clone()])?;
-            greatest.params.filter.clone_from(&call.params.filter);
-            return Ok(Expr::AggregateFunction(call) + Expr::AggregateFunction(greatest) * lit(0.0_f64));
-        }
-        Ok(Expr::AggregateFunction(call))
     }
 
     /// DataFusion's `string_agg` takes only texts, and one delimiter for all rows. The others are collected as pairs.

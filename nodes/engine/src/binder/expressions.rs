@@ -19,7 +19,7 @@ use super::{
 use crate::{
     functions::{call::unsupported, name_type},
     limits::spend_steps,
-    sql::ast::strip_brackets,
+    sql::{ast::strip_brackets, row_types::is_typed_row},
 };
 
 impl Binder<'_> {
@@ -94,6 +94,7 @@ impl Binder<'_> {
 
     fn bind_kind(&mut self, written: &Sql) -> Result<Expr> {
         match written {
+            _ if is_typed_row(written) => self.bind_row(written).and_then(|row| self.make_struct(row)),
             Sql::Identifier(name) => self.bind_name(std::slice::from_ref(name)),
             Sql::CompoundIdentifier(parts) => self.bind_name(parts),
             Sql::CompoundFieldAccess { root, access_chain } => self.bind_accesses(root, access_chain),

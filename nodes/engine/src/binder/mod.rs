@@ -7,8 +7,8 @@
 //! | `query`, `ctes`, `sets`, `values`, `pipes`, `paging` | a query and its parts; `result` is what they return |
 //! | `from`, `joins` | the items of `FROM` |
 //! | `select`, `select_list`, `group_keys` | the clauses of one `SELECT`; `grouping` and `nodes` build its plan |
-//! | `expressions`, `literals`, `array_literals`, `operators`, `fields`, `rows`, `subqueries` | expressions |
-//! | `calls`, `aggregates`, `windows`, `frames`, `snowflake` | calls of functions |
+//! | `expressions`, `literals`, `array_literals`, `operators`, `fields`, `rows`, `records`, `subqueries` | expressions |
+//! | `calls`, `aggregates`, `statistics`, `windows`, `frames`, `snowflake` | calls of functions |
 //! | `shared_items` | items of a select list that are computed once for several uses |
 //! | `mistakes`, `type_errors` | nothing: they word the errors |
 //!
@@ -37,6 +37,7 @@ mod operators;
 mod paging;
 mod pipes;
 mod query;
+mod records;
 mod result;
 mod rows;
 mod scope;
@@ -46,6 +47,7 @@ mod sets;
 mod shared_items;
 mod snowflake;
 mod state;
+mod statistics;
 mod subqueries;
 mod type_errors;
 mod values;

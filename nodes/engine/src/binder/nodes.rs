@@ -21,7 +21,7 @@ use datafusion::{
 };
 
 use super::scope::NamedColumn;
-pub(super) use crate::trees::drop_repeated_keys;
+pub(super) use crate::trees::{drop_repeated_keys, is_literal};
 use crate::{
     functions::call::unsupported,
     sql::semantics::names::add_suffix,
@@ -128,14 +128,6 @@ pub(super) fn use_computed(expr: &mut Expr, computed: &Computed) -> Result<()> {
     }))?;
     *expr = replaced.data;
     Ok(())
-}
-
-/// Whether it is a literal, with or without casts.
-pub(super) fn is_literal(expr: &Expr) -> bool {
-    match expr {
-        Expr::Cast(cast) => is_literal(&cast.expr),
-        other => other.as_literal().is_some(),
-    }
 }
 
 /// Within an array or a row, NULL is always the greatest value, but Arrow applies NULLS FIRST or LAST there too. A key

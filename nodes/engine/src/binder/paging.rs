@@ -88,13 +88,14 @@ impl Binder<'_> {
             result.plan = LogicalPlanBuilder::from(result.plan).limit_by_expr(offset, count)?.build()?;
             return Ok(result);
         }
-        let number = |function| cast(number_rows(function, Vec::new(), result.order.clone()), DataType::Int64);
+        let number = |function, order| cast(number_rows(function, Vec::new(), order), DataType::Int64);
+        let row_number = number(row_number_udwf(), result.order.clone());
         let mut conditions = Vec::new();
-        let mut place = number(if has_ties { rank_udwf() } else { row_number_udwf() });
+        let mut place = if has_ties { number(rank_udwf(), result.list_ranking_keys()) } else { row_number.clone() };
         if let Some(offset) = offset {
             let offset = self.call_function("check_row_count", vec![offset, lit(0_i64)])?;
             place = place - self.copy_expr(&offset)?;
-            conditions.push(number(row_number_udwf()).gt(offset));
+            conditions.push(row_number.gt(offset));
         }
         if let Some(count) = count {
             let count = self.call_function("check_row_count", vec![count, lit(i64::MAX)])?;

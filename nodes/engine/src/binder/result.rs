@@ -21,6 +21,9 @@ use super::{
 };
 use crate::sql::semantics::names::strip_suffix;
 
+/// Begins the name of a hidden key that keeps the elements of lists in order. Rows that differ only in it still tie.
+pub(super) const ELEMENT_NUMBER: &str = "__element_number";
+
 #[derive(Clone)]
 pub(super) struct QueryResult {
     pub(super) plan: LogicalPlan,
@@ -73,6 +76,13 @@ impl QueryResult {
         let computed = order.iter_mut().map(|key| &mut key.expr).filter(|key| key.try_as_col().is_none());
         let plan = append_columns(self.plan, "__order", computed.collect())?;
         Ok(Self { plan, names: self.names, order, is_sorted: false })
+    }
+
+    /// The keys that decide whether rows tie.
+    pub(super) fn list_ranking_keys(&self) -> Vec<SortExpr> {
+        let numbers_elements =
+            |key: &SortExpr| key.expr.try_as_col().is_some_and(|it| it.name.starts_with(ELEMENT_NUMBER));
+        self.order.iter().filter(|key| !numbers_elements(key)).cloned().collect()
     }
 
     pub(super) fn sort(mut self) -> Self {

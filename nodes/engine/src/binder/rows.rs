@@ -22,7 +22,10 @@ use crate::{
     error::external,
     functions::call::unsupported,
     limits::too_much,
-    sql::ast::{find_plain_arguments, function_name, strip_brackets},
+    sql::{
+        ast::{find_plain_arguments, function_name, strip_brackets},
+        row_types::is_typed_row,
+    },
 };
 
 /// Most members of rows that are compared by `<` or the like: each adds levels to the condition.
@@ -52,7 +55,7 @@ impl Binder<'_> {
         Ok(match strip_brackets(written) {
             ast::Expr::Tuple(_) => true,
             ast::Expr::Function(call) => function_name(&call.name) == "row" && find_plain_arguments(call).is_some(),
-            other => self.find_row_table(other)?.is_some(),
+            other => is_typed_row(other) || self.find_row_table(other)?.is_some(),
         })
     }
 
@@ -73,6 +76,9 @@ impl Binder<'_> {
     pub(super) fn bind_row(&mut self, written: &ast::Expr) -> Result<Row> {
         if let Some(table) = self.find_row_table(written)? {
             return self.read_table_row(&table);
+        }
+        if let Some(members) = self.bind_typed_members(written)? {
+            return Ok(Row { members, marker: None, is_written_out: false });
         }
         match strip_brackets(written) {
             ast::Expr::Tuple(members) => self.bind_members(members).map(Row::new),
@@ -155,7 +161,7 @@ impl Binder<'_> {
         self.make_struct(Row::new(values))
     }
 
-    fn make_struct(&self, row: Row) -> Result<Expr> {
+    pub(super) fn make_struct(&self, row: Row) -> Result<Expr> {
         if row.members.is_empty() {
             return unsupported("a row without values");
         }

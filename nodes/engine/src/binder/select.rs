@@ -21,10 +21,10 @@ use super::{
     grouping::{Grouping, list_loose_columns},
     mistakes::{Condition, reject},
     nodes::{
-        Computed, compute_windows, drop_repeated_keys, expand_sets, filter_rows, has_aggregate, has_set_function,
-        list_columns, number_rows, project, split_nested_keys, use_computed,
+        Computed, append_columns, compute_windows, drop_repeated_keys, expand_sets, filter_rows, has_aggregate,
+        has_set_function, list_columns, number_rows, project, split_nested_keys, use_computed,
     },
-    result::QueryResult,
+    result::{ELEMENT_NUMBER, QueryResult},
     scope::{Clause, Input, NamedColumn},
     state::Binder,
 };
@@ -235,7 +235,17 @@ impl Binder<'_> {
 }
 
 fn select_all(input: LogicalPlan, mut remaining: Remaining) -> Result<QueryResult> {
-    let input = expand_sets(input, remaining.list_exprs())?;
+    let sorts_elements = !remaining.order.is_empty()
+        && remaining.outputs.iter().any(|output| has_set_function(&output.value))
+        && !remaining.order.iter().any(|key| has_set_function(&key.expr));
+    let mut input = expand_sets(input, remaining.list_exprs())?;
+    // In `SELECT id, unnest(list) .. ORDER BY id`, the elements of each list stay together and in their order.
+    if sorts_elements {
+        let mut number = number_rows(row_number_udwf(), Vec::new(), Vec::new());
+        input = compute_windows(input, vec![&mut number])?;
+        input = append_columns(input, ELEMENT_NUMBER, vec![&mut number])?;
+        remaining.order.push(number.sort(true, false));
+    }
     let keys = remaining.order.iter_mut().map(|key| &mut key.expr).collect();
     QueryResult::project(input, remaining.outputs, keys)?.order_by(remaining.order)
 }

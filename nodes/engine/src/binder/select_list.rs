@@ -46,8 +46,7 @@ impl Binder<'_> {
                     outputs.extend(self.apply_star_options(columns, options)?);
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), options) => {
-                    let row = self.bind_root(row)?;
-                    let Some(columns) = self.split_struct(&row)? else {
+                    let Some(columns) = self.expand_row_star(row)? else {
                         return reject(Condition::WrongObjectType, options.wildcard_token.0.span, "`.*` needs a row");
                     };
                     outputs.extend(self.apply_star_options(columns, options)?);
@@ -97,6 +96,15 @@ impl Binder<'_> {
         }
         let columns = self.scope.namespace.list_columns().cloned().collect();
         self.refer_to_all(self.get_depth(), columns, span)
+    }
+
+    /// The columns of `(row).*`. Returns `None` for a value that is no row.
+    fn expand_row_star(&mut self, row: &ast::Expr) -> Result<Option<Vec<NamedColumn>>> {
+        if let Some(members) = self.bind_typed_members(row)? {
+            return Ok(Some(members));
+        }
+        let row = self.bind_root(row)?;
+        self.split_struct(&row)
     }
 
     /// The columns of `t.*`.

@@ -111,6 +111,10 @@ impl Binder<'_> {
                     return unsupported("a window function in a row that is compared with a sub-query");
                 }
                 own if has_aggregate(&own) => self.lend_aggregate(own)?,
+                // The value may be a computed key of the groups, whose own columns a sub-query cannot read.
+                own if self.scope.clause == Clause::Having && own.try_as_col().is_none() && own.any_column_refs() => {
+                    self.lend_aggregate(own)?
+                }
                 own => make_outer_reference(own, &self.get_schema())?,
             };
         }

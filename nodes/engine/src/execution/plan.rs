@@ -47,7 +47,7 @@ use super::{
     snapshots,
 };
 use crate::{
-    analyzer::{memory, parameters::missing},
+    analyzer::{memory, parameters::missing, semantics::floats::normalize_nodes},
     catalog::conform::conform,
     error::mesh_error,
     functions::zones::{find_session_zone, relabel_type},
@@ -329,7 +329,8 @@ pub(crate) async fn operators(
         // What one source does alone needs no planner.
         return Ok(Arc::new(CooperativeExec::new(leaf)));
     }
-    let plan = memory::charge(grouped(plan.clone())?, &Account::run(memory))?;
+    let plan = normalize_nodes(grouped(plan.clone())?)?;
+    let plan = memory::charge(plan, &Account::run(memory))?;
     let physical = state.query_planner().create_physical_plan(&plan, state).await?;
     let physical = large_limits_apart(physical)?;
     match state.config().get_extension::<Spread>() {

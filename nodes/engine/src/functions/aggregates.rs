@@ -9,7 +9,7 @@ use std::{
 };
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, BinaryArray, UInt32Array, make_comparator},
+    array::{Array, ArrayRef, AsArray, BinaryArray, UInt32Array},
     compute::{SortOptions, take},
     datatypes::DataType,
 };
@@ -35,6 +35,7 @@ use super::{
     percentiles::read_doubles,
     scalar_function,
 };
+use crate::floats::make_comparator;
 
 /// Names, and whether the function supports `WITHIN GROUP`.
 const NAMES: [(&str, bool); 19] = [

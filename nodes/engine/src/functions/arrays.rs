@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, DynComparator, Int32Array, Int64Array, ListArray, StringArray, make_comparator},
+    array::{Array, ArrayRef, AsArray, DynComparator, Int32Array, Int64Array, ListArray, StringArray},
     compute::{SortOptions, cast, interleave},
     datatypes::{DataType, UInt32Type},
 };
@@ -19,7 +19,7 @@ use super::{
     elements,
     growth::Growth::{self, Arguments as Times, Constants, Exact},
 };
-use crate::limits::stop::check;
+use crate::{floats::make_comparator, limits::stop::check};
 
 const BOOLEAN: Gives = Gives::Always(DataType::Boolean);
 const COUNT: Gives = Gives::Always(DataType::Int32);

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, make_comparator},
+    array::{Array, ArrayRef, AsArray},
     compute::SortOptions,
     datatypes::DataType,
 };
@@ -21,7 +21,7 @@ use super::{
     },
     growth::Growth::{Constants, Fixed},
 };
-use crate::limits::stop::check;
+use crate::{floats::make_comparator, limits::stop::check};
 
 /// Most elements of a constant array that become a list of `IN`.
 const LISTED_MAX: usize = 100_000;
@@ -62,7 +62,7 @@ pub(crate) fn compare_nested(left: Expr, op: Operator, right: Expr) -> Expr {
 fn compare_elements(args: &Arguments) -> Result<ArrayRef> {
     let Some(lists) = args.column(0)?.as_list_opt::<i32>() else { return internal_err!("ANY and ALL take a list") };
     let elements = lists.values();
-    let compare = make_comparator(&merge_zeros(args.column(1)?)?, &merge_zeros(elements)?, NULL_IS_GREATEST)?;
+    let compare = make_comparator(args.column(1)?, elements, NULL_IS_GREATEST)?;
     args.booleans(|row| {
         let holds = match read_comparison(args.text(2, row)?) {
             Ok(holds) => holds,
@@ -93,14 +93,6 @@ fn read_comparison(operator: &str) -> Result<fn(Ordering) -> bool> {
         ">=" => Ordering::is_ge,
         _ => return failed("the operator is no comparison"),
     })
-}
-
-/// Arrow sorts -0.0 before 0.0. Adding 0.0 makes them equal.
-fn merge_zeros(values: &ArrayRef) -> Result<ArrayRef> {
-    if !values.data_type().is_floating() {
-        return Ok(values.clone());
-    }
-    Ok(arrow::compute::kernels::numeric::add(values, &ScalarValue::new_zero(values.data_type())?.to_scalar()?)?)
 }
 
 /// `x = ANY (constant)` is `x IN (..)`, which sources can run.

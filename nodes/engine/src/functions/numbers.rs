@@ -1,7 +1,7 @@
 //! Numeric functions that DataFusion lacks. Decimals are computed exactly, and overflow is an error.
 
 use arrow::{
-    array::{Array, ArrayRef, make_comparator},
+    array::{Array, ArrayRef},
     compute::SortOptions,
     datatypes::DataType,
 };
@@ -16,6 +16,7 @@ use super::{
     },
     growth::Growth::{Constants, Fixed},
 };
+use crate::floats::make_comparator;
 
 /// Most digits of a decimal.
 const DIGITS_MAX: u8 = 38;

@@ -150,8 +150,7 @@ impl Groups {
 
     fn finish(&self, group: &Moments) -> Option<f64> {
         let freedom = group.count - f64::from(self.is_sample);
-        // Only a NaN can be negative here, and it would sort first.
-        let variance = (group.squares / freedom).abs();
+        let variance = group.squares / freedom;
         (freedom > 0.0).then(|| if self.is_deviation { variance.sqrt() } else { variance })
     }
 }

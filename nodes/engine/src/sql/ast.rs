@@ -5,8 +5,9 @@ use std::ops::ControlFlow;
 use datafusion::sql::sqlparser::{
     ast::{
         CastKind, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments,
-        GroupByExpr, Ident, ObjectName, ObjectNamePart, Select, SelectFlavor, SelectItem, SetExpr, TableAlias,
-        TableFactor, TableWithJoins, Value, ValueWithSpan, helpers::attached_token::AttachedToken,
+        GroupByExpr, Ident, ObjectName, ObjectNamePart, Select, SelectFlavor, SelectItem,
+        SelectItemQualifiedWildcardKind, SetExpr, TableAlias, TableFactor, TableWithJoins, Value, ValueWithSpan,
+        helpers::attached_token::AttachedToken,
     },
     tokenizer::{Location, Span},
 };
@@ -125,6 +126,10 @@ pub(crate) fn make_select(columns: Vec<Expr>, name: impl Fn(usize) -> String, fr
         .into_iter()
         .enumerate()
         .map(|(at, expr)| SelectItem::ExprWithAlias { expr, alias: Ident::new(name(at)) });
+    select_items(named.collect(), from)
+}
+
+fn select_items(projection: Vec<SelectItem>, from: Option<TableFactor>) -> SetExpr {
     SetExpr::Select(Box::new(Select {
         select_token: AttachedToken::empty(),
         optimizer_hints: Vec::new(),
@@ -132,7 +137,7 @@ pub(crate) fn make_select(columns: Vec<Expr>, name: impl Fn(usize) -> String, fr
         select_modifiers: None,
         top: None,
         top_before_distinct: false,
-        projection: named.collect(),
+        projection,
         exclude: None,
         into: None,
         from: from.into_iter().map(|relation| TableWithJoins { relation, joins: Vec::new() }).collect(),
@@ -162,6 +167,13 @@ pub(crate) fn make_derived(
 ) -> TableFactor {
     let subquery = Box::new(make_query(make_select(columns, |at| format!("{prefix}{at}"), from)));
     TableFactor::Derived { lateral: true, subquery, alias, sample: None }
+}
+
+/// Makes `LATERAL (SELECT (row).*) alias`.
+pub(crate) fn make_expanded(row: Expr, alias: TableAlias) -> TableFactor {
+    let star = SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), Default::default());
+    let subquery = Box::new(make_query(select_items(vec![star], None)));
+    TableFactor::Derived { lateral: true, subquery, alias: Some(alias), sample: None }
 }
 
 pub(crate) fn strip_brackets(mut expr: &Expr) -> &Expr {

@@ -24,6 +24,7 @@ mod placeholders;
 mod prefixes;
 mod refusals;
 mod rewrite;
+pub(crate) mod row_types;
 pub(crate) mod semantics;
 mod shape;
 pub(crate) mod statement;

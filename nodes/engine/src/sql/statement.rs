@@ -33,7 +33,7 @@ use super::{
     rewrite::correct as correct_syntax,
     semantics::names::name_columns,
     shape::Shape,
-    tables::{find_table, list_tables},
+    tables::{Names, find_table, list_tables},
     tokens::rewrite_tokens,
 };
 use crate::{
@@ -121,6 +121,7 @@ pub(crate) struct Parsed {
     pub(crate) redacted: String,
     pub(crate) shape: Shape,
     has_union: bool,
+    has_row_type: bool,
     /// See `QueryEngine::digest_query`.
     pub(crate) digest: std::sync::OnceLock<Option<[u8; 32]>>,
 }
@@ -155,15 +156,24 @@ impl Parsed {
     fn read_text(sql: &str) -> Result<Self> {
         let text = Text::of(sql)?;
         let (redacted, has_union) = (text.redacted(), text.has_union());
-        let (command, tables) = Self::of(one_statement(text)?)?;
+        let (command, Names { tables, has_row_type }) = Self::of(one_statement(text)?)?;
         let shape = match &command {
             Command::Query(query) => Shape::of(sql, query),
             _ => Shape::plain(sql),
         };
-        Ok(Self { text: sql.to_owned(), command, tables, redacted, shape, has_union, digest: Default::default() })
+        Ok(Self {
+            text: sql.to_owned(),
+            command,
+            tables,
+            redacted,
+            shape,
+            has_union,
+            has_row_type,
+            digest: Default::default(),
+        })
     }
 
-    fn of(mut statement: DfStatement) -> Result<(Command, Vec<TableReference>)> {
+    fn of(mut statement: DfStatement) -> Result<(Command, Names)> {
         shortened(&mut statement)?;
         let command = match statement {
             DfStatement::Statement(inner) => match *inner {
@@ -195,8 +205,8 @@ impl Parsed {
         };
         let tables = match &command {
             Command::Query(query) | Command::Explain { query, .. } => list_tables(query)?,
-            Command::Describe(table) => vec![table.clone()],
-            Command::ShowTables => vec![TableReference::partial("system", "tables")],
+            Command::Describe(table) => Names::of_table(table.clone()),
+            Command::ShowTables => Names::of_table(TableReference::partial("system", "tables")),
         };
         Ok((command, tables))
     }
@@ -232,6 +242,10 @@ impl ParsedStatement for Parsed {
 
     fn has_union(&self) -> bool {
         self.has_union
+    }
+
+    fn names_row_type(&self) -> bool {
+        self.has_row_type
     }
 
     fn is_explain(&self) -> bool {

@@ -11,7 +11,7 @@ use datafusion::{
     sql::{
         planner::object_name_to_table_reference,
         sqlparser::{
-            ast::{Query, Spanned, Statement, TableFactor, Visitor},
+            ast::{Expr, Query, Spanned, Statement, TableFactor, Visitor},
             tokenizer::Span,
         },
     },
@@ -21,25 +21,41 @@ use greylag_protocol::{MeshError, Result, diagnosis::Position};
 use crate::{
     error::mesh_error,
     limits::spend_steps,
-    sql::ast::{find_position, folded},
-    trees::{into_result, visit},
+    sql::{
+        ast::{find_position, folded},
+        row_types::find_row_type,
+    },
+    trees::{into_flow, into_result, visit},
 };
 
 /// Steps that a table counts as, since it will be searched for in the catalog and decided about.
 const TABLE_STEPS: usize = 1_000;
 
-/// The tables without common tables and table functions; sorted, each once.
-pub(crate) fn list_tables(statement: &Statement) -> Result<Vec<TableReference>> {
+/// What a statement names in the catalog.
+pub(crate) struct Names {
+    /// The tables and the types of rows, without common tables and table functions. They are sorted and distinct.
+    pub(crate) tables: Vec<TableReference>,
+    pub(crate) has_row_type: bool,
+}
+
+impl Names {
+    pub(super) fn of_table(table: TableReference) -> Self {
+        Self { tables: vec![table], has_row_type: false }
+    }
+}
+
+pub(crate) fn list_tables(statement: &Statement) -> Result<Names> {
     let mut tables = Tables::default();
     into_result(visit(statement, &mut tables))?;
+    tables.found.extend(tables.row_types.clone());
     spend_steps(TABLE_STEPS * tables.found.len());
-    Ok(tables.found.into_keys().collect())
+    Ok(Names { tables: tables.found.into_keys().collect(), has_row_type: !tables.row_types.is_empty() })
 }
 
 pub(super) fn find_table(statement: &Statement, table: &TableReference) -> Option<Position> {
     let mut tables = Tables::default();
     into_result(visit(statement, &mut tables)).ok()?;
-    find_position(*tables.found.get(table)?)
+    find_position(*tables.found.get(table).or(tables.row_types.get(table))?)
 }
 
 /// The names without a schema that a query reads and does not define itself.
@@ -54,6 +70,7 @@ pub(crate) fn list_free_names(query: &Query) -> BTreeSet<String> {
 struct Tables {
     /// Each table with the place at which it is first named.
     found: BTreeMap<TableReference, Span>,
+    row_types: BTreeMap<TableReference, Span>,
     queries: Vec<CommonTables>,
 }
 
@@ -82,6 +99,14 @@ impl Visitor for Tables {
             outer.in_scope.extend(outer.pending.pop());
         }
         ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<MeshError> {
+        let Some(name) = find_row_type(expr) else { return ControlFlow::Continue(()) };
+        let reference = object_name_to_table_reference(name.clone(), true).map_err(mesh_error);
+        into_flow(reference.map(|reference| {
+            self.row_types.entry(reference).or_insert_with(|| name.span());
+        }))
     }
 
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<MeshError> {

@@ -103,6 +103,14 @@ impl ParquetTable {
         Ok(conjunction(conditions.iter().filter_map(|condition| physical(condition).ok())))
     }
 
+    /// A condition on floating-point numbers is checked only above the scan, where the engine has normalized their NaNs.
+    fn drop_float_conditions(&self, conditions: &[Expr]) -> Vec<Expr> {
+        let is_float =
+            |name: &str| self.schema.field_with_name(name).is_ok_and(|field| field.data_type().is_floating());
+        let reads_float = |condition: &Expr| condition.column_refs().iter().any(|column| is_float(&column.name));
+        conditions.iter().filter(|condition| !reads_float(condition)).cloned().collect()
+    }
+
     /// The values of a partition are given as exact statistics, and DataFusion puts them in the place of their columns.
     /// DataFusion's own partition columns would have to come last, and be missing in all files.
     fn list_files(&self, selected: &[usize]) -> Vec<PartitionedFile> {
@@ -154,6 +162,7 @@ impl TableProvider for ParquetTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let selected = self.partitions.select_files(state, &self.schema, filters);
+        let filters = &self.drop_float_conditions(filters);
         let mut files = self.list_files(&selected);
         let mut statistics = self.statistics.clone();
         // DataFusion would take exact numbers for those of the files that remain.

@@ -15,31 +15,33 @@ use super::{
     is_ours,
     references::{depends_on, equation, uses_outer},
 };
-use crate::{
-    error::{external, unsupported},
-    functions::identity::is_identity,
-};
+use crate::functions::identity::is_identity;
 
-/// Returns GL1005 for an outer query that may return other rows when it is read again.
-pub(super) fn reads_alike_twice(input: &LogicalPlan) -> Result<()> {
-    let mut alike = true;
+/// Whether an outer query returns the same rows when it is read again.
+pub(super) fn reads_alike_twice(input: &LogicalPlan) -> Result<bool> {
+    let mut picks_any_rows = false;
     input.apply_with_subqueries(|node| {
-        alike &= !matches!(node, LogicalPlan::Limit(limit) if !orders_all(&limit.input));
+        picks_any_rows |= matches!(node, LogicalPlan::Limit(limit) if !orders_all(&limit.input));
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(!picks_any_rows && !is_volatile(input)?)
+}
+
+/// Whether a plan calls `random()` or another function that returns a new value each time.
+pub(super) fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
+    // Our own functions are only declared as volatile: they return the same value again.
+    let differs = |expr: &Expr| match expr {
+        Expr::ScalarFunction(call) if is_ours(&call.func) || is_identity(&call.func) => false,
+        expr => expr.is_volatile_node(),
+    };
+    let mut found = false;
+    plan.apply_with_subqueries(|node| {
         node.apply_expressions(|expr| {
-            // Our own functions are only declared as volatile: they return the same value again.
-            let differs = |expr: &Expr| match expr {
-                Expr::ScalarFunction(call) if is_ours(&call.func) || is_identity(&call.func) => false,
-                expr => expr.is_volatile_node(),
-            };
-            alike &= !expr.exists(|expr| Ok(differs(expr)))?;
+            found |= expr.exists(|expr| Ok(differs(expr)))?;
             Ok(TreeNodeRecursion::Continue)
         })
     })?;
-    if alike {
-        Ok(())
-    } else {
-        Err(external(unsupported("this sub-query over rows that depend on LIMIT or a random value")))
-    }
+    Ok(found)
 }
 
 /// Whether rows are sorted by all their columns, so that a limit always selects the same ones.

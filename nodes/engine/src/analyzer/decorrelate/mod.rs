@@ -12,6 +12,7 @@
 //! INVARIANT: a plan node keeps its columns, their order and their names, whatever is joined below it.
 
 mod checks;
+mod outer_rows;
 mod pull_up;
 mod references;
 mod replace;
@@ -23,7 +24,7 @@ use std::sync::Arc;
 
 use datafusion::{
     common::{
-        Column, DFSchema, Result,
+        Column, DFSchema, DFSchemaRef, Result,
         config::ConfigOptions,
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
@@ -37,6 +38,7 @@ use datafusion::{
 };
 
 use self::{
+    checks::is_volatile,
     references::{has_distinct_names, is_simple, subplans},
     row_by_row::reads_no_table,
 };
@@ -104,6 +106,8 @@ fn node_has_subquery(node: &LogicalPlan) -> Result<bool> {
 #[derive(Default)]
 struct Unnesting {
     names: usize,
+    /// The schemas of the sub-queries that have been joined without changing the number of outer rows.
+    joined_results: Vec<DFSchemaRef>,
 }
 
 /// The kind of plan node that evaluates an expression, as far as it matters to DataFusion.
@@ -119,6 +123,14 @@ impl Unnesting {
     fn name(&mut self, what: &str) -> String {
         self.names += 1;
         format!("__{what}{}", self.names)
+    }
+
+    /// Adds a value to the columns of `input`, and returns its column.
+    fn compute_column(&mut self, value: Expr, input: &mut LogicalPlan) -> Result<Expr> {
+        let name = self.name("computed");
+        let columns = input.schema().columns().into_iter().map(Expr::Column).chain([value.alias(&name)]);
+        *input = LogicalPlanBuilder::from(std::mem::take(input)).project(columns)?.build()?;
+        Ok(Expr::Column(Column::from_name(name)))
     }
 
     fn plan(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -294,9 +306,14 @@ fn kept(condition: &Expr, input: &LogicalPlan) -> Result<Option<Expr>> {
     }
 }
 
-/// The sub-query as DataFusion needs it for a join. `None` if DataFusion would confuse its columns.
+/// The sub-query as DataFusion needs it for a join. `None` if DataFusion would confuse its columns, or would give
+/// several outer rows the same random values.
 fn prepare_join(subquery: &Subquery) -> Result<Option<Subquery>> {
     let prepared = refreshed(&named(subquery)?);
+    let is_correlated = !prepared.outer_ref_columns.is_empty();
+    if is_correlated && is_volatile(&prepared.subquery)? {
+        return Ok(None);
+    }
     Ok(has_distinct_names(&prepared.subquery)?.then_some(prepared))
 }
 

@@ -28,7 +28,8 @@ use datafusion::{
 
 use super::{
     Unnesting,
-    checks::{has_equations_only, reads_alike_twice},
+    checks::{has_equations_only, is_volatile, reads_alike_twice},
+    outer_rows::skip_added_columns,
     references::{Reference, depends_on, equation, keeps_left, outer_columns, read_outer_columns, with_subplan},
 };
 use crate::{
@@ -82,11 +83,22 @@ struct Carry<'a> {
 
 impl Unnesting {
     /// Rewrites the sub-query for all rows of `input`, whose columns `outer` it uses.
-    pub(super) fn related(&mut self, plan: LogicalPlan, outer: Vec<Reference>, input: &LogicalPlan) -> Result<Related> {
+    pub(super) fn related(
+        &mut self,
+        plan: LogicalPlan,
+        outer: Vec<Reference>,
+        input: &mut LogicalPlan,
+    ) -> Result<Related> {
         if outer.is_empty() {
             return Ok(Related { plan, links: Vec::new(), nulls: NullEquality::NullEqualsNothing });
         }
         let schema = Arc::clone(input.schema());
+        let mut outer: Vec<Column> = outer.into_iter().map(|(_, column)| column).collect();
+        if is_volatile(&plan)?
+            && let Some(numbered) = self.number_equal_rows(&mut outer, input)?
+        {
+            return self.carry_domain(plan, outer, &numbered, &schema, false);
+        }
         if has_equations_only(&plan, &schema)? {
             let mut carry = Carry {
                 unnesting: self,
@@ -98,9 +110,11 @@ impl Unnesting {
             let plan = carry.plan(plan)?;
             return Ok(Related { plan, links: carry.links, nulls: NullEquality::NullEqualsNothing });
         }
-        let input = skip_left_joins(input, &outer);
-        reads_alike_twice(input)?;
-        self.carry_domain(plan, outer.into_iter().map(|(_, column)| column).collect(), input, &schema, true)
+        let input = skip_added_columns(input, &outer, |_| true);
+        if !reads_alike_twice(input)? {
+            return Err(external(unsupported("this sub-query over rows that depend on LIMIT or a random value")));
+        }
+        self.carry_domain(plan, outer, input, &schema, true)
     }
 
     /// Rewrites a sub-query that treats each row by itself, so that it returns all columns of `input` too.
@@ -125,17 +139,6 @@ impl Unnesting {
         let plan = carry.plan(plan)?;
         Ok(Related { plan, links: carry.links, nulls: NullEquality::NullEqualsNull })
     }
-}
-
-/// The part of a plan that has the same values of these columns. Otherwise each sub-query of a select list would copy
-/// the joins of those before it, with their copies.
-fn skip_left_joins<'a>(mut plan: &'a LogicalPlan, columns: &[Reference]) -> &'a LogicalPlan {
-    while let LogicalPlan::Join(Join { left, join_type: JoinType::Left, .. }) = plan
-        && columns.iter().all(|(_, column)| left.schema().has_column(column))
-    {
-        plan = left;
-    }
-    plan
 }
 
 impl Carry<'_> {

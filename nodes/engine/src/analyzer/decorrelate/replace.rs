@@ -114,7 +114,10 @@ impl Unnesting {
         let outer = references(&plan, input.schema())?;
         let item = item(&plan);
         let related = self.related(plan, outer, input)?;
-        let (inside, found) = (self.name("inside"), self.name("found"));
+        // The key of a join cannot have a sub-query that reads a query further out.
+        let value = if has_subquery(&value) { self.compute_column(value, input)? } else { value };
+        let inside = self.name("inside");
+        let found = self.name("found");
         // A constant is compared below the join, since joins compare columns.
         let keyed = value.any_column_refs();
         let equal = if keyed { item.clone().is_not_null() } else { item.clone().eq(value.clone()) };
@@ -244,8 +247,9 @@ impl Unnesting {
         });
         let columns: Vec<Expr> = columns.collect();
         let right = LogicalPlanBuilder::from(right).project(columns)?.build()?;
-        let (left, right) = (Arc::new(std::mem::take(input)), Arc::new(right));
-        let join = Join::try_new(left, right, on, None, JoinType::Left, JoinConstraint::On, nulls, false)?;
+        self.joined_results.push(Arc::clone(right.schema()));
+        let left = Arc::new(std::mem::take(input));
+        let join = Join::try_new(left, Arc::new(right), on, None, JoinType::Left, JoinConstraint::On, nulls, false)?;
         *input = LogicalPlan::Join(join);
         check_copies(input)
     }
@@ -257,9 +261,10 @@ impl Unnesting {
         lateral: LogicalPlan,
         alias: Option<TableReference>,
     ) -> Result<LogicalPlan> {
-        let (columns, left) = (join.schema.columns(), LogicalPlan::clone(&join.left));
+        let columns = join.schema.columns();
+        let mut left = LogicalPlan::clone(&join.left);
         let outer = references(&lateral, left.schema())?;
-        let mut related = self.related(lateral, outer, &left)?;
+        let mut related = self.related(lateral, outer, &mut left)?;
         if let Some(alias) = alias {
             related.plan = LogicalPlanBuilder::from(related.plan).alias(alias)?.build()?;
         }

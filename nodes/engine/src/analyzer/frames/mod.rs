@@ -31,6 +31,7 @@ use datafusion::{
 
 pub(crate) use self::function::RECOMPUTED;
 use self::{bounds::Frame, function::Recomputed};
+use super::semantics::floats::normalize_key;
 use crate::{
     functions::zones::find_session_zone,
     sql::markers::Exclusion,
@@ -121,6 +122,7 @@ fn recompute(call: WindowFunction, schema: &DFSchema) -> Result<Expr> {
         }
         keys => args.extend(keys.iter().map(|key| key.expr.clone())),
     }
+    args[own_arguments..].iter_mut().for_each(|key| normalize_key(key, schema));
     let order = order_by.iter().map(|key| SortOptions::new(!key.asc, key.nulls_first)).collect();
     let frame = Frame { bounds: window_frame, exclusion, order };
     let function = Recomputed::new(call.fun, own_arguments, distinct, frame, result);

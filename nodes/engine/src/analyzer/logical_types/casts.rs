@@ -11,7 +11,7 @@ use datafusion::{
         sqlparser::ast::{self, ArrayElemTypeDef},
     },
 };
-use greylag_protocol::{decimal::UNCONSTRAINED, postgres};
+use greylag_protocol::{decimal::UNCONSTRAINED, postgres, schema::LOGICAL_TYPE_MARK};
 
 use super::{
     functions::Operation,
@@ -45,6 +45,13 @@ pub(crate) fn plan_type(sql_type: &ast::DataType) -> Option<FieldRef> {
     };
     let field = Field::new(format!("{PREFIX}{name}"), DataType::Utf8, true);
     Some(Arc::new(postgres::marked(&field, Some(&name)).unwrap_or(field)))
+}
+
+/// The field of a cast to the type of a source's column.
+pub(crate) fn plan_column_type(column: &Field, logical_type: &LogicalType) -> FieldRef {
+    let mut field = column.clone().with_name(format!("{PREFIX}{}", logical_type.name));
+    field.metadata_mut().insert(LOGICAL_TYPE_MARK.into(), logical_type.write_mark());
+    Arc::new(field)
 }
 
 /// Keeps the rule away from a policy's condition, which compares texts as Cedar does.
@@ -82,8 +89,10 @@ pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -
         }
         return Ok(Meaning::Plain);
     };
-    let to =
-        find_type(name, scope).ok_or_else(|| external(unsupported(format_args!("a cast to the type `{name}`"))))?;
+    let Some(to) = LogicalType::read_mark(field).or_else(|| find_type(name, scope)) else {
+        return Err(external(unsupported(format_args!("a cast to the type `{name}`"))));
+    };
+    Arc::make_mut(field).metadata_mut().remove(LOGICAL_TYPE_MARK);
     match (from, &to.rules) {
         (Meaning::Typed(of), _) if of.name == to.name => return Ok(from.clone()),
         (_, Rules::CaseInsensitive { .. }) => {}
@@ -99,7 +108,7 @@ pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -
     Ok(Meaning::Typed(to))
 }
 
-/// A built-in type, or that of a column in sight: there is no catalog of the sources' types.
+/// A built-in type, or that of a column in sight: the catalog has none of the sources' scalar types.
 fn find_type(name: &str, scope: &Scope<'_>) -> Option<Arc<LogicalType>> {
     let of_column = || {
         let mut types = scope.walk_outward().flat_map(|scope| &scope.meanings).filter_map(Meaning::logical_type);

@@ -274,7 +274,7 @@ fn settle_first_result(results: &mut [&mut Expr], schema: &DFSchema) -> bool {
     }
 }
 
-fn is_nested(expr: &Expr, schema: &DFSchema) -> bool {
+pub(super) fn is_nested(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|data_type| data_type.is_nested())
 }
 

@@ -30,7 +30,7 @@ use datafusion::{
     physical_expr_common::datum::apply,
 };
 
-use super::{exact, guards, texts};
+use super::{exact, floats, guards, texts};
 use crate::{
     limits::stop::check,
     trees::{rewrite_keeping_names, rewriter},
@@ -57,9 +57,19 @@ impl AnalyzerRule for CheckedArithmetic {
     }
 }
 
-/// Replaces operators that could overflow with checked ones, in one expression after type coercion.
+/// Replaces operators that could overflow with checked ones and normalizes NaNs, in one expression after type coercion.
 pub(crate) fn checked(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
-    expr.transform_up(rewriter(&mut |expr| match expr {
+    expr.transform_up(rewriter(&mut |mut expr| {
+        floats::normalize_operands(&mut expr, schema);
+        if !floats::may_make_nan(&expr, schema) {
+            return check_operation(expr, schema);
+        }
+        floats::normalize_result(check_operation(expr, schema)?.data).map(Transformed::yes)
+    }))
+}
+
+fn check_operation(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    match expr {
         Expr::BinaryExpr(binary) if matches!(binary.op, Operator::Divide | Operator::Modulo) => {
             if !binary.right.get_type(schema)?.is_floating() || is_not_zero(&binary.right) {
                 return Ok(Transformed::no(Expr::BinaryExpr(binary)));
@@ -109,7 +119,7 @@ pub(crate) fn checked(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>
             Ok(Transformed::new_transformed(Expr::TryCast(cast), changed))
         }
         other => Ok(Transformed::no(other)),
-    }))
+    }
 }
 
 fn read(text: &Expr, to: &DataType, is_safe: bool, schema: &DFSchema) -> Result<Option<Expr>> {

@@ -28,7 +28,10 @@ use greylag_protocol::{Result, messages::edge::TablePart};
 
 use super::fixed;
 use crate::{
-    analyzer::memory::{self, ChargeConstants},
+    analyzer::{
+        memory::{self, ChargeConstants},
+        semantics::floats::{normalize_nodes, normalize_scans},
+    },
     error::mesh_error,
     execution::{bounded, session},
     functions::{
@@ -97,7 +100,8 @@ impl QueryPlanner for FilesPlanner {
         plan: &LogicalPlan,
         session: &dyn Session,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
-        let plan = memory::charge(memory::plain(plan.clone())?, &Account::run(&self.memory))?;
+        let plan = normalize_nodes(normalize_scans(plan.clone())?)?;
+        let plan = memory::charge(memory::plain(plan)?, &Account::run(&self.memory))?;
         let physical = DefaultPhysicalPlanner::default().create_physical_plan(&plan, session).await?;
         bounded::bounded(physical, &self.memory)
     }

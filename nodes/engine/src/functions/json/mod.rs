@@ -99,7 +99,7 @@ pub(super) static FUNCTIONS: [Scalar; 18] = [
     })),
 ];
 
-pub(super) static INTERNAL: [Scalar; 17] = [
+pub(super) static INTERNAL: [Scalar; 20] = [
     scalar!(Times(4), "json_of_lines" => form(&[List], Gives::Json, |args| args.texts(|row| write::join_lines(args, row)))),
     // An array of JSON values as one document.
     scalar!(Times(4), "json_of_documents" => form(&[List], Gives::Json, |args| args.texts(|row| write::join_documents(args, row)))),
@@ -115,6 +115,15 @@ pub(super) static INTERNAL: [Scalar; 17] = [
     // The rows of `json_array_elements`, `json_each` and the like.
     scalar!(LISTED, "json_elements" => form(&[Text], TEXTS, |args| list_elements(args, raw))),
     scalar!(LISTED, "json_element_texts" => form(&[Text], TEXTS, |args| list_elements(args, shown))),
+    // The document that a record is filled from.
+    scalar!(Times(1), "json_require_object" => form(&[Text], TEXT, |args| args.texts(|row| require_object(args.text(0, row)?).transpose()))),
+    // A member whose column has a length.
+    scalar!(Times(1), "json_fit_member" => form(&[Text, Integer], TEXT, |args| args.texts(|row| Some(fit_length(args.text(0, row)?, args.integer(1, row)?))))),
+    // A member that cannot be converted. The second argument describes its column.
+    scalar!(Constants, "json_refuse_member" => form(&[Text, Text], TEXT, |args| args.texts(|row| {
+        args.text(0, row)?;
+        Some(unsupported(format_args!("a value for {}", args.text(1, row)?)))
+    }))),
     // A member of `json_to_record` that becomes an array.
     scalar!(LISTED, "json_vector" => form(&[Text], TEXTS, |args| list_elements(args, |element| {
         if element.starts_with('[') { unsupported("a column of several dimensions from JSON") } else { shown(element) }
@@ -128,6 +137,23 @@ pub(super) static INTERNAL: [Scalar; 17] = [
 /// Returns the value as it is written.
 fn raw(written: &str) -> Result<Option<String>> {
     Ok(Some(written.to_owned()))
+}
+
+fn require_object(written: &str) -> Result<Option<String>> {
+    if written.trim_start().starts_with('{') {
+        raw(written)
+    } else {
+        failed("a record can only be made of a JSON object")
+    }
+}
+
+/// Only blanks may be cut off.
+fn fit_length(text: &str, length: i64) -> Result<String> {
+    let kept: String = text.chars().take(length as usize).collect();
+    match text[kept.len()..].trim_start_matches(' ') {
+        "" => Ok(kept),
+        _ => failed(format!("a text is too long for a column of {length} characters")),
+    }
 }
 
 /// Returns a string without quotes and escapes, NULL for `null`, and anything else as it is written.

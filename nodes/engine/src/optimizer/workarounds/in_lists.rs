@@ -1,13 +1,14 @@
 //! DataFusion merges two `IN` lists of one value as if they were sets of different constants. That is wrong if an item is
 //! a column, a placeholder or NULL, or if the value is NULL: `x NOT IN (1, 2) OR x NOT IN (3, 4)` becomes true. The second
 //! list is hidden while a node is simplified. So is the second operand of `x # x`, which would become 0 for NULL too.
+//! Equations of doubles are kept apart as well, because a list would tell -0.0 from 0.0.
 
 use datafusion::{
     common::{
-        Result,
+        DFSchema, Result,
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
-    logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator},
+    logical_expr::{BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator},
 };
 
 use crate::{
@@ -57,7 +58,14 @@ fn may_be_merged(BinaryExpr { left, op, right }: &BinaryExpr) -> bool {
         && has_part(right, may_become_list)
         && has_part(left, may_become_list)
         && (*op == Operator::And || has_part(left, is_negated) || has_part(right, is_negated));
-    (are_lists || *op == Operator::BitwiseXor) && !left.column_refs().is_disjoint(&right.column_refs())
+    let are_doubles = *op == Operator::Or && (equals_double(left) || equals_double(right));
+    (are_lists || are_doubles || *op == Operator::BitwiseXor) && !left.column_refs().is_disjoint(&right.column_refs())
+}
+
+fn equals_double(condition: &Expr) -> bool {
+    let is_double = |side: &Expr| side.get_type(&DFSchema::empty()).is_ok_and(|found| found.is_floating());
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = condition else { return false };
+    [left, right].into_iter().any(|side| !side.any_column_refs() && is_double(side))
 }
 
 fn may_become_list(part: &Expr) -> bool {

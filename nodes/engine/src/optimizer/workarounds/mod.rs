@@ -15,6 +15,7 @@ mod projections;
 pub(crate) mod properties;
 pub(crate) mod sorts;
 mod timestamp_casts;
+mod top_groups;
 
 use std::sync::Arc;
 
@@ -87,6 +88,7 @@ pub(crate) fn optimize_operators(
     match rule.name() {
         name if name != COOPERATES && is_bare_scan(&plan) => Ok(plan),
         LIMITS_WINDOWS => Ok(plan),
+        top_groups::RULE if top_groups::groups_by_float(&plan)? => Ok(plan),
         sorts::MOVES_SORTS => sorts::move_around_offsets(properties::true_ones(sorts::limits_apart(plan)?)?, apply),
         sorts::CHECKS_ORDER => apply(sorts::complete(plan)?),
         AGGREGATES_STATISTICS => apply(Arc::clone(&plan)).or(Ok(plan)),
@@ -124,6 +126,7 @@ mod tests {
             nested_casts::SIMPLIFIES,
             sorts::MOVES_SORTS,
             sorts::CHECKS_ORDER,
+            top_groups::RULE,
             COOPERATES,
             LIMITS_WINDOWS,
             AGGREGATES_STATISTICS,

@@ -1,12 +1,15 @@
 //! Removes wrong plan properties, with which DataFusion drops a needed sort or takes the first rows from the wrong
 //! ones:
 //!
-//! - that a column is constant above a join or a union. In `a LEFT JOIN (SELECT id, true AS found FROM b) x` the column
-//!   `found` is true or NULL, and in `SELECT false UNION ALL SELECT true` it has two values;
+//! - that a column is constant above a join, a union or grouping sets. In `a LEFT JOIN (SELECT id, true AS found FROM b) x`
+//!   the column `found` is true or NULL, and in `SELECT false UNION ALL SELECT true` it has two values;
 //! - that `max(x) OVER (ORDER BY day)` is sorted by its own value. It begins with NULLs if `x` does, and NULLs sort
-//!   last.
+//!   last;
+//! - that a column can be replaced with an expression of itself, after `WHERE k % 2 = k`. No sort by `k` then counts as
+//!   one;
+//! - that a column in the keys of a window equals another. DataFusion then sorts by one, and looks for the other.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use datafusion::{
     common::{
@@ -16,12 +19,15 @@ use datafusion::{
     execution::{SendableRecordBatchStream, TaskContext},
     logical_expr::SetMonotonicity,
     physical_expr::{
-        AcrossPartitions, EquivalenceProperties, PhysicalSortExpr,
+        AcrossPartitions, EquivalenceProperties, PhysicalExpr, PhysicalSortExpr,
         expressions::Column,
+        utils::collect_columns,
         window::{PlainAggregateWindowExpr, SlidingAggregateWindowExpr, WindowExpr},
     },
     physical_plan::{
         ChildrenPropertiesMode, ExecutionPlan, ExecutionPlanProperties, PlanProperties, ReplaceChildrenOptions,
+        aggregates::AggregateExec,
+        filter::FilterExec,
         joins::{HashJoinExec, NestedLoopJoinExec, SortMergeJoinExec},
         union::{InterleaveExec, UnionExec},
         windows::{BoundedWindowAggExec, WindowAggExec},
@@ -32,26 +38,60 @@ use crate::{display_as_name, operator::take_only_input, operator_methods};
 
 /// Adds operators that drop the wrong properties.
 pub(super) fn true_ones(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    plan.transform_up(|node| {
-        if let Some(known) = order_below(&node) {
-            return Ok(Transformed::yes(Forget::but(node, known)));
-        }
-        let inputs = node.children();
-        let varying = varying(&node, inputs.len());
-        let mut any = false;
-        let inputs = inputs.into_iter().zip(varying).map(|(input, varies)| {
-            let hides = varies && !input.equivalence_properties().constants().is_empty();
-            any |= hides;
-            if hides { Forget::all(Arc::clone(input)) } else { Arc::clone(input) }
-        });
-        let inputs: Vec<_> = inputs.collect();
-        if !any {
-            return Ok(Transformed::no(node));
-        }
-        let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
-        node.replace_children(inputs, options).map(Transformed::yes)
+    plan.transform_up(|node| hide_equal_keys(node)?.transform_data(hide_wrong_claims)).data()
+}
+
+fn hide_wrong_claims(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+    if let Some(known) = order_below(&node) {
+        return Ok(Transformed::yes(Forget::but(node, known)));
+    }
+    if node.is::<FilterExec>() && has_circular_equation(&node) {
+        return Ok(Transformed::yes(Forget::all(node)));
+    }
+    let inputs = node.children();
+    let varying = varying(&node, inputs.len());
+    let mut any = false;
+    let inputs = inputs.into_iter().zip(varying).map(|(input, varies)| {
+        let hides = varies && !input.equivalence_properties().constants().is_empty();
+        any |= hides;
+        if hides { Forget::all(Arc::clone(input)) } else { Arc::clone(input) }
+    });
+    let inputs: Vec<_> = inputs.collect();
+    if !any {
+        return Ok(Transformed::no(node));
+    }
+    let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
+    node.replace_children(inputs, options).map(Transformed::yes)
+}
+
+fn hide_equal_keys(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+    let Some([call, ..]) = find_window_calls(node.as_ref()) else { return Ok(Transformed::no(node)) };
+    let keys = call.partition_by().iter().chain(call.order_by().iter().map(|key| &key.expr));
+    let columns: HashSet<Column> = keys.flat_map(collect_columns).collect();
+    let is_key =
+        |expr: &&Arc<dyn PhysicalExpr>| expr.downcast_ref().is_some_and(|column: &Column| columns.contains(column));
+    let input = Arc::clone(node.children()[0]);
+    // DataFusion does recognize a single plain key by an equal column.
+    let has_plain_keys = call.partition_by().iter().all(|key| key.is::<Column>());
+    let harmless_count = usize::from(has_plain_keys);
+    if input
+        .equivalence_properties()
+        .eq_group()
+        .iter()
+        .all(|equal| equal.iter().filter(is_key).count() <= harmless_count)
+    {
+        return Ok(Transformed::no(node));
+    }
+    let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);
+    node.replace_children(vec![Forget::all(input)], options).map(Transformed::yes)
+}
+
+/// Whether a node takes an expression for equal to one of its own parts.
+fn has_circular_equation(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.equivalence_properties().eq_group().iter().any(|equal| {
+        let mut operands = equal.iter().flat_map(|expr| expr.children());
+        operands.any(|operand| operand.exists(|part| Ok(equal.contains(part))).unwrap_or_default())
     })
-    .data()
 }
 
 /// For each input, whether its constant columns vary in the output.
@@ -59,6 +99,9 @@ fn varying(node: &Arc<dyn ExecutionPlan>, inputs: usize) -> Vec<bool> {
     if node.is::<UnionExec>() || node.is::<InterleaveExec>() {
         let constants = node.equivalence_properties().constants();
         return vec![constants.iter().any(|found| found.across_partitions == AcrossPartitions::Heterogeneous); inputs];
+    }
+    if let Some(groups) = node.downcast_ref::<AggregateExec>() {
+        return vec![!groups.group_expr().is_single()];
     }
     match join_type(node) {
         Some(JoinType::Left) => vec![false, true],

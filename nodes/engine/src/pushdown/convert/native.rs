@@ -16,7 +16,7 @@ use greylag_protocol::schema::Dialect;
 
 use super::{DEPTH_MAX, PARTS_MAX, Pushable, Scope, operand::keeps_value};
 use crate::{
-    analyzer::semantics::overflow::checked_operator,
+    analyzer::semantics::{floats, overflow::checked_operator},
     functions::call::Scalar as Declared,
     pushdown::{
         capability::{Kind, kind},
@@ -127,6 +127,8 @@ impl Spelling<'_> {
             Expr::Case(case) => self.case(case, next)?,
             Expr::Cast(cast) => self.cast(&cast.expr, cast.field.data_type(), false, next)?,
             Expr::TryCast(cast) => self.cast(&cast.expr, cast.field.data_type(), true, next)?,
+            // The edge adds this function again.
+            Expr::ScalarFunction(call) if floats::is_ours(&call.func) => self.scalar(call.args.first()?, depth)?,
             Expr::ScalarFunction(function) => {
                 // The edge's DataFusion has the same overflow checks.
                 if let (Some(op), [left, right]) = (checked_operator(&function.func), function.args.as_slice()) {
@@ -248,6 +250,7 @@ fn is_total(schema: &DFSchema, expr: &Expr, depth: usize) -> bool {
             total(&cast.expr) && from.is_ok_and(|from| keeps_value(&from, cast.field.data_type()))
         }
         Expr::ScalarFunction(function) => match (function.func.name(), function.args.as_slice()) {
+            (_, [value]) if floats::is_ours(&function.func) => total(value),
             ("substr", [text, from]) => total(text) && total(from),
             ("substr", [text, from, Expr::Literal(length, _)]) => {
                 let long = datafusion::common::ScalarValue::Int64(Some(0));

@@ -13,7 +13,11 @@ pub(super) fn write(grammar: &dyn Grammar, select: &Select) -> Option<String> {
 /// The sub-queries whose columns get other names. DataFusion adds the columns of a sort key to the select list, where it
 /// cannot tell `t1.c1` from the alias `c1`.
 fn list_renamed(select: &Select) -> Vec<u32> {
-    if select.order.iter().all(|key| select.columns.iter().any(|column| column.scalar == key.scalar)) {
+    let needs_no_columns = |key: &Scalar| {
+        let is_computed = select.group.is_none() && !matches!(key, Scalar::Column { .. });
+        !is_computed && select.columns.iter().any(|column| column.scalar == *key)
+    };
+    if select.order.iter().all(|key| needs_no_columns(&key.scalar)) {
         return Vec::new();
     }
     let has_columns = |table: &&TableRef| table.derived.as_ref().is_some_and(|inner| !inner.columns.is_empty());

@@ -10,32 +10,61 @@ use greylag_protocol::{MeshError, Result};
 
 use crate::sql::ast::{folded, function_name, literal, make_number, make_text};
 
-/// The parameters of a function, each with `=` and its default if it has one.
-fn find_parameters(function: &str) -> Option<&'static str> {
-    Some(match function {
-        "jsonb_insert" => "jsonb_in, path, replacement, insert_after=false",
-        "jsonb_path_exists" | "jsonb_path_match" | "jsonb_path_query_array" | "jsonb_path_query_first" => {
-            "target, path, vars={}, silent=false"
+/// What a call gets that omits an argument.
+#[derive(Clone, Copy)]
+enum Omitted {
+    Error,
+    Zero,
+    Flag(bool),
+    Text(&'static str),
+}
+
+impl Omitted {
+    fn make_value(self) -> Option<Expr> {
+        match self {
+            Self::Error => None,
+            Self::Zero => Some(make_number(0)),
+            Self::Flag(flag) => Some(literal(Value::Boolean(flag))),
+            Self::Text(text) => Some(make_text(text)),
         }
-        "jsonb_set" => "jsonb_in, path, replacement, create_if_missing=true",
-        "jsonb_set_lax" => "jsonb_in, path, replacement, create_if_missing=true, null_value_treatment=use_json_null",
-        "make_date" => "year, month, day",
-        "make_interval" => "years=0, months=0, weeks=0, days=0, hours=0, mins=0, secs=0",
-        "make_time" => "hour, min, sec",
-        "make_timestamp" => "year, month, mday, hour, min, sec",
-        _ => return None,
-    })
+    }
+}
+
+/// Lists the parameters of a function in their order.
+fn find_parameters(function: &str) -> Option<Vec<(&'static str, Omitted)>> {
+    use Omitted::{Flag, Text, Zero};
+    const EDIT: &[&str] = &["jsonb_in", "path", "replacement"];
+    const CREATE: (&str, Omitted) = ("create_if_missing", Flag(true));
+    let declare = |required: &[&'static str], optional: &[(&'static str, Omitted)]| {
+        let required = required.iter().map(|name| (*name, Omitted::Error));
+        Some(required.chain(optional.iter().copied()).collect())
+    };
+    match function {
+        "jsonb_insert" => declare(EDIT, &[("insert_after", Flag(false))]),
+        "jsonb_path_exists" | "jsonb_path_match" | "jsonb_path_query_array" | "jsonb_path_query_first" => {
+            declare(&["target", "path"], &[("vars", Text("{}")), ("silent", Flag(false))])
+        }
+        "jsonb_set" => declare(EDIT, &[CREATE]),
+        "jsonb_set_lax" => declare(EDIT, &[CREATE, ("null_value_treatment", Text("use_json_null"))]),
+        "make_date" => declare(&["year", "month", "day"], &[]),
+        "make_interval" => {
+            declare(&[], &["years", "months", "weeks", "days", "hours", "mins", "secs"].map(|name| (name, Zero)))
+        }
+        "make_time" => declare(&["hour", "min", "sec"], &[]),
+        "make_timestamp" => declare(&["year", "month", "mday", "hour", "min", "sec"], &[]),
+        _ => None,
+    }
 }
 
 pub(super) fn order_arguments(function: &mut Function) -> Result<()> {
     let name = function_name(&function.name);
-    let Some(declared) = find_parameters(&name) else { return Ok(()) };
+    let Some(parameters) = find_parameters(&name) else { return Ok(()) };
     let FunctionArguments::List(list) = &mut function.args else { return Ok(()) };
     // The other functions have forms without their optional arguments.
     if name != "make_interval" && list.args.iter().all(|arg| matches!(arg, FunctionArg::Unnamed(_))) {
         return Ok(());
     }
-    let parameters: Vec<(&str, &str)> = declared.split(", ").map(|it| it.split_once('=').unwrap_or((it, ""))).collect();
+    let declared = parameters.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
     let reject = || MeshError::invalid_statement(format!("`{name}` takes each of these once: {declared}"));
     let mut given: Vec<Option<FunctionArgExpr>> = vec![None; parameters.len()];
     for (position, arg) in list.args.drain(..).enumerate() {
@@ -50,18 +79,9 @@ pub(super) fn order_arguments(function: &mut Function) -> Result<()> {
         let Some(free @ None) = place.and_then(|at| given.get_mut(at)) else { return Err(reject()) };
         *free = Some(value);
     }
-    for (value, (_, default)) in given.into_iter().zip(parameters) {
-        let value = value.or_else(|| read_default(default).map(FunctionArgExpr::Expr));
+    for (value, (_, omitted)) in given.into_iter().zip(parameters) {
+        let value = value.or_else(|| omitted.make_value().map(FunctionArgExpr::Expr));
         list.args.push(FunctionArg::Unnamed(value.ok_or_else(reject)?));
     }
     Ok(())
-}
-
-fn read_default(written: &str) -> Option<Expr> {
-    match written {
-        "" => None,
-        "0" => Some(make_number(0)),
-        "true" | "false" => Some(literal(Value::Boolean(written == "true"))),
-        text => Some(make_text(text)),
-    }
 }

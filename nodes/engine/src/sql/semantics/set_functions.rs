@@ -20,8 +20,9 @@ use crate::{
     error::unsupported,
     sql::ast::{
         Copies, SCALAR_ALIAS, call, cast, find_arguments, find_plain_values, folded, function_name, list_arguments,
-        make_derived, make_number, make_text,
+        make_derived, make_expanded, make_number, make_text,
     },
+    sql::row_types::{NamedCast, POPULATING},
     trees::{into_flow, into_result, take_expr, visit_mut},
 };
 
@@ -59,11 +60,11 @@ fn find_columns(name: &str) -> Option<&'static [Column]> {
 #[cfg(test)]
 pub(crate) fn list_names() -> impl Iterator<Item = String> {
     let json = JSON_FUNCTIONS.iter().flat_map(|(name, _)| [format!("json{name}"), format!("jsonb{name}")]);
-    json.chain(OTHER_FUNCTIONS.iter().map(|(name, _)| *name).chain(["unnest"]).map(str::to_owned))
+    json.chain(OTHER_FUNCTIONS.iter().map(|(name, _)| *name).chain(["unnest"]).chain(POPULATING).map(str::to_owned))
 }
 
 pub(crate) fn returns_rows(name: &str) -> bool {
-    name == "unnest" || find_columns(name).is_some()
+    name == "unnest" || POPULATING.contains(&name) || find_columns(name).is_some()
 }
 
 /// One column of a call.
@@ -195,7 +196,7 @@ pub(crate) fn rewrite_factor(factor: &mut TableFactor, copies: &mut Copies) -> R
         returns_rows(&function_name(name))
             && args.iter().all(|arg| matches!(arg, FunctionArg::Unnamed(FunctionArgExpr::Expr(_))))
     };
-    let (name, args, alias, has_ordinals) = match factor {
+    let (mut name, mut args, alias, has_ordinals) = match factor {
         TableFactor::UNNEST { array_exprs, alias, with_offset: false, with_ordinality, .. } => {
             ("unnest".to_owned(), array_exprs.iter_mut().collect::<Vec<_>>(), alias, *with_ordinality)
         }
@@ -216,6 +217,19 @@ pub(crate) fn rewrite_factor(factor: &mut TableFactor, copies: &mut Copies) -> R
     };
     let is_series = matches!(name.as_str(), "generate_series" | "range");
     let given = alias.take();
+    if POPULATING.contains(&name.as_str()) {
+        if !args.first().is_some_and(|base| is_null_record(base)) {
+            if has_ordinals {
+                return Err(unsupported(format_args!("WITH ORDINALITY after `{name}`")));
+            }
+            let row = call(Ident::new(&name), args.into_iter().map(take_expr).collect());
+            *factor = make_expanded(row, name_columns(given, &name, &[], false));
+            return Ok(());
+        }
+        // The alias declares the columns.
+        name = name.replace("populate", "to");
+        args.remove(0);
+    }
     // DataFusion's function makes its rows one batch after the other, so that they need no memory.
     if is_series && !has_ordinals && args.iter().all(|arg| is_whole_number(arg)) {
         *alias = Some(name_columns(given, &name, &[None], false));
@@ -241,12 +255,16 @@ pub(crate) fn rewrite_factor(factor: &mut TableFactor, copies: &mut Copies) -> R
     let inner = outputs.iter_mut().map(|output| take_expr(&mut output.list)).collect();
     let mut columns: Vec<Expr> = outputs.iter().zip(&lists).map(|(output, list)| output.unnest(list.clone())).collect();
     if name.contains("_record") {
-        columns = read_members(&columns[0], &mut alias)?;
+        columns = read_members(&call(Ident::new("json_require_object"), columns), &mut alias)?;
     }
     columns.extend(has_ordinals.then(|| call(Ident::new("unnest"), vec![call(Ident::new("array_ordinals"), lists)])));
     let inner = make_derived(inner, "__list", None, None);
     *factor = make_derived(columns, "__column", Some(inner), Some(alias));
     Ok(())
+}
+
+fn is_null_record(expr: &Expr) -> bool {
+    NamedCast::read(expr).is_some_and(|cast| cast.is_to_record() && cast.is_of_null())
 }
 
 fn is_whole_number(expr: &Expr) -> bool {

@@ -1,0 +1,46 @@
+//! Corrects the statistical aggregates whose results in DataFusion differ from PostgreSQL's, by means of other aggregates.
+
+use datafusion::{
+    common::Result,
+    logical_expr::{Expr, expr::AggregateFunction, lit, when},
+};
+
+use super::state::Binder;
+use crate::functions::call::unsupported;
+
+/// DataFusion's aggregates whose names begin like this accept DISTINCT, but count every row.
+const IGNORING_DISTINCT: [&str; 3] = ["corr", "covar", "regr_"];
+
+impl Binder<'_> {
+    /// Any other aggregate stays as it is.
+    pub(super) fn correct_statistic(&self, call: AggregateFunction) -> Result<Expr> {
+        let name = call.func.name();
+        let is_distinct = call.params.distinct;
+        if is_distinct && IGNORING_DISTINCT.iter().any(|prefix| name.starts_with(prefix)) {
+            return unsupported(format_args!("`{name}` with DISTINCT"));
+        }
+        let compute = |other: &str| -> Result<Expr> {
+            let func = self.make_aggregate(other, Vec::new())?.func;
+            Ok(Expr::AggregateFunction(AggregateFunction { func, params: call.params.clone() }))
+        };
+        let zero = || lit(0.0_f64);
+        match (name, &call.params.args[..]) {
+            // DataFusion's function loses the digits in which large values differ, and returns NULL for a NaN.
+            ("corr", [_, _]) => {
+                let unless_zero = |sum: &str| self.call_function("nullif", vec![compute(sum)?, zero()]);
+                let squares = unless_zero("regr_sxx")? * unless_zero("regr_syy")?;
+                Ok(compute("regr_sxy")? / self.call_function("sqrt", vec![squares])?)
+            }
+            // A horizontal line fits perfectly, but DataFusion returns NULL for it.
+            ("regr_r2", [_, _]) => {
+                let is_horizontal = compute("regr_syy")?.eq(zero()).and(compute("regr_sxx")?.not_eq(zero()));
+                when(is_horizontal, lit(1.0_f64)).otherwise(compute(name)?)
+            }
+            // DataFusion gives a single distinct value the variance 0. `max(x) * 0` is NaN if that value is not finite.
+            ("var_pop" | "stddev_pop", [value]) if is_distinct && self.derive_type(value)?.is_floating() => {
+                Ok(compute(name)? + compute("max")? * zero())
+            }
+            _ => Ok(Expr::AggregateFunction(call)),
+        }
+    }
+}
