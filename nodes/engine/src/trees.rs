@@ -9,7 +9,9 @@ use datafusion::{
         Column, DFSchema, Result,
         tree_node::{Transformed, TreeNode},
     },
-    logical_expr::{Aggregate, Expr as LogicalExpr, LogicalPlan, SortExpr, expr_rewriter::NamePreserver},
+    logical_expr::{
+        Aggregate, Expr as LogicalExpr, ExprSchemable, LogicalPlan, SortExpr, expr_rewriter::NamePreserver,
+    },
     sql::sqlparser::ast::{
         Expr, ObjectName, Query, Select, SetExpr, Statement, TableFactor, Value, ValueWithSpan, Values, Visit,
         VisitMut, Visitor, VisitorMut,
@@ -197,4 +199,8 @@ pub(crate) fn is_literal(expr: &LogicalExpr) -> bool {
         LogicalExpr::Cast(cast) => is_literal(&cast.expr),
         other => other.as_literal().is_some(),
     }
+}
+
+pub(crate) fn is_nested(expr: &LogicalExpr, schema: &DFSchema) -> bool {
+    expr.get_type(schema).is_ok_and(|data_type| data_type.is_nested())
 }

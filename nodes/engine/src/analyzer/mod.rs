@@ -5,6 +5,7 @@
 //! | `context`, `operators` | answer the binder about tables, functions, operators and types |
 //! | `governed` | puts row filters and masks directly above the scans |
 //! | `workarounds` | reshape nodes that DataFusion would run wrongly |
+//! | `floats` | gives equal floating-point numbers equal bits |
 //! | `frames` | computes the frames of windows that DataFusion cannot |
 //! | `partial` | leaves out the branches of unions whose sources are missing |
 //! | `parameters` | derives the types of placeholders, and binds values |
@@ -15,6 +16,7 @@
 
 pub(crate) mod context;
 pub(crate) mod decorrelate;
+pub(crate) mod floats;
 pub(crate) mod frames;
 pub(crate) mod governed;
 pub(crate) mod infinity;
@@ -45,7 +47,7 @@ use self::{
     decorrelate::Decorrelate,
     infinity::InfiniteLiterals,
     logical_types::LogicalTypes,
-    semantics::{floats, numbers, overflow, time_zone::SessionZone, wide},
+    semantics::{numbers, overflow, time_zone::SessionZone, wide},
     workarounds::{grouping_sets, windows},
 };
 use crate::{

@@ -17,13 +17,13 @@ use datafusion::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    decorrelate,
+    decorrelate, floats,
     governed::{self, MaskFunction},
     infinity::Protected,
     limits,
     logical_types::TypedFunction,
     memory::{self, Charged, ChargedAggregate, ChargedWindow},
-    semantics::{decimal_casts, floats, overflow, rounding, texts, wide},
+    semantics::{decimal_casts, overflow, rounding, texts, wide},
     workarounds::extremes,
 };
 use crate::{

@@ -23,7 +23,7 @@ use super::{
     scope::{Clause, NamedColumn},
     state::Binder,
 };
-use crate::{analyzer::semantics::floats::normalize_key, functions::call::unsupported};
+use crate::{analyzer::floats::normalize_key, functions::call::unsupported};
 
 /// Aggregates whose results show the order of their rows. Without ORDER BY, they take the order of their input.
 pub(super) const ORDER_SENSITIVE: [&str; 12] = [

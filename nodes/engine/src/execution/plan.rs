@@ -47,7 +47,7 @@ use super::{
     snapshots,
 };
 use crate::{
-    analyzer::{memory, parameters::missing, semantics::floats::normalize_nodes},
+    analyzer::{floats::normalize_nodes, memory, parameters::missing},
     catalog::conform::conform,
     error::mesh_error,
     functions::zones::{find_session_zone, relabel_type},

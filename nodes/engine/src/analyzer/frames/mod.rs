@@ -31,7 +31,7 @@ use datafusion::{
 
 pub(crate) use self::function::RECOMPUTED;
 use self::{bounds::Frame, function::Recomputed};
-use super::semantics::floats::normalize_key;
+use super::floats::normalize_key;
 use crate::{
     functions::zones::find_session_zone,
     sql::markers::Exclusion,

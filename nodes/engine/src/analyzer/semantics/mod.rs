@@ -4,7 +4,6 @@
 pub(crate) mod dates;
 pub(crate) mod decimal_casts;
 mod exact;
-pub(crate) mod floats;
 pub(crate) mod guards;
 mod implied_keys;
 pub(crate) mod numbers;

@@ -38,7 +38,7 @@ use crate::{
         overloads::{ADOPTING, adopts_literals, is_overloaded, resolve_overload},
     },
     limits::stop::check,
-    trees::{rewrite_keeping_names, rewriter},
+    trees::{is_nested, rewrite_keeping_names, rewriter},
 };
 
 /// Functions that return one of their arguments.
@@ -272,10 +272,6 @@ fn settle_first_result(results: &mut [&mut Expr], schema: &DFSchema) -> bool {
         }
         _ => false,
     }
-}
-
-pub(super) fn is_nested(expr: &Expr, schema: &DFSchema) -> bool {
-    expr.get_type(schema).is_ok_and(|data_type| data_type.is_nested())
 }
 
 /// Whether it is an integer literal that a `real` holds without rounding.

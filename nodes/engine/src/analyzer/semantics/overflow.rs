@@ -30,8 +30,9 @@ use datafusion::{
     physical_expr_common::datum::apply,
 };
 
-use super::{exact, floats, guards, texts};
+use super::{exact, guards, texts};
 use crate::{
+    analyzer::floats,
     limits::stop::check,
     trees::{rewrite_keeping_names, rewriter},
 };

@@ -29,8 +29,8 @@ use greylag_protocol::{Result, messages::edge::TablePart};
 use super::fixed;
 use crate::{
     analyzer::{
+        floats::{normalize_nodes, normalize_scans},
         memory::{self, ChargeConstants},
-        semantics::floats::{normalize_nodes, normalize_scans},
     },
     error::mesh_error,
     execution::{bounded, session},

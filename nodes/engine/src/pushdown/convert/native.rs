@@ -16,7 +16,7 @@ use greylag_protocol::schema::Dialect;
 
 use super::{DEPTH_MAX, PARTS_MAX, Pushable, Scope, operand::keeps_value};
 use crate::{
-    analyzer::semantics::{floats, overflow::checked_operator},
+    analyzer::{floats, semantics::overflow::checked_operator},
     functions::call::Scalar as Declared,
     pushdown::{
         capability::{Kind, kind},

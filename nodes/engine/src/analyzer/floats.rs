@@ -25,12 +25,11 @@ use datafusion::{
     },
 };
 
-use super::numbers::is_nested;
 use crate::{
     analyzer::workarounds::extremes,
     floats::{Equals, has_floats, normalize},
     functions::unary::call,
-    trees::{is_literal, rewrite_keeping_names, rewriter},
+    trees::{is_literal, is_nested, rewrite_keeping_names, rewriter},
 };
 
 /// These functions compare their first two arguments, or the elements of those.
