@@ -33,6 +33,8 @@ adbc.sqlite.library = "{Path(adbc_driver_sqlite.__file__).with_name("libadbc_dri
 """
 # A busy machine must not look like a lost node.
 TIMING = "[timing]\nidle_timeout_ms = 4000\nelection_ms_min = 1500\nelection_ms_max = 2500\ncall_timeout_ms = 30000\n"
+# A node lowers the priority of a long statement, which then gets about a tenth of a core on a busy machine.
+STATEMENT_SECONDS = 10 * PATIENCE_SECONDS
 # The limit of transactions at `node-3`.
 SHORT_AGE_SECONDS = 1
 # The codes left out are those of an edge that has not taken over yet.
@@ -184,7 +186,7 @@ class Mesh:
         return content
 
     def _send(self, method: str, path: str, body: str, token: str | None) -> tuple[int, bytes]:
-        with closing(http.client.HTTPConnection(HOST, self._http_port, timeout=PATIENCE_SECONDS)) as connection:
+        with closing(http.client.HTTPConnection(HOST, self._http_port, timeout=STATEMENT_SECONDS)) as connection:
             headers = {"Content-Type": "application/json"} if body.startswith("{") else {}
             headers["Authorization"] = f"Bearer {token or self._token}"
             connection.request(method, path, body.encode(), headers)

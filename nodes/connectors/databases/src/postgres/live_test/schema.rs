@@ -48,7 +48,11 @@ async fn the_schema_says_what_holds_and_nothing_more() {
     assert_eq!((schema.kind.as_str(), schema.dialect), ("postgres", Dialect::Postgres));
     assert!(schema.version.starts_with("PostgreSQL "), "{}", schema.version);
     assert_eq!(schema.default_schema, fixture.schema);
-    let names: Vec<&str> = schema.tables.iter().map(|table| table.name.as_str()).collect();
+    let (composite, tables) = schema.tables.split_last().unwrap();
+    assert_eq!(composite.name, "a type");
+    assert!(composite.columns.is_composite_type());
+    assert!(tables.iter().all(|table| !table.columns.is_composite_type()));
+    let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
     assert_eq!(names, ["Mixed \"Case", "bare", "child", "fresh", "mv", "parent", "parts", "parts_1", "parts_2", "v"]);
     let table = |name: &str| schema.tables.iter().find(|table| table.name == name).unwrap();
 
