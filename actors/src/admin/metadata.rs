@@ -86,12 +86,13 @@ async fn plan_panel(
         return Err(MeshError::invalid_resource("`width` must be from 1 to 12"));
     }
     let ctx = &coordinator.ctx;
-    let catalog = coordinator.catalog.view().catalog.clone();
+    let whole = coordinator.catalog.view();
     let engine = ctx.engine.clone();
     let sql = panel.sql.clone();
     let views = views.clone();
     // A panel runs with the rights of whoever opens its page, so it must be a query, like that of a view.
     let (query, expanded) = computed(&ctx.computing, Cores::One, "parsing", (), async move {
+        let catalog = whole.choose_catalog_for_text(&*engine, &sql);
         let query = engine.view(&sql, &catalog, &views)?;
         let expanded = engine.expand(&sql, &views)?.unwrap_or(sql);
         Ok((query, expanded))

@@ -36,17 +36,21 @@ pub(super) async fn planned(
         let message = format!("view `{name}`: a name has lower-case letters, digits and `_`, and no digit first");
         return Err(MeshError::invalid_resource(message));
     }
-    let catalog = match ctx.mesh.state().find_organisation(name) {
+    let narrowed = match ctx.mesh.state().find_organisation(name) {
         Some(own) if !session.principal.is_admin() => {
             views.retain(|name, _| own.owns_identifier(name));
-            narrow_catalog(coordinator, session, view.sql.clone(), views.clone()).await?
+            Some(narrow_catalog(coordinator, session, view.sql.clone(), views.clone()).await?)
         }
-        _ => coordinator.catalog.view().catalog.clone(),
+        _ => None,
     };
+    let whole = coordinator.catalog.view();
     let engine = ctx.engine.clone();
     let sql = view.sql.clone();
     let known = views.clone();
-    let parse = async move { engine.view(&sql, &catalog, &known) };
+    let parse = async move {
+        let catalog = narrowed.unwrap_or_else(|| whole.choose_catalog_for_text(&*engine, &sql));
+        engine.view(&sql, &catalog, &known)
+    };
     let mut query = computed(&ctx.computing, Cores::One, "parsing", (), parse).await?;
     if uses_itself(name, &query, &views) {
         let message = format!("view `{name}` would use itself, through the views that it names");

@@ -72,7 +72,8 @@ pub fn may_show(panel: &Panel, known: &Known, reader: &Principal) -> bool {
     }
     let sql = panel.sql.to_lowercase();
     let is_known = |name: &TableName| {
-        let Some(table) = known.tables.iter().find(|table| table.name == *name) else { return false };
+        let mut tables = known.tables.iter().chain(&known.composite_types);
+        let Some(table) = tables.find(|table| table.name == *name) else { return false };
         table.visibility.hidden.iter().all(|column| !sql.contains(&column.to_lowercase()))
     };
     panel.tables.iter().all(is_known)

@@ -26,6 +26,8 @@ use crate::{
 /// The tables that a principal may know of, and the sources whose tables could not be read.
 pub struct Known {
     pub tables: Vec<KnownTable>,
+    /// No listing shows these, but views and panels may name them.
+    pub composite_types: Vec<KnownTable>,
     pub unavailable: BTreeMap<SourceName, MeshError>,
 }
 
@@ -36,7 +38,7 @@ impl Known {
         let catalog_view = coordinator.catalog.view();
         let mut requested = Vec::new();
         let mut origins = Vec::new();
-        for (source, schema) in &catalog_view.catalog.sources {
+        for (source, schema) in &catalog_view.catalog_with_types.sources {
             for (index, table) in schema.tables.iter().enumerate() {
                 let name =
                     TableName { source: source.to_string(), schema: table.schema.clone(), table: table.name.clone() };
@@ -61,6 +63,7 @@ impl Known {
 
         let state = coordinator.ctx.mesh.state();
         let views = list_views(&state.views, &tables);
+        let composite_types = tables.extract_if(.., |table| table.is_composite_type()).collect();
         tables.extend(views.into_iter().filter(|view| state.shows_view(&view.name.table, &session.principal)));
         for table in &mut tables {
             table.add_descriptions(&state);
@@ -68,7 +71,7 @@ impl Known {
 
         let mut unavailable = catalog_view.catalog.unavailable.clone();
         unavailable.retain(|source, _| !catalog_view.pending.contains(source));
-        Ok(Self { tables, unavailable })
+        Ok(Self { tables, composite_types, unavailable })
     }
 }
 
@@ -142,6 +145,10 @@ impl KnownTable {
     pub fn get_schema(&self) -> Option<&TableSchema> {
         let Origin::Source { schema, index } = &self.origin else { return None };
         schema.tables.get(*index)
+    }
+
+    fn is_composite_type(&self) -> bool {
+        self.get_schema().is_some_and(|schema| schema.columns.is_composite_type())
     }
 
     /// Returns the size that the source reports, if the reader may see every value of every row.

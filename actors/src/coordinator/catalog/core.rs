@@ -11,7 +11,7 @@ use std::{
 
 use greylag_protocol::{Backoff, Epoch, ErrorCode, MeshError, NodeId, Result, SourceName, schema::SourceSchema};
 
-use crate::ports::planner::{Catalog, ParsedStatement};
+use crate::ports::planner::{Catalog, ParsedStatement, QueryEngine};
 
 /// Waits after all edges of a source have failed.
 const RETRY: Backoff = Backoff { min: Duration::from_millis(200), max: Duration::from_secs(10) };
@@ -72,6 +72,11 @@ impl CatalogView {
     /// The catalog in which the names of this statement are resolved.
     pub fn choose_catalog(&self, statement: &dyn ParsedStatement) -> &Arc<Catalog> {
         if statement.names_row_type() { &self.catalog_with_types } else { &self.catalog }
+    }
+
+    /// The same for the text of a query. One that cannot be parsed names no type.
+    pub fn choose_catalog_for_text(&self, engine: &dyn QueryEngine, sql: &str) -> Arc<Catalog> {
+        engine.parse(sql).map_or(&self.catalog, |statement| self.choose_catalog(&*statement)).clone()
     }
 
     /// Whether the schema of every source is known.

@@ -94,7 +94,8 @@ impl CatalogHandle {
     /// To a principal that may not know of all tables of a view it is as if the view did not exist. One that may not
     /// read a materialized view's table gets its query.
     async fn choose_views(&self, state: &ControlState, session: &Session, mut views: Views) -> Result<Views> {
-        let (ctx, catalog) = (&self.ctx, &self.view().catalog);
+        let ctx = &self.ctx;
+        let catalog = &self.view().catalog_with_types;
         views.retain(|name, _| state.shows_view(name, &session.principal));
         for view in views.values_mut().map(|view| &mut view.value) {
             if let Some(table) = view

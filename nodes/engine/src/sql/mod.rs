@@ -16,6 +16,7 @@
 mod as_of;
 pub(crate) mod ast;
 pub(crate) mod clock;
+mod cte_scopes;
 pub(crate) mod limits;
 pub(crate) mod markers;
 mod missing_syntax;

@@ -1,7 +1,9 @@
 //! Finds the places where a statement names the type of a row: `ROW(1, 'a')::t` and `json_populate_record(NULL::t, doc)`.
 //! That type is a table or a source's composite type, and is authorized like a table that the statement reads.
 
-use datafusion::sql::sqlparser::ast::{CastKind, DataType, Expr, ObjectName, Value};
+use datafusion::sql::sqlparser::ast::{
+    CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, ObjectName, TableFactor, TableFunctionArgs, Value,
+};
 
 use super::ast::{function_name, read_plain_call, strip_brackets};
 
@@ -73,4 +75,15 @@ pub(crate) fn is_typed_row(expr: &Expr) -> bool {
 pub(super) fn find_row_type(expr: &Expr) -> Option<&ObjectName> {
     let cast = NamedCast::read_of_row(expr).or_else(|| NamedCast::read(Populating::read(expr)?.base))?;
     if cast.is_to_record() { None } else { Some(cast.to) }
+}
+
+/// Whether an item of FROM calls a function whose first argument names the type of a row.
+pub(super) fn fills_row_type(factor: &TableFactor) -> bool {
+    let (TableFactor::Table { name, args: Some(TableFunctionArgs { args, .. }), .. }
+    | TableFactor::Function { name, args, .. }) = factor
+    else {
+        return false;
+    };
+    let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(base))) = args.first() else { return false };
+    POPULATING.contains(&function_name(name).as_str()) && NamedCast::read(base).is_some_and(|cast| !cast.is_to_record())
 }

@@ -21,10 +21,7 @@ use greylag_protocol::{MeshError, Result, diagnosis::Position};
 use crate::{
     error::mesh_error,
     limits::spend_steps,
-    sql::{
-        ast::{find_position, folded},
-        row_types::find_row_type,
-    },
+    sql::{ast::find_position, cte_scopes::CteScopes, row_types::find_row_type},
     trees::{into_flow, into_result, visit},
 };
 
@@ -71,33 +68,19 @@ struct Tables {
     /// Each table with the place at which it is first named.
     found: BTreeMap<TableReference, Span>,
     row_types: BTreeMap<TableReference, Span>,
-    queries: Vec<CommonTables>,
-}
-
-/// The common tables of a query that is being visited. Their queries are visited first, in order.
-struct CommonTables {
-    in_scope: BTreeSet<String>,
-    /// Those that come into scope after their own query, the next one last.
-    pending: Vec<String>,
+    ctes: CteScopes,
 }
 
 impl Visitor for Tables {
     type Break = MeshError;
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<MeshError> {
-        let names = query.with.iter().flat_map(|with| &with.cte_tables).map(|table| folded(&table.alias.name));
-        self.queries.push(match query.with.as_ref().is_some_and(|with| with.recursive) {
-            true => CommonTables { in_scope: names.collect(), pending: Vec::new() },
-            false => CommonTables { in_scope: BTreeSet::new(), pending: names.rev().collect() },
-        });
+        self.ctes.enter_query(query);
         ControlFlow::Continue(())
     }
 
     fn post_visit_query(&mut self, _: &Query) -> ControlFlow<MeshError> {
-        self.queries.pop();
-        if let Some(outer) = self.queries.last_mut() {
-            outer.in_scope.extend(outer.pending.pop());
-        }
+        self.ctes.leave_query();
         ControlFlow::Continue(())
     }
 
@@ -111,9 +94,8 @@ impl Visitor for Tables {
 
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<MeshError> {
         let TableFactor::Table { name, args: None, .. } = factor else { return ControlFlow::Continue(()) };
-        let is_common = |name: &str| self.queries.iter().any(|query| query.in_scope.contains(name));
         match object_name_to_table_reference(name.clone(), true) {
-            Ok(TableReference::Bare { table }) if is_common(&table) => {}
+            Ok(TableReference::Bare { table }) if self.ctes.contains(&table) => {}
             Ok(table) => {
                 self.found.entry(table).or_insert_with(|| name.span());
             }

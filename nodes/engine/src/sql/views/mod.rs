@@ -13,8 +13,8 @@ use datafusion::sql::{
     parser::Statement as DfStatement,
     planner::object_name_to_table_reference,
     sqlparser::ast::{
-        Ident, ObjectName, ObjectNamePart, Query, Select, SetExpr, Statement, TableAlias, TableFactor, TableWithJoins,
-        VisitorMut,
+        DataType, Expr, Ident, ObjectName, ObjectNamePart, Query, Select, SetExpr, Statement, TableAlias, TableFactor,
+        TableWithJoins, VisitorMut,
     },
 };
 use greylag_ports::planner::Catalog;
@@ -27,14 +27,19 @@ use greylag_protocol::{
 
 use self::measures::Measures;
 use super::{
-    ast::folded, limits::text::Text, placeholders::number_placeholders, refusals::refuse_clauses,
+    ast::folded,
+    cte_scopes::CteScopes,
+    limits::text::Text,
+    placeholders::number_placeholders,
+    refusals::refuse_clauses,
+    row_types::{fills_row_type, find_row_type},
     statement::one_statement,
 };
 use crate::{
     catalog::{MESH_CATALOG, resolve},
     error::{mesh_error, unsupported},
     limits::run_metered,
-    trees::visit_mut,
+    trees::{into_flow, visit_mut},
 };
 
 /// All queries of views in one statement, bytes.
@@ -44,7 +49,7 @@ const BYTES_MAX: usize = 1 << 20;
 pub(crate) fn expanded(sql: &str, views: &Views) -> Result<Option<String>> {
     run_metered(sql.len() + BYTES_MAX, || {
         let mut statement = one_statement(Text::of(sql)?)?;
-        let mut naming = Naming { views, common: Vec::new(), found: Found::default(), work: &mut Expand };
+        let mut naming = Naming::new(views, Box::new(Expand));
         let Some(query) = query_of(&mut statement) else {
             return Ok(described(&statement).and_then(|name| naming.view(name)).map(|view| columns_of(&view.name)));
         };
@@ -68,7 +73,7 @@ pub(crate) fn query(sql: &str, catalog: &Catalog, views: &Views) -> Result<ViewQ
         if !matches!(**inner, Statement::Query(_)) {
             return Err(invalid());
         }
-        let mut naming = Naming { views, common: Vec::new(), found: Found::default(), work: &mut Qualify(catalog) };
+        let mut naming = Naming::new(views, Box::new(Qualify(catalog)));
         if let ControlFlow::Break(error) = visit_mut(inner.as_mut(), &mut naming) {
             return Err(error);
         }
@@ -136,19 +141,24 @@ trait Work {
     fn table(&mut self, name: &mut ObjectName, found: &mut Found) -> Result<()>;
 }
 
-/// Walks over the names in FROM that stand for tables or views.
+/// Walks over the names in FROM that stand for tables or views, and over the types of rows.
 struct Naming<'a> {
     views: &'a Views,
-    /// Names of common tables, by the queries around.
-    common: Vec<BTreeSet<String>>,
+    ctes: CteScopes,
     found: Found,
-    work: &'a mut dyn Work,
+    work: Box<dyn Work + 'a>,
+    /// Whether the next cast of the walk names the type of a row.
+    awaits_row_type: bool,
 }
 
-impl Naming<'_> {
+impl<'a> Naming<'a> {
+    fn new(views: &'a Views, work: Box<dyn Work + 'a>) -> Self {
+        Self { views, ctes: CteScopes::default(), found: Found::default(), work, awaits_row_type: false }
+    }
+
     fn is_common(&self, name: &ObjectName) -> bool {
         let [ObjectNamePart::Identifier(name)] = name.0.as_slice() else { return false };
-        self.common.iter().any(|names| names.contains(&folded(name)))
+        self.ctes.contains(&folded(name))
     }
 
     /// `name`, `views.name` or `greylag.views.name`.
@@ -196,8 +206,7 @@ impl VisitorMut for Naming<'_> {
     type Break = MeshError;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<MeshError> {
-        let names = query.with.iter().flat_map(|with| &with.cte_tables).map(|table| folded(&table.alias.name));
-        self.common.push(names.collect());
+        self.ctes.enter_query(query);
         match (query.body.as_ref(), &mut query.order_by) {
             (SetExpr::Select(select), Some(order)) => {
                 let measures = self.measures(&select.from);
@@ -213,15 +222,24 @@ impl VisitorMut for Naming<'_> {
     }
 
     fn post_visit_query(&mut self, _: &mut Query) -> ControlFlow<MeshError> {
-        self.common.pop();
+        self.ctes.leave_query();
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<MeshError> {
-        match self.factor(factor) {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(error) => ControlFlow::Break(error),
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
+        self.awaits_row_type |= find_row_type(expr).is_some();
+        match expr {
+            Expr::Cast { data_type: DataType::Custom(name, _), .. } if self.awaits_row_type => {
+                self.awaits_row_type = false;
+                into_flow(self.work.table(name, &mut self.found))
+            }
+            _ => ControlFlow::Continue(()),
         }
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<MeshError> {
+        self.awaits_row_type = fills_row_type(factor);
+        into_flow(self.factor(factor))
     }
 }
 
