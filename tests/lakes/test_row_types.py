@@ -25,6 +25,9 @@ CREATE TABLE typed.inbox AS SELECT * FROM (VALUES
     (3, '{"label": null, "mood": "fine"}'),
     (4, NULL)
 ) v (number, body);
+CREATE TYPE typed.odd AS (years interval year, codes varchar(2)[], bits bit(3));
+INSERT INTO typed.event (id, doc, inner_pair) VALUES
+    (1, '{"a": 1}', (1, ',,')), (2, '"b"', (NULL, NULL)), (3, NULL, (NULL, '')), (4, '[]', NULL), (5, '5', (5, '"'));
 """
 STATEMENTS = [
     "SELECT e.* FROM typed.inbox, json_populate_record(NULL::typed.event, body) e ORDER BY number",
@@ -35,6 +38,12 @@ STATEMENTS = [
     """SELECT x, label FROM json_populate_recordset(NULL::typed.pair, '[{"n": 2}, {"label": "ab   "}]') p (x)""",
     "SELECT * FROM jsonb_populate_recordset(NULL::typed.pair, NULL)",
     "SELECT to_json(ROW(1.6, 'a')::typed.pair), ROW(1, NULL)::typed.pair > ROW(1, 'z')::typed.pair",
+    "SELECT to_jsonb(json_populate_record(NULL::typed.event, body)) -> 'doc' FROM typed.inbox ORDER BY number",
+    "SELECT (json_populate_record(NULL::typed.event, body)).id + 1 FROM typed.inbox ORDER BY number",
+    "SELECT count(json_populate_record(NULL::typed.pair, body)) FROM typed.inbox",
+    "SELECT json_populate_record(NULL::typed.pair, body) IS NULL FROM typed.inbox ORDER BY number",
+    "SELECT to_jsonb(r), r IS NOT NULL FROM (SELECT id, (id, doc, doc::text) AS r FROM typed.event) e ORDER BY id",
+    "SELECT inner_pair IS NULL, inner_pair IS NOT NULL FROM typed.event ORDER BY id",
 ]
 READER = 'principal in Role::"typed"'
 POLICIES = f"""
@@ -71,6 +80,9 @@ def test_rows_equal_those_of_postgres(mesh, postgres, sql):
         ("pair", '{"label": "long"}', "too long"),
         ("event", '{"mood": "odd"}', "mood"),
         ("event", '{"inner_pair": {"n": 1}}', "GL1005"),
+        ("odd", '{"years": "5"}', "GL1005"),
+        ("odd", '{"codes": ["abc"]}', "GL1005"),
+        ("odd", '{"bits": "xyz"}', "GL1005"),
     ],
 )
 def test_a_value_that_does_not_fit_is_an_error(mesh, row_type, document, error):
@@ -89,10 +101,40 @@ def test_a_view_can_name_a_type(mesh):
     mesh.run("sql", "-c", "DROP VIEW typed_view")
 
 
-def test_policies_hide_types_and_their_columns(mesh):
+@pytest.fixture(scope="module")
+def reader(mesh):
     mesh.apply("typed.yaml", "kind: Tag\nname: typed-hidden\non: [{tables: 'shapes.*.*', columns: label}]\n")
     mesh.apply("typed.cedar", POLICIES)
-    reader = mesh.issue_token("tia", "--role", "typed")
+    return mesh.issue_token("tia", "--role", "typed")
+
+
+@pytest.mark.parametrize("query", ["SELECT * FROM %s", "SELECT * FROM LATERAL %s", "SELECT (%s).*"])
+@pytest.mark.parametrize(("row_type", "shown"), [("pair", ["n"]), ("private", []), ("event", [])])
+def test_a_view_shows_no_more_of_a_type_than_policies_do(mesh, reader, query, row_type, shown):
+    call = f"json_populate_record(NULL::typed.{row_type}, '{{}}')"
+    mesh.run("sql", "-c", f"CREATE VIEW filled AS {query % call}")
+    try:
+        listing = """SELECT name FROM system.columns WHERE "table" = 'filled'"""
+        assert len(mesh.column(listing)) > len(shown)
+        assert mesh.read(listing, reader)["name"].to_pylist() == shown
+        if shown:
+            assert mesh.read("SELECT * FROM views.filled", reader).column_names == shown
+        else:
+            assert row_type not in mesh.error("SELECT * FROM views.filled", reader)
+    finally:
+        mesh.run("sql", "-c", "DROP VIEW filled")
+
+
+def test_a_view_hides_a_table_that_has_the_name_of_its_cte(mesh, reader):
+    mesh.run("sql", "-c", "CREATE VIEW shadow AS WITH inbox AS (SELECT number FROM inbox) SELECT * FROM inbox")
+    listing = """SELECT name FROM system.columns WHERE "table" = 'shadow'"""
+    assert mesh.rows(listing) == [("number",)]
+    assert mesh.rows(listing, reader) == []
+    assert mesh.rows("WITH shadow AS (SELECT max(number) FROM shadow) SELECT * FROM shadow") == [(4,)]
+    mesh.run("sql", "-c", "DROP VIEW shadow")
+
+
+def test_policies_hide_types_and_their_columns(mesh, reader):
     sql = """SELECT * FROM json_populate_record(NULL::typed.%s, '{"n": 1, "label": "a"}')"""
     assert mesh.read(sql % "pair", reader).to_pylist() == [{"n": 1}]
     for hidden in ("private", "event"):

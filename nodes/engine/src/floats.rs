@@ -4,7 +4,10 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{Array, ArrayRef, ArrowNativeTypeOp, ArrowPrimitiveType, AsArray, DynComparator, make_array},
+    array::{
+        Array, ArrayRef, ArrowNativeTypeOp, ArrowPrimitiveType, AsArray, DynComparator, RecordBatch,
+        RecordBatchOptions, make_array,
+    },
     compute::SortOptions,
     datatypes::{DataType, Float32Type, Float64Type},
     error::ArrowError,
@@ -27,6 +30,13 @@ pub(crate) fn normalize(array: &ArrayRef, equals: Equals) -> Result<ArrayRef, Ar
         (other, _) if has_floats(other) => normalize_children(array, equals)?,
         _ => Arc::clone(array),
     })
+}
+
+/// Makes every NaN of a batch the usual one.
+pub(crate) fn normalize_nans(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    let columns = batch.columns().iter().map(|column| normalize(column, Equals::Nans));
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    RecordBatch::try_new_with_options(batch.schema(), columns.collect::<Result<_, _>>()?, &options)
 }
 
 /// Returns Arrow's comparator, except that both zeros are equal in it.

@@ -75,3 +75,27 @@ SELECT r FROM parquet.h WHERE (r, 1) IN (SELECT h.r, k FROM views.va LIMIT 7)
 SELECT r FROM pg.h GROUP BY 1 HAVING -(-r) NOT IN (SELECT r)
 -- An edge sorts by a selected value that it computes from a sub-query.
 SELECT b.r, a.r AS p, CASE WHEN a.r >= ALL (SELECT r FROM parquet.h) THEN a.r ELSE b.r END AS r2 FROM parquet.h b CROSS JOIN parquet.h a ORDER BY r, r2, p LIMIT 2
+SELECT p.id % 2 AS id FROM d p FULL JOIN parquet.a USING (id) GROUP BY p.id ORDER BY id OFFSET 1 LIMIT 1
+SELECT max('') OVER (ORDER BY b.f) AS u FROM pg.h p, d b WHERE (p.r, r) IN (SELECT r, r AS p)
+SELECT 1 FROM (SELECT sum(id) - 2 AS id FROM (SELECT count(*) AS id FROM pg.a) x) a JOIN pg.c USING (id) GROUP BY DISTINCT ROLLUP (id, a.id), ROLLUP (id)
+SELECT c.id, p.id FROM parquet.b c CROSS JOIN pg.b p JOIN parquet.a x ON x.id = c.id AND p.id - c.id = x.k
+SELECT c.id, p.id FROM parquet.b c CROSS JOIN parquet.b p JOIN parquet.a x ON x.id = c.id AND p.id - c.id = x.k
+SELECT id, k::bigint IN (CASE WHEN id > 2 THEN 1 ELSE id END, 7, 8, 9) FROM pg.b
+SELECT id FROM parquet.b WHERE k::bigint IN (CASE WHEN id > 2 THEN 1 ELSE id END, 7, 8, 9)
+SELECT k IN ((SELECT min(id) FROM pg.a), 7), k NOT IN (((SELECT 1)) + 1), (k, id) IN (((SELECT 1), 2), (2, 3)), k IN ((SELECT 1) UNION SELECT 2) FROM pg.b
+SELECT id FROM parquet.b WHERE id % 2 IN ((SELECT min(id) FROM parquet.a), 2)
+SELECT c.t, CASE WHEN id % 2 >= 1 THEN c.t ELSE c.t END AS z FROM parquet.e c JOIN views.vb USING (id) ORDER BY t, z, s LIMIT 2
+(WITH o AS (SELECT k FROM (VALUES (1)) q(k) GROUP BY k ORDER BY k) SELECT k, k::text AS s FROM o LIMIT 1) EXCEPT ALL SELECT 1, 'a'
+SELECT t FROM parquet.c WHERE k IN (SELECT 1 FROM parquet.b WHERE c.id >= (SELECT max(q.id) FROM parquet.b q WHERE q.k = b.id) OR k = 2)
+SELECT s FROM pg.a WHERE length(s) IN (SELECT DISTINCT id::bigint AS id FROM parquet.b) AND id + id <> 4
+(SELECT 0 AS id, (SELECT 1 AS id ORDER BY 1 DESC OFFSET 1) AS k) UNION ALL VALUES (NULL::int, 3), (3, 1)
+SELECT count(*) BETWEEN 4500 AND 5500 FROM generate_series(1, 10000) g(x) WHERE random() < 0.5 AND x + x > 0
+SELECT k FROM parquet.h WHERE r = 0 AND r = '-0'
+SELECT k FROM pg.h WHERE r >= 0 AND r > '-0'::float8
+SELECT a.k, b.k FROM pg.h a JOIN parquet.h b USING (r) WHERE a.r = 0 AND b.r = -(0::float8)
+SELECT regr_avgx(k, r), regr_avgy(r, k) FILTER (WHERE k > 2) FROM parquet.h WHERE k > 1
+SELECT x IS NULL, x IS NOT NULL, y IS NULL, y IS NOT NULL FROM (SELECT ROW(id, k) AS x, b AS y FROM pg.b) s
+SELECT to_jsonb(x)::text FROM (SELECT ROW(CASE WHEN id > 1 THEN 1 ELSE 2.5 END > 2, round(n / 3, 4), id::bigint * 3000000000, to_jsonb(k)) AS x FROM pg.b) s
+SELECT (to_jsonb(x) ->> 'f1')::numeric, round((to_jsonb(x) ->> 'f2')::numeric, 12) FROM (SELECT ROW(CASE WHEN id > 1 THEN 1 ELSE 2.5 END, n / 3, to_jsonb(k)) AS x FROM pg.b) s
+SELECT count(coalesce(CASE WHEN random() < 0.5 THEN 1 END, 2)) FROM generate_series(1, 1000) g(x)
+SELECT array_agg(n) FROM (SELECT row_number() OVER () AS n FROM (SELECT 2::float8 AS p, 0 * r AS q FROM parquet.h ORDER BY p, q) o LIMIT 3) o

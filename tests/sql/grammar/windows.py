@@ -4,6 +4,7 @@ A SELECT with windows reads only a few values of its rows. A call that tells pee
 peers are equal. There is at most one such call, since two could take equal rows in different orders.
 """
 
+import re
 from dataclasses import replace
 
 from grammar.aggregates import FUNCTIONS, make_filter
@@ -20,6 +21,8 @@ DISTANCES = {
     DOUBLE: ["0.5", "2"],
     MOMENT: ["interval '1 hour'", "'30 days'::interval"],
 }
+# This pattern matches a frame of rows that lacks the current row, and excludes its ties.
+TIES_BESIDE_FRAME = re.compile(r"ROWS BETWEEN ([12] FOLLOWING AND \w+ \w+|\w+ \w+ AND [12] PRECEDING) EXCLUDE TIES")
 
 
 class Windows:
@@ -69,6 +72,9 @@ class Windows:
             return self.make_shift(kind)
         window = self.make_window(self.all_keys, ["ROWS", "ROWS", "ROWS", "RANGE", "GROUPS"])
         if kind == ARRAY or dice.chance(55):
+            return self.make_aggregate(kind, window)
+        # PostgreSQL's `first_value` and its like contradict its own `array_agg` over such a frame.
+        if TIES_BESIDE_FRAME.search(f"{window}{self.write()}"):
             return self.make_aggregate(kind, window)
         call = dice.choice(["first_value({})", "last_value({})", "nth_value({}, 2)"])
         return Part(call + " OVER {}", make_local_value(self.scope, kind), window, form="value of a frame", kind=kind)

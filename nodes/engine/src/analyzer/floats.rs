@@ -1,5 +1,5 @@
 //! Normalizes NaNs where a plan makes them or reads them from files, so that its comparisons, sorts, groups and joins see
-//! only one. `catalog::conform` does the same for the rows of sub-queries. A result shows the sign of a zero, so zeros are
+//! only one. `EdgeScanExec` does the same for the rows of sub-queries. A result shows the sign of a zero, so zeros are
 //! normalized only where they are compared.
 //!
 //! ```text
@@ -28,7 +28,7 @@ use datafusion::{
 use crate::{
     analyzer::workarounds::extremes,
     floats::{Equals, has_floats, normalize},
-    functions::unary::call,
+    functions::unary::{call, is_unary},
     trees::{is_literal, is_nested, rewrite_keeping_names, rewriter},
 };
 
@@ -81,9 +81,22 @@ pub(super) fn normalize_operands(expr: &mut Expr, schema: &DFSchema) {
         Expr::BinaryExpr(binary) if EQUATING.contains(&binary.op) && is_nested(&binary.right, schema) => {
             vec![&mut binary.left, &mut binary.right]
         }
+        // The optimiser compares the constants of two conditions by their bits.
+        Expr::BinaryExpr(binary) if binary.op.negate().is_some() => {
+            [binary.left.as_mut(), binary.right.as_mut()].into_iter().filter(|side| is_signed_literal(side)).collect()
+        }
         _ => return,
     };
     compared.into_iter().for_each(|operand| normalize_key(operand, schema));
+}
+
+/// Whether an expression is a literal with any casts and signs.
+fn is_signed_literal(expr: &Expr) -> bool {
+    match expr {
+        Expr::Negative(value) | Expr::Cast(Cast { expr: value, .. }) => is_signed_literal(value),
+        Expr::ScalarFunction(call) if is_ours(&call.func) || is_unary(&call.func) => is_signed_literal(&call.args[0]),
+        other => other.as_literal().is_some(),
+    }
 }
 
 /// Whether the outermost operation of a coerced expression may return an unusual NaN.
@@ -198,7 +211,9 @@ fn normalize_columns(node: LogicalPlan, is_chosen: &dyn Fn(usize, &Field) -> boo
     let schema = Arc::clone(node.schema());
     let needs_it = |position: usize| {
         let field = schema.field(position);
-        field.data_type().is_floating() && is_chosen(position, field)
+        // A call around a struct would make a scan read all of its fields.
+        let is_struct = matches!(field.data_type(), DataType::Struct(_));
+        has_floats(field.data_type()) && !is_struct && is_chosen(position, field)
     };
     if !(0..schema.fields().len()).any(needs_it) {
         return Ok(Transformed::no(node));

@@ -51,7 +51,7 @@ use self::{
     workarounds::{grouping_sets, windows},
 };
 use crate::{
-    functions::{identity::is_identity, unary},
+    functions::{identity::is_identity, row_marks::MARK_MEMBERS, unary},
     trees::rewriter,
 };
 
@@ -102,5 +102,6 @@ fn is_ours(function: &ScalarUDF) -> bool {
         || logical_types::is_ours(function)
         || unary::is_unary(function)
         || is_identity(function)
+        || *function == **MARK_MEMBERS
         || decorrelate::is_ours(function)
 }

@@ -30,6 +30,9 @@ impl Binder<'_> {
                 accesses = rest;
             }
             self.bind_name(&parts)?
+        } else if let Some(member) = self.bind_typed_member(root, accesses.first())? {
+            accesses = &accesses[1..];
+            member
         } else {
             self.bind_expr(root)?
         };
@@ -50,6 +53,14 @@ impl Binder<'_> {
             };
         }
         Ok(value)
+    }
+
+    /// Binds `(ROW(..)::t).name` without a struct, in which the member would lose its logical type.
+    fn bind_typed_member(&mut self, root: &ast::Expr, access: Option<&AccessExpr>) -> Result<Option<Expr>> {
+        let Some(AccessExpr::Dot(ast::Expr::Identifier(name))) = access else { return Ok(None) };
+        let Some(row) = self.bind_typed_row(root)? else { return Ok(None) };
+        let member = self.pick_column(row.members.iter(), std::slice::from_ref(name))?;
+        Ok(member.map(|member| member.value.clone()))
     }
 
     fn bind_subscript(&mut self, value: Expr, subscript: &Subscript) -> Result<Expr> {

@@ -202,11 +202,18 @@ impl Binder<'_> {
             || kept_type.is_temporal() && other_type.is_temporal();
         let value = if join_type == JoinType::Full || is_promoted && name_type(&kept_type) != name_type(&other_type) {
             // The work to derive the type of nested calls would double with each join.
-            let choices = [kept, other].into_iter().flat_map(|side| match side {
+            let choices = [kept.clone(), other.clone()].into_iter().flat_map(|side| match side {
                 Expr::ScalarFunction(coalesce) => coalesce.args,
                 column => vec![column],
             });
-            self.call_function("coalesce", choices.collect())?
+            let merged = self.call_function("coalesce", choices.collect())?;
+            // A side that needs no cast is the merged column itself, so GROUP BY takes both for one key.
+            match join_type {
+                JoinType::Full => merged,
+                _ if self.derive_type(&merged)? == kept_type => kept,
+                JoinType::Inner if self.derive_type(&merged)? == other_type => other,
+                _ => merged,
+            }
         } else if are_integers && other_type.primitive_width() > kept_type.primitive_width() {
             if join_type == JoinType::Inner { other } else { cast(kept, other_type) }
         } else {

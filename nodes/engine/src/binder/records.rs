@@ -22,6 +22,7 @@ use greylag_protocol::text::json::is_marked;
 use super::{
     literals::{adopt_type, find_element},
     mistakes::{Condition, reject},
+    rows::Row,
     scope::NamedColumn,
     state::Binder,
 };
@@ -33,10 +34,10 @@ use crate::{
 };
 
 impl Binder<'_> {
-    /// Binds the members of such a row. Returns `None` for any other expression.
-    pub(super) fn bind_typed_members(&mut self, written: &ast::Expr) -> Result<Option<Vec<NamedColumn>>> {
+    /// Binds such a row. Returns `None` for any other expression.
+    pub(super) fn bind_typed_row(&mut self, written: &ast::Expr) -> Result<Option<Row>> {
         match NamedCast::read_of_row(written) {
-            Some(cast) => self.bind_row_cast(&cast).map(Some),
+            Some(cast) => Ok(Some(Row { members: self.bind_row_cast(&cast)?, marker: None, is_written_out: false })),
             None => Populating::read(written).map(|call| self.bind_populated(&call)).transpose(),
         }
     }
@@ -63,8 +64,8 @@ impl Binder<'_> {
         converted.collect()
     }
 
-    /// Binds the members of the row that a call fills. A member that the document lacks keeps its value in the base row.
-    fn bind_populated(&mut self, call: &Populating<'_>) -> Result<Vec<NamedColumn>> {
+    /// Binds the row that a call fills. A member that the document lacks keeps its value in the base row.
+    fn bind_populated(&mut self, call: &Populating<'_>) -> Result<Row> {
         let Some(base) = NamedCast::read(call.base).filter(|base| !base.is_to_record()) else {
             return unsupported(format_args!(
                 "`{}` of a row that is not cast to a table or a composite type",
@@ -87,7 +88,8 @@ impl Binder<'_> {
             }
             members.push(NamedColumn { name: name.into(), value });
         }
-        Ok(members)
+        let marker = if base.is_of_null() { Some(when(object.is_not_null(), lit(false)).end()?) } else { None };
+        Ok(Row { members, marker, is_written_out: false })
     }
 
     fn list_attributes(&self, written: &NamedCast<'_>) -> Result<Vec<Attribute>> {
@@ -153,7 +155,13 @@ fn is_convertible(attribute: &Attribute) -> bool {
     let element = find_element(data_type).unwrap_or(data_type);
     let is_opaque = attribute.logical_type.as_ref().is_some_and(|of| matches!(of.rules, Rules::Opaque { .. }));
     let is_json_array = data_type.is_list() && attribute.type_name.starts_with("json");
-    !element.is_nested() && !is_opaque && !is_json_array
+    !element.is_nested() && !is_opaque && !is_json_array && !has_unchecked_modifier(&attribute.type_name)
+}
+
+/// Whether a type limits or rounds its values in a way that a cast here does not, as `interval year` and `varchar(2)[]` do.
+fn has_unchecked_modifier(type_name: &str) -> bool {
+    let has_limited_elements = type_name.ends_with(']') && type_name.contains('(') && !type_name.starts_with("numeric");
+    has_limited_elements || ["bit(", "bit varying", "interval ", "interval("].iter().any(|it| type_name.starts_with(it))
 }
 
 /// The number in `timestamp(3) with time zone` or `character(10)`.

@@ -3,11 +3,12 @@
 //! As a value, a row is a struct. Two rows that are written out are compared member by member, where NULL is unknown.
 //! In a comparison with a whole row or a struct, NULL equals NULL and sorts last. Both are PostgreSQL's rules.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
+use arrow::datatypes::DataType;
 use datafusion::{
     common::Result,
-    logical_expr::{Expr, Operator, binary_expr, lit, when},
+    logical_expr::{Expr, ExprSchemable, Operator, binary_expr, lit, when},
     sql::sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr, Ident, Spanned},
 };
 
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::{
     error::external,
-    functions::call::unsupported,
+    functions::{call::unsupported, row_marks::mark_members},
     limits::too_much,
     sql::{
         ast::{find_plain_arguments, function_name, strip_brackets},
@@ -53,9 +54,10 @@ impl Binder<'_> {
     /// Whether an expression is written as a row, or names a table.
     pub(super) fn is_row(&self, written: &ast::Expr) -> Result<bool> {
         Ok(match strip_brackets(written) {
+            typed if is_typed_row(typed) => true,
             ast::Expr::Tuple(_) => true,
             ast::Expr::Function(call) => function_name(&call.name) == "row" && find_plain_arguments(call).is_some(),
-            other => is_typed_row(other) || self.find_row_table(other)?.is_some(),
+            other => self.find_row_table(other)?.is_some(),
         })
     }
 
@@ -77,8 +79,8 @@ impl Binder<'_> {
         if let Some(table) = self.find_row_table(written)? {
             return self.read_table_row(&table);
         }
-        if let Some(members) = self.bind_typed_members(written)? {
-            return Ok(Row { members, marker: None, is_written_out: false });
+        if let Some(row) = self.bind_typed_row(written)? {
+            return Ok(row);
         }
         match strip_brackets(written) {
             ast::Expr::Tuple(members) => self.bind_members(members).map(Row::new),
@@ -157,24 +159,42 @@ impl Binder<'_> {
         self.make_struct(row)
     }
 
-    pub(super) fn make_row(&self, values: Vec<Expr>) -> Result<Expr> {
+    pub(super) fn make_row(&mut self, values: Vec<Expr>) -> Result<Expr> {
         self.make_struct(Row::new(values))
     }
 
-    pub(super) fn make_struct(&self, row: Row) -> Result<Expr> {
+    pub(super) fn make_struct(&mut self, row: Row) -> Result<Expr> {
         if row.members.is_empty() {
             return unsupported("a row without values");
         }
-        let mut names = HashSet::new();
-        let args = (1..).zip(row.members).flat_map(|(number, NamedColumn { name, value })| {
+        let schema = self.get_schema();
+        let mut names = BTreeSet::new();
+        let mut fields = Vec::with_capacity(row.members.len());
+        let mut args = Vec::with_capacity(2 * row.members.len());
+        for (number, NamedColumn { name, value }) in (1..).zip(row.members) {
             // The fields of a struct need different names.
-            let name = if names.insert(name.clone()) { name.to_string() } else { format!("{name}:{number}") };
-            [lit(name), value]
-        });
-        unless_missing(self.call_function("named_struct", args.collect())?, row.marker)
+            let name = if names.contains(&*name) { format!("{name}:{number}") } else { name.to_string() };
+            let (_, field) = value.to_field(&schema)?;
+            fields.push(field);
+            args.extend([lit(&name), value]);
+            names.insert(name);
+        }
+        self.row_shapes.insert(names);
+        let made = self.call_function("named_struct", args)?;
+        unless_missing(mark_members(made, &fields), row.marker)
     }
 
-    /// A row as a JSON object. Unlike a struct, it keeps the members that are JSON themselves unquoted.
+    /// Whether a value is a row that the statement has made, and not a struct of a file.
+    fn is_made_row(&self, value: &Expr) -> bool {
+        if self.row_shapes.is_empty() {
+            return false;
+        }
+        let Ok(DataType::Struct(fields)) = self.derive_type(value) else { return false };
+        let shape: BTreeSet<String> = fields.iter().map(|field| field.name().clone()).collect();
+        self.row_shapes.contains(&shape)
+    }
+
+    /// Writes a row as a JSON object. Unlike a struct, it may have two members of one name.
     pub(super) fn make_json_object(&self, row: Row) -> Result<Expr> {
         let mut args = vec![row.marker.unwrap_or_else(|| lit(false))];
         for NamedColumn { name, value } in row.members {
@@ -185,10 +205,16 @@ impl Binder<'_> {
 
     /// A row is NULL if all its members are, and it is not NULL if none is.
     pub(super) fn bind_null_test(&mut self, value: &ast::Expr, test: fn(Expr) -> Expr) -> Result<Expr> {
-        if !self.is_row(value)? {
-            return self.bind_expr(value).map(test);
-        }
-        let tests = self.bind_row(value)?.members.into_iter().map(|member| test(member.value));
+        let members = if self.is_row(value)? {
+            self.bind_row(value)?.members
+        } else {
+            let value = self.bind_expr(value)?;
+            if !self.is_made_row(&value) {
+                return Ok(test(value));
+            }
+            self.split_struct(&value)?.unwrap_or_default()
+        };
+        let tests = members.into_iter().map(|member| test(member.value));
         Ok(join_conditions(tests.collect(), Expr::and).unwrap_or_else(|| lit(true)))
     }
 

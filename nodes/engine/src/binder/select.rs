@@ -155,16 +155,14 @@ impl Binder<'_> {
                 plan = filter_rows(plan, remaining.having.take())?;
                 input_order.clear();
             }
-            binder.order_windows(remaining.list_exprs(), &input_order)?;
+            let is_order_shown = binder.order_windows(remaining.list_exprs(), &input_order)?;
+            if *clauses.distinct == Distinct::All && clauses.order_by.is_none() {
+                remaining.order = inherit_order(mem::take(&mut input_order), is_order_shown);
+            }
             plan = compute_windows(plan, remaining.list_exprs())?;
             plan = filter_rows(plan, remaining.qualify.take())?;
             match clauses.distinct {
-                Distinct::All => {
-                    if clauses.order_by.is_none() {
-                        remaining.order = input_order;
-                    }
-                    select_all(plan, remaining)
-                }
+                Distinct::All => select_all(plan, remaining),
                 Distinct::Distinct => select_distinct(plan, remaining, &clauses),
                 Distinct::On(_) => {
                     let may_be_correlated = binder.outer_references > references_before;
@@ -232,6 +230,15 @@ impl Binder<'_> {
             _ => Ok(bound),
         }
     }
+}
+
+/// Where a window shows the order of the input, rows that tie must leave in the order in which it has seen them.
+fn inherit_order(input_order: Vec<SortExpr>, is_shown_by_window: bool) -> Vec<SortExpr> {
+    if !is_shown_by_window {
+        return input_order;
+    }
+    let number = number_rows(row_number_udwf(), Vec::new(), input_order);
+    vec![number.sort(true, false)]
 }
 
 fn select_all(input: LogicalPlan, mut remaining: Remaining) -> Result<QueryResult> {

@@ -100,8 +100,8 @@ impl Binder<'_> {
 
     /// The columns of `(row).*`. Returns `None` for a value that is no row.
     fn expand_row_star(&mut self, row: &ast::Expr) -> Result<Option<Vec<NamedColumn>>> {
-        if let Some(members) = self.bind_typed_members(row)? {
-            return Ok(Some(members));
+        if let Some(typed) = self.bind_typed_row(row)? {
+            return Ok(Some(typed.members));
         }
         let row = self.bind_root(row)?;
         self.split_struct(&row)

@@ -58,6 +58,8 @@ pub(super) struct Binder<'a> {
     pub(super) spellings: BTreeSet<[String; 2]>,
     /// The relations that are used as whole rows although an outer join may not find them.
     pub(super) marked_relations: HashSet<RelationId>,
+    /// The names of the fields of each struct that has been made of a row.
+    pub(super) row_shapes: HashSet<BTreeSet<String>>,
     /// The types of the operands bound so far. It is set only in the search for a type error.
     pub(super) operand_types: Option<Vec<DataType>>,
     pub(super) has_placeholders: bool,
@@ -82,6 +84,7 @@ impl<'a> Binder<'a> {
             qualifiers: Vec::new(),
             spellings: BTreeSet::new(),
             marked_relations: HashSet::new(),
+            row_shapes: HashSet::new(),
             operand_types: None,
             has_placeholders: false,
             outer_references: 0,

@@ -1,8 +1,9 @@
 //! Corrects the statistical aggregates whose results in DataFusion differ from PostgreSQL's, by means of other aggregates.
 
+use arrow::datatypes::DataType;
 use datafusion::{
     common::Result,
-    logical_expr::{Expr, expr::AggregateFunction, lit, when},
+    logical_expr::{Expr, cast, expr::AggregateFunction, lit, when},
 };
 
 use super::state::Binder;
@@ -30,6 +31,13 @@ impl Binder<'_> {
                 let unless_zero = |sum: &str| self.call_function("nullif", vec![compute(sum)?, zero()]);
                 let squares = unless_zero("regr_sxx")? * unless_zero("regr_syy")?;
                 Ok(compute("regr_sxy")? / self.call_function("sqrt", vec![squares])?)
+            }
+            // DataFusion's running mean becomes NaN after an infinity.
+            ("regr_avgx", [other, value]) | ("regr_avgy", [value, other]) => {
+                let paired = when(other.clone().is_not_null(), cast(value.clone(), DataType::Float64)).end()?;
+                let mut mean = self.make_aggregate("avg", vec![paired])?;
+                mean.params.filter.clone_from(&call.params.filter);
+                Ok(Expr::AggregateFunction(mean))
             }
             // A horizontal line fits perfectly, but DataFusion returns NULL for it.
             ("regr_r2", [_, _]) => {

@@ -190,21 +190,24 @@ impl Binder<'_> {
     }
 
     /// Gives the order of the input to the windows without ORDER BY whose results show the order of their rows.
-    pub(super) fn order_windows(&self, exprs: Vec<&mut Expr>, input_order: &[SortExpr]) -> Result<()> {
+    /// Returns whether one of them has all rows in one partition.
+    pub(super) fn order_windows(&self, exprs: Vec<&mut Expr>, input_order: &[SortExpr]) -> Result<bool> {
         if input_order.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
+        let mut orders_all_rows = false;
         for expr in exprs {
             let ordered = mem::take(expr).transform_up(rewriter(&mut |expr| match expr {
                 Expr::WindowFunction(mut call) if call.params.order_by.is_empty() && shows_order(&call) => {
                     call.params.order_by = input_order.to_vec();
+                    orders_all_rows |= call.params.partition_by.is_empty();
                     Ok(Transformed::yes(Expr::WindowFunction(call)))
                 }
                 expr => Ok(Transformed::no(expr)),
             }))?;
             *expr = ordered.data;
         }
-        Ok(())
+        Ok(orders_all_rows)
     }
 }
 

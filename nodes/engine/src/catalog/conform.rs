@@ -10,10 +10,8 @@ use arrow::{
 };
 use greylag_protocol::{ErrorCode, MeshError};
 
-use crate::floats::{Equals, normalize};
-
 /// Converts a batch by position to the names and types of `schema`. Returns GL3011 for a value that does not fit. If no
-/// columns were requested, only the number of rows remains. Every NaN becomes the usual one.
+/// columns were requested, only the number of rows remains.
 pub(crate) fn conform(batch: RecordBatch, schema: &SchemaRef) -> greylag_protocol::Result<RecordBatch> {
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     if !schema.fields().is_empty() && batch.num_columns() != schema.fields().len() {
@@ -34,7 +32,7 @@ pub(crate) fn conform(batch: RecordBatch, schema: &SchemaRef) -> greylag_protoco
         if !field.is_nullable() && column.null_count() > 0 {
             return Err(does_not_fit(field.name()));
         }
-        columns.push(normalize(&column, Equals::Nans).map_err(|_| does_not_fit(field.name()))?);
+        columns.push(column);
     }
     RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)
         .map_err(|error| MeshError::internal(format!("a sub-query's batch does not fit the plan: {error}")))

@@ -41,7 +41,9 @@ use super::{
     dynamic_filter::{self, KeyFilter, Required},
     shared_scans::{Place, SharedScan},
 };
-use crate::{catalog::conform::conform, error::external, operator_methods, pushdown::scan::EdgeScan};
+use crate::{
+    catalog::conform::conform, error::external, floats::normalize_nans, operator_methods, pushdown::scan::EdgeScan,
+};
 
 /// What the leaves of one run need, passed in the task's session extensions.
 pub(crate) struct Run {
@@ -181,13 +183,13 @@ impl ExecutionPlan for EdgeScanExec {
             };
             let batches = batches.map_err(external)?;
             let mut ascent = scan.key.map(Ascent::of);
-            let checked = batches.map(move |batch| {
+            let checked = batches.map(move |batch| -> Result<_> {
                 let batch = batch.and_then(|batch| conform(batch, &schema));
                 let checked = batch.and_then(|batch| match &mut ascent {
                     Some(ascent) => ascent.check(&batch).map(|()| batch),
                     None => Ok(batch),
                 });
-                checked.map_err(external)
+                Ok(normalize_nans(&checked.map_err(external)?)?)
             });
             Ok(checked.boxed())
         });

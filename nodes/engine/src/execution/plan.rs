@@ -58,7 +58,10 @@ use crate::{
         with_room,
     },
     optimizer::{
-        common_tables::nodes::CommonTables, join_reorder, optimized::Optimized, workarounds::sorts::large_limits_apart,
+        common_tables::nodes::CommonTables,
+        join_reorder,
+        optimized::Optimized,
+        workarounds::{computed_lists::mark_computed_lists, sorts::large_limits_apart},
     },
     pushdown::{
         Cut,
@@ -330,6 +333,7 @@ pub(crate) async fn operators(
         return Ok(Arc::new(CooperativeExec::new(leaf)));
     }
     let plan = normalize_nodes(grouped(plan.clone())?)?;
+    let plan = mark_computed_lists(plan)?;
     let plan = memory::charge(plan, &Account::run(memory))?;
     let physical = state.query_planner().create_physical_plan(&plan, state).await?;
     let physical = large_limits_apart(physical)?;

@@ -20,6 +20,9 @@ pub(crate) static EXACT_CAST: LazyLock<Arc<ScalarUDF>> =
 /// Hides an `IN` list from the simplifier.
 pub(crate) static SEPARATE_LIST: LazyLock<Arc<ScalarUDF>> =
     LazyLock::new(|| make_identity("separate_list", Volatility::Immutable));
+/// Keeps an `IN` list from being taken for constant.
+pub(crate) static FOR_EACH_ROW: LazyLock<Arc<ScalarUDF>> =
+    LazyLock::new(|| make_identity("for_each_row", Volatility::Immutable));
 /// Stands between nested casts.
 pub(crate) static BARRIER: LazyLock<Arc<ScalarUDF>> =
     LazyLock::new(|| Unary::function("identity", Clone::clone, |values| Ok(Arc::clone(values))));
@@ -69,6 +72,6 @@ impl ScalarUDFImpl for Identity {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        self.take_argument(&args.args).cloned()
+        self.take_argument(&args.args)?.to_array(args.number_rows).map(ColumnarValue::Array)
     }
 }

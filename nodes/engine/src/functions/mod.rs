@@ -57,6 +57,7 @@ pub(crate) mod quotients;
 pub(crate) mod range;
 pub(crate) mod records;
 pub(crate) mod regex;
+pub(crate) mod row_marks;
 mod series;
 pub(crate) mod snowflake;
 pub(crate) mod sum_avg;
@@ -246,8 +247,16 @@ pub(crate) fn list_scalars() -> Vec<Arc<ScalarUDF>> {
     add_scalars(&mut functions);
     functions.extend(SessionStateDefaults::default_scalar_functions());
     functions.extend(overloads::list_overloads());
-    functions
-        .extend([&identity::OPAQUE, &identity::EXACT_CAST, &identity::BARRIER].map(|function| Arc::clone(function)));
+    functions.extend(
+        [
+            &identity::OPAQUE,
+            &identity::EXACT_CAST,
+            &identity::FOR_EACH_ROW,
+            &identity::BARRIER,
+            &row_marks::MARK_MEMBERS,
+        ]
+        .map(|function| Arc::clone(function)),
+    );
     functions
 }
 

@@ -137,7 +137,7 @@ impl Unnesting {
         check()?;
         let nullable_before = count_nullable_inputs(&plan);
         let mut plan = plan.map_children(|child| self.plan(child).map(Transformed::yes))?.data;
-        if count_nullable_inputs(&plan) > nullable_before {
+        if matches!(plan, LogicalPlan::Union(_)) || count_nullable_inputs(&plan) > nullable_before {
             plan = update_nullability(plan)?;
         }
         let plan = plan.map_subqueries(|subquery| self.plan(subquery).map(Transformed::yes))?.data;
@@ -320,11 +320,13 @@ fn prepare_join(subquery: &Subquery) -> Result<Option<Subquery>> {
 /// Gives the computed values of a sub-query unique names: DataFusion adds the columns that it joins by next to them.
 fn named(subquery: &Subquery) -> Result<Subquery> {
     let subquery = subquery.clone();
-    let LogicalPlan::Projection(Projection { expr, input, .. }) = subquery.subquery.as_ref() else {
-        return Ok(subquery);
+    let (expr, input) = match subquery.subquery.as_ref() {
+        LogicalPlan::Projection(Projection { expr, input, .. }) => (expr.clone(), input),
+        other if other.schema().iter().all(|(qualifier, _)| qualifier.is_some()) => return Ok(subquery),
+        other => (other.schema().iter().map(Expr::from).collect(), &subquery.subquery),
     };
     let values = expr.iter().enumerate().map(|(at, value)| match value {
-        Expr::Column(_) => value.clone(),
+        Expr::Column(column) if column.relation.is_some() => value.clone(),
         Expr::Alias(alias) => {
             Expr::Alias(Alias { name: format!("__value{at}"), relation: None, ..Alias::clone(alias) })
         }

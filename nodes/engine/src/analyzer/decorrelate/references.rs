@@ -171,7 +171,10 @@ pub(super) fn is_simple(plan: &LogicalPlan, outer: &DFSchema) -> Result<bool> {
             subplans(&filter.predicate, &mut |plan| drop(free(plan, &mut inner)));
             let own = filter.input.schema();
             let beyond = inner.iter().any(|(_, column)| !own.has_column(column));
-            !beyond && is_simple(&filter.input, outer)?
+            // A condition with outer columns becomes that of a join, which cannot have a correlated sub-query.
+            let moves_subquery = |part: &Expr| has_subquery(part) && is_outer(part, outer);
+            let is_stuck = !inner.is_empty() && split_conjunction(&filter.predicate).into_iter().any(moves_subquery);
+            !beyond && !is_stuck && is_simple(&filter.input, outer)?
         }
         other => !depends_on(other, outer)?,
     })

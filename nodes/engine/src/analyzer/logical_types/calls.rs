@@ -71,7 +71,7 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
             return unite_operands(&mut operands);
         }
         "nvl2" | "if" | "iif" => return unite_operands(&mut operands[one..]),
-        "snowflake_present" => return Ok(children.first().cloned().unwrap_or_default()),
+        "snowflake_present" | "mark_members" => return Ok(children.first().cloned().unwrap_or_default()),
         "opaque" | "array_element" | "array_slice" | "array_reverse" | "array_pop_back" | "array_pop_front"
         | "array_any_value" | "flatten" | "get_field" | "value_at_fraction" | "trim_array" | "array_or_empty" => {
             return Ok(children.first().and_then(Meaning::logical_type).cloned().into());

@@ -7,7 +7,10 @@ use datafusion::{
         DFSchema, Result, internal_err,
         tree_node::{Transformed, TreeNode},
     },
-    logical_expr::{Between, BinaryExpr, Case, Expr, Like, LogicalPlan, Operator, Projection, Subquery, expr::InList},
+    logical_expr::{
+        Between, BinaryExpr, Case, Expr, Like, LogicalPlan, Operator, Projection, Subquery, binary_expr, expr::InList,
+        lit,
+    },
 };
 
 use super::{
@@ -23,6 +26,10 @@ use crate::{
     limits::stop::check,
     trees::rewriter,
 };
+
+/// These patterns match the text of a composite value, in which NULL is an empty member.
+const ONLY_NULL_MEMBERS: &str = r"^\(,*\)$";
+const NO_NULL_MEMBER: &str = r#"^\(([^,"]|"[^"]*")+(,([^,"]|"[^"]*")+)*\)$"#;
 
 pub(super) fn rewrite_expression(expr: &mut Expr, scope: &Scope<'_>) -> Result<Meaning> {
     check()?;
@@ -91,6 +98,12 @@ fn rewrite_condition(expr: &mut Expr, children: &[Meaning], scope: &Scope<'_>) -
             similar.case_insensitive = true;
             None
         }
+        (Expr::IsNull(row), [Meaning::Typed(of)]) if is_composite(of) && !is_list(row, &scope.schema) => {
+            Some(binary_expr(std::mem::take(row), Operator::RegexMatch, lit(ONLY_NULL_MEMBERS)).is_not_false())
+        }
+        (Expr::IsNotNull(row), [Meaning::Typed(of)]) if is_composite(of) && !is_list(row, &scope.schema) => {
+            Some(binary_expr(std::mem::take(row), Operator::RegexMatch, lit(NO_NULL_MEMBER)).is_true())
+        }
         (Expr::Exists(exists), _) => return rewrite_subquery(&mut exists.subquery, scope).map(drop),
         (Expr::InSubquery(test), [value]) => {
             return compare_with_subquery((&mut test.expr, value), Operator::Eq, &mut test.subquery, scope);
@@ -108,6 +121,10 @@ fn rewrite_condition(expr: &mut Expr, children: &[Meaning], scope: &Scope<'_>) -
 
 pub(super) fn is_citext(of: &LogicalType) -> bool {
     matches!(of.rules, Rules::CaseInsensitive { .. })
+}
+
+fn is_composite(of: &LogicalType) -> bool {
+    of.name.starts_with("composite ") && !of.name.ends_with("[]")
 }
 
 fn find_relation(op: Operator) -> Option<Relation> {

@@ -166,7 +166,10 @@ fn in_turn(condition: Expr, schema: &DFSchema) -> Result<Expr> {
                 all.push(wait_for(first, condition));
             }
             None => {
-                before.push(condition.clone());
+                // A copy of `random() < 0.5` would discard rows a second time.
+                if !condition.is_volatile() {
+                    before.push(condition.clone());
+                }
                 all.push(condition);
             }
         }

@@ -15,7 +15,7 @@ use datafusion::{
         config::ConfigOptions,
         tree_node::{Transformed, TreeNode},
     },
-    functions_nested::expr_fn::{array_max, make_array},
+    functions_nested::expr_fn::{array_any_value, array_max, make_array},
     logical_expr::{
         BinaryExpr, Cast, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union, cast,
         expr::{InSubquery, ScalarFunction, SetComparison},
@@ -139,6 +139,10 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
             // DataFusion's function takes NULL within an array for the least value.
             if call.name() == "greatest" && call.args.iter().any(|arg| is_nested(arg, schema)) {
                 return Ok(Transformed::yes(array_max(make_array(call.args))));
+            }
+            // DataFusion would compute a random value once to test it, and once more to return it.
+            if matches!(call.name(), "coalesce" | "nvl") && call.args.iter().rev().skip(1).any(Expr::is_volatile) {
+                return Ok(Transformed::yes(array_any_value(make_array(call.args))));
             }
             Ok(Transformed::new_transformed(Expr::ScalarFunction(call), changed))
         }

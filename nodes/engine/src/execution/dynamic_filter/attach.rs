@@ -32,7 +32,7 @@ use crate::{
     execution::{
         common_tables::CommonScanExec, distributed::staged::StagedExec, edge_scan::EdgeScanExec, hidden::HiddenExec,
     },
-    optimizer::workarounds::key_filters::remove_blocking_filters,
+    optimizer::workarounds::key_filters::remove_harmful_filters,
     pushdown::{keeps_value, scan::EdgeScan},
 };
 
@@ -76,7 +76,7 @@ pub(crate) fn attach(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPl
     if filters.is_empty() {
         return Ok(plan);
     }
-    remove_blocking_filters(plan)?
+    remove_harmful_filters(plan)?
         .transform_up(|node| {
             let Some(scan) = node.downcast_ref::<EdgeScanExec>() else { return Ok(Transformed::no(node)) };
             Ok(match filters.remove(&scan.scan().ordinal) {

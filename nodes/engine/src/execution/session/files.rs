@@ -39,7 +39,7 @@ use crate::{
         key_set::{self, is_ours},
     },
     limits::memory::{Account, NodeMemory, QueryMemory},
-    optimizer::rules::with_stoppable_rules,
+    optimizer::{rules::with_stoppable_rules, workarounds::computed_lists::mark_computed_lists},
 };
 
 /// Part of the memory for reading files that footers of Parquet files are kept in.
@@ -101,6 +101,7 @@ impl QueryPlanner for FilesPlanner {
         session: &dyn Session,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         let plan = normalize_nodes(normalize_scans(plan.clone())?)?;
+        let plan = mark_computed_lists(plan)?;
         let plan = memory::charge(memory::plain(plan)?, &Account::run(&self.memory))?;
         let physical = DefaultPhysicalPlanner::default().create_physical_plan(&plan, session).await?;
         bounded::bounded(physical, &self.memory)

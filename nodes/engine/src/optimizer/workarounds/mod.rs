@@ -3,6 +3,7 @@
 
 mod aggregates;
 mod comparisons;
+pub(crate) mod computed_lists;
 pub(crate) mod dependencies;
 mod filters;
 mod in_lists;
@@ -88,11 +89,11 @@ pub(crate) fn optimize_operators(
     match rule.name() {
         name if name != COOPERATES && is_bare_scan(&plan) => Ok(plan),
         LIMITS_WINDOWS => Ok(plan),
-        top_groups::RULE if top_groups::groups_by_float(&plan)? => Ok(plan),
+        top_groups::RULE if top_groups::may_lose_groups(&plan)? => Ok(plan),
         sorts::MOVES_SORTS => sorts::move_around_offsets(properties::true_ones(sorts::limits_apart(plan)?)?, apply),
         sorts::CHECKS_ORDER => apply(sorts::complete(plan)?),
         AGGREGATES_STATISTICS => apply(Arc::clone(&plan)).or(Ok(plan)),
-        filters::PASSES_KEYS => key_filters::remove_blocking_filters(match filters::is_safe(&plan) {
+        filters::PASSES_KEYS => key_filters::remove_harmful_filters(match filters::is_safe(&plan) {
             true => apply(plan)?,
             false => filters::apply_where_safe(plan, apply)?,
         }),

@@ -7,7 +7,8 @@
 //!   last;
 //! - that a column can be replaced with an expression of itself, after `WHERE k % 2 = k`. No sort by `k` then counts as
 //!   one;
-//! - that a column in the keys of a window equals another. DataFusion then sorts by one, and looks for the other.
+//! - that a column in the keys of a window equals another. DataFusion then sorts by one, and looks for the other;
+//! - that one of the keys of a partition is unique. DataFusion then sorts by it alone, and looks for all of them.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -38,7 +39,7 @@ use crate::{display_as_name, operator::take_only_input, operator_methods};
 
 /// Adds operators that drop the wrong properties.
 pub(super) fn true_ones(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    plan.transform_up(|node| hide_equal_keys(node)?.transform_data(hide_wrong_claims)).data()
+    plan.transform_up(|node| hide_dependent_keys(node)?.transform_data(hide_wrong_claims)).data()
 }
 
 fn hide_wrong_claims(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
@@ -64,7 +65,7 @@ fn hide_wrong_claims(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn
     node.replace_children(inputs, options).map(Transformed::yes)
 }
 
-fn hide_equal_keys(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+fn hide_dependent_keys(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let Some([call, ..]) = find_window_calls(node.as_ref()) else { return Ok(Transformed::no(node)) };
     let keys = call.partition_by().iter().chain(call.order_by().iter().map(|key| &key.expr));
     let columns: HashSet<Column> = keys.flat_map(collect_columns).collect();
@@ -74,12 +75,10 @@ fn hide_equal_keys(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn E
     // DataFusion does recognize a single plain key by an equal column.
     let has_plain_keys = call.partition_by().iter().all(|key| key.is::<Column>());
     let harmless_count = usize::from(has_plain_keys);
-    if input
-        .equivalence_properties()
-        .eq_group()
-        .iter()
-        .all(|equal| equal.iter().filter(is_key).count() <= harmless_count)
-    {
+    let known = input.equivalence_properties();
+    let has_equal_keys = known.eq_group().iter().any(|equal| equal.iter().filter(is_key).count() > harmless_count);
+    let may_have_unique_key = call.partition_by().len() > 1 && !known.constraints().is_empty();
+    if !has_equal_keys && !may_have_unique_key {
         return Ok(Transformed::no(node));
     }
     let options = ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute);

@@ -97,12 +97,23 @@ impl Writer<'_> {
         }
         for (at, key) in select.order.iter().enumerate() {
             out.push_str(if at == 0 { " ORDER BY " } else { ", " });
-            out.push_str(&self.grammar.order(&self.operand(&key.scalar)?, key));
+            out.push_str(&self.grammar.order(&self.write_sort_key(&key.scalar, select)?, key));
         }
         if let Some(limit) = select.limit {
             let _ = write!(out, " LIMIT {limit}");
         }
         Some(out)
+    }
+
+    /// DataFusion may reject its own sort if one key is computed from another, so it gets the position of such a key.
+    fn write_sort_key(&self, key: &Scalar, select: &Select) -> Option<String> {
+        let is_computed = select.group.is_none() && !matches!(key, Scalar::Column { .. });
+        match select.columns.iter().position(|column| column.scalar == *key) {
+            Some(at) if is_computed && select.order.len() > 1 && self.grammar.is_datafusion() => {
+                Some((at + 1).to_string())
+            }
+            _ => self.operand(key),
+        }
     }
 
     fn table(&self, table: &TableRef) -> Option<String> {
@@ -138,6 +149,18 @@ impl Writer<'_> {
         Some(parts?.join(", "))
     }
 
+    /// Writes an `IN` list. DataFusion's parser would take one that begins with a sub-query for that sub-query alone.
+    fn write_items(&self, items: &[Scalar]) -> Option<String> {
+        let mut parts: Vec<String> = items.iter().map(|item| self.scalar(item)).collect::<Option<_>>()?;
+        if let Some(first) = parts.first_mut()
+            && self.grammar.is_datafusion()
+            && first.trim_start_matches('(').starts_with("SELECT ")
+        {
+            *first = format!("coalesce({first})");
+        }
+        Some(parts.join(", "))
+    }
+
     /// An operand of AND or OR, or a key: in parentheses unless it is an atom or a comparison of atoms.
     fn operand(&self, scalar: &Scalar) -> Option<String> {
         match scalar {
@@ -171,7 +194,7 @@ impl Writer<'_> {
             Scalar::Not(inner) => format!("NOT ({})", self.scalar(inner)?),
             Scalar::Is { scalar, test } => format!("{} {}", self.grouped(scalar)?, is_test(*test)),
             Scalar::InList { needle, list, negated } => {
-                format!("{} {}IN ({})", self.grouped(needle)?, not(*negated), self.list(list)?)
+                format!("{} {}IN ({})", self.grouped(needle)?, not(*negated), self.write_items(list)?)
             }
             Scalar::InSelect { needle, select, negated } => {
                 format!("{} {}IN ({})", self.grouped(needle)?, not(*negated), write(self.grammar, select)?)

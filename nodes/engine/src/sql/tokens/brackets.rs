@@ -24,9 +24,26 @@ struct Level {
     frame: Option<usize>,
     /// Whether the brackets are those of `substring(text SIMILAR pattern ESCAPE character)`.
     has_similar: bool,
+    /// Whether the brackets hold a query that begins with further brackets.
+    is_bracketed_query: bool,
+    /// Whether a sub-query begins the first item of an `IN` list, and the item has not ended yet.
+    has_open_item: bool,
 }
 
 impl Level {
+    /// Looks at the brackets that open right after these, once they have closed.
+    fn note_first_brackets(&mut self, edits: &Edits, inner: &Self, closing: usize) {
+        use Keyword::{EXCEPT, FETCH, FOR, INTERSECT, LIMIT, OFFSET, ORDER, UNION};
+        let begins_with_query = inner.has_select || inner.is_bracketed_query;
+        let is_whole_query = *edits.get_token(closing + 1) == Token::RParen
+            || matches!(
+                edits.get_keyword(closing + 1),
+                EXCEPT | FETCH | FOR | INTERSECT | LIMIT | OFFSET | ORDER | UNION
+            );
+        self.has_open_item = begins_with_query && !is_whole_query && self.follows(edits, "in");
+        self.is_bracketed_query = begins_with_query && is_whole_query;
+    }
+
     /// Whether the brackets follow this word.
     fn follows(&self, edits: &Edits, word: &str) -> bool {
         edits.has_words(self.opening.wrapping_sub(1), word)
@@ -49,11 +66,19 @@ impl Brackets {
             }
             (Token::RParen | Token::RBracket, _) => {
                 rewrite_alias(edits, level, at);
-                *level = self.outer.pop().unwrap_or_default();
+                enclose_first_item(edits, level, at);
+                let closed = mem::replace(level, self.outer.pop().unwrap_or_default());
+                if closed.opening == level.opening + 1 {
+                    level.note_first_brackets(edits, &closed, at);
+                }
             }
             // After a dot, any word is a name.
             _ if *edits.get_token(at.wrapping_sub(1)) == Token::Period => {}
-            (Token::Comma, _) | (_, Keyword::WHERE) => level.open_joins.clear(),
+            (Token::Comma, _) => {
+                level.open_joins.clear();
+                enclose_first_item(edits, level, at);
+            }
+            (_, Keyword::WHERE) => level.open_joins.clear(),
             (_, Keyword::SELECT) => {
                 level.has_select = true;
                 level.open_joins.clear();
@@ -88,6 +113,14 @@ impl Brackets {
             (_, Keyword::ESCAPE) if level.has_similar => edits.replace(at, [Token::make_keyword("FOR")]),
             _ => {}
         }
+    }
+}
+
+/// The parser takes `IN ((SELECT 1), 2)` for the start of `IN (query)`. The list becomes `IN (coalesce((SELECT 1)), 2)`.
+fn enclose_first_item(edits: &mut Edits, level: &mut Level, end: usize) {
+    if mem::take(&mut level.has_open_item) {
+        edits.insert_before(level.opening + 1, [Token::make_keyword("coalesce"), Token::LParen]);
+        edits.insert_before(end, [Token::RParen]);
     }
 }
 
