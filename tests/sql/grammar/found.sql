@@ -99,3 +99,7 @@ SELECT to_jsonb(x)::text FROM (SELECT ROW(CASE WHEN id > 1 THEN 1 ELSE 2.5 END >
 SELECT (to_jsonb(x) ->> 'f1')::numeric, round((to_jsonb(x) ->> 'f2')::numeric, 12) FROM (SELECT ROW(CASE WHEN id > 1 THEN 1 ELSE 2.5 END, n / 3, to_jsonb(k)) AS x FROM pg.b) s
 SELECT count(coalesce(CASE WHEN random() < 0.5 THEN 1 END, 2)) FROM generate_series(1, 1000) g(x)
 SELECT array_agg(n) FROM (SELECT row_number() OVER () AS n FROM (SELECT 2::float8 AS p, 0 * r AS q FROM parquet.h ORDER BY p, q) o LIMIT 3) o
+SELECT (x - 3) / 2, -(x % 2) FROM (SELECT rank() OVER (ORDER BY id) AS x, rank() OVER () AS y FROM pg.a) s
+SELECT x / 2 FROM (SELECT rank() OVER (ORDER BY id) AS x FROM pg.a UNION ALL SELECT id FROM pg.a) s
+SELECT x / 2 FROM (SELECT id AS x FROM pg.a UNION ALL SELECT coalesce(rank() OVER (ORDER BY id), id) FROM pg.a) s
+SELECT x / 2 FROM (SELECT cardinality(ARRAY[id]) AS x FROM pg.a UNION ALL SELECT id FROM pg.a) s

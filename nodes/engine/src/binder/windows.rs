@@ -10,7 +10,7 @@ use datafusion::{
     },
     functions_aggregate::percentile_cont::percentile_cont_udaf,
     logical_expr::{
-        Expr, SortExpr, WindowFrame, WindowFrameUnits, WindowFunctionDefinition, WindowUDF,
+        Expr, SortExpr, WindowFrame, WindowFrameUnits, WindowFunctionDefinition, WindowUDF, cast,
         expr::{AggregateFunction, AggregateFunctionParams, NullTreatment, WindowFunction},
         lit,
         planner::ContextProvider,
@@ -39,6 +39,8 @@ use crate::{
 const PICKING: [&str; 5] = ["first_value", "lag", "last_value", "lead", "nth_value"];
 /// Window functions without a frame that tell rows apart which sort alike.
 const POSITIONAL: [&str; 4] = ["lag", "lead", "ntile", "row_number"];
+/// DataFusion gives these functions an unsigned type, which would become a decimal beside other integers.
+const RANKING: [&str; 4] = ["dense_rank", "ntile", "rank", "row_number"];
 
 impl Binder<'_> {
     /// Adds the windows of a WINDOW clause to the scope.
@@ -131,6 +133,9 @@ impl Binder<'_> {
         let default = self.take_default(function.name(), &mut args)?;
         let mut bound = make_window_call(function.into(), args, &window);
         bound.params.null_treatment = call.null_treatment;
+        if RANKING.contains(&bound.fun.name()) {
+            return Ok(cast(bound.into(), DataType::Int64));
+        }
         let Some(default) = default else { return Ok(bound.into()) };
         // `lag(true, n)` is NULL exactly where there is no such row, or where `n` is NULL.
         let mut probe = bound.clone();

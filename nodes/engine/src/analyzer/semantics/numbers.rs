@@ -429,6 +429,8 @@ fn unite_types(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if union.inputs.iter().all(has_its_types) {
         return Ok(Transformed::no(LogicalPlan::Union(union)));
     }
+    // The union's own types are those from before the corrections, and must not take part.
+    let union = Union::try_new_with_loose_types(union.inputs)?;
     TypeCoercionRewriter::coerce_union(union).map(Transformed::yes)
 }
 

@@ -38,6 +38,8 @@ pub(super) fn columns(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     if conversions.iter().all(Option::is_none) {
         return Ok(Transformed::no(plan));
     }
+    // The projection copies the types of the other columns, which may just have been corrected.
+    let plan = plan.recompute_schema()?;
     let columns = list_lasting_columns(plan.schema()).map(|(at, column)| {
         Ok(match at.checked_sub(from).and_then(|at| *conversions.get(at)?) {
             Some(convert) => convert(column.clone().into())?.alias_qualified(column.relation, column.name),
