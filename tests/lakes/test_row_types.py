@@ -43,6 +43,7 @@ STATEMENTS = [
     "SELECT count(json_populate_record(NULL::typed.pair, body)) FROM typed.inbox",
     "SELECT json_populate_record(NULL::typed.pair, body) IS NULL FROM typed.inbox ORDER BY number",
     "SELECT to_jsonb(r), r IS NOT NULL FROM (SELECT id, (id, doc, doc::text) AS r FROM typed.event) e ORDER BY id",
+    "SELECT count(inner_pair), count(*) FILTER (WHERE inner_pair::text IS NULL) FROM typed.event",
     "SELECT inner_pair IS NULL, inner_pair IS NOT NULL FROM typed.event ORDER BY id",
 ]
 READER = 'principal in Role::"typed"'
@@ -126,12 +127,14 @@ def test_a_view_shows_no_more_of_a_type_than_policies_do(mesh, reader, query, ro
 
 
 def test_a_view_hides_a_table_that_has_the_name_of_its_cte(mesh, reader):
-    mesh.run("sql", "-c", "CREATE VIEW shadow AS WITH inbox AS (SELECT number FROM inbox) SELECT * FROM inbox")
-    listing = """SELECT name FROM system.columns WHERE "table" = 'shadow'"""
-    assert mesh.rows(listing) == [("number",)]
-    assert mesh.rows(listing, reader) == []
-    assert mesh.rows("WITH shadow AS (SELECT max(number) FROM shadow) SELECT * FROM shadow") == [(4,)]
-    mesh.run("sql", "-c", "DROP VIEW shadow")
+    creation = "CREATE OR REPLACE VIEW inbox AS WITH inbox AS (SELECT number FROM inbox) SELECT * FROM inbox"
+    listing = """SELECT name FROM system.columns WHERE schema = 'views' AND "table" = 'inbox'"""
+    for _ in range(2):
+        mesh.run("sql", "-c", creation)
+        assert mesh.rows(listing) == [("number",)]
+        assert mesh.rows(listing, reader) == []
+        assert mesh.rows("SELECT max(number) FROM views.inbox") == [(4,)]
+    mesh.run("sql", "-c", "DROP VIEW inbox")
 
 
 def test_policies_hide_types_and_their_columns(mesh, reader):

@@ -39,4 +39,9 @@ impl CteScopes {
         let is_own = self.0.last().is_some_and(|own| own.pending.iter().any(|pending| pending == name));
         is_own || self.0.iter().any(|ctes| ctes.in_scope.contains(name))
     }
+
+    /// Whether a CTE of this name is being defined, or follows the one that is.
+    pub(super) fn is_pending(&self, name: &str) -> bool {
+        self.0.iter().flat_map(|ctes| &ctes.pending).any(|pending| pending == name)
+    }
 }

@@ -167,7 +167,8 @@ impl<'a> Naming<'a> {
         let parts = parts?;
         let (own, before) = parts.split_last()?;
         let is_view = match before {
-            [] => true,
+            // Stored views have `WITH t AS (SELECT * FROM t)` for the table `t`, also if they are called `t` themselves.
+            [] => !self.ctes.is_pending(own),
             [schema] => schema == VIEWS_SCHEMA,
             [catalog, schema] => catalog == MESH_CATALOG && schema == VIEWS_SCHEMA,
             _ => false,
