@@ -26,7 +26,7 @@ use crate::{
 /// The tables that a principal may know of, and the sources whose tables could not be read.
 pub struct Known {
     pub tables: Vec<KnownTable>,
-    /// No listing shows these, but views and panels may name them.
+    /// No listing shows composite types, but views and panels may name them.
     pub composite_types: Vec<KnownTable>,
     pub unavailable: BTreeMap<SourceName, MeshError>,
 }

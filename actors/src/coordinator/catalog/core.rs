@@ -74,7 +74,7 @@ impl CatalogView {
         if statement.names_row_type() { &self.catalog_with_types } else { &self.catalog }
     }
 
-    /// The same for the text of a query. One that cannot be parsed names no type.
+    /// Chooses the catalog for the text of a query. A text that cannot be parsed names no type.
     pub fn choose_catalog_for_text(&self, engine: &dyn QueryEngine, sql: &str) -> Arc<Catalog> {
         engine.parse(sql).map_or(&self.catalog, |statement| self.choose_catalog(&*statement)).clone()
     }

@@ -34,7 +34,7 @@ use crate::{
 };
 
 impl Binder<'_> {
-    /// Binds such a row. Returns `None` for any other expression.
+    /// Binds a row of a named type. Returns `None` for any other expression.
     pub(super) fn bind_typed_row(&mut self, written: &ast::Expr) -> Result<Option<Row>> {
         match NamedCast::read_of_row(written) {
             Some(cast) => Ok(Some(Row { members: self.bind_row_cast(&cast)?, marker: None, is_written_out: false })),

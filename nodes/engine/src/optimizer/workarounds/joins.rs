@@ -52,7 +52,7 @@ pub(super) fn extract_equijoin(
 /// What the inner joins of a plan have among them.
 #[derive(Default)]
 struct Survey {
-    /// This includes joins whose condition compares no columns for equality.
+    /// A join counts as a cross join if its condition compares no columns for equality.
     has_cross_join: bool,
     matches_nulls: bool,
     has_fragile_key: bool,

@@ -2,7 +2,7 @@
 //! above it never polls a partition for which it has no rows itself, and the other partitions then wait forever.
 //! DataFusion allows for that only if the lower join is partitioned too. Any other passes no keys in such a place.
 //!
-//! Neither does a join by floating-point numbers, because its list of keys tells -0.0 from 0.0.
+//! A join by floating-point numbers passes no keys anywhere, because its list of keys tells -0.0 from 0.0.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! For `SELECT DISTINCT x .. ORDER BY x LIMIT 3`, DataFusion keeps only the best groups, in a hash table of their own.
 //!
 //! - That table never finds a NaN again, and so returns it twice or panics.
-//! - The rule follows the sort key by its name. In `SELECT -x AS x .. GROUP BY t.x ORDER BY 1`, it keeps the worst groups.
+//! - The rule follows the sort key by its name. In `SELECT x % 3 AS x .. GROUP BY t.x ORDER BY 1`, it ranks by `t.x`.
 
 use std::sync::Arc;
 
