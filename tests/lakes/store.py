@@ -77,6 +77,13 @@ class Store:
             check=True,
             timeout=PATIENCE_SECONDS,
         )
+        for bucket in (BUCKET, OPEN_BUCKET, CATALOG_BUCKET):
+            self._keep_upload_folder(bucket)
+
+    def _keep_upload_folder(self, bucket: str) -> None:
+        """The store deletes its hidden folder of uploads once that is empty, and loses an upload that begins then."""
+        url = f"http://{HOST}:{self._ports['filer.port']}/buckets/{bucket}/.uploads/kept/"
+        urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=PATIENCE_SECONDS).close()
 
     def kill(self) -> None:
         self._process.kill()
