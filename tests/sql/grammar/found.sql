@@ -103,3 +103,6 @@ SELECT (x - 3) / 2, -(x % 2) FROM (SELECT rank() OVER (ORDER BY id) AS x, rank()
 SELECT x / 2 FROM (SELECT rank() OVER (ORDER BY id) AS x FROM pg.a UNION ALL SELECT id FROM pg.a) s
 SELECT x / 2 FROM (SELECT id AS x FROM pg.a UNION ALL SELECT coalesce(rank() OVER (ORDER BY id), id) FROM pg.a) s
 SELECT x / 2 FROM (SELECT cardinality(ARRAY[id]) AS x FROM pg.a UNION ALL SELECT id FROM pg.a) s
+SELECT row_to_json(t) ->> 'id', to_jsonb(t.*) ->> 'renamed', (t).renamed, (t.*).renamed FROM pg.a t (renamed)
+SELECT renamed FROM (SELECT (t).* FROM pg.a t (renamed)) s
+WITH c AS (SELECT id FROM pg.a) SELECT row_to_json(t)::text FROM c t (renamed)

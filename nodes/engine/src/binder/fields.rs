@@ -30,7 +30,7 @@ impl Binder<'_> {
                 accesses = rest;
             }
             self.bind_name(&parts)?
-        } else if let Some(member) = self.bind_typed_member(root, accesses.first())? {
+        } else if let Some(member) = self.bind_member(root, accesses.first())? {
             accesses = &accesses[1..];
             member
         } else {
@@ -55,9 +55,13 @@ impl Binder<'_> {
         Ok(value)
     }
 
-    /// Binds `(ROW(..)::t).name` without a struct, in which the member would lose its logical type.
-    fn bind_typed_member(&mut self, root: &ast::Expr, access: Option<&AccessExpr>) -> Result<Option<Expr>> {
+    /// Binds `(t).name` and `(ROW(..)::t).name` without a struct, which has neither aliases nor logical types.
+    fn bind_member(&mut self, root: &ast::Expr, access: Option<&AccessExpr>) -> Result<Option<Expr>> {
         let Some(AccessExpr::Dot(ast::Expr::Identifier(name))) = access else { return Ok(None) };
+        if let Some(mut parts) = self.find_row_table(root)? {
+            parts.push(name.clone());
+            return self.bind_name(&parts).map(Some);
+        }
         let Some(row) = self.bind_typed_row(root)? else { return Ok(None) };
         let member = self.pick_column(row.members.iter(), std::slice::from_ref(name))?;
         Ok(member.map(|member| member.value.clone()))

@@ -117,6 +117,7 @@ impl Binder<'_> {
         let qualifier = self.reserve_qualifier(&own_name);
         let cte = if let [only] = &parts[..] { self.read_cte(only)? } else { None };
         let mut prefixes = Vec::new();
+        let mut member_names = Rc::default();
         let input = match cte {
             Some(result) if has_alias(&result.plan, &qualifier) => result.into_input(),
             Some(result) => result.qualify(&qualifier)?.into_input(),
@@ -131,11 +132,16 @@ impl Binder<'_> {
                 )?);
                 let mut input = if keeps_name { scan } else { scan.qualify(&qualifier)? }.into_input();
                 input.namespace.primary_keys.extend(find_key_columns(&input.plan, &table.primary_key));
+                if alias.is_some_and(|alias| !alias.columns.is_empty()) {
+                    member_names = input.namespace.list_columns().map(|column| Rc::clone(&column.name)).collect();
+                }
                 input
             }
         };
         if alias.is_some() {
-            return self.apply_alias(input, factor, alias);
+            let mut aliased = self.apply_alias(input, factor, alias)?;
+            aliased.namespace.relations[0].member_names = member_names;
+            return Ok(aliased);
         }
         let columns = input.namespace.column_runs.first().cloned().unwrap_or_default();
         self.name_input(input, Relation { prefixes: prefixes.into(), ..Relation::new(factor, &own_name, columns) })

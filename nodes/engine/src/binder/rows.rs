@@ -132,7 +132,11 @@ impl Binder<'_> {
     }
 
     pub(super) fn read_table_row(&mut self, table: &[Ident]) -> Result<Row> {
-        let members = self.expand_table_star(table)?;
+        let mut members = self.expand_table_star(table)?;
+        let relation = self.require_relation(table)?.item;
+        for (member, name) in members.iter_mut().zip(relation.member_names.iter()) {
+            member.name.clone_from(name);
+        }
         Ok(Row { members, marker: self.find_marker(table)?, is_written_out: false })
     }
 

@@ -29,6 +29,8 @@ pub(super) struct Relation {
     /// The source and schema that may stand before the name. Only a table without an alias has them.
     pub(super) prefixes: Rc<[String]>,
     pub(super) columns: Rc<[NamedColumn]>,
+    /// The names that a table's columns had before an alias renamed them. Its whole row keeps these.
+    pub(super) member_names: Rc<[Rc<str>]>,
     /// Whether it is a function with one column, for which its name stands too.
     pub(super) is_scalar: bool,
     /// Whether it is a table within a sub-query without an alias, whose name yields to that of any other relation.
@@ -47,6 +49,7 @@ impl Relation {
             name: name.into(),
             prefixes,
             columns,
+            member_names: Rc::default(),
             is_scalar: false,
             is_implied: false,
             may_be_missing: false,

@@ -100,6 +100,9 @@ impl Binder<'_> {
 
     /// The columns of `(row).*`. Returns `None` for a value that is no row.
     fn expand_row_star(&mut self, row: &ast::Expr) -> Result<Option<Vec<NamedColumn>>> {
+        if let Some(table) = self.find_row_table(row)? {
+            return self.expand_table_star(&table).map(Some);
+        }
         if let Some(typed) = self.bind_typed_row(row)? {
             return Ok(Some(typed.members));
         }
