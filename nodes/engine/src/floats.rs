@@ -34,6 +34,9 @@ pub(crate) fn normalize(array: &ArrayRef, equals: Equals) -> Result<ArrayRef, Ar
 
 /// Makes every NaN of a batch the usual one.
 pub(crate) fn normalize_nans(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    if !batch.columns().iter().any(|column| has_floats(column.data_type())) {
+        return Ok(batch.clone());
+    }
     let columns = batch.columns().iter().map(|column| normalize(column, Equals::Nans));
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     RecordBatch::try_new_with_options(batch.schema(), columns.collect::<Result<_, _>>()?, &options)

@@ -123,8 +123,11 @@ pub(super) fn is_citext(of: &LogicalType) -> bool {
     matches!(of.rules, Rules::CaseInsensitive { .. })
 }
 
+/// Prefix of the connector's names for composite types. A composite value whose fields are all NULL `IS NULL`.
+pub(crate) const COMPOSITE: &str = "composite ";
+
 fn is_composite(of: &LogicalType) -> bool {
-    of.name.starts_with("composite ") && !of.name.ends_with("[]")
+    of.name.starts_with(COMPOSITE) && !of.name.ends_with("[]")
 }
 
 fn find_relation(op: Operator) -> Option<Relation> {

@@ -35,6 +35,7 @@ mod padding;
 mod plans;
 
 pub(crate) use casts::{exempt_condition, plan_column_type, plan_type};
+pub(crate) use expressions::COMPOSITE;
 pub(crate) use functions::{TypedFunction, fold_constant, is_ours, is_total, may_reject_text, unwrap_comparison};
 pub(crate) use keys::TypeValues;
 pub(crate) use plans::{LogicalTypes, list_result_types};

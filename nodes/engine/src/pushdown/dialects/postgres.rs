@@ -10,7 +10,7 @@ use super::{
     values,
 };
 use crate::{
-    analyzer::infinity::find_infinity,
+    analyzer::{infinity::find_infinity, logical_types::COMPOSITE},
     pushdown::{
         capability::{Agreement, Kind, Traits},
         ir::{OrderKey, Select},
@@ -20,8 +20,6 @@ use crate::{
 
 /// Types whose values decode to text and whose `=` is that of text.
 const TEXT_TYPES: [&str; 2] = ["text", "character varying"];
-/// Prefix of the connector's names for composite types. A composite value whose fields are all NULL `IS NULL`.
-const COMPOSITE: &str = "composite ";
 /// `NAMEDATALEN`, without the terminating zero.
 const NAME_BYTES: usize = 63;
 /// The first release that reads a range of pages without reading the others.

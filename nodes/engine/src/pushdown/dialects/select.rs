@@ -13,15 +13,18 @@ pub(super) fn write(grammar: &dyn Grammar, select: &Select) -> Option<String> {
 /// The sub-queries whose columns get other names. DataFusion adds the columns of a sort key to the select list, where it
 /// cannot tell `t1.c1` from the alias `c1`.
 fn list_renamed(select: &Select) -> Vec<u32> {
-    let needs_no_columns = |key: &Scalar| {
-        let is_computed = select.group.is_none() && !matches!(key, Scalar::Column { .. });
-        !is_computed && select.columns.iter().any(|column| column.scalar == *key)
-    };
+    let needs_no_columns =
+        |key: &Scalar| !is_computed(key, select) && select.columns.iter().any(|column| column.scalar == *key);
     if select.order.iter().all(|key| needs_no_columns(&key.scalar)) {
         return Vec::new();
     }
     let has_columns = |table: &&TableRef| table.derived.as_ref().is_some_and(|inner| !inner.columns.is_empty());
     list_tables(select).filter(has_columns).map(|table| table.id).collect()
+}
+
+/// Whether a sort has to compute this key. The keys of a grouped query are columns of its groups.
+fn is_computed(key: &Scalar, select: &Select) -> bool {
+    select.group.is_none() && !matches!(key, Scalar::Column { .. })
 }
 
 fn list_tables(select: &Select) -> impl Iterator<Item = &TableRef> {
@@ -107,9 +110,8 @@ impl Writer<'_> {
 
     /// DataFusion may reject its own sort if one key is computed from another, so it gets the position of such a key.
     fn write_sort_key(&self, key: &Scalar, select: &Select) -> Option<String> {
-        let is_computed = select.group.is_none() && !matches!(key, Scalar::Column { .. });
         match select.columns.iter().position(|column| column.scalar == *key) {
-            Some(at) if is_computed && select.order.len() > 1 && self.grammar.is_datafusion() => {
+            Some(at) if is_computed(key, select) && select.order.len() > 1 && self.grammar.is_datafusion() => {
                 Some((at + 1).to_string())
             }
             _ => self.operand(key),
