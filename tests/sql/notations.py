@@ -1,8 +1,10 @@
-"""Seeded texts and templates of dates, times, intervals and numbers, for `functions.py` to compare with PostgreSQL."""
+"""Seeded texts, templates and patterns, for `functions.py` to compare with PostgreSQL."""
 
 import datetime
 import random
 from collections.abc import Callable
+
+import patterns
 
 # A signature is the kind of a call, its name and the types of its arguments, as in `functions.Overload`.
 Signature = tuple[str, str, tuple[str, ...]]
@@ -139,6 +141,9 @@ def list_calls(seed: int, count: int, ask: Callable[[str], str]) -> dict[Signatu
     def make_interval_to_write() -> tuple[str, str]:
         return make_interval(rng), " ".join(rng.sample(INTERVAL_PATTERNS, 5))
 
+    def make_search() -> tuple[str, str]:
+        return patterns.make_text(rng), patterns.make_pattern(rng)
+
     makers: dict[Signature, Callable[[], tuple[str, ...]]] = {
         ("c", "time", ("text",)): lambda: (make_time(rng, ZONES),),
         ("c", "interval", ("text",)): lambda: (make_interval(rng),),
@@ -152,6 +157,8 @@ def list_calls(seed: int, count: int, ask: Callable[[str], str]) -> dict[Signatu
         makers["f", "to_char", (name, "text")] = make_date_to_write
     for name in ("numeric(20,3)", "float8", "float4"):
         makers["f", "to_char", (name, "text")] = lambda: (make_number(rng), make_number_template(rng))
+    makers["f", "regexp_match", ("text", "text")] = make_search
+    makers["f", "regexp_replace", ("text",) * 4] = lambda: (*make_search(), r"<\&,\1,\2,\3>", "g")
     calls = {
         signature: [tuple(f"'{text}'::{of}" for text, of in zip(make(), signature[2])) for _ in range(count)]
         for signature, make in makers.items()

@@ -1,6 +1,10 @@
-//! PostgreSQL's functions of regular expressions. Of alternatives that match at one place, the first counts.
+//! PostgreSQL's functions of regular expressions.
 
+mod pattern;
+mod preferred;
+mod reach;
 pub(crate) mod translate;
+mod tree;
 
 use std::{cell::RefCell, ops::Range};
 
@@ -12,20 +16,24 @@ use arrow::{
 use datafusion::common::Result;
 use fancy_regex::Regex;
 
-use self::translate::{Flags, reject_pattern, translate};
+pub(crate) use self::pattern::{compile, report_backtracking, test_match};
+use self::{
+    pattern::{Pattern, Rule},
+    preferred::Groups,
+    translate::Flags,
+};
 use super::{
     arguments::{Arguments, make_lists, make_texts},
     call::{
         Gives,
         Kind::{Integer, Text, Texts},
-        Scalar, failed, form, scalar, unsupported,
+        Scalar, failed, form, scalar,
     },
     growth::{
         Growth::{self, Worst},
         PROGRAM_BYTES_MAX, Row,
     },
 };
-use crate::limits::stop::check;
 
 const TEXT: Gives = Gives::Always(DataType::Utf8);
 const BOOLEAN: Gives = Gives::Always(DataType::Boolean);
@@ -96,9 +104,6 @@ fn measure_pieces(row: &Row<'_>) -> u64 {
     (row.bytes(0) + 1).saturating_mul(PIECE_BYTES).saturating_add(row.measure_pattern())
 }
 
-/// Where the whole match and each group stand in a text.
-type Groups = Vec<Option<Range<usize>>>;
-
 fn cut(text: &str, group: Option<&Option<Range<usize>>>) -> Option<String> {
     Some(text[group?.clone()?].to_owned())
 }
@@ -108,12 +113,13 @@ struct Patterns<'a> {
     args: &'a Arguments,
     /// The position of the flags.
     flags: usize,
-    last: RefCell<Option<([&'a str; 2], Regex)>>,
+    rule: Rule,
+    last: RefCell<Option<([&'a str; 2], Pattern)>>,
 }
 
 impl<'a> Patterns<'a> {
     fn new(args: &'a Arguments, flags: usize) -> Self {
-        Self { args, flags, last: RefCell::new(None) }
+        Self { args, flags, rule: Rule::Preferred, last: RefCell::new(None) }
     }
 
     fn read_flags(&self, row: usize) -> Option<&'a str> {
@@ -133,13 +139,13 @@ impl<'a> Patterns<'a> {
         };
         let mut last = self.last.borrow_mut();
         if last.as_ref().is_none_or(|(known, _)| *known != key) {
-            match Flags::parse(key[1]).and_then(|flags| compile(key[0], flags)) {
-                Ok(regex) => *last = Some((key, regex)),
+            match Flags::parse(key[1]).and_then(|flags| Pattern::new(key[0], flags, self.rule)) {
+                Ok(pattern) => *last = Some((key, pattern)),
                 Err(error) => return Some(Err(error)),
             }
         }
         let next = text.char_indices().map(|(at, _)| at).chain([text.len()]).nth(skipped);
-        Some(work(text, Matches { regex: &last.as_ref()?.1, text, next }))
+        Some(work(text, Matches { pattern: &last.as_ref()?.1, text, next }))
     }
 
     /// The same for one match, counted from 1. `None` also if there is none.
@@ -165,22 +171,9 @@ impl<'a> Patterns<'a> {
     }
 }
 
-pub(crate) fn compile(pattern: &str, flags: Flags) -> Result<Regex> {
-    check()?;
-    Regex::new(&translate(pattern, flags)?.pattern).or_else(|_| reject_pattern())
-}
-
-pub(super) fn test_match(regex: &Regex, text: &str) -> Result<bool> {
-    regex.is_match(text).or_else(|_| report_backtracking())
-}
-
-pub(super) fn report_backtracking<T>() -> Result<T> {
-    unsupported("a regular expression that takes more than a million steps back in one text")
-}
-
 /// Unlike Rust's iterators, this finds an empty match right after another match.
 struct Matches<'a> {
-    regex: &'a Regex,
+    pattern: &'a Pattern,
     text: &'a str,
     next: Option<usize>,
 }
@@ -203,9 +196,7 @@ impl Iterator for Matches<'_> {
     type Item = Result<Groups>;
 
     fn next(&mut self) -> Option<Result<Groups>> {
-        let found = self.regex.captures_from_pos(self.text, self.next.take()?).or_else(|_| report_backtracking());
-        let groups =
-            check().and(found).transpose()?.map(|found| found.iter().map(|group| Some(group?.range())).collect());
+        let groups = self.pattern.find(self.text, self.next.take()?).transpose()?;
         if let Ok([Some(whole), ..]) = groups.as_ref().map(Groups::as_slice) {
             let step =
                 if whole.is_empty() { self.text[whole.end..].chars().next().map(char::len_utf8) } else { Some(0) };
@@ -228,7 +219,8 @@ fn choose_group(groups: &Groups, number: i64) -> Result<Option<&Option<Range<usi
 fn test_texts(args: &Arguments) -> Result<ArrayRef> {
     let patterns = Patterns::new(args, 2);
     args.booleans(|row| {
-        patterns.apply(row, 1, |text, found| patterns.refuse_all(row).and_then(|()| test_match(found.regex, text)))
+        patterns
+            .apply(row, 1, |text, found| patterns.refuse_all(row).and_then(|()| test_match(&found.pattern.regex, text)))
     })
 }
 
@@ -269,7 +261,7 @@ fn cut_matches(args: &Arguments) -> Result<ArrayRef> {
 }
 
 fn extract_groups(args: &Arguments) -> Result<ArrayRef> {
-    let patterns = Patterns::new(args, usize::MAX);
+    let patterns = Patterns { rule: Rule::First, ..Patterns::new(args, usize::MAX) };
     args.texts(|row| {
         let group = usize::try_from(read_number(args, 2, row, 0)?).ok()?;
         patterns.search(row, 1, 1, |text, groups| Ok(cut(text, groups.get(group))))

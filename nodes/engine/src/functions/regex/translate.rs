@@ -48,6 +48,8 @@ pub(crate) struct Translation {
     pub(crate) pattern: String,
     /// Whether it has back references or look-around, which only `fancy-regex` has.
     pub(crate) backtracks: bool,
+    /// The offsets in `pattern` at which its tokens begin. Its flags stand before the first.
+    token_starts: Vec<usize>,
 }
 
 pub(crate) fn translate(pattern: &str, mut flags: Flags) -> Result<Translation> {
@@ -62,13 +64,15 @@ pub(crate) fn translate(pattern: &str, mut flags: Flags) -> Result<Translation> 
             (rest, flags) = (after, flags.add(options)?);
         }
     }
-    let mut out = Translation { pattern: String::with_capacity(rest.len()), backtracks: false };
+    let mut out =
+        Translation { pattern: String::with_capacity(rest.len()), backtracks: false, token_starts: Vec::new() };
     out.pattern.extend(
         [(flags.ignores_case, "(?i)"), (flags.anchors_lines, "(?m)")]
             .map(|(is_set, flag)| if is_set { flag } else { "" }),
     );
     let mut letters = rest.chars().peekable();
     while let Some(letter) = letters.next() {
+        out.token_starts.push(out.pattern.len());
         match letter {
             _ if flags.is_literal => push_literal(&mut out.pattern, letter),
             '#' if flags.is_expanded => drop(letters.find(|letter| *letter == '\n')),
@@ -103,6 +107,16 @@ fn push_literal(pattern: &mut String, letter: char) {
 }
 
 impl Translation {
+    /// Lists the flags, which may be empty, and then each class, escape, `(?` and other character.
+    pub(super) fn list_tokens(&self) -> Vec<&str> {
+        let mut borders = self.token_starts.clone();
+        borders.push(self.pattern.len());
+        // Blanks and comments leave no token.
+        borders.dedup();
+        borders.insert(0, 0);
+        borders.windows(2).map(|pair| &self.pattern[pair[0]..pair[1]]).collect()
+    }
+
     fn push_escape(&mut self, letters: &mut Letters<'_>) -> Result<()> {
         let boundary = match letters.peek() {
             Some('m') => r"\<",

@@ -81,7 +81,8 @@ fn convert_pattern(pattern: &str, parameters: &str, is_whole: bool) -> Result<St
     let case = parameters.chars().rfind(|letter| matches!(letter, 'c' | 'i')).unwrap_or('c');
     let mut out = format!("(?{case}{})", if parameters.contains('m') { "w" } else { "" });
     let mut letters = pattern.chars().peekable();
-    out.push_str(if is_whole { r"\A(?:" } else { "(?:" });
+    // PostgreSQL lacks `(?u:`, so the first alternative counts within it, and not the longest.
+    out.push_str(if is_whole { r"\A(?:" } else { "(?u:" });
     // Inside brackets: how many characters they have so far.
     let mut bracketed: Option<usize> = None;
     while let Some(letter) = letters.next() {

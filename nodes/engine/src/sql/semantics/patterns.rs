@@ -78,7 +78,7 @@ pub(crate) fn similar_to(expr: &mut Expr) -> Result<()> {
 ///
 /// ```text
 /// substring(x SIMILAR '%#"o_b#"%' ESCAPE '#')
-/// substring(x FROM '(?s)^(?:.*?)(o.b)(?:.*)$')
+/// substring(x FROM '(?s)^(?:.*){1,1}?(o.b){1,1}(?:.*)$')
 /// ```
 pub(crate) fn similar_substring(expr: &mut Expr) -> Result<()> {
     let Expr::Substring { substring_from: Some(pattern), substring_for, .. } = expr else { return Ok(()) };
@@ -94,14 +94,20 @@ pub(crate) fn similar_substring(expr: &mut Expr) -> Result<()> {
         return Ok(());
     }
     let regular = match &translate_parts(written, read_escape(mark)?, true)?[..] {
-        [whole] => format!("(?s)^({})$", whole.greedy),
-        [before, result] => format!("(?s)^(?:{})({})$", before.lazy, result.greedy),
-        [before, result, after] => format!("(?s)^(?:{})({})(?:{})$", before.lazy, result.greedy, after.greedy),
+        [whole] => format!("(?s)^({whole})$"),
+        [before, result] => format!("(?s)^{}({result})$", prefer_shortest(before)),
+        // `{1,1}` makes the result as long as possible.
+        [before, result, after] => format!("(?s)^{}({result}){{1,1}}(?:{after})$", prefer_shortest(before)),
         _ => return Err(MeshError::invalid_statement("a pattern of `substring` has at most two escaped quotes")),
     };
     **pattern = literal(Value::SingleQuotedString(regular));
     *substring_for = None;
     Ok(())
+}
+
+/// Makes a regular expression match as little as possible. An empty one takes no quantifier.
+fn prefer_shortest(regular: &str) -> String {
+    if regular.is_empty() { String::new() } else { format!("(?:{regular}){{1,1}}?") }
 }
 
 fn is_null(expr: &Expr) -> bool {
@@ -158,40 +164,21 @@ fn with_backslashes(pattern: &str, escape: Option<char>) -> Result<String> {
 
 /// The pattern as a regular expression that matches the whole text.
 fn regular_expression(pattern: &str, escape: Option<char>) -> Result<String> {
-    let whole: String = translate_parts(pattern, escape, false)?.into_iter().map(|part| part.greedy).collect();
+    let whole = translate_parts(pattern, escape, false)?.concat();
     Ok(format!("(?s)^(?:{whole})$"))
 }
 
-/// A part of a pattern as a regular expression without groups that capture.
-#[derive(Default)]
-struct Part {
-    /// This one matches as much as it can.
-    greedy: String,
-    /// This one matches as little as it can.
-    lazy: String,
+fn push_plain(regular: &mut String, letter: char) {
+    if letter.is_ascii_punctuation() {
+        regular.push('\\');
+    }
+    regular.push(letter);
 }
 
-impl Part {
-    fn push(&mut self, regular: &str) {
-        self.greedy.push_str(regular);
-        self.lazy.push_str(regular);
-    }
-
-    fn push_repetition(&mut self, regular: &str) {
-        self.push(regular);
-        self.lazy.push('?');
-    }
-
-    fn push_plain(&mut self, letter: char) {
-        let backslash = if letter.is_ascii_punctuation() { "\\" } else { "" };
-        self.push(&format!("{backslash}{letter}"));
-    }
-}
-
-/// Translates a pattern. If it `has_marks`, each escaped quote begins a new part.
-fn translate_parts(pattern: &str, escape: Option<char>, has_marks: bool) -> Result<Vec<Part>> {
+/// Translates a pattern, without groups that capture. If it `has_marks`, each escaped quote begins a new part.
+fn translate_parts(pattern: &str, escape: Option<char>, has_marks: bool) -> Result<Vec<String>> {
     let mut parts = Vec::new();
-    let mut out = Part::default();
+    let mut out = String::new();
     let mut letters = pattern.chars().peekable();
     // `Some` within `[..]`; the value says whether it has any characters yet.
     let mut class: Option<bool> = None;
@@ -203,43 +190,41 @@ fn translate_parts(pattern: &str, escape: Option<char>, has_marks: bool) -> Resu
             match escaped {
                 '"' if has_marks && class.is_none() => parts.push(std::mem::take(&mut out)),
                 // As in a regular expression, `\d` is a digit.
-                _ if escaped.is_ascii_alphanumeric() => out.push(&format!("\\{escaped}")),
-                _ => out.push_plain(escaped),
+                _ if escaped.is_ascii_alphanumeric() => out.push_str(&format!("\\{escaped}")),
+                _ => push_plain(&mut out, escaped),
             }
             class = class.map(|_| true);
             continue;
         }
         match (class, letter) {
             (Some(true), ']') => {
-                out.push("]");
+                out.push(']');
                 class = None;
             }
             (Some(_), '[') if letters.peek() == Some(&':') => {
                 // `[:alpha:]` has the same meaning in both.
                 let name: String = letters.by_ref().take_while(|letter| *letter != ']').collect();
-                out.push(&format!("[{name}]"));
+                out.push_str(&format!("[{name}]"));
                 class = Some(true);
             }
-            (Some(false), '^') if out.greedy.ends_with('[') => out.push("^"),
+            (Some(false), '^') if out.ends_with('[') => out.push('^'),
             (Some(_), '-') => {
-                out.push("-");
+                out.push('-');
                 class = Some(true);
             }
             (Some(_), letter) => {
-                out.push_plain(letter);
+                push_plain(&mut out, letter);
                 class = Some(true);
             }
             (None, '[') => {
-                out.push("[");
+                out.push('[');
                 class = Some(false);
             }
-            (None, '%') => out.push_repetition(".*"),
-            (None, '_') => out.push("."),
-            (None, '(') => out.push("(?:"),
-            (None, '*' | '+' | '?' | '}') => out.push_repetition(&letter.to_string()),
-            (None, '|' | '{' | ')') => out.push(&letter.to_string()),
-            (None, ',') => out.push(","),
-            (None, letter) => out.push_plain(letter),
+            (None, '%') => out.push_str(".*"),
+            (None, '_') => out.push('.'),
+            (None, '(') => out.push_str("(?:"),
+            (None, '*' | '+' | '?' | '{' | ',' | '}' | '|' | ')') => out.push(letter),
+            (None, letter) => push_plain(&mut out, letter),
         }
     }
     parts.push(out);

@@ -1,0 +1,107 @@
+//! A compiled regular expression, which finds matches with their groups.
+
+use datafusion::common::Result;
+use fancy_regex::Regex;
+
+use super::{
+    preferred::{Groups, choose_match},
+    translate::{Flags, reject_pattern, translate},
+    tree::Tree,
+};
+use crate::{functions::call::unsupported, limits::stop::check};
+
+/// Which of the matches that begin at one place counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rule {
+    /// The longest or the shortest one counts, as in PostgreSQL.
+    Preferred,
+    /// The one with the first alternatives that succeed counts, as in DuckDB and Trino.
+    First,
+}
+
+pub(super) struct Pattern {
+    pub(super) regex: Regex,
+    /// The tree is there if another match may count than the one that `regex` finds.
+    tree: Option<Tree>,
+}
+
+impl Pattern {
+    pub(super) fn new(pattern: &str, flags: Flags, rule: Rule) -> Result<Self> {
+        check()?;
+        let translation = translate(pattern, flags)?;
+        let regex = Regex::new(&translation.pattern).or_else(|_| reject_pattern())?;
+        let tree = if rule == Rule::Preferred { Tree::parse(&translation) } else { None };
+        Ok(Self { regex, tree: tree.filter(|tree| !tree.is_plain()) })
+    }
+
+    /// Finds the next match that begins at an offset or after it.
+    pub(super) fn find(&self, text: &str, start: usize) -> Result<Option<Groups>> {
+        check()?;
+        let Some(tree) = &self.tree else {
+            let found = self.regex.captures_from_pos(text, start).or_else(|_| report_backtracking())?;
+            return Ok(found.map(|groups| groups.iter().map(|group| Some(group?.range())).collect()));
+        };
+        let found = self.regex.find_from_pos(text, start).or_else(|_| report_backtracking())?;
+        found.map(|found| choose_match(tree, text, found.range())).transpose()
+    }
+}
+
+pub(crate) fn compile(pattern: &str, flags: Flags) -> Result<Regex> {
+    Ok(Pattern::new(pattern, flags, Rule::First)?.regex)
+}
+
+pub(crate) fn test_match(regex: &Regex, text: &str) -> Result<bool> {
+    regex.is_match(text).or_else(|_| report_backtracking())
+}
+
+pub(crate) fn report_backtracking<T>() -> Result<T> {
+    unsupported("a regular expression that takes more than a million steps back in one text")
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn find(pattern: &str, rule: Rule, text: &str) -> Result<Option<Groups>> {
+        Pattern::new(pattern, Flags::default(), rule)?.find(text, 0)
+    }
+
+    #[test]
+    fn the_rule_and_the_syntax_decide_which_match_counts() {
+        for (pattern, rule, end) in
+            [("a|ab", Rule::Preferred, 2), ("a|ab", Rule::First, 1), ("(?u:a|ab)", Rule::Preferred, 1)]
+        {
+            assert_eq!(find(pattern, rule, "abc").unwrap(), Some(vec![Some(0..end)]), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn the_steps_for_one_match_are_limited() {
+        let find_in_letters = |count: usize| find("^(a.*b|a)*$", Rule::Preferred, &"a".repeat(count));
+        assert_eq!(find_in_letters(500).unwrap(), Some(vec![Some(0..500), Some(499..500)]));
+        assert!(find_in_letters(5_000).unwrap_err().to_string().contains("steps for one match"));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: 2_000,
+            rng_seed: prop::test_runner::RngSeed::Fixed(1),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn every_pattern_that_compiles_matches_at_the_same_start_under_both_rules(
+            pattern in r"([aé.|*+?^$(){},12]|\(a\*?\)|\(\?<?[:=!]é\)|\{1,?2?\}){0,7}",
+            text in "[aé{1]{0,6}",
+        ) {
+            let find_start = |groups: Option<Groups>| Some(groups?.swap_remove(0)?.start);
+            if let Ok(first) = find(&pattern, Rule::First, &text) {
+                let preferred = find(&pattern, Rule::Preferred, &text).unwrap();
+                prop_assert_eq!(find_start(preferred), find_start(first));
+            }
+        }
+    }
+}
