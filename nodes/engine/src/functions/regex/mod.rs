@@ -217,10 +217,13 @@ fn choose_group(groups: &Groups, number: i64) -> Result<Option<&Option<Range<usi
 }
 
 fn test_texts(args: &Arguments) -> Result<ArrayRef> {
-    let patterns = Patterns::new(args, 2);
+    // Any match will do, so the patterns need no tree to choose one.
+    let patterns = Patterns { rule: Rule::First, ..Patterns::new(args, 2) };
     args.booleans(|row| {
-        patterns
-            .apply(row, 1, |text, found| patterns.refuse_all(row).and_then(|()| test_match(&found.pattern.regex, text)))
+        patterns.apply(row, 1, |text, found| {
+            patterns.refuse_all(row)?;
+            test_match(&found.pattern.regex, text)
+        })
     })
 }
 

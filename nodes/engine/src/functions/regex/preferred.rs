@@ -92,7 +92,8 @@ impl Choice<'_> {
     fn share_freely(&mut self, parts: &[Part], mut span: Range<usize>) -> Result<Option<Vec<usize>>> {
         let mut ends = Vec::with_capacity(parts.len());
         for part in parts {
-            let Some(end) = choose_end(part, self.list_ends(part, &span)?.into_iter()) else { return Ok(None) };
+            let possible = self.list_ends(part, &span)?;
+            let Some(end) = choose_end(part, possible.into_iter()) else { return Ok(None) };
             ends.push(end);
             span.start = end;
         }

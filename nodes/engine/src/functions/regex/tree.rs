@@ -98,8 +98,9 @@ fn measure_width(kind: &Kind) -> Option<u32> {
         Kind::Repetition { .. } => None,
         Kind::Sequence(parts) => parts.iter().try_fold(0_u32, |sum, part| sum.checked_add(part.width?)),
         Kind::Alternatives(parts) => {
-            let first = parts.first()?.width;
-            first.filter(|_| parts.iter().all(|part| part.width == first))
+            let width = parts.first()?.width?;
+            let is_shared = parts.iter().all(|part| part.width == Some(width));
+            is_shared.then_some(width)
         }
     }
 }
