@@ -7,7 +7,7 @@ use greylag_protocol::{Result, SourceName, schema::SourceSchema, state::ControlS
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use ractor_cluster::RactorMessage;
 use tokio::{
-    sync::watch,
+    sync::{oneshot, watch},
     time::{Instant, sleep_until, timeout},
 };
 
@@ -38,9 +38,14 @@ pub struct CatalogActor;
 #[derive(RactorMessage)]
 pub enum CatalogMessage {
     StateChanged,
-    Fetched { source: SourceName, ticket: u64, result: Result<Arc<SourceSchema>> },
+    Fetched {
+        source: SourceName,
+        ticket: u64,
+        result: Result<Arc<SourceSchema>>,
+    },
     Refresh,
-    Renew(SourceName),
+    /// The sender is dropped once the published catalog shows that the source is being read.
+    Renew(SourceName, Option<oneshot::Sender<()>>),
     Tick,
 }
 
@@ -92,12 +97,16 @@ impl Actor for CatalogActor {
         message: CatalogMessage,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
+        let mut waiting = None;
         let events = match message {
             CatalogMessage::StateChanged => vec![state.declared()],
             CatalogMessage::Fetched { source, ticket, result } => vec![Event::Fetched { source, ticket, result }],
             // The state may have changed although the notification has not arrived yet.
             CatalogMessage::Refresh => vec![state.declared(), Event::Refresh],
-            CatalogMessage::Renew(source) => vec![Event::Renew(source)],
+            CatalogMessage::Renew(source, sender) => {
+                waiting = sender;
+                vec![Event::Renew(source)]
+            }
             CatalogMessage::Tick => vec![Event::Tick],
         };
         for event in events {
@@ -107,6 +116,7 @@ impl Actor for CatalogActor {
         }
         state.wake_when_due(&myself);
         state.publish.send_replace(Arc::new(state.core.view()));
+        drop(waiting);
         Ok(())
     }
 }

@@ -6,6 +6,8 @@ pub mod core;
 #[cfg(test)]
 mod core_test;
 mod known;
+#[cfg(test)]
+mod renew_test;
 mod requested;
 mod views;
 
@@ -18,7 +20,7 @@ use greylag_protocol::{
 use parking_lot::Mutex;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
 use tokio::{
-    sync::watch,
+    sync::{oneshot, watch},
     time::{Instant, timeout, timeout_at},
 };
 
@@ -76,20 +78,24 @@ impl CatalogHandle {
 
     /// Requests a new read of a source's schema and waits for it.
     pub async fn renew(&self, source: SourceName) {
-        let mut views = self.views.clone();
-        let requested = views.borrow_and_update().refreshes;
-        if self.actor.cast(CatalogMessage::Renew(source.clone())).is_ok() {
-            let is_read = |view: &Arc<CatalogView>| view.refreshes > requested && !view.reading.contains(&source);
-            // If this takes longer, the statement is planned with the old tables and fails again.
-            let _ = timeout(NEEDED_MAX, views.wait_for(is_read)).await;
+        let (sender, begun) = oneshot::channel();
+        if self.actor.cast(CatalogMessage::Renew(source.clone(), Some(sender))).is_err() {
+            return;
         }
+        let read = async {
+            // Until the actor has taken this very request, the source looks as if its read had ended.
+            let _ = begun.await;
+            let _ = self.views.clone().wait_for(|view| !view.reading.contains(&source)).await;
+        };
+        // If this takes longer, the statement is planned with the old tables and fails again.
+        let _ = timeout(NEEDED_MAX, read).await;
     }
 
     /// Has a source's schema read again, unless that is under way.
     pub fn renew_later(&self, source: &SourceName) {
         if !self.view().reading.contains(source) {
             // The catalog may have stopped meanwhile.
-            let _ = self.actor.cast(CatalogMessage::Renew(source.clone()));
+            let _ = self.actor.cast(CatalogMessage::Renew(source.clone(), None));
         }
     }
 
@@ -114,7 +120,7 @@ impl CatalogHandle {
     pub(super) fn retry_read(&self, source: &SourceName) {
         if self.view().failures.contains_key(source) {
             // The catalog may have stopped meanwhile.
-            let _ = self.actor.cast(CatalogMessage::Renew(source.clone()));
+            let _ = self.actor.cast(CatalogMessage::Renew(source.clone(), None));
         }
     }
 
