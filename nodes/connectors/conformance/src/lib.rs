@@ -10,6 +10,7 @@
 pub mod checks;
 pub mod fixture;
 pub mod text;
+pub mod writers;
 
 use std::sync::Arc;
 

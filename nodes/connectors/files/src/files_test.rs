@@ -12,6 +12,7 @@ use arrow::{
     util::display::array_value_to_string,
 };
 use futures::{StreamExt, TryStreamExt};
+use greylag_connectors_conformance::writers::{csv_bytes, ndjson_text};
 use greylag_ports::edge::{Basis, Connector, ConnectorQuery};
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
@@ -22,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     FilesConnector,
-    conformance_test::{Folder, csv_bytes, ndjson_text, parquet_bytes, spec},
+    conformance_test::{Folder, parquet_bytes, spec},
     format::Format,
     validate,
 };

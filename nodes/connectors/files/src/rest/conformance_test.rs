@@ -8,14 +8,12 @@ use std::{
 };
 
 use arrow::{
-    array::{AsArray, RecordBatch},
+    array::RecordBatch,
     datatypes::{DataType, Field, Schema},
-    util::display::array_value_to_string,
 };
 use async_trait::async_trait;
-use base64::{Engine, engine::general_purpose::STANDARD};
 use greylag_config::{Egress, Sources};
-use greylag_connectors_conformance::{Fixture, Loss, Subject, conformance, declare_source};
+use greylag_connectors_conformance::{Fixture, Loss, Subject, conformance, declare_source, writers::write_object};
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
 use greylag_ports::edge::Connector;
@@ -72,20 +70,6 @@ async fn serve_client(client: TcpStream, pages: Pages) -> std::io::Result<()> {
         }
     }
     Ok(())
-}
-
-fn write_object(batch: &RecordBatch, row: usize) -> String {
-    let members = batch.schema_ref().fields().iter().zip(batch.columns()).map(|(field, column)| {
-        let text = array_value_to_string(column, row).unwrap();
-        let value = match field.data_type() {
-            _ if column.is_null(row) => "null".to_owned(),
-            DataType::Binary => format!("\"{}\"", STANDARD.encode(column.as_binary::<i32>().value(row))),
-            data_type if data_type.is_numeric() || *data_type == DataType::Boolean => text,
-            _ => serde_json::Value::from(text).to_string(),
-        };
-        format!("\"{}\":{value}", field.name())
-    });
-    format!("{{{}}}", members.collect::<Vec<_>>().join(","))
 }
 
 conformance!(start_server);
