@@ -101,12 +101,14 @@ class TestChanges:
         assert "removed" in mesh.error("SELECT sum(n) FROM changing.removed")
 
 
+@pytest.mark.long
 def test_more_than_ten_thousand_files(mesh, disk):
     disk.put("many/t", {f"{number}.csv": f"n\n{number}\n".encode() for number in range(10_001)})
     with mesh.declare(disk.source("many", "files", "many")):
         assert mesh.rows("SELECT count(*), sum(n) FROM many.t") == [(10_001, sum(range(10_001)))]
 
 
+@pytest.mark.long
 def test_more_parquet_files_than_one_scan_takes(mesh, disk):
     contents = [to_parquet({"n": [number, None]}) for number in range(10)]
     disk.put("most/t", {f"k={number % 3}/{number}.parquet": contents[number % 10] for number in range(17_000)})

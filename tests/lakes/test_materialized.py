@@ -323,6 +323,7 @@ def test_a_run_commits_once_when_its_node_is_killed(mesh, marts, victim):
         drop_all(mesh)
 
 
+@pytest.mark.long
 def test_ten_times_the_rows_take_no_more_memory(mesh, marts, disk):
     (folder := disk.root / "noise").mkdir()
     for at in range(10):

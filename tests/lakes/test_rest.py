@@ -171,6 +171,7 @@ def test_a_killed_edge_loses_and_doubles_no_row(mesh):
         assert rows.result() == ALL
 
 
+@pytest.mark.long
 def test_ten_times_the_pages_take_no_more_memory(mesh):
     def answer(request):
         page = int(request.query["page"])

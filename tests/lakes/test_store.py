@@ -137,6 +137,7 @@ class TestKeys:
         assert "node-3" not in {request.key_id for request in proxy.requests}
 
 
+@pytest.mark.long
 def test_the_benchmark_of_first_runs_gets_right_answers_and_leaves_nothing(pytestconfig, store):
     command = [pytestconfig.getoption("binary"), "bench", "peers", "--only", "csv,many-files,s3", "--scale", "0.0001"]
     command += ["--rounds", "1", "--s3", f"{store.endpoint}/{BUCKET}", "--python", sys.executable]

@@ -170,6 +170,7 @@ def test_another_coordinator_repeats_what_a_killed_one_was_sending(mesh, hook):
     mesh.await_ready()
 
 
+@pytest.mark.long
 def test_each_similar_new_memory_fires_also_beyond_a_full_outbox(mesh, scribe, hook):
     scribe.remember(before="wants money back")
     hook.declare_example(1, "check_every: 1 hour\n")

@@ -11,7 +11,7 @@ use greylag_protocol::{
     schema::Dialect::{DataFusion, Sqlite},
 };
 
-use crate::{compare::rows, data::odd, world::World};
+use crate::{compare::rows, data::odd, random::scale_cases, world::World};
 
 /// Less than the query threads of a node have.
 const STACK_BYTES: usize = 64 << 20;
@@ -102,21 +102,23 @@ fn long_chains_mean_what_short_ones_mean() {
 fn thousands_of_unions_and_hundreds_of_joins_are_answered() {
     on_query_threads(async {
         let world = world();
-        let unions = repeated(10_000, " union all ", |n| format!("select {n} as x"));
+        let count = scale_cases(10_000) as usize;
+        let unions = repeated(count, " union all ", |n| format!("select {n} as x"));
         let sum = answer(&world, "UNION ALL", &format!("select count(*), sum(x) from ({unions})")).await;
-        assert_eq!(sum, [["`10000`", "`49995000`"]]);
+        assert_eq!(sum, [[format!("`{count}`"), format!("`{}`", (0..count).sum::<usize>())]]);
         let scans = repeated(300, " union all ", |_| "select id from odd".to_owned());
         let counted = answer(&world, "UNION ALL of a table", &format!("select count(*) from ({scans})")).await;
         let one = rows(&world.answer("select 300 * count(*) from odd").await.unwrap());
         assert_eq!(counted, one);
 
         let mut joins = String::from("select count(*) from nation t0");
-        for n in 1..400 {
+        let tables = scale_cases(400) as usize;
+        for n in 1..tables {
             write!(joins, " join nation t{n} on t{n}.n_nationkey = t{}.n_nationkey", n - 1).unwrap();
         }
         assert_eq!(answer(&world, "joins", &joins).await, [["`25`"]]);
         let explained = answer(&world, "EXPLAIN of joins", &format!("explain {joins}")).await;
-        assert!(explained.len() > 400);
+        assert!(explained.len() > tables);
     });
 }
 
