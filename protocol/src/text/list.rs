@@ -6,6 +6,11 @@ fn invalid(why: &str) -> MeshError {
     MeshError::new(ErrorCode::Execution, format!("a text is not an array: {why}"))
 }
 
+/// Whether a character is white space in the text of an array or a row. Unlike Rust, PostgreSQL counts the vertical tab.
+pub fn is_blank(character: char) -> bool {
+    character.is_ascii_whitespace() || character == '\x0b'
+}
+
 /// The elements of a list; `None` for NULL. GL1008 for a text that is not a list, and for lists of lists.
 pub fn elements(text: &str) -> Result<Vec<Option<String>>> {
     let inside = text.trim().strip_prefix('{').and_then(|text| text.strip_suffix('}'));
@@ -19,7 +24,7 @@ pub fn elements(text: &str) -> Result<Vec<Option<String>>> {
             ',' if !element.open => elements.push(std::mem::take(&mut element).read()?),
             '{' | '}' if !element.open => return Err(invalid("arrays of arrays are not supported")),
             // Blanks around an element do not count.
-            blank if blank.is_ascii_whitespace() && !element.open => element.blanks.push(blank),
+            blank if is_blank(blank) && !element.open => element.blanks.push(blank),
             other => element.add(other),
         }
     }

@@ -152,7 +152,7 @@ fn list(out: &mut impl Write, elements: &ArrayRef) -> Result<()> {
         let nested = matches!(elements.data_type(), DataType::List(_) | DataType::LargeList(_));
         let plain = !element.is_empty()
             && !element.eq_ignore_ascii_case("null")
-            && !element.contains(|c: char| QUOTED.contains(&c) || c.is_ascii_whitespace());
+            && !element.contains(|c: char| QUOTED.contains(&c) || list::is_blank(c));
         if plain || nested {
             put(out, &element)?;
         } else {

@@ -7,7 +7,7 @@ use arrow::{
     datatypes::DataType,
 };
 use datafusion::common::{Result, utils::SingleRowListArrayBuilder};
-use greylag_protocol::text;
+use greylag_protocol::text::{self, list::is_blank};
 
 use super::call::unsupported;
 use crate::error::external;
@@ -56,7 +56,7 @@ fn write_within(array: &ArrayRef, row: usize, levels: usize) -> Result<String> {
 }
 
 fn quote(member: String) -> String {
-    if !member.is_empty() && !member.contains(|it: char| QUOTED.contains(&it) || it.is_ascii_whitespace()) {
+    if !member.is_empty() && !member.contains(|it: char| QUOTED.contains(&it) || is_blank(it)) {
         return member;
     }
     format!("\"{}\"", member.replace('\\', "\\\\").replace('"', "\"\""))
