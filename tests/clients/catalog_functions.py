@@ -108,6 +108,8 @@ def check_names(readers: Readers) -> None:
     with psycopg.connect(readers.admin.url(), options="-c search_path=vault") as connection:
         by_path = "SELECT pg_table_size('staff'), pg_table_size(to_regclass('staff'))"
         assert connection.execute(by_path).fetchall() == [(other_staff, other_staff)]
+        shown = connection.execute("SELECT 'vault.staff'::regclass, %s::regclass", ["clinic.staff"]).fetchall()
+        assert shown == [("staff", "clinic.staff")]
     guarded = """SELECT CASE WHEN to_regclass(name) IS NOT NULL THEN pg_table_size(name) END
         FROM (VALUES ('clinic.staff'), ('nothing')) AS t (name) ORDER BY name"""
     assert select(readers.admin, guarded) == [(staff,), (None,)]
@@ -117,7 +119,7 @@ def check_hidden_tables(readers: Readers) -> None:
     ((oid,),) = select(readers.admin, "SELECT to_regclass('vault.secrets')")
     assert select(readers.admin, f"SELECT pg_table_size({oid})") == [(len(VAULT_FILES["secrets.csv"]),)]
     calls = [f"{function}({{}})" for function in (*SIZES, "pg_get_viewdef")]
-    calls += ["has_table_privilege({}, 'SELECT')", "has_column_privilege({}, 'code', 'SELECT')"]
+    calls += ["has_table_privilege({}, 'SELECT')", "has_column_privilege({}, 'code', 'SELECT')", "{}::regclass"]
     for call in calls:
         assert select(readers.analyst, f"SELECT {call.format(oid)}, {call.format(1)}") == [(None, None)], call
         hidden = describe_failure(readers.analyst, "SELECT " + call.format("'vault.secrets'"))

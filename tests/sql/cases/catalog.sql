@@ -34,3 +34,20 @@ SELECT stddev(id) FROM {input};
 SELECT id, oid::regtype::text FROM pg_lookalikes;
 SELECT id, to_regtype(t.typname) IS NULL FROM (SELECT id, name AS typname FROM pg_lookalikes) t;
 SELECT id, to_regclass(name) IS NULL FROM pg_lookalikes;
+
+-- An object is shown by its name, and compares as its oid.
+SELECT 'int4'::regtype, 'INT[]'::regtype::text, 'pg_class'::regclass, 'pg_catalog'::regnamespace, 0::regclass;
+SELECT to_regclass('pg_class')::text, to_regtype('varchar(3)')::text, to_regtype('nothing')::text;
+SELECT 'is ' || 'bool'::regtype, format('%s', 'pg_type'::regclass), concat('float(7)'::regtype, '_int8'::regtype);
+SELECT pg_typeof(1) = 'int4'::regtype, pg_typeof(1.5) IN ('int4'::regtype, 'text'::regtype), pg_typeof(true)::oid::int;
+SELECT CASE pg_typeof(true) WHEN 'text'::regtype THEN 1 WHEN 'bool'::regtype THEN 2 END, format_type(pg_typeof(1), NULL);
+SELECT 23::regtype = 'integer'::regtype, 23::regtype::int, 1259::regclass = 'pg_class'::regclass, '23'::regtype;
+SELECT 'trigger'::regtype::int, 'inet[]'::regtype::int, 'timetz'::regtype, 25 <> 'pg_catalog.trigger'::regtype;
+SELECT a, a::int, b::int, a = b FROM (SELECT 'int8'::regtype AS a, 20::regtype AS b) t;
+SELECT 'int8'::regtype UNION SELECT 20::regtype;
+SELECT name::text::regtype, count(*) FROM (VALUES ('int'), ('int4'), ('bool')) t (name) GROUP BY 1;
+SELECT name::text::regclass FROM (VALUES ('pg_class'), ('pg_catalog.pg_type')) t (name);
+SELECT 'nothing'::regtype;
+SELECT 'nothing'::regclass;
+SELECT 'nothing.pg_class'::regclass;
+SELECT 'nothing'::regnamespace;

@@ -27,10 +27,16 @@ struct Relation<'a> {
     is_readable: bool,
 }
 
-/// Lists the rows of `pg_relation_names`.
+/// Lists the rows of `pg_relation_names`. A relation has a qualifier if its name alone finds another one. As in
+/// PostgreSQL, `-` stands for the oid 0.
 pub(super) fn list_oids(objects: &Objects, session: &Session) -> Vec<Row> {
     let named = name_relations(&list_relations(objects, session));
-    named.into_iter().filter_map(|(name, relation)| Some(row! { name: name, oid: relation.oid? })).collect()
+    let describe = |(name, relation): (&String, &Relation)| {
+        let is_shadowed = named.get(relation.name).is_none_or(|first| first.oid != relation.oid);
+        let qualifier = is_shadowed.then_some(relation.schema);
+        Some(row! { name: name.as_str(), oid: relation.oid?, qualifier: qualifier, relname: relation.name })
+    };
+    named.iter().filter_map(describe).chain([row! { name: "-", oid: 0 }]).collect()
 }
 
 /// Lists the rows of `pg_relation_facts`, in which the digits of an oid are one more name. No name is there twice.

@@ -9,10 +9,7 @@ use arrow::{
     datatypes::{DataType, Field},
 };
 use datafusion::common::Result;
-use greylag_protocol::{
-    ErrorCode, MeshError,
-    postgres::{ColumnType, TYPES, element_of, precision_and_scale, type_with},
-};
+use greylag_protocol::{ErrorCode, MeshError, diagnosis::Condition};
 
 use super::{
     call::{
@@ -22,7 +19,8 @@ use super::{
     },
     elements,
     growth::Growth::{Arguments, Constants},
-    written as written_value,
+    type_names::{find_type, write_type},
+    written,
 };
 use crate::error::external;
 
@@ -44,18 +42,28 @@ pub(super) static FUNCTIONS: [Scalar; 4] = [
     scalar!(Constants, "int2vector" => form(&[List], Gives::Vector, |args| {
         args.texts(|row| args.place(0, row).map(|(lists, place)| {
             let numbers = elements(lists, place)?;
-            Ok((0..numbers.len()).map(|row| written_value(&numbers, row)).collect::<Result<Vec<_>>>()?.join(" "))
+            Ok((0..numbers.len()).map(|row| written(&numbers, row)).collect::<Result<Vec<_>>>()?.join(" "))
         }))
     })),
     scalar!(Constants, "format_type" =>
     form(&[Integer, Integer], Gives::Always(DataType::Utf8), |args| {
-        args.texts(|row| args.integer(0, row).map(|oid| Ok(written(oid, args.integer(1, row).unwrap_or(-1)))))
+        args.texts(|row| args.integer(0, row).map(|oid| Ok(write_type(oid, args.integer(1, row).unwrap_or(-1)))))
     })),
 ];
 
-pub(super) static INTERNAL: [Scalar; 5] = [
-    scalar!(Arguments(8), "fold_type_name" => form(&[Text], Gives::Always(DataType::Utf8), |args| {
-        args.texts(|row| Some(Ok(fold_type_name(args.text(0, row)?))))
+pub(super) static INTERNAL: [Scalar; 6] = [
+    scalar!(Constants, "find_type_oid" => form(&[Text], Gives::Always(DataType::Int64), |args| {
+        args.integers(|row| {
+            let name = args.text(0, row)?;
+            find_type(&fold_relation_name(name), name.contains('"')).map(|oid| Ok(i64::from(oid)))
+        })
+    })),
+    // The oid that was found, the name that was looked up, and the catalog's table for such objects.
+    scalar!(Constants, "require_oid" => form(&[Integer, Text, Text], Gives::Always(DataType::Int64), |args| {
+        args.integers(|row| match args.integer(0, row) {
+            Some(oid) => Some(Ok(oid)),
+            None => read_unknown_name(args.text(1, row)?, args.text(2, row)?).transpose(),
+        })
     })),
     scalar!(Arguments(4), "name_role" => form(&[Integer, Texts], Gives::Always(DataType::Utf8), |args| {
         args.texts(|row| Some(Ok(name_role(args.integer(0, row)?, &args.list_texts(1, row)?))))
@@ -72,21 +80,20 @@ pub(super) static INTERNAL: [Scalar; 5] = [
     })),
 ];
 
-/// The name in `pg_type` of a type as a statement writes it: `_int4` for `INT[]`, `varchar` for `varchar(3)`.
-fn fold_type_name(written: &str) -> String {
-    let folded = fold_relation_name(written);
-    let (element, prefix) = folded.split_once('[').map_or((folded.as_str(), ""), |(element, _)| (element, "_"));
-    let outside_brackets = element.trim_start_matches("pg_catalog.").split(['(', ')']).step_by(2);
-    let name = outside_brackets.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
-    let own = match name.as_str() {
-        quoted if written.contains('"') => quoted,
-        "char" => "bpchar",
-        "dec" | "decimal" => "numeric",
-        "float" if !element.contains('(') => "float8",
-        "int" => "int4",
-        other => TYPES.iter().find(|known| known.sql_name == other).map_or(other, |known| known.name),
+/// Reads a name that `table` does not have. Digits are an oid, and other names are errors. Most tables of PostgreSQL's
+/// own catalog have no oid here, so their names give NULL.
+fn read_unknown_name(name: &str, table: &str) -> Result<Option<i64>> {
+    if let Ok(oid) = name.parse::<u32>() {
+        return Ok(Some(i64::from(oid)));
+    }
+    let folded = fold_relation_name(name);
+    let message = format!("a cast got the name of an object that is not known; `{table}` lists the known ones");
+    let error = match table {
+        "pg_class" if folded.starts_with("pg_") || folded.starts_with("information_schema.") => return Ok(None),
+        "pg_class" => MeshError::new(ErrorCode::UnknownTable, message),
+        _ => MeshError::invalid_statement(message).diagnose(Condition::UndefinedObject, None),
     };
-    format!("{prefix}{own}")
+    Err(external(error))
 }
 
 /// Finds a role's name among texts such as `10 greylag`, each with an oid and a name.
@@ -185,25 +192,6 @@ fn parts(name: &str) -> Result<Vec<String>> {
     }
 }
 
-fn written(oid: i64, modifier: i64) -> String {
-    let oid = u32::try_from(oid).unwrap_or_default();
-    let (of, brackets) = match (type_with(oid), element_of(oid)) {
-        (Some(of), _) => (of, ""),
-        (None, Some(element)) => (element, "[]"),
-        (None, None) if oid == 0 => return "-".to_owned(),
-        (None, None) => return "???".to_owned(),
-    };
-    if of.name.starts_with("time") && modifier >= 0 {
-        return of.sql_name.replacen(' ', &format!("({modifier}) "), 1) + brackets;
-    }
-    let kind = ColumnType { of, is_array: false, modifier: i32::try_from(modifier).unwrap_or(-1) };
-    let limits = match precision_and_scale(kind.modifier).filter(|_| of.name == "numeric") {
-        Some((precision, scale)) => format!("({precision},{scale})"),
-        None => kind.characters_max().map(|characters| format!("({characters})")).unwrap_or_default(),
-    };
-    format!("{}{limits}{brackets}", of.sql_name)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -233,20 +221,6 @@ mod tests {
         ];
         for (privileges, kind, expected) in cases {
             assert_eq!(asks_to_read(privileges, kind).ok(), expected, "{privileges}");
-        }
-    }
-
-    #[test]
-    fn types_are_written_as_in_sql() {
-        let cases = [
-            (23, -1, "integer"),
-            (1700, 786_438, "numeric(12,2)"),
-            (1043, 29, "character varying(25)"),
-            (1009, -1, "text[]"),
-            (1, -1, "???"),
-        ];
-        for (oid, modifier, expected) in cases {
-            assert_eq!(written(oid, modifier), expected);
         }
     }
 }

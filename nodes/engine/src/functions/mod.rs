@@ -65,6 +65,7 @@ pub(crate) mod template;
 mod texts;
 pub(crate) mod time_casts;
 mod timestamps;
+mod type_names;
 pub(crate) mod unary;
 mod units;
 mod variances;

@@ -120,7 +120,7 @@ const LOOK_UPS: [(&str, &str); 19] = [
         "to_regnamespace",
         "(SELECT min(n.oid) FROM pg_catalog.pg_namespace AS n WHERE n.nspname = fold_relation_name($1))",
     ),
-    ("to_regtype", "(SELECT min(t.oid) FROM pg_catalog.pg_type AS t WHERE t.typname = fold_type_name($1))"),
+    ("to_regtype", "find_type_oid($1)"),
     ("user", USER),
 ];
 

@@ -1,14 +1,15 @@
 //! SQL about PostgreSQL's catalog, as its clients send it, in terms that the planner knows: functions about objects
 //! become queries of the catalog's tables (`functions`, `meanings`), types and operators lose their schema (`names`),
-//! `regclass` and its like become names or numbers (`objects`), lists in FROM are read as columns (`lists`), versions
-//! of rows are 0 (`versions`), and queries of tables that are always empty become queries without rows (`empty`),
-//! whatever else they contain.
+//! `regclass` and its like become names or numbers (`forms`, `uses`, `objects`), lists in FROM are read as columns
+//! (`lists`), versions of rows are 0 (`versions`), and queries of tables that are always empty become queries without
+//! rows (`empty`), whatever else they contain.
 //!
 //! Applied to every statement, because `SELECT current_user` names no table.
 //!
 //! INVARIANT: a table or column is rewritten only if `origins` has traced its name to the catalog.
 
 mod empty;
+mod forms;
 mod functions;
 mod lists;
 pub(crate) mod meanings;
@@ -16,6 +17,7 @@ mod names;
 mod objects;
 mod origins;
 mod tracing;
+mod uses;
 mod versions;
 
 use std::ops::ControlFlow;
@@ -32,6 +34,7 @@ pub(crate) fn rewrite(statement: &mut Statement) -> Result<()> {
     let origins = Origins::find(statement)?;
     if let Statement::Query(query) = statement {
         lists::selected(query, &origins);
+        uses::name_results(&mut query.body, &origins);
     }
     into_result(visit_mut(statement, &mut Rewriting(origins)))
 }
@@ -63,7 +66,7 @@ impl VisitorMut for Rewriting {
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<MeshError> {
         empty::case(expr, &self.0);
         functions::field(expr, &self.0);
-        objects::keep_relation_argument(expr);
+        uses::convert_operands(expr, &self.0);
         ControlFlow::Continue(())
     }
 
@@ -141,7 +144,7 @@ mod tests {
             ("SELECT pg_catalog.pg_table_is_visible(c.oid)", "SELECT true"),
             ("SELECT a OPERATOR(pg_catalog.~) '^(x)$' COLLATE pg_catalog.default", "SELECT a ~ '^(x)$'"),
             ("SELECT CAST(a AS pg_catalog.text), b::oid", "SELECT CAST(a AS TEXT), b::BIGINT"),
-            ("SELECT '16387'::regclass, 'pg_catalog.array_in'::regproc", "SELECT 16387, 'array_in'"),
+            ("SELECT a = '16387'::regclass, 'pg_catalog.array_in'::regproc", "SELECT a = 16387, 'array_in'"),
             ("SELECT t.typsend <> 0 FROM pg_type t", "SELECT t.typsend <> '-' FROM pg_type t"),
             ("SELECT typsend <> 0 FROM pg_type, t", "SELECT typsend <> '-' FROM pg_type, t"),
             (

@@ -14,6 +14,7 @@ use greylag_ports::postgres_catalog::schema_of;
 use greylag_protocol::Result;
 
 use super::{
+    forms::{Form, find_form},
     own_name,
     tracing::{Column, Relation, Resolver, Scope, find_tag, split_name, trace_names},
 };
@@ -41,6 +42,8 @@ pub(super) enum Origin {
     Call,
     /// A result of `_pg_expandarray`.
     Element,
+    /// A `regclass` or the like that a sub-query has made.
+    Object(Form),
     Other,
 }
 
@@ -144,7 +147,7 @@ impl Resolver for Origins {
     }
 
     fn tag_expression(&self, expr: &Expr) -> Option<Origin> {
-        is_expansion(expr).then_some(Origin::Element)
+        if is_expansion(expr) { Some(Origin::Element) } else { find_form(expr).map(Origin::Object) }
     }
 }
 
