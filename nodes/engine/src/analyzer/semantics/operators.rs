@@ -18,18 +18,8 @@ use datafusion::{
 use greylag_protocol::text::zone::Zone;
 
 use crate::functions::{
-    call::unsupported,
-    fields::choose_extract,
-    overloads::add_overloads,
-    parse_time::is_relative,
-    readable,
-    regex::{
-        compile,
-        translate::{Flags, translate},
-    },
-    scalar_function,
-    time_casts::read_moment,
-    zones::LOCAL,
+    call::unsupported, fields::choose_extract, overloads::add_overloads, parse_time::is_relative, readable,
+    regex::translate_for_operator, scalar_function, time_casts::read_moment, zones::LOCAL,
 };
 
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
@@ -151,13 +141,11 @@ fn read_list_literal(mut expr: RawBinaryExpr, schema: &DFSchema) -> RawBinaryExp
 
 /// DataFusion's operator stays where it can: it turns simple patterns into `LIKE`.
 fn plan_match(mut expr: RawBinaryExpr) -> Planned {
-    if let Some(pattern) = find_literal(&expr.right) {
-        compile(pattern, Flags::default())?;
-        let translation = translate(pattern, Flags::default())?;
-        if !translation.backtracks {
-            expr.right = lit(translation.pattern);
-            return Ok(PlannerResult::Original(expr));
-        }
+    if let Some(pattern) = find_literal(&expr.right)
+        && let Some(translated) = translate_for_operator(pattern)?
+    {
+        expr.right = lit(translated);
+        return Ok(PlannerResult::Original(expr));
     }
     let operator = expr.op.to_string();
     let flags = lit(if operator.ends_with('*') { "i" } else { "" });

@@ -31,6 +31,8 @@ const WRITTEN_BYTES: u64 = 48;
 const ELEMENT_BYTES: u64 = 24;
 /// Largest compiled regular expression: the `regex` crate rejects larger ones.
 pub(super) const PROGRAM_BYTES_MAX: u64 = 10 << 20;
+/// Largest compiled regular expression that repeats a class of all alphabets many times, such as `\w{1,255}`.
+const LARGE_PROGRAM_BYTES_MAX: u64 = 40 << 20;
 /// Bytes of a compiled regular expression for each character of the pattern: Unicode classes are large.
 const PROGRAM_BYTES: u64 = 32 << 10;
 
@@ -232,12 +234,19 @@ impl Row<'_> {
     pub(super) fn measure_pattern(&self) -> u64 {
         // `{9}` repeats the pattern before it.
         let letters = if self.text(1).contains('{') { u64::MAX } else { self.text(1).len() as u64 };
-        letters.saturating_mul(PROGRAM_BYTES).min(PROGRAM_BYTES_MAX)
+        letters.saturating_mul(PROGRAM_BYTES).min(limit_program(self.text(1)))
     }
 
     pub(super) fn elements(&self, arg: usize) -> u64 {
         self.args.get(arg).map_or(0, |arg| list_length(arg, self.at))
     }
+}
+
+/// Chooses the size that a compiled regular expression may have. A call is charged for it, so most get the smaller one.
+pub(super) fn limit_program(pattern: &str) -> u64 {
+    let repeats_often = pattern.as_bytes().windows(3).any(|it| matches!(it, [b'0'..=b'9', b'0'..=b'9', b'}' | b',']));
+    let has_large_class = || [r"\w", r"\W", r"\p", r"\P", "[:"].iter().any(|class| pattern.contains(class));
+    if repeats_often && has_large_class() { LARGE_PROGRAM_BYTES_MAX } else { PROGRAM_BYTES_MAX }
 }
 
 fn captured(row: &Row<'_>) -> u64 {

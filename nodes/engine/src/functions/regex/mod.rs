@@ -16,7 +16,7 @@ use arrow::{
 use datafusion::common::Result;
 use fancy_regex::Regex;
 
-pub(crate) use self::pattern::{compile, report_backtracking, test_match};
+pub(crate) use self::pattern::{compile, report_backtracking, test_match, translate_for_operator};
 use self::{
     pattern::{Pattern, Rule},
     preferred::Groups,
@@ -222,7 +222,7 @@ fn test_texts(args: &Arguments) -> Result<ArrayRef> {
     args.booleans(|row| {
         patterns.apply(row, 1, |text, found| {
             patterns.refuse_all(row)?;
-            test_match(&found.pattern.regex, text)
+            found.pattern.is_match(text)
         })
     })
 }

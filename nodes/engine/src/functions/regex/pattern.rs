@@ -1,14 +1,17 @@
 //! A compiled regular expression, which finds matches with their groups.
 
 use datafusion::common::Result;
-use fancy_regex::Regex;
+use fancy_regex::{CompileError, Error, Regex, RegexBuilder};
 
 use super::{
-    preferred::{Groups, choose_match},
-    translate::{Flags, reject_pattern, translate},
+    preferred::{Groups, choose_match, find_by_walking},
+    translate::{Flags, Translation, reject_pattern, translate},
     tree::Tree,
 };
-use crate::{functions::call::unsupported, limits::stop::check};
+use crate::{
+    functions::{call::unsupported, growth::limit_program},
+    limits::stop::check,
+};
 
 /// Which of the matches that begin at one place counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +23,9 @@ pub(super) enum Rule {
 }
 
 pub(super) struct Pattern {
-    pub(super) regex: Regex,
+    regex: Regex,
+    translation: Translation,
+    rule: Rule,
     /// The tree is there if another match may count than the one that `regex` finds.
     tree: Option<Tree>,
 }
@@ -29,21 +34,56 @@ impl Pattern {
     pub(super) fn new(pattern: &str, flags: Flags, rule: Rule) -> Result<Self> {
         check()?;
         let translation = translate(pattern, flags)?;
-        let regex = Regex::new(&translation.pattern).or_else(|_| reject_pattern())?;
+        let regex = build_regex(&translation.pattern, limit_program(pattern))?;
         let tree = if rule == Rule::Preferred { Tree::parse(&translation) } else { None };
-        Ok(Self { regex, tree: tree.filter(|tree| !tree.is_plain()) })
+        Ok(Self { regex, translation, rule, tree: tree.filter(|tree| !tree.is_plain()) })
+    }
+
+    pub(super) fn is_match(&self, text: &str) -> Result<bool> {
+        self.regex.is_match(text).or_else(|_| Ok(self.walk(text, 0)?.is_some()))
     }
 
     /// Finds the next match that begins at an offset or after it.
     pub(super) fn find(&self, text: &str, start: usize) -> Result<Option<Groups>> {
         check()?;
         let Some(tree) = &self.tree else {
-            let found = self.regex.captures_from_pos(text, start).or_else(|_| report_backtracking())?;
-            return Ok(found.map(|groups| groups.iter().map(|group| Some(group?.range())).collect()));
+            return match self.regex.captures_from_pos(text, start) {
+                Ok(found) => Ok(found.map(|groups| groups.iter().map(|group| Some(group?.range())).collect())),
+                Err(_) if self.rule == Rule::First => report_backtracking(),
+                Err(_) => self.walk(text, start),
+            };
         };
-        let found = self.regex.find_from_pos(text, start).or_else(|_| report_backtracking())?;
+        let Ok(found) = self.regex.find_from_pos(text, start) else { return self.walk(text, start) };
         found.map(|found| choose_match(tree, text, found.range())).transpose()
     }
+
+    /// Searches a text in which `regex` has given up. With look-around, that tries each start anew.
+    fn walk(&self, text: &str, start: usize) -> Result<Option<Groups>> {
+        check()?;
+        let Some(tree) = Tree::parse(&self.translation) else { return report_backtracking() };
+        find_by_walking(&tree, text, start)
+    }
+}
+
+fn build_regex(pattern: &str, bytes_max: u64) -> Result<Regex> {
+    match RegexBuilder::new(pattern).delegate_size_limit(bytes_max as usize).build() {
+        Ok(regex) => Ok(regex),
+        Err(Error::CompileError(error)) if is_too_large(&error) => {
+            unsupported(format_args!("a regular expression that compiles to more than {} MiB", bytes_max >> 20))
+        }
+        Err(_) => reject_pattern(),
+    }
+}
+
+fn is_too_large(error: &CompileError) -> bool {
+    matches!(error, CompileError::InnerError(inner) if inner.size_limit().is_some())
+}
+
+/// Translates a pattern for DataFusion's `~`, if that can run it.
+pub(crate) fn translate_for_operator(pattern: &str) -> Result<Option<String>> {
+    check()?;
+    let translation = translate(pattern, Flags::default()).ok().filter(Translation::suits_operator);
+    Ok(translation.map(|it| it.pattern).filter(|translated| Regex::new(translated).is_ok()))
 }
 
 pub(crate) fn compile(pattern: &str, flags: Flags) -> Result<Regex> {
@@ -85,6 +125,13 @@ mod tests {
         assert!(find_in_letters(5_000).unwrap_err().to_string().contains("steps for one match"));
     }
 
+    #[test]
+    fn the_size_of_a_compiled_pattern_is_limited() {
+        assert!(compile(r"^\w{1,255}$", Flags::default()).is_ok());
+        let error = compile(r"(\w{255}){255}", Flags::default()).unwrap_err();
+        assert!(error.to_string().contains("more than 40 MiB"), "{error}");
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig {
             cases: 2_000,
@@ -100,6 +147,9 @@ mod tests {
             let find_start = |groups: Option<Groups>| Some(groups?.swap_remove(0)?.start);
             if let Ok(first) = find(&pattern, Rule::First, &text) {
                 let preferred = find(&pattern, Rule::Preferred, &text).unwrap();
+                if let Ok(walked) = Pattern::new(&pattern, Flags::default(), Rule::Preferred).unwrap().walk(&text, 0) {
+                    prop_assert_eq!(&walked, &preferred);
+                }
                 prop_assert_eq!(find_start(preferred), find_start(first));
             }
         }

@@ -33,6 +33,18 @@ pub(super) fn choose_match(tree: &Tree, text: &str, found: Range<usize>) -> Resu
     Ok(choice.groups)
 }
 
+/// Finds the preferred match from an offset on, without Rust's engines. One walk back from all ends finds all starts.
+pub(super) fn find_by_walking(tree: &Tree, text: &str, from: usize) -> Result<Option<Groups>> {
+    let mut walker = Walker::new(text);
+    let span = from..text.len();
+    let everywhere = walker.list_offsets(&span)?;
+    let starts = walker.advance(&tree.root, everywhere, Course::within(&span, Backward))?;
+    let Some(&start) = starts.first() else { return Ok(None) };
+    let ends = walker.advance(&tree.root, vec![start], Course::within(&span, Forward))?;
+    let end = require_offset(choose_end(&tree.root, ends.into_iter()))?;
+    choose_match(tree, text, start..end).map(Some)
+}
+
 struct Choice<'a> {
     walker: Walker<'a>,
     groups: Groups,

@@ -43,6 +43,12 @@ impl<'a> Walker<'a> {
         Self { text, steps: 0 }
     }
 
+    /// Lists the offsets of a span's letters, and its end.
+    pub(super) fn list_offsets(&mut self, span: &Range<usize>) -> Result<Offsets> {
+        self.spend(span.len())?;
+        Ok((span.start..=span.end).filter(|at| self.text.is_char_boundary(*at)).collect())
+    }
+
     /// Returns the offsets to which a part leads from any of the given ones.
     pub(super) fn advance(&mut self, part: &Part, mut offsets: Offsets, course: Course) -> Result<Offsets> {
         if offsets.is_empty() {

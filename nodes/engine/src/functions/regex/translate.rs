@@ -44,15 +44,21 @@ impl Flags {
     }
 }
 
-pub(crate) struct Translation {
-    pub(crate) pattern: String,
+#[derive(Default)]
+pub(super) struct Translation {
+    pub(super) pattern: String,
     /// Whether it has back references or look-around, which only `fancy-regex` has.
-    pub(crate) backtracks: bool,
+    backtracks: bool,
+    /// Whether its options say that case counts, whatever the operator says.
+    forces_case: bool,
+    /// The number of groups that have been opened.
+    groups: usize,
     /// The offsets in `pattern` at which its tokens begin. Its flags stand before the first.
     token_starts: Vec<usize>,
 }
 
-pub(crate) fn translate(pattern: &str, mut flags: Flags) -> Result<Translation> {
+pub(super) fn translate(pattern: &str, mut flags: Flags) -> Result<Translation> {
+    let mut out = Translation::default();
     let mut rest = pattern;
     if !flags.is_literal {
         if let Some(literal) = rest.strip_prefix("***=") {
@@ -62,10 +68,9 @@ pub(crate) fn translate(pattern: &str, mut flags: Flags) -> Result<Translation> 
             && options.bytes().all(|letter| letter.is_ascii_lowercase())
         {
             (rest, flags) = (after, flags.add(options)?);
+            out.forces_case = options.contains('c');
         }
     }
-    let mut out =
-        Translation { pattern: String::with_capacity(rest.len()), backtracks: false, token_starts: Vec::new() };
     out.pattern.extend(
         [(flags.ignores_case, "(?i)"), (flags.anchors_lines, "(?m)")]
             .map(|(is_set, flag)| if is_set { flag } else { "" }),
@@ -80,7 +85,7 @@ pub(crate) fn translate(pattern: &str, mut flags: Flags) -> Result<Translation> 
             '\\' => out.push_escape(&mut letters)?,
             '[' => out.push_class(&mut letters, flags)?,
             '.' if !flags.stays_in_line => out.pattern.push_str("(?s:.)"),
-            '{' if !letters.peek().is_some_and(char::is_ascii_digit) => out.pattern.push_str(r"\{"),
+            '{' if !begins_bound(letters.clone(), flags) => out.pattern.push_str(r"\{"),
             '(' if letters.next_if_eq(&'?').is_some() => {
                 if letters.next_if_eq(&'#').is_some() {
                     letters.find(|letter| *letter == ')');
@@ -89,10 +94,25 @@ pub(crate) fn translate(pattern: &str, mut flags: Flags) -> Result<Translation> 
                 out.backtracks |= matches!(letters.peek(), Some('=' | '!' | '<' | '>'));
                 out.pattern.push_str("(?");
             }
-            other => out.pattern.push(other),
+            other => {
+                out.groups += usize::from(other == '(');
+                out.pattern.push(other);
+            }
         }
     }
     Ok(out)
+}
+
+fn begins_bound(mut letters: Letters<'_>, flags: Flags) -> bool {
+    let first = letters.find(|letter| !flags.is_expanded || !letter.is_whitespace());
+    first.is_some_and(|letter| letter.is_ascii_digit())
+}
+
+/// Reads the rest of an octal code, which has up to three digits and fits into a byte.
+fn read_octal(first: char, letters: &mut Letters<'_>) -> Option<u32> {
+    let more = if first < '4' { 2 } else { 1 };
+    let mut rest = std::iter::from_fn(|| letters.next_if(|digit| digit.is_digit(8))).take(more);
+    rest.try_fold(first.to_digit(8)?, |code, digit| Some(8 * code + digit.to_digit(8)?))
 }
 
 pub(super) fn reject_pattern<T>() -> Result<T> {
@@ -107,6 +127,13 @@ fn push_literal(pattern: &mut String, letter: char) {
 }
 
 impl Translation {
+    /// Whether DataFusion's `~` gives it the right meaning. That turns simple patterns into `LIKE` without escaping their
+    /// backslashes, and `.*` into a test that is false for NULL.
+    pub(super) fn suits_operator(&self) -> bool {
+        let is_misread = self.pattern.contains(r"\\") || self.pattern == ".*";
+        !self.backtracks && !self.forces_case && !is_misread
+    }
+
     /// Lists the flags, which may be empty, and then each class, escape, `(?` and other character.
     pub(super) fn list_tokens(&self) -> Vec<&str> {
         let mut borders = self.token_starts.clone();
@@ -125,10 +152,7 @@ impl Translation {
             Some('Y') => r"\B",
             Some('A') => r"\A",
             Some('Z' | 'z') => r"\z",
-            Some(group @ '1'..='9') => {
-                self.backtracks = true;
-                &format!(r"(?:\{group})")
-            }
+            Some('1'..='9') => return self.push_number(letters),
             _ => return self.push_characters(letters),
         };
         self.pattern.push_str(boundary);
@@ -136,9 +160,22 @@ impl Translation {
         Ok(())
     }
 
+    /// Several digits refer to a group only if there are so many groups. Otherwise they are an octal code.
+    fn push_number(&mut self, letters: &mut Letters<'_>) -> Result<()> {
+        let digits: String = letters.clone().take_while(char::is_ascii_digit).collect();
+        if digits.len() > 1 && !digits.parse().is_ok_and(|group: usize| group <= self.groups) {
+            return self.push_characters(letters);
+        }
+        self.backtracks = true;
+        let _ = write!(self.pattern, r"(?:\{digits})");
+        letters.nth(digits.len() - 1);
+        Ok(())
+    }
+
     /// The escapes that may also stand in brackets.
     fn push_characters(&mut self, letters: &mut Letters<'_>) -> Result<()> {
         let Some(letter) = letters.next() else { return reject_pattern() };
+        let has_next_digit = letters.peek().is_some_and(char::is_ascii_digit);
         let mut read_code = |radix: u32, most: usize| {
             let digits: String =
                 std::iter::from_fn(|| letters.next_if(|digit| digit.is_digit(radix))).take(most).collect();
@@ -149,7 +186,7 @@ impl Translation {
             'b' => Some(8),
             'B' => Some(0x5c),
             'e' => Some(0x1b),
-            '0' => Some(read_code(8, 2).unwrap_or(0)),
+            '0'..='7' if letter == '0' || has_next_digit => read_octal(letter, letters),
             'u' => read_code(16, 4),
             'U' | 'x' => read_code(16, 8),
             'c' => letters.next().map(|control| u32::from(control) & 0x1f),
@@ -159,7 +196,12 @@ impl Translation {
                 let _ = write!(self.pattern, r"\{letter}{name}}}");
                 return Ok(());
             }
-            'd' | 'D' | 's' | 'S' | 'w' | 'W' | 'f' | 'n' | 'r' | 't' | 'v' => {
+            // Rust's class also has the digits of other scripts, which no cast to a number reads.
+            'd' | 'D' => {
+                self.pattern.push_str(if letter == 'd' { "[0-9]" } else { "[^0-9]" });
+                return Ok(());
+            }
+            's' | 'S' | 'w' | 'W' | 'f' | 'n' | 'r' | 't' | 'v' => {
                 self.pattern.extend(['\\', letter]);
                 return Ok(());
             }

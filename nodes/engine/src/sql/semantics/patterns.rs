@@ -93,7 +93,7 @@ pub(crate) fn similar_substring(expr: &mut Expr) -> Result<()> {
     if [written, mark].iter().all(|number| number.trim().parse::<i64>().is_ok()) {
         return Ok(());
     }
-    let regular = match &translate_parts(written, read_escape(mark)?, true)?[..] {
+    let regular = match &translate_parts(written, read_escape(mark)?)?[..] {
         [whole] => format!("(?s)^({whole})$"),
         [before, result] => format!("(?s)^{}({result})$", prefer_shortest(before)),
         // `{1,1}` makes the result as long as possible.
@@ -164,7 +164,7 @@ fn with_backslashes(pattern: &str, escape: Option<char>) -> Result<String> {
 
 /// The pattern as a regular expression that matches the whole text.
 fn regular_expression(pattern: &str, escape: Option<char>) -> Result<String> {
-    let whole = translate_parts(pattern, escape, false)?.concat();
+    let whole = translate_parts(pattern, escape)?.join(")(?:");
     Ok(format!("(?s)^(?:{whole})$"))
 }
 
@@ -175,8 +175,8 @@ fn push_plain(regular: &mut String, letter: char) {
     regular.push(letter);
 }
 
-/// Translates a pattern, without groups that capture. If it `has_marks`, each escaped quote begins a new part.
-fn translate_parts(pattern: &str, escape: Option<char>, has_marks: bool) -> Result<Vec<String>> {
+/// Translates a pattern, without groups that capture. Each escaped quote begins a new part.
+fn translate_parts(pattern: &str, escape: Option<char>) -> Result<Vec<String>> {
     let mut parts = Vec::new();
     let mut out = String::new();
     let mut letters = pattern.chars().peekable();
@@ -188,7 +188,7 @@ fn translate_parts(pattern: &str, escape: Option<char>, has_marks: bool) -> Resu
                 MeshError::invalid_statement("a SIMILAR TO pattern must not end with its escape character")
             })?;
             match escaped {
-                '"' if has_marks && class.is_none() => parts.push(std::mem::take(&mut out)),
+                '"' if class.is_none() => parts.push(std::mem::take(&mut out)),
                 // As in a regular expression, `\d` is a digit.
                 _ if escaped.is_ascii_alphanumeric() => out.push_str(&format!("\\{escaped}")),
                 _ => push_plain(&mut out, escaped),
