@@ -106,3 +106,15 @@ SELECT x / 2 FROM (SELECT cardinality(ARRAY[id]) AS x FROM pg.a UNION ALL SELECT
 SELECT row_to_json(t) ->> 'id', to_jsonb(t.*) ->> 'renamed', (t).renamed, (t.*).renamed FROM pg.a t (renamed)
 SELECT renamed FROM (SELECT (t).* FROM pg.a t (renamed)) s
 WITH c AS (SELECT id FROM pg.a) SELECT row_to_json(t)::text FROM c t (renamed)
+SELECT id FROM parquet.a WHERE s || '\b' ~ 'a\\b'
+SELECT id FROM pg.a WHERE s || 'b' !~ 'a\\b'
+SELECT id, s ~ '.*', s !~ '.*', s ~* '(?c)b' FROM parquet.a
+SELECT array_agg(id ORDER BY ROW(k, id)), array_agg(id ORDER BY ROW(k, id) DESC), array_agg(k ORDER BY b) FROM parquet.b
+SELECT string_agg('of ' || x, ' ' ORDER BY x NULLS FIRST) FROM (SELECT CASE WHEN id > 1 THEN ROW(k, s) END AS x FROM pg.a) s
+SELECT array_agg(DISTINCT ROW(k, id) ORDER BY ROW(k, id))::text FROM parquet.b
+SELECT id, greatest(ROW(k, 1), ROW(id, 2))::text, least(ROW(k, 1), ROW(id, 2))::text FROM pg.b
+SELECT x::text FROM (SELECT 0.1::real UNION ALL SELECT 2.5) s (x)
+SELECT x::text FROM (VALUES (2.5), (0.1::real)) s (x)
+SELECT id, ARRAY[n] = '{1.504}', (ARRAY[id] || n)[2], array_position(ARRAY[id, k], n) FROM parquet.b
+SELECT array_append(ARRAY[n], id), array_prepend(n, CASE WHEN k > 1 THEN ARRAY[id] END), round((ARRAY[1] || x)[2], 12) FROM (SELECT *, n / 3 AS x FROM pg.b) s
+SELECT x::text FROM (SELECT ROW(p.*) FROM (SELECT id, k FROM pg.a) p UNION SELECT ROW(q.*) FROM (SELECT k, id FROM pg.c) q) s (x)

@@ -84,7 +84,41 @@ impl Binder<'_> {
         if parts.order_by.is_empty() && !parts.distinct && ORDER_SENSITIVE.contains(&parts.func.name()) {
             parts.order_by.clone_from(&self.scope.input_order);
         }
+        self.sort_for_extreme_row(&mut parts)?;
+        if !parts.distinct && !parts.func.supports_within_group_clause() {
+            parts.order_by = drop_repeated_keys(self.sort_by_members(parts.order_by)?);
+        }
         self.plan_aggregate(parts)
+    }
+
+    /// Turns `min` or `max` of rows into the first row of an order, which `sort_by_members` can correct.
+    fn sort_for_extreme_row(&mut self, parts: &mut RawAggregateExpr) -> Result<()> {
+        if let (name @ ("min" | "max"), [row]) = (parts.func.name(), &parts.args[..])
+            && matches!(self.derive_type(row), Ok(DataType::Struct(_)))
+            && !row.is_volatile()
+            && let Some(first_value) = self.context.get_aggregate_meta("first_value")
+        {
+            let key = self.copy_expr(row)?.sort(name == "min", false);
+            parts.order_by = split_nested_keys(vec![key], &self.get_schema());
+            parts.func = first_value;
+            parts.distinct = false;
+        }
+        Ok(())
+    }
+
+    /// Replaces each key that is a row with its members. DataFusion's aggregates skip the members that are NULL when
+    /// they compare rows, which gives no order.
+    fn sort_by_members(&mut self, keys: Vec<SortExpr>) -> Result<Vec<SortExpr>> {
+        let mut order = Vec::with_capacity(keys.len());
+        for key in keys {
+            let Some(members) = self.split_struct(&key.expr)? else {
+                order.push(key);
+                continue;
+            };
+            let members = members.into_iter().map(|member| member.value.sort(key.asc, !key.asc)).collect();
+            order.extend(self.sort_by_members(split_nested_keys(members, &self.get_schema()))?);
+        }
+        Ok(order)
     }
 
     pub(super) fn bind_aggregate_parts(

@@ -24,6 +24,7 @@ use greylag_protocol::{decimal::UNCONSTRAINED, text::list::elements};
 
 use super::{
     array_literals::DIMENSIONS_MAX,
+    elements::count_element_arguments,
     literals::{adopt_type, find_element, find_text},
     mistakes::{Condition, reject},
     names::list_name_parts,
@@ -152,6 +153,11 @@ impl Binder<'_> {
                 return Ok(lit(ScalarValue::Null));
             };
             self.adopt_arguments(name, &mut args)?;
+            let united = count_element_arguments(scalar.name()).min(args.len());
+            self.unite_elements(&mut args[..united]);
+            if matches!(scalar.name(), "array_append" | "array_prepend") && self.enclose_decimal(&mut args) {
+                return self.call_function("array_concat", args);
+            }
             return Ok(Expr::ScalarFunction(ScalarFunction::new_udf(scalar, args)));
         }
         let is_aggregate = self.context.get_aggregate_meta(name).is_some();

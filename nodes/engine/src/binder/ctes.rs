@@ -123,6 +123,7 @@ impl Binder<'_> {
                 return unsupported("a recursive query that reads itself more than once");
             }
             check_widths([&start, &step], SetOperator::Union, right)?;
+            self.check_column_rows([&start, &step])?;
             let step_types = self.derive_column_types(&step);
             let wider: Vec<DataType> = types.iter().zip(&step_types).map(|(own, next)| widen_type(own, next)).collect();
             if wider == types {

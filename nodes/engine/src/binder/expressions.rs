@@ -86,6 +86,9 @@ impl Binder<'_> {
             Sql::BinaryOp { left, op, right } => self.bind_operator(left, op, right),
             other => self.bind_kind(other),
         };
+        if let Ok(bound) = &bound {
+            self.check_operand_rows(bound)?;
+        }
         match earlier_operands {
             Some(earlier_operands) => self.diagnose_types(bound, written, earlier_operands),
             None => bound,

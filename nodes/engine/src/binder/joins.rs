@@ -179,6 +179,7 @@ impl Binder<'_> {
     }
 
     fn compare_joined(&mut self, [left, right]: &Pair, name: &Ident) -> Result<Expr> {
+        self.check_rows([&left.value, &right.value])?;
         let left_value = self.copy_expr(&left.value)?;
         let equal = self.apply_operator(left_value, &BinaryOperator::Eq, right.value.clone())?;
         if self.operand_types.is_some() && self.check_types(&equal).is_err() {

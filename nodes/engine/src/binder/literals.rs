@@ -5,7 +5,7 @@ use std::{mem, sync::Arc};
 use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
 use datafusion::{
     common::{DFSchema, Result, ScalarValue, internal_err},
-    logical_expr::{Cast, Expr, ExprSchemable, TryCast, cast, lit},
+    logical_expr::{Cast, Expr, ExprSchemable, TryCast, cast, lit, type_coercion::binary::comparison_coercion},
     sql::{
         planner::{PlannerContext, SqlToRel},
         sqlparser::ast::{self, CastKind, Interval, Value, ValueWithSpan},
@@ -144,6 +144,15 @@ fn find_vector(array: FieldRef) -> FieldRef {
     }
 }
 
+/// Gives an array of decimals the digits of all numbers in a text.
+fn widen_vector(vector: FieldRef, text: &str) -> FieldRef {
+    let Some(element) = find_element(vector.data_type()).filter(|element| element.is_decimal()) else { return vector };
+    let numbers = text.split(['{', '}', ',', '"']).filter_map(read_decimal);
+    let widest = numbers
+        .fold(element.clone(), |known, number| comparison_coercion(&known, &number.data_type()).unwrap_or(known));
+    Arc::new(Field::new("", DataType::new_list(widest, true), true))
+}
+
 /// The type of a list's elements.
 pub(super) fn find_element(list: &DataType) -> Option<&DataType> {
     match list {
@@ -174,7 +183,10 @@ pub(super) fn adopt_type(value: Expr, model: &DataType) -> Expr {
         _ if model.is_integer() && text.trim().parse::<i64>().is_ok() => cast(value, DataType::Int64),
         _ if model.is_integer() || model.is_decimal() => read_decimal(text).map_or(value, lit),
         _ if model.is_floating() && text.trim().parse::<f64>().is_ok() => cast(value, model.clone()),
-        DataType::List(_) => read_array(text, &find_vector(Arc::new(Field::new("", model.clone(), true)))),
+        DataType::List(_) => {
+            let vector = find_vector(Arc::new(Field::new("", model.clone(), true)));
+            read_array(text, &widen_vector(vector, text))
+        }
         DataType::Boolean => cast(value, model.clone()),
         _ if model.is_temporal() || model.is_binary() => cast(value, model.clone()),
         _ => value,

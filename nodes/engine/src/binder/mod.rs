@@ -8,6 +8,7 @@
 //! | `from`, `joins` | the items of `FROM` |
 //! | `select`, `select_list`, `group_keys` | the clauses of one `SELECT`; `grouping` and `nodes` build its plan |
 //! | `expressions`, `literals`, `array_literals`, `operators`, `fields`, `rows`, `records`, `subqueries` | expressions |
+//! | `elements`, `row_shapes` | nothing: they match the types of arrays and of rows |
 //! | `calls`, `aggregates`, `statistics`, `windows`, `frames`, `snowflake` | calls of functions |
 //! | `shared_items` | items of a select list that are computed once for several uses |
 //! | `mistakes`, `type_errors` | nothing: they word the errors |
@@ -22,6 +23,7 @@ mod aggregates;
 mod array_literals;
 mod calls;
 mod ctes;
+mod elements;
 mod expressions;
 mod fields;
 mod frames;
@@ -39,6 +41,7 @@ mod pipes;
 mod query;
 mod records;
 mod result;
+mod row_shapes;
 mod rows;
 mod scope;
 mod select;

@@ -16,6 +16,7 @@ use datafusion::{
 use greylag_protocol::{decimal::UNCONSTRAINED, text::list::elements};
 
 use super::{
+    elements::is_quoted_array,
     literals::{adopt_type, find_element, find_text},
     mistakes::{Condition, reject},
     state::Binder,
@@ -42,6 +43,15 @@ impl Binder<'_> {
     }
 
     pub(super) fn apply_operator(&self, left: Expr, op: &BinaryOperator, right: Expr) -> Result<Expr> {
+        let mut sides = [left, right];
+        if *op == BinaryOperator::StringConcat {
+            self.write_joined_row(&mut sides);
+            self.unite_elements(&mut sides);
+            self.enclose_decimal(&mut sides);
+        } else if sides.iter().any(is_quoted_array) {
+            self.unite_elements(&mut sides);
+        }
+        let [left, right] = sides;
         let schema = self.get_schema();
         let parts = RawBinaryExpr { op: op.clone(), left, right };
         match self.offer_to_planners(parts, |planner, parts| planner.plan_binary_op(parts, &schema))? {

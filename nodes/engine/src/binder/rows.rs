@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use arrow::datatypes::DataType;
 use datafusion::{
     common::Result,
-    logical_expr::{Expr, ExprSchemable, Operator, binary_expr, lit, when},
+    logical_expr::{Expr, ExprSchemable, Operator, binary_expr, cast, lit, when},
     sql::sqlparser::ast::{self, BinaryOperator, FunctionArg, FunctionArgExpr, Ident, Spanned},
 };
 
@@ -193,9 +193,16 @@ impl Binder<'_> {
         if self.row_shapes.is_empty() {
             return false;
         }
-        let Ok(DataType::Struct(fields)) = self.derive_type(value) else { return false };
-        let shape: BTreeSet<String> = fields.iter().map(|field| field.name().clone()).collect();
-        self.row_shapes.contains(&shape)
+        matches!(self.derive_type(value), Ok(DataType::Struct(fields)) if self.is_row_shape(&fields))
+    }
+
+    /// Makes a text of a row that `||` joins with a text.
+    pub(super) fn write_joined_row(&self, sides: &mut [Expr; 2]) {
+        for (row, other) in [(0, 1), (1, 0)] {
+            if self.is_made_row(&sides[row]) && self.derive_type(&sides[other]).is_ok_and(|found| found.is_string()) {
+                sides[row] = cast(std::mem::take(&mut sides[row]), DataType::Utf8);
+            }
+        }
     }
 
     /// Writes a row as a JSON object. Unlike a struct, it may have two members of one name.
@@ -297,6 +304,7 @@ impl Binder<'_> {
     }
 
     fn compare_members(&mut self, [left, right]: [Expr; 2], op: &BinaryOperator, orders_nulls: bool) -> Result<Expr> {
+        self.check_rows([&left, &right])?;
         if !orders_nulls {
             return self.apply_operator(left, op, right);
         }

@@ -52,6 +52,7 @@ impl Binder<'_> {
         let first = name_distinctly(first)?;
         let second = name_distinctly(second)?;
         check_widths([&first, &second], operator, written)?;
+        self.check_column_rows([&first, &second])?;
         let first = approach_types(first, &second)?;
         let second = approach_types(second, &first)?;
         if self.operand_types.is_some() {
@@ -149,7 +150,8 @@ fn approach_types(plan: LogicalPlan, other: &LogicalPlan) -> Result<LogicalPlan>
     })
 }
 
-fn promote_type(own: &DataType, theirs: &DataType) -> Option<DataType> {
+/// Returns the type that a value takes beside one of another type, if DataFusion would not find it.
+pub(super) fn promote_type(own: &DataType, theirs: &DataType) -> Option<DataType> {
     match (own, theirs) {
         // Beside text, NULL may still take a logical type.
         (DataType::Null, _) if !theirs.is_null() && !theirs.is_string() => Some(theirs.clone()),
@@ -158,6 +160,7 @@ fn promote_type(own: &DataType, theirs: &DataType) -> Option<DataType> {
             Some(DataType::Timestamp(*unit, zone.clone()))
         }
         _ if own.is_integer() && theirs.is_decimal() => Some(DataType::Decimal128(INTEGER_DIGITS, 0)),
+        (_, DataType::Float32) if own.is_decimal() => Some(DataType::Float32),
         (_, DataType::Float64) if own.is_numeric() && own != theirs => Some(DataType::Float64),
         _ => None,
     }

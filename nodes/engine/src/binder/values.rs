@@ -42,6 +42,7 @@ impl Binder<'_> {
                 rows.push(bound.into_iter().map(|value| binder.type_placeholders(value)).collect::<Result<_>>()?);
             }
             for at in 0..rows.first().map_or(0, Vec::len) {
+                binder.check_rows(rows.iter().map(|row| &row[at]))?;
                 binder.adopt_common_type(rows.iter_mut().map(|row| &mut row[at]).collect())?;
             }
             if rows.iter().any(Vec::is_empty)
@@ -51,7 +52,7 @@ impl Binder<'_> {
             }
             rows.iter_mut().flatten().try_for_each(|value| binder.settle_type(value))?;
             for at in 0..rows.first().map_or(0, Vec::len) {
-                binder.prefer_doubles(rows.iter_mut().map(|row| &mut row[at]).collect())?;
+                binder.prefer_floats(rows.iter_mut().map(|row| &mut row[at]).collect())?;
             }
             if binder.operand_types.is_some() {
                 binder.check_column_types(&rows, values)?;
@@ -74,12 +75,12 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Decimals beside a double become doubles. DataFusion would make them all decimals.
-    fn prefer_doubles(&self, column: Vec<&mut Expr>) -> Result<()> {
+    /// Decimals beside a double or a `real` take that type. DataFusion would make them all decimals.
+    fn prefer_floats(&self, column: Vec<&mut Expr>) -> Result<()> {
         let types = column.iter().map(|value| self.derive_type(value)).collect::<Result<Vec<_>>>()?;
-        if types.iter().any(DataType::is_floating) {
+        if let Some(float) = [DataType::Float64, DataType::Float32].into_iter().find(|float| types.contains(float)) {
             for (value, _) in column.into_iter().zip(types).filter(|(_, own)| own.is_decimal()) {
-                *value = cast(std::mem::take(value), DataType::Float64);
+                *value = cast(std::mem::take(value), float.clone());
             }
         }
         Ok(())

@@ -312,6 +312,30 @@ async fn clauses_that_would_be_ignored_are_refused() {
     }
 }
 
+#[tokio::test]
+async fn rows_are_combined_only_if_their_fields_have_the_same_names() {
+    let world = &worlds()[0];
+    for query in [
+        "select p as z from p union select q from q",
+        "select case when p.a = 0 then p else q end as z from p, q",
+        "select coalesce(q, p) as z from p, q",
+        "select (array[p, q])[2] as z from p, q",
+        "select z from (select q as z from q) t where z not in (select p from p)",
+        "select z from (select q as z from q) t left join (select p as z from p) u using (z)",
+    ] {
+        let write = |names: &str| {
+            format!("with p (a, b) as (select 1, 2), q ({names}) as (select 2, 1) select max(z::text) from ({query}) s")
+        };
+        assert_eq!(answers(world, &write("a, b")).await.unwrap(), ["(2,1)"], "{query}");
+        assert_eq!(answers(world, &write("b, a")).await, Err(ErrorCode::Unsupported), "{query}");
+    }
+}
+
+#[tokio::test]
+async fn null_is_the_greatest_member_of_a_row() {
+    all(&[("select min(row(x, -id))::text, max(row(x, -id))::text from l", &["(1,-1)|(,-3)"])]).await;
+}
+
 /// Nested constructs of which parts are duplicated when they are rewritten: naively, the statement would double with
 /// each level.
 #[tokio::test]

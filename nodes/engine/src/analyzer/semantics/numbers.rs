@@ -15,7 +15,7 @@ use datafusion::{
         config::ConfigOptions,
         tree_node::{Transformed, TreeNode},
     },
-    functions_nested::expr_fn::{array_any_value, array_max, make_array},
+    functions_nested::expr_fn::{array_any_value, array_max, array_sort, make_array},
     logical_expr::{
         BinaryExpr, Cast, Expr, ExprSchemable, Join, LogicalPlan, LogicalPlanBuilder, Operator, Subquery, Union, cast,
         expr::{InSubquery, ScalarFunction, SetComparison},
@@ -42,7 +42,8 @@ use crate::{
 };
 
 /// Functions that return one of their arguments.
-const CHOOSING: [&str; 8] = ["coalesce", "greatest", "ifnull", "least", "make_array", "nullif", "nvl", "nvl2"];
+pub(crate) const CHOOSING: [&str; 8] =
+    ["coalesce", "greatest", "ifnull", "least", "make_array", "nullif", "nvl", "nvl2"];
 
 #[derive(Debug)]
 pub(crate) struct ExactNumbers;
@@ -123,6 +124,7 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
             let mut results: Vec<&mut Expr> = case.when_then_expr.iter_mut().map(|(_, then)| then.as_mut()).collect();
             results.extend(case.else_expr.as_deref_mut());
             let mut changed = texts::adopt_literals(&mut results, schema, DataType::is_list)
+                | choose_reals(&mut results, schema)
                 | alike(&mut results, schema)
                 | dates::unite(&mut results, schema)
                 | settle_first_result(&mut results, schema);
@@ -134,11 +136,14 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
             Ok(Transformed::new_transformed(Expr::Case(case), changed))
         }
         Expr::ScalarFunction(mut call) if CHOOSING.contains(&call.func.name()) => {
+            let compares = call.name() == "nullif";
             let mut args: Vec<&mut Expr> = call.args.iter_mut().collect();
-            let changed = alike(&mut args, schema) | dates::unite(&mut args, schema);
+            let changed = (!compares && choose_reals(&mut args, schema))
+                | alike(&mut args, schema)
+                | dates::unite(&mut args, schema);
             // DataFusion's function takes NULL within an array for the least value.
             if call.name() == "greatest" && call.args.iter().any(|arg| is_nested(arg, schema)) {
-                return Ok(Transformed::yes(array_max(make_array(call.args))));
+                return Ok(Transformed::yes(choose_greatest(call.args, schema)));
             }
             // DataFusion would compute a random value once to test it, and once more to return it.
             if matches!(call.name(), "coalesce" | "nvl") && call.args.iter().rev().skip(1).any(Expr::is_volatile) {
@@ -295,6 +300,26 @@ fn read_as_reals(sides: &mut [&mut Expr], schema: &DFSchema) -> bool {
         **item = cast(double(std::mem::take(*item)), DataType::Float32);
     }
     true
+}
+
+/// Chooses among arrays or rows. `array_max` skips the members of a row that are NULL, so rows are sorted.
+fn choose_greatest(values: Vec<Expr>, schema: &DFSchema) -> Expr {
+    if values.iter().any(|value| matches!(value.get_type(schema), Ok(DataType::Struct(_)))) {
+        return array_any_value(array_sort(make_array(values), lit("DESC"), lit("NULLS FIRST")));
+    }
+    array_max(make_array(values))
+}
+
+/// A choice among decimals and a `real` is a `real`, whereas they are compared as doubles.
+fn choose_reals(values: &mut [&mut Expr], schema: &DFSchema) -> bool {
+    let types: Vec<DataType> = values.iter().map(|value| value.get_type(schema).unwrap_or(DataType::Null)).collect();
+    if !types.contains(&DataType::Float32) || types.contains(&DataType::Float64) {
+        return false;
+    }
+    for (value, _) in values.iter_mut().zip(&types).filter(|(_, own)| is_decimal(own)) {
+        **value = cast(double(std::mem::take(*value)), DataType::Float32);
+    }
+    types.iter().any(is_decimal)
 }
 
 fn is_decimal(data_type: &DataType) -> bool {
