@@ -44,29 +44,27 @@ macro_rules! query {
 
 pub(in crate::functions) static FUNCTIONS: [Scalar; 4] = [
     query!("jsonb_path_exists", Gives::Always(DataType::Boolean), |args| {
-        let run = run_paths(args);
-        args.booleans(|row| {
-            run(row)?.map(|(items, is_whole)| (is_whole || !items.is_empty()).then_some(!items.is_empty())).transpose()
-        })
+        let run = run_paths(args, Wanted::AnyItem);
+        args.booleans(|row| run(row)?.map(|(items, is_whole)| is_whole.then_some(!items.is_empty())).transpose())
     }),
     query!("jsonb_path_match", Gives::Always(DataType::Boolean), test_matches),
     query!("jsonb_path_query_array", Gives::Jsonb, |args| {
-        let run = run_paths(args);
+        let run = run_paths(args, Wanted::AllItems);
         args.texts(|row| Some(run(row)?.map(|(items, _)| format!("[{}]", items.join(", ")))))
     }),
     query!("jsonb_path_query_first", Gives::Jsonb, |args| {
-        let run = run_paths(args);
+        let run = run_paths(args, Wanted::AllItems);
         args.texts(|row| run(row)?.map(|(items, _)| items.into_iter().next()).transpose())
     }),
 ];
 
 pub(in crate::functions) static INTERNAL: [Scalar; 1] = [query!("jsonb_path_values", TEXTS, |args| {
-    let run = run_paths(args);
+    let run = run_paths(args, Wanted::AllItems);
     args.text_lists(|row| Some(run(row)?.map(|(items, _)| items.into_iter().map(Some).collect())))
 })];
 
 fn test_matches(args: &Arguments) -> Result<ArrayRef> {
-    let run = run_paths(args);
+    let run = run_paths(args, Wanted::AllItems);
     args.booleans(|row| {
         let truth = run(row)?.and_then(|(items, _)| match &items[..] {
             [item] if matches!(item.as_str(), "true" | "false" | "null") => Ok(item.parse().ok()),
@@ -77,8 +75,15 @@ fn test_matches(args: &Arguments) -> Result<ArrayRef> {
     })
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wanted {
+    AllItems,
+    /// In lax mode, an error after the first item does not count.
+    AnyItem,
+}
+
 /// The items of a row as JSON, and false if the path was ended by an error that the fourth argument silences.
-fn run_paths(args: &Arguments) -> impl Fn(usize) -> Option<Result<(Vec<String>, bool)>> {
+fn run_paths(args: &Arguments, wanted: Wanted) -> impl Fn(usize) -> Option<Result<(Vec<String>, bool)>> {
     let paths = args.parse_texts(1, parse_path);
     move |row| {
         let (text, variables) = (args.text(0, row)?, args.optional(2, "{}", |arg| args.text(arg, row))?);
@@ -97,12 +102,14 @@ fn run_paths(args: &Arguments) -> impl Fn(usize) -> Option<Result<(Vec<String>, 
                 last: None,
                 is_strict: path.is_strict,
             };
-            match scope.evaluate(&path.root) {
-                Ok(items) => write_items(&items, GROWTH_MAX * bytes).map(|items| (items, true)),
-                Err(Fault::Data(_)) if is_silent => Ok((Vec::new(), false)),
-                Err(Fault::Data(message)) => failed(format!("a JSON path {message}")),
-                Err(Fault::Fatal(error)) => Err(error),
-            }
+            let mut items = Vec::new();
+            let is_whole = match scope.search(&path.root, wanted, &mut items) {
+                Ok(()) => true,
+                Err(Fault::Data(_)) if is_silent => false,
+                Err(Fault::Data(message)) => return failed(format!("a JSON path {message}")),
+                Err(Fault::Fatal(error)) => return Err(error),
+            };
+            Ok((write_items(&items, GROWTH_MAX * bytes)?, is_whole))
         }))
     }
 }
@@ -152,9 +159,17 @@ impl<'a> Scope<'a> {
         Ok(if self.steps.get() > 0 { check() } else { unsupported("a JSON path that visits a document so often") }?)
     }
 
-    fn evaluate(self, node: &'a Node) -> Items<'a> {
+    fn search(self, node: &'a Node, wanted: Wanted, found: &mut Vec<Item<'a>>) -> Result<(), Fault> {
+        match self.collect(node, found) {
+            Err(Fault::Data(_)) if wanted == Wanted::AnyItem && !self.is_strict && !found.is_empty() => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    /// Adds the items of a node to `found`. Those before an error stay there.
+    fn collect(self, node: &'a Node, found: &mut Vec<Item<'a>>) -> Result<(), Fault> {
         self.spend(1)?;
-        Ok(vec![match node {
+        let item = match node {
             Node::Root => Cow::Borrowed(self.root),
             Node::Current => Cow::Borrowed(self.current),
             Node::Literal(value) => Cow::Borrowed(value),
@@ -165,35 +180,52 @@ impl<'a> Scope<'a> {
                 let value = self.variables.get(&Key::new(name));
                 Cow::Borrowed(value.map_or_else(|| failed("a JSON path names a variable that is not given"), Ok)?)
             }
-            Node::Step(parent, step) => {
-                // Descendants are of all kinds, so that what follows them fits only some.
-                let is_tolerant = !self.is_strict || matches!(**parent, Node::Step(_, Step::Descendants));
-                let mut found = Vec::new();
-                for item in self.evaluate(parent)? {
-                    let items = self.follow(item, step, is_tolerant, !self.is_strict)?;
-                    self.spend(items.len())?;
-                    found.extend(items);
-                }
-                return Ok(found);
-            }
+            Node::Step(parent, step) => return self.collect_step(parent, step, found),
             Node::Sign(sign, value) => {
-                let signed =
-                    self.unwrap(value)?.into_iter().map(|item| Number(0, 0).combine(sign, Number::read(&item)?));
-                return signed.map(|number| Ok(number?.into())).collect();
+                for item in self.unwrap(value)? {
+                    found.push(Number(0, 0).combine(sign, Number::read(&item)?)?.into());
+                }
+                return Ok(());
             }
             Node::Arithmetic(operator, sides) => {
                 self.compute(&sides[0])?.combine(operator, self.compute(&sides[1])?)?.into()
             }
             Node::Condition(condition) => Cow::Owned(self.test(condition)?.map_or(Document::Null, Document::Boolean)),
-        }])
+        };
+        found.push(item);
+        Ok(())
+    }
+
+    fn collect_step(self, parent: &'a Node, step: &'a Step, found: &mut Vec<Item<'a>>) -> Result<(), Fault> {
+        // Descendants are of all kinds, so that what follows them fits only some.
+        let is_tolerant = !self.is_strict || matches!(parent, Node::Step(_, Step::Descendants));
+        let takes_arrays = matches!(step, Step::Descendants | Step::AllElements | Step::Elements(_))
+            || matches!(step, Step::Method(name) if name == "type" || name == "size");
+        let mut parents = Vec::new();
+        let outcome = self.collect(parent, &mut parents);
+        for parent in parents {
+            let starts = if takes_arrays { vec![parent] } else { self.open_array(parent) };
+            for start in starts {
+                let items = self.follow(start, step, is_tolerant)?;
+                self.spend(items.len())?;
+                found.extend(items);
+            }
+        }
+        outcome
+    }
+
+    /// In lax mode, an array stands for its elements.
+    fn open_array(self, item: Item<'a>) -> Vec<Item<'a>> {
+        match item {
+            Cow::Borrowed(Document::Array(elements)) if !self.is_strict => elements.iter().map(Cow::Borrowed).collect(),
+            item => vec![item],
+        }
     }
 
     fn unwrap(self, node: &'a Node) -> Items<'a> {
-        let items = self.evaluate(node)?.into_iter().flat_map(|item| match item {
-            Cow::Borrowed(Document::Array(elements)) if !self.is_strict => elements.iter().map(Cow::Borrowed).collect(),
-            item => vec![item],
-        });
-        Ok(items.collect())
+        let mut items = Vec::new();
+        self.collect(node, &mut items)?;
+        Ok(items.into_iter().flat_map(|item| self.open_array(item)).collect())
     }
 
     fn compute(self, node: &'a Node) -> Result<Number, Fault> {
@@ -203,15 +235,9 @@ impl<'a> Scope<'a> {
         }
     }
 
-    fn follow(self, item: Item<'a>, step: &'a Step, is_tolerant: bool, unwraps: bool) -> Items<'a> {
+    fn follow(self, item: Item<'a>, step: &'a Step, is_tolerant: bool) -> Items<'a> {
         let miss = |message| if is_tolerant { Ok(Vec::new()) } else { Err(Fault::Data(message)) };
-        let takes_arrays = matches!(step, Step::Descendants | Step::AllElements | Step::Elements(_))
-            || matches!(step, Step::Method(name) if name == "type" || name == "size");
         match (step, item) {
-            (_, Cow::Borrowed(Document::Array(elements))) if unwraps && !takes_arrays => {
-                let each = elements.iter().map(|element| self.follow(Cow::Borrowed(element), step, is_tolerant, false));
-                Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
-            }
             (Step::Member(name), Cow::Borrowed(Document::Object(members))) => match members.get(&Key::new(name)) {
                 Some(value) => Ok(vec![Cow::Borrowed(value)]),
                 None => miss("names a key that an object lacks"),
@@ -256,7 +282,8 @@ impl<'a> Scope<'a> {
         let locate = |node| Scope { last: Some(last), ..self }.compute(node).map(Number::truncate);
         for (from, to) in ranges {
             let (from, to) = (locate(from)?, locate(to.as_ref().unwrap_or(from))?);
-            if !is_tolerant && (from < 0 || from > to || to > last) {
+            let is_too_large = i32::try_from(from).is_err() || i32::try_from(to).is_err();
+            if is_too_large || !is_tolerant && (from < 0 || from > to || to > last) {
                 return Err(Fault::Data("takes an element outside of an array"));
             }
             found.extend((from.max(0)..=to.min(last)).map(|at| Cow::Borrowed(&elements[at as usize])));
@@ -274,7 +301,10 @@ impl<'a> Scope<'a> {
             }
             Condition::Not(inner) => Ok(self.test(inner)?.map(|truth| !truth)),
             Condition::IsUnknown(inner) => Ok(Some(self.test(inner)?.is_none())),
-            Condition::Exists(node) => self.evaluate(node).map(|items| Some(!items.is_empty())),
+            Condition::Exists(node) => {
+                let mut items = Vec::new();
+                self.search(node, Wanted::AnyItem, &mut items).map(|()| Some(!items.is_empty()))
+            }
             Condition::Compare(operator, sides) => {
                 self.test_pairs(sides, &|left, right| compare(operator, left, right))
             }
