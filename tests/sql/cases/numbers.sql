@@ -90,3 +90,7 @@ SELECT B'101';
 SELECT X'ff';
 -- each factor: 0.0 | 0 | 1.0 | coalesce(0.0, 8.05 + id) | CASE WHEN true THEN 0.0 ELSE 8.05 + id END
 SELECT id, n * {factor}, coalesce(n, 2.50) * {factor} + 1 FROM numbers WHERE coalesce(n, 2.50) * {factor} + 1 IN (1.00, 3.500);
+
+-- # Numbers that are not valid
+SELECT 0b12;
+SELECT 1_0x;

@@ -54,6 +54,15 @@ impl Edits {
         matches!(self.get_token(position), Token::Word(_))
     }
 
+    /// Whether the next token follows without whitespace.
+    pub(super) fn is_joined(&self, position: usize) -> bool {
+        self.get_span(position).end == self.get_span(position + 1).start
+    }
+
+    pub(super) fn is_replaced(&self, position: usize) -> bool {
+        self.indexes.get(position).is_some_and(|index| self.replaced.contains_key(index))
+    }
+
     pub(super) fn insert_before(&mut self, position: usize, tokens: impl IntoIterator<Item = Token>) {
         if let Some(index) = self.indexes.get(position) {
             self.inserted.entry(*index).or_default().extend(tokens);

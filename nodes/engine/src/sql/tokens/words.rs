@@ -4,7 +4,7 @@ use datafusion::sql::sqlparser::{keywords::Keyword, tokenizer::Token};
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
 use super::edits::{Edits, make_quoted};
-use crate::{functions::escapes::read_escapes, sql::markers::DISTINCT_SETS};
+use crate::{functions::escapes::read_escapes, limits::spend_steps, sql::markers::DISTINCT_SETS};
 
 /// Most tokens of the name of a type, as in `timestamp(3) with time zone`.
 const TYPE_TOKENS_MAX: usize = 7;
@@ -18,6 +18,7 @@ pub(super) fn rewrite_words(edits: &mut Edits, at: usize) {
             edits.replace(at, [Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")]);
         }
         (Keyword::TRIM, Token::LParen) if edits.has_words(at + 2, "from") => edits.remove(at + 2, 1),
+        (Keyword::TRIM, Token::LParen) => name_trimmed_side(edits, at),
         // In `x::int ARRAY`, the parser would take the last word for an alias.
         (Keyword::ARRAY, next) if follows_type(edits, at) => match next {
             Token::LBracket => edits.remove(at, 1),
@@ -43,7 +44,6 @@ pub(super) fn rewrite_words(edits: &mut Edits, at: usize) {
             edits.replace(at, [select.clone(), from, Token::LParen, select, value, Token::RParen]);
         }
         (Keyword::NoKeyword, _) => {
-            read_hexadecimal(edits, at);
             split_operator(edits, at);
             split_exclusive_or(edits, at);
         }
@@ -79,7 +79,7 @@ fn split_exclusive_or(edits: &mut Edits, at: usize) {
     let follows_value = matches!(edits.get_token(previous), Token::Number(..) | Token::RParen);
     if operand.bytes().all(|byte| byte.is_ascii_digit()) {
         edits.replace(at, [Token::Sharp, Token::Number(operand.to_owned(), false)]);
-    } else if follows_value && edits.get_span(previous).end == edits.get_span(at).start {
+    } else if follows_value && edits.is_joined(previous) {
         edits.replace(at, [Token::Sharp, Token::make_word(operand, None)]);
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn read_unicode_name(edits: &mut Edits, at: usize) -> Result<()> {
     let (Token::Ampersand, Token::Word(name)) = (edits.get_token(at + 1), edits.get_token(at + 2)) else {
         return Ok(());
     };
-    let is_joined = (at..at + 2).all(|at| edits.get_span(at).end == edits.get_span(at + 1).start);
+    let is_joined = (at..at + 2).all(|at| edits.is_joined(at));
     if !edits.has_words(at, "u") || name.quote_style != Some('"') || !is_joined {
         return Ok(());
     }
@@ -131,14 +131,26 @@ fn is_table_query(edits: &Edits, at: usize) -> bool {
     may_begin && edits.is_name(at + 1) && may_end
 }
 
-/// The tokenizer reads the number `0x1F` as the bytes `X'1F'`, which are one character longer.
-fn read_hexadecimal(edits: &mut Edits, at: usize) {
-    let Token::HexStringLiteral(digits) = edits.get_token(at) else { return };
-    let span = edits.get_span(at);
-    if span.end.column.saturating_sub(span.start.column) == digits.chars().count() as u64 + 2
-        && let Ok(number) = u128::from_str_radix(digits, 16)
-    {
-        edits.replace(at, [Token::Number(number.to_string(), false)]);
+/// The parser drops the side in `trim(LEADING FROM x, 'y')`, so that becomes `ltrim(x, 'y')`.
+fn name_trimmed_side(edits: &mut Edits, at: usize) {
+    let function = match edits.get_keyword(at + 2) {
+        Keyword::LEADING => "ltrim",
+        Keyword::TRAILING => "rtrim",
+        _ => return,
+    };
+    let mut depth = 0_usize;
+    for position in at + 3..edits.count_positions() {
+        spend_steps(1);
+        match edits.get_token(position) {
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket if depth == 0 => return,
+            Token::RParen | Token::RBracket => depth -= 1,
+            Token::Comma if depth == 0 => {
+                edits.replace(at, [Token::make_word(function, None)]);
+                return edits.remove(at + 2, 1 + usize::from(edits.has_words(at + 3, "from")));
+            }
+            _ => {}
+        }
     }
 }
 
@@ -146,7 +158,7 @@ fn read_hexadecimal(edits: &mut Edits, at: usize) {
 fn split_operator(edits: &mut Edits, at: usize) {
     let Token::Word(word) = edits.get_token(at) else { return };
     let name = word.value.trim_end_matches(['#', '@']);
-    if word.quote_style.is_some() || name.is_empty() || edits.get_span(at).end != edits.get_span(at + 1).start {
+    if word.quote_style.is_some() || name.is_empty() || !edits.is_joined(at) {
         return;
     }
     let (operator, further_tokens) = match (&word.value[name.len()..], edits.get_token(at + 1)) {
