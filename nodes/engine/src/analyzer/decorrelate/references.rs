@@ -10,7 +10,7 @@ use datafusion::{
     },
     error::DataFusionError,
     logical_expr::{
-        BinaryExpr, Expr, LogicalPlan, Operator, Subquery,
+        BinaryExpr, Expr, ExprSchemable, LogicalPlan, Operator, Subquery,
         expr::{Exists, InSubquery, SetComparison},
         utils::{merge_schema, split_conjunction},
     },
@@ -185,6 +185,7 @@ pub(super) fn is_total_by_key(plan: &LogicalPlan, outer: &DFSchema) -> Result<bo
     Ok(match plan {
         LogicalPlan::Projection(projection) => {
             !projection.expr.iter().any(|expr| is_outer(expr, outer) || has_subquery(expr))
+                && projection.expr.iter().all(|expr| keeps_aggregate(expr, projection.input.schema()))
                 && is_total_by_key(&projection.input, outer)?
         }
         LogicalPlan::Aggregate(aggregate) => {
@@ -194,6 +195,21 @@ pub(super) fn is_total_by_key(plan: &LogicalPlan, outer: &DFSchema) -> Result<bo
         }
         _ => false,
     })
+}
+
+/// Whether a value still reads an aggregate once it is simplified. `count(*) * 0` becomes a constant, which DataFusion's
+/// join would not give to the outer rows without a match.
+fn keeps_aggregate(value: &Expr, input: &DFSchema) -> bool {
+    match value {
+        Expr::Alias(alias) => keeps_aggregate(&alias.expr, input),
+        Expr::Cast(cast) => keeps_aggregate(&cast.expr, input),
+        Expr::Column(_) => true,
+        Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.is_numerical_operators() => {
+            [left, right].into_iter().any(|side| keeps_aggregate(side, input) && side.nullable(input).unwrap_or(false))
+        }
+        Expr::ScalarFunction(call) => call.args.first().is_some_and(|first| keeps_aggregate(first, input)),
+        _ => false,
+    }
 }
 
 fn is_equal_by_key(plan: &LogicalPlan, outer: &DFSchema) -> Result<bool> {

@@ -9,7 +9,7 @@ use datafusion::{
     logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Window, expr_rewriter::NamePreserver},
 };
 
-use crate::{limits::stop::check, trees::list_lasting_columns};
+use crate::{analyzer::decorrelate::has_subquery, limits::stop::check, trees::list_lasting_columns};
 
 /// Prefix of the computed columns' names.
 const COMPUTED: &str = "__window_order";
@@ -45,7 +45,7 @@ pub(crate) fn correct(window: Window) -> Result<Transformed<LogicalPlan>> {
 
 /// Replaces an expression with a column, and adds the expression to `below`.
 fn computed(key: &mut Expr, below: &mut Vec<Expr>) {
-    if matches!(key, Expr::Column(_)) || !key.any_column_refs() {
+    if matches!(key, Expr::Column(_)) || !key.any_column_refs() && !has_subquery(key) {
         return;
     }
     let known = below.iter().find_map(|expr| match expr {

@@ -3,6 +3,7 @@
 //!
 //! - that a column is constant above a join, a union or grouping sets. In `a LEFT JOIN (SELECT id, true AS found FROM b) x`
 //!   the column `found` is true or NULL, and in `SELECT false UNION ALL SELECT true` it has two values;
+//! - that two columns are still equal above grouping sets, which make only one of them NULL;
 //! - that `max(x) OVER (ORDER BY day)` is sorted by its own value. It begins with NULLs if `x` does, and NULLs sort
 //!   last;
 //! - that a column can be replaced with an expression of itself, after `WHERE k % 2 = k`. No sort by `k` then counts as
@@ -53,7 +54,9 @@ fn hide_wrong_claims(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn
     let varying = varying(&node, inputs.len());
     let mut any = false;
     let inputs = inputs.into_iter().zip(varying).map(|(input, varies)| {
-        let hides = varies && !input.equivalence_properties().constants().is_empty();
+        let known = input.equivalence_properties();
+        let loses_equations = node.is::<AggregateExec>() && !known.eq_group().is_empty();
+        let hides = varies && (loses_equations || !known.constants().is_empty());
         any |= hides;
         if hides { Forget::all(Arc::clone(input)) } else { Arc::clone(input) }
     });
