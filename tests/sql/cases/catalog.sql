@@ -51,3 +51,8 @@ SELECT 'nothing'::regtype;
 SELECT 'nothing'::regclass;
 SELECT 'nothing.pg_class'::regclass;
 SELECT 'nothing'::regnamespace;
+SELECT coalesce('pg_class'::regclass, NULL), CASE WHEN true THEN 'int4'::regtype END, (SELECT 'int8'::regtype);
+SELECT CASE WHEN true THEN 23::regtype END = 'int4'::regtype, coalesce(NULL, 'int4'::regtype)::int, (SELECT 20::regtype)::int;
+SELECT oid::regtype FROM pg_type WHERE typname IN ('int4', 'int8', 'bool') ORDER BY oid::regtype::text;
+SELECT enumlabel FROM pg_enum WHERE enumtypid = 'nothing'::regtype;
+SELECT enumlabel FROM pg_enum WHERE enumtypid = 'int4'::regtype;

@@ -67,3 +67,8 @@ SELECT a.id, b.id FROM ages a JOIN ages b ON a.day = b.seen;
 -- # A text in `coalesce` has the type of the value before it
 -- each column: day | seen
 SELECT id, coalesce({column}, '2025-01-01') FROM moments;
+
+-- # Differences of dates in conditions and aggregates
+SELECT id FROM moments WHERE date '2024-02-29' - day > 1;
+SELECT id FROM moments WHERE day - date '2024-01-01' BETWEEN 1 AND 30;
+SELECT max(day + id), min(day - id - date '2024-01-01'), sum(day - date '2024-01-01') / count(*) FROM moments;

@@ -118,3 +118,70 @@ SELECT x::text FROM (VALUES (2.5), (0.1::real)) s (x)
 SELECT id, ARRAY[n] = '{1.504}', (ARRAY[id] || n)[2], array_position(ARRAY[id, k], n) FROM parquet.b
 SELECT array_append(ARRAY[n], id), array_prepend(n, CASE WHEN k > 1 THEN ARRAY[id] END), round((ARRAY[1] || x)[2], 12) FROM (SELECT *, n / 3 AS x FROM pg.b) s
 SELECT x::text FROM (SELECT ROW(p.*) FROM (SELECT id, k FROM pg.a) p UNION SELECT ROW(q.*) FROM (SELECT k, id FROM pg.c) q) s (x)
+SELECT sum(g) / 2, sum(g) / count(*), 100 / sum(g), sum(-g) / 2 / 2, sum(g * g) / 4, (sum(g) + 2) / max(g) FROM generate_series(1, 10) g
+SELECT sum(g)::numeric / 2, sum(g) / 2.0, sum(g::bigint) / 2, sum(g + 5000000000) / 2, sum(g) / power(2, 1), sum(g) / round(2), sum(g) / 2::numeric, sum(g) / sign(2) / 2, sum(g) / 2. FROM generate_series(1, 10) g
+SELECT (SELECT sum(g) / 2 FROM generate_series(1::bigint, 10) g), (SELECT sum(g) FROM generate_series(1, 10::int) g) / 2
+SELECT id, sum(g) / 2, sum(n) / 2 FROM parquet.a, generate_series(1, id) WITH ORDINALITY s (g, n) GROUP BY id
+SELECT total / 2, sum(total) OVER () / 2 FROM (SELECT sum(g) AS total FROM generate_series(1, 10) g GROUP BY g % 3) s
+SELECT g, sum(g) OVER (ORDER BY g) / g, (sum(g) OVER () / 2)::text FROM generate_series(1, 5) g
+SELECT g % 3 FROM generate_series(1, 10) g GROUP BY ROLLUP (1) HAVING sum(g) / 2 IN (7, 27) ORDER BY sum(g) / 2
+SELECT sum(x) / 2 FROM (SELECT generate_series(1, 2) UNION ALL SELECT 4) s (x) UNION ALL SELECT 1
+SELECT sum(x) / 2 FROM (SELECT generate_series(1, 2) UNION ALL SELECT 4::bigint) s (x)
+SELECT h, l.x FROM (SELECT sum(g) / 2 AS h FROM generate_series(1, 2) g) s, LATERAL (SELECT id + h AS x FROM pg.a WHERE id > h) l
+WITH RECURSIVE t (n, m) AS (SELECT 1, 1::bigint UNION ALL SELECT n + 1, m + 1 FROM t WHERE n < 10) SELECT sum(n) / 2, sum(m) / 2 FROM t
+WITH RECURSIVE t (n) AS (VALUES (1) UNION SELECT n + 1 FROM t WHERE n < 10) SELECT sum(n) / count(*) FROM t
+SELECT sum(date '2020-01-01' + id - date '2019-12-30') / 7, sum(id) / 7, sum(coalesce(abs(date '2020-01-01' + k - date '2021-01-01'), 0)) / count(*) FROM pg.a
+SELECT k, sum(CASE WHEN id > 1 THEN date '2020-01-01' + id - date '2019-12-30' ELSE 0 END) / 7 FROM parquet.a GROUP BY k
+SELECT sum(mod(id, 2)) / 7, sum(1 << id) / 7, sum(~id) / 7, sum(width_bucket(id, 0, 9, 3)) / 7, sum(num_nulls(k)) / 7, sum(gcd(id, 4)) / 7, sum(cardinality(ARRAY[id])) / 7 FROM parquet.a
+SELECT sum(r) / 7, sum(l) / 7, sum(c) / 7 FROM (SELECT rank() OVER (ORDER BY id) AS r, lag(1) OVER () AS l, count(*) OVER () AS c FROM pg.a) s
+SELECT date '2020-01-01' + (sum(g) / 2)::int, sum(g) / nullif(count(*), 0), round(100 * sum(g) / 7, 2) FROM generate_series(1, 10) g
+SELECT (max(ROW(a, b)) OVER ())::text, (min(ROW(b, a)) OVER (ORDER BY n ROWS 1 PRECEDING))::text FROM (VALUES (1, 1, NULL), (2, 1, 2), (3, NULL, 0)) v (n, a, b)
+SELECT id, (max(r) OVER (ORDER BY id))::text, (min(r) OVER (ORDER BY id ROWS BETWEEN 2 PRECEDING AND 1 PRECEDING))::text FROM (SELECT id, CASE WHEN id > 1 THEN ROW(k, ROW(id, k)) END AS r FROM parquet.a) s
+SELECT (1.5 + '0.000000000001')::text, (1.5 * '1000')::text, 1.0 / '8', ('1e3' - 0.5)::text
+SELECT id, n * '1.000000000001' > n, n + '100000000000' FROM parquet.b
+SELECT jsonb '[1]' @? '$[10000000000000000]', jsonb '[1, "2"]' @? '-$[*]', jsonb '[1, "2"]' @? 'strict -$[*]', jsonb_path_exists('[1, "a"]', '$.abs()'), jsonb '{"a": [1, "b"]}' @@ 'exists($.a.abs())'
+SELECT jsonb_path_query_array('[{"a": 1}, {}, {"a": 2}]', 'strict $[*].a', silent => true)::text, jsonb_path_query_first('[{"a": 1}, {}]', 'strict $[*].a', silent => true)::text
+SELECT pg_typeof(sum(nullif(id, 0)) / 2)::text, sum(nullif(id, 2::bigint)) / 2 FROM pg.a
+SELECT 123456789::float::text, (1 / 3::float(53))::text, 0.1::float(25)::text, 0.123456789::float(24)::text, ARRAY[123456789]::float[]::text
+SELECT id, (SELECT count(*) * 0 FROM parquet.b WHERE b.id = a.id) AS x, (SELECT count(*) IS NULL FROM pg.b WHERE b.id = a.id) AS y, (SELECT max(k) > 0 OR true FROM pg.b WHERE b.id = a.id) AS z FROM pg.a
+SELECT id, (SELECT (count(*) * 0.0)::int FROM parquet.b WHERE b.id = a.id) AS x, (SELECT power(count(*), 0) FROM pg.b WHERE b.id = a.id) AS y, (SELECT coalesce(sum(k), 0) * 0 FROM pg.b WHERE b.id = a.id) AS z, (SELECT count(*) % 1 FROM pg.b WHERE b.id = a.id) AS w FROM pg.a
+SELECT a, b FROM (VALUES (1), (2)) l (a) JOIN (VALUES (1), (2)) r (b) ON a = b GROUP BY CUBE (a, b) ORDER BY 1, 2
+SELECT a.id, b.id AS other FROM pg.a JOIN parquet.b ON a.id = b.id GROUP BY ROLLUP (1, 2) ORDER BY 1, 2 NULLS FIRST LIMIT 1
+SELECT round(id) / 2, round(id, 1) / 2, round(count(*), 2) / 2, trunc(id, 2)::text FROM pg.a GROUP BY id
+SELECT ceil(0.1)::text, ceil(9.5)::text, floor(-0.5)::text, trunc(2.56, 1)::text, round(2.5, 3)::text, round(99.5, -2)::text, ceil(99.5::numeric(4, 2))
+SELECT max(ceil(n))::text, sum(floor(n))::text FROM parquet.b WHERE floor(n) <> 1.5
+SELECT sqrt(2::real)::text, ln(2::real)::text, nullif(0.1::real, 0.0)::text, nullif(date '2020-01-31', timestamp '2000-01-01')::text
+SELECT 16777217 IN (SELECT 16777216::real), 16777216::real IN (SELECT 16777217), date '9999-12-31' IN (SELECT timestamp '2020-01-01')
+SELECT ARRAY[1.4, 2.5, NULL]::int[]::text, ARRAY[[1.6::float8]]::int[]::text, ARRAY[2, 3]::int[][]::text
+SELECT ARRAY[timestamp '2020-01-31 12:00', NULL]::text[]::text, ARRAY[[interval '1 day']]::text[]::text, ARRAY[true]::text[]::text, ARRAY['a'::bytea]::text[]::text
+SELECT array_to_string(array_agg(t ORDER BY t), ',', '?'), array_to_string(ARRAY[true], ','), array_to_string(ARRAY[1::float8], ',') FROM parquet.c
+SELECT (t.*) AS ignored FROM (VALUES (1, 2)) t (a, b)
+SELECT ('foo'::bytea || '\x00')::text, quote_literal(true), trim(LEADING FROM 'xax', 'x'), trim(TRAILING 'xax', 'x'), trim(LEADING concat('x', 'y') FROM 'xax')
+SELECT sum(id) OVER (PARTITION BY EXISTS (SELECT 1 FROM pg.b WHERE k > 1)), count(*) OVER (ORDER BY (SELECT max(k) FROM pg.b WHERE b.id = a.id)) FROM pg.a
+SELECT generate_series(timestamp '2020-01-01', timestamp '2020-06-01', interval '3 months -3 days')
+SELECT CASE WHEN id > 1 THEN 1 ELSE 0.5 END FROM pg.a UNION SELECT 2.5
+SELECT (date '2024-02-29' - interval '36 hours' - date '2024-03-31')::text, substr('abc', 2::smallint), repeat('a', cardinality(ARRAY[1, 2]) % 3)
+SELECT id, (CASE WHEN k = 1 THEN l END || 7)::text, array_prepend(0, nullif(l, l))::text, lpad(s, -1, s) FROM (SELECT id, k, s, array_agg(id) AS l FROM parquet.a GROUP BY 1, 2, 3) q
+SELECT array_to_json(array_agg(q ORDER BY id))::text FROM (SELECT id, coalesce((SELECT json_agg(k ORDER BY k) FROM pg.b WHERE b.id = a.id), '[]') AS items FROM pg.a) q
+SELECT json_build_array(coalesce(d, '[]'))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array((SELECT json_agg(id ORDER BY id) FROM pg.b))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array(coalesce((SELECT json_agg(id ORDER BY id) FROM pg.b WHERE b.k = s.id), '[]'))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array(CASE WHEN id > 1 THEN d ELSE '1' END)::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array(lag(d) OVER (ORDER BY id))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array(d::text)::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array((ARRAY[d])[1])::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array((SELECT x FROM (SELECT d x UNION ALL SELECT NULL) u WHERE x IS NOT NULL))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array((SELECT (array_agg(to_json(id) ORDER BY id))[1] FROM pg.b))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array(ROW(coalesce(d, '1')))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array(ARRAY[coalesce(d, '1')])::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array((SELECT json_agg(CASE WHEN id > 1 THEN to_json(id) END ORDER BY id) FROM pg.b))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array((SELECT to_json(q) FROM (SELECT coalesce(d, '1') y) q))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array((SELECT json_object_agg('k', coalesce(to_json(id), '1')) FROM pg.a WHERE id = 1))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT json_build_array(unnest(ARRAY[d]))::text FROM (SELECT id, json_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT jsonb_build_array(coalesce(d, '[]'))::text FROM (SELECT id, jsonb_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT jsonb_build_array(coalesce((SELECT jsonb_agg(id ORDER BY id) FROM pg.b WHERE b.k = s.id), '[]'))::text FROM (SELECT id, jsonb_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT jsonb_build_array(CASE WHEN id > 1 THEN d END)::text FROM (SELECT id, jsonb_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT jsonb_build_array(ROW(coalesce(d, '1')))::text FROM (SELECT id, jsonb_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT jsonb_build_array((SELECT jsonb_agg(CASE WHEN id > 1 THEN to_jsonb(id) END ORDER BY id) FROM pg.b))::text FROM (SELECT id, jsonb_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT jsonb_build_array((SELECT to_jsonb(q) FROM (SELECT coalesce(d, '1') y) q))::text FROM (SELECT id, jsonb_build_array(id) AS d FROM pg.a) s WHERE id = 2
+SELECT substr('a2c', '3'), substring('a2c', '2'), left('abc', '2'), split_part('a,b', ',', '2'), age('2024-02-29 13:00+05', timestamptz '2024-02-29 13:00Z')::text

@@ -15,13 +15,17 @@ use datafusion::{
 
 use super::{
     logical_types::plan_type,
-    semantics::{decimal_casts::ANY_SCALE, numbers::find_integer, wide::plan_wide_operation},
+    semantics::{
+        decimal_casts::ANY_SCALE, exact::choose_number_type, numbers::find_integer, wide::plan_wide_operation,
+    },
 };
 use crate::functions::{aggregates, call::unsupported, json, numbers::is_wide, parts::DatePart};
 
-/// Precision and scale of the decimal that a number in a text literal becomes.
+/// Precision and scale of the decimal that a plain `numeric` is until the analyzer knows its value's digits.
 const DECIMAL_DIGITS: u8 = 38;
 const TEXT_SCALE: i8 = 10;
+/// The fewest bits of a `float(n)` that is a `double precision`.
+const DOUBLE_BITS_MIN: u64 = 25;
 
 #[derive(Debug)]
 pub(crate) struct Planner;
@@ -111,7 +115,11 @@ fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResul
         let other = other.get_type(schema)?;
         if other.is_numeric() {
             // The literal may need more digits than the other operand has.
-            let to = if other.is_decimal() { DataType::Decimal128(DECIMAL_DIGITS, TEXT_SCALE) } else { other };
+            let digits = text.as_literal().and_then(ScalarValue::try_as_str).flatten().unwrap_or_default();
+            let to = match other {
+                DataType::Int64 if digits.parse::<i32>().is_ok() => DataType::Int32,
+                other => choose_number_type(digits, &other).unwrap_or(other),
+            };
             *text = cast(std::mem::take(text), to);
         }
     }
@@ -142,6 +150,9 @@ impl TypePlanner for Types {
             }
             ast::DataType::Custom(name, _) if name.to_string().eq_ignore_ascii_case("jsonpath") => {
                 Some(Arc::new(Field::new("jsonpath", DataType::Utf8, true)))
+            }
+            ast::DataType::Float(ast::ExactNumberInfo::None | ast::ExactNumberInfo::Precision(DOUBLE_BITS_MIN..)) => {
+                Some(Arc::new(Field::new("float8", DataType::Float64, true)))
             }
             // A time has microsecond precision.
             ast::DataType::Time(..) => {

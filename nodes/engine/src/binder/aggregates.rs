@@ -8,7 +8,7 @@ use datafusion::{
     common::{Column, Result, ScalarValue, internal_err},
     logical_expr::{
         AggregateUDF, Expr, ExprSchemable, Operator, SortExpr, binary_expr, cast,
-        expr::AggregateFunction,
+        expr::{AggregateFunction, NullTreatment},
         lit,
         planner::{ContextProvider, PlannerResult, RawAggregateExpr},
     },
@@ -84,31 +84,35 @@ impl Binder<'_> {
         if parts.order_by.is_empty() && !parts.distinct && ORDER_SENSITIVE.contains(&parts.func.name()) {
             parts.order_by.clone_from(&self.scope.input_order);
         }
-        self.sort_for_extreme_row(&mut parts)?;
+        if parts.func.name() == "any_value" && !parts.order_by.is_empty() {
+            parts.func = self.make_aggregate("first_value", Vec::new())?.func;
+            parts.null_treatment = Some(NullTreatment::IgnoreNulls);
+            parts.distinct = false;
+        }
+        if let Some(order) = self.order_extreme_row(&parts)? {
+            parts.order_by = order;
+            parts.func = self.make_aggregate("first_value", Vec::new())?.func;
+            parts.distinct = false;
+        }
         if !parts.distinct && !parts.func.supports_within_group_clause() {
             parts.order_by = drop_repeated_keys(self.sort_by_members(parts.order_by)?);
         }
         self.plan_aggregate(parts)
     }
 
-    /// Turns `min` or `max` of rows into the first row of an order, which `sort_by_members` can correct.
-    fn sort_for_extreme_row(&mut self, parts: &mut RawAggregateExpr) -> Result<()> {
-        if let (name @ ("min" | "max"), [row]) = (parts.func.name(), &parts.args[..])
-            && matches!(self.derive_type(row), Ok(DataType::Struct(_)))
-            && !row.is_volatile()
-            && let Some(first_value) = self.context.get_aggregate_meta("first_value")
-        {
-            let key = self.copy_expr(row)?.sort(name == "min", false);
-            parts.order_by = split_nested_keys(vec![key], &self.get_schema());
-            parts.func = first_value;
-            parts.distinct = false;
+    /// For `min` or `max` of rows, returns the order whose first row is the result, which `sort_by_members` can correct.
+    pub(super) fn order_extreme_row(&mut self, parts: &RawAggregateExpr) -> Result<Option<Vec<SortExpr>>> {
+        let (name @ ("min" | "max"), [row]) = (parts.func.name(), &parts.args[..]) else { return Ok(None) };
+        if !matches!(self.derive_type(row), Ok(DataType::Struct(_))) || row.is_volatile() {
+            return Ok(None);
         }
-        Ok(())
+        let key = self.copy_expr(row)?.sort(name == "min", false);
+        Ok(Some(split_nested_keys(vec![key], &self.get_schema())))
     }
 
     /// Replaces each key that is a row with its members. DataFusion's aggregates skip the members that are NULL when
     /// they compare rows, which gives no order.
-    fn sort_by_members(&mut self, keys: Vec<SortExpr>) -> Result<Vec<SortExpr>> {
+    pub(super) fn sort_by_members(&mut self, keys: Vec<SortExpr>) -> Result<Vec<SortExpr>> {
         let mut order = Vec::with_capacity(keys.len());
         for key in keys {
             let Some(members) = self.split_struct(&key.expr)? else {
@@ -154,6 +158,10 @@ impl Binder<'_> {
             if !call.is_distinct {
                 order_by = split_nested_keys(order_by, &self.get_schema());
             }
+        }
+        if let ("sum", [value]) = (func.name(), &args[..]) {
+            let value_type = self.derive_type(value)?;
+            self.integer_sums.note_sum(&value_type);
         }
         if let ("bool_and" | "bool_or", [flag]) = (func.name(), &mut args[..])
             && self.derive_type(flag)? == DataType::Int8

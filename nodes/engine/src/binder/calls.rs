@@ -153,6 +153,9 @@ impl Binder<'_> {
                 return Ok(lit(ScalarValue::Null));
             };
             self.adopt_arguments(name, &mut args)?;
+            if let ("array_to_string", [array, ..]) = (scalar.name(), &mut args[..]) {
+                *array = self.write_elements(std::mem::take(array))?;
+            }
             let united = count_element_arguments(scalar.name()).min(args.len());
             self.unite_elements(&mut args[..united]);
             if matches!(scalar.name(), "array_append" | "array_prepend") && self.enclose_decimal(&mut args) {
@@ -254,13 +257,7 @@ impl Binder<'_> {
         let needs_no_struct = writes_json || only_counts;
         let row = match arg {
             FunctionArgExpr::Expr(value) if needs_no_struct && self.is_row(value)? => self.bind_row(value)?,
-            FunctionArgExpr::Expr(value) => {
-                let value = self.bind_expr(value)?;
-                if writes_json && self.makes_json_array(&value) {
-                    return self.call_function("json_of_documents", vec![value]);
-                }
-                return Ok(value);
-            }
+            FunctionArgExpr::Expr(value) => return self.bind_expr(value),
             FunctionArgExpr::QualifiedWildcard(table) => {
                 let table = list_name_parts(table)?;
                 if !needs_no_struct || self.require_relation(&table)?.item.is_scalar {
@@ -293,14 +290,18 @@ impl Binder<'_> {
 
     /// Gives literals in quotes the types that a function needs, where DataFusion would take them for text.
     fn adopt_arguments(&self, name: &str, args: &mut [Expr]) -> Result<()> {
+        let is_instant = |arg: &Expr| matches!(self.derive_type(arg), Ok(DataType::Timestamp(_, Some(_))));
         let (adopting, model) = match name {
             _ if OF_ONE_TYPE.contains(&name) => return self.adopt_literals(args.iter_mut().collect()),
-            _ if OF_NUMBERS.contains(&name) => (args.len(), UNCONSTRAINED),
+            _ if OF_NUMBERS.contains(&name) => (0..args.len(), UNCONSTRAINED),
             "json_object" => return args.iter_mut().try_for_each(|texts| self.flatten_texts(texts)),
-            "encode" | "sha224" | "sha256" | "sha384" | "sha512" => (1, DataType::Binary),
+            "encode" | "sha224" | "sha256" | "sha384" | "sha512" => (0..1, DataType::Binary),
+"array_length" | "left" | "lpad" | "repeat" | "right" | "rpad" | "trunc" => (1..2, DataType::Int32),
+"split_part" => (2..3, DataType::Int32),
+"age" if args.iter().any(is_instant) => return self.adopt_literals(args.iter_mut().collect()),
             _ => return Ok(()),
         };
-        for arg in args.iter_mut().take(adopting) {
+        for arg in args.get_mut(adopting).unwrap_or_default() {
             *arg = adopt_type(std::mem::take(arg), &model);
         }
         Ok(())

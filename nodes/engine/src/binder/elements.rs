@@ -1,10 +1,11 @@
 //! Brings an array of numbers, and the values that it is compared or joined with, to one kind of number without
-//! rounding any. The analyzer decides about digits.
+//! rounding any. The analyzer decides about digits. It also makes texts of elements.
 
 use std::mem;
 
 use arrow::datatypes::DataType;
 use datafusion::{
+    common::Result,
     functions_nested::expr_fn::make_array,
     logical_expr::{Expr, cast},
 };
@@ -48,6 +49,15 @@ impl Binder<'_> {
         }
     }
 
+    /// Turns the elements of an array into texts, if Arrow would write them otherwise than PostgreSQL.
+    pub(super) fn write_elements(&self, array: Expr) -> Result<Expr> {
+        let DataType::List(item) = self.derive_type(&array)? else { return Ok(array) };
+        match find_innermost(item.data_type()) {
+            alike if alike.is_string() || alike.is_integer() || alike.is_null() => Ok(array),
+            _ => self.call_function("write_elements", vec![array]),
+        }
+    }
+
     /// Makes an array of a decimal that is added to an array of decimals, and returns whether it did. DataFusion gives
     /// an array more digits where needed, but not a single argument.
     pub(super) fn enclose_decimal(&self, values: &mut [Expr]) -> bool {
@@ -61,7 +71,7 @@ impl Binder<'_> {
     }
 }
 
-fn find_innermost(data_type: &DataType) -> &DataType {
+pub(super) fn find_innermost(data_type: &DataType) -> &DataType {
     find_element(data_type).map_or(data_type, find_innermost)
 }
 

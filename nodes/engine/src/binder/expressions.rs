@@ -84,7 +84,7 @@ impl Binder<'_> {
         let bound = match written {
             // Chains of operators are the deepest trees, so they avoid the large stack frame of `bind_kind`.
             Sql::BinaryOp { left, op, right } => self.bind_operator(left, op, right),
-            other => self.bind_kind(other),
+            other => self.bind_kind(other).map(|bound| self.settle_result_type(bound)),
         };
         if let Ok(bound) = &bound {
             self.check_operand_rows(bound)?;
@@ -166,8 +166,8 @@ impl Binder<'_> {
             }
             Sql::Ceil { .. } | Sql::Floor { .. } => unsupported("CEIL or FLOOR with a scale or a unit"),
             Sql::Position { expr, r#in } => self.bind_as_call("strpos", [&**r#in, expr]),
-            Sql::Substring { expr, substring_from, substring_for, special: _, shorthand: _ } => {
-                self.bind_substring(expr, substring_from.as_deref(), substring_for.as_deref())
+            Sql::Substring { expr, substring_from, substring_for, special: _, shorthand } => {
+                self.bind_substring(expr, substring_from.as_deref(), substring_for.as_deref(), *shorthand)
             }
             Sql::Trim { trim_where, trim_what, expr, trim_characters } => {
                 let name = match trim_where {
@@ -205,10 +205,16 @@ impl Binder<'_> {
         self.call_function(name, args)
     }
 
-    fn bind_substring(&mut self, text: &Sql, from: Option<&Sql>, length: Option<&Sql>) -> Result<Expr> {
+    /// A quoted number is a position in `substr`, and a pattern in `substring`.
+    fn bind_substring(&mut self, text: &Sql, from: Option<&Sql>, length: Option<&Sql>, is_substr: bool) -> Result<Expr> {
         let mut args = self.bind_list(std::iter::once(text).chain(from).chain(length))?;
         if from.is_none() && length.is_some() {
             args.insert(1, lit(1_i64));
+        }
+        if is_substr {
+            for number in &mut args[1..] {
+                *number = adopt_type(std::mem::take(number), &DataType::Int32);
+            }
         }
         self.require_planner("SUBSTRING", args, |planner, args| planner.plan_substring(args))
     }

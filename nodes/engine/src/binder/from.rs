@@ -2,7 +2,7 @@
 
 use std::{rc::Rc, sync::Arc};
 
-use arrow::datatypes::FieldRef;
+use arrow::datatypes::{DataType, FieldRef};
 use datafusion::{
     common::{Column, Result, TableReference},
     logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, cast, lit, planner::ContextProvider},
@@ -157,10 +157,17 @@ impl Binder<'_> {
             bound.collect()
         })?;
         // DataFusion compares scans by their names, so the name has to tell two calls apart.
-
-        let written: Vec<String> = args.iter().map(|arg| arg.human_display().to_string()).collect();
+        let written: Vec<String> = args.iter().map(write_argument).collect();
         let reference = TableReference::bare(format!("{name}({})", written.join(", ")));
-        let source = self.context.get_table_function_source(&name, args)?;
+        if name == "generate_series" {
+            self.integer_sums.note_series(&reference, &args)?;
+        }
+        // DataFusion's series take only `bigint`.
+        let args = args.into_iter().map(|arg| match self.derive_type(&arg) {
+            Ok(DataType::Int32) => cast(arg, DataType::Int64),
+            _ => arg,
+        });
+        let source = self.context.get_table_function_source(&name, args.collect())?;
         LogicalPlanBuilder::scan(reference, source, None)?.build().map(QueryResult::of_plan)
     }
 
@@ -252,4 +259,9 @@ fn read_in_utc(table: LogicalPlan) -> Result<LogicalPlan> {
     });
     let columns = columns.collect();
     project(table, columns)
+}
+
+/// DataFusion's short notation leaves casts out.
+fn write_argument(arg: &Expr) -> String {
+    if matches!(arg, Expr::Cast(_)) { arg.to_string() } else { arg.human_display().to_string() }
 }

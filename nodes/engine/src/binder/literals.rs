@@ -11,9 +11,8 @@ use datafusion::{
         sqlparser::ast::{self, CastKind, Interval, Value, ValueWithSpan},
     },
 };
-use greylag_protocol::text::json::{is_jsonb, is_marked};
 
-use super::{array_literals::read_array, state::Binder};
+use super::{array_literals::read_array, elements::find_innermost, state::Binder};
 use crate::{
     analyzer::semantics::decimal_casts::ANY_SCALE,
     functions::{call::unsupported, read_decimal},
@@ -65,8 +64,19 @@ impl Binder<'_> {
                     return unsupported("an array with bounds of its own");
                 }
                 Some(text) if must_succeed => return Ok(read_array(text, &find_vector(field))),
-                _ => field = match_dimensions(field, &self.derive_type(&value)?),
+                _ => {
+                    let from = self.derive_type(&value)?;
+                    // A cast writes `true` where an array has `t`.
+                    if find_innermost(field.data_type()).is_string() && *find_innermost(&from) != DataType::Boolean {
+                        value = self.write_elements(value)?;
+                    }
+                    field = match_dimensions(field, &from);
+                }
             },
+            // Arrow would write the least significant byte first.
+            DataType::Binary if self.derive_type(&value)?.is_integer() => {
+                return unsupported("a cast of an integer to `bytea`");
+            }
             DataType::Decimal128(..) if field.name() == ANY_SCALE => {
                 if let Some(exact) = find_text(&value).and_then(read_decimal) {
                     return Ok(lit(exact));
@@ -87,17 +97,6 @@ impl Binder<'_> {
             Expr::Cast(cast) => Ok(Arc::clone(&cast.field)),
             other => Ok(other.to_field(&self.get_schema())?.1),
         }
-    }
-
-    /// Whether this makes an array of `json` values. `jsonb` is a logical type, which arrays keep by themselves.
-    pub(super) fn makes_json_array(&self, value: &Expr) -> bool {
-        let element = match value {
-            Expr::ScalarFunction(call) if call.name() == "make_array" => call.args.iter().find(|it| !is_untyped(it)),
-            Expr::AggregateFunction(call) if call.func.name() == "array_agg" => call.params.args.first(),
-            _ => None,
-        };
-        let is_json = |field: FieldRef| is_marked(&field) && !is_jsonb(&field);
-        element.is_some_and(|element| self.makes_json_array(element) || self.derive_field(element).is_ok_and(is_json))
     }
 
     /// Reads the quoted literals among values of which one is chosen as the type of the others.
@@ -129,6 +128,8 @@ impl Binder<'_> {
 
 /// The type of an array in PostgreSQL says nothing about its dimensions, so a cast keeps those of its value.
 fn match_dimensions(field: FieldRef, value: &DataType) -> FieldRef {
+    let has_elements = value.is_list() && !find_innermost(value).is_null();
+    let field = if has_elements { find_vector(field) } else { field };
     let count_dimensions =
         |outermost: &DataType| std::iter::successors(find_element(outermost), |it| find_element(it)).count();
     let missing = count_dimensions(value).saturating_sub(count_dimensions(field.data_type()));

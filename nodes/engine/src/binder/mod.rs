@@ -8,9 +8,10 @@
 //! | `from`, `joins` | the items of `FROM` |
 //! | `select`, `select_list`, `group_keys` | the clauses of one `SELECT`; `grouping` and `nodes` build its plan |
 //! | `expressions`, `literals`, `array_literals`, `operators`, `fields`, `rows`, `records`, `subqueries` | expressions |
-//! | `elements`, `row_shapes` | nothing: they match the types of arrays and of rows |
+//! | `result_types`, `elements`, `row_shapes` | nothing: they settle the types of results, arrays and rows |
 //! | `calls`, `aggregates`, `statistics`, `windows`, `frames`, `snowflake` | calls of functions |
 //! | `shared_items` | items of a select list that are computed once for several uses |
+//! | `integer_sums` | nothing: it corrects the quotients of some sums in the finished plan |
 //! | `mistakes`, `type_errors` | nothing: they word the errors |
 //!
 //! INVARIANT: the relations that an expression can see have different qualifiers in the plan, so a column of the plan
@@ -30,6 +31,7 @@ mod frames;
 mod from;
 mod group_keys;
 mod grouping;
+mod integer_sums;
 mod joins;
 mod literals;
 mod mistakes;
@@ -41,6 +43,7 @@ mod pipes;
 mod query;
 mod records;
 mod result;
+mod result_types;
 mod row_shapes;
 mod rows;
 mod scope;
@@ -79,8 +82,11 @@ pub(crate) fn bind_statement(statement: &Statement, context: &StatementContext<'
     if binder.marked_relations.len() > marked {
         return unsupported("a whole row of an outer join in this place");
     }
-    let plan = result.into_final_plan()?;
-    if binder.shared_count > 0 { shared_items::compute_shared_items(plan) } else { Ok(plan) }
+    let mut plan = result.into_final_plan()?;
+    if binder.shared_count > 0 {
+        plan = shared_items::compute_shared_items(plan)?;
+    }
+    binder.integer_sums.correct_quotients(plan)
 }
 
 /// Finds the first expression whose types do not fit. Deriving the type of every expression takes long, so this runs

@@ -60,7 +60,7 @@ impl Binder<'_> {
     }
 
     fn bind_item(&mut self, expr: &ast::Expr, alias: Option<&Ident>, outputs: &mut Vec<NamedColumn>) -> Result<()> {
-        if let (ast::Expr::QualifiedWildcard(table, _), None) = (strip_brackets(expr), alias) {
+        if let ast::Expr::QualifiedWildcard(table, _) = strip_brackets(expr) {
             outputs.extend(self.expand_table_star(&list_name_parts(table)?)?);
             return Ok(());
         }

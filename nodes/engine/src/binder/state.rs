@@ -19,6 +19,7 @@ use datafusion::{
 };
 
 use super::{
+    integer_sums::IntegerSums,
     result::QueryResult,
     scope::{Clause, Namespace, RelationId, Scope},
 };
@@ -71,6 +72,7 @@ pub(super) struct Binder<'a> {
     pub(super) written_names: HashMap<String, String>,
     /// Counts the shared items of all select lists.
     pub(super) shared_count: usize,
+    pub(super) integer_sums: IntegerSums,
     copied: usize,
 }
 
@@ -91,6 +93,7 @@ impl<'a> Binder<'a> {
             recursions: HashMap::new(),
             written_names: HashMap::new(),
             shared_count: 0,
+            integer_sums: IntegerSums::default(),
             copied: 0,
         }
     }

@@ -13,7 +13,7 @@ use datafusion::{
         Expr, SortExpr, WindowFrame, WindowFrameUnits, WindowFunctionDefinition, WindowUDF, cast,
         expr::{AggregateFunction, AggregateFunctionParams, NullTreatment, WindowFunction},
         lit,
-        planner::ContextProvider,
+        planner::{ContextProvider, RawAggregateExpr},
         when,
     },
     sql::sqlparser::ast::{Ident, NamedWindowDefinition, NamedWindowExpr, WindowSpec, WindowType},
@@ -177,7 +177,11 @@ impl Binder<'_> {
                 *fraction = lit(1.0_f64) - mem::take(fraction);
             }
         }
-        let moving = self.plan_aggregate(parts)?.unalias().transform_down(rewriter(&mut |expr| {
+        let planned = match self.order_extreme_row(&parts)? {
+            Some(order) => self.plan_extreme_row(parts, order)?,
+            None => self.plan_aggregate(parts)?,
+        };
+        let moving = planned.unalias().transform_down(rewriter(&mut |expr| {
             let Expr::AggregateFunction(AggregateFunction { func, params }) = expr else {
                 return Ok(Transformed::no(expr));
             };
@@ -192,6 +196,20 @@ impl Binder<'_> {
             Ok(Transformed::new(moving.into(), true, TreeNodeRecursion::Jump))
         }))?;
         Ok(moving.data)
+    }
+
+    /// An aggregate over a window takes no order. So `min` and `max` compare structs that begin with the row's members,
+    /// each after a flag that says whether it is NULL, and end with the row.
+    fn plan_extreme_row(&mut self, mut parts: RawAggregateExpr, order: Vec<SortExpr>) -> Result<Expr> {
+        let mut fields = Vec::new();
+        for key in self.sort_by_members(order)? {
+            fields.extend([self.copy_expr(&key.expr)?.is_null(), key.expr]);
+        }
+        let row_field = lit(format!("c{}", fields.len()));
+        let has_row = self.copy_expr(&parts.args[0])?.is_not_null();
+        fields.append(&mut parts.args);
+        parts.args = vec![when(has_row, self.call_function("struct", fields)?).end()?];
+        self.call_function("get_field", vec![self.plan_aggregate(parts)?, row_field])
     }
 
     /// Gives the order of the input to the windows without ORDER BY whose results show the order of their rows.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::{
     array::{Array, ArrayRef, AsArray, DynComparator, Int32Array, Int64Array, ListArray, StringArray},
     compute::{SortOptions, cast, interleave},
-    datatypes::{DataType, UInt32Type},
+    datatypes::{DataType, Field, UInt32Type},
 };
 use datafusion::common::{Result, plan_err};
 
@@ -18,6 +18,7 @@ use super::{
     },
     elements,
     growth::Growth::{self, Arguments as Times, Constants, Exact},
+    written,
 };
 use crate::{floats::make_comparator, limits::stop::check};
 
@@ -25,6 +26,7 @@ const BOOLEAN: Gives = Gives::Always(DataType::Boolean);
 const COUNT: Gives = Gives::Always(DataType::Int32);
 const COUNTS: Gives = Gives::Computed(|_| Ok(DataType::new_list(DataType::Int32, true)));
 const SAME: Gives = Gives::Computed(|types| types.first().cloned().map_or_else(out_of_range, Ok));
+const AS_TEXTS: Gives = Gives::Computed(|types| types.first().map(make_text_type).map_or_else(out_of_range, Ok));
 /// Bytes that an element takes while its list is built, without its value.
 const PLACE_BYTES: u64 = 32;
 
@@ -60,7 +62,9 @@ pub(super) static FUNCTIONS: [Scalar; 10] = [
         form(&[Any, Elements], Gives::Computed(list_first_type), fill_lists)),
 ];
 
-pub(super) static INTERNAL: [Scalar; 7] = [
+pub(super) static INTERNAL: [Scalar; 8] = [
+    // A cast to `text[]` of the elements that Arrow writes otherwise than PostgreSQL.
+    scalar!(Times(64), "write_elements" => form(&[Any], AS_TEXTS, |args| write_elements(args.column(0)?))),
     // A cast to `varchar(n)[]`.
     scalar!(Times(2), "cut_elements" => form(&[Any, Integer], SAME, |args| {
         let length = args.integer(1, 0).and_then(|length| usize::try_from(length).ok());
@@ -140,6 +144,23 @@ fn cut_elements(values: &ArrayRef, length: usize) -> Result<ArrayRef> {
     let texts = cast(values, &DataType::Utf8)?;
     let cut = texts.as_string::<i32>().iter().map(|text| Some(text?.chars().take(length).collect::<String>()));
     Ok(cast(&cut.collect::<StringArray>(), values.data_type())?)
+}
+
+fn make_text_type(data_type: &DataType) -> DataType {
+    match data_type {
+        DataType::List(item) => DataType::new_list(make_text_type(item.data_type()), true),
+        _ => DataType::Utf8,
+    }
+}
+
+fn write_elements(values: &ArrayRef) -> Result<ArrayRef> {
+    if let Some(lists) = values.as_list_opt::<i32>() {
+        let (item, offsets, elements, nulls) = lists.clone().into_parts();
+        let item = Arc::new(Field::new_list_field(make_text_type(item.data_type()), true));
+        return Ok(Arc::new(ListArray::try_new(item, offsets, write_elements(&elements)?, nulls)?));
+    }
+    let texts = (0..values.len()).map(|at| values.is_valid(at).then(|| written(values, at)).transpose());
+    Ok(Arc::new(texts.collect::<Result<StringArray>>()?))
 }
 
 fn remove_elements(args: &Arguments) -> Result<ArrayRef> {

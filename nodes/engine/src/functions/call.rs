@@ -147,6 +147,11 @@ impl Scalar {
         self.forms.iter().all(|form| matches!(form.gives, Gives::Jsonb))
     }
 
+    /// Whether the result is JSON of either type.
+    pub(crate) fn gives_document(&self) -> bool {
+        self.forms.iter().all(|form| matches!(form.gives, Gives::Json | Gives::Jsonb | Gives::SameJson))
+    }
+
     /// The form that fits best, and the types to which its arguments are cast.
     fn form(&self, types: &[DataType]) -> Result<(&Form, Vec<DataType>)> {
         let fitting = self.forms.iter().filter_map(|form| form.fit(types).map(|(cost, types)| (cost, form, types)));

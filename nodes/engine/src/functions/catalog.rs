@@ -53,10 +53,7 @@ pub(super) static FUNCTIONS: [Scalar; 4] = [
 
 pub(super) static INTERNAL: [Scalar; 6] = [
     scalar!(Constants, "find_type_oid" => form(&[Text], Gives::Always(DataType::Int64), |args| {
-        args.integers(|row| {
-            let name = args.text(0, row)?;
-            find_type(&fold_relation_name(name), name.contains('"')).map(|oid| Ok(i64::from(oid)))
-        })
+        args.integers(|row| find_written_type(args.text(0, row)?).map(|oid| Ok(i64::from(oid))))
     })),
     // The oid that was found, the name that was looked up, and the catalog's table for such objects.
     scalar!(Constants, "require_oid" => form(&[Integer, Text, Text], Gives::Always(DataType::Int64), |args| {
@@ -79,6 +76,11 @@ pub(super) static INTERNAL: [Scalar; 6] = [
         args.booleans(|row| Some(asks_to_read(args.text(0, row)?, args.text(1, row)?)))
     })),
 ];
+
+/// Finds the oid of a type by its name in a text.
+pub(crate) fn find_written_type(name: &str) -> Option<u32> {
+    find_type(&fold_relation_name(name), name.contains('"'))
+}
 
 /// Reads a name that `table` does not have. Digits are an oid, and other names are errors. Most tables of PostgreSQL's
 /// own catalog have no oid here, so their names give NULL.

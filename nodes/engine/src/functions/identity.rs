@@ -23,6 +23,9 @@ pub(crate) static SEPARATE_LIST: LazyLock<Arc<ScalarUDF>> =
 /// Keeps an `IN` list from being taken for constant.
 pub(crate) static FOR_EACH_ROW: LazyLock<Arc<ScalarUDF>> =
     LazyLock::new(|| make_identity("for_each_row", Volatility::Immutable));
+/// Hides a difference of dates from the estimate of a filter's rows, which takes it for a duration and fails.
+pub(crate) static DAY_COUNT: LazyLock<Arc<ScalarUDF>> =
+    LazyLock::new(|| make_identity("day_count", Volatility::Immutable));
 /// Stands between nested casts.
 pub(crate) static BARRIER: LazyLock<Arc<ScalarUDF>> =
     LazyLock::new(|| Unary::function("identity", Clone::clone, |values| Ok(Arc::clone(values))));

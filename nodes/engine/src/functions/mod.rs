@@ -26,7 +26,7 @@ mod arguments;
 mod arrays;
 mod bytes;
 pub(crate) mod call;
-mod catalog;
+pub(crate) mod catalog;
 pub(crate) mod clauses;
 mod collecting;
 pub(crate) mod connection;
@@ -251,6 +251,7 @@ pub(crate) fn list_scalars() -> Vec<Arc<ScalarUDF>> {
     functions.extend(
         [
             &identity::OPAQUE,
+            &identity::DAY_COUNT,
             &identity::EXACT_CAST,
             &identity::FOR_EACH_ROW,
             &identity::BARRIER,

@@ -356,8 +356,11 @@ pub(super) fn date_trunc() -> ScalarUDF {
     function(&datafusion::functions::datetime::date_trunc(), truncated)
 }
 
-/// DataFusion panics for a column with a negative length.
+/// DataFusion panics for a negative length beside a column.
 fn pad(inner: &ScalarUDF, mut args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    if let Some(ColumnarValue::Scalar(ScalarValue::Int64(Some(length @ ..0)))) = args.args.get_mut(1) {
+        *length = 0;
+    }
     if let Some(ColumnarValue::Array(lengths)) = args.args.get_mut(1)
         && let Some(numbers) = lengths.as_primitive_opt::<Int64Type>()
     {

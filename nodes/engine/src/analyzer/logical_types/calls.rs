@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::{
     common::{DFSchema, Result},
-    logical_expr::{Expr, SortExpr, WindowFrameBound, WindowFrameUnits, cast, expr::ScalarFunction, lit},
+    logical_expr::{
+        Expr, ExprSchemable, ScalarUDF, SortExpr, WindowFrameBound, WindowFrameUnits, cast, expr::ScalarFunction, lit,
+    },
 };
-use greylag_protocol::decimal::UNCONSTRAINED;
+use greylag_protocol::{decimal::UNCONSTRAINED, text::json::is_marked};
 
 use super::{
     functions::Operation,
@@ -21,7 +23,8 @@ use crate::{
     catalog::logical_type::{LogicalType, Method, RangeOf, Relation, Rules, TypeOperations},
     functions::{
         call::Scalar,
-        json::writes_arguments,
+        json::{marked, writes_arguments},
+        row_marks::mark_members,
         scalar_function, snowflake,
         zones::{LOCAL, instant_type},
     },
@@ -43,7 +46,7 @@ const SEARCHING: [&str; 9] = [
 pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFSchema) -> Result<Meaning> {
     let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return Ok(Meaning::Plain) };
     // `jsonb_agg(DISTINCT ..)` must not quote values that are JSON already.
-    if func.name().ends_with("_of_elements") && matches!(children, [Meaning::Typed(of)] if of.rules == Rules::Jsonb) {
+    if func.name().ends_with("_of_elements") && matches!(children, [list] if list.is_document()) {
         *func = Arc::new(scalar_function(&func.name().replace("elements", "values"))?);
     }
     if let Some(typed) = call_typed_function(func.name(), args, children)? {
@@ -57,9 +60,9 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         variants.for_each(|(arg, _)| snowflake::mark_variant(arg));
     }
     if writes_arguments(func.name()) || matches!(func.name(), "json_member" | "json_of_row") {
-        join_documents(args, children, schema)?;
+        mark_documents(args, children, schema)?;
     }
-    let (name, gives_jsonb) = (func.name(), Scalar::find(func).is_some_and(Scalar::gives_jsonb));
+    let name = func.name();
     let operation = format_args!("`{name}`");
     let mut operands: Vec<Operand<'_>> = args.iter_mut().zip(children).collect();
     let (one, two) = (operands.len().min(1), operands.len().min(2));
@@ -72,9 +75,12 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         }
         "nvl2" | "if" | "iif" => return unite_operands(&mut operands[one..]),
         "snowflake_present" | "mark_members" => return Ok(children.first().cloned().unwrap_or_default()),
+        "get_field" if matches!(children.first(), Some(Meaning::Plain)) => {
+            return Ok(expr.to_field(schema).map_or(Meaning::Plain, |(_, member)| Meaning::of_field(&member)));
+        }
         "opaque" | "array_element" | "array_slice" | "array_reverse" | "array_pop_back" | "array_pop_front"
         | "array_any_value" | "flatten" | "get_field" | "value_at_fraction" | "trim_array" | "array_or_empty" => {
-            return Ok(children.first().and_then(Meaning::logical_type).cloned().into());
+            return Ok(children.first().map(Meaning::to_part).unwrap_or_default());
         }
         "array_has" | "array_has_all" | "array_has_any" | "array_position" | "array_positions" | "array_includes"
         | "array_overlaps" => {
@@ -104,25 +110,44 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
             } else {
                 return Err(of.refuse_operation(operation.to_string().replace("value_most_frequent", "mode")));
             }
-            (Some(of), None)
+            (Meaning::Typed(of), None)
         }
         "greatest" | "least" => decorate_values(&mut operands, Relation::Order, name, schema)?,
         "array_min" | "array_max" | "array_sort" => decorate(&mut operands[..one], Relation::Order, name, schema)?,
         "array_distinct" => decorate(&mut operands, Relation::Equality, name, schema)?,
-        "struct" | "named_struct" => return Ok(describe_row(&operands)),
-        _ => return check_text_function(name, &operands, gives_jsonb),
+        "struct" => return Ok(describe_row(&operands)),
+        "named_struct" => {
+            let row = describe_row(&operands);
+            let members: Vec<FieldRef> =
+                operands.iter().skip(1).step_by(2).map(|it| describe_member(it, schema)).collect();
+            *expr = mark_members(std::mem::take(expr), &members);
+            return Ok(row);
+        }
+        _ => return check_text_function(func, &operands),
     };
     Ok(finish_call(expr, (of, finish)))
 }
 
-/// An array does not mark its elements as JSON, so a function that writes JSON would put them in quotes.
-fn join_documents(args: &mut [Expr], children: &[Meaning], schema: &DFSchema) -> Result<()> {
-    for (arg, meaning) in args.iter_mut().zip(children) {
-        if meaning.logical_type().is_some_and(|of| of.rules == Rules::Jsonb) && is_list(arg, schema) {
-            *arg = scalar_function("json_of_documents")?.call(vec![std::mem::take(arg)]);
-        }
+/// Marks the arguments that are JSON, which a function that writes JSON would otherwise put in quotes. DataFusion drops
+/// the mark of a field in arrays, sub-queries, CASE and other places.
+fn mark_documents(args: &mut [Expr], children: &[Meaning], schema: &DFSchema) -> Result<()> {
+    for (arg, _) in args.iter_mut().zip(children).filter(|(_, meaning)| meaning.is_document()) {
+        let marking = match &*arg {
+            Expr::ScalarFunction(call) if Scalar::find(&call.func).is_some_and(Scalar::gives_document) => continue,
+            list if is_list(list, schema) => "json_of_documents",
+            _ => "json_of_document",
+        };
+        *arg = scalar_function(marking)?.call(vec![std::mem::take(arg)]);
     }
     Ok(())
+}
+
+/// Returns a field that is marked as JSON if the member of a row is JSON, but has lost its mark.
+fn describe_member((value, meaning): &Operand<'_>, schema: &DFSchema) -> FieldRef {
+    let is_plain_text = |(_, own): (_, FieldRef)| own.data_type().is_string() && !is_marked(&own);
+    let has_lost_mark = meaning.is_document() && value.to_field(schema).is_ok_and(is_plain_text);
+    let field = Field::new("", DataType::Utf8, true);
+    Arc::new(if has_lost_mark { marked(field) } else { field })
 }
 
 /// The call that a function or operator stands for with operands of these types, if they decide that.
@@ -164,7 +189,7 @@ fn describe_bounds(of: RangeOf) -> (&'static str, DataType) {
 }
 
 /// The type of a call's result, and what turns the result into a value of it.
-type Outcome = (Option<Arc<LogicalType>>, Option<Operation>);
+type Outcome = (Meaning, Option<Operation>);
 
 /// Prepares the arguments of a function that compares values and returns some of them.
 fn decorate(operands: &mut [Operand<'_>], relation: Relation, name: &str, schema: &DFSchema) -> Result<Outcome> {
@@ -173,11 +198,11 @@ fn decorate(operands: &mut [Operand<'_>], relation: Relation, name: &str, schema
         Some(of) if needs_keys(&of, relation, &operation)? => {
             operands.iter_mut().for_each(|(expr, _)| Operation::Decorate.wrap(&of, expr));
             Ok((
-                Some(of),
+                Meaning::Typed(of),
                 Some(if relation == Relation::Order { Operation::Undecorate } else { Operation::Deduplicate }),
             ))
         }
-        of => Ok((of, None)),
+        of => Ok((of.into(), None)),
     }
 }
 
@@ -185,7 +210,7 @@ fn decorate(operands: &mut [Operand<'_>], relation: Relation, name: &str, schema
 /// decide before the value of the next.
 fn decorate_values(operands: &mut [Operand<'_>], relation: Relation, name: &str, schema: &DFSchema) -> Result<Outcome> {
     match decorate(operands, relation, name, schema)? {
-        (Some(of), Some(_)) if operands.iter().any(|(expr, _)| is_list(expr, schema)) => {
+        (Meaning::Typed(of), Some(_)) if operands.iter().any(|(expr, _)| is_list(expr, schema)) => {
             Err(of.refuse_operation(format_args!("`{name}` of arrays")))
         }
         outcome => Ok(outcome),
@@ -193,10 +218,10 @@ fn decorate_values(operands: &mut [Operand<'_>], relation: Relation, name: &str,
 }
 
 fn finish_call(call: &mut Expr, (of, finish): Outcome) -> Meaning {
-    if let (Some(of), Some(finish)) = (&of, finish) {
+    if let (Meaning::Typed(of), Some(finish)) = (&of, finish) {
         finish.wrap(of, call);
     }
-    of.filter(|of| !of.decays_to_text()).into()
+    if of.logical_type().is_some_and(|of| of.decays_to_text()) { Meaning::Plain } else { of }
 }
 
 /// A row has no sort key, so it is opaque if one of its fields needs one.
@@ -210,7 +235,8 @@ fn describe_row(fields: &[Operand<'_>]) -> Meaning {
 }
 
 /// All other functions see text. GL1005 if the source has one of this name that sees more.
-fn check_text_function(name: &str, operands: &[Operand<'_>], gives_jsonb: bool) -> Result<Meaning> {
+fn check_text_function(function: &ScalarUDF, operands: &[Operand<'_>]) -> Result<Meaning> {
+    let name = function.name();
     let first = operands.first().and_then(|(_, meaning)| meaning.logical_type());
     let second = operands.get(1).and_then(|(expr, _)| find_text(expr));
     if let Some(of) = first {
@@ -238,8 +264,11 @@ fn check_text_function(name: &str, operands: &[Operand<'_>], gives_jsonb: bool) 
     }
     let is_jsonb = match name {
         "json_get" | "json_get_path" | "json_extract_path" => first.is_some_and(|of| of.rules == Rules::Jsonb),
-        _ => gives_jsonb,
+        _ => Scalar::find(function).is_some_and(Scalar::gives_jsonb),
     };
+    if !is_jsonb && Scalar::find(function).is_some_and(Scalar::gives_document) {
+        return Ok(Meaning::Json);
+    }
     // The functions that make ranges have the names of their types.
     let made = if is_jsonb { "jsonb" } else { Some(name).filter(|name| name.ends_with("range")).unwrap_or_default() };
     Ok(Rules::find_builtin(made).map(|rules| Arc::new(LogicalType::new(made, rules))).into())
@@ -254,7 +283,7 @@ pub(super) fn rewrite_aggregate(expr: &mut Expr, children: &[Meaning], schema: &
         // With DISTINCT, the order can only be that of the argument itself.
         let relation = if params.order_by.is_empty() { Relation::Equality } else { Relation::Sort };
         let outcome = decorate_values(&mut operands, relation, name, schema)?;
-        if let (Some(of), Some(_)) = &outcome {
+        if let (Meaning::Typed(of), Some(_)) = &outcome {
             params.order_by.iter_mut().for_each(|key| Operation::Decorate.wrap(of, &mut key.expr));
         }
         outcome
@@ -323,9 +352,9 @@ fn rewrite_arguments(
             if operands.len() > 1 {
                 operands.remove(1);
             }
-            return Ok((unite_operands(operands)?.logical_type().cloned(), None));
+            return Ok((unite_operands(operands)?.to_part(), None));
         }
         _ => {}
     }
-    Ok((None, None))
+    Ok((Meaning::Plain, None))
 }

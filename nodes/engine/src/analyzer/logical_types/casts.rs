@@ -87,7 +87,7 @@ pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -
             Some(of) if field.data_type().is_string() => convert_to_text(of, value),
             _ => {}
         }
-        return Ok(Meaning::Plain);
+        return Ok(Meaning::of_field(field));
     };
     let Some(to) = LogicalType::read_mark(field).or_else(|| find_type(name, scope)) else {
         return Err(external(unsupported(format_args!("a cast to the type `{name}`"))));

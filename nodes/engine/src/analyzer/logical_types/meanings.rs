@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use arrow::datatypes::{DataType, Field};
 use datafusion::{
     common::DFSchema,
     logical_expr::{Expr, ExprSchemable},
 };
+use greylag_protocol::text::json::is_marked;
 
 use super::functions::find_element;
-use crate::catalog::logical_type::LogicalType;
+use crate::catalog::logical_type::{LogicalType, Rules};
 
 /// What is known of an expression, or of the elements of a list, beyond the Arrow type.
 #[derive(Debug, Clone, Default)]
@@ -22,6 +24,8 @@ pub(super) enum Meaning {
     Padded,
     /// PostgreSQL's `varchar`, which differs from `text` only beside a `character(n)`.
     Varying,
+    /// PostgreSQL's `json`, which differs from `text` only where it becomes a part of a document.
+    Json,
 }
 
 impl Meaning {
@@ -30,6 +34,31 @@ impl Meaning {
         match self {
             Self::Untyped => Self::Plain,
             other => other.clone(),
+        }
+    }
+
+    /// The meaning of a value whose field has no logical type.
+    pub(super) fn of_field(field: &Field) -> Self {
+        match field.data_type() {
+            DataType::List(item) => Self::of_field(item),
+            text if text.is_string() && is_marked(field) => Self::Json,
+            _ => Self::Plain,
+        }
+    }
+
+    /// The meaning of an element or a part of this value.
+    pub(super) fn to_part(&self) -> Self {
+        match self {
+            Self::Typed(_) | Self::Json => self.clone(),
+            _ => Self::Plain,
+        }
+    }
+
+    /// Whether this is `json` or `jsonb`.
+    pub(super) fn is_document(&self) -> bool {
+        match self {
+            Self::Typed(of) => matches!(of.rules, Rules::Jsonb | Rules::MySqlJson),
+            other => matches!(other, Self::Json),
         }
     }
 

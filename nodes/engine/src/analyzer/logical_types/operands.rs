@@ -73,7 +73,7 @@ pub(super) fn resolve_operands(
         Meaning::Typed(other) => !of.is_compatible(other),
         // `ARRAY['a']` is a `text[]`, which decides against `citext`.
         Meaning::Untyped => is_citext && matches!(&**expr, Expr::ScalarFunction(call) if call.name() == "make_array"),
-        Meaning::Plain | Meaning::Padded | Meaning::Varying => true,
+        Meaning::Plain | Meaning::Padded | Meaning::Varying | Meaning::Json => true,
     });
     if let Some((foreign, _)) = foreign {
         let is_number = foreign.get_type(schema).is_ok_and(|found| found.is_numeric());
@@ -201,7 +201,7 @@ pub(super) fn unite_operands(operands: &mut [Operand<'_>]) -> Result<Meaning> {
     let agree = operands.iter().all(|(expr, meaning)| match meaning {
         Meaning::Typed(other) => of.is_compatible(other),
         Meaning::Untyped => !is_invalid(&of, expr),
-        Meaning::Plain | Meaning::Padded | Meaning::Varying => false,
+        Meaning::Plain | Meaning::Padded | Meaning::Varying | Meaning::Json => false,
     });
     if !agree || of.decays_to_text() || of.rules == Rules::Interval {
         return Ok(Meaning::Plain);

@@ -13,10 +13,14 @@ use datafusion::{
 };
 use greylag_protocol::schema::Dialect;
 
-use super::meanings::{Meaning, Operand, is_list};
+use super::{
+    meanings::{Meaning, Operand, is_list},
+    operands::find_text,
+};
 use crate::{
     catalog::SourceTable,
     error::{external, unsupported},
+    functions::read_json,
 };
 
 /// The meaning of a column without a logical type.
@@ -66,7 +70,16 @@ pub(super) fn unite_texts(operands: &[Operand<'_>]) -> Meaning {
         operands.iter().map(|(_, meaning)| *meaning).filter(|meaning| !matches!(meaning, Meaning::Untyped));
     match meanings.next() {
         Some(Meaning::Padded) if meanings.all(|meaning| matches!(meaning, Meaning::Padded)) => Meaning::Padded,
+        // A literal that is no document makes the choice a text.
+        Some(Meaning::Json) if operands.iter().all(is_json) => Meaning::Json,
         Some(Meaning::Varying) if meanings.all(|meaning| matches!(meaning, Meaning::Varying)) => Meaning::Varying,
         _ => Meaning::Plain,
+    }
+}
+
+fn is_json((expr, meaning): &Operand<'_>) -> bool {
+    match meaning {
+        Meaning::Untyped => find_text(expr).is_none_or(|text| read_json(text).is_ok()),
+        other => matches!(other, Meaning::Json),
     }
 }

@@ -133,10 +133,13 @@ fn describe_scan(scan: &TableScan, outer: Option<&Scope<'_>>) -> Vec<Meaning> {
             recursion.map(|scope| scope.meanings.clone()).unwrap_or_default()
         }
     };
-    match &scan.projection {
-        Some(read) => read.iter().map(|at| all.get(*at).cloned().unwrap_or_default()).collect(),
-        None => all,
-    }
+    let meanings = scan.projected_schema.fields().iter().enumerate().map(|(at, field)| {
+        match all.get(scan.projection.as_ref().map_or(at, |read| read[at])) {
+            Some(Meaning::Plain) | None => Meaning::of_field(field),
+            Some(known) => known.clone(),
+        }
+    });
+    meanings.collect()
 }
 
 fn rewrite_join(join: &mut Join, outer: Option<&Scope<'_>>) -> Result<Vec<Meaning>> {
@@ -206,7 +209,7 @@ fn rewrite_recursion(query: &mut RecursiveQuery, outer: Option<&Scope<'_>>) -> R
         if query.is_distinct && needs_keys(of, Relation::Equality, &operation)? {
             return Err(of.refuse_operation(operation));
         }
-        let is_text = matches!(later, Meaning::Plain | Meaning::Padded | Meaning::Varying);
+        let is_text = matches!(later, Meaning::Plain | Meaning::Padded | Meaning::Varying | Meaning::Json);
         if is_text && matches!(of.rules, Rules::Enum(_) | Rules::Network { .. }) {
             return Err(of.refuse_operation("a recursive query that continues with text"));
         }

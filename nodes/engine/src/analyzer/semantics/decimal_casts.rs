@@ -53,7 +53,7 @@ pub(super) fn correct(to: Cast, schema: &DFSchema) -> Transformed<Expr> {
 }
 
 /// `round(x::numeric, 2)` of a double or a text has 38 digits, which all clients of Arrow can take.
-pub(super) fn narrow_rounded(round: ScalarFunction) -> Transformed<Expr> {
+pub(super) fn narrow_rounded(round: ScalarFunction) -> Expr {
     let places = match &round.args[..] {
         [value] if is_converted(value) => Some(0),
         [value, Expr::Literal(ScalarValue::Int32(Some(places @ 0..=NARROW_PLACES_MAX)), _)] if is_converted(value) => {
@@ -63,8 +63,8 @@ pub(super) fn narrow_rounded(round: ScalarFunction) -> Transformed<Expr> {
     };
     let round = Expr::ScalarFunction(round);
     match places {
-        Some(places) => Transformed::yes(cast(round, DataType::Decimal128(DECIMAL128_MAX_PRECISION, places))),
-        None => Transformed::no(round),
+        Some(places) => cast(round, DataType::Decimal128(DECIMAL128_MAX_PRECISION, places)),
+        None => round,
     }
 }
 

@@ -57,7 +57,7 @@ pub(super) fn comparable(sides: &mut [&mut Expr; 2], schema: &DFSchema) -> bool 
 }
 
 /// The type of the number in a text, if it has digits that the decimal beside it cannot hold.
-pub(super) fn choose_number_type(text: &str, beside: &DataType) -> Option<DataType> {
+pub(crate) fn choose_number_type(text: &str, beside: &DataType) -> Option<DataType> {
     let (whole_max, scale_max) = digits(beside).filter(|_| beside.is_decimal())?;
     let plain = readable(text, beside).unwrap_or_else(|| text.trim().to_owned());
     let number = plain.strip_prefix(['-', '+']).unwrap_or(&plain);

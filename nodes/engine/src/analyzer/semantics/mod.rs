@@ -1,17 +1,19 @@
 //! Gives expressions the types and values that they have in PostgreSQL. These differences are DataFusion's choice, so
 //! the rules stay. `numbers` runs before DataFusion's type coercion and `overflow` after it; they call the others.
 
+mod calls;
 pub(crate) mod dates;
 pub(crate) mod decimal_casts;
-mod exact;
+pub(super) mod exact;
 pub(crate) mod guards;
 mod implied_keys;
 pub(crate) mod numbers;
 pub(crate) mod operators;
 pub(crate) mod overflow;
+mod places;
 pub(super) mod rounding;
 pub(crate) mod texts;
 pub(crate) mod time_zone;
 pub(crate) mod truth;
-mod unsigned;
+pub(crate) mod unsigned;
 pub(crate) mod wide;

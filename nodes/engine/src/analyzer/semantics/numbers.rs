@@ -28,7 +28,7 @@ use datafusion::{
 };
 
 use super::{
-    dates, decimal_casts, exact, rounding, texts, unsigned,
+    calls, dates, decimal_casts, exact, rounding, texts, unsigned,
     wide::{plan_wide_operation, widen_decimals},
 };
 use crate::{
@@ -151,26 +151,9 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
             }
             Ok(Transformed::new_transformed(Expr::ScalarFunction(call), changed))
         }
-        Expr::ScalarFunction(mut call) if call.func.name() == "character_length" => {
-            // DataFusion would treat bytes as text.
-            let of_bytes = call.args.first().and_then(|arg| arg.get_type(schema).ok()).is_some_and(|of| of.is_binary());
-            if of_bytes {
-                call.func = texts::byte_length();
-            }
-            Ok(Transformed::new_transformed(Expr::ScalarFunction(call), of_bytes))
-        }
-        Expr::ScalarFunction(mut call) if matches!(call.name(), "mod" | "div") => {
-            let [left, right] = &mut call.args[..] else { return Ok(Transformed::no(Expr::ScalarFunction(call))) };
-            let wide = plan_wide_operation(call.func.name(), [left, right], schema);
-            Ok(wide.map_or(Transformed::no(Expr::ScalarFunction(call)), Transformed::yes))
-        }
-        Expr::ScalarFunction(mut call) if call.name() == "round" => {
-            let changed = rounding::settle_places(&mut call.args);
-            let rounded = decimal_casts::narrow_rounded(call);
-            Ok(Transformed::new_transformed(rounded.data, changed || rounded.transformed))
-        }
-        Expr::Cast(_) | Expr::TryCast(_) => Ok(cast_expression(expr, schema)),
         expr if unsigned::is_count(&expr) => Ok(Transformed::yes(cast(expr, DataType::Int32))),
+        Expr::ScalarFunction(call) => calls::correct(call, schema),
+        Expr::Cast(_) | Expr::TryCast(_) => Ok(cast_expression(expr, schema)),
         Expr::InSubquery(InSubquery { mut expr, mut subquery, negated }) => {
             let changed = column(&mut expr, &mut subquery, schema)?;
             Ok(Transformed::new_transformed(Expr::InSubquery(InSubquery { expr, subquery, negated }), changed))
@@ -200,11 +183,11 @@ fn cast_expression(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
             let changed = texts::written(&mut cast.expr, schema);
             Transformed::new_transformed(Expr::Cast(cast), changed)
         }
-        Expr::Cast(mut cast) if cast.field.data_type().is_integer() => {
+        Expr::Cast(mut cast) if rounding::holds_integers(cast.field.data_type()) => {
             let changed = round(&mut cast.expr, schema);
             Transformed::new_transformed(Expr::Cast(cast), changed)
         }
-        Expr::TryCast(mut cast) if cast.field.data_type().is_integer() => {
+        Expr::TryCast(mut cast) if rounding::holds_integers(cast.field.data_type()) => {
             let changed = round(&mut cast.expr, schema);
             Transformed::new_transformed(Expr::TryCast(cast), changed)
         }
@@ -261,7 +244,7 @@ fn binary_expression(mut binary: BinaryExpr, schema: &DFSchema) -> Result<Transf
             Ok(exact::arithmetic(binary, schema))
         }
         Operator::StringConcat => {
-            let changed = texts::joined(&mut sides, schema);
+            let changed = texts::same_bytes(&mut sides, schema) || texts::joined(&mut sides, schema);
             Ok(Transformed::new_transformed(Expr::BinaryExpr(binary), changed))
         }
         _ => Ok(Transformed::no(Expr::BinaryExpr(binary))),
@@ -394,7 +377,12 @@ fn round(value: &mut Expr, schema: &DFSchema) -> bool {
 fn column(value: &mut Expr, subquery: &mut Subquery, schema: &DFSchema) -> Result<bool> {
     let Ok(value_type) = value.get_type(schema) else { return Ok(false) };
     let column_type = subquery.subquery.schema().field(0).data_type().clone();
-    if is_decimal(&value_type) && column_type.is_floating() {
+    if value_type == DataType::Date32 && matches!(column_type, DataType::Timestamp(..)) {
+        *value = cast(std::mem::take(value), column_type);
+        return Ok(true);
+    }
+    let is_exact = is_decimal(&value_type) || value_type.is_integer();
+    if is_exact && column_type.is_floating() || value_type == DataType::Float32 && column_type.is_integer() {
         *value = double(std::mem::take(value));
         return Ok(true);
     }

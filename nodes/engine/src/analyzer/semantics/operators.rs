@@ -202,10 +202,18 @@ fn plan_sum(mut expr: RawBinaryExpr, mut types: [DataType; 2]) -> Planned {
         }
         (Date32, Time32(_) | Time64(_), false) => call("date_at_time", vec![expr.left, expr.right]),
         (Time32(_) | Time64(_), Date32, false) => call("date_at_time", vec![expr.right, expr.left]),
+        (Date32, DataType::Interval(_), _) => {
+            expr.left = cast(expr.left, LOCAL);
+            Ok(PlannerResult::Original(expr))
+        }
+        (DataType::Interval(_), Date32, false) => {
+            expr.right = cast(expr.right, LOCAL);
+            Ok(PlannerResult::Original(expr))
+        }
         // Beside a date or a timestamp, a time of day is the interval since midnight.
         (Date32 | Timestamp(..), Time32(_) | Time64(_), _) => {
             expr.right = cast(expr.right, INTERVAL);
-            Ok(PlannerResult::Original(expr))
+            plan_sum(expr, [types[0].clone(), INTERVAL])
         }
         (Time32(_) | Time64(_), Timestamp(..), false) => {
             expr.left = cast(expr.left, INTERVAL);

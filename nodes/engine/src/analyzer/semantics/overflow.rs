@@ -33,6 +33,7 @@ use datafusion::{
 use super::{exact, guards, texts};
 use crate::{
     analyzer::floats,
+    functions::identity::DAY_COUNT,
     limits::stop::check,
     trees::{rewrite_keeping_names, rewriter},
 };
@@ -78,6 +79,11 @@ fn check_operation(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
             let func = if binary.op == Operator::Divide { &DIVIDE } else { &MODULO };
             let args = vec![*binary.left, *binary.right];
             Ok(Transformed::yes(Expr::ScalarFunction(ScalarFunction { func: Arc::clone(func), args })))
+        }
+        Expr::BinaryExpr(binary)
+            if binary.op == Operator::Minus && binary.right.get_type(schema)? == DataType::Date32 =>
+        {
+            Ok(Transformed::yes(DAY_COUNT.call(vec![Expr::BinaryExpr(binary)])))
         }
         Expr::BinaryExpr(binary) if function(binary.op).is_some() => {
             let fits = match values(&binary.left, schema).zip(values(&binary.right, schema)) {

@@ -4,12 +4,12 @@
 use std::sync::{Arc, LazyLock};
 
 use arrow::{
-    array::{ArrayRef, AsArray},
+    array::{ArrayRef, AsArray, ListArray},
     compute::cast,
-    datatypes::{DataType, Float32Type, Float64Type},
+    datatypes::{DataType, Field, FieldRef, Float32Type, Float64Type},
 };
 use datafusion::{
-    common::{Result, ScalarValue},
+    common::Result,
     logical_expr::{Expr, ScalarUDF},
 };
 
@@ -18,6 +18,7 @@ use crate::functions::unary::{Unary, call};
 /// Rounds a value before it is cast to an integer.
 pub(super) fn rounded(value: Expr, from: &DataType) -> Option<Expr> {
     match from {
+        DataType::List(item) => rounded(value, item.data_type()),
         DataType::Float32 | DataType::Float64 | DataType::Decimal128(_, 1..) | DataType::Decimal256(_, 1..) => {
             // Not a cast to scale 0: the optimiser would remove it from a comparison.
             Some(call(&NEAREST, value))
@@ -26,18 +27,15 @@ pub(super) fn rounded(value: Expr, from: &DataType) -> Option<Expr> {
     }
 }
 
-/// Gives the places of `round` the type that it takes. A cast around them would hide the result's scale until the
-/// optimiser has run, and the nodes above would be coerced to another one.
-pub(super) fn settle_places(args: &mut [Expr]) -> bool {
-    let [_, Expr::Literal(places @ ScalarValue::Int64(_), _)] = args else { return false };
-    places.cast_to(&DataType::Int32).map(|narrow| *places = narrow).is_ok()
-}
-
 static NEAREST: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| Unary::function("nearest", whole, nearest));
 
 /// The nearest whole number. Ties go to the even neighbour for a double, away from zero for a decimal.
 fn nearest(numbers: &ArrayRef) -> Result<ArrayRef> {
     Ok(match numbers.data_type() {
+        DataType::List(item) => {
+            let (_, offsets, elements, nulls) = numbers.as_list::<i32>().clone().into_parts();
+            Arc::new(ListArray::try_new(make_whole_item(item), offsets, nearest(&elements)?, nulls)?)
+        }
         DataType::Float32 => {
             Arc::new(numbers.as_primitive::<Float32Type>().unary::<_, Float32Type>(f32::round_ties_even))
         }
@@ -53,9 +51,22 @@ fn nearest(numbers: &ArrayRef) -> Result<ArrayRef> {
 fn whole(data_type: &DataType) -> DataType {
     let digits = |precision: u8, scale: i8| (precision + 1).saturating_sub(scale.unsigned_abs()).max(1);
     match data_type {
+        DataType::List(item) => DataType::List(make_whole_item(item)),
         DataType::Decimal128(precision, scale @ 1..) => DataType::Decimal128(digits(*precision, *scale), 0),
         DataType::Decimal256(precision, scale @ 1..) => DataType::Decimal256(digits(*precision, *scale), 0),
         other => other.clone(),
+    }
+}
+
+fn make_whole_item(item: &Field) -> FieldRef {
+    Arc::new(item.clone().with_data_type(whole(item.data_type())))
+}
+
+/// Whether this is an integer, or an array of them.
+pub(super) fn holds_integers(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::List(item) => holds_integers(item.data_type()),
+        other => other.is_integer(),
     }
 }
 

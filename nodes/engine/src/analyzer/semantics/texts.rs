@@ -141,7 +141,7 @@ pub(super) fn adopt_literals(values: &mut [&mut Expr], schema: &DFSchema, adopts
     true
 }
 
-/// Converts a literal that is compared with bytes to bytes.
+/// Converts a literal that is compared or joined with bytes to bytes.
 pub(super) fn same_bytes(sides: &mut [&mut Expr; 2], schema: &DFSchema) -> bool {
     let is_binary = [&sides[0], &sides[1]].map(|side| side.get_type(schema).is_ok_and(|found| found.is_binary()));
     let at = match is_binary {

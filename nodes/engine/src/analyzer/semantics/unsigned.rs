@@ -20,7 +20,7 @@ const OF_ROWS: [&str; 6] = ["approx_distinct", "dense_rank", "ntile", "rank", "r
 const VARIANCES: [&str; 4] = ["stddev", "stddev_pop", "var", "var_pop"];
 
 /// Whether an expression is such a count.
-pub(super) fn is_count(expr: &Expr) -> bool {
+pub(crate) fn is_count(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call) if OF_VALUES.contains(&call.func.name()))
 }
 

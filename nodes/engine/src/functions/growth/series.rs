@@ -54,7 +54,7 @@ fn instant(value: &ColumnarValue, row: usize) -> Option<i128> {
 enum Step {
     /// At least this much, as an integer or in nanoseconds.
     By(i128),
-    /// Some parts of the interval are positive and others negative: the series may be endless.
+    /// The interval leads forward from some dates and not from others: the series may be endless.
     Unsteady,
 }
 
@@ -68,13 +68,15 @@ fn step_of(value: &ColumnarValue, row: usize) -> Option<Step> {
         }
         ScalarValue::IntervalMonthDayNano(interval) => {
             let (months, days, ns) = IntervalMonthDayNanoType::to_parts(interval?);
-            let (months, days, ns) = (i128::from(months), i128::from(days), i128::from(ns));
-            let parts = [months, days, ns];
-            if parts.iter().any(|part| *part > 0) && parts.iter().any(|part| *part < 0) {
-                return Some(Step::Unsteady);
-            }
-            // A month has at least 28 days, and a day at least 23 hours where clocks change.
-            Some(Step::By((months * 28 + days) * i128::from(DAY_NANOS) / 24 * 23 + ns))
+            let measure = |month_hours: i128, day_hours: i128| {
+                let hours = i128::from(months) * month_hours + i128::from(days) * day_hours;
+                hours * i128::from(DAY_NANOS) / 24 + i128::from(ns)
+            };
+            // A month has 28 to 31 days, and a day 23 to 25 hours where clocks change.
+            let lengths = [measure(28 * 23, 23), measure(28 * 23, 25), measure(31 * 25, 23), measure(31 * 25, 25)];
+            let shortest = lengths.into_iter().min_by_key(|length| length.abs())?;
+            let is_steady = lengths.iter().all(|length| length.signum() == shortest.signum());
+            Some(if is_steady { Step::By(shortest) } else { Step::Unsteady })
         }
         _ => None,
     }

@@ -99,7 +99,9 @@ pub(super) static FUNCTIONS: [Scalar; 18] = [
     })),
 ];
 
-pub(super) static INTERNAL: [Scalar; 20] = [
+pub(super) static INTERNAL: [Scalar; 21] = [
+    // A JSON value whose field may have lost its mark.
+    scalar!(Times(1), "json_of_document" => form(&[Text], Gives::Json, |args| args.column(0).cloned())),
     scalar!(Times(4), "json_of_lines" => form(&[List], Gives::Json, |args| args.texts(|row| write::join_lines(args, row)))),
     // An array of JSON values as one document.
     scalar!(Times(4), "json_of_documents" => form(&[List], Gives::Json, |args| args.texts(|row| write::join_documents(args, row)))),

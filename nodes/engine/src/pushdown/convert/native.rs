@@ -7,7 +7,7 @@ use arrow::datatypes::DataType;
 use datafusion::{
     common::DFSchema,
     logical_expr::{
-        Between, Expr, ExprSchemable, Operator, Volatility,
+        Between, BinaryExpr, Expr, ExprSchemable, Operator, Volatility,
         expr::{Case, InList},
         utils::{split_binary, split_conjunction},
     },
@@ -17,7 +17,7 @@ use greylag_protocol::schema::Dialect;
 use super::{DEPTH_MAX, PARTS_MAX, Pushable, Scope, operand::keeps_value};
 use crate::{
     analyzer::{floats, semantics::overflow::checked_operator},
-    functions::call::Scalar as Declared,
+    functions::{call::Scalar as Declared, identity::DAY_COUNT},
     pushdown::{
         capability::{Kind, kind},
         dialects::{literal, text_of},
@@ -93,9 +93,7 @@ impl Spelling<'_> {
             Expr::BinaryExpr(binary) => match binary.op {
                 Operator::And => Scalar::all(self.each(split_conjunction(expr), next)?)?,
                 Operator::Or => Scalar::any(self.each(split_binary(expr, Operator::Or), next)?)?,
-                op => {
-                    Scalar::binary(binary_op(op)?, self.scalar(&binary.left, next)?, self.scalar(&binary.right, next)?)
-                }
+                _ => self.operation(binary, next)?,
             },
             Expr::Not(inner) => Scalar::Not(self.boxed(inner, next)?),
             Expr::IsNull(inner) => is(inner, IsTest::Null)?,
@@ -127,8 +125,10 @@ impl Spelling<'_> {
             Expr::Case(case) => self.case(case, next)?,
             Expr::Cast(cast) => self.cast(&cast.expr, cast.field.data_type(), false, next)?,
             Expr::TryCast(cast) => self.cast(&cast.expr, cast.field.data_type(), true, next)?,
-            // The edge adds this function again.
-            Expr::ScalarFunction(call) if floats::is_ours(&call.func) => self.scalar(call.args.first()?, depth)?,
+            // The edge adds these functions again.
+            Expr::ScalarFunction(call) if floats::is_ours(&call.func) || call.func == *DAY_COUNT => {
+                self.scalar(call.args.first()?, depth)?
+            }
             Expr::ScalarFunction(function) => {
                 // The edge's DataFusion has the same overflow checks.
                 if let (Some(op), [left, right]) = (checked_operator(&function.func), function.args.as_slice()) {
@@ -145,6 +145,20 @@ impl Spelling<'_> {
             }
             _ => return None,
         })
+    }
+
+    fn operation(&self, binary: &BinaryExpr, depth: usize) -> Option<Scalar> {
+        let BinaryExpr { left, op, right } = binary;
+        let result = Scalar::binary(binary_op(*op)?, self.scalar(left, depth)?, self.scalar(right, depth)?);
+        // DataFusion has made an interval of the days in `date + days`, so the edge would make a timestamp of the sum.
+        for (date, days) in [(left, right), (right, left)] {
+            if matches!(&**days, Expr::Cast(cast) if matches!(cast.field.data_type(), DataType::Interval(_)))
+                && date.get_type(&schema(self.scope)?).ok()? == DataType::Date32
+            {
+                return Some(Scalar::Cast { scalar: Box::new(result), to: DataType::Date32, trying: false });
+            }
+        }
+        Some(result)
     }
 
     fn between(&self, between: &Between, depth: usize) -> Option<Scalar> {

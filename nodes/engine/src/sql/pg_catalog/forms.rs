@@ -1,10 +1,12 @@
 //! Recognises the expressions of PostgreSQL's types `regclass`, `regnamespace` and `regtype`. Such a value compares as
 //! an oid and is shown as a name. Here it is one or the other, and its syntax tells which.
 
-use datafusion::sql::sqlparser::ast::{ArrayElemTypeDef, BinaryOperator, DataType, ExactNumberInfo, Expr, Value};
+use datafusion::sql::sqlparser::ast::{
+    ArrayElemTypeDef, BinaryOperator, DataType, ExactNumberInfo, Expr, SelectItem, Value,
+};
 
 use super::own_name;
-use crate::sql::ast::strip_brackets;
+use crate::sql::ast::{find_plain_values, literal, strip_brackets};
 
 /// Functions with which clients write the name of an object.
 const TEXTS: [&str; 6] = ["concat", "concat_ws", "format", "format_type", "quote_ident", "replace"];
@@ -53,7 +55,7 @@ pub(super) enum Form {
     Number(Kind),
 }
 
-/// Finds the form of a cast or a call that has not been rewritten yet.
+/// Finds the form of an expression that has not been rewritten yet.
 pub(super) fn find_form(expr: &Expr) -> Option<Form> {
     match strip_brackets(expr) {
         Expr::Cast { expr: value, data_type, .. } => {
@@ -62,10 +64,25 @@ pub(super) fn find_form(expr: &Expr) -> Option<Form> {
         }
         Expr::Function(call) => match own_name(&call.name)?.as_str() {
             "pg_typeof" => Some(Form::Name(Kind::Type)),
+            "coalesce" | "nullif" => find_common_form(find_plain_values(call)?),
             name => Kind::of(name.strip_prefix("to_")?).map(Form::Number),
+        },
+        Expr::Case { conditions, else_result, .. } => {
+            find_common_form(conditions.iter().map(|when| &when.result).chain(else_result.as_deref()).collect())
+        }
+        Expr::Subquery(query) => match &query.body.as_select()?.projection[..] {
+            [SelectItem::UnnamedExpr(value) | SelectItem::ExprWithAlias { expr: value, .. }] => find_form(value),
+            _ => None,
         },
         _ => None,
     }
+}
+
+/// Finds the form of a choice among values, if all but NULL have the same.
+fn find_common_form(values: Vec<&Expr>) -> Option<Form> {
+    let mut forms = values.into_iter().filter(|value| **value != literal(Value::Null)).map(find_form);
+    let first = forms.next()??;
+    forms.all(|form| form == Some(first)).then_some(first)
 }
 
 /// Whether the operand of a cast is a name, such as `format('%I.%I', schema, table)`. Other operands are oids.

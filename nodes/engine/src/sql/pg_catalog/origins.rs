@@ -15,6 +15,7 @@ use greylag_protocol::Result;
 
 use super::{
     forms::{Form, find_form},
+    objects::check_type_name,
     own_name,
     tracing::{Column, Relation, Resolver, Scope, find_tag, split_name, trace_names},
 };
@@ -144,6 +145,10 @@ impl Resolver for Origins {
             self.columns.insert(locate(name), origin);
         }
         Ok(())
+    }
+
+    fn check_expression(&self, expr: &Expr) -> Result<()> {
+        check_type_name(expr)
     }
 
     fn tag_expression(&self, expr: &Expr) -> Option<Origin> {

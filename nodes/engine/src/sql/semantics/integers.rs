@@ -4,7 +4,7 @@
 //! Arithmetic on literals alone stays in 64 bits if it exceeds 32, where PostgreSQL fails.
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, Query, Select, SelectItem, SetExpr, UnaryOperator, Value,
+    BinaryOperator, CastKind, DataType, Expr, Query, Select, SelectItem, SetExpr, UnaryOperator, Value,
 };
 
 use crate::{
@@ -54,7 +54,10 @@ pub(crate) fn widen_recursion(query: &mut Query) {
             _ => continue,
         };
         for first in firsts.into_iter().filter(|first| compute_constant(first, DEPTH_MAX).is_some()) {
-            *first = cast(take_expr(first), DataType::BigInt(None));
+            // `binder::integer_sums` tells this cast from the user's own by its kind.
+            let expr = Box::new(take_expr(first));
+            let data_type = DataType::BigInt(None);
+            *first = Expr::Cast { kind: CastKind::TryCast, expr, data_type, array: false, format: None };
         }
     }
 }

@@ -72,8 +72,10 @@ impl<R: Resolver> Names<'_, '_, R> {
     fn find_result(&self, name: &Ident) -> Option<Relation<R::Tag>> {
         let (Aliases::Alone(result) | Aliases::OutsideAggregates(result)) = &self.aliases else { return None };
         let name = folded(name);
-        (self.without_aliases == 0 && result.columns().any(|column| *column.name == *name))
-            .then(|| Relation::clone(result))
+        let has_name = |relation: &Relation<R::Tag>| relation.columns().any(|column| *column.name == *name);
+        // Within an expression, a column of FROM wins over an alias. The origin of a whole key decides nothing.
+        let is_input = || self.tracer.scopes.last().is_some_and(|scope| scope.relations.iter().any(has_name));
+        (self.without_aliases == 0 && has_name(result) && !is_input()).then(|| Relation::clone(result))
     }
 
     /// The parser reads `t.list[1]` as `t`, a field and an element.
@@ -121,7 +123,7 @@ impl<R: Resolver> VisitorMut for Names<'_, '_, R> {
             Expr::Identifier(name) => self.trace_name(std::slice::from_mut(name)),
             Expr::CompoundIdentifier(parts) => self.trace_name(parts),
             Expr::CompoundFieldAccess { root, access_chain } => self.trace_access(root, access_chain),
-            _ => Ok(()),
+            _ => self.tracer.resolver.check_expression(expr),
         })?;
         self.without_aliases += usize::from(self.hides_aliases(expr));
         ControlFlow::Continue(())

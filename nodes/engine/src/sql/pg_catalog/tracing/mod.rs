@@ -38,6 +38,9 @@ pub(crate) trait Resolver {
     /// Called for each name of a column. The innermost scope is the last.
     fn resolve_column(&mut self, parts: &mut [Ident], scopes: &[Scope<Self::Tag>]) -> Result<()>;
 
+    /// Called for each expression, as it was written.
+    fn check_expression(&self, expr: &Expr) -> Result<()>;
+
     /// The tag of a computed column.
     fn tag_expression(&self, _: &Expr) -> Option<Self::Tag> {
         None

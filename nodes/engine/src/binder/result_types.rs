@@ -1,0 +1,76 @@
+//! Gives an expression the kind of type that it has in PostgreSQL, where DataFusion derives another one. The operators
+//! and calls around it are chosen by that type. The analyzer decides about digits.
+
+use std::mem;
+
+use arrow::datatypes::DataType;
+use datafusion::logical_expr::{Case, Expr, cast, expr::ScalarFunction};
+
+use super::{
+    sets::{INTEGER_DIGITS, promote_type},
+    state::Binder,
+};
+use crate::analyzer::semantics::unsigned::is_count;
+
+/// Functions that compute in double precision, but that DataFusion also has for `real`.
+const OF_DOUBLES: [&str; 24] = [
+    "acos", "acosh", "asin", "asinh", "atan", "atan2", "atanh", "cbrt", "cos", "cosh", "cot", "degrees", "exp", "ln",
+    "log", "log10", "log2", "power", "radians", "sin", "sinh", "sqrt", "tan", "tanh",
+];
+
+impl Binder<'_> {
+    pub(super) fn settle_result_type(&self, expr: Expr) -> Expr {
+        match expr {
+            count if is_count(&count) => cast(count, DataType::Int32),
+            Expr::Case(case) => self.promote_first_result(case),
+            Expr::ScalarFunction(call) if call.name() == "nullif" => self.keep_first_type(call),
+            Expr::ScalarFunction(call) => self.convert_arguments(call),
+            other => other,
+        }
+    }
+
+    /// DataFusion gives a CASE the type of its first result until it has coerced the plan.
+    fn promote_first_result(&self, mut case: Case) -> Expr {
+        let results = case.when_then_expr.iter_mut().map(|(_, result)| result).chain(&mut case.else_expr);
+        let mut typed = results.filter_map(|result| Some((self.derive_type(result).ok()?, result)));
+        if let Some((own, first)) = typed.find(|(own, _)| !own.is_null())
+            && (own.is_integer() || own.is_temporal())
+        {
+            let promoted = typed.fold(own.clone(), |known, (other, _)| promote_type(&known, &other).unwrap_or(known));
+            if promoted != own {
+                **first = cast(mem::take(first), promoted);
+            }
+        }
+        Expr::Case(case)
+    }
+
+    /// `nullif` compares a `real` or a date in a wider type, but returns it as it is.
+    fn keep_first_type(&self, call: ScalarFunction) -> Expr {
+        let mut types = call.args.iter().map(|arg| self.derive_type(arg).unwrap_or(DataType::Null));
+        match types.next() {
+            Some(own @ (DataType::Float32 | DataType::Date32)) if types.any(|other| other != own) => {
+                cast(Expr::ScalarFunction(call), own)
+            }
+            _ => Expr::ScalarFunction(call),
+        }
+    }
+
+    fn convert_arguments(&self, mut call: ScalarFunction) -> Expr {
+        let (args, applies, to): (_, fn(&DataType) -> bool, _) = match (call.func.name(), &mut call.args[..]) {
+            (name, args) if OF_DOUBLES.contains(&name) => (args, |own| *own == DataType::Float32, DataType::Float64),
+            ("round", args @ [_]) => (args, DataType::is_integer, DataType::Float64),
+            ("round" | "trunc", args @ [_, _]) => {
+                (&mut args[..1], DataType::is_integer, DataType::Decimal128(INTEGER_DIGITS, 0))
+            }
+            ("substr", [_, numbers @ ..]) => {
+                (numbers, |own| matches!(own, DataType::Int8 | DataType::Int16), DataType::Int32)
+            }
+            ("quote_literal" | "quote_nullable", args) => (args, |own| *own == DataType::Boolean, DataType::Utf8),
+            _ => return Expr::ScalarFunction(call),
+        };
+        for arg in args.iter_mut().filter(|arg| self.derive_type(arg).is_ok_and(|own| applies(&own))) {
+            *arg = cast(mem::take(arg), to.clone());
+        }
+        Expr::ScalarFunction(call)
+    }
+}
