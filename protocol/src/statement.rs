@@ -60,6 +60,10 @@ impl Session {
     }
 }
 
+/// The key in the metadata of a parameter that the statement computes with, and does not only compare. The type of its
+/// value can change the types of the result.
+pub const OPERAND_MARK: &str = "greylag.operand";
+
 /// The schema of a statement, known without running it.
 #[derive(Debug, Clone)]
 pub struct StatementInfo {

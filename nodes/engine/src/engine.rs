@@ -26,7 +26,12 @@ use greylag_protocol::{
 };
 
 use crate::{
-    analyzer::{self, context::StatementContext, limits::plan::check as check_plan, parameters::Parameters},
+    analyzer::{
+        self,
+        context::StatementContext,
+        limits::plan::check as check_plan,
+        parameters::{OwnTypes, Parameters, find_own_types},
+    },
     binder::{bind_statement, find_type_error},
     catalog::{SYSTEM_TABLES, resolve},
     error::mesh_error,
@@ -36,7 +41,7 @@ use crate::{
         explain::{self, analyze::AnalyzePlan},
         generic::Generic,
         plan::{Executable, QueryPlan, UnboundPlan, present_schema},
-        session::{EngineConfig, Sessions},
+        session::{EngineConfig, Sessions, StatementState},
     },
     functions::zones::find_session_zone,
     limits::{self, Roomy, memory::NodeMemory},
@@ -129,8 +134,29 @@ impl Engine {
 
     async fn plan_query(&self, request: &PlanRequest, query: &SqlStatement) -> Result<Planned> {
         let state = self.sessions.statement(request);
-        let (logical, times) = logical(&state, request, query)?;
-        let parameters = Parameters::of(&logical)?;
+        let open = bind_query(&state, request, query, OwnTypes::new());
+        let expected = open.as_ref().ok().map(|bound| &bound.parameters);
+        let own_types = request.parameters.as_ref().map(|values| find_own_types(values, expected)).unwrap_or_default();
+        if !own_types.is_empty()
+            && let Ok(typed) = bind_query(&state, request, query, own_types)
+        {
+            match self.plan_bound(self.sessions.statement(request), request, query, typed).await {
+                // Some clients have only doubles, also for `LIMIT $1`. Such values are converted to what is expected.
+                Err(error) if matches!(error.code, ErrorCode::InvalidStatement | ErrorCode::Internal) => {}
+                planned => return planned,
+            }
+        }
+        self.plan_bound(state, request, query, open?).await
+    }
+
+    async fn plan_bound(
+        &self,
+        state: StatementState,
+        request: &PlanRequest,
+        query: &SqlStatement,
+        bound: BoundQuery,
+    ) -> Result<Planned> {
+        let BoundQuery { logical, parameters, times } = bound;
         let logical = match (&request.parameters, parameters.is_empty()) {
             (None, false) => {
                 let typed = analyzer::derive_types(logical, state.config_options());
@@ -153,8 +179,10 @@ impl Engine {
         let Command::Query(query) = &parsed.command else { return Ok(None) };
         let Some(query) = parsed.shape.generic(query) else { return Ok(None) };
         let state = self.sessions.statement(request);
-        let (logical, _) = logical(&state, request, &query.statement)?;
-        let parameters = Parameters::of(&logical)?;
+        let BoundQuery { logical, parameters, .. } = bind_query(&state, request, &query.statement, OwnTypes::new())?;
+        if parameters.has_mixed_uses {
+            return Ok(None);
+        }
         let optimized = Optimized::of(&state, &logical, &query.statement, request.fallback)?;
         let generic = Generic::new(Arc::clone(&self.sessions), optimized, parameters, query.own, plan.cores());
         let bound = generic.bind(request).await?;
@@ -168,22 +196,43 @@ enum Planned {
 }
 
 /// The statement as a plan, with every table behind the gate.
-fn logical(state: &SessionState, request: &PlanRequest, query: &SqlStatement) -> Result<(LogicalPlan, StepTimes)> {
-    limits::run_metered(request.statement.text().len(), || plan_syntax(state, request, query))
+struct BoundQuery {
+    logical: LogicalPlan,
+    parameters: Parameters,
+    times: StepTimes,
 }
 
-fn plan_syntax(state: &SessionState, request: &PlanRequest, query: &SqlStatement) -> Result<(LogicalPlan, StepTimes)> {
+fn bind_query(
+    state: &SessionState,
+    request: &PlanRequest,
+    query: &SqlStatement,
+    own_types: OwnTypes,
+) -> Result<BoundQuery> {
+    limits::run_metered(request.statement.text().len(), || plan_syntax(state, request, query, own_types))
+}
+
+fn plan_syntax(
+    state: &SessionState,
+    request: &PlanRequest,
+    query: &SqlStatement,
+    own_types: OwnTypes,
+) -> Result<BoundQuery> {
     check_expressions(query)?;
     check_lists(query)?;
     check_common_tables(query, |name| {
         state.scalar_functions().get(name).is_some_and(|found| found.signature().volatility == Volatility::Volatile)
     })?;
-    let context = StatementContext::new(state, &request.catalog, &request.grant, &request.system);
+    let mut context = StatementContext::new(state, &request.catalog, &request.grant, &request.system);
+    context.own_types = own_types;
     let plan = bind_statement(query, &context).map_err(mesh_error)?;
     check_plan(&plan)?;
     let plan = analyzer::planned(plan).map_err(mesh_error)?;
     let plan = analyzer::partial::omit_branches(plan, &request.catalog.missing)?;
-    Ok((plan, context.times()))
+    Ok(BoundQuery {
+        parameters: Parameters::of(&plan, &context.operands.lock())?,
+        logical: plan,
+        times: context.times(),
+    })
 }
 
 #[async_trait]
@@ -240,7 +289,7 @@ impl QueryEngine for Engine {
     fn list_logical_types(&self, request: &PlanRequest) -> Result<Vec<(usize, String)>> {
         let Command::Query(query) = &parsed(request)?.command else { return Ok(Vec::new()) };
         limits::with_room(|| {
-            let (plan, _) = logical(&self.sessions.statement(request), request, query)?;
+            let plan = bind_query(&self.sessions.statement(request), request, query, OwnTypes::new())?.logical;
             let types = analyzer::logical_types::list_result_types(plan).map_err(mesh_error)?;
             Ok(types.into_iter().enumerate().filter_map(|(at, of)| Some((at, of?.write_mark()))).collect())
         })

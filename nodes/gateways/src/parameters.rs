@@ -13,8 +13,14 @@ use serde_json::Value;
 
 /// One row with columns `$1`, `$2` and so on, from columns of one value each.
 pub(crate) fn one_row(values: Vec<ArrayRef>) -> Result<RecordBatch> {
+    make_marked_row(values, |_, field| field)
+}
+
+/// The same, where `mark` may add metadata to the field at each position.
+pub(crate) fn make_marked_row(values: Vec<ArrayRef>, mark: impl Fn(usize, Field) -> Field) -> Result<RecordBatch> {
     let fields = values.iter().enumerate();
-    let fields = fields.map(|(at, value)| Field::new(format!("${}", at + 1), value.data_type().clone(), true));
+    let fields =
+        fields.map(|(at, value)| mark(at, Field::new(format!("${}", at + 1), value.data_type().clone(), true)));
     let schema = Schema::new(fields.collect::<Vec<_>>());
     let options = RecordBatchOptions::new().with_row_count(Some(1));
     RecordBatch::try_new_with_options(schema.into(), values, &options)

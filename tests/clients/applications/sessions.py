@@ -42,6 +42,11 @@ SCRIPTS = {
         PREPARE three AS SELECT id FROM desk.tickets WHERE id = ANY ($1) AND region <> $2 ORDER BY 1;
         EXECUTE three (ARRAY[1, 2], 'it''s, (not)'); EXECUTE three ('{2}', NULL); EXECUTE three (id, 'x');
         DEALLOCATE three; EXECUTE three ('{1}', 'x'); PREPARE four AS SELECT nothing""",
+    "parameters keep their types": """PREPARE half (float8, int) AS SELECT 5 / $1, round($2) / 2; EXECUTE half (2, 5);
+        PREPARE docs (jsonb, int) AS SELECT $1 -> $2, $1 || $1, jsonb_build_array($1); EXECUTE docs ('[10, 20]', 0);
+        PREPARE days (int, interval) AS SELECT date '2024-01-03' + $1, date '2024-01-03' - $1, 2 * $2;
+        EXECUTE days (3, '1 day'); PREPARE label AS SELECT $1 || 7; EXECUTE label ('no. ');
+        PREPARE twice AS SELECT x FROM (VALUES (1, 2::bigint)) v (x, y) WHERE x = $1 OR y = $1; EXECUTE twice (2)""",
 }
 POLICIES = {
     "desk-keys": """@tables("desk.*.*") permit (principal in Role::"desk", action, resource);""",

@@ -185,3 +185,14 @@ SELECT jsonb_build_array(ROW(coalesce(d, '1')))::text FROM (SELECT id, jsonb_bui
 SELECT jsonb_build_array((SELECT jsonb_agg(CASE WHEN id > 1 THEN to_jsonb(id) END ORDER BY id) FROM pg.b))::text FROM (SELECT id, jsonb_build_array(id) AS d FROM pg.a) s WHERE id = 2
 SELECT jsonb_build_array((SELECT to_jsonb(q) FROM (SELECT coalesce(d, '1') y) q))::text FROM (SELECT id, jsonb_build_array(id) AS d FROM pg.a) s WHERE id = 2
 SELECT substr('a2c', '3'), substring('a2c', '2'), left('abc', '2'), split_part('a,b', ',', '2'), age('2024-02-29 13:00+05', timestamptz '2024-02-29 13:00Z')::text
+SELECT avg(round(100.0 * id / 3)), avg(k::numeric(38, 0)), (avg(k::numeric(38, 2)) * 2)::int FROM parquet.a
+SELECT k, avg(id::numeric(38, 0)), avg(sum(id::numeric(38, 0))) OVER (ORDER BY k ROWS 1 PRECEDING) FROM pg.a GROUP BY k
+SELECT array_to_json(coalesce(array_agg(row_to_json(v)), '{}'))::text, to_json(coalesce(array_agg(to_jsonb(a)), '{}'))::text FROM (VALUES (1)) v (a)
+SELECT to_json(x)::text FROM (SELECT ARRAY['[1]'::json] AS x UNION ALL SELECT NULL) s
+SELECT to_json(array_remove(array_agg(to_jsonb(k) ORDER BY id), NULL))::text FROM pg.a
+WITH RECURSIVE r (n, v) AS (SELECT 0, '' UNION ALL SELECT n + 1, CASE WHEN n = 0 THEN 'a' ELSE n::text END FROM r WHERE n < 2) SELECT v FROM r
+SELECT CASE WHEN json_typeof(j) = 'array' THEN (SELECT count(*) FROM json_array_elements(j)) END FROM (VALUES ('[1]'::json), ('{}')) v (j)
+SELECT count(CASE t WHEN 'null' THEN NULL ELSE 1 IN (SELECT unnest(string_to_array(t, ',')::int[])) END) FROM (VALUES ('1,2'), ('null')) v (t)
+SELECT id, CASE WHEN k = 1 THEN -1 WHEN 4 / (k - 1) > 2 THEN (SELECT max(b.id / (a.k - 1)) FROM pg.b) ELSE (SELECT count(*) FROM pg.b WHERE b.id < a.id) END FROM parquet.a
+SELECT a.id, CASE WHEN 10 / (a.id - 4) < 0 THEN (SELECT count(*) FROM pg.c WHERE c.id < a.id) END FROM parquet.a JOIN pg.b USING (id)
+SELECT sum(x) / 2, extract(epoch FROM date '2024-01-01')::text FROM (SELECT ntile(2) OVER (ORDER BY id) AS x FROM pg.a) s

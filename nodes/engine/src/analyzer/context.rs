@@ -3,7 +3,7 @@
 //!
 //! INVARIANT: a table that the grant does not cover cannot be planned (GL2005), whatever the statement's parse said.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::BTreeSet, collections::HashSet, sync::Arc};
 
 use arrow::datatypes::{DataType, FieldRef, SchemaRef};
 use datafusion::{
@@ -31,6 +31,7 @@ use super::{
     limits::{chain, growth::check_arguments},
     memory::charge_expr,
     operators::Types,
+    parameters::OwnTypes,
     semantics::{operators::PostgresOperators, truth::SmallNumbers},
 };
 use crate::{
@@ -70,7 +71,9 @@ pub(crate) struct StatementContext<'a> {
     system: &'a Arc<dyn SystemTables>,
     /// Those of the session, between ours.
     operators: Vec<Arc<dyn ExprPlanner>>,
-
+    pub(crate) own_types: OwnTypes,
+    /// The placeholders that the statement computes with.
+    pub(crate) operands: Mutex<BTreeSet<String>>,
     /// Time that row filters and masks have taken.
     times: Mutex<StepTimes>,
 }
@@ -85,7 +88,16 @@ impl<'a> StatementContext<'a> {
         let mut operators = [&[Arc::new(PostgresOperators) as _], state.expr_planners()].concat();
         operators.push(Arc::new(SmallNumbers));
 
-        Self { state, catalog, grant, system, operators, times: Mutex::default() }
+        Self {
+            state,
+            catalog,
+            grant,
+            system,
+            operators,
+            own_types: OwnTypes::new(),
+            operands: Mutex::default(),
+            times: Mutex::default(),
+        }
     }
 
     pub(crate) fn times(&self) -> StepTimes {

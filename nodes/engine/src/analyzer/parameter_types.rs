@@ -17,6 +17,23 @@ use datafusion::{
 
 use crate::functions::overloads::find_original;
 
+/// Lists each placeholder with the different types that the binder has given it. A use without one has the type `Null`.
+pub(super) fn list_uses(plan: &LogicalPlan) -> Result<BTreeMap<String, Vec<DataType>>> {
+    let mut uses: BTreeMap<String, Vec<DataType>> = BTreeMap::new();
+    let mut note = |expr: &Expr| {
+        if let Expr::Placeholder(placeholder) = expr {
+            let types = uses.entry(placeholder.id.clone()).or_default();
+            let own = placeholder.field.as_ref().map_or(&DataType::Null, |field| field.data_type());
+            if !types.contains(own) {
+                types.push(own.clone());
+            }
+        }
+        Ok(TreeNodeRecursion::Continue)
+    };
+    plan.apply_with_subqueries(|node| node.apply_expressions(|expr| expr.apply(&mut note)))?;
+    Ok(uses)
+}
+
 pub(super) fn infer_types(plan: &LogicalPlan) -> Result<BTreeMap<String, DataType>> {
     let mut types = BTreeMap::new();
     let mut note = |expr: &Expr, data_type: DataType| {

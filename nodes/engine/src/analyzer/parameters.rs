@@ -1,32 +1,40 @@
 //! Placeholders: their numbers and types, and how one row of values is bound to them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::{
     array::RecordBatch,
-    datatypes::{DataType, Field, Schema, SchemaRef},
+    datatypes::{DataType, Field, FieldRef, Schema, SchemaRef},
 };
 use datafusion::{
-    common::{ParamValues, ScalarValue},
-    logical_expr::LogicalPlan,
+    common::{
+        ParamValues, Result as DataFusionResult, ScalarValue,
+        tree_node::{Transformed, TreeNode},
+    },
+    logical_expr::{Expr, LogicalPlan, expr::Placeholder, lit},
 };
 use greylag_protocol::{
     MeshError, Result,
     infinity::Infinity,
-    text::{list::elements, zone::Zone},
+    statement::OPERAND_MARK,
+    text::{json::is_marked, list::elements, zone::Zone},
 };
 
 use super::{
     infinity::{find_infinity, make_value},
-    parameter_types::infer_types,
-    semantics::dates::choose_text_type,
+    parameter_types::{infer_types, list_uses},
+    semantics::{dates::choose_text_type, time_zone::is_instant},
 };
 use crate::{
-    error::mesh_error,
+    error::{external, mesh_error},
     functions::{
         read_bytes, readable,
-        time_casts::{is_moment, read_moment},
+        time_casts::{is_moment, read_elements, read_moment},
     },
+    trees::{rewrite_keeping_names, rewriter},
 };
 
 /// Most placeholders in one statement.
@@ -35,20 +43,53 @@ const PARAMETERS_MAX: usize = 4096;
 /// The placeholders of a plan, starting with `$1`. Without a type in the statement, a placeholder is text.
 #[derive(Debug, Clone)]
 pub(crate) struct Parameters {
+    /// The type of each placeholder's first use that has one.
     types: Vec<Option<DataType>>,
+    /// Whether a placeholder has another type in another place, as in `int_column = $1 OR bigint_column = $1`.
+    pub(crate) has_mixed_uses: bool,
+    /// The placeholders that the statement computes with, and whether each stands only beside integers.
+    operands: BTreeMap<String, bool>,
+}
+
+/// The placeholders that keep the types of their values, by their names.
+pub(crate) type OwnTypes = BTreeMap<String, FieldRef>;
+
+/// Finds the values whose types the binder has to know. `expected` is missing if it has failed without them. Texts, lists,
+/// and integers beside integers are read as what the statement expects.
+pub(crate) fn find_own_types(values: &RecordBatch, expected: Option<&Parameters>) -> OwnTypes {
+    let mut own_types = OwnTypes::new();
+    for (number, field) in (1..).zip(values.schema_ref().fields()) {
+        let name = format!("${number}");
+        let Some(is_beside_integers) = expected.map_or(Some(&false), |known| known.operands.get(&name)) else {
+            continue;
+        };
+        let keeps_type = match field.data_type() {
+            own if own.is_integer() => !is_beside_integers,
+            own => own.is_numeric() || own.is_temporal() || *own == DataType::Boolean || is_marked(field),
+        };
+        if keeps_type {
+            own_types.insert(name, Arc::clone(field));
+        }
+    }
+    own_types
 }
 
 impl Parameters {
     /// Returns GL1007 for names that are not numbers, or numbers that are too large.
-    pub(crate) fn of(plan: &LogicalPlan) -> Result<Self> {
+    pub(crate) fn of(plan: &LogicalPlan, operands: &BTreeSet<String>) -> Result<Self> {
         let mut numbered = BTreeMap::new();
-        let types: BTreeMap<_, _> = plan.get_parameter_types().map_err(mesh_error)?.into_iter().collect();
+        let mut uses = list_uses(plan).map_err(mesh_error)?;
+        let operands = uses.iter().filter(|(name, _)| operands.contains(*name));
+        let operands = operands.map(|(name, types)| (name.clone(), types.iter().all(DataType::is_integer))).collect();
+        for types in uses.values_mut() {
+            types.retain(|known| !known.is_null());
+        }
+        let has_mixed_uses = uses.values().any(|types| types.len() > 1);
         let mut inferred =
-            if types.values().any(Option::is_none) { infer_types(plan).map_err(mesh_error)? } else { BTreeMap::new() };
-        for (name, data_type) in types {
-            let data_type = data_type.filter(|known| !known.is_null()).or_else(|| inferred.remove(&name));
-            let number = name.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
-            match number {
+            if uses.values().any(Vec::is_empty) { infer_types(plan).map_err(mesh_error)? } else { BTreeMap::new() };
+        for (name, types) in uses {
+            let data_type = types.into_iter().next().or_else(|| inferred.remove(&name));
+            match read_number(&name) {
                 Some(number @ 1..=PARAMETERS_MAX) => drop(numbered.insert(number, data_type)),
                 _ => {
                     return Err(MeshError::invalid_parameters(format!(
@@ -58,7 +99,11 @@ impl Parameters {
             }
         }
         let count = numbered.last_key_value().map_or(0, |(last, _)| *last);
-        Ok(Self { types: (1..=count).map(|number| numbered.remove(&number).flatten()).collect() })
+        Ok(Self {
+            types: (1..=count).map(|number| numbered.remove(&number).flatten()).collect(),
+            has_mixed_uses,
+            operands,
+        })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -77,7 +122,11 @@ impl Parameters {
                 None | Some(DataType::Null) => DataType::Utf8,
                 Some(known) => known.clone(),
             };
-            Field::new(format!("${}", at + 1), data_type, true)
+            let mut field = Field::new(format!("${}", at + 1), data_type, true);
+            if self.operands.contains_key(field.name()) {
+                field.metadata_mut().insert(OPERAND_MARK.into(), true.to_string());
+            }
+            field
         });
         Arc::new(Schema::new(fields.collect::<Vec<_>>()))
     }
@@ -93,26 +142,38 @@ impl Parameters {
                 values.num_columns()
             )));
         }
-        let bound: Result<Vec<ScalarValue>> = values
-            .columns()
-            .iter()
-            .zip(&self.types)
-            .enumerate()
-            .map(|(at, (column, data_type))| {
-                let value = ScalarValue::try_from_array(column, 0).map_err(mesh_error)?;
-                match data_type {
-                    None | Some(DataType::Null) => Ok(value),
-                    Some(desired) => taken_as(value, desired, zone.unwrap_or(Zone::UTC)).ok_or_else(|| {
-                        MeshError::invalid_parameters(format!(
-                            "the value for `${}` cannot be converted to {desired}",
-                            at + 1
-                        ))
-                    }),
-                }
-            })
-            .collect();
-        plan.with_param_values(ParamValues::from(bound?)).map_err(mesh_error)
+        let zone = zone.unwrap_or(Zone::UTC);
+        let plan = if self.has_mixed_uses { bind_typed_uses(plan, values, zone).map_err(mesh_error)? } else { plan };
+        let bound =
+            self.types.iter().enumerate().map(|(at, desired)| convert_value(values, at, desired.as_ref(), zone));
+        plan.with_param_values(ParamValues::from(bound.collect::<Result<Vec<_>>>()?)).map_err(mesh_error)
     }
+}
+
+fn read_number(placeholder: &str) -> Option<usize> {
+    placeholder.strip_prefix('$')?.parse().ok()
+}
+
+/// Gives each use of a placeholder its value in the type of that use.
+fn bind_typed_uses(plan: LogicalPlan, values: &RecordBatch, zone: Zone) -> DataFusionResult<LogicalPlan> {
+    let mut bind = |expr: Expr| {
+        let Expr::Placeholder(Placeholder { id, field: Some(field) }) = &expr else { return Ok(Transformed::no(expr)) };
+        let Some(number) = read_number(id) else { return Ok(Transformed::no(expr)) };
+        let value = convert_value(values, number - 1, Some(field.data_type()), zone).map_err(external)?;
+        Ok(Transformed::yes(lit(value)))
+    };
+    let bound = plan.transform_up_with_subqueries(|node| {
+        rewrite_keeping_names(node, &mut |expr| expr.transform_up(rewriter(&mut bind)))
+    })?;
+    Ok(bound.data)
+}
+
+fn convert_value(values: &RecordBatch, at: usize, desired: Option<&DataType>, zone: Zone) -> Result<ScalarValue> {
+    let value = ScalarValue::try_from_array(values.column(at), 0).map_err(mesh_error)?;
+    let Some(desired) = desired.filter(|known| !known.is_null()) else { return Ok(value) };
+    taken_as(value, desired, zone).ok_or_else(|| {
+        MeshError::invalid_parameters(format!("the value for `${}` cannot be converted to {desired}", at + 1))
+    })
 }
 
 /// Converts a value to the type that the statement expects. A value that this would change stays as it is, so that `k =
@@ -133,7 +194,8 @@ fn taken_as(value: ScalarValue, desired: &DataType, zone: Zone) -> Option<Scalar
             let to = choose_text_type(&value, desired);
             return read_moment(text, &to, zone).or_else(|| value.cast_to(&to).ok());
         }
-        (Some(text), list) if list.is_list() => return read_list(text)?.cast_to(list).ok(),
+        (Some(text), list) if list.is_list() => return taken_as_list(read_list(text)?, list, zone),
+        (None, DataType::List(item)) if is_moment(item.data_type()) => return taken_as_list(value, desired, zone),
         (Some(text), DataType::Binary) => return read_bytes(text).map(|bytes| ScalarValue::Binary(Some(bytes))),
         (Some(text), _) => readable(text, desired).map_or(value, Into::into),
         // The plan's casts apply the session's zone.
@@ -152,12 +214,21 @@ fn taken_as(value: ScalarValue, desired: &DataType, zone: Zone) -> Option<Scalar
     }
 }
 
-pub(crate) fn missing(count: usize) -> MeshError {
-    MeshError::invalid_parameters(format!("the statement has {count} placeholders, but no values were given"))
+/// Converts dates and times one by one, because Arrow's cast knows no session's zone.
+fn taken_as_list(value: ScalarValue, desired: &DataType, zone: Zone) -> Option<ScalarValue> {
+    let (ScalarValue::List(list), DataType::List(item)) = (&value, desired) else { return value.cast_to(desired).ok() };
+    match list.value_type() {
+        _ if !is_moment(item.data_type()) => value.cast_to(desired).ok(),
+        text if text.is_string() => {
+            ScalarValue::try_from_array(&read_elements(&value.to_array().ok()?, desired, zone).ok()?, 0).ok()
+        }
+        // The plan's casts apply the session's zone.
+        _ => Some(value),
+    }
 }
 
-fn is_instant(data_type: &DataType) -> bool {
-    matches!(data_type, DataType::Timestamp(_, Some(_)))
+pub(crate) fn missing(count: usize) -> MeshError {
+    MeshError::invalid_parameters(format!("the statement has {count} placeholders, but no values were given"))
 }
 
 fn read_list(text: &str) -> Option<ScalarValue> {

@@ -296,9 +296,9 @@ impl Binder<'_> {
             _ if OF_NUMBERS.contains(&name) => (0..args.len(), UNCONSTRAINED),
             "json_object" => return args.iter_mut().try_for_each(|texts| self.flatten_texts(texts)),
             "encode" | "sha224" | "sha256" | "sha384" | "sha512" => (0..1, DataType::Binary),
-"array_length" | "left" | "lpad" | "repeat" | "right" | "rpad" | "trunc" => (1..2, DataType::Int32),
-"split_part" => (2..3, DataType::Int32),
-"age" if args.iter().any(is_instant) => return self.adopt_literals(args.iter_mut().collect()),
+            "array_length" | "left" | "lpad" | "repeat" | "right" | "rpad" | "trunc" => (1..2, DataType::Int32),
+            "split_part" => (2..3, DataType::Int32),
+            "age" if args.iter().any(is_instant) => return self.adopt_literals(args.iter_mut().collect()),
             _ => return Ok(()),
         };
         for arg in args.get_mut(adopting).unwrap_or_default() {

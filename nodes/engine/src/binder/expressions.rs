@@ -29,11 +29,6 @@ impl Binder<'_> {
         self.type_placeholders(bound)
     }
 
-    /// Gives placeholders the types of the values that they are compared or combined with.
-    pub(super) fn type_placeholders(&self, expr: Expr) -> Result<Expr> {
-        if self.has_placeholders { Ok(expr.infer_placeholder_types(&self.get_schema())?.0) } else { Ok(expr) }
-    }
-
     /// Binds the condition of WHERE, ON, HAVING or QUALIFY, where unknown counts as false.
     pub(super) fn bind_filter(&mut self, written: &Sql) -> Result<Expr> {
         let bound = match strip_brackets(written) {
@@ -206,7 +201,13 @@ impl Binder<'_> {
     }
 
     /// A quoted number is a position in `substr`, and a pattern in `substring`.
-    fn bind_substring(&mut self, text: &Sql, from: Option<&Sql>, length: Option<&Sql>, is_substr: bool) -> Result<Expr> {
+    fn bind_substring(
+        &mut self,
+        text: &Sql,
+        from: Option<&Sql>,
+        length: Option<&Sql>,
+        is_substr: bool,
+    ) -> Result<Expr> {
         let mut args = self.bind_list(std::iter::once(text).chain(from).chain(length))?;
         if from.is_none() && length.is_some() {
             args.insert(1, lit(1_i64));
@@ -236,7 +237,9 @@ impl Binder<'_> {
             return Ok(if is_negated { !within } else { within });
         }
         let value = self.bind_boxed(value)?;
-        Ok(Expr::Between(Between::new(value, is_negated, self.bind_boxed(low)?, self.bind_boxed(high)?)))
+        let low = Box::new(self.bind_compared(low)?);
+        let high = Box::new(self.bind_compared(high)?);
+        Ok(Expr::Between(Between::new(value, is_negated, low, high)))
     }
 
     fn bind_case(&mut self, operand: Option<&Sql>, branches: &[CaseWhen], otherwise: Option<&Sql>) -> Result<Expr> {

@@ -117,9 +117,17 @@ impl IntegerSums {
             Expr::Literal(ScalarValue::Int64(Some(number)), _) if i32::try_from(*number).is_ok() => {
                 Some(Width::WidenedInteger)
             }
+            // Such a placeholder has taken the type of the value beside it.
+            Expr::Placeholder(_) if derive_type(expr) == Some(DataType::Int64) => Some(Width::WidenedInteger),
             // `sql::semantics::integers` widens the first row of a recursion like this.
             Expr::TryCast(cast) if *cast.field.data_type() == DataType::Int64 && !cast.expr.any_column_refs() => {
                 Some(self.measure(&cast.expr, inputs)?.clamp(Width::WidenedInteger, Width::Bigint))
+            }
+            // The binder makes a `bigint` of DataFusion's unsigned `ntile`.
+            Expr::Cast(cast)
+                if *cast.field.data_type() == DataType::Int64 && derive_type(&cast.expr) == Some(DataType::UInt64) =>
+            {
+                Some(self.measure(&cast.expr, inputs)?.min(Width::Bigint))
             }
             Expr::Column(column) => {
                 let owner =
@@ -164,7 +172,7 @@ impl IntegerSums {
     /// Returns `None` for a function whose result has the same type in PostgreSQL.
     fn measure_call(&self, name: &str, args: &[Expr], inputs: &[&LogicalPlan]) -> Result<Option<Width>> {
         Ok(Some(match name {
-            "num_nonnulls" | "num_nulls" | "width_bucket" => Width::WidenedInteger,
+            "ntile" | "num_nonnulls" | "num_nulls" | "width_bucket" => Width::WidenedInteger,
             // In PostgreSQL, a wider integer as the second argument leaves the type of the first.
             "nullif" => match self.measure_all(args.last(), inputs)? {
                 Width::Other => Width::Other,

@@ -29,7 +29,9 @@ impl Binder<'_> {
         {
             return Ok(lit(number));
         }
-        self.has_placeholders |= matches!(literal.value, Value::Placeholder(_));
+        if let Value::Placeholder(_) = literal.value {
+            return self.bind_placeholder(literal);
+        }
         self.read_constant(ast::Expr::Value(literal.clone()))
     }
 
@@ -43,7 +45,7 @@ impl Binder<'_> {
         planner.sql_to_expr(constant, &DFSchema::empty(), &mut PlannerContext::new())
     }
 
-    fn read_type(&self, data_type: &ast::DataType) -> Result<FieldRef> {
+    pub(super) fn read_type(&self, data_type: &ast::DataType) -> Result<FieldRef> {
         match self.read_constant(syntax::cast(syntax::literal(Value::Null), data_type.clone()))? {
             Expr::Cast(cast) => Ok(cast.field),
             _ => internal_err!("a cast was not planned as one"),

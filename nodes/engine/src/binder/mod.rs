@@ -7,7 +7,7 @@
 //! | `query`, `ctes`, `sets`, `values`, `pipes`, `paging` | a query and its parts; `result` is what they return |
 //! | `from`, `joins` | the items of `FROM` |
 //! | `select`, `select_list`, `group_keys` | the clauses of one `SELECT`; `grouping` and `nodes` build its plan |
-//! | `expressions`, `literals`, `array_literals`, `operators`, `fields`, `rows`, `records`, `subqueries` | expressions |
+//! | `expressions`, `literals`, `parameters`, `array_literals`, `operators`, `fields`, `rows`, `records`, `subqueries` | expressions |
 //! | `result_types`, `elements`, `row_shapes` | nothing: they settle the types of results, arrays and rows |
 //! | `calls`, `aggregates`, `statistics`, `windows`, `frames`, `snowflake` | calls of functions |
 //! | `shared_items` | items of a select list that are computed once for several uses |
@@ -39,6 +39,7 @@ mod names;
 mod nodes;
 mod operators;
 mod paging;
+mod parameters;
 mod pipes;
 mod query;
 mod records;

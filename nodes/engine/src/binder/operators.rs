@@ -35,8 +35,9 @@ impl Binder<'_> {
                 self.bind_row_comparison(left, op, right)
             }
             _ => {
-                let left = self.bind_expr(left)?;
-                let right = self.bind_expr(right)?;
+                let bind = if find_comparison(op).is_some() { Self::bind_compared } else { Self::bind_expr };
+                let left = bind(self, left)?;
+                let right = bind(self, right)?;
                 self.apply_operator(left, op, right)
             }
         }
@@ -101,7 +102,7 @@ impl Binder<'_> {
             return Ok(if is_negated { !found } else { found });
         }
         let value = self.bind_expr(value)?;
-        let list = self.bind_list(list)?;
+        let list = list.iter().map(|item| self.bind_compared(item)).collect::<Result<_>>()?;
         self.make_in_list(value, list, is_negated)
     }
 

@@ -67,7 +67,8 @@ impl Binder<'_> {
     pub(super) fn bind_count(&mut self, count: Option<&ast::Expr>) -> Result<Option<Expr>> {
         let Some(count) = count else { return Ok(None) };
         self.enter_scope(Namespace::default(), Clause::Limit, |binder| {
-            let count = binder.bind_root(count)?;
+            let count = binder.bind_compared(count)?;
+            let count = binder.type_placeholders(count)?;
             if count.is_volatile() {
                 return unsupported("`random()` or the like in LIMIT or OFFSET");
             }

@@ -24,6 +24,9 @@ impl Binder<'_> {
             count if is_count(&count) => cast(count, DataType::Int32),
             Expr::Case(case) => self.promote_first_result(case),
             Expr::ScalarFunction(call) if call.name() == "nullif" => self.keep_first_type(call),
+            Expr::ScalarFunction(call) if self.counts_seconds_of_date(&call) => {
+                cast(Expr::ScalarFunction(call), DataType::Decimal128(INTEGER_DIGITS, 0))
+            }
             Expr::ScalarFunction(call) => self.convert_arguments(call),
             other => other,
         }
@@ -44,15 +47,23 @@ impl Binder<'_> {
         Expr::Case(case)
     }
 
-    /// `nullif` compares a `real` or a date in a wider type, but returns it as it is.
+    /// `nullif` compares a `real`, a date or a local time in a wider type, but returns it as it is.
     fn keep_first_type(&self, call: ScalarFunction) -> Expr {
         let mut types = call.args.iter().map(|arg| self.derive_type(arg).unwrap_or(DataType::Null));
         match types.next() {
-            Some(own @ (DataType::Float32 | DataType::Date32)) if types.any(|other| other != own) => {
+            Some(own @ (DataType::Float32 | DataType::Date32 | DataType::Timestamp(_, None)))
+                if types.any(|other| other != own) =>
+            {
                 cast(Expr::ScalarFunction(call), own)
             }
             _ => Expr::ScalarFunction(call),
         }
+    }
+
+    /// Whether this is `extract(epoch FROM date)` or the like, which has no fraction.
+    fn counts_seconds_of_date(&self, call: &ScalarFunction) -> bool {
+        let is_date = |value: &Expr| matches!(self.derive_type(value), Ok(DataType::Date32));
+        call.name() == "extract_seconds" && call.args.last().is_some_and(is_date)
     }
 
     fn convert_arguments(&self, mut call: ScalarFunction) -> Expr {

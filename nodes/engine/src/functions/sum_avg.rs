@@ -28,6 +28,8 @@ use super::{
 const SUM_OF_BIGINT_DIGITS: u8 = 29;
 /// Digits that a sum has in addition to those of its values.
 const SUM_DIGITS_MORE: u8 = 10;
+/// An average that would have fewer fractional digits is computed in 256 bits, which not every client of Arrow reads.
+const AVERAGE_PLACES_MIN: i8 = 9;
 
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
@@ -54,6 +56,13 @@ fn scale_of(data_type: &DataType) -> Option<i8> {
         DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => Some(*scale),
         _ => None,
     }
+}
+
+/// Counts the fractional digits of an average that leave room for all integer digits in 128 bits.
+fn count_places(precision: u8, scale: i8) -> i8 {
+    let before = i16::from(precision) - i16::from(scale);
+    let room = i8::try_from(i16::from(DECIMAL128_MAX_PRECISION) - before).unwrap_or(scale);
+    QUOTIENT_SCALE.min(room).max(scale)
 }
 
 impl Total {
@@ -95,6 +104,11 @@ impl AggregateUDFImpl for Total {
             DataType::Decimal32(precision, scale) | DataType::Decimal64(precision, scale) => {
                 DataType::Decimal128(*precision, *scale)
             }
+            DataType::Decimal128(precision, scale)
+                if self.average && count_places(*precision, *scale) < AVERAGE_PLACES_MIN =>
+            {
+                DataType::Decimal256(*precision, *scale)
+            }
             DataType::Float16 | DataType::Float32 | DataType::Null => DataType::Float64,
             DataType::Int32
             | DataType::Int64
@@ -123,10 +137,7 @@ impl AggregateUDFImpl for Total {
             DataType::Int32 => DataType::Int64,
             DataType::Int64 => DataType::Decimal128(SUM_OF_BIGINT_DIGITS, 0),
             DataType::Decimal128(precision, scale) if self.average => {
-                // As many fractional digits as leave room for all integer digits.
-                let before = i16::from(*precision) - i16::from(*scale);
-                let room = i8::try_from(i16::from(DECIMAL128_MAX_PRECISION) - before).unwrap_or(*scale);
-                DataType::Decimal128(DECIMAL128_MAX_PRECISION, QUOTIENT_SCALE.min(room).max(*scale))
+                DataType::Decimal128(DECIMAL128_MAX_PRECISION, count_places(*precision, *scale))
             }
             DataType::Decimal128(precision, scale) => {
                 DataType::Decimal128((*precision + SUM_DIGITS_MORE).min(DECIMAL128_MAX_PRECISION), *scale)

@@ -1,13 +1,18 @@
 //! Casts to dates, times and timestamps that Arrow lacks: from texts in PostgreSQL's notations and range, and between
 //! times of day and intervals.
 
+use std::sync::Arc;
+
 use arrow::{
-    array::{ArrayRef, AsArray, Int64Array},
+    array::{ArrayRef, AsArray, Int64Array, ListArray},
     compute::{CastOptions, cast, cast_with_options},
     datatypes::{DataType, Int64Type, IntervalMonthDayNano, TimeUnit},
 };
 use datafusion::common::{Result, ScalarValue};
-use greylag_protocol::{infinity::Infinity, text::zone::Zone};
+use greylag_protocol::{
+    infinity::Infinity,
+    text::{text_at, zone::Zone},
+};
 
 use super::{
     abbreviations::ZoneName,
@@ -16,14 +21,14 @@ use super::{
     call::{
         Gives,
         Kind::{Any, Boolean, Integer, Interval, Text, Time, Timestamp},
-        Scalar, form, out_of_range, scalar, unsupported,
+        Scalar, failed, form, out_of_range, scalar, unsupported,
     },
     dates::INTERVAL,
-    growth::Growth::Constants,
+    growth::Growth::{Arguments as Times, Constants},
     parse_interval::limit_interval,
     parse_time::{FIRST_DAY, LAST_DAY, Now, Point, parse_point, parse_time},
     units::Unit,
-    zones::count_ticks,
+    zones::{count_ticks, find_session_zone},
 };
 
 const TIME: DataType = DataType::Time64(TimeUnit::Microsecond);
@@ -34,7 +39,7 @@ pub(crate) static READ_MOMENT: &Scalar = &INTERNAL[0];
 pub(crate) static TIME_AS_INTERVAL: &Scalar = &INTERNAL[1];
 pub(crate) static INTERVAL_AS_TIME: &Scalar = &INTERNAL[2];
 
-pub(super) static INTERNAL: [Scalar; 5] = [
+pub(super) static INTERNAL: [Scalar; 6] = [
     scalar!(Constants, "read_moment" =>
         form(&[Text, Any, Boolean], LIKE_MODEL, read_texts),
         form(&[Text, Any, Boolean, Timestamp], LIKE_MODEL, read_texts)),
@@ -58,7 +63,32 @@ pub(super) static INTERNAL: [Scalar; 5] = [
             Some(limit_interval(args.interval(0, row)?, args.text(1, row)?, digits).map_or_else(out_of_range, Ok))
         })
     })),
+    // A cast to an array of dates or times. It takes an array of texts, and a NULL of the result's type.
+    scalar!(Times(8), "read_moments" => form(&[Any, Any], LIKE_MODEL, |args| {
+        let zone = find_session_zone(&args.config()).unwrap_or(Zone::UTC);
+        read_elements(args.column(0)?, args.column(1)?.data_type(), zone)
+    })),
 ];
+
+/// Reads the texts of arrays as dates or times. `to` is the type of the resulting arrays.
+pub(crate) fn read_elements(texts: &ArrayRef, to: &DataType, session: Zone) -> Result<ArrayRef> {
+    if let (Some(lists), DataType::List(item)) = (texts.as_list_opt::<i32>(), to) {
+        let (_, offsets, elements, nulls) = lists.clone().into_parts();
+        let elements = read_elements(&elements, item.data_type(), session)?;
+        return Ok(Arc::new(ListArray::try_new(Arc::clone(item), offsets, elements, nulls)?));
+    }
+    let read =
+        |text| encode_moment(text, to, session).map_or_else(|| failed("an element of an array is no date or time"), Ok);
+    let ticks = (0..texts.len()).map(|at| text_at(texts, at).filter(|_| texts.is_valid(at)).map(read).transpose());
+    convert_ticks(&ticks.collect::<Result<Int64Array>>()?, to)
+}
+
+fn encode_moment(text: &str, to: &DataType, session: Zone) -> Option<i64> {
+    match read_ticks(text, to, session, None)?.ok()? {
+        Ticks::Finite(ticks) => Some(ticks),
+        Ticks::Infinite(infinity) => infinity.encode(to),
+    }
+}
 
 /// Whether `read_moment` gives values of this type.
 pub(crate) fn is_moment(data_type: &DataType) -> bool {
@@ -68,10 +98,7 @@ pub(crate) fn is_moment(data_type: &DataType) -> bool {
 
 /// A constant text as a value of such a type. `None` if it is invalid, out of range, or depends on the clock.
 pub(crate) fn read_moment(text: &str, to: &DataType, session: Zone) -> Option<ScalarValue> {
-    let ticks = match read_ticks(text, to, session, None)?.ok()? {
-        Ticks::Finite(ticks) => ticks,
-        Ticks::Infinite(infinity) => infinity.encode(to)?,
-    };
+    let ticks = encode_moment(text, to, session)?;
     ScalarValue::try_from_array(&convert_ticks(&Int64Array::from(vec![ticks]), to).ok()?, 0).ok()
 }
 

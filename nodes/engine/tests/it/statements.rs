@@ -214,6 +214,21 @@ async fn placeholders_have_types_and_take_values() {
 }
 
 #[tokio::test]
+async fn a_double_keeps_its_type_unless_it_is_compared_or_has_to_be_an_integer() {
+    let [world, _] = worlds();
+    for (sql, expected) in [
+        ("select 5 / $1 from odd where id = $1 limit $1", "`2.5`"),
+        ("select left('abc', $1) from odd where id = $1", "`ab`"),
+    ] {
+        let values = one_row(vec![Arc::new(arrow::array::Float64Array::from(vec![2.0]))]);
+        let plan = world.plan_with(sql, Some(values), SessionOptions::default()).await.unwrap();
+        assert!(plan.subqueries()[0].sql.contains("\"id\" = 2"), "{}", plan.subqueries()[0].sql);
+        let answer: Vec<RecordBatch> = plan.execute(world.opener()).unwrap().try_collect().await.unwrap();
+        assert_eq!(rows(&answer), [[expected]], "{sql}");
+    }
+}
+
+#[tokio::test]
 async fn values_that_do_not_fit_their_placeholders_are_refused() {
     let [world, _] = worlds();
     let sql = "select id from odd where s = $1";

@@ -18,13 +18,14 @@ use bytes::{Buf, Bytes};
 use greylag_protocol::{
     MeshError, Result,
     duration::DAY_MICROS,
-    postgres::{PgType, TEXT, element_of, type_with},
+    postgres::{JSON, JSONB, PgType, TEXT, element_of, marked, type_with},
+    statement::OPERAND_MARK,
     text::{list::elements, moment_at, zone::Zone},
 };
 use pgwire::messages::extendedquery::Bind;
 
 use super::encode::Format;
-use crate::parameters::one_row;
+use crate::parameters::make_marked_row;
 
 const EPOCH_DAYS: i32 = 10_957;
 const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * DAY_MICROS;
@@ -52,12 +53,30 @@ pub(super) fn row(bind: &Bind, types: &[u32], zone: Zone) -> Result<Option<Recor
         let value = value_of(value.as_ref(), *oid, format(at)?, zone);
         value.map_err(|error| MeshError::new(error.code, format!("the value for `${}`: {}", at + 1, error.message)))
     });
-    one_row(values.collect::<Result<Vec<_>>>()?).map(Some)
+    make_row(values.collect::<Result<Vec<_>>>()?, types).map(Some)
 }
 
 /// A row of NULLs with these types, for describing a statement whose own text does not tell them.
 pub(super) fn nulls(types: &[u32]) -> Result<RecordBatch> {
-    one_row(types.iter().map(|oid| new_null_array(&arrow_type(*oid), 1)).collect())
+    make_row(types.iter().map(|oid| new_null_array(&arrow_type(*oid), 1)).collect(), types)
+}
+
+/// Marks the values that are JSON, which Arrow holds as texts.
+pub(super) fn make_row(values: Vec<ArrayRef>, types: &[u32]) -> Result<RecordBatch> {
+    make_marked_row(values, |at, field| {
+        let json = types.get(at).and_then(|oid| find_json_type(*oid));
+        marked(&field, json.map(|json| json.name)).unwrap_or(field)
+    })
+}
+
+fn find_json_type(oid: u32) -> Option<&'static PgType> {
+    [&JSON, &JSONB].into_iter().find(|json| json.oid == oid)
+}
+
+/// Whether a value of this type can change the types of a result. A text is read as what the statement expects.
+pub(super) fn changes_result(oid: u32, parameter: &Field) -> bool {
+    let is_text = arrow_type(oid).is_string() && find_json_type(oid).is_none();
+    !is_text && parameter.metadata().contains_key(OPERAND_MARK)
 }
 
 /// The type in which a value is passed on.

@@ -2,12 +2,8 @@
 
 use std::sync::Arc;
 
-use arrow::{array::RecordBatch, datatypes::DataType};
-use greylag_protocol::{
-    ErrorCode, MeshError, QueryId, Result,
-    postgres::{ColumnType, TEXT, element_of},
-    sql::Command,
-};
+use arrow::array::RecordBatch;
+use greylag_protocol::{ErrorCode, MeshError, QueryId, Result, sql::Command};
 use parking_lot::Mutex;
 use pgwire::messages::{
     PgWireFrontendMessage,
@@ -18,9 +14,9 @@ use pgwire::messages::{
 
 use super::{
     backend::Backend,
-    casts::casts,
     command::{get_tag, parse_command},
     decode,
+    describe::{Description, describe_query},
     encode::{Column, Format},
     fault::{Fault, find_character},
     rows::{Rows, Target, columns},
@@ -175,12 +171,13 @@ impl Backend {
         };
         match &prepared.command {
             Some(Command::Query(sql)) => {
-                let (parameters, columns, described) = self.described(sql, given).await?;
-                (prepared.parameters, prepared.columns) = (parameters, Some(columns));
-                prepared.described = Mutex::new(described);
+                let Description { parameters, schema, query } = self.described(sql, given).await?;
+                prepared.parameters = parameters;
+                prepared.columns = Some(columns(&schema));
+                prepared.described = Mutex::new(query);
             }
             Some(Command::Declare { query, .. }) if query.contains('$') => {
-                (prepared.parameters, ..) = self.described(query, given).await?;
+                prepared.parameters = self.described(query, given).await?.parameters;
             }
             Some(Command::Execute { name, .. }) => prepared.columns = self.find_prepared(name)?.columns.clone(),
             Some(Command::Fetch { cursor, skip: false, .. }) => {
@@ -197,37 +194,11 @@ impl Backend {
         self.prepared.get(name).cloned().ok_or_else(|| unknown_statement(name))
     }
 
-    /// Types of parameters, columns, and the query that has found them. The client's types come before those that the
-    /// statement tells.
-    async fn described(
-        &mut self,
-        sql: &str,
-        given: &[u32],
-    ) -> Result<(Vec<u32>, Arc<[Column]>, Option<QueryId>), Fault> {
+    async fn described(&mut self, sql: &str, given: &[u32]) -> Result<Description, Fault> {
         let session = self.session(Need::DESCRIBE, None).await?;
-        let (service, stop) = (self.front.service.clone(), self.begin_statement());
-        if given.iter().any(|oid| element_of(*oid).is_some()) {
-            // `x = ANY ($1)`: only the client knows that the value is a list.
-            let typed = service.describe(&session, sql, Some(decode::nulls(given)?));
-            let typed = stop.or(&mut self.wire, typed).await?;
-            return Ok((given.to_vec(), columns(&typed.schema), None));
-        }
-        let found = stop.or(&mut self.wire, service.describe(&session, sql, None)).await?;
-        let own = found.parameters.fields().iter().map(|field| ColumnType::of(field).oid());
-        let casts = casts(sql);
-        let types = own.enumerate().map(|(at, own)| {
-            let given = given.get(at).filter(|oid| **oid != 0);
-            given.or_else(|| casts.get(&(at + 1))).copied().unwrap_or(own)
-        });
-        let types: Vec<u32> = types.collect();
-        // In `SELECT $1`, the value determines the type of the column.
-        let is_open = found.schema.fields().iter().any(|field| *field.data_type() == DataType::Null);
-        if is_open && types.iter().any(|oid| *oid != TEXT.oid) {
-            let typed = service.describe(&session, sql, Some(decode::nulls(&types)?));
-            let typed = stop.or(&mut self.wire, typed).await?;
-            return Ok((types, columns(&typed.schema), None));
-        }
-        Ok((types, columns(&found.schema), found.query))
+        let service = self.front.service.clone();
+        let stop = self.begin_statement();
+        stop.or(&mut self.wire, describe_query(service.as_ref(), &session, sql, given)).await
     }
 
     fn bind(&mut self, bind: Bind, charge: Charge) -> Result<(), Fault> {

@@ -16,6 +16,7 @@ mod casts;
 mod command;
 mod copy;
 mod decode;
+mod describe;
 mod encode;
 mod extended;
 mod fault;

@@ -7,10 +7,11 @@ use greylag_protocol::{MeshError, QueryId, postgres::ColumnType, sql::Command};
 
 use super::{
     backend::Backend,
+    decode::make_row,
     fault::Fault,
     rows::{Rows, Stop},
 };
-use crate::{identity::Need, parameters::one_row};
+use crate::identity::Need;
 
 impl Backend {
     pub(super) async fn prepare_query(&mut self, name: &str, types: &[String], query: &str) -> Result<(), Fault> {
@@ -52,12 +53,15 @@ impl Backend {
         }
         let values = match used {
             0 => None,
-            _ => Some(self.compute_row(&select_values(&arguments[..used], &prepared.declared), stop).await?),
+            _ => Some(
+                self.compute_row(&select_values(&arguments[..used], &prepared.declared), &prepared.parameters, stop)
+                    .await?,
+            ),
         };
         self.start(sql, values, None, stop).await
     }
 
-    async fn compute_row(&mut self, sql: &str, stop: &Stop) -> Result<RecordBatch, Fault> {
+    async fn compute_row(&mut self, sql: &str, types: &[u32], stop: &Stop) -> Result<RecordBatch, Fault> {
         let (mut session, service) = (self.session(Need::QUERY, None).await?, self.front.service.clone());
         // A value has no place for a label.
         session.options.partial_results = false;
@@ -65,7 +69,7 @@ impl Backend {
         let computed = async {
             let mut batches = service.execute(&session, sql, None).await?.batches;
             match (batches.try_next().await?, batches.try_next().await?) {
-                (Some(row), None) if row.num_rows() == 1 => one_row(row.columns().to_vec()),
+                (Some(row), None) if row.num_rows() == 1 => make_row(row.columns().to_vec(), types),
                 _ => Err(not_one()),
             }
         };

@@ -11,6 +11,7 @@
 //!
 //! INVARIANT: a plan node keeps its columns, their order and their names, whatever is joined below it.
 
+mod branches;
 mod checks;
 mod outer_rows;
 mod pull_up;
@@ -108,6 +109,8 @@ struct Unnesting {
     names: usize,
     /// The schemas of the sub-queries that have been joined without changing the number of outer rows.
     joined_results: Vec<DFSchemaRef>,
+    /// Selects the outer rows that need the current sub-query, if that stands in a branch of `CASE`.
+    branch_condition: Option<Expr>,
 }
 
 /// The kind of plan node that evaluates an expression, as far as it matters to DataFusion.
@@ -179,7 +182,7 @@ impl Unnesting {
         let names = NamePreserver::new(&plan);
         let exprs = plan.expressions().into_iter().map(|expr| {
             let name = names.save(&expr);
-            self.replaced(expr, &mut input, place, false).map(|expr| name.restore(expr))
+            self.replace_in_branches(expr, &mut input, place).map(|expr| name.restore(expr))
         });
         let exprs = exprs.collect::<Result<Vec<Expr>>>()?;
         with_columns(plan.with_new_exprs(exprs, vec![input])?, columns)

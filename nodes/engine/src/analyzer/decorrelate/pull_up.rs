@@ -89,6 +89,20 @@ impl Unnesting {
         outer: Vec<Reference>,
         input: &mut LogicalPlan,
     ) -> Result<Related> {
+        // The condition is set aside, because it is not about the rows of the sub-queries within this one.
+        let condition = self.branch_condition.take();
+        let related = self.relate_rows(plan, outer, input, condition.as_ref());
+        self.branch_condition = condition;
+        related
+    }
+
+    fn relate_rows(
+        &mut self,
+        plan: LogicalPlan,
+        outer: Vec<Reference>,
+        input: &mut LogicalPlan,
+        condition: Option<&Expr>,
+    ) -> Result<Related> {
         if outer.is_empty() {
             return Ok(Related { plan, links: Vec::new(), nulls: NullEquality::NullEqualsNothing });
         }
@@ -110,11 +124,17 @@ impl Unnesting {
             let plan = carry.plan(plan)?;
             return Ok(Related { plan, links: carry.links, nulls: NullEquality::NullEqualsNothing });
         }
-        let input = skip_added_columns(input, &outer, |_| true);
+        let tested = condition.into_iter().flat_map(Expr::column_refs);
+        let needed: Vec<Column> = outer.iter().chain(tested).cloned().collect();
+        let input = skip_added_columns(input, &needed, |_| true);
         if !reads_alike_twice(input)? {
             return Err(external(unsupported("this sub-query over rows that depend on LIMIT or a random value")));
         }
-        self.carry_domain(plan, outer, input, &schema, true)
+        let mut rows = LogicalPlanBuilder::from(input.clone());
+        if let Some(condition) = condition {
+            rows = rows.filter(condition.clone())?;
+        }
+        self.carry_domain(plan, outer, rows.plan(), &schema, true)
     }
 
     /// Rewrites a sub-query that treats each row by itself, so that it returns all columns of `input` too.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::{
-    common::{DFSchema, Result},
+    common::{DFSchema, Result, ScalarValue},
     logical_expr::{
         Expr, ExprSchemable, ScalarUDF, SortExpr, WindowFrameBound, WindowFrameUnits, cast, expr::ScalarFunction, lit,
     },
@@ -92,6 +92,11 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
                 operands.get(2).is_some_and(|(operator, _)| matches!(find_text(operator), Some("=" | "<>")));
             let relation = if is_equality { Relation::Equality } else { Relation::Order };
             return make_comparable(&mut operands[..two], relation, &"ANY or ALL", schema).map(|()| Meaning::Plain);
+        }
+        "array_remove_all"
+            if operands.last().is_some_and(|(removed, _)| removed.as_literal().is_some_and(ScalarValue::is_null)) =>
+        {
+            return Ok(children.first().map(Meaning::to_part).unwrap_or_default());
         }
         "nullif"
         | "value_most_frequent"

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::{
-    common::Result,
+    common::{Result, ScalarValue},
     logical_expr::{Cast, Expr, TryCast, cast},
     sql::{
         planner::IdentNormalizer,
@@ -14,9 +14,9 @@ use datafusion::{
 use greylag_protocol::{decimal::UNCONSTRAINED, postgres, schema::LOGICAL_TYPE_MARK};
 
 use super::{
-    functions::Operation,
+    functions::{Operation, find_element},
     meanings::Meaning,
-    operands::{Scope, read_untyped},
+    operands::{Scope, find_text, read_untyped},
 };
 use crate::{
     catalog::logical_type::{LogicalType, Rules, TypeOperations},
@@ -87,7 +87,10 @@ pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -
             Some(of) if field.data_type().is_string() => convert_to_text(of, value),
             _ => {}
         }
-        return Ok(Meaning::of_field(field));
+        return Ok(match Meaning::of_field(field) {
+            Meaning::Plain if lacks_elements(value, field.data_type()) => Meaning::Untyped,
+            meaning => meaning,
+        });
     };
     let Some(to) = LogicalType::read_mark(field).or_else(|| find_type(name, scope)) else {
         return Err(external(unsupported(format_args!("a cast to the type `{name}`"))));
@@ -106,6 +109,12 @@ pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -
         _ => read.wrap(&to, value),
     }
     Ok(Meaning::Typed(to))
+}
+
+/// Whether NULL or `'{}'` becomes an array of texts, as beside an array of JSON. It then fits arrays of every logical type.
+fn lacks_elements(value: &Expr, to: &DataType) -> bool {
+    let is_empty = || value.as_literal().is_some_and(ScalarValue::is_null) || find_text(value) == Some("{}");
+    find_element(to).is_some_and(DataType::is_string) && is_empty()
 }
 
 /// A built-in type, or that of a column in sight: the catalog has none of the sources' scalar types.

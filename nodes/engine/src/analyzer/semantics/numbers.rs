@@ -258,7 +258,7 @@ fn settle_first_result(results: &mut [&mut Expr], schema: &DFSchema) -> bool {
     };
     let Some(first) = types.iter().position(|data_type| !data_type.is_null()) else { return false };
     match get_coerce_type_for_case_expression(&types, None) {
-        Some(common) if common != types[first] && common.is_numeric() => {
+        Some(common) if common != types[first] && (common.is_numeric() || common.is_string()) => {
             *results[first] = cast(std::mem::take(results[first]), common);
             true
         }

@@ -52,6 +52,9 @@ impl ExprPlanner for PostgresOperators {
                 let [left, right] = [expr.left, expr.right].map(|side| cast(side, DataType::Utf8));
                 return Ok(PlannerResult::Original(RawBinaryExpr { op: StringConcat, left, right }));
             }
+            StringConcat if [&expr.left, &expr.right].iter().any(|side| matches!(side, Expr::Placeholder(_))) => {
+                plan_joined_placeholder
+            }
             _ => return Ok(PlannerResult::Original(read_list_literal(expr, schema))),
         };
         // DataFusion reports operands without a type.
@@ -168,6 +171,16 @@ fn plan_containment(expr: RawBinaryExpr, types: [DataType; 2]) -> Planned {
         }
         _ => Ok(PlannerResult::Original(expr)),
     }
+}
+
+/// In `$1 || id`, the placeholder is a text, and does not take the type of the other side.
+fn plan_joined_placeholder(mut expr: RawBinaryExpr, types: [DataType; 2]) -> Planned {
+    if types.iter().any(|own| own.is_numeric() || own.is_temporal() || *own == DataType::Boolean) {
+        for side in [&mut expr.left, &mut expr.right].into_iter().filter(|side| is_untyped(side)) {
+            *side = cast(std::mem::take(side), DataType::Utf8);
+        }
+    }
+    Ok(PlannerResult::Original(expr))
 }
 
 fn plan_product(expr: RawBinaryExpr, [left, right]: [DataType; 2]) -> Planned {

@@ -20,7 +20,7 @@ use datafusion::{
 };
 use greylag_protocol::text::{list::elements, text_at, zone::Zone};
 
-use super::{dates::choose_text_type, wide};
+use super::{dates::choose_text_type, time_zone::is_instant, wide};
 use crate::{
     analyzer::infinity::find_infinity,
     error::external,
@@ -30,6 +30,7 @@ use crate::{
         parse_time::is_relative,
         readable,
         records::has_records,
+        scalar_function,
         time_casts::{INTERVAL_AS_TIME, READ_MOMENT, TIME_AS_INTERVAL, is_moment, read_moment},
         unary::{Unary, call},
     },
@@ -78,6 +79,7 @@ pub(super) fn read(text: &Expr, from: &DataType, to: &DataType, is_safe: bool) -
             let span = cast(text.clone(), DataType::Interval(IntervalUnit::MonthDayNano));
             return Some(INTERVAL_AS_TIME.function().call(vec![span]));
         }
+        (DataType::List(_), DataType::List(_)) if !is_safe => return read_moment_elements(text.clone(), from, to),
         _ => {}
     }
     if is_wide(from) && (to.is_string() || to.is_floating()) {
@@ -87,7 +89,8 @@ pub(super) fn read(text: &Expr, from: &DataType, to: &DataType, is_safe: bool) -
         return None;
     }
     if to.is_list() {
-        return Some(call(&ELEMENTS, text.clone()));
+        let texts = call(&ELEMENTS, text.clone());
+        return read(&texts, &DataType::new_list(DataType::Utf8, true), to, is_safe).or(Some(texts));
     }
     if is_moment(to) {
         return read_moments(text, to, is_safe);
@@ -108,6 +111,23 @@ pub(super) fn read(text: &Expr, from: &DataType, to: &DataType, is_safe: bool) -
         _ => return None,
     };
     Some(call(function, text.clone()))
+}
+
+/// Converts the elements of an array to dates or times, where Arrow would lack a notation or the session's zone.
+fn read_moment_elements(array: Expr, from: &DataType, to: &DataType) -> Option<Expr> {
+    let mut elements = (from, to);
+    while let (DataType::List(own), DataType::List(wanted)) = elements {
+        elements = (own.data_type(), wanted.data_type());
+    }
+    let texts = match elements {
+        (_, wanted) if !is_moment(wanted) => return None,
+        (own, _) if own.is_string() => array,
+        (own, wanted) if is_moment(own) && is_instant(own) != is_instant(wanted) => {
+            scalar_function("write_elements").ok()?.call(vec![array])
+        }
+        _ => return None,
+    };
+    Some(scalar_function("read_moments").ok()?.call(vec![texts, lit(ScalarValue::try_from(to).ok()?)]))
 }
 
 /// Reads a literal at once, unless it needs the session's zone or the clock.

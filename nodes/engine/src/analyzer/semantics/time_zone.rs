@@ -49,7 +49,7 @@ impl AnalyzerRule for SessionZone {
     }
 }
 
-fn is_instant(data_type: &DataType) -> bool {
+pub(crate) fn is_instant(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Timestamp(_, Some(_)))
 }
 
