@@ -95,10 +95,7 @@ def read_forms() -> dict[str, list[str]]:
             kind, listed = line.split(": ", 1)
             forms[kind] += listed.split(" ; ")
     generic = forms.pop("T")
-    return {
-        kind: own + [form.replace("{T}", f"{{{kind}}}") for form in generic]
-        for kind, own in forms.items()
-    }
+    return {kind: own + [form.replace("{T}", f"{{{kind}}}") for form in generic] for kind, own in forms.items()}
 
 
 FORMS = read_forms()
@@ -112,9 +109,7 @@ def generate(chance: random.Random, kind: str, depth: int) -> Expression:
     operands = []
 
     def fill(operand: re.Match[str]) -> str:
-        wanted = {"T": any_kind, "number": chance.choice(NUMBERS)}.get(
-            operand[1], operand[1]
-        )
+        wanted = {"T": any_kind, "number": chance.choice(NUMBERS)}.get(operand[1], operand[1])
         operands.append(generate(chance, wanted, depth + 1))
         return operands[-1].sql
 
@@ -124,9 +119,7 @@ def generate(chance: random.Random, kind: str, depth: int) -> Expression:
 def ask_with_parameters(connection: psycopg.Connection, sql: str) -> Answer:
     """Sends each `$type'text'` as a parameter. Equal ones share their placeholder."""
     parameters = list(dict.fromkeys(PARAMETER.findall(sql)))
-    numbered = PARAMETER.sub(
-        lambda found: f"${parameters.index(found.groups()) + 1}", sql
-    )
+    numbered = PARAMETER.sub(lambda found: f"${parameters.index(found.groups()) + 1}", sql)
     return ask(connection, numbered, parameters)[0]
 
 
@@ -135,13 +128,9 @@ class Servers:
     postgres: psycopg.Connection
     mesh: psycopg.Connection
 
-    def compare(
-        self, statement: str, value: Expression, source: str
-    ) -> tuple[str, str]:
+    def compare(self, statement: str, value: Expression, source: str) -> tuple[str, str]:
         """Returns the verdict, and the statement with both answers."""
-        wanted = ask_with_parameters(
-            self.postgres, statement.format(value=value.sql, table="sample")
-        )
+        wanted = ask_with_parameters(self.postgres, statement.format(value=value.sql, table="sample"))
         if wanted.error:
             return "skipped", ""
         sql = statement.format(value=value.sql, table=f"{source}.sample")
@@ -159,11 +148,7 @@ class Servers:
         verdict, description = self.compare(statement, value, source)
         if verdict in ("same", "skipped", "refused"):
             return None
-        smaller = [
-            (simpler, operand)
-            for operand in value.operands
-            for simpler in (PLAIN, statement)
-        ]
+        smaller = [(simpler, operand) for operand in value.operands for simpler in (PLAIN, statement)]
         if statement != PLAIN:
             smaller.append((PLAIN, value))
         reduced = (self.reduce(simpler, part, source) for simpler, part in smaller)
@@ -174,13 +159,8 @@ def create_table(postgres: psycopg.Connection, copy: pathlib.Path) -> None:
     postgres.execute(f"CREATE TABLE sample ({', '.join(COLUMNS)})")
     for row in ROWS:
         postgres.execute(f"INSERT INTO sample VALUES ({row})")
-    fields = pyarrow.schema(
-        [(column.split()[0], arrow_type) for column, arrow_type in COLUMNS.items()]
-    )
-    records = [
-        dict(zip(fields.names, row, strict=True))
-        for row in postgres.execute("TABLE sample")
-    ]
+    fields = pyarrow.schema([(column.split()[0], arrow_type) for column, arrow_type in COLUMNS.items()])
+    records = [dict(zip(fields.names, row, strict=True)) for row in postgres.execute("TABLE sample")]
     copy.parent.mkdir()
     pyarrow.parquet.write_table(pyarrow.Table.from_pylist(records, fields), copy)
 
@@ -189,11 +169,7 @@ def create_table(postgres: psycopg.Connection, copy: pathlib.Path) -> None:
 def start_servers(binary: str) -> Iterator[Servers]:
     schema = f"expressions_{secrets.token_hex(6)}"
     zone = f"-c timezone={ZONE}"
-    postgres = psycopg.connect(
-        os.environ[URL_VARIABLE],
-        autocommit=True,
-        options=f"{zone} -c search_path={schema}",
-    )
+    postgres = psycopg.connect(os.environ[URL_VARIABLE], autocommit=True, options=f"{zone} -c search_path={schema}")
     with postgres, node.started(binary) as started:
         postgres.execute(f"CREATE SCHEMA {schema}")
         try:
@@ -204,13 +180,8 @@ def start_servers(binary: str) -> Iterator[Servers]:
                 f"kind: Source\nname: pg\nconnector: postgres\noptions: {{ url: 'file:{folder}/url', schemas: {schema} }}",
                 f"kind: Source\nname: parquet\nconnector: files\noptions: {{ path: '{folder}/parquet' }}",
             )
-            with connect_to_mesh(
-                started.ports["postgres"], started.token, zone
-            ) as mesh:
-                node.wait_for(
-                    "the tables",
-                    lambda: mesh.execute("SELECT 1 FROM pg.sample a, parquet.sample b"),
-                )
+            with connect_to_mesh(started.ports["postgres"], started.token, zone) as mesh:
+                node.wait_for("the tables", lambda: mesh.execute("SELECT 1 FROM pg.sample a, parquet.sample b"))
                 yield Servers(postgres, mesh)
         finally:
             postgres.execute(f"DROP SCHEMA {schema} CASCADE")
@@ -219,16 +190,12 @@ def start_servers(binary: str) -> Iterator[Servers]:
 def try_seed(servers: Servers, seed: int) -> str:
     chance = random.Random(seed)
     value = generate(chance, chance.choice(LIKELY_KINDS), 0)
-    statement = chance.choice(
-        [PLAIN, PLAIN, *STATEMENTS["T"], *STATEMENTS.get(value.kind, [])]
-    )
+    statement = chance.choice([PLAIN, PLAIN, *STATEMENTS["T"], *STATEMENTS.get(value.kind, [])])
     source = chance.choice(["pg", "parquet"])
     verdict, _ = servers.compare(statement, value, source)
     if verdict in ("same", "skipped", "refused"):
         return verdict
-    print(
-        f"DIFFERS seed {seed}, {servers.reduce(statement, value, source)}", flush=True
-    )
+    print(f"DIFFERS seed {seed}, {servers.reduce(statement, value, source)}", flush=True)
     return "failed"
 
 
@@ -243,17 +210,10 @@ def main() -> int:
         for done in range(arguments.statements):
             counts[try_seed(servers, arguments.seed + done)] += 1
             if counts.total() % PROGRESS_STATEMENTS == 0:
-                print(
-                    f"expressions: {counts.total()} of {arguments.statements}",
-                    flush=True,
-                )
+                print(f"expressions: {counts.total()} of {arguments.statements}", flush=True)
     details = f"{counts['refused']} refused, {counts['skipped']} fail in PostgreSQL"
-    print(
-        f"Summary expressions: {counts['same']} passed, {counts['failed']} failed ({details})"
-    )
-    return int(
-        counts["failed"] > 0 or counts["same"] < COMPARED_MIN * arguments.statements
-    )
+    print(f"Summary expressions: {counts['same']} passed, {counts['failed']} failed ({details})")
+    return int(counts["failed"] > 0 or counts["same"] < COMPARED_MIN * arguments.statements)
 
 
 if __name__ == "__main__":

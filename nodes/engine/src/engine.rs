@@ -141,7 +141,7 @@ impl Engine {
             && let Ok(typed) = bind_query(&state, request, query, own_types)
         {
             match self.plan_bound(self.sessions.statement(request), request, query, typed).await {
-                // Some clients have only doubles, also for `LIMIT $1`. Such values are converted to what is expected.
+                // Some clients have only doubles, also for `left(text, $1)`. Such values are converted to what is expected.
                 Err(error) if matches!(error.code, ErrorCode::InvalidStatement | ErrorCode::Internal) => {}
                 planned => return planned,
             }

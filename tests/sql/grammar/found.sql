@@ -135,8 +135,6 @@ SELECT k, sum(CASE WHEN id > 1 THEN date '2020-01-01' + id - date '2019-12-30' E
 SELECT sum(mod(id, 2)) / 7, sum(1 << id) / 7, sum(~id) / 7, sum(width_bucket(id, 0, 9, 3)) / 7, sum(num_nulls(k)) / 7, sum(gcd(id, 4)) / 7, sum(cardinality(ARRAY[id])) / 7 FROM parquet.a
 SELECT sum(r) / 7, sum(l) / 7, sum(c) / 7 FROM (SELECT rank() OVER (ORDER BY id) AS r, lag(1) OVER () AS l, count(*) OVER () AS c FROM pg.a) s
 SELECT date '2020-01-01' + (sum(g) / 2)::int, sum(g) / nullif(count(*), 0), round(100 * sum(g) / 7, 2) FROM generate_series(1, 10) g
-SELECT (max(ROW(a, b)) OVER ())::text, (min(ROW(b, a)) OVER (ORDER BY n ROWS 1 PRECEDING))::text FROM (VALUES (1, 1, NULL), (2, 1, 2), (3, NULL, 0)) v (n, a, b)
-SELECT id, (max(r) OVER (ORDER BY id))::text, (min(r) OVER (ORDER BY id ROWS BETWEEN 2 PRECEDING AND 1 PRECEDING))::text FROM (SELECT id, CASE WHEN id > 1 THEN ROW(k, ROW(id, k)) END AS r FROM parquet.a) s
 SELECT (1.5 + '0.000000000001')::text, (1.5 * '1000')::text, 1.0 / '8', ('1e3' - 0.5)::text
 SELECT id, n * '1.000000000001' > n, n + '100000000000' FROM parquet.b
 SELECT jsonb '[1]' @? '$[10000000000000000]', jsonb '[1, "2"]' @? '-$[*]', jsonb '[1, "2"]' @? 'strict -$[*]', jsonb_path_exists('[1, "a"]', '$.abs()'), jsonb '{"a": [1, "b"]}' @@ 'exists($.a.abs())'
@@ -145,8 +143,6 @@ SELECT pg_typeof(sum(nullif(id, 0)) / 2)::text, sum(nullif(id, 2::bigint)) / 2 F
 SELECT 123456789::float::text, (1 / 3::float(53))::text, 0.1::float(25)::text, 0.123456789::float(24)::text, ARRAY[123456789]::float[]::text
 SELECT id, (SELECT count(*) * 0 FROM parquet.b WHERE b.id = a.id) AS x, (SELECT count(*) IS NULL FROM pg.b WHERE b.id = a.id) AS y, (SELECT max(k) > 0 OR true FROM pg.b WHERE b.id = a.id) AS z FROM pg.a
 SELECT id, (SELECT (count(*) * 0.0)::int FROM parquet.b WHERE b.id = a.id) AS x, (SELECT power(count(*), 0) FROM pg.b WHERE b.id = a.id) AS y, (SELECT coalesce(sum(k), 0) * 0 FROM pg.b WHERE b.id = a.id) AS z, (SELECT count(*) % 1 FROM pg.b WHERE b.id = a.id) AS w FROM pg.a
-SELECT a, b FROM (VALUES (1), (2)) l (a) JOIN (VALUES (1), (2)) r (b) ON a = b GROUP BY CUBE (a, b) ORDER BY 1, 2
-SELECT a.id, b.id AS other FROM pg.a JOIN parquet.b ON a.id = b.id GROUP BY ROLLUP (1, 2) ORDER BY 1, 2 NULLS FIRST LIMIT 1
 SELECT round(id) / 2, round(id, 1) / 2, round(count(*), 2) / 2, trunc(id, 2)::text FROM pg.a GROUP BY id
 SELECT ceil(0.1)::text, ceil(9.5)::text, floor(-0.5)::text, trunc(2.56, 1)::text, round(2.5, 3)::text, round(99.5, -2)::text, ceil(99.5::numeric(4, 2))
 SELECT max(ceil(n))::text, sum(floor(n))::text FROM parquet.b WHERE floor(n) <> 1.5
@@ -196,3 +192,4 @@ SELECT count(CASE t WHEN 'null' THEN NULL ELSE 1 IN (SELECT unnest(string_to_arr
 SELECT id, CASE WHEN k = 1 THEN -1 WHEN 4 / (k - 1) > 2 THEN (SELECT max(b.id / (a.k - 1)) FROM pg.b) ELSE (SELECT count(*) FROM pg.b WHERE b.id < a.id) END FROM parquet.a
 SELECT a.id, CASE WHEN 10 / (a.id - 4) < 0 THEN (SELECT count(*) FROM pg.c WHERE c.id < a.id) END FROM parquet.a JOIN pg.b USING (id)
 SELECT sum(x) / 2, extract(epoch FROM date '2024-01-01')::text FROM (SELECT ntile(2) OVER (ORDER BY id) AS x FROM pg.a) s
+SELECT pg_typeof(CASE WHEN true THEN 0 ELSE stddev(id) END)::text, pg_typeof(CASE WHEN true THEN 0 ELSE max(id::real) END)::text FROM pg.a

@@ -11,7 +11,7 @@ use datafusion::{
 };
 
 use super::{
-    literals::{adopt_type, find_element, find_text},
+    literals::{adopt_type, find_element, find_innermost, find_text},
     sets::promote_type,
     state::Binder,
 };
@@ -69,10 +69,6 @@ impl Binder<'_> {
         values[at] = make_array(vec![mem::take(&mut values[at])]);
         true
     }
-}
-
-pub(super) fn find_innermost(data_type: &DataType) -> &DataType {
-    find_element(data_type).map_or(data_type, find_innermost)
 }
 
 fn replace_innermost(data_type: &DataType, innermost: DataType) -> DataType {

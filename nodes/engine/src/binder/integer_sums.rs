@@ -22,7 +22,6 @@ use datafusion::{
     },
 };
 
-use super::elements::find_innermost;
 use crate::{
     functions::{overloads::is_overloaded, scalar_function},
     limits::spend_steps,
@@ -44,7 +43,8 @@ enum Width {
 impl Width {
     fn of_type(data_type: &DataType) -> Self {
         use DataType::{Int8, Int16, Int32, Int64, Null, UInt8, UInt16, UInt32};
-        match find_innermost(data_type) {
+        match data_type {
+            DataType::List(item) => Self::of_type(item.data_type()),
             Null | Int8 | Int16 | Int32 | UInt8 | UInt16 => Self::Integer,
             Int64 | UInt32 => Self::Bigint,
             _ => Self::Other,

@@ -12,7 +12,7 @@ use datafusion::{
     },
 };
 
-use super::{array_literals::read_array, elements::find_innermost, state::Binder};
+use super::{array_literals::read_array, state::Binder};
 use crate::{
     analyzer::semantics::decimal_casts::ANY_SCALE,
     functions::{call::unsupported, read_decimal},
@@ -162,6 +162,11 @@ pub(super) fn find_element(list: &DataType) -> Option<&DataType> {
         DataType::List(item) | DataType::LargeList(item) | DataType::FixedSizeList(item, _) => Some(item.data_type()),
         _ => None,
     }
+}
+
+/// The type of an array's elements in its last dimension, or else the type itself.
+pub(super) fn find_innermost(data_type: &DataType) -> &DataType {
+    find_element(data_type).map_or(data_type, find_innermost)
 }
 
 /// The text of a literal in quotes.

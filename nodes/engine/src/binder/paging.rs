@@ -67,8 +67,7 @@ impl Binder<'_> {
     pub(super) fn bind_count(&mut self, count: Option<&ast::Expr>) -> Result<Option<Expr>> {
         let Some(count) = count else { return Ok(None) };
         self.enter_scope(Namespace::default(), Clause::Limit, |binder| {
-            let count = binder.bind_compared(count)?;
-            let count = binder.type_placeholders(count)?;
+            let count = binder.bind_limit_value(count)?;
             if count.is_volatile() {
                 return unsupported("`random()` or the like in LIMIT or OFFSET");
             }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use arrow::datatypes::{DataType, Field};
 use datafusion::{
     common::Result,
     logical_expr::{Cast, Expr},
@@ -27,7 +28,7 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// Binds a side of a comparison, or a limit. A placeholder there always takes the expected type where that loses
+    /// Binds a side of a comparison. A placeholder there always takes the expected type where that loses
     /// nothing, so that a source can use its index, and statements can share a plan.
     pub(super) fn bind_compared(&mut self, written: &ast::Expr) -> Result<Expr> {
         match strip_brackets(written) {
@@ -36,6 +37,17 @@ impl Binder<'_> {
             }
             other => self.bind_expr(other),
         }
+    }
+
+    /// Binds the value of LIMIT or OFFSET. A placeholder there is an integer, also if it keeps another type elsewhere.
+    pub(super) fn bind_limit_value(&mut self, written: &ast::Expr) -> Result<Expr> {
+        let mut count = self.bind_compared(written)?;
+        if let Expr::Placeholder(placeholder) = &mut count
+            && self.context.own_types.contains_key(&placeholder.id)
+        {
+            placeholder.field = Some(Arc::new(Field::new("", DataType::Int64, true)));
+        }
+        self.type_placeholders(count)
     }
 
     fn bind_open_placeholder(&mut self, written: &ValueWithSpan) -> Result<Expr> {

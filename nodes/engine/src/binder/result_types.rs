@@ -4,7 +4,7 @@
 use std::mem;
 
 use arrow::datatypes::DataType;
-use datafusion::logical_expr::{Case, Expr, cast, expr::ScalarFunction};
+use datafusion::logical_expr::{Case, Expr, cast, expr::ScalarFunction, type_coercion::binary::comparison_coercion};
 
 use super::{
     sets::{INTEGER_DIGITS, promote_type},
@@ -36,13 +36,17 @@ impl Binder<'_> {
     fn promote_first_result(&self, mut case: Case) -> Expr {
         let results = case.when_then_expr.iter_mut().map(|(_, result)| result).chain(&mut case.else_expr);
         let mut typed = results.filter_map(|result| Some((self.derive_type(result).ok()?, result)));
-        if let Some((own, first)) = typed.find(|(own, _)| !own.is_null())
-            && (own.is_integer() || own.is_temporal())
-        {
-            let promoted = typed.fold(own.clone(), |known, (other, _)| promote_type(&known, &other).unwrap_or(known));
-            if promoted != own {
-                **first = cast(mem::take(first), promoted);
-            }
+        let Some((own, first)) = typed.find(|(own, _)| !own.is_null()) else { return Expr::Case(case) };
+        let promoted = if own.is_temporal() {
+            Some(typed.fold(own.clone(), |known, (other, _)| promote_type(&known, &other).unwrap_or(known)))
+        } else if own.is_integer() && typed.any(|(other, _)| other.is_decimal() || other.is_floating()) {
+            // Only the analyzer knows whether a double, such as `stddev`, stays one. It then converts this decimal.
+            comparison_coercion(&own, &DataType::Decimal128(1, 0))
+        } else {
+            None
+        };
+        if let Some(promoted) = promoted.filter(|promoted| *promoted != own) {
+            **first = cast(mem::take(first), promoted);
         }
         Expr::Case(case)
     }

@@ -160,7 +160,7 @@ pub(super) fn promote_type(own: &DataType, theirs: &DataType) -> Option<DataType
             Some(DataType::Timestamp(*unit, zone.clone()))
         }
         _ if own.is_integer() && theirs.is_decimal() => Some(DataType::Decimal128(INTEGER_DIGITS, 0)),
-        (_, DataType::Float32) if own.is_decimal() || own.is_integer() => Some(DataType::Float32),
+        (_, DataType::Float32) if own.is_decimal() => Some(DataType::Float32),
         (_, DataType::Float64) if own.is_numeric() && own != theirs => Some(DataType::Float64),
         _ => None,
     }

@@ -461,10 +461,18 @@ async fn conditions_keep_those_behind_them_from_failing() {
 
 /// The gate's PostgreSQL is too old to judge these. The values are those of version 18.
 #[tokio::test]
-async fn newer_syntax_is_not_ignored() {
+async fn results_are_those_of_newer_versions_of_postgresql() {
     all(&[
         ("select 1_000_000, 12.1_2, 1_000.000_1, 1_0e2, -1_0", &["1000000|12.12|1000.0001|1000|-10"]),
         ("select 0o17, 0b11, 0x1F, 0X1f, 0x1_F", &["15|3|31|31|31"]),
+        (
+            "select (max(row(a, b)) over ())::text from (values (1, null), (1, 2), (null, 0)) v (a, b)",
+            &["(,0)", "(,0)", "(,0)"],
+        ),
+        (
+            "select a, b from (values (1), (2)) x (a) join (values (1), (2)) y (b) on a = b group by cube (a, b) order by 1, 2",
+            &["1|1", "1|", "2|2", "2|", "|1", "|2", "|"],
+        ),
         ("select 1 _0, 0 b1", &["1|0"]),
         ("select any_value(x order by x desc) from (values (1), (null), (3)) v (x)", &["3"]),
     ])

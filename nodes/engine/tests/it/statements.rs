@@ -217,7 +217,7 @@ async fn placeholders_have_types_and_take_values() {
 async fn a_double_keeps_its_type_unless_it_is_compared_or_has_to_be_an_integer() {
     let [world, _] = worlds();
     for (sql, expected) in [
-        ("select 5 / $1 from odd where id = $1 limit $1", "`2.5`"),
+        ("select 5 / $1 from odd where id = $1 limit $1", "2.50000000000e0"),
         ("select left('abc', $1) from odd where id = $1", "`ab`"),
     ] {
         let values = one_row(vec![Arc::new(arrow::array::Float64Array::from(vec![2.0]))]);

@@ -41,8 +41,8 @@ impl Unnesting {
         let results = case.when_then_expr.iter_mut().map(|(_, then)| then).zip(1_i64..);
         for (result, number) in results.chain(case.else_expr.as_mut().zip(Some(0))) {
             if has_subquery(result) {
-                // The condition must not move below a join, where it may fail for rows that the join removes.
-                self.branch_condition = Some(OPAQUE.call(vec![taken.clone().eq(lit(number))]));
+                // The simplifier would turn the comparison into conditions that no longer guard each other.
+                self.branch_condition = Some(OPAQUE.call(vec![taken.clone()]).eq(lit(number)));
                 **result = self.replaced(mem::take(result), input, place, false)?;
                 self.branch_condition = None;
             }

@@ -130,11 +130,12 @@ impl Unnesting {
         if !reads_alike_twice(input)? {
             return Err(external(unsupported("this sub-query over rows that depend on LIMIT or a random value")));
         }
-        let mut rows = LogicalPlanBuilder::from(input.clone());
-        if let Some(condition) = condition {
-            rows = rows.filter(condition.clone())?;
-        }
-        self.carry_domain(plan, outer, rows.plan(), &schema, true)
+        let Some(condition) = condition else { return self.carry_domain(plan, outer, input, &schema, true) };
+        // As an opaque column, the condition stays above the joins. It may fail for the rows that they remove.
+        let mut rows = input.clone();
+        let is_needed = self.compute_column(condition.clone(), &mut rows)?;
+        let rows = LogicalPlanBuilder::from(rows).filter(is_needed)?.build()?;
+        self.carry_domain(plan, outer, &rows, &schema, true)
     }
 
     /// Rewrites a sub-query that treats each row by itself, so that it returns all columns of `input` too.

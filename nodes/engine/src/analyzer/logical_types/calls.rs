@@ -13,9 +13,9 @@ use greylag_protocol::{decimal::UNCONSTRAINED, text::json::is_marked};
 
 use super::{
     functions::Operation,
-    meanings::{Meaning, Operand, is_list},
+    meanings::{Meaning, Operand, find_text, is_list},
     operands::{
-        complete_meaning, find_text, insert_keys, make_comparable, make_partition_key, needs_keys, resolve_operands,
+        complete_meaning, insert_keys, make_comparable, make_partition_key, needs_keys, resolve_operands,
         unite_operands,
     },
 };

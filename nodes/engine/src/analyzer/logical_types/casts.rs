@@ -15,8 +15,8 @@ use greylag_protocol::{decimal::UNCONSTRAINED, postgres, schema::LOGICAL_TYPE_MA
 
 use super::{
     functions::{Operation, find_element},
-    meanings::Meaning,
-    operands::{Scope, find_text, read_untyped},
+    meanings::{Meaning, find_text},
+    operands::{Scope, read_untyped},
 };
 use crate::{
     catalog::logical_type::{LogicalType, Rules, TypeOperations},

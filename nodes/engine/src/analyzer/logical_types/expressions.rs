@@ -16,8 +16,8 @@ use datafusion::{
 use super::{
     calls, casts,
     functions::{Operation, find_call, find_element},
-    meanings::{Meaning, Operand, is_list},
-    operands::{Scope, complete_meaning, find_text, insert_keys, make_comparable, resolve_operands, unite_operands},
+    meanings::{Meaning, Operand, find_text, is_list},
+    operands::{Scope, complete_meaning, insert_keys, make_comparable, resolve_operands, unite_operands},
     plans::rewrite_plan,
 };
 use crate::{

@@ -81,3 +81,10 @@ pub(super) type Operand<'a> = (&'a mut Expr, &'a Meaning);
 pub(super) fn is_list(expr: &Expr, schema: &DFSchema) -> bool {
     expr.get_type(schema).is_ok_and(|found| find_element(&found).is_some())
 }
+
+pub(super) fn find_text(expr: &Expr) -> Option<&str> {
+    match expr {
+        Expr::Literal(value, _) => value.try_as_str().flatten(),
+        _ => None,
+    }
+}

@@ -11,7 +11,7 @@ use datafusion::{
 use super::{
     functions::{INTERVAL, Operation, find_element},
     keys::TypeValues,
-    meanings::{Meaning, Operand},
+    meanings::{Meaning, Operand, find_text},
     padding::{trim_varying, unite_texts},
 };
 use crate::catalog::logical_type::{LogicalType, Method, Relation, Rules, TypeOperations};
@@ -137,13 +137,6 @@ pub(super) fn read_untyped(of: &Arc<LogicalType>, expr: &mut Expr) -> Result<()>
         _ => Operation::Read.wrap(of, expr),
     }
     Ok(())
-}
-
-pub(super) fn find_text(expr: &Expr) -> Option<&str> {
-    match expr {
-        Expr::Literal(value, _) => value.try_as_str().flatten(),
-        _ => None,
-    }
 }
 
 fn is_invalid(of: &LogicalType, expr: &Expr) -> bool {

@@ -13,10 +13,7 @@ use datafusion::{
 };
 use greylag_protocol::schema::Dialect;
 
-use super::{
-    meanings::{Meaning, Operand, is_list},
-    operands::find_text,
-};
+use super::meanings::{Meaning, Operand, find_text, is_list};
 use crate::{
     catalog::SourceTable,
     error::{external, unsupported},

@@ -2,11 +2,15 @@
 //! an oid and is shown as a name. Here it is one or the other, and its syntax tells which.
 
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, DataType, ExactNumberInfo, Expr, SelectItem, Value,
+    ArrayElemTypeDef, BinaryOperator, DataType, ExactNumberInfo, Expr, SelectItem, Spanned, Value,
 };
+use greylag_protocol::{MeshError, Result, diagnosis::Condition};
 
 use super::own_name;
-use crate::sql::ast::{find_plain_values, literal, strip_brackets};
+use crate::{
+    functions::catalog::find_written_type,
+    sql::ast::{find_plain_values, find_position, literal, strip_brackets},
+};
 
 /// Functions with which clients write the name of an object.
 const TEXTS: [&str; 6] = ["concat", "concat_ws", "format", "format_type", "quote_ident", "replace"];
@@ -83,6 +87,21 @@ fn find_common_form(values: Vec<&Expr>) -> Option<Form> {
     let mut forms = values.into_iter().filter(|value| **value != literal(Value::Null)).map(find_form);
     let first = forms.next()??;
     forms.all(|form| form == Some(first)).then_some(first)
+}
+
+/// Returns GL1004 for a cast of a literal to `regtype` that names no type. The cast's own check comes too late in a query
+/// that has no rows.
+pub(super) fn check_type_name(expr: &Expr) -> Result<()> {
+    if let Expr::Cast { expr: value, data_type, .. } = expr
+        && Kind::of(&name_kind(data_type)) == Some(Kind::Type)
+        && let Some(name) = text_of(value)
+        && name.parse::<u32>().is_err()
+        && find_written_type(&name).is_none()
+    {
+        let error = MeshError::invalid_statement(format!("type `{name}` is not known; `pg_type` lists the known ones"));
+        return Err(error.diagnose(Condition::UndefinedObject, find_position(value.span())));
+    }
+    Ok(())
 }
 
 /// Whether the operand of a cast is a name, such as `format('%I.%I', schema, table)`. Other operands are oids.

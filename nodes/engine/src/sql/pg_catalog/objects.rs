@@ -1,33 +1,17 @@
 //! Rewrites casts to PostgreSQL's types of catalog objects. A name cast to `regclass` becomes the table's oid, and an oid
 //! cast to it becomes the table's name. `uses` converts between the two where the other one is needed.
 
-use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, Spanned, Value};
-use greylag_protocol::{MeshError, Result, diagnosis::Condition, postgres::CLASSES};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, Ident, Value};
+use greylag_protocol::postgres::CLASSES;
 
 use super::{
     forms::{Kind, is_name, is_written_name, name_kind, plain, text_of},
     functions::{fill_template, meaning, parse_template},
 };
 use crate::{
-    functions::catalog::find_written_type,
     sql::ast::{self, call, literal, make_number, make_text},
     trees::copy_expr,
 };
-
-/// Returns GL1004 for a cast of a literal to `regtype` that names no type. The cast's own check comes too late in a query
-/// that has no rows.
-pub(super) fn check_type_name(expr: &Expr) -> Result<()> {
-    if let Expr::Cast { expr: value, data_type, .. } = expr
-        && Kind::of(&name_kind(data_type)) == Some(Kind::Type)
-        && let Some(name) = text_of(value)
-        && name.parse::<u32>().is_err()
-        && find_written_type(&name).is_none()
-    {
-        let error = MeshError::invalid_statement(format!("type `{name}` is not known; `pg_type` lists the known ones"));
-        return Err(error.diagnose(Condition::UndefinedObject, ast::find_position(value.span())));
-    }
-    Ok(())
-}
 
 pub(super) fn cast(expr: &mut Expr) {
     let Expr::Cast { expr: value, data_type, .. } = expr else { return };

@@ -14,8 +14,7 @@ use greylag_ports::postgres_catalog::schema_of;
 use greylag_protocol::Result;
 
 use super::{
-    forms::{Form, find_form},
-    objects::check_type_name,
+    forms::{Form, check_type_name, find_form},
     own_name,
     tracing::{Column, Relation, Resolver, Scope, find_tag, split_name, trace_names},
 };
