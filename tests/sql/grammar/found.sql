@@ -193,3 +193,4 @@ SELECT id, CASE WHEN k = 1 THEN -1 WHEN 4 / (k - 1) > 2 THEN (SELECT max(b.id / 
 SELECT a.id, CASE WHEN 10 / (a.id - 4) < 0 THEN (SELECT count(*) FROM pg.c WHERE c.id < a.id) END FROM parquet.a JOIN pg.b USING (id)
 SELECT sum(x) / 2, extract(epoch FROM date '2024-01-01')::text FROM (SELECT ntile(2) OVER (ORDER BY id) AS x FROM pg.a) s
 SELECT pg_typeof(CASE WHEN true THEN 0 ELSE stddev(id) END)::text, pg_typeof(CASE WHEN true THEN 0 ELSE max(id::real) END)::text FROM pg.a
+SELECT '{"\\x6869", a, NULL}'::bytea[]::text[]::text, length(('{"\\x6869"}'::bytea[])[1]), cardinality('{}'::bytea[])

@@ -17,13 +17,13 @@ use crate::{
 
 /// Casts each element of an array that is written out. Call before the operand is visited.
 pub(crate) fn cast_elements(expr: &mut Expr) -> Result<()> {
-    use DataType::{Date, DoublePrecision, Float4, Float8, Interval, Real, Time, Timestamp};
+    use DataType::{Bytea, Date, DoublePrecision, Float4, Float8, Interval, Real, Time, Timestamp};
     let Expr::Cast { expr: array, data_type, kind: CastKind::Cast | CastKind::DoubleColon, .. } = expr else {
         return Ok(());
     };
     let Some(element) = find_element(data_type) else { return Ok(()) };
     match element {
-        Date | Interval { .. } | Time(..) | Timestamp(..) => write_out(array),
+        Bytea | Date | Interval { .. } | Time(..) | Timestamp(..) => write_out(array),
         DoublePrecision | Float4 | Float8 | Real => {}
         _ => return Ok(()),
     }
