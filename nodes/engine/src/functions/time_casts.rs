@@ -79,8 +79,12 @@ pub(crate) fn read_elements(texts: &ArrayRef, to: &DataType, session: Zone) -> R
     }
     let read =
         |text| encode_moment(text, to, session).map_or_else(|| failed("an element of an array is no date or time"), Ok);
-    let ticks = (0..texts.len()).map(|at| text_at(texts, at).filter(|_| texts.is_valid(at)).map(read).transpose());
-    convert_ticks(&ticks.collect::<Result<Int64Array>>()?, to)
+    let mut ticks = Vec::with_capacity(texts.len());
+    for at in 0..texts.len() {
+        let text = if texts.is_valid(at) { text_at(texts, at) } else { None };
+        ticks.push(text.map(read).transpose()?);
+    }
+    convert_ticks(&Int64Array::from(ticks), to)
 }
 
 fn encode_moment(text: &str, to: &DataType, session: Zone) -> Option<i64> {
