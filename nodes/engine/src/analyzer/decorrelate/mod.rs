@@ -109,7 +109,7 @@ struct Unnesting {
     names: usize,
     /// The schemas of the sub-queries that have been joined without changing the number of outer rows.
     joined_results: Vec<DFSchemaRef>,
-    /// Selects the outer rows that need the current sub-query, if that stands in a branch of `CASE`.
+    /// Selects the outer rows that need the current sub-query, if that stands in a branch of `CASE` or `coalesce`.
     branch_condition: Option<Expr>,
 }
 
@@ -160,12 +160,15 @@ impl Unnesting {
     fn filter(&mut self, filter: Filter) -> Result<LogicalPlan> {
         let columns = filter.input.schema().columns();
         let mut input = Arc::unwrap_or_clone(filter.input);
-        let conditions =
-            split_conjunction_owned(filter.predicate).into_iter().map(|condition| match kept(&condition, &input)? {
-                Some(kept) => Ok(kept),
-                None => self.replaced(condition, &mut input, Place::Plain, true),
-            });
-        let conditions = conditions.collect::<Result<Vec<Expr>>>()?;
+        let mut conditions = split_conjunction_owned(filter.predicate);
+        if !self.replace_in_filter(&mut conditions, &mut input)? {
+            for condition in &mut conditions {
+                *condition = match kept(condition, &input)? {
+                    Some(kept) => kept,
+                    None => self.replaced(std::mem::take(condition), &mut input, Place::Plain, true)?,
+                };
+            }
+        }
         let filtered = match conjunction(conditions) {
             Some(predicate) => LogicalPlan::Filter(Filter::try_new(predicate, Arc::new(input))?),
             None => input,
