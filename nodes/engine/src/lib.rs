@@ -22,6 +22,7 @@
 mod analyzer;
 mod binder;
 mod catalog;
+mod columns;
 mod engine;
 mod error;
 mod execution;

@@ -14,13 +14,14 @@ use datafusion::{
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
     logical_expr::{
-        Expr, ExprSchemable, Filter, LogicalPlan, LogicalPlanBuilder, Projection, SortExpr, Window, WindowUDF,
+        Expr, ExprSchemable, Filter, LogicalPlan, LogicalPlanBuilder, SortExpr, Window, WindowUDF,
         expr::WindowFunction,
         utils::{compare_sort_expr, find_window_exprs, group_window_expr_by_sort_keys},
     },
 };
 
 use super::scope::NamedColumn;
+pub(super) use crate::columns::project;
 pub(super) use crate::trees::{drop_repeated_keys, is_literal};
 use crate::{
     functions::call::unsupported,
@@ -78,10 +79,6 @@ pub(super) fn make_one_row() -> Result<LogicalPlan> {
 pub(super) fn filter_rows(input: LogicalPlan, condition: Option<Expr>) -> Result<LogicalPlan> {
     let Some(condition) = condition else { return Ok(input) };
     Filter::try_new(condition, Arc::new(input)).map(LogicalPlan::Filter)
-}
-
-pub(super) fn project(input: LogicalPlan, values: Vec<Expr>) -> Result<LogicalPlan> {
-    Projection::try_new(values, Arc::new(input)).map(LogicalPlan::Projection)
 }
 
 /// Projects values under their names. A name that is taken gets a suffix, which is removed when a result leaves.

@@ -32,7 +32,7 @@ use greylag_protocol::{
 
 use self::{condition::Row, guard::GuardNode};
 use super::logical_types::exempt_condition;
-use crate::error::external;
+use crate::{columns::project, error::external};
 pub(crate) use guard::{GuardExec, GuardPlanner, lower, passable};
 pub(crate) use mask::{MaskFunction, is_ours, list_functions};
 
@@ -70,14 +70,14 @@ impl GovernedTable {
         let hidden = |column: &str| obligation.hidden.iter().any(|hidden| hidden.column == column);
         let mut columns = Vec::with_capacity(schema.fields().len());
         for field in schema.fields().iter().filter(|field| !hidden(field.name())) {
-            let column = row.column(field.name()).map_err(external)?;
+            let column = Column::new(Some(reference.clone()), field.name());
             let mask = obligation.masks.iter().find(|mask| mask.column == *field.name());
             columns.push(match mask {
                 Some(mask) => masked(column, mask, &row, builder.schema(), salt)?.alias(field.name()),
                 None => Expr::Column(column),
             });
         }
-        let plan = builder.project(columns)?.build()?;
+        let plan = project(builder.build()?, columns)?;
         times.add(Step::Masks, began.elapsed().as_micros() as u64);
         Ok(Self { schema: Arc::new(plan.schema().as_arrow().clone()), plan })
     }

@@ -17,6 +17,7 @@ use datafusion::{
 };
 
 use crate::{
+    columns::ColumnIndex,
     error::external,
     functions::identity::OPAQUE,
     limits::{
@@ -52,11 +53,12 @@ pub(super) struct Grown {
 
 /// `inputs` are the columns of the plan node's inputs, in order.
 pub(super) fn of(plan: &LogicalPlan, inputs: &[&[Weight]]) -> Result<Grown> {
-    let schemas: Vec<&DFSchema> = plan.inputs().into_iter().map(|input| input.schema().as_ref()).collect();
+    let schemas: Vec<(&DFSchema, ColumnIndex)> =
+        plan.inputs().into_iter().map(|input| (input.schema().as_ref(), ColumnIndex::new(input.schema()))).collect();
     let unknown = (Weight::plain(Kind::Untyped), Kind::Untyped, 0);
     let find = |column: &Column| {
-        schemas.iter().zip(inputs).find_map(|(schema, weights)| {
-            let at = schema.maybe_index_of_column(column)?;
+        schemas.iter().zip(inputs).find_map(|((schema, index), weights)| {
+            let at = index.find(column)?;
             Some((*weights.get(at)?, classify_type(schema.field(at).data_type()), 0))
         })
     };
