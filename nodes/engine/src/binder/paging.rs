@@ -19,7 +19,11 @@ use super::{
     scope::{Clause, Namespace},
     state::Binder,
 };
-use crate::{analyzer::decorrelate::has_subquery, functions::call::unsupported};
+use crate::{
+    analyzer::decorrelate::has_subquery,
+    functions::call::unsupported,
+    sql::{ast::make_text, markers::COUNT_OF_LIMIT},
+};
 
 /// The rows of a result that are kept.
 pub(super) struct Page {
@@ -51,14 +55,16 @@ impl Binder<'_> {
             if *percent {
                 return unsupported("FETCH FIRST .. PERCENT");
             }
-            if page.count.is_some() {
+            if page.count.is_some() && *quantity != Some(make_text(COUNT_OF_LIMIT)) {
                 return unsupported("LIMIT with FETCH FIRST");
             }
             if *with_ties && result.order.is_empty() {
                 let span = quantity.as_ref().map_or_else(Span::empty, Spanned::span);
                 return reject(Condition::SyntaxError, span, "WITH TIES needs an ORDER BY");
             }
-            page.count = Some(self.bind_count(quantity.as_ref())?.unwrap_or_else(|| lit(1_i64)));
+            if page.count.is_none() {
+                page.count = Some(self.bind_count(quantity.as_ref())?.unwrap_or_else(|| lit(1_i64)));
+            }
             page.has_ties = *with_ties;
         }
         self.cut_page(result, page)

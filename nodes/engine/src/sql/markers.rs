@@ -14,6 +14,8 @@ pub(crate) const DISTINCT_SETS: &str = "distinct sets";
 pub(crate) const USING_ALIAS: &str = "using alias";
 /// `VARIADIC array` becomes a call of this name.
 pub(crate) const VARIADIC: &str = "variadic array";
+/// `FETCH FIRST (n + 1) ROWS` becomes `LIMIT (n + 1) FETCH FIRST 'count of limit' ROWS`.
+pub(crate) const COUNT_OF_LIMIT: &str = "count of limit";
 
 /// The rows that EXCLUDE takes out of a frame. It becomes a call that is the first key of PARTITION BY.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -6,7 +6,7 @@ use datafusion::sql::sqlparser::{keywords::Keyword, tokenizer::Token};
 
 use super::edits::{Edits, make_quoted};
 use crate::sql::{
-    markers::{Exclusion, GROUPING_SETS, USING_ALIAS},
+    markers::{COUNT_OF_LIMIT, Exclusion, GROUPING_SETS, USING_ALIAS},
     semantics::set_functions::returns_rows,
 };
 
@@ -66,6 +66,7 @@ impl Brackets {
             }
             (Token::RParen | Token::RBracket, _) => {
                 rewrite_alias(edits, level, at);
+                move_fetch_count(edits, level, at);
                 enclose_first_item(edits, level, at);
                 let closed = mem::replace(level, self.outer.pop().unwrap_or_default());
                 if closed.opening == level.opening + 1 {
@@ -113,6 +114,17 @@ impl Brackets {
             (_, Keyword::ESCAPE) if level.has_similar => edits.replace(at, [Token::make_keyword("FOR")]),
             _ => {}
         }
+    }
+}
+
+/// The parser takes only a literal or a placeholder as the count of FETCH FIRST, so one in brackets moves to a LIMIT.
+fn move_fetch_count(edits: &mut Edits, level: &Level, closing: usize) {
+    let start = level.opening.wrapping_sub(2);
+    if edits.has_words(start, "fetch first") || edits.has_words(start, "fetch next") {
+        edits.replace(start, [Token::make_keyword("LIMIT")]);
+        edits.remove(start + 1, 1);
+        edits.insert_before(closing + 1, ["FETCH", "FIRST"].map(Token::make_keyword));
+        edits.insert_before(closing + 1, [Token::SingleQuotedString(COUNT_OF_LIMIT.into())]);
     }
 }
 
