@@ -4,28 +4,76 @@
 use std::collections::BTreeMap;
 
 use greylag_protocol::{
-    postgres::TYPES,
-    sql::{Token, Tokens},
+    postgres::{PgType, TYPES},
+    sql::{
+        Token::{self, Symbol, Word},
+        Tokens,
+    },
 };
 
-/// Oids of the types by the parameters' numbers, from 1. Types that are not known here are left out.
+/// Words that continue the name of a type, as in `double precision` and `timestamp(3) with time zone`.
+const LATER_WORDS: [&str; 6] = ["precision", "time", "varying", "with", "without", "zone"];
+/// The most bits of a `float(n)` that is a `real`.
+const REAL_BITS_MAX: u32 = 24;
+
+/// Oids of the types by the parameters' numbers, from 1. The first cast of a parameter decides. Types that are not known
+/// here are left out.
 pub(super) fn casts(sql: &str) -> BTreeMap<usize, u32> {
-    if !sql.contains("::") {
-        return BTreeMap::new();
+    let mut oids = BTreeMap::new();
+    if !sql.contains("::") && !sql.as_bytes().windows(4).any(|word| word.eq_ignore_ascii_case(b"cast")) {
+        return oids;
     }
     let tokens: Vec<Token> = Tokens::of(sql).map(|(token, ..)| token).collect();
-    let typed = tokens.windows(5).enumerate().filter_map(|(at, window)| {
-        let [Token::Symbol('$'), Token::Word(number), Token::Symbol(':'), Token::Symbol(':'), Token::Word(name)] =
-            window
-        else {
-            return None;
+    for (number, oid) in (0..tokens.len()).filter_map(|at| read_cast(&tokens[at..])) {
+        oids.entry(number).or_insert(oid);
+    }
+    oids
+}
+
+/// Reads `$1::type` or `CAST($1 AS type)` at the start of the tokens.
+fn read_cast(tokens: &[Token]) -> Option<(usize, u32)> {
+    let (number, written) = match tokens {
+        [Symbol('$'), Word(number), Symbol(':'), Symbol(':'), written @ ..] => (number, written),
+        [cast, Symbol('('), Symbol('$'), Word(number), link, written @ ..] if cast.is("cast") && link.is("as") => {
+            (number, written)
+        }
+        _ => return None,
+    };
+    Some((number.parse().ok()?, read_type(written)?))
+}
+
+fn read_type(tokens: &[Token]) -> Option<u32> {
+    let (Word(first), mut rest) = tokens.split_first()? else { return None };
+    let mut words = vec![first.strip_prefix("pg_catalog.").unwrap_or(first)];
+    let mut precision = None;
+    loop {
+        rest = match rest {
+            [Word(word), after @ ..] if LATER_WORDS.contains(&word.as_str()) => {
+                words.push(word);
+                after
+            }
+            [Symbol('('), Word(digits), Symbol(')'), after @ ..]
+            | [Symbol('('), Word(digits), Symbol(','), Word(_), Symbol(')'), after @ ..] => {
+                precision = digits.parse().ok();
+                after
+            }
+            _ => break,
         };
-        let name = name.strip_prefix("pg_catalog.").unwrap_or(name);
-        let known = TYPES.iter().find(|known| known.name == name)?;
-        let is_array = matches!(tokens.get(at + 5..at + 7), Some([Token::Symbol('['), Token::Symbol(']')]));
-        Some((number.parse().ok()?, if is_array { known.array_oid } else { known.oid }))
-    });
-    typed.collect()
+    }
+    let known = find_type(&words.join(" "), precision)?;
+    Some(if matches!(rest, [Symbol('['), ..]) { known.array_oid } else { known.oid })
+}
+
+fn find_type(name: &str, precision: Option<u32>) -> Option<&'static PgType> {
+    let name = match (name, precision) {
+        ("char", _) => "character",
+        ("dec" | "decimal", _) => "numeric",
+        ("float", Some(..=REAL_BITS_MAX)) => "real",
+        ("float", _) => "double precision",
+        ("int", _) => "integer",
+        _ => name,
+    };
+    TYPES.iter().copied().find(|known| known.name == name || known.sql_name == name)
 }
 
 #[cfg(test)]
@@ -34,7 +82,7 @@ mod tests {
 
     #[test]
     fn only_casts_of_parameters_count() {
-        let sql = "SELECT $1::oid[], $2 :: pg_catalog.uuid, $3::strange, '$4::int4', 5::int4, $6::int4, $7";
+        let sql = "SELECT $1::oid[], $2 :: pg_catalog.uuid, $3::strange, '$4::int4', 5::int4, $6::int4, $7, $6::text";
         assert_eq!(casts(sql), [(1, 1028), (2, 2950), (6, 23)].into());
     }
 }
