@@ -1,7 +1,7 @@
 //! What clients know of PostgreSQL: its data types and settings. Its catalog (`pg_catalog`) and the PostgreSQL gateway
 //! describe results with the same types, so that a client finds the type of a column wherever it looks.
 
-use arrow::datatypes::{DataType, Field, IntervalUnit};
+use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DataType, Field, IntervalUnit, TimeUnit};
 
 use crate::{decimal::UNCONSTRAINED, text::json};
 
@@ -96,6 +96,29 @@ types! {
     NUMERIC 1700 "numeric" "numeric" 1231 -1 "N";
     UUID 2950 "uuid" "uuid" 2951 16 "U";
     JSONB 3802 "jsonb" "jsonb" 3807 -1 "U";
+}
+
+/// Finds the type in which a gateway passes on a parameter with this oid.
+pub fn find_arrow_type(oid: u32) -> DataType {
+    if let Some(element) = element_of(oid) {
+        return DataType::new_list(find_arrow_type(element.oid), true);
+    }
+    match type_with(oid).map_or("text", |known| known.name) {
+        "bool" => DataType::Boolean,
+        "bytea" => DataType::Binary,
+        "int2" => DataType::Int16,
+        "int4" => DataType::Int32,
+        "int8" | "oid" => DataType::Int64,
+        "float4" => DataType::Float32,
+        "float8" => DataType::Float64,
+        "date" => DataType::Date32,
+        "time" => DataType::Time64(TimeUnit::Microsecond),
+        "timestamp" => DataType::Timestamp(TimeUnit::Microsecond, None),
+        "timestamptz" => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
+        "interval" => DataType::Interval(IntervalUnit::MonthDayNano),
+        "numeric" => DataType::Decimal128(DECIMAL128_MAX_PRECISION, 10),
+        _ => DataType::Utf8,
+    }
 }
 
 /// The type with this oid.

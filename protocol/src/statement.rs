@@ -64,6 +64,13 @@ impl Session {
 /// value can change the types of the result.
 pub const OPERAND_MARK: &str = "greylag.operand";
 
+/// The key in the metadata of a parameter that is passed on as text, although its client has declared another type. The
+/// value is PostgreSQL's oid of that type.
+pub const DECLARED_MARK: &str = "greylag.declared";
+
+/// The key in the metadata of a row of parameters whose NULLs only stand for their types, to describe a statement.
+pub const TYPES_ONLY_MARK: &str = "greylag.types_only";
+
 /// The schema of a statement, known without running it.
 #[derive(Debug, Clone)]
 pub struct StatementInfo {

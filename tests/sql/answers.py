@@ -42,7 +42,7 @@ def connect_to_mesh(port: int, token: str, options: str) -> psycopg.Connection:
 def ask(connection: psycopg.Connection, sql: str, parameters: Sequence[tuple[str, str]] = ()) -> list[Answer]:
     """Each parameter is the name of its type, and its text."""
     if parameters:
-        types = [psycopg.postgres.types.get_oid(name) for name, _ in parameters]
+        types = [0 if name == "unknown" else psycopg.postgres.types.get_oid(name) for name, _ in parameters]
         result = connection.pgconn.exec_params(sql.encode(), [text.encode() for _, text in parameters], types)
     else:
         result = connection.pgconn.exec_(sql.encode())

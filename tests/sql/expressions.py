@@ -14,7 +14,7 @@ import random
 import re
 import secrets
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import psycopg
 import pyarrow
@@ -104,7 +104,7 @@ LIKELY_KINDS = [*FORMS, "boolean", "boolean", "integer", "decimal"]
 
 def generate(chance: random.Random, kind: str, depth: int) -> Expression:
     is_leaf = depth == DEPTH_MAX or (depth > 0 and chance.random() < LEAF_CHANCE)
-    form = chance.choice([form for form in FORMS[kind] if ("{" not in form) == is_leaf])
+    form = chance.choice([form for form in FORMS[kind] if (OPERAND.search(form) is None) == is_leaf])
     any_kind = chance.choice(list(FORMS))
     operands = []
 
@@ -166,7 +166,8 @@ def create_table(postgres: psycopg.Connection, copy: pathlib.Path) -> None:
 
 
 @contextlib.contextmanager
-def start_servers(binary: str) -> Iterator[Servers]:
+def start_servers(binary: str, definitions: Sequence[str] = ()) -> Iterator[Servers]:
+    """`definitions` are statements that make further tables in PostgreSQL."""
     schema = f"expressions_{secrets.token_hex(6)}"
     zone = f"-c timezone={ZONE}"
     postgres = psycopg.connect(os.environ[URL_VARIABLE], autocommit=True, options=f"{zone} -c search_path={schema}")
@@ -175,6 +176,8 @@ def start_servers(binary: str) -> Iterator[Servers]:
         try:
             folder = started.folder
             create_table(postgres, folder / "parquet" / "sample.parquet")
+            for definition in definitions:
+                postgres.execute(definition)
             (folder / "url").write_text(os.environ[URL_VARIABLE])
             started.apply(
                 f"kind: Source\nname: pg\nconnector: postgres\noptions: {{ url: 'file:{folder}/url', schemas: {schema} }}",

@@ -22,13 +22,16 @@ use greylag_protocol::{
     dialect::{StatementDialect, Translation},
     messages::control::TableName,
     state::{ViewQuery, Views},
+    statement::TYPES_ONLY_MARK,
     step::StepTimes,
+    text::zone::Zone,
 };
 
 use crate::{
     analyzer::{
         self,
         context::StatementContext,
+        declared_types::read_declared_types,
         limits::plan::check as check_plan,
         parameters::{OwnTypes, Parameters, find_own_types},
     },
@@ -134,19 +137,22 @@ impl Engine {
 
     async fn plan_query(&self, request: &PlanRequest, query: &SqlStatement) -> Result<Planned> {
         let state = self.sessions.statement(request);
-        let open = bind_query(&state, request, query, OwnTypes::new());
+        let zone = find_session_zone(state.config_options()).unwrap_or(Zone::UTC);
+        let values = request.parameters.as_ref().map(|values| read_declared_types(values, zone));
+        let values = values.transpose().map_err(mesh_error)?;
+        let open = bind_query(&state, request, query, values.as_ref(), OwnTypes::new());
         let expected = open.as_ref().ok().map(|bound| &bound.parameters);
-        let own_types = request.parameters.as_ref().map(|values| find_own_types(values, expected)).unwrap_or_default();
+        let own_types = values.as_ref().map(|values| find_own_types(values, expected)).unwrap_or_default();
         if !own_types.is_empty()
-            && let Ok(typed) = bind_query(&state, request, query, own_types)
+            && let Ok(typed) = bind_query(&state, request, query, values.as_ref(), own_types)
         {
-            match self.plan_bound(self.sessions.statement(request), request, query, typed).await {
+            match self.plan_bound(self.sessions.statement(request), request, query, typed, values.as_ref()).await {
                 // Some clients have only doubles, also for `left(text, $1)`. Such values are converted to what is expected.
                 Err(error) if matches!(error.code, ErrorCode::InvalidStatement | ErrorCode::Internal) => {}
                 planned => return planned,
             }
         }
-        self.plan_bound(state, request, query, open?).await
+        self.plan_bound(state, request, query, open?, values.as_ref()).await
     }
 
     async fn plan_bound(
@@ -155,9 +161,10 @@ impl Engine {
         request: &PlanRequest,
         query: &SqlStatement,
         bound: BoundQuery,
+        values: Option<&RecordBatch>,
     ) -> Result<Planned> {
         let BoundQuery { logical, parameters, times } = bound;
-        let logical = match (&request.parameters, parameters.is_empty()) {
+        let logical = match (values, parameters.is_empty()) {
             (None, false) => {
                 let typed = analyzer::derive_types(logical, state.config_options());
                 let schema = present_schema(typed.schema().as_arrow(), &state);
@@ -179,8 +186,9 @@ impl Engine {
         let Command::Query(query) = &parsed.command else { return Ok(None) };
         let Some(query) = parsed.shape.generic(query) else { return Ok(None) };
         let state = self.sessions.statement(request);
-        let BoundQuery { logical, parameters, .. } = bind_query(&state, request, &query.statement, OwnTypes::new())?;
-        if parameters.has_mixed_uses {
+        let BoundQuery { logical, parameters, .. } =
+            bind_query(&state, request, &query.statement, None, OwnTypes::new())?;
+        if !parameters.are_exchangeable() {
             return Ok(None);
         }
         let optimized = Optimized::of(&state, &logical, &query.statement, request.fallback)?;
@@ -206,15 +214,17 @@ fn bind_query(
     state: &SessionState,
     request: &PlanRequest,
     query: &SqlStatement,
+    values: Option<&RecordBatch>,
     own_types: OwnTypes,
 ) -> Result<BoundQuery> {
-    limits::run_metered(request.statement.text().len(), || plan_syntax(state, request, query, own_types))
+    limits::run_metered(request.statement.text().len(), || plan_syntax(state, request, query, values, own_types))
 }
 
 fn plan_syntax(
     state: &SessionState,
     request: &PlanRequest,
     query: &SqlStatement,
+    values: Option<&RecordBatch>,
     own_types: OwnTypes,
 ) -> Result<BoundQuery> {
     check_expressions(query)?;
@@ -224,12 +234,13 @@ fn plan_syntax(
     })?;
     let mut context = StatementContext::new(state, &request.catalog, &request.grant, &request.system);
     context.own_types = own_types;
+    context.values = values.filter(|row| !row.schema_ref().metadata().contains_key(TYPES_ONLY_MARK));
     let plan = bind_statement(query, &context).map_err(mesh_error)?;
     check_plan(&plan)?;
     let plan = analyzer::planned(plan).map_err(mesh_error)?;
     let plan = analyzer::partial::omit_branches(plan, &request.catalog.missing)?;
     Ok(BoundQuery {
-        parameters: Parameters::of(&plan, &context.operands.lock())?,
+        parameters: Parameters::of(&plan, &context.operands.lock(), &context.constants.lock())?,
         logical: plan,
         times: context.times(),
     })
@@ -289,7 +300,7 @@ impl QueryEngine for Engine {
     fn list_logical_types(&self, request: &PlanRequest) -> Result<Vec<(usize, String)>> {
         let Command::Query(query) = &parsed(request)?.command else { return Ok(Vec::new()) };
         limits::with_room(|| {
-            let plan = bind_query(&self.sessions.statement(request), request, query, OwnTypes::new())?.logical;
+            let plan = bind_query(&self.sessions.statement(request), request, query, None, OwnTypes::new())?.logical;
             let types = analyzer::logical_types::list_result_types(plan).map_err(mesh_error)?;
             Ok(types.into_iter().enumerate().filter_map(|(at, of)| Some((at, of?.write_mark()))).collect())
         })

@@ -112,3 +112,17 @@ SELECT id, lag(nullif(id, 3)) IGNORE NULLS OVER (PARTITION BY id % 2 ORDER BY id
 -- differs: PostgreSQL has no pipes. The alias of a pipe hides an outer table of its name.
 -- rows: SELECT 2 AS x
 SELECT (SELECT 2 AS x |> AS t |> SELECT t.x) AS x FROM (VALUES (1)) t (x);
+-- The clauses after a query in brackets see its common tables.
+WITH lim (x) AS (SELECT 0) SELECT * FROM ((WITH lim (x) AS (SELECT 1) SELECT 123 AS n) LIMIT (SELECT x FROM lim)) s;
+SELECT id FROM users ORDER BY id OFFSET (1) ROWS FETCH FIRST (1 + 1) ROWS ONLY;
+SELECT id / 2 AS half FROM users ORDER BY id / 2 FETCH NEXT (1 + 1) ROWS WITH TIES;
+-- A sub-query is computed only for the rows that reach its branch.
+SELECT coalesce(nullif(id, 2), (SELECT 10 / (c - id) FROM (VALUES (1)) r (c))) AS n FROM users;
+SELECT 1 + CASE WHEN id <> 1 THEN CASE WHEN 6 / (id - 1) <> 6 THEN (SELECT 10 / (c - id) FROM (VALUES (2)) r (c)) END END AS n FROM users;
+SELECT id FROM users WHERE id <> 1 AND CASE WHEN id <> 2 THEN EXISTS (SELECT 1 FROM (VALUES (1), (2)) r (c) WHERE 10 / (c - id) < 0) END;
+-- Bits are a binary number, whose first of 32 is the sign.
+SELECT B'0101'::int AS a, B'11111111111111111111111111111110'::int AS b, B'11111111111111111111111111111110'::bigint AS c, get_bit(B'0101', 1) AS d;
+SELECT '{"NULL": 7}'::jsonb #>> '{NULL}' AS a, '{"NULL": 7}'::jsonb #>> '{"NULL"}' AS b;
+SELECT round('4.5') AS a, nullif(16777217, 0::real) AS b, interval '3 days' / 16384 AS c, timestamp '2024-01-01' + NULL AS d;
+-- A wide decimal with few places meets a narrow one with more.
+SELECT round(id::text::numeric + 0, 1) AS n FROM users UNION SELECT 0.25;

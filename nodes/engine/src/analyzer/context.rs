@@ -3,9 +3,15 @@
 //!
 //! INVARIANT: a table that the grant does not cover cannot be planned (GL2005), whatever the statement's parse said.
 
-use std::{collections::BTreeSet, collections::HashSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
-use arrow::datatypes::{DataType, FieldRef, SchemaRef};
+use arrow::{
+    array::RecordBatch,
+    datatypes::{DataType, FieldRef, SchemaRef},
+};
 use datafusion::{
     catalog::TableFunctionArgs,
     common::{DFSchema, Result, TableReference, plan_err},
@@ -31,7 +37,7 @@ use super::{
     limits::{chain, growth::check_arguments},
     memory::charge_expr,
     operators::Types,
-    parameters::OwnTypes,
+    parameters::{Operand, OwnTypes},
     semantics::{operators::PostgresOperators, truth::SmallNumbers},
 };
 use crate::{
@@ -72,8 +78,12 @@ pub(crate) struct StatementContext<'a> {
     /// Those of the session, between ours.
     operators: Vec<Arc<dyn ExprPlanner>>,
     pub(crate) own_types: OwnTypes,
+    /// The values of the placeholders, unless the statement is only described.
+    pub(crate) values: Option<&'a RecordBatch>,
+    /// The placeholders whose values have become constants of the plan, with the types that they should have.
+    pub(crate) constants: Mutex<BTreeMap<String, DataType>>,
     /// The placeholders that the statement computes with.
-    pub(crate) operands: Mutex<BTreeSet<String>>,
+    pub(crate) operands: Mutex<BTreeMap<String, Operand>>,
     /// Time that row filters and masks have taken.
     times: Mutex<StepTimes>,
 }
@@ -95,6 +105,8 @@ impl<'a> StatementContext<'a> {
             system,
             operators,
             own_types: OwnTypes::new(),
+            values: None,
+            constants: Mutex::default(),
             operands: Mutex::default(),
             times: Mutex::default(),
         }

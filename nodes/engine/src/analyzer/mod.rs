@@ -8,13 +8,14 @@
 //! | `floats` | gives equal floating-point numbers equal bits |
 //! | `frames` | computes the frames of windows that DataFusion cannot |
 //! | `partial` | leaves out the branches of unions whose sources are missing |
-//! | `parameters` | derives the types of placeholders, and binds values |
+//! | `parameters`, `declared_types` | derive the types of placeholders, and bind values |
 //! | `logical_types`, `semantics`, `infinity` | analyzer rules that decide by the types of expressions |
 //! | `decorrelate` | turns sub-queries in expressions into joins |
 //! | `limits`, `memory` | measure the plan, and make its functions charge memory |
 //! | `recipes` | says how workers make its functions again |
 
 pub(crate) mod context;
+pub(crate) mod declared_types;
 pub(crate) mod decorrelate;
 pub(crate) mod floats;
 pub(crate) mod frames;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use arrow::datatypes::{DECIMAL256_MAX_PRECISION, DataType, Field, FieldRef, TimeUnit};
 use datafusion::{
     common::{DFSchema, Result, ScalarValue, tree_node::TreeNode},
     functions_aggregate::percentile_cont::percentile_cont_udaf,
@@ -12,6 +12,7 @@ use datafusion::{
     },
     sql::sqlparser::ast,
 };
+use greylag_protocol::decimal::UNCONSTRAINED;
 
 use super::{
     logical_types::plan_type,
@@ -24,6 +25,8 @@ use crate::functions::{aggregates, call::unsupported, json, numbers::is_wide, pa
 /// Precision and scale of the decimal that a plain `numeric` is until the analyzer knows its value's digits.
 const DECIMAL_DIGITS: u8 = 38;
 const TEXT_SCALE: i8 = 10;
+/// The most places of a `numeric(p, s)` that has more digits than Arrow's decimals.
+const PLACES_MAX: i64 = 38;
 /// The fewest bits of a `float(n)` that is a `double precision`.
 const DOUBLE_BITS_MIN: u64 = 25;
 
@@ -158,10 +161,28 @@ impl TypePlanner for Types {
             ast::DataType::Time(..) => {
                 Some(Arc::new(Field::new("time", DataType::Time64(TimeUnit::Microsecond), true)))
             }
-            ast::DataType::Numeric(ast::ExactNumberInfo::None) | ast::DataType::Decimal(ast::ExactNumberInfo::None) => {
+            ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, None)) if is_plain_numeric(element) => {
+                Some(Arc::new(Field::new("", DataType::new_list(UNCONSTRAINED, true), true)))
+            }
+            // Clients write `numeric(1000, 15)` for any number with 15 places. One that does not fit is an error.
+            ast::DataType::Numeric(ast::ExactNumberInfo::PrecisionAndScale(digits, places @ 0..=PLACES_MAX))
+            | ast::DataType::Decimal(ast::ExactNumberInfo::PrecisionAndScale(digits, places @ 0..=PLACES_MAX))
+                if *digits > DECIMAL256_MAX_PRECISION.into() =>
+            {
+                Some(Arc::new(Field::new("", DataType::Decimal256(DECIMAL256_MAX_PRECISION, *places as i8), true)))
+            }
+            _ if is_plain_numeric(sql_type) => {
                 Some(Arc::new(Field::new(ANY_SCALE, DataType::Decimal128(DECIMAL_DIGITS, TEXT_SCALE), true)))
             }
             other => plan_type(other),
         })
     }
+}
+
+fn is_plain_numeric(sql_type: &ast::DataType) -> bool {
+    use ast::{
+        DataType::{Decimal, Numeric},
+        ExactNumberInfo,
+    };
+    matches!(sql_type, Numeric(ExactNumberInfo::None) | Decimal(ExactNumberInfo::None))
 }

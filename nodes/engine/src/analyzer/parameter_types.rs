@@ -1,7 +1,7 @@
 //! Derives the types of placeholders from their places, where DataFusion leaves them open: in `LIMIT`, as conditions, as
-//! arguments of functions, and beside the results of `CASE`.
+//! arguments of functions, and beside the values of `CASE` and `UNION`.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::datatypes::DataType;
 use datafusion::{
@@ -15,7 +15,8 @@ use datafusion::{
     },
 };
 
-use crate::functions::overloads::find_original;
+use super::semantics::time_zone::is_instant;
+use crate::functions::{overloads::find_original, zones::instant_type};
 
 /// Lists each placeholder with the different types that the binder has given it. A use without one has the type `Null`.
 pub(super) fn list_uses(plan: &LogicalPlan) -> Result<BTreeMap<String, Vec<DataType>>> {
@@ -47,6 +48,7 @@ pub(super) fn infer_types(plan: &LogicalPlan) -> Result<BTreeMap<String, DataTyp
                 limit.skip.iter().chain(&limit.fetch).for_each(|rows| note(rows, DataType::Int64))
             }
             LogicalPlan::Filter(filter) => note(&filter.predicate, DataType::Boolean),
+            LogicalPlan::Union(union) => infer_branches(&union.inputs, &mut note),
             _ => {}
         }
         let schema = merge_schema(&node.inputs());
@@ -60,24 +62,45 @@ pub(super) fn infer_types(plan: &LogicalPlan) -> Result<BTreeMap<String, DataTyp
     Ok(types)
 }
 
+fn infer_branches(branches: &[Arc<LogicalPlan>], note: &mut impl FnMut(&Expr, DataType)) {
+    for branch in branches {
+        let LogicalPlan::Projection(projection) = branch.as_ref() else { continue };
+        for (at, column) in projection.expr.iter().enumerate() {
+            let value = if let Expr::Alias(alias) = column { &alias.expr } else { column };
+            let mut types = branches.iter().map(|other| other.schema().field(at).data_type());
+            note(value, types.find(|known| !known.is_null()).cloned().unwrap_or(DataType::Null));
+        }
+    }
+}
+
 fn infer_operands(expr: &Expr, schema: &DFSchema, note: &mut impl FnMut(&Expr, DataType)) {
     let is_open = |expr: &Expr| matches!(expr, Expr::Placeholder(_));
+    let prefers_instant =
+        |expr: &Expr| expr.get_type(schema).is_ok_and(|own| is_instant(&own) || own == DataType::Date32);
     match expr {
         Expr::Not(value) | Expr::IsTrue(value) | Expr::IsFalse(value) => note(value, DataType::Boolean),
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right }) => {
             [left, right].into_iter().for_each(|side| note(side, DataType::Boolean));
         }
         Expr::Case(case) => {
-            case.when_then_expr
-                .iter()
-                .filter(|_| case.expr.is_none())
-                .for_each(|(when, _)| note(when, DataType::Boolean));
+            for (when, _) in case.when_then_expr.iter().filter(|(when, _)| is_open(when)) {
+                let compared = case.expr.as_ref().map_or(Ok(DataType::Boolean), |operand| operand.get_type(schema));
+                note(when, compared.unwrap_or(DataType::Null));
+            }
             let results = || case.when_then_expr.iter().map(|(_, then)| then).chain(&case.else_expr);
             if results().any(|result| is_open(result))
                 && let Ok(common) = expr.get_type(schema)
             {
                 results().for_each(|result| note(result, common.clone()));
             }
+        }
+        Expr::WindowFunction(call) => match (call.fun.name(), &call.params.args[..]) {
+            ("ntile", [count]) | ("lag" | "lead" | "nth_value", [_, count, ..]) => note(count, DataType::Int32),
+            _ => {}
+        },
+        // A text beside an instant or a date keeps its offset.
+        Expr::ScalarFunction(call) if call.name() == "age" && call.args.iter().any(prefers_instant) => {
+            call.args.iter().for_each(|arg| note(arg, instant_type()));
         }
         Expr::ScalarFunction(call) if call.args.iter().any(is_open) => {
             let fields = call.args.iter().map(|arg| Ok(arg.to_field(schema)?.1)).collect::<Result<Vec<_>>>();

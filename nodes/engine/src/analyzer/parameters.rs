@@ -1,12 +1,9 @@
 //! Placeholders: their numbers and types, and how one row of values is bound to them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::{
-    array::RecordBatch,
+    array::{ArrayRef, RecordBatch},
     datatypes::{DataType, Field, FieldRef, Schema, SchemaRef},
 };
 use datafusion::{
@@ -20,10 +17,11 @@ use greylag_protocol::{
     MeshError, Result,
     infinity::Infinity,
     statement::OPERAND_MARK,
-    text::{json::is_marked, list::elements, zone::Zone},
+    text::{list::elements, text_at, zone::Zone},
 };
 
 use super::{
+    declared_types::find_text_type,
     infinity::{find_infinity, make_value},
     parameter_types::{infer_types, list_uses},
     semantics::{dates::choose_text_type, time_zone::is_instant},
@@ -46,41 +44,84 @@ pub(crate) struct Parameters {
     /// The type of each placeholder's first use that has one.
     types: Vec<Option<DataType>>,
     /// Whether a placeholder has another type in another place, as in `int_column = $1 OR bigint_column = $1`.
-    pub(crate) has_mixed_uses: bool,
-    /// The placeholders that the statement computes with, and whether each stands only beside integers.
-    operands: BTreeMap<String, bool>,
+    has_mixed_uses: bool,
+    /// Whether the binder has put a value into the plan.
+    has_constants: bool,
+    /// The placeholders that the statement computes with.
+    operands: BTreeMap<String, Operand>,
+}
+
+/// Where a placeholder stands that the statement computes with.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Operand {
+    OnlyBesideIntegers,
+    /// Each use takes an array.
+    AsArray,
+    /// `||` joins it with an array of these elements. It is an array too, or one more element.
+    JoinedWithArray(FieldRef),
+    Elsewhere,
 }
 
 /// The placeholders that keep the types of their values, by their names.
 pub(crate) type OwnTypes = BTreeMap<String, FieldRef>;
 
-/// Finds the values whose types the binder has to know. `expected` is missing if it has failed without them. Texts, lists,
-/// and integers beside integers are read as what the statement expects.
+/// Finds the values whose types the binder has to know. `expected` is missing if it has failed without them.
 pub(crate) fn find_own_types(values: &RecordBatch, expected: Option<&Parameters>) -> OwnTypes {
     let mut own_types = OwnTypes::new();
-    for (number, field) in (1..).zip(values.schema_ref().fields()) {
+    for (number, (field, value)) in (1..).zip(values.schema_ref().fields().iter().zip(values.columns())) {
         let name = format!("${number}");
-        let Some(is_beside_integers) = expected.map_or(Some(&false), |known| known.operands.get(&name)) else {
-            continue;
-        };
-        let keeps_type = match field.data_type() {
-            own if own.is_integer() => !is_beside_integers,
-            own => own.is_numeric() || own.is_temporal() || *own == DataType::Boolean || is_marked(field),
-        };
-        if keeps_type {
-            own_types.insert(name, Arc::clone(field));
+        let operand = expected.map_or(Some(&Operand::Elsewhere), |known| known.operands.get(&name));
+        if let Some(own) = operand.and_then(|operand| find_own_type(field, value, operand)) {
+            own_types.insert(name, Arc::clone(own));
         }
     }
     own_types
 }
 
+/// Texts, and integers beside integers, have no type of their own. They are read as what the statement expects.
+fn find_own_type<'a>(field: &'a FieldRef, value: &ArrayRef, operand: &'a Operand) -> Option<&'a FieldRef> {
+    let keeps_type = match (field.data_type(), operand) {
+        _ if find_text_type(field).is_some() => true,
+        (own, Operand::JoinedWithArray(element)) if own.is_string() => {
+            let is_present = value.null_count() < value.len();
+            let is_element = is_present && text_at(value, 0).is_some_and(|text| !text.starts_with('{'));
+            return is_element.then_some(element);
+        }
+        (DataType::List(item), _) if item.data_type().is_string() || item.data_type().is_null() => {
+            *operand == Operand::Elsewhere
+        }
+        (DataType::List(_) | DataType::Boolean, _) => true,
+        (own, _) if own.is_integer() => *operand != Operand::OnlyBesideIntegers,
+        (own, _) => own.is_numeric() || own.is_temporal() || own.is_binary(),
+    };
+    keeps_type.then_some(field)
+}
+
+impl Operand {
+    /// Adds what the types of all its uses tell.
+    fn refine(&self, types: &[DataType]) -> Self {
+        match self {
+            Self::Elsewhere if types.iter().all(DataType::is_integer) => Self::OnlyBesideIntegers,
+            Self::Elsewhere if types.iter().all(DataType::is_list) => Self::AsArray,
+            known => known.clone(),
+        }
+    }
+}
+
 impl Parameters {
     /// Returns GL1007 for names that are not numbers, or numbers that are too large.
-    pub(crate) fn of(plan: &LogicalPlan, operands: &BTreeSet<String>) -> Result<Self> {
+    pub(crate) fn of(
+        plan: &LogicalPlan,
+        operands: &BTreeMap<String, Operand>,
+        constants: &BTreeMap<String, DataType>,
+    ) -> Result<Self> {
         let mut numbered = BTreeMap::new();
         let mut uses = list_uses(plan).map_err(mesh_error)?;
-        let operands = uses.iter().filter(|(name, _)| operands.contains(*name));
-        let operands = operands.map(|(name, types)| (name.clone(), types.iter().all(DataType::is_integer))).collect();
+        for (name, expected) in constants {
+            uses.entry(name.clone()).or_insert_with(|| vec![expected.clone()]);
+        }
+        let operands = uses.iter().filter_map(|(name, types)| Some((name.clone(), operands.get(name)?.refine(types))));
+        let operands = operands.collect();
         for types in uses.values_mut() {
             types.retain(|known| !known.is_null());
         }
@@ -102,8 +143,14 @@ impl Parameters {
         Ok(Self {
             types: (1..=count).map(|number| numbered.remove(&number).flatten()).collect(),
             has_mixed_uses,
+            has_constants: !constants.is_empty(),
             operands,
         })
+    }
+
+    /// Whether one plan can take other values of the same types.
+    pub(crate) fn are_exchangeable(&self) -> bool {
+        !self.has_mixed_uses && !self.has_constants
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -150,7 +197,7 @@ impl Parameters {
     }
 }
 
-fn read_number(placeholder: &str) -> Option<usize> {
+pub(crate) fn read_number(placeholder: &str) -> Option<usize> {
     placeholder.strip_prefix('$')?.parse().ok()
 }
 

@@ -293,6 +293,7 @@ impl Binder<'_> {
         let is_instant = |arg: &Expr| matches!(self.derive_type(arg), Ok(DataType::Timestamp(_, Some(_))));
         let (adopting, model) = match name {
             _ if OF_ONE_TYPE.contains(&name) => return self.adopt_literals(args.iter_mut().collect()),
+            "round" if args.len() == 1 => (0..1, DataType::Float64),
             _ if OF_NUMBERS.contains(&name) => (0..args.len(), UNCONSTRAINED),
             "json_object" => return args.iter_mut().try_for_each(|texts| self.flatten_texts(texts)),
             "encode" | "sha224" | "sha256" | "sha384" | "sha512" => (0..1, DataType::Binary),

@@ -1,4 +1,4 @@
-//! Brings an array of numbers, and the values that it is compared or joined with, to one kind of number without
+//! Brings an array of numbers or dates, and the values that it is compared or joined with, to one kind of type without
 //! rounding any. The analyzer decides about digits. It also makes texts of elements.
 
 use std::mem;
@@ -15,13 +15,14 @@ use super::{
     sets::promote_type,
     state::Binder,
 };
+use crate::analyzer::semantics::{texts::is_written_alike, time_zone::is_instant};
 
 /// Returns how many of a function's first arguments are an array, its elements, or arrays like it.
 pub(super) fn count_element_arguments(function: &str) -> usize {
     match function {
         "array_append" | "array_has" | "array_position" | "array_positions" | "array_prepend" | "array_remove_all" => 2,
         "array_replace_all" => 3,
-        "array_concat" => usize::MAX,
+        "array_concat" | "coalesce" => usize::MAX,
         _ => 0,
     }
 }
@@ -31,17 +32,18 @@ pub(super) fn is_quoted_array(value: &Expr) -> bool {
 }
 
 impl Binder<'_> {
-    /// Converts the values if one of them is an array of numbers.
+    /// Converts the values if one of them is an array of numbers, dates or timestamps.
     pub(super) fn unite_elements(&self, values: &mut [Expr]) {
         let types: Vec<DataType> = values.iter().map(|it| self.derive_type(it).unwrap_or(DataType::Null)).collect();
-        let Some(array) = types.iter().find(|own| own.is_list() && find_innermost(own).is_numeric()) else { return };
-        let numbers = types.iter().map(find_innermost).filter(|element| element.is_numeric());
-        let widest = numbers.max_by_key(|it| (it.is_floating(), it.is_decimal(), it.primitive_width()));
+        let Some(array) = types.iter().find(|own| own.is_list() && can_promote(find_innermost(own))) else { return };
+        let elements = types.iter().map(find_innermost).filter(|element| can_promote(element));
+        let widest =
+            elements.max_by_key(|it| (is_instant(it), it.is_floating(), it.is_decimal(), it.primitive_width()));
         for (value, own) in values.iter_mut().zip(&types) {
             if find_text(value).is_some() {
                 let model = if is_quoted_array(value) { array } else { find_innermost(array) };
                 *value = adopt_type(mem::take(value), model);
-            } else if find_innermost(own).is_numeric()
+            } else if can_promote(find_innermost(own))
                 && let Some(promoted) = widest.and_then(|widest| promote_type(find_innermost(own), widest))
             {
                 *value = cast(mem::take(value), replace_innermost(own, promoted));
@@ -51,10 +53,26 @@ impl Binder<'_> {
 
     /// Turns the elements of an array into texts, if Arrow would write them otherwise than PostgreSQL.
     pub(super) fn write_elements(&self, array: Expr) -> Result<Expr> {
-        let DataType::List(item) = self.derive_type(&array)? else { return Ok(array) };
-        match find_innermost(item.data_type()) {
-            alike if alike.is_string() || alike.is_integer() || alike.is_null() => Ok(array),
-            _ => self.call_function("write_elements", vec![array]),
+        match self.derive_type(&array)? {
+            own @ DataType::List(_) if !is_written_alike(find_innermost(&own)) => {
+                self.call_function("write_elements", vec![array])
+            }
+            _ => Ok(array),
+        }
+    }
+
+    /// Casts each element of `ARRAY[..]` to a text, a decimal or a time, before the elements take a common type.
+    pub(super) fn cast_written_elements(&self, array: &mut Expr, to: &DataType) {
+        let Expr::ScalarFunction(call) = array else { return };
+        if call.name() != "make_array" || !(to.is_string() || to.is_decimal() || to.is_temporal()) {
+            return;
+        }
+        for element in &mut call.args {
+            match self.derive_type(element) {
+                Ok(own) if own.is_list() => self.cast_written_elements(element, to),
+                _ if find_text(element).is_some() && to.is_string() => {}
+                _ => *element = cast(mem::take(element), to.clone()),
+            }
         }
     }
 
@@ -69,6 +87,10 @@ impl Binder<'_> {
         values[at] = make_array(vec![mem::take(&mut values[at])]);
         true
     }
+}
+
+fn can_promote(element: &DataType) -> bool {
+    element.is_numeric() || matches!(element, DataType::Date32 | DataType::Timestamp(..))
 }
 
 fn replace_innermost(data_type: &DataType, innermost: DataType) -> DataType {

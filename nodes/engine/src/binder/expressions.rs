@@ -223,6 +223,9 @@ impl Binder<'_> {
     fn bind_like(&mut self, value: &Sql, is_negated: bool, pattern: &Sql) -> Result<Expr> {
         let mut value = self.bind_expr(value)?;
         let mut pattern = self.bind_expr(pattern)?;
+        if self.derive_type(&value)?.is_binary() {
+            pattern = adopt_type(pattern, &DataType::Binary);
+        }
         if self.derive_type(&pattern)?.is_binary() {
             value = self.call_function("bytes_as_letters", vec![value])?;
             pattern = self.call_function("bytes_as_letters", vec![pattern])?;
@@ -236,9 +239,10 @@ impl Binder<'_> {
             let within = above.and(self.bind_operator(value, &BinaryOperator::LtEq, high)?);
             return Ok(if is_negated { !within } else { within });
         }
-        let value = self.bind_boxed(value)?;
-        let low = Box::new(self.bind_compared(low)?);
-        let high = Box::new(self.bind_compared(high)?);
+        let mut value = self.bind_boxed(value)?;
+        let mut low = Box::new(self.bind_compared(low)?);
+        let mut high = Box::new(self.bind_compared(high)?);
+        self.adopt_compared(vec![&mut value, &mut low, &mut high])?;
         Ok(Expr::Between(Between::new(value, is_negated, low, high)))
     }
 
@@ -251,6 +255,8 @@ impl Binder<'_> {
         }
         let otherwise = otherwise.map(|result| self.bind_boxed(result)).transpose()?;
         let mut case = Case::new(operand, bound, otherwise);
+        let compared = case.expr.iter_mut().chain(case.when_then_expr.iter_mut().map(|(when, _)| when));
+        self.adopt_compared(compared.map(Box::as_mut).collect())?;
         let results = case.when_then_expr.iter_mut().map(|(_, result)| result).chain(&mut case.else_expr);
         self.adopt_literals(results.map(Box::as_mut).collect())?;
         Ok(Expr::Case(case))

@@ -49,9 +49,9 @@ impl Binder<'_> {
             (Some(offset), WindowFrameUnits::Range, _) => {
                 reject(Condition::WindowingError, offset.span(), "RANGE with an offset needs one key in ORDER BY")
             }
-            (Some(offset), ..) => {
-                self.compute_offset(offset, |rows| cast(rows, DataType::Int64))?.cast_to(&DataType::UInt64)
-            }
+            (Some(offset), ..) => self
+                .compute_offset(offset, &DataType::Int64, |rows| cast(rows, DataType::Int64))?
+                .cast_to(&DataType::UInt64),
         };
         let [start, end] = [start_bound, end_bound].map(|bound| match bound {
             ast::WindowFrameBound::Preceding(offset) => bind_offset(offset).map(WindowFrameBound::Preceding),
@@ -61,10 +61,24 @@ impl Binder<'_> {
         Ok(WindowFrame::new_bounds(units, start?, end?))
     }
 
+    /// DataFusion has no frames over bytes or times of day, so they become texts and integers in the same order.
+    pub(super) fn convert_frame_key(&self, key: &mut Expr) -> Result<()> {
+        match self.derive_type(key)? {
+            DataType::Time32(_) | DataType::Time64(_) => {
+                *key = cast(cast(mem::take(key), DataType::Time64(TimeUnit::Nanosecond)), DataType::Int64);
+            }
+            bytes if bytes.is_binary() => {
+                *key = self.call_function("bytes_as_letters", vec![cast(mem::take(key), DataType::Binary)])?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     /// Binds an offset of RANGE. `key_type` is the type that the key has in the statement.
     fn bind_distance(&mut self, written: &ast::Expr, key: &mut Expr, key_type: &DataType) -> Result<ScalarValue> {
         let model = if key_type.is_temporal() { &INTERVAL } else { key_type };
-        let distance = self.compute_offset(written, |distance| adopt_type(distance, model))?;
+        let distance = self.compute_offset(written, model, |distance| adopt_type(distance, model))?;
         let is_unconverted = self.derive_type(key)? == *key_type;
         // DataFusion reads the offset from a text, as a value of the key's type.
         let text = match (key_type, &distance) {
@@ -109,8 +123,14 @@ impl Binder<'_> {
         Ok(ScalarValue::Utf8(Some(text)))
     }
 
-    fn compute_offset(&mut self, written: &ast::Expr, convert: impl FnOnce(Expr) -> Expr) -> Result<ScalarValue> {
+    fn compute_offset(
+        &mut self,
+        written: &ast::Expr,
+        expected: &DataType,
+        convert: impl FnOnce(Expr) -> Expr,
+    ) -> Result<ScalarValue> {
         let offset = self.enter_scope(Namespace::default(), Clause::Limit, |binder| binder.bind_expr(written))?;
+        let offset = self.insert_values(offset, expected)?;
         let Expr::Literal(offset, _) = self.context.compute_constant(convert(offset))? else {
             return unsupported("a frame whose offset is not a constant");
         };

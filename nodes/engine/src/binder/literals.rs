@@ -8,19 +8,26 @@ use datafusion::{
     logical_expr::{Cast, Expr, ExprSchemable, TryCast, cast, lit, type_coercion::binary::comparison_coercion},
     sql::{
         planner::{PlannerContext, SqlToRel},
-        sqlparser::ast::{self, CastKind, Interval, Value, ValueWithSpan},
+        sqlparser::ast::{self, ArrayElemTypeDef, CastKind, Interval, Value, ValueWithSpan},
     },
 };
 
 use super::{array_literals::read_array, state::Binder};
 use crate::{
-    analyzer::semantics::decimal_casts::ANY_SCALE,
+    analyzer::{
+        logical_types::{BITS, PADDED, VARYING},
+        semantics::decimal_casts::ANY_SCALE,
+    },
     functions::{call::unsupported, read_decimal},
-    sql::ast as syntax,
+    sql::{ast as syntax, semantics::casts::is_padded},
 };
 
 impl Binder<'_> {
     pub(super) fn bind_literal(&mut self, literal: &ValueWithSpan) -> Result<Expr> {
+        if let Value::SingleQuotedByteStringLiteral(bits) = &literal.value {
+            let field = Arc::new(Field::new(BITS, DataType::Utf8, true));
+            return Ok(Expr::Cast(Cast::new_from_field(Box::new(lit(bits)), field)));
+        }
         if let Some(text) = syntax::text(&literal.value) {
             return Ok(lit(text));
         }
@@ -46,6 +53,14 @@ impl Binder<'_> {
     }
 
     pub(super) fn read_type(&self, data_type: &ast::DataType) -> Result<FieldRef> {
+        let field = self.plan_type(if is_padded(data_type) { &ast::DataType::Text } else { data_type })?;
+        Ok(match name_text_type(data_type) {
+            Some(name) => Arc::new(Arc::unwrap_or_clone(field).with_name(name)),
+            None => field,
+        })
+    }
+
+    fn plan_type(&self, data_type: &ast::DataType) -> Result<FieldRef> {
         match self.read_constant(syntax::cast(syntax::literal(Value::Null), data_type.clone()))? {
             Expr::Cast(cast) => Ok(cast.field),
             _ => internal_err!("a cast was not planned as one"),
@@ -53,13 +68,19 @@ impl Binder<'_> {
     }
 
     pub(super) fn bind_cast(&mut self, value: &ast::Expr, data_type: &ast::DataType, kind: &CastKind) -> Result<Expr> {
-        let mut value = self.bind_expr(value)?;
         let mut field = self.read_type(data_type)?;
+        // Drivers cast the keys of look-ups. Their own types change nothing, and would need a second binding.
+        let is_key = field.data_type().is_integer() || *data_type == ast::DataType::Uuid;
+        let mut value = if is_key { self.bind_compared(value)? } else { self.bind_expr(value)? };
         let must_succeed = matches!(kind, CastKind::Cast | CastKind::DoubleColon);
         match field.data_type() {
             // A number counts seconds.
             DataType::Timestamp(TimeUnit::Nanosecond, zone) if self.derive_type(&value)? == DataType::Int64 => {
                 value = cast(value, DataType::Timestamp(TimeUnit::Second, zone.clone()));
+            }
+            // Arrow would write the least significant byte first.
+            to if find_innermost(to).is_binary() && find_innermost(&self.derive_type(&value)?).is_integer() => {
+                return unsupported("a cast of an integer to `bytea`");
             }
             DataType::List(_) => match find_text(&value) {
                 Some(text) if text.trim_start().starts_with('[') && text.contains("]=") => {
@@ -67,18 +88,12 @@ impl Binder<'_> {
                 }
                 Some(text) if must_succeed => return Ok(read_array(text, &find_vector(field))),
                 _ => {
-                    let from = self.derive_type(&value)?;
-                    // A cast writes `true` where an array has `t`.
-                    if find_innermost(field.data_type()).is_string() && *find_innermost(&from) != DataType::Boolean {
-                        value = self.write_elements(value)?;
+                    if must_succeed && !has_marked_elements(&field) {
+                        self.cast_written_elements(&mut value, find_innermost(field.data_type()));
                     }
-                    field = match_dimensions(field, &from);
+                    field = match_dimensions(field, &self.derive_type(&value)?);
                 }
             },
-            // Arrow would write the least significant byte first.
-            DataType::Binary if self.derive_type(&value)?.is_integer() => {
-                return unsupported("a cast of an integer to `bytea`");
-            }
             DataType::Decimal128(..) if field.name() == ANY_SCALE => {
                 if let Some(exact) = find_text(&value).and_then(read_decimal) {
                     return Ok(lit(exact));
@@ -103,13 +118,25 @@ impl Binder<'_> {
 
     /// Reads the quoted literals among values of which one is chosen as the type of the others.
     pub(super) fn adopt_literals(&self, values: Vec<&mut Expr>) -> Result<()> {
+        self.adopt_if(values, |_| true)
+    }
+
+    /// As [`Self::adopt_literals`], for values that are compared. The analyzer reads literals beside the other types.
+    pub(super) fn adopt_compared(&self, values: Vec<&mut Expr>) -> Result<()> {
+        use DataType::{Binary, Boolean, List};
+        self.adopt_if(values, |model| matches!(model, Binary | Boolean | DataType::Interval(_) | List(_)))
+    }
+
+    fn adopt_if(&self, values: Vec<&mut Expr>, applies: fn(&DataType) -> bool) -> Result<()> {
         if values.iter().all(|value| find_text(value).is_none()) {
             return Ok(());
         }
         let Some(model) = values.iter().find(|value| !is_untyped(value)) else { return Ok(()) };
         let data_type = self.derive_type(model)?;
-        for value in values {
-            *value = adopt_type(mem::take(value), &data_type);
+        if applies(&data_type) {
+            for value in values {
+                *value = adopt_type(mem::take(value), &data_type);
+            }
         }
         Ok(())
     }
@@ -125,6 +152,20 @@ impl Binder<'_> {
             *value = Expr::Cast(Cast::new_from_field(Box::new(mem::take(value)), Arc::clone(&field)));
         }
         Ok(())
+    }
+}
+
+/// Whether the elements of an array are JSON or the like.
+fn has_marked_elements(array: &Field) -> bool {
+    matches!(array.data_type(), DataType::List(item) if !item.metadata().is_empty())
+}
+
+/// Names the types of text that the analyzer tells apart from `text`. An array has the name of its elements.
+fn name_text_type(data_type: &ast::DataType) -> Option<&'static str> {
+    match data_type {
+        ast::DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => name_text_type(element),
+        ast::DataType::Varchar(_) => Some(VARYING),
+        other => is_padded(other).then_some(PADDED),
     }
 }
 

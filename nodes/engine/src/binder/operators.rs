@@ -1,8 +1,6 @@
 //! Binds operators. The planners of `analyzer` decide which function an operator stands for with given types.
 
-use std::sync::Arc;
-
-use arrow::datatypes::{DataType, Field};
+use arrow::datatypes::DataType;
 use datafusion::{
     common::{Result, ScalarValue, plan_err},
     logical_expr::{
@@ -19,6 +17,7 @@ use super::{
     elements::is_quoted_array,
     literals::{adopt_type, find_element, find_text},
     mistakes::{Condition, reject},
+    parameters::{is_placeholder, make_array_field},
     state::Binder,
 };
 use crate::{error::external, functions::call::unsupported, sql::ast::strip_brackets};
@@ -35,7 +34,9 @@ impl Binder<'_> {
                 self.bind_row_comparison(left, op, right)
             }
             _ => {
-                let bind = if find_comparison(op).is_some() { Self::bind_compared } else { Self::bind_expr };
+                let has_model = !is_placeholder(left) || !is_placeholder(right);
+                let bind =
+                    if find_comparison(op).is_some() && has_model { Self::bind_compared } else { Self::bind_expr };
                 let left = bind(self, left)?;
                 let right = bind(self, right)?;
                 self.apply_operator(left, op, right)
@@ -47,6 +48,7 @@ impl Binder<'_> {
         let mut sides = [left, right];
         if *op == BinaryOperator::StringConcat {
             self.write_joined_row(&mut sides);
+            self.expect_joined_array(&mut sides);
             self.unite_elements(&mut sides);
             self.enclose_decimal(&mut sides);
         } else if sides.iter().any(is_quoted_array) {
@@ -106,14 +108,8 @@ impl Binder<'_> {
         self.make_in_list(value, list, is_negated)
     }
 
-    fn make_in_list(&self, value: Expr, mut list: Vec<Expr>, is_negated: bool) -> Result<Expr> {
-        // The analyzer reads literals beside the other types.
-        if list.iter().any(|item| find_text(item).is_some())
-            && let model @ (DataType::Boolean | DataType::Interval(_) | DataType::List(_) | DataType::Binary) =
-                self.derive_type(&value)?
-        {
-            list = list.into_iter().map(|item| adopt_type(item, &model)).collect();
-        }
+    fn make_in_list(&self, mut value: Expr, mut list: Vec<Expr>, is_negated: bool) -> Result<Expr> {
+        self.adopt_compared(std::iter::once(&mut value).chain(&mut list).collect())?;
         Ok(value.in_list(list, is_negated))
     }
 
@@ -133,17 +129,17 @@ impl Binder<'_> {
         let is_membership = comparison == if is_all { Operator::NotEq } else { Operator::Eq };
         let mut value = self.bind_expr(value)?;
         let value_type = self.derive_type(&value)?;
-        let mut list = match self.bind_expr(strip_brackets(candidates))? {
+        // How a decimal or a `real` is compared depends on the type of the other numbers.
+        let needs_own_type = value_type.is_decimal() || matches!(value_type, DataType::Float32 | DataType::Null);
+        let bind = if needs_own_type { Self::bind_expr } else { Self::bind_compared };
+        let mut list = match bind(self, strip_brackets(candidates))? {
             // In a second pair of brackets, a sub-query is an array only if its column is one.
             Expr::ScalarSubquery(subquery) if !subquery.subquery.schema().field(0).data_type().is_list() => {
                 let expr = Box::new(value);
                 return Ok(Expr::SetComparison(SetComparison { expr, subquery, op: comparison, quantifier }));
             }
             Expr::Placeholder(Placeholder { id, field: None }) => {
-                // The values of the list may have more digits than the column.
-                let element = if value_type.is_decimal() { UNCONSTRAINED } else { value_type.clone() };
-                let field = Field::new("", DataType::new_list(element, true), true);
-                Expr::Placeholder(Placeholder { id, field: Some(Arc::new(field)) })
+                Expr::Placeholder(Placeholder { id, field: Some(make_array_field(&value_type)) })
             }
             Expr::Literal(ScalarValue::Utf8(Some(text)), _) => {
                 let items = elements(&text).map_err(external)?.into_iter().map(|item| match item {

@@ -52,13 +52,18 @@ impl Binder<'_> {
     }
 
     /// `nullif` compares a `real`, a date or a local time in a wider type, but returns it as it is.
-    fn keep_first_type(&self, call: ScalarFunction) -> Expr {
+    fn keep_first_type(&self, mut call: ScalarFunction) -> Expr {
         let mut types = call.args.iter().map(|arg| self.derive_type(arg).unwrap_or(DataType::Null));
         match types.next() {
             Some(own @ (DataType::Float32 | DataType::Date32 | DataType::Timestamp(_, None)))
                 if types.any(|other| other != own) =>
             {
                 cast(Expr::ScalarFunction(call), own)
+            }
+            // Other numbers are compared with a `real`, and returned, as doubles.
+            Some(own) if (own.is_integer() || own.is_decimal()) && types.any(|other| other == DataType::Float32) => {
+                call.args[0] = cast(mem::take(&mut call.args[0]), DataType::Float64);
+                Expr::ScalarFunction(call)
             }
             _ => Expr::ScalarFunction(call),
         }

@@ -104,10 +104,13 @@ impl Binder<'_> {
         }
         self.enter_clause(Clause::Window, |binder| {
             let operand_types = binder.operand_types.clone();
-            let window = match over {
+            let mut window = match over {
                 WindowType::NamedWindow(name) => binder.copy_named_window(name)?,
                 WindowType::WindowSpec(spec) => binder.bind_window(spec, &Ident::with_span(call.span, &call.name))?,
             };
+            if let Some(first) = window.order_by.first_mut() {
+                binder.convert_frame_key(&mut first.expr)?;
+            }
             binder.operand_types = operand_types;
             match binder.context.get_window_meta(&call.name) {
                 Some(function) => binder.bind_window_function(call, function, window),

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, DynComparator, Int32Array, Int64Array, ListArray, StringArray},
+    array::{Array, ArrayRef, AsArray, DynComparator, Int32Array, Int64Array, StringArray},
     compute::{SortOptions, cast, interleave},
-    datatypes::{DataType, Field, UInt32Type},
+    datatypes::{DataType, UInt32Type},
 };
 use datafusion::common::{Result, plan_err};
 
@@ -18,6 +18,7 @@ use super::{
     },
     elements,
     growth::Growth::{self, Arguments as Times, Constants, Exact},
+    nesting::{map_element_type, map_elements},
     written,
 };
 use crate::{floats::make_comparator, limits::stop::check};
@@ -64,11 +65,11 @@ pub(super) static FUNCTIONS: [Scalar; 10] = [
 
 pub(super) static INTERNAL: [Scalar; 8] = [
     // A cast to `text[]` of the elements that Arrow writes otherwise than PostgreSQL.
-    scalar!(Times(64), "write_elements" => form(&[Any], AS_TEXTS, |args| write_elements(args.column(0)?))),
+    scalar!(Times(64), "write_elements" => form(&[Any], AS_TEXTS, |args| map_elements(args.column(0)?, write_texts))),
     // A cast to `varchar(n)[]`.
     scalar!(Times(2), "cut_elements" => form(&[Any, Integer], SAME, |args| {
         let length = args.integer(1, 0).and_then(|length| usize::try_from(length).ok());
-        cut_elements(args.column(0)?, length.unwrap_or(usize::MAX))
+        map_elements(args.column(0)?, |texts| cut_texts(texts, length.unwrap_or(usize::MAX)))
     })),
     scalar!(Growth::Fixed, "raise_subscript" => form(&[Integer, Integer], Gives::Always(DataType::Int64), |args| {
         args.integers(|row| Some(Ok(args.integer(0, row)?.max(args.integer(1, row)?))))
@@ -135,30 +136,18 @@ fn list_counts(args: &Arguments, list: impl Fn(usize) -> Option<Result<Vec<i32>>
     args.lists(list, |counts| Ok(Arc::new(Int32Array::from(counts))))
 }
 
-/// Cuts the texts within lists of any depth to so many characters.
-fn cut_elements(values: &ArrayRef, length: usize) -> Result<ArrayRef> {
-    if let Some(lists) = values.as_list_opt::<i32>() {
-        let (item, offsets, elements, nulls) = lists.clone().into_parts();
-        return Ok(Arc::new(ListArray::try_new(item, offsets, cut_elements(&elements, length)?, nulls)?));
-    }
+/// Cuts texts to so many characters.
+fn cut_texts(values: &ArrayRef, length: usize) -> Result<ArrayRef> {
     let texts = cast(values, &DataType::Utf8)?;
     let cut = texts.as_string::<i32>().iter().map(|text| Some(text?.chars().take(length).collect::<String>()));
     Ok(cast(&cut.collect::<StringArray>(), values.data_type())?)
 }
 
-fn make_text_type(data_type: &DataType) -> DataType {
-    match data_type {
-        DataType::List(item) => DataType::new_list(make_text_type(item.data_type()), true),
-        _ => DataType::Utf8,
-    }
+fn make_text_type(array: &DataType) -> DataType {
+    map_element_type(array, |_| DataType::Utf8)
 }
 
-fn write_elements(values: &ArrayRef) -> Result<ArrayRef> {
-    if let Some(lists) = values.as_list_opt::<i32>() {
-        let (item, offsets, elements, nulls) = lists.clone().into_parts();
-        let item = Arc::new(Field::new_list_field(make_text_type(item.data_type()), true));
-        return Ok(Arc::new(ListArray::try_new(item, offsets, write_elements(&elements)?, nulls)?));
-    }
+fn write_texts(values: &ArrayRef) -> Result<ArrayRef> {
     let texts = (0..values.len()).map(|at| values.is_valid(at).then(|| written(values, at)).transpose());
     Ok(Arc::new(texts.collect::<Result<StringArray>>()?))
 }

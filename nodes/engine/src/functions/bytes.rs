@@ -85,6 +85,9 @@ pub(super) static BIT_LENGTH: Scalar = scalar!(Constants, "bit_length" => form(&
 pub(super) static SUBSTR: Scalar = scalar!(Times(1), "substr" => form(&[Bytes, Integer], BYTES, cut_bytes), form(&[Bytes, Integer, Integer], BYTES, cut_bytes));
 pub(super) static OVERLAY: Scalar = scalar!(Times(3), "overlay" =>
     form(&[Bytes, Bytes, Integer], BYTES, replace_bytes), form(&[Bytes, Bytes, Integer, Integer], BYTES, replace_bytes));
+pub(super) static REVERSE: Scalar = scalar!(Times(1), "reverse" => form(&[Bytes], BYTES, |args| {
+    args.each::<Vec<u8>, BinaryArray>(|row| Some(Ok(args.bytes(0, row)?.iter().rev().copied().collect())))
+}));
 pub(super) static BTRIM: Scalar =
     scalar!(Times(1), "btrim" => form(&[Bytes, Bytes], BYTES, |args| trim(args, Sides::Both)));
 pub(super) static LTRIM: Scalar =

@@ -166,7 +166,7 @@ pub(super) fn scale_interval(given: IntervalMonthDayNano, factor: f64) -> Result
         return failed("an interval is divided by zero or multiplied by a value that is not finite");
     }
     // Rounds to microseconds.
-    let exact = |value: f64| (value * 1e6).round() / 1e6;
+    let exact = |value: f64| (value * 1e6).round_ties_even() / 1e6;
     let (months, days) = (exact(f64::from(given.months) * factor), exact(f64::from(given.days) * factor));
     let month_days = exact((f64::from(given.months) * factor - months.trunc()) * 30.0);
     let day_part = f64::from(given.days) * factor - days.trunc();

@@ -4,7 +4,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `numbers`, `numeric`, `texts`, `bytes`, `regex`, `arrays`, `json`, `containment` | scalar functions by subject |
+//! | `numbers`, `numeric`, `texts`, `bytes`, `bits`, `regex`, `arrays`, `json`, `containment` | scalar functions by subject |
 //! | `records` | the text of a row |
 //! | `dates`, `timestamps`, `fields`, `zones`, `series`, `time_casts`, `formatting` | those of dates and times |
 //! | `catalog`, `encodings`, `connection` | those about PostgreSQL's catalog and the client's connection |
@@ -24,6 +24,7 @@ mod accumulators;
 pub(crate) mod aggregates;
 mod arguments;
 mod arrays;
+mod bits;
 mod bytes;
 pub(crate) mod call;
 pub(crate) mod catalog;
@@ -42,6 +43,7 @@ mod interval_average;
 pub(crate) mod json;
 pub(crate) mod key_set;
 mod moving_sum;
+pub(crate) mod nesting;
 pub(crate) mod network;
 pub(crate) mod number_key;
 pub(crate) mod numbers;
@@ -65,7 +67,7 @@ pub(crate) mod template;
 mod texts;
 pub(crate) mod time_casts;
 mod timestamps;
-mod type_names;
+pub(crate) mod type_names;
 pub(crate) mod unary;
 mod units;
 mod variances;
@@ -144,7 +146,8 @@ fn scalars() -> impl Iterator<Item = &'static Scalar> {
 
 /// Those that other SQL is rewritten to.
 pub(crate) fn list_internal() -> impl Iterator<Item = &'static Scalar> {
-    let tables: [&[Scalar]; 17] = [
+    let tables: [&[Scalar]; 18] = [
+        &bits::INTERNAL,
         &bytes::INTERNAL,
         &catalog::INTERNAL,
         &clauses::INTERNAL,

@@ -24,7 +24,7 @@ use super::{bytes, call::Scalar, fields, numeric, regex, template::is_strftime, 
 /// Whether a call is meant for our form, given that it accepts its types. Also gets the arguments that are literals.
 type Applies = fn(&[DataType], &[Option<&ScalarValue>]) -> bool;
 
-static OVERLOADS: [(&Scalar, Applies); 28] = [
+static OVERLOADS: [(&Scalar, Applies); 29] = [
     (&fields::DATE_PART, |_, _| true),
     (&timestamps::DATE_TRUNC, |_, _| true),
     (&timestamps::DATE_BIN, |_, _| true),
@@ -48,6 +48,7 @@ static OVERLOADS: [(&Scalar, Applies); 28] = [
     (&bytes::BIT_LENGTH, has_bytes),
     (&bytes::SUBSTR, has_bytes),
     (&bytes::OVERLAY, has_bytes),
+    (&bytes::REVERSE, has_bytes),
     (&bytes::BTRIM, has_bytes),
     (&bytes::ENCODE, |_, literals| has_format(literals, "escape")),
     (&bytes::DECODE, |_, literals| has_format(literals, "escape")),

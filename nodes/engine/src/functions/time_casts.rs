@@ -1,10 +1,8 @@
 //! Casts to dates, times and timestamps that Arrow lacks: from texts in PostgreSQL's notations and range, and between
 //! times of day and intervals.
 
-use std::sync::Arc;
-
 use arrow::{
-    array::{ArrayRef, AsArray, Int64Array, ListArray},
+    array::{ArrayRef, AsArray, Int64Array},
     compute::{CastOptions, cast, cast_with_options},
     datatypes::{DataType, Int64Type, IntervalMonthDayNano, TimeUnit},
 };
@@ -25,6 +23,7 @@ use super::{
     },
     dates::INTERVAL,
     growth::Growth::{Arguments as Times, Constants},
+    nesting::{find_element_type, map_elements},
     parse_interval::limit_interval,
     parse_time::{FIRST_DAY, LAST_DAY, Now, Point, parse_point, parse_time},
     units::Unit,
@@ -72,11 +71,11 @@ pub(super) static INTERNAL: [Scalar; 6] = [
 
 /// Reads the texts of arrays as dates or times. `to` is the type of the resulting arrays.
 pub(crate) fn read_elements(texts: &ArrayRef, to: &DataType, session: Zone) -> Result<ArrayRef> {
-    if let (Some(lists), DataType::List(item)) = (texts.as_list_opt::<i32>(), to) {
-        let (_, offsets, elements, nulls) = lists.clone().into_parts();
-        let elements = read_elements(&elements, item.data_type(), session)?;
-        return Ok(Arc::new(ListArray::try_new(Arc::clone(item), offsets, elements, nulls)?));
-    }
+    let moments = map_elements(texts, |texts| read_column(texts, find_element_type(to), session))?;
+    Ok(cast(&moments, to)?)
+}
+
+fn read_column(texts: &ArrayRef, to: &DataType, session: Zone) -> Result<ArrayRef> {
     let read =
         |text| encode_moment(text, to, session).map_or_else(|| failed("an element of an array is no date or time"), Ok);
     let mut ticks = Vec::with_capacity(texts.len());

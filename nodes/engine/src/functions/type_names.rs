@@ -53,7 +53,7 @@ pub(super) fn find_type(folded: &str, is_quoted: bool) -> Option<u32> {
 }
 
 /// Writes a type as `format_type` does.
-pub(super) fn write_type(oid: i64, modifier: i64) -> String {
+pub(crate) fn write_type(oid: i64, modifier: i64) -> String {
     let oid = u32::try_from(oid).unwrap_or_default();
     if oid == 0 {
         return "-".to_owned();

@@ -13,12 +13,16 @@ use datafusion::{
     },
 };
 
+use super::nesting::{map_element_type, map_elements};
+
 /// A function with its name, its result type by argument type, and its implementation for one batch.
 #[derive(Debug)]
 pub(crate) struct Unary {
     name: &'static str,
     returns: fn(&DataType) -> DataType,
     compute: fn(&ArrayRef) -> Result<ArrayRef>,
+    /// Whether `returns` and `compute` apply to the elements of an array.
+    maps_elements: bool,
     signature: Signature,
 }
 
@@ -29,7 +33,17 @@ impl Unary {
         compute: fn(&ArrayRef) -> Result<ArrayRef>,
     ) -> Arc<ScalarUDF> {
         let signature = Signature::any(1, Volatility::Immutable);
-        Arc::new(ScalarUDF::new_from_impl(Self { name, returns, compute, signature }))
+        Arc::new(ScalarUDF::new_from_impl(Self { name, returns, compute, maps_elements: false, signature }))
+    }
+
+    /// Makes a function that also takes arrays, and converts each of their elements.
+    pub(crate) fn of_elements(
+        name: &'static str,
+        returns: fn(&DataType) -> DataType,
+        compute: fn(&ArrayRef) -> Result<ArrayRef>,
+    ) -> Arc<ScalarUDF> {
+        let signature = Signature::any(1, Volatility::Immutable);
+        Arc::new(ScalarUDF::new_from_impl(Self { name, returns, compute, maps_elements: true, signature }))
     }
 }
 
@@ -67,6 +81,7 @@ impl ScalarUDFImpl for Unary {
 
     fn return_type(&self, args: &[DataType]) -> Result<DataType> {
         match args {
+            [value] if self.maps_elements => Ok(map_element_type(value, self.returns)),
             [value] => Ok((self.returns)(value)),
             _ => internal_err!("`{}` has one argument", self.name),
         }
@@ -75,6 +90,7 @@ impl ScalarUDFImpl for Unary {
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
         let arrays = ColumnarValue::values_to_arrays(&args.args)?;
         match arrays.as_slice() {
+            [values] if self.maps_elements => map_elements(values, self.compute).map(ColumnarValue::Array),
             [values] => Ok(ColumnarValue::Array((self.compute)(values)?)),
             _ => internal_err!("`{}` has one argument", self.name),
         }

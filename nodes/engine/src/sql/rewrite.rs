@@ -7,7 +7,7 @@ use greylag_protocol::{MeshError, Result};
 
 use super::{
     ast::Copies,
-    semantics::{array_casts, calls, casts, integers, patterns, precedence, set_functions, times, type_names},
+    semantics::{array_casts, calls, casts, ctes, integers, patterns, precedence, set_functions, times, type_names},
 };
 use crate::trees::{into_flow, visit_mut};
 
@@ -31,6 +31,11 @@ impl VisitorMut for Correcting {
         integers::widen_recursion(query);
         integers::narrow_values(query);
         into_flow(set_functions::rewrite_order(query, &mut self.copies))
+    }
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<MeshError> {
+        ctes::lift_from_brackets(query);
+        ControlFlow::Continue(())
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<MeshError> {
@@ -64,10 +69,9 @@ impl VisitorMut for Correcting {
                 array_casts::cut_elements(expr);
                 Ok(())
             }
-            Expr::Cast { .. } | Expr::TypedString(_) => times::rewrite_cast(expr).and_then(|()| casts::correct(expr)),
+            Expr::Cast { .. } | Expr::TypedString(_) => times::rewrite_cast(expr).map(|()| casts::correct(expr)),
             Expr::Value(value) => {
-                // Bit strings are read as text, as bit columns are.
-                if let Value::UnicodeStringLiteral(text) | Value::SingleQuotedByteStringLiteral(text) = &value.value {
+                if let Value::UnicodeStringLiteral(text) = &value.value {
                     value.value = Value::SingleQuotedString(text.clone());
                 }
                 casts::number(expr)

@@ -474,6 +474,7 @@ async fn results_are_those_of_newer_versions_of_postgresql() {
             &["1|1", "1|", "2|2", "2|", "|1", "|2", "|"],
         ),
         ("select 1 _0, 0 b1", &["1|0"]),
+        (r"select encode(reverse('\xc3a400'::bytea), 'hex')", &["00a4c3"]),
         ("select any_value(x order by x desc) from (values (1), (null), (3)) v (x)", &["3"]),
     ])
     .await;

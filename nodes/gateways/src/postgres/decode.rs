@@ -12,14 +12,14 @@ use arrow::{
     },
     buffer::OffsetBuffer,
     compute::{cast, concat},
-    datatypes::{DataType, Field, IntervalMonthDayNano, IntervalUnit, TimeUnit},
+    datatypes::{DataType, Field, IntervalMonthDayNano, TimeUnit},
 };
 use bytes::{Buf, Bytes};
 use greylag_protocol::{
     MeshError, Result,
     duration::DAY_MICROS,
-    postgres::{JSON, JSONB, PgType, TEXT, element_of, marked, type_with},
-    statement::OPERAND_MARK,
+    postgres::{BPCHAR, JSON, JSONB, PgType, TEXT, VARCHAR, element_of, find_arrow_type, marked, type_with},
+    statement::{DECLARED_MARK, OPERAND_MARK, TYPES_ONLY_MARK},
     text::{list::elements, moment_at, zone::Zone},
 };
 use pgwire::messages::extendedquery::Bind;
@@ -58,15 +58,29 @@ pub(super) fn row(bind: &Bind, types: &[u32], zone: Zone) -> Result<Option<Recor
 
 /// A row of NULLs with these types, for describing a statement whose own text does not tell them.
 pub(super) fn nulls(types: &[u32]) -> Result<RecordBatch> {
-    make_row(types.iter().map(|oid| new_null_array(&arrow_type(*oid), 1)).collect(), types)
+    let mut row = make_row(types.iter().map(|oid| new_null_array(&find_arrow_type(*oid), 1)).collect(), types)?;
+    row.schema_metadata_mut().insert(TYPES_ONLY_MARK.into(), true.to_string());
+    Ok(row)
 }
 
-/// Marks the values that are JSON, which Arrow holds as texts.
+/// Marks the texts that stand for other types: JSON, and values that only the engine can read.
 pub(super) fn make_row(values: Vec<ArrayRef>, types: &[u32]) -> Result<RecordBatch> {
-    make_marked_row(values, |at, field| {
-        let json = types.get(at).and_then(|oid| find_json_type(*oid));
-        marked(&field, json.map(|json| json.name)).unwrap_or(field)
-    })
+    make_marked_row(values, |at, field| mark_text(field, types.get(at).copied().unwrap_or_default()))
+}
+
+fn mark_text(mut field: Field, oid: u32) -> Field {
+    let is_text = match field.data_type() {
+        DataType::List(item) => item.data_type().is_string(),
+        own => own.is_string(),
+    };
+    if is_text && !is_plain_text(oid) {
+        field.metadata_mut().insert(DECLARED_MARK.into(), oid.to_string());
+    }
+    marked(&field, find_json_type(oid).map(|json| json.name)).unwrap_or(field)
+}
+
+fn is_plain_text(oid: u32) -> bool {
+    [0, TEXT.oid, VARCHAR.oid].contains(&oid)
 }
 
 fn find_json_type(oid: u32) -> Option<&'static PgType> {
@@ -75,35 +89,11 @@ fn find_json_type(oid: u32) -> Option<&'static PgType> {
 
 /// Whether a value of this type can change the types of a result. A text is read as what the statement expects.
 pub(super) fn changes_result(oid: u32, parameter: &Field) -> bool {
-    let is_text = arrow_type(oid).is_string() && find_json_type(oid).is_none();
-    !is_text && parameter.metadata().contains_key(OPERAND_MARK)
-}
-
-/// The type in which a value is passed on.
-fn arrow_type(oid: u32) -> DataType {
-    if let Some(element) = element_of(oid) {
-        return DataType::List(Arc::new(Field::new("item", arrow_type(element.oid), true)));
-    }
-    match type_with(oid).map_or("text", |known| known.name) {
-        "bool" => DataType::Boolean,
-        "bytea" => DataType::Binary,
-        "int2" => DataType::Int16,
-        "int4" => DataType::Int32,
-        "int8" | "oid" => DataType::Int64,
-        "float4" => DataType::Float32,
-        "float8" => DataType::Float64,
-        "date" => DataType::Date32,
-        "time" => DataType::Time64(TimeUnit::Microsecond),
-        "timestamp" => DataType::Timestamp(TimeUnit::Microsecond, None),
-        "timestamptz" => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
-        "interval" => DataType::Interval(IntervalUnit::MonthDayNano),
-        "numeric" => DataType::Decimal128(DIGITS_MAX, 10),
-        _ => DataType::Utf8,
-    }
+    !is_plain_text(oid) && parameter.metadata().contains_key(OPERAND_MARK)
 }
 
 fn value_of(value: Option<&Bytes>, oid: u32, format: Format, zone: Zone) -> Result<ArrayRef> {
-    let Some(bytes) = value else { return Ok(new_null_array(&arrow_type(oid), 1)) };
+    let Some(bytes) = value else { return Ok(new_null_array(&find_arrow_type(oid), 1)) };
     match (format, element_of(oid)) {
         (Format::Text, None) => from_text(text(bytes)?, oid, zone),
         (Format::Text, Some(element)) => {
@@ -122,14 +112,19 @@ fn text(bytes: &[u8]) -> Result<&str> {
 
 /// A text as a value of its type, or as it is if Arrow does not read it: the engine accepts more notations.
 fn from_text(text: &str, oid: u32, zone: Zone) -> Result<ArrayRef> {
+    // The mesh holds a `character(n)` without its padding.
+    let text = if oid == BPCHAR.oid { text.trim_end_matches(' ') } else { text };
     let texts: ArrayRef = Arc::new(StringArray::from(vec![text]));
-    let to = match arrow_type(oid) {
-        DataType::Utf8 => return Ok(texts),
+    let to = match find_arrow_type(oid) {
+        // Arrow would take the interval `1` for a month.
+        DataType::Utf8 | DataType::Interval(_) => return Ok(texts),
+        DataType::Decimal128(..) if text.contains(['e', 'E']) => return Ok(texts),
         DataType::Timestamp(_, label) => return Ok(read_timestamp(text, label.map(|_| zone)).unwrap_or(texts)),
         // Arrow would go by the day in UTC.
         DataType::Date32 if text.len() > 10 && read_timestamp(text, None).is_some() => {
             return from_text(&text[..10], oid, zone);
         }
+        DataType::Binary if !text.contains('\\') => return Ok(Arc::new(BinaryArray::from(vec![text.as_bytes()]))),
         DataType::Binary => {
             let digits = text.strip_prefix("\\x").unwrap_or(text);
             let bytes = hex::decode(digits)
@@ -197,7 +192,7 @@ fn from_binary(mut bytes: Bytes, kind: &PgType) -> Result<ArrayRef> {
         "numeric" => return from_text(&numeric(bytes)?, kind.oid, Zone::UTC),
         "uuid" => Arc::new(StringArray::from(vec![uuid::Uuid::from_u128(bytes.get_u128()).to_string()])),
         "jsonb" => Arc::new(StringArray::from(vec![text(bytes.get(1..).unwrap_or_default())?])),
-        _ => Arc::new(StringArray::from(vec![text(&bytes)?])),
+        _ => return from_text(text(&bytes)?, kind.oid, Zone::UTC),
     })
 }
 
@@ -233,10 +228,15 @@ fn numeric(mut bytes: Bytes) -> Result<String> {
 fn list<T>(elements: Vec<Option<T>>, kind: &PgType, read: impl Fn(T) -> Result<ArrayRef>) -> Result<ArrayRef> {
     let elements: Vec<ArrayRef> = elements
         .into_iter()
-        .map(|element| element.map_or_else(|| Ok(new_null_array(&arrow_type(kind.oid), 1)), &read))
+        .map(|element| element.map_or_else(|| Ok(new_null_array(&find_arrow_type(kind.oid), 1)), &read))
         .collect::<Result<_>>()?;
-    let to = elements.iter().find(|element| element.null_count() == 0).map(|element| element.data_type().clone());
-    let to = to.unwrap_or_else(|| arrow_type(kind.oid));
+    let mut types = elements.iter().filter(|element| element.null_count() == 0).map(|element| element.data_type());
+    let to = match types.next() {
+        None => find_arrow_type(kind.oid),
+        Some(first) if types.all(|other| other == first) => first.clone(),
+        // Decimals with different places, or values in different notations, are left to the engine.
+        Some(_) => DataType::Utf8,
+    };
     let unreadable = |e| MeshError::invalid_parameters(format!("its elements differ in type: {e}"));
     let elements: Vec<ArrayRef> =
         elements.iter().map(|element| cast(element, &to)).collect::<Result<_, _>>().map_err(unreadable)?;

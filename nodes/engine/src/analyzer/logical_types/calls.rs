@@ -5,6 +5,7 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::{
     common::{DFSchema, Result, ScalarValue},
+    functions::unicode::character_length,
     logical_expr::{
         Expr, ExprSchemable, ScalarUDF, SortExpr, WindowFrameBound, WindowFrameUnits, cast, expr::ScalarFunction, lit,
     },
@@ -18,11 +19,12 @@ use super::{
         complete_meaning, insert_keys, make_comparable, make_partition_key, needs_keys, resolve_operands,
         unite_operands,
     },
+    texts::find_common_meaning,
 };
 use crate::{
     catalog::logical_type::{LogicalType, Method, RangeOf, Relation, Rules, TypeOperations},
     functions::{
-        call::Scalar,
+        call::{Scalar, unsupported},
         json::{marked, writes_arguments},
         row_marks::mark_members,
         scalar_function, snowflake,
@@ -67,6 +69,12 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
     let mut operands: Vec<Operand<'_>> = args.iter_mut().zip(children).collect();
     let (one, two) = (operands.len().min(1), operands.len().min(2));
     let is_untyped = children.iter().all(|meaning| matches!(meaning, Meaning::Untyped));
+    // Such an array arrives as one text, which would become one element.
+    if matches!(name, "array_append" | "array_prepend")
+        && let Some(of) = children.iter().filter_map(Meaning::logical_type).find(|of| of.name.ends_with("[]"))
+    {
+        return Err(of.refuse_operation("`||`"));
+    }
     let (of, finish) = match name {
         // `x = ANY ('{a,b}')` is planned with these.
         "make_array" | "string_to_array" if is_untyped => return Ok(Meaning::Untyped),
@@ -80,7 +88,7 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         }
         "opaque" | "array_element" | "array_slice" | "array_reverse" | "array_pop_back" | "array_pop_front"
         | "array_any_value" | "flatten" | "get_field" | "value_at_fraction" | "trim_array" | "array_or_empty" => {
-            return Ok(children.first().map(Meaning::to_part).unwrap_or_default());
+            return Ok(children.first().map(Meaning::to_column).unwrap_or_default());
         }
         "array_has" | "array_has_all" | "array_has_any" | "array_position" | "array_positions" | "array_includes"
         | "array_overlaps" => {
@@ -96,7 +104,7 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         "array_remove_all"
             if operands.last().is_some_and(|(removed, _)| removed.as_literal().is_some_and(ScalarValue::is_null)) =>
         {
-            return Ok(children.first().map(Meaning::to_part).unwrap_or_default());
+            return Ok(children.first().map(Meaning::to_column).unwrap_or_default());
         }
         "nullif"
         | "value_most_frequent"
@@ -106,7 +114,7 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         | "array_intersect"
         | "array_except" => {
             let Some(of) = resolve_operands(&mut operands, Relation::Equality, &operation, schema)? else {
-                return Ok(Meaning::Plain);
+                return Ok(find_common_meaning(&operands));
             };
             if !needs_keys(&of, Relation::Equality, &operation)? {
                 insert_keys(&of, &mut operands, Relation::Equality, &operation)?;
@@ -120,6 +128,7 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         "greatest" | "least" => decorate_values(&mut operands, Relation::Order, name, schema)?,
         "array_min" | "array_max" | "array_sort" => decorate(&mut operands[..one], Relation::Order, name, schema)?,
         "array_distinct" => decorate(&mut operands, Relation::Equality, name, schema)?,
+        "substr" | "overlay" if matches!(children, [Meaning::Bits, ..]) => return Ok(Meaning::Bits),
         "struct" => return Ok(describe_row(&operands)),
         "named_struct" => {
             let row = describe_row(&operands);
@@ -160,7 +169,12 @@ fn call_typed_function(name: &str, args: &mut Vec<Expr>, children: &[Meaning]) -
     let mut types = children.iter().filter_map(Meaning::logical_type);
     let (of, operator) = (types.next(), args.get(2).and_then(find_text).unwrap_or_default().to_owned());
     let call = |name: &str, args: Vec<Expr>| Ok(Some(scalar_function(name)?.call(args)));
+    let has_bits = matches!(children, [Meaning::Bits, ..]);
     match (name, of.map(|of| &of.rules), operator.as_str()) {
+        ("bit_length", ..) if has_bits => Ok(Some(character_length().call(std::mem::take(args)))),
+        ("octet_length", ..) if has_bits => call("bits_octet_length", std::mem::take(args)),
+        ("get_bit", ..) if has_bits => call("bits_get_bit", std::mem::take(args)),
+        ("set_bit", ..) if has_bits => unsupported("`set_bit` of a bit string"),
         ("lower" | "upper", Some(Rules::Range(bounds)), _) => {
             let bound = scalar_function("range_bound")?.call([std::mem::take(args), vec![lit(name)]].concat());
             Ok(Some(cast(bound, describe_bounds(*bounds).1)))
@@ -207,7 +221,8 @@ fn decorate(operands: &mut [Operand<'_>], relation: Relation, name: &str, schema
                 Some(if relation == Relation::Order { Operation::Undecorate } else { Operation::Deduplicate }),
             ))
         }
-        of => Ok((of.into(), None)),
+        Some(of) => Ok((Meaning::Typed(of), None)),
+        None => Ok((find_common_meaning(operands), None)),
     }
 }
 
@@ -357,7 +372,7 @@ fn rewrite_arguments(
             if operands.len() > 1 {
                 operands.remove(1);
             }
-            return Ok((unite_operands(operands)?.to_part(), None));
+            return Ok((unite_operands(operands)?.to_column(), None));
         }
         _ => {}
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::{
     common::{Result, ScalarValue},
-    logical_expr::{Cast, Expr, TryCast, cast},
+    logical_expr::{Cast, Expr, TryCast, cast, lit},
     sql::{
         planner::IdentNormalizer,
         sqlparser::ast::{self, ArrayElemTypeDef},
@@ -15,12 +15,14 @@ use greylag_protocol::{decimal::UNCONSTRAINED, postgres, schema::LOGICAL_TYPE_MA
 
 use super::{
     functions::{Operation, find_element},
-    meanings::{Meaning, find_text},
+    meanings::{Meaning, find_text, is_list},
     operands::{Scope, read_untyped},
+    texts::describe_type,
 };
 use crate::{
     catalog::logical_type::{LogicalType, Rules, TypeOperations},
     error::{external, unsupported},
+    functions::scalar_function,
 };
 
 /// Begins the name of the field of a cast to a logical type.
@@ -84,11 +86,20 @@ pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -
             Some(of) if of.rules == Rules::Jsonb && field.data_type().is_integer() && read == Operation::Read => {
                 **value = cast(std::mem::take(value), UNCONSTRAINED);
             }
-            Some(of) if field.data_type().is_string() => convert_to_text(of, value),
+            Some(of) if field.data_type().is_string() && !is_list(value, &scope.schema) => convert_to_text(of, value),
+            Some(of)
+                if of.name.starts_with("bit")
+                    && of.name.ends_with("[]")
+                    && find_element(field.data_type()).is_some_and(DataType::is_numeric) =>
+            {
+                return Err(of.refuse_operation("a cast to numbers"));
+            }
+            None if matches!(from, Meaning::Bits) => convert_bits(value, field.data_type())?,
             _ => {}
         }
         return Ok(match Meaning::of_field(field) {
             Meaning::Plain if lacks_elements(value, field.data_type()) => Meaning::Untyped,
+            Meaning::Plain => describe_type(field.name()),
             meaning => meaning,
         });
     };
@@ -109,6 +120,15 @@ pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -
         _ => read.wrap(&to, value),
     }
     Ok(Meaning::Typed(to))
+}
+
+/// Reads a bit string that is cast to an integer as a binary number.
+fn convert_bits(bits: &mut Expr, to: &DataType) -> Result<()> {
+    if to.is_integer() {
+        let width = if *to == DataType::Int64 { 64_i64 } else { 32 };
+        *bits = scalar_function("bits_as_integer")?.call(vec![std::mem::take(bits), lit(width)]);
+    }
+    Ok(())
 }
 
 /// Whether NULL or `'{}'` becomes an array of texts, as beside an array of JSON. It then fits arrays of every logical type.

@@ -19,6 +19,7 @@ use super::{
     meanings::{Meaning, Operand, find_text, is_list},
     operands::{Scope, complete_meaning, insert_keys, make_comparable, resolve_operands, unite_operands},
     plans::rewrite_plan,
+    texts::find_common_meaning,
 };
 use crate::{
     catalog::logical_type::{LogicalType, Method, Relation, Rules, TypeOperations},
@@ -230,7 +231,10 @@ fn rewrite_operator(binary: &mut BinaryExpr, children: &[Meaning], schema: &DFSc
             _ => {}
         }
     }
-    Ok(Meaning::Plain)
+    Ok(match find_common_meaning(&operands) {
+        Meaning::Bits if *op == StringConcat => Meaning::Bits,
+        _ => Meaning::Plain,
+    })
 }
 
 fn rewrite_case(case: &mut Case, children: &[Meaning], schema: &DFSchema) -> Result<Meaning> {
@@ -278,8 +282,8 @@ pub(super) fn compare_across(
     let right_meaning = complete_meaning(right, right_meaning, right_schema);
     // From here on, only the side without a logical type is asked for its Arrow type.
     let schema = match (left_meaning.logical_type(), right_meaning.logical_type()) {
-        (None, None) if matches!(left_meaning, Meaning::Varying) => left_schema,
-        (None, None) if matches!(right_meaning, Meaning::Varying) => right_schema,
+        (None, None) if matches!(right_meaning, Meaning::Padded) => left_schema,
+        (None, None) if matches!(left_meaning, Meaning::Padded) => right_schema,
         (None, None) => return Ok(()),
         (None, _) => left_schema,
         _ => right_schema,

@@ -50,6 +50,8 @@ pub(super) enum Operation {
     /// Compares a value with a constant, or with any of several for `=`. Unlike sort keys, this can be pushed down.
     Compare(#[serde(with = "crate::portable")] Operator),
     NullIf,
+    /// Removes trailing blanks.
+    Trim,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -72,6 +74,7 @@ impl Operation {
             Self::Deduplicate => "deduplicate",
             Self::Compare(op) => &op.to_string(),
             Self::NullIf => "nullif",
+            Self::Trim => "trim",
         };
         let (name, signature) = (format!("{}.{verb}", of.name), Signature::variadic_any(Volatility::Immutable));
         ScalarUDF::new_from_impl(TypedFunction { of: Arc::clone(of), operation: self, name, signature }).call(args)
@@ -96,6 +99,7 @@ pub(crate) fn is_ours(function: &ScalarUDF) -> bool {
 pub(crate) fn is_total(expr: &Expr) -> bool {
     find_call(expr).is_some_and(|(function, args)| match function.operation {
         Operation::Read => matches!(args, [Expr::Placeholder(_)]),
+        Operation::Trim => true,
         Operation::SortKey | Operation::Compare(_) => function.knows_all_values(),
         _ => false,
     })
@@ -108,10 +112,12 @@ pub(crate) fn may_reject_text(expr: &Expr) -> bool {
 
 /// Reads a literal that has taken the place of a placeholder in an optimised plan.
 pub(crate) fn fold_constant(expr: Expr) -> Result<Transformed<Expr>> {
-    if let Some((TypedFunction { of, operation: Operation::Read, .. }, [Expr::Literal(value, _)])) = find_call(&expr)
+    if let Some((function, [Expr::Literal(value, _)])) = find_call(&expr)
+        && matches!(function.operation, Operation::Read | Operation::Trim)
         && let Some(text) = value.try_as_str().flatten()
+        && let Some(converted) = function.convert_text(function.operation, text)?
     {
-        return Ok(Transformed::yes(lit(of.read_text(text).ok_or_else(|| of.reject_text())?.as_ref())));
+        return Ok(Transformed::yes(lit(converted.as_ref())));
     }
     Ok(Transformed::no(expr))
 }
@@ -196,6 +202,7 @@ impl TypedFunction {
         Ok(match operation {
             Operation::Read => Some(of.read_text(text).ok_or_else(|| of.reject_text())?),
             Operation::TryRead => of.read_text(text),
+            Operation::Trim => Some(text.trim_end_matches(' ').into()),
             Operation::Undecorate => text.split_once(SEPARATOR).map(|(_, value)| value.into()),
             _ => match of.make_key(text) {
                 Some(key) if operation == Operation::Decorate => Some(format!("{key}{SEPARATOR}{text}").into()),

@@ -24,12 +24,14 @@ pub(super) enum Meaning {
     Padded,
     /// PostgreSQL's `varchar`, which differs from `text` only beside a `character(n)`.
     Varying,
+    /// PostgreSQL's `bit` and `varbit`, which differ from `text` in their sizes and as numbers.
+    Bits,
     /// PostgreSQL's `json`, which differs from `text` only where it becomes a part of a document.
     Json,
 }
 
 impl Meaning {
-    /// The meaning of a column with this value. A literal that has become a column is a text.
+    /// The meaning of a column with this value, or of a part of the value. A literal is a text there.
     pub(super) fn to_column(&self) -> Self {
         match self {
             Self::Untyped => Self::Plain,
@@ -42,14 +44,6 @@ impl Meaning {
         match field.data_type() {
             DataType::List(item) => Self::of_field(item),
             text if text.is_string() && is_marked(field) => Self::Json,
-            _ => Self::Plain,
-        }
-    }
-
-    /// The meaning of an element or a part of this value.
-    pub(super) fn to_part(&self) -> Self {
-        match self {
-            Self::Typed(_) | Self::Json => self.clone(),
             _ => Self::Plain,
         }
     }

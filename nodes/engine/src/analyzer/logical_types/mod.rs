@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `keys`, `json` | one value: its canonical text and its sort key |
 //! | `functions` | batches of values |
-//! | `meanings`, `operands`, `expressions`, `calls`, `casts`, `padding` | expressions |
+//! | `meanings`, `operands`, `expressions`, `calls`, `casts`, `texts`, `padding` | expressions |
 //! | `plans`, `grouping` | nodes of a plan |
 //!
 //! Clients, masks and text functions need not know of logical types. The rule derives the types itself, because
@@ -33,9 +33,11 @@ mod meanings;
 mod operands;
 mod padding;
 mod plans;
+mod texts;
 
 pub(crate) use casts::{exempt_condition, plan_column_type, plan_type};
 pub(crate) use expressions::COMPOSITE;
 pub(crate) use functions::{TypedFunction, fold_constant, is_ours, is_total, may_reject_text, unwrap_comparison};
 pub(crate) use keys::TypeValues;
 pub(crate) use plans::{LogicalTypes, list_result_types};
+pub(crate) use texts::{BITS, PADDED, VARYING};

@@ -12,13 +12,18 @@ use super::{
     functions::{INTERVAL, Operation, find_element},
     keys::TypeValues,
     meanings::{Meaning, Operand, find_text},
-    padding::{trim_varying, unite_texts},
+    padding::trim_compared,
+    texts::unite_texts,
 };
-use crate::catalog::logical_type::{LogicalType, Method, Relation, Rules, TypeOperations};
+use crate::{
+    catalog::logical_type::{LogicalType, Method, Relation, Rules, TypeOperations},
+    columns::ColumnIndex,
+};
 
 /// The columns that expressions can name.
 pub(super) struct Scope<'a> {
     pub(super) schema: DFSchemaRef,
+    pub(super) index: ColumnIndex,
     /// By position in `schema`.
     pub(super) meanings: Vec<Meaning>,
     /// That of the query around a sub-query.
@@ -30,11 +35,11 @@ pub(super) struct Scope<'a> {
 impl<'a> Scope<'a> {
     pub(super) fn new(schema: &DFSchemaRef, meanings: &[Meaning], outer: Option<&'a Scope<'a>>) -> Self {
         let meanings = meanings.iter().map(Meaning::to_column).collect();
-        Self { schema: Arc::clone(schema), meanings, outer, work_table: None }
+        Self { schema: Arc::clone(schema), index: ColumnIndex::new(schema), meanings, outer, work_table: None }
     }
 
     pub(super) fn find_column(&self, column: &Column) -> Option<Meaning> {
-        self.meanings.get(self.schema.maybe_index_of_column(column)?).cloned()
+        self.meanings.get(self.index.find(column)?).cloned()
     }
 
     /// This scope and those around it.
@@ -64,7 +69,10 @@ pub(super) fn resolve_operands(
 ) -> Result<Option<Arc<LogicalType>>> {
     let found =
         operands.iter().find_map(|(expr, meaning)| complete_meaning(expr, meaning, schema).logical_type().cloned());
-    let Some(of) = found else { return trim_varying(operands, schema).map(|()| None) };
+    let Some(of) = found else {
+        trim_compared(operands, schema);
+        return Ok(None);
+    };
     if of.rules == Rules::Interval {
         return Ok(read_intervals(operands, schema).then_some(of));
     }
@@ -73,7 +81,7 @@ pub(super) fn resolve_operands(
         Meaning::Typed(other) => !of.is_compatible(other),
         // `ARRAY['a']` is a `text[]`, which decides against `citext`.
         Meaning::Untyped => is_citext && matches!(&**expr, Expr::ScalarFunction(call) if call.name() == "make_array"),
-        Meaning::Plain | Meaning::Padded | Meaning::Varying | Meaning::Json => true,
+        Meaning::Plain | Meaning::Padded | Meaning::Varying | Meaning::Bits | Meaning::Json => true,
     });
     if let Some((foreign, _)) = foreign {
         let is_number = foreign.get_type(schema).is_ok_and(|found| found.is_numeric());
@@ -194,7 +202,7 @@ pub(super) fn unite_operands(operands: &mut [Operand<'_>]) -> Result<Meaning> {
     let agree = operands.iter().all(|(expr, meaning)| match meaning {
         Meaning::Typed(other) => of.is_compatible(other),
         Meaning::Untyped => !is_invalid(&of, expr),
-        Meaning::Plain | Meaning::Padded | Meaning::Varying | Meaning::Json => false,
+        Meaning::Plain | Meaning::Padded | Meaning::Varying | Meaning::Bits | Meaning::Json => false,
     });
     if !agree || of.decays_to_text() || of.rules == Rules::Interval {
         return Ok(Meaning::Plain);

@@ -21,7 +21,7 @@ use super::{
     grouping,
     meanings::Meaning,
     operands::{Scope, make_partition_key, needs_keys, unite_operands},
-    padding::describe_text,
+    texts::describe_text,
 };
 use crate::{
     catalog::{
@@ -209,7 +209,7 @@ fn rewrite_recursion(query: &mut RecursiveQuery, outer: Option<&Scope<'_>>) -> R
         if query.is_distinct && needs_keys(of, Relation::Equality, &operation)? {
             return Err(of.refuse_operation(operation));
         }
-        let is_text = matches!(later, Meaning::Plain | Meaning::Padded | Meaning::Varying | Meaning::Json);
+        let is_text = !matches!(later, Meaning::Typed(_) | Meaning::Untyped);
         if is_text && matches!(of.rules, Rules::Enum(_) | Rules::Network { .. }) {
             return Err(of.refuse_operation("a recursive query that continues with text"));
         }

@@ -76,8 +76,8 @@ fn is_converted(value: &Expr) -> bool {
     }
 }
 
-static SIGNIFICANT: LazyLock<Arc<ScalarUDF>> =
-    LazyLock::new(|| Unary::function("significant_digits", |_| UNCONSTRAINED, keep_significant_digits));
+pub(super) static SIGNIFICANT: LazyLock<Arc<ScalarUDF>> =
+    LazyLock::new(|| Unary::of_elements("significant_digits", |_| UNCONSTRAINED, keep_significant_digits));
 
 fn keep_significant_digits(numbers: &ArrayRef) -> Result<ArrayRef> {
     let kept = if *numbers.data_type() == DataType::Float64 { DOUBLE_DIGITS } else { REAL_DIGITS };

@@ -35,6 +35,7 @@ use crate::{
     analyzer::decorrelate::{outer_types, update_lateral_types},
     functions::{
         clauses::compare_nested,
+        numbers::is_wide,
         overloads::{ADOPTING, adopts_literals, is_overloaded, resolve_overload},
     },
     limits::stop::check,
@@ -387,20 +388,25 @@ fn column(value: &mut Expr, subquery: &mut Subquery, schema: &DFSchema) -> Resul
         return Ok(true);
     }
     if value_type.is_floating() && is_decimal(&column_type) {
-        let plan = doubles(Arc::clone(&subquery.subquery), |_| true)?;
+        let plan = convert_decimals(Arc::clone(&subquery.subquery), |_, column, _| Some(double(column)))?;
         subquery.subquery = Arc::new(plan);
         return Ok(true);
     }
     Ok(false)
 }
 
-/// Casts the chosen decimal columns of a plan to double.
-fn doubles(plan: Arc<LogicalPlan>, chosen: impl Fn(usize) -> bool) -> Result<LogicalPlan> {
+/// Converts the decimal columns of a plan. `convert` gets the position, the column and its type.
+fn convert_decimals(
+    plan: Arc<LogicalPlan>,
+    convert: impl Fn(usize, Expr, &DataType) -> Option<Expr>,
+) -> Result<LogicalPlan> {
     let columns = plan.schema().iter().enumerate().map(|(at, (qualifier, field))| {
         let column = Expr::Column(Column::from((qualifier, field)));
-        if chosen(at) && is_decimal(field.data_type()) {
+        if is_decimal(field.data_type())
+            && let Some(converted) = convert(at, column.clone(), field.data_type())
+        {
             // Columns are unqualified in the plans this is used for.
-            double(column).alias(field.name())
+            converted.alias(field.name())
         } else {
             column
         }
@@ -451,16 +457,22 @@ fn unite_types(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 fn branches(union: Union) -> Result<Transformed<LogicalPlan>> {
     let types =
         |at: usize| union.inputs.iter().filter_map(move |input| Some(input.schema().fields().get(at)?.data_type()));
-    let mixed: Vec<bool> = (0..union.schema.fields().len())
-        .map(|at| types(at).any(DataType::is_floating) && types(at).any(is_decimal))
-        .collect();
-    if !mixed.contains(&true) {
+    let find_mixed = |one: fn(&DataType) -> bool, other: fn(&DataType) -> bool| -> Vec<bool> {
+        (0..union.schema.fields().len()).map(|at| types(at).any(one) && types(at).any(other)).collect()
+    };
+    let with_doubles = find_mixed(DataType::is_floating, is_decimal);
+    let with_wide = find_mixed(is_wide, |own| matches!(own, DataType::Decimal128(..)));
+    if !with_doubles.contains(&true) && !with_wide.contains(&true) {
         return Ok(Transformed::no(LogicalPlan::Union(union)));
     }
-    let inputs = union.inputs.into_iter().map(|input| {
-        let chosen = |at: usize| mixed.get(at) == Some(&true);
-        doubles(input, chosen).map(Arc::new)
-    });
+    let convert = |at: usize, column: Expr, own: &DataType| match *own {
+        _ if with_doubles[at] => Some(double(column)),
+        DataType::Decimal128(precision, scale) if with_wide[at] => {
+            Some(cast(column, DataType::Decimal256(precision, scale)))
+        }
+        _ => None,
+    };
+    let inputs = union.inputs.into_iter().map(|input| convert_decimals(input, convert).map(Arc::new));
     let union = Union::try_new_with_loose_types(inputs.collect::<Result<_>>()?)?;
     Ok(Transformed::yes(LogicalPlan::Union(union)))
 }

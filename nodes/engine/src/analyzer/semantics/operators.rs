@@ -260,6 +260,7 @@ fn choose_type(side: &Expr, other: &DataType, is_minus: bool) -> Option<DataType
             Some(DataType::Int32)
         }
         Expr::Literal(ScalarValue::Utf8(Some(_)), _) => Some(INTERVAL),
+        Expr::Literal(ScalarValue::Null, _) if !is_minus && *other != DataType::Date32 => Some(INTERVAL),
         Expr::Placeholder(Placeholder { field: None, .. }) => Some(match other {
             _ if is_minus => other.clone(),
             DataType::Date32 => DataType::Int32,

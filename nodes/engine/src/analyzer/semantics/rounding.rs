@@ -4,16 +4,19 @@
 use std::sync::{Arc, LazyLock};
 
 use arrow::{
-    array::{ArrayRef, AsArray, ListArray},
+    array::{ArrayRef, AsArray},
     compute::cast,
-    datatypes::{DataType, Field, FieldRef, Float32Type, Float64Type},
+    datatypes::{DataType, Float32Type, Float64Type},
 };
 use datafusion::{
     common::Result,
     logical_expr::{Expr, ScalarUDF},
 };
 
-use crate::functions::unary::{Unary, call};
+use crate::functions::{
+    nesting::find_element_type,
+    unary::{Unary, call},
+};
 
 /// Rounds a value before it is cast to an integer.
 pub(super) fn rounded(value: Expr, from: &DataType) -> Option<Expr> {
@@ -27,15 +30,11 @@ pub(super) fn rounded(value: Expr, from: &DataType) -> Option<Expr> {
     }
 }
 
-static NEAREST: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| Unary::function("nearest", whole, nearest));
+static NEAREST: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| Unary::of_elements("nearest", whole, nearest));
 
 /// The nearest whole number. Ties go to the even neighbour for a double, away from zero for a decimal.
 fn nearest(numbers: &ArrayRef) -> Result<ArrayRef> {
     Ok(match numbers.data_type() {
-        DataType::List(item) => {
-            let (_, offsets, elements, nulls) = numbers.as_list::<i32>().clone().into_parts();
-            Arc::new(ListArray::try_new(make_whole_item(item), offsets, nearest(&elements)?, nulls)?)
-        }
         DataType::Float32 => {
             Arc::new(numbers.as_primitive::<Float32Type>().unary::<_, Float32Type>(f32::round_ties_even))
         }
@@ -51,23 +50,15 @@ fn nearest(numbers: &ArrayRef) -> Result<ArrayRef> {
 fn whole(data_type: &DataType) -> DataType {
     let digits = |precision: u8, scale: i8| (precision + 1).saturating_sub(scale.unsigned_abs()).max(1);
     match data_type {
-        DataType::List(item) => DataType::List(make_whole_item(item)),
         DataType::Decimal128(precision, scale @ 1..) => DataType::Decimal128(digits(*precision, *scale), 0),
         DataType::Decimal256(precision, scale @ 1..) => DataType::Decimal256(digits(*precision, *scale), 0),
         other => other.clone(),
     }
 }
 
-fn make_whole_item(item: &Field) -> FieldRef {
-    Arc::new(item.clone().with_data_type(whole(item.data_type())))
-}
-
 /// Whether this is an integer, or an array of them.
 pub(super) fn holds_integers(data_type: &DataType) -> bool {
-    match data_type {
-        DataType::List(item) => holds_integers(item.data_type()),
-        other => other.is_integer(),
-    }
+    find_element_type(data_type).is_integer()
 }
 
 pub(crate) fn list_functions() -> Vec<Arc<ScalarUDF>> {

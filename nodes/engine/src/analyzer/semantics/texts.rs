@@ -20,12 +20,13 @@ use datafusion::{
 };
 use greylag_protocol::text::{list::elements, text_at, zone::Zone};
 
-use super::{dates::choose_text_type, time_zone::is_instant, wide};
+use super::{dates::choose_text_type, decimal_casts::SIGNIFICANT, time_zone::is_instant, wide};
 use crate::{
     analyzer::infinity::find_infinity,
     error::external,
     functions::{
         self, WRITE_TEXT,
+        nesting::find_element_type,
         numbers::is_wide,
         parse_time::is_relative,
         readable,
@@ -79,7 +80,7 @@ pub(super) fn read(text: &Expr, from: &DataType, to: &DataType, is_safe: bool) -
             let span = cast(text.clone(), DataType::Interval(IntervalUnit::MonthDayNano));
             return Some(INTERVAL_AS_TIME.function().call(vec![span]));
         }
-        (DataType::List(_), DataType::List(_)) if !is_safe => return read_moment_elements(text.clone(), from, to),
+        (DataType::List(_), DataType::List(_)) => return convert_elements(text, from, to, is_safe),
         _ => {}
     }
     if is_wide(from) && (to.is_string() || to.is_floating()) {
@@ -104,30 +105,40 @@ pub(super) fn read(text: &Expr, from: &DataType, to: &DataType, is_safe: bool) -
             to => readable(value, to).map(|text| Expr::Literal(ScalarValue::Utf8(Some(text)), metadata.clone())),
         };
     }
-    let function = match to {
-        DataType::Interval(_) => &INTERVAL,
-        DataType::Decimal128(..) | DataType::Decimal256(..) => &DECIMAL,
-        DataType::Binary => &BYTES,
-        _ => return None,
-    };
-    Some(call(function, text.clone()))
+    Some(call(find_reader(to)?, text.clone()))
 }
 
-/// Converts the elements of an array to dates or times, where Arrow would lack a notation or the session's zone.
-fn read_moment_elements(array: Expr, from: &DataType, to: &DataType) -> Option<Expr> {
-    let mut elements = (from, to);
-    while let (DataType::List(own), DataType::List(wanted)) = elements {
-        elements = (own.data_type(), wanted.data_type());
+/// Finds the function that prepares texts for a cast to this type.
+fn find_reader(to: &DataType) -> Option<&'static Arc<ScalarUDF>> {
+    match to {
+        DataType::Interval(_) => Some(&INTERVAL),
+        DataType::Decimal128(..) | DataType::Decimal256(..) => Some(&DECIMAL),
+        DataType::Binary => Some(&BYTES),
+        _ => None,
     }
-    let texts = match elements {
-        (_, wanted) if !is_moment(wanted) => return None,
-        (own, _) if own.is_string() => array,
-        (own, wanted) if is_moment(own) && is_instant(own) != is_instant(wanted) => {
-            scalar_function("write_elements").ok()?.call(vec![array])
-        }
-        _ => return None,
-    };
-    Some(scalar_function("read_moments").ok()?.call(vec![texts, lit(ScalarValue::try_from(to).ok()?)]))
+}
+
+/// Whether Arrow writes an element of this type as PostgreSQL does.
+pub(crate) fn is_written_alike(element: &DataType) -> bool {
+    element.is_string() || element.is_integer() || element.is_null()
+}
+
+/// Prepares the elements of an array for a cast, where Arrow would lack a notation or the session's zone.
+fn convert_elements(array: &Expr, from: &DataType, to: &DataType, is_safe: bool) -> Option<Expr> {
+    let write = || Some(scalar_function("write_elements").ok()?.call(vec![array.clone()]));
+    let read =
+        |texts| Some(scalar_function("read_moments").ok()?.call(vec![texts, lit(ScalarValue::try_from(to).ok()?)]));
+    match (find_element_type(from), find_element_type(to)) {
+        // A cast writes `true` where an array has `t`.
+        (DataType::Boolean, _) => None,
+        (own, wanted) if wanted.is_string() && !is_written_alike(own) => write(),
+        _ if is_safe => None,
+        (own, wanted) if own.is_string() && is_moment(wanted) => read(array.clone()),
+        (own, wanted) if own.is_string() => Some(call(find_reader(wanted)?, array.clone())),
+        (own, wanted) if own.is_floating() && wanted.is_decimal() => Some(call(&SIGNIFICANT, array.clone())),
+        (own, wanted) if is_moment(own) && is_moment(wanted) && is_instant(own) != is_instant(wanted) => read(write()?),
+        _ => None,
+    }
 }
 
 /// Reads a literal at once, unless it needs the session's zone or the clock.
@@ -180,7 +191,7 @@ pub(super) fn same_bytes(sides: &mut [&mut Expr; 2], schema: &DFSchema) -> bool 
 macro_rules! readable {
     ($name:expr, $to:expr) => {
         LazyLock::new(|| {
-            Unary::function($name, |_| DataType::Utf8, |texts| Ok(each(texts, |text| readable(text, &$to))))
+            Unary::of_elements($name, |_| DataType::Utf8, |texts| Ok(each(texts, |text| readable(text, &$to))))
         })
     };
 }
@@ -209,7 +220,7 @@ pub(super) fn byte_length() -> Arc<ScalarUDF> {
 }
 
 static BYTES: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
-    Unary::function(
+    Unary::of_elements(
         "text_bytes",
         |_| DataType::Binary,
         |texts| {

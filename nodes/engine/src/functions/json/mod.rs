@@ -65,17 +65,17 @@ pub(super) static FUNCTIONS: [Scalar; 18] = [
     scalar!(Times(1), "json_get_text" =>
         form(&[Text, Text], TEXT, |args| args.texts(|row| step(args, row, shown))),
         form(&[Text, Integer], TEXT, |args| args.texts(|row| step(args, row, shown)))),
-    scalar!(Times(2), "json_get_path" => form(&[Text, Text], Gives::SameJson, |args| along(args, path::of_array, raw)),
+    scalar!(Times(2), "json_get_path" => form(&[Text, Text], Gives::SameJson, |args| follow_quoted_array(args, raw)),
  form(&[Text, Texts], Gives::SameJson, |args| named(args, raw))),
-    scalar!(Times(2), "json_get_path_text" => form(&[Text, Text], TEXT, |args| along(args, path::of_array, shown)),
+    scalar!(Times(2), "json_get_path_text" => form(&[Text, Text], TEXT, |args| follow_quoted_array(args, shown)),
  form(&[Text, Texts], TEXT, |args| named(args, shown))),
     scalar!(Times(1), "json_extract_path", "jsonb_extract_path" =>
         repeating(&[Text, Text], Gives::SameJson, |args| named(args, raw))),
     scalar!(Times(1), "json_extract_path_text", "jsonb_extract_path_text" =>
         repeating(&[Text, Text], TEXT, |args| named(args, shown))),
-    scalar!(Times(2), "json_extract" => form(&[Text, Text], Gives::Json, |args| along(args, path::of_dollar, raw))),
-    scalar!(Times(2), "json_extract_string" => form(&[Text, Text], TEXT, |args| along(args, path::of_dollar, shown))),
-    scalar!(Times(2), "json_extract_scalar" => form(&[Text, Text], TEXT, |args| along(args, path::of_dollar, single))),
+    scalar!(Times(2), "json_extract" => form(&[Text, Text], Gives::Json, |args| along(args, raw))),
+    scalar!(Times(2), "json_extract_string" => form(&[Text, Text], TEXT, |args| along(args, shown))),
+    scalar!(Times(2), "json_extract_scalar" => form(&[Text, Text], TEXT, |args| along(args, single))),
     scalar!(Constants, "json_array_length", "jsonb_array_length" =>
         form(&[Text], Gives::Always(DataType::Int32), length)),
     scalar!(Constants, "json_typeof", "jsonb_typeof" =>
@@ -224,10 +224,22 @@ fn walk(text: &str, path: &[Cow<'_, str>], given: Given) -> Result<Option<String
 }
 
 /// Follows a path that is given as one text.
-fn along(args: &Arguments, path: fn(&str) -> Result<Vec<Cow<'_, str>>>, given: Given) -> Result<ArrayRef> {
+fn along(args: &Arguments, given: Given) -> Result<ArrayRef> {
     args.texts(|row| {
         let (text, names) = (args.text(0, row)?, args.text(1, row)?);
-        path(names).and_then(|names| walk(text, &names, given)).transpose()
+        path::of_dollar(names).and_then(|names| walk(text, &names, given)).transpose()
+    })
+}
+
+/// Follows a path such as `{a,b,1}`. A NULL in it leads nowhere.
+fn follow_quoted_array(args: &Arguments, given: Given) -> Result<ArrayRef> {
+    args.texts(|row| {
+        let text = args.text(0, row)?;
+        let Ok(names) = greylag_protocol::text::list::elements(args.text(1, row)?) else {
+            return Some(failed("a path into JSON is written like `{a,b,1}`"));
+        };
+        let names = names.into_iter().map(|name| name.map(Cow::Owned)).collect::<Option<Vec<_>>>()?;
+        walk(text, &names, given).transpose()
     })
 }
 

@@ -1,36 +1,10 @@
-//! JSON paths: PostgreSQL's arrays, and the `$` syntax of other databases.
+//! Reads JSON paths in the `$` syntax of other databases.
 
 use std::borrow::Cow;
 
 use datafusion::common::Result;
 
 use crate::functions::call::{failed, unsupported};
-
-/// `{a,b,1}`
-pub(super) fn of_array(path: &str) -> Result<Vec<Cow<'_, str>>> {
-    let inner = path.trim().strip_prefix('{').and_then(|path| path.strip_suffix('}'));
-    let Some(inner) = inner else { return failed("a path into JSON is written like `{a,b,1}`") };
-    if inner.trim().is_empty() {
-        return Ok(Vec::new());
-    }
-    let (mut names, mut rest) = (Vec::new(), inner);
-    loop {
-        let trimmed = rest.trim_start();
-        let (name, after) = match trimmed.strip_prefix('"') {
-            Some(quoted) => quoted_name(quoted, '"')?,
-            None => {
-                let end = trimmed.find(',').unwrap_or(trimmed.len());
-                (Cow::Borrowed(trimmed[..end].trim_end()), &trimmed[end..])
-            }
-        };
-        names.push(name);
-        match after.trim_start().strip_prefix(',') {
-            Some(next) => rest = next,
-            None if after.trim().is_empty() => return Ok(names),
-            None => return failed("a path into JSON is written like `{a,b,1}`"),
-        }
-    }
-}
 
 /// `$.a."b c"[1]['d']`; a text that does not begin with a `$` is one name.
 pub(super) fn of_dollar(path: &str) -> Result<Vec<Cow<'_, str>>> {
@@ -93,24 +67,19 @@ mod tests {
 
     #[test]
     fn paths_are_read_into_their_names() {
-        type Reader = fn(&str) -> Result<Vec<Cow<'_, str>>>;
-        let cases: [(Reader, &str, &[&str]); 9] = [
-            (of_array, "{a,b,1}", &["a", "b", "1"]),
-            (of_array, "{ \"a,b\" , c }", &["a,b", "c"]),
-            (of_array, "{}", &[]),
-            (of_dollar, "$", &[]),
-            (of_dollar, "$.a.b[0]", &["a", "b", "0"]),
-            (of_dollar, "$['a b'].\"c.d\"", &["a b", "c.d"]),
-            (of_dollar, "name", &["name"]),
-            (of_dollar, "$[-1]", &["-1"]),
-            (of_dollar, "$.é", &["é"]),
+        let cases: [(&str, &[&str]); 6] = [
+            ("$", &[]),
+            ("$.a.b[0]", &["a", "b", "0"]),
+            ("$['a b'].\"c.d\"", &["a b", "c.d"]),
+            ("name", &["name"]),
+            ("$[-1]", &["-1"]),
+            ("$.é", &["é"]),
         ];
-        for (read, path, names) in cases {
-            assert_eq!(read(path).unwrap(), names, "{path}");
+        for (path, names) in cases {
+            assert_eq!(of_dollar(path).unwrap(), names, "{path}");
         }
         for path in ["$.a[*]", "$..a", "$a", "$.a[1", "/a/b", "$['a"] {
             assert!(of_dollar(path).is_err(), "{path}");
         }
-        assert!(of_array("a,b").is_err());
     }
 }

@@ -9,7 +9,10 @@ use greylag_protocol::{MeshError, Result, diagnosis::Condition};
 use super::own_name;
 use crate::{
     functions::catalog::find_written_type,
-    sql::ast::{find_plain_values, find_position, literal, strip_brackets},
+    sql::{
+        ast::{find_plain_values, find_position, literal, strip_brackets},
+        semantics::casts::{is_padded, make_padded_type},
+    },
 };
 
 /// Functions with which clients write the name of an object.
@@ -125,7 +128,7 @@ pub(super) fn is_written_name(expr: &Expr) -> bool {
 
 pub(super) fn is_text_type(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Text | DataType::Varchar(_) | DataType::CharacterVarying(_))
-        || plain(data_type) == Some(DataType::Text)
+        || plain(data_type).is_some_and(|plain| plain == DataType::Text || is_padded(&plain))
 }
 
 /// Returns the name of a type that may be one of the catalog's, or else an empty one.
@@ -152,7 +155,8 @@ pub(super) fn plain(data_type: &DataType) -> Option<DataType> {
             DataType::Array(ArrayElemTypeDef::SquareBracket(Box::new(plain(element)?), *size))
         }
         DataType::Custom(name, _) => match own_name(name)?.as_str() {
-            "text" | "name" | "char" | "varchar" | "bpchar" | "sql_identifier" | "character_data" => DataType::Text,
+            "text" | "name" | "char" | "varchar" | "sql_identifier" | "character_data" => DataType::Text,
+            "bpchar" => make_padded_type(),
             "oid" | "xid" | "int8" => DataType::BigInt(None),
             "int2" => DataType::SmallInt(None),
             "int4" | "cardinal_number" => DataType::Int(None),

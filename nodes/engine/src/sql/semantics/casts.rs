@@ -9,34 +9,40 @@ use greylag_protocol::Result;
 use crate::{
     error::unsupported,
     functions::without_exponent,
-    sql::ast::{call, literal},
+    sql::ast::{call, cast, literal},
+    trees::take_expr,
 };
 
 /// Most digits of a number that is written out.
 const DECIMAL_DIGITS: usize = 36;
 
-pub(crate) fn correct(expr: &mut Expr) -> Result<()> {
-    let mut padded = false;
-    let length = match expr {
-        Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. }) => {
-            padded = matches!(data_type, DataType::Character(_) | DataType::Char(_));
-            let length = find_length(data_type);
-            if length.is_some() {
-                *data_type = DataType::Varchar(None);
-            }
-            length
-        }
-        _ => None,
-    };
-    if let Some(Some(length)) = length {
-        let whole = std::mem::replace(expr, literal(Value::Null));
-        *expr = call(Ident::new("left"), vec![whole, literal(Value::Number(length.to_string(), false))]);
-        if padded {
-            // The blanks that pad a `character(n)` are not significant.
-            *expr = call(Ident::new("rtrim"), vec![std::mem::replace(expr, literal(Value::Null))]);
-        }
+/// Cuts the result of a cast to its length. An outer cast then tells the analyzer the type of text.
+pub(crate) fn correct(expr: &mut Expr) {
+    let (Expr::Cast { data_type, .. } | Expr::TypedString(TypedString { data_type, .. })) = expr else { return };
+    let is_padded = is_padded(data_type);
+    let Some(length) = find_length(data_type) else { return };
+    *data_type = DataType::Varchar(None);
+    if let Some(length) = length {
+        *expr = call(Ident::new("left"), vec![take_expr(expr), literal(Value::Number(length.to_string(), false))]);
     }
-    Ok(())
+    if is_padded {
+        // The blanks that pad a `character(n)` are not significant.
+        *expr = cast(call(Ident::new("rtrim"), vec![take_expr(expr)]), make_padded_type());
+    } else if length.is_some() {
+        *expr = cast(take_expr(expr), DataType::Varchar(None));
+    }
+}
+
+/// Makes `bpchar`, which is PostgreSQL's `character` without a length.
+pub(crate) fn make_padded_type() -> DataType {
+    DataType::Custom(vec![Ident::new("bpchar")].into(), Vec::new())
+}
+
+pub(crate) fn is_padded(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::Custom(..) => *data_type == make_padded_type(),
+        other => matches!(other, DataType::Character(_) | DataType::Char(_)),
+    }
 }
 
 /// Writes out a number with an exponent: DataFusion gives `1e15` a negative scale, which Arrow's casts handle wrongly.
@@ -70,6 +76,7 @@ pub(super) fn find_length(data_type: &DataType) -> Option<Option<u64>> {
         | DataType::CharVarying(length)
         | DataType::Varchar(length)
         | DataType::Nvarchar(length) => (length, None),
+        _ if is_padded(data_type) => (&None, None),
         _ => return None,
     };
     Some(match length {

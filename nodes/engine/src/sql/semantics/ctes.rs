@@ -3,13 +3,23 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Query, Statement, Visit, Visitor};
+use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Query, SetExpr, Statement, Visit, Visitor};
 use greylag_protocol::{MeshError, Result};
 
 use crate::{
     sql::ast::{folded, function_name},
     trees::{visit, visit_expressions},
 };
+
+/// In `(WITH t AS (..) SELECT ..) LIMIT ..`, the clauses after the brackets belong to the query within them, and see `t`.
+pub(crate) fn lift_from_brackets(query: &mut Query) {
+    if let SetExpr::Query(inner) = query.body.as_mut()
+        && query.with.is_none()
+        && query.pipe_operators.is_empty()
+    {
+        query.with = inner.with.take();
+    }
+}
 
 /// Returns GL1005 for a common table with volatile functions that is named more than once.
 pub(crate) fn check_common_tables(statement: &Statement, is_volatile: impl Fn(&str) -> bool) -> Result<()> {
