@@ -36,8 +36,8 @@ use super::{
     headers::{self, resume},
     jobs,
     messages::{
-        Answer, adapt_schema, announce_schema, command, has_open_type, header_value, no_result, or_status, read_only,
-        schema_message, session,
+        Answer, adapt_schema, announce_schema, command, encode_prepared_schema, has_open_type, header_value, no_result,
+        or_status, read_only, schema_message, session,
     },
     metadata::{self, Question},
     parameters,
@@ -281,7 +281,7 @@ impl FlightSqlService for Gateway {
         let parameter_schema = or_status(schema_message(&result_schema(&described.parameters)))?;
         let options = SessionOptions { described: described.query, ..session.options };
         let mut ticket = Ticket::new(Purpose::Prepared, &session.principal, &query.query, options, now_unix_ms());
-        ticket.schema = dataset_schema.to_vec();
+        ticket.schema = or_status(encode_prepared_schema(&described))?;
         let dataset_schema = or_status(adapt_schema(dataset_schema, &ticket.options))?;
         let prepared_statement_handle = or_status(ticket.seal(self.sealer.as_ref()))?.into();
         Ok(ActionCreatePreparedStatementResult { prepared_statement_handle, dataset_schema, parameter_schema })
@@ -296,10 +296,9 @@ impl FlightSqlService for Gateway {
         let mut ticket = or_status(self.prepared(&query.prepared_statement_handle, &session))?;
         let bound = or_status(parameters::receive(request.into_inner()).await)?;
         if or_status(has_open_type(&ticket.schema))? {
-            // In `SELECT ?`, the bound value determines the type.
             let values = or_status(parameters::read(&bound))?;
             let described = or_status(self.service.describe(&session, &ticket.sql, Some(values)).await)?;
-            ticket.schema = or_status(schema_message(&result_schema(&described.schema)))?.to_vec();
+            ticket.schema = or_status(encode_prepared_schema(&described))?;
             ticket.options.described = described.query;
         }
         ticket.parameters = Some(bound);

@@ -1,6 +1,6 @@
 //! Shared by the Flight SQL calls: reading the session and the command, encoding schemas and errors.
 
-use arrow::datatypes::{DataType, Schema};
+use arrow::datatypes::Schema;
 use arrow_flight::{
     FlightDescriptor, FlightInfo, IpcMessage, SchemaAsIpc,
     sql::{Any, Command},
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use greylag_client::status::to_status;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    statement::{Session, SessionOptions, WideDecimals},
+    statement::{OPERAND_MARK, Session, SessionOptions, StatementInfo, WideDecimals},
 };
 use prost::Message;
 use tonic::{
@@ -18,7 +18,10 @@ use tonic::{
     metadata::{AsciiMetadataValue, MetadataValue},
 };
 
-use crate::wide_decimals::{find_choice, has_wide, narrow_schema};
+use crate::{
+    client_types::result_schema,
+    wide_decimals::{find_choice, has_wide, narrow_schema},
+};
 
 pub(super) type Answer<T> = Result<T, Status>;
 
@@ -61,10 +64,20 @@ pub(super) fn no_result(descriptor: FlightDescriptor) -> Result<FlightInfo> {
     Ok(info.with_descriptor(descriptor))
 }
 
-/// Whether a column's type depends on a value that is not bound yet.
+/// Encodes the schema of a prepared statement's result. It is marked if the values of parameters can change its types, as
+/// in `SELECT ?` and `price * ?`.
+pub(super) fn encode_prepared_schema(described: &StatementInfo) -> Result<Vec<u8>> {
+    let mut schema = Schema::clone(&result_schema(&described.schema));
+    if described.parameters.fields().iter().any(|field| field.metadata().contains_key(OPERAND_MARK)) {
+        schema.metadata.insert(OPERAND_MARK.into(), true.to_string());
+    }
+    Ok(schema_message(&schema)?.to_vec())
+}
+
+/// Whether a column's type may depend on the values that are bound.
 pub(super) fn has_open_type(schema: &[u8]) -> Result<bool> {
     let schema = read_schema(schema.to_vec().into())?;
-    Ok(schema.fields().iter().any(|field| *field.data_type() == DataType::Null))
+    Ok(schema.metadata.contains_key(OPERAND_MARK) || schema.fields().iter().any(|field| field.data_type().is_null()))
 }
 
 /// The encoded schema of a result with the types that a session always gets: `Decimal128` if it narrows decimals.
