@@ -20,11 +20,15 @@ pub fn elements(text: &str) -> Result<Vec<Option<String>>> {
     while let Some(character) = characters.next() {
         match character {
             '\\' => element.add(characters.next().ok_or_else(|| invalid("it ends with a backslash"))?),
+            '"' if !element.open && (element.quoted || !element.text.is_empty()) => {
+                return Err(invalid("quotes must enclose a whole element"));
+            }
             '"' => (element.quoted, element.open) = (true, !element.open),
             ',' if !element.open => elements.push(std::mem::take(&mut element).read()?),
             '{' | '}' if !element.open => return Err(invalid("arrays of arrays are not supported")),
             // Blanks around an element do not count.
             blank if is_blank(blank) && !element.open => element.blanks.push(blank),
+            _ if element.quoted && !element.open => return Err(invalid("quotes must enclose a whole element")),
             other => element.add(other),
         }
     }
@@ -76,7 +80,7 @@ mod tests {
         assert_eq!(elements("{}").unwrap(), []);
         assert_eq!(elements(" { a b , \"c, \\\"d\" ,\"\"} ").unwrap(), some(&["a b", "c, \"d", ""]));
         assert_eq!(elements("{null,\"NULL\"}").unwrap(), [None, Some("NULL".to_owned())]);
-        for wrong in ["", "a", "{a", "{a,}", "{,a}", "{\"a}", "{{a}}", "{a\\}"] {
+        for wrong in ["", "a", "{a", "{a,}", "{,a}", "{\"a}", "{{a}}", "{\"k\":1}", "{a\"b\"}", "{a\\}"] {
             assert!(elements(wrong).is_err(), "{wrong}");
         }
     }
