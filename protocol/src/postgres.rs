@@ -10,6 +10,9 @@ pub const VERSION: &str = "15.0";
 /// The database that clients connect to: all sources are schemas of it.
 pub const DATABASE: &str = "greylag";
 
+/// The oid of `unknown`, the type of a literal or a parameter that has been given none.
+pub const UNKNOWN_OID: u32 = 705;
+
 /// The class of tables.
 pub const PG_CLASS: i64 = 1259;
 

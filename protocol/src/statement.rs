@@ -65,7 +65,7 @@ impl Session {
 pub const OPERAND_MARK: &str = "greylag.operand";
 
 /// The key in the metadata of a parameter that is passed on as text, although its client has declared another type. The
-/// value is PostgreSQL's oid of that type.
+/// value is PostgreSQL's oid of that type, or of `unknown` if the client has left the type open.
 pub const DECLARED_MARK: &str = "greylag.declared";
 
 /// The key in the metadata of a row of parameters whose NULLs only stand for their types, to describe a statement.

@@ -52,6 +52,11 @@ def check(connection):
     assert rows(connection, joined) == [("Tromsø", 7143), (None, 7143)], rows(connection, joined)
     # Prepared, with parameters.
     assert rows(connection, "SELECT name FROM payments WHERE id = $1", (42,)) == [("name 0",)]
+    with connection.cursor() as cursor:
+        for divisor, quotient in [(8, 5), (8.0, 5.25), (4, 10)]:
+            cursor.execute("SELECT id / $1 FROM payments WHERE id = 42", (divisor,))
+            assert cursor.fetchall() == [(quotient,)], divisor
+    assert rows(connection, "SELECT 2.50 = ANY ($1), ARRAY[1] || $2", (["2.501"], [7])) == [(False, [1, 7])]
     # Streaming: the whole table in batches, each row once.
     with connection.cursor() as cursor:
         cursor.execute("SELECT id FROM payments")

@@ -111,6 +111,17 @@ def try_description(servers: Servers, sql: str) -> str:
     return "failed"
 
 
+def try_binary_arrays(servers: Servers) -> str:
+    """The bytes of a result must be those of the type that was described before the values were known."""
+    sql = "SELECT %s::uuid[], %s::jsonb[]"
+    values = ["{a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11}", "{1}"]
+    wanted, got = (server.execute(sql, values, binary=True).fetchall() for server in (servers.postgres, servers.mesh))
+    if wanted == got:
+        return "same"
+    print(f"DIFFERS {sql} | PostgreSQL: {wanted} | mesh: {got}", flush=True)
+    return "failed"
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", required=True)
@@ -119,6 +130,7 @@ def main() -> int:
     arguments = parser.parse_args()
     with start_servers(arguments.binary, list_definitions()) as servers:
         counts = collections.Counter(try_description(servers, sql) for sql in DESCRIBED)
+        counts[try_binary_arrays(servers)] += 1
         for kind in TYPES:
             if kind.name in arguments.types or not arguments.types:
                 print(f"column types: {kind.name}", flush=True)

@@ -9,13 +9,13 @@ use arrow::{
     datatypes::{DataType, Field, Schema},
 };
 use datafusion::{
-    common::{Result, format::DEFAULT_CAST_OPTIONS},
+    common::{Result, exec_err, format::DEFAULT_CAST_OPTIONS},
     sql::sqlparser::ast::{self, ArrayElemTypeDef, Ident},
 };
 use greylag_protocol::{
     MeshError,
     decimal::UNCONSTRAINED,
-    postgres::find_arrow_type,
+    postgres::{UNKNOWN_OID, find_arrow_type},
     statement::DECLARED_MARK,
     text::{
         json::{is_jsonb, is_marked},
@@ -38,7 +38,8 @@ use crate::{
 /// Gives each such value its declared type. Returns GL1007 for a text that is no value of it.
 pub(crate) fn read_declared_types(values: &RecordBatch, zone: Zone) -> Result<RecordBatch> {
     let mut fields = values.schema_ref().fields().to_vec();
-    if values.num_rows() != 1 || fields.iter().all(|field| find_declared_oid(field).is_none()) {
+    if values.num_rows() != 1 || fields.iter().all(|field| matches!(find_declared_oid(field), None | Some(UNKNOWN_OID)))
+    {
         return Ok(values.clone());
     }
     let mut columns = values.columns().to_vec();
@@ -61,7 +62,7 @@ fn read_parameter(field: &Field, value: &ArrayRef, zone: Zone) -> Result<Option<
     }
     match read_value(value, &declared, zone) {
         Ok(typed) => Ok(Some(typed)),
-        // `today` and the decimal `NaN` have no value here, but a cast in the statement may read them.
+        // `today` and the decimals `NaN` and `1E-50` have no value here, but a cast in the statement may read them.
         Err(_) if is_moment(&declared) || declared.is_decimal() => Ok(None),
         Err(_) => {
             let message = format!("the value for `{}` is no `{}`", field.name(), write_type(oid.into(), -1));
@@ -88,7 +89,7 @@ fn read_text_type(name: &str) -> Option<ast::DataType> {
     }
 }
 
-fn find_declared_oid(parameter: &Field) -> Option<u32> {
+pub(super) fn find_declared_oid(parameter: &Field) -> Option<u32> {
     parameter.metadata().get(DECLARED_MARK)?.parse().ok()
 }
 
@@ -109,7 +110,16 @@ fn read_value(value: &ArrayRef, declared: &DataType, zone: Zone) -> Result<Array
 fn read_texts(texts: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
     let prepare = |text: &str| readable(text, to).unwrap_or_else(|| text.trim().to_owned());
     let prepared: StringArray = texts.as_string::<i32>().iter().map(|text| text.map(prepare)).collect();
+    if let DataType::Decimal256(_, scale) = to
+        && prepared.iter().flatten().any(|number| count_places(number) > usize::from(scale.unsigned_abs()))
+    {
+        return exec_err!("a number would be rounded");
+    }
     Ok(cast_with_options(&prepared, to, &DEFAULT_CAST_OPTIONS)?)
+}
+
+fn count_places(number: &str) -> usize {
+    number.split_once('.').map_or(0, |(_, fraction)| fraction.trim_end_matches('0').len())
 }
 
 #[cfg(test)]
@@ -117,7 +127,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use greylag_protocol::{
         ErrorCode,
-        postgres::{DATE, INT4, INTERVAL},
+        postgres::{DATE, INT4, INTERVAL, NUMERIC},
     };
 
     use super::*;
@@ -132,6 +142,7 @@ mod tests {
             read_parameter(&field, &value, Zone::UTC).map_err(|error| mesh_error(error).code)
         };
         assert_eq!(read(" 7", INT4.oid).unwrap().unwrap().data_type(), &DataType::Int32);
+        assert!(read("1E-50", NUMERIC.oid).unwrap().is_none());
         assert!(read("today", DATE.oid).unwrap().is_none());
         assert_eq!(read("7x", INT4.oid).unwrap_err(), ErrorCode::Parameters);
         assert_eq!(read("soon", INTERVAL.oid).unwrap_err(), ErrorCode::Parameters);

@@ -16,12 +16,13 @@ use datafusion::{
 use greylag_protocol::{
     MeshError, Result,
     infinity::Infinity,
+    postgres::UNKNOWN_OID,
     statement::OPERAND_MARK,
     text::{list::elements, text_at, zone::Zone},
 };
 
 use super::{
-    declared_types::find_text_type,
+    declared_types::{find_declared_oid, find_text_type},
     infinity::{find_infinity, make_value},
     parameter_types::{infer_types, list_uses},
     semantics::{dates::choose_text_type, time_zone::is_instant},
@@ -29,6 +30,7 @@ use super::{
 use crate::{
     error::{external, mesh_error},
     functions::{
+        nesting::find_element_type,
         read_bytes, readable,
         time_casts::{is_moment, read_elements, read_moment},
     },
@@ -57,7 +59,7 @@ pub(crate) enum Operand {
     OnlyBesideIntegers,
     /// Each use takes an array.
     AsArray,
-    /// `||` joins it with an array of these elements. It is an array too, or one more element.
+    /// `||` joins it with an array of this type. It is an array too, or one more element.
     JoinedWithArray(FieldRef),
     Elsewhere,
 }
@@ -82,14 +84,12 @@ pub(crate) fn find_own_types(values: &RecordBatch, expected: Option<&Parameters>
 fn find_own_type<'a>(field: &'a FieldRef, value: &ArrayRef, operand: &'a Operand) -> Option<&'a FieldRef> {
     let keeps_type = match (field.data_type(), operand) {
         _ if find_text_type(field).is_some() => true,
-        (own, Operand::JoinedWithArray(element)) if own.is_string() => {
-            let is_present = value.null_count() < value.len();
-            let is_element = is_present && text_at(value, 0).is_some_and(|text| !text.starts_with('{'));
-            return is_element.then_some(element);
+        (_, Operand::JoinedWithArray(array)) if find_declared_oid(field) == Some(UNKNOWN_OID) => {
+            let is_null = value.null_count() == value.len();
+            let is_array = is_null || text_at(value, 0).is_some_and(|text| elements(text).is_ok());
+            return is_array.then_some(array);
         }
-        (DataType::List(item), _) if item.data_type().is_string() || item.data_type().is_null() => {
-            *operand == Operand::Elsewhere
-        }
+        (DataType::List(item), Operand::AsArray) => !item.data_type().is_string() && !item.data_type().is_null(),
         (DataType::List(_) | DataType::Boolean, _) => true,
         (own, _) if own.is_integer() => *operand != Operand::OnlyBesideIntegers,
         (own, _) => own.is_numeric() || own.is_temporal() || own.is_binary(),
@@ -243,6 +243,9 @@ fn taken_as(value: ScalarValue, desired: &DataType, zone: Zone) -> Option<Scalar
         }
         (Some(text), list) if list.is_list() => return taken_as_list(read_list(text)?, list, zone),
         (None, DataType::List(item)) if is_moment(item.data_type()) => return taken_as_list(value, desired, zone),
+        (None, DataType::List(_)) if find_element_type(&value.data_type()).is_string() => {
+            return taken_as_list(value, desired, zone);
+        }
         (Some(text), DataType::Binary) => return read_bytes(text).map(|bytes| ScalarValue::Binary(Some(bytes))),
         (Some(text), _) => readable(text, desired).map_or(value, Into::into),
         // The plan's casts apply the session's zone.

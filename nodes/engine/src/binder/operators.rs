@@ -48,7 +48,7 @@ impl Binder<'_> {
         let mut sides = [left, right];
         if *op == BinaryOperator::StringConcat {
             self.write_joined_row(&mut sides);
-            self.expect_joined_array(&mut sides);
+            self.note_joined_array(&sides);
             self.unite_elements(&mut sides);
             self.enclose_decimal(&mut sides);
         } else if sides.iter().any(is_quoted_array) {

@@ -48,14 +48,14 @@ impl Binder<'_> {
         }
     }
 
-    /// In `array || $1`, the placeholder is an array too, unless its value turns out to be an element.
-    pub(super) fn expect_joined_array(&self, sides: &mut [Expr; 2]) {
+    /// Notes the placeholder of `array || $1`, whose value decides whether it is an element or an array.
+    pub(super) fn note_joined_array(&self, sides: &[Expr; 2]) {
         if let [array, Expr::Placeholder(placeholder)] | [Expr::Placeholder(placeholder), array] = sides
             && placeholder.field.is_none()
             && let Ok(DataType::List(element)) = self.derive_type(array)
         {
-            placeholder.field = Some(make_array_field(element.data_type()));
-            self.context.operands.lock().insert(placeholder.id.clone(), Operand::JoinedWithArray(element));
+            let array = make_array_field(element.data_type());
+            self.context.operands.lock().insert(placeholder.id.clone(), Operand::JoinedWithArray(array));
         }
     }
 

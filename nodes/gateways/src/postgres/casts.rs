@@ -16,30 +16,32 @@ const LATER_WORDS: [&str; 6] = ["precision", "time", "varying", "with", "without
 /// The most bits of a `float(n)` that is a `real`.
 const REAL_BITS_MAX: u32 = 24;
 
-/// Oids of the types by the parameters' numbers, from 1. The first cast of a parameter decides. Types that are not known
-/// here are left out.
+/// Oids of the types by the parameters' numbers, from 1. The first use of a parameter decides, so a later cast only
+/// converts its value. Types that are not known here are left out.
 pub(super) fn casts(sql: &str) -> BTreeMap<usize, u32> {
-    let mut oids = BTreeMap::new();
     if !sql.contains("::") && !sql.as_bytes().windows(4).any(|word| word.eq_ignore_ascii_case(b"cast")) {
-        return oids;
+        return BTreeMap::new();
     }
     let tokens: Vec<Token> = Tokens::of(sql).map(|(token, ..)| token).collect();
-    for (number, oid) in (0..tokens.len()).filter_map(|at| read_cast(&tokens[at..])) {
-        oids.entry(number).or_insert(oid);
+    let mut first_uses = BTreeMap::new();
+    for (number, oid) in (0..tokens.len()).filter_map(|at| read_use(&tokens[at..])) {
+        first_uses.entry(number).or_insert(oid);
     }
-    oids
+    first_uses.into_iter().filter_map(|(number, oid)| Some((number, oid?))).collect()
 }
 
-/// Reads `$1::type` or `CAST($1 AS type)` at the start of the tokens.
-fn read_cast(tokens: &[Token]) -> Option<(usize, u32)> {
-    let (number, written) = match tokens {
-        [Symbol('$'), Word(number), Symbol(':'), Symbol(':'), written @ ..] => (number, written),
+/// Reads `$1`, `$1::type` or `CAST($1 AS type)` at the start of the tokens.
+fn read_use(tokens: &[Token]) -> Option<(usize, Option<u32>)> {
+    let (number, oid) = match tokens {
+        [Symbol('$'), Word(number), Symbol(':'), Symbol(':'), written @ ..] => (number, read_type(written)),
         [cast, Symbol('('), Symbol('$'), Word(number), link, written @ ..] if cast.is("cast") && link.is("as") => {
-            (number, written)
+            (number, read_type(written))
         }
+        // `$1 IS NULL` tells no type.
+        [Symbol('$'), Word(number), next, ..] if !next.is("is") => (number, None),
         _ => return None,
     };
-    Some((number.parse().ok()?, read_type(written)?))
+    Some((number.parse().ok()?, oid))
 }
 
 fn read_type(tokens: &[Token]) -> Option<u32> {
@@ -61,7 +63,8 @@ fn read_type(tokens: &[Token]) -> Option<u32> {
         };
     }
     let known = find_type(&words.join(" "), precision)?;
-    Some(if matches!(rest, [Symbol('['), ..]) { known.array_oid } else { known.oid })
+    let is_array = rest.first().is_some_and(|next| *next == Symbol('[') || next.is("array"));
+    Some(if is_array { known.array_oid } else { known.oid })
 }
 
 fn find_type(name: &str, precision: Option<u32>) -> Option<&'static PgType> {

@@ -18,7 +18,9 @@ use bytes::{Buf, Bytes};
 use greylag_protocol::{
     MeshError, Result,
     duration::DAY_MICROS,
-    postgres::{BPCHAR, JSON, JSONB, PgType, TEXT, VARCHAR, element_of, find_arrow_type, marked, type_with},
+    postgres::{
+        BPCHAR, JSON, JSONB, PgType, TEXT, UNKNOWN_OID, VARCHAR, element_of, find_arrow_type, marked, type_with,
+    },
     statement::{DECLARED_MARK, OPERAND_MARK, TYPES_ONLY_MARK},
     text::{list::elements, moment_at, zone::Zone},
 };
@@ -32,8 +34,9 @@ const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * DAY_MICROS;
 /// Most digits of a decimal.
 const DIGITS_MAX: u8 = 38;
 
-/// The values of a `Bind` message as one row. `types` are the parameters' oids, as far as they are known.
-pub(super) fn row(bind: &Bind, types: &[u32], zone: Zone) -> Result<Option<RecordBatch>> {
+/// The values of a `Bind` message as one row. `types` are the parameters' oids, as far as they are known, and `given`
+/// those that the client has declared.
+pub(super) fn row(bind: &Bind, types: &[u32], given: &[u32], zone: Zone) -> Result<Option<RecordBatch>> {
     if bind.parameters.len() != types.len() {
         let message = format!("the statement has {} placeholders, but {} values", types.len(), bind.parameters.len());
         return Err(MeshError::invalid_parameters(message));
@@ -53,7 +56,11 @@ pub(super) fn row(bind: &Bind, types: &[u32], zone: Zone) -> Result<Option<Recor
         let value = value_of(value.as_ref(), *oid, format(at)?, zone);
         value.map_err(|error| MeshError::new(error.code, format!("the value for `${}`: {}", at + 1, error.message)))
     });
-    make_row(values.collect::<Result<Vec<_>>>()?, types).map(Some)
+    let marks = types.iter().enumerate().map(|(at, oid)| match given.get(at) {
+        None | Some(0) if is_plain_text(*oid) => UNKNOWN_OID,
+        _ => *oid,
+    });
+    make_row(values.collect::<Result<Vec<_>>>()?, &marks.collect::<Vec<_>>()).map(Some)
 }
 
 /// A row of NULLs with these types, for describing a statement whose own text does not tell them.

@@ -35,6 +35,8 @@ pub(super) struct Prepared {
     pub(super) command: Option<Command>,
     /// Oids of the parameters' types.
     pub(super) parameters: Vec<u32>,
+    /// The oids that the client has declared, or 0.
+    given: Vec<u32>,
     /// The types that `PREPARE` has declared, as written.
     pub(super) declared: Vec<String>,
     /// `None`: the statement returns no rows.
@@ -63,6 +65,7 @@ impl Portal {
     /// A cursor over a running query.
     pub(super) fn cursor(rows: Rows, format: Format, hold: bool) -> Self {
         let prepared = Prepared {
+            given: Vec::new(),
             command: None,
             parameters: Vec::new(),
             declared: Vec::new(),
@@ -162,6 +165,7 @@ impl Backend {
             self.transaction.check(command)?;
         }
         let mut prepared = Prepared {
+            given: given.to_vec(),
             parameters: Vec::new(),
             declared,
             columns: None,
@@ -204,7 +208,8 @@ impl Backend {
     fn bind(&mut self, bind: Bind, charge: Charge) -> Result<(), Fault> {
         let statement = bind.statement_name.clone().unwrap_or_default();
         let prepared = self.find_prepared(&statement)?;
-        let parameters = decode::row(&bind, &prepared.parameters, self.state.lock().current.options.find_zone())?;
+        let parameters =
+            decode::row(&bind, &prepared.parameters, &prepared.given, self.state.lock().current.options.find_zone())?;
         let formats = bind.result_column_format_codes.iter().map(|code| Format::of(*code)).collect::<Result<_>>()?;
         let portal = Portal {
             prepared,
@@ -256,7 +261,9 @@ impl Backend {
         match command {
             Command::Query(_) | Command::Execute { .. } if !portal.started => {
                 let described = prepared.described.lock().take();
-                portal.rows = Some(self.start_command(command, portal.parameters.take(), described, &stop).await?);
+                let mut rows = self.start_command(command, portal.parameters.take(), described, &stop).await?;
+                rows.keep_described_types(prepared.columns.as_deref().unwrap_or_default());
+                portal.rows = Some(rows);
             }
             Command::Show(name) if !portal.started => portal.rows = Some(self.shown(name)?),
             Command::Query(_) | Command::Execute { .. } | Command::Show(_) => {}

@@ -8,6 +8,7 @@ use bytes::{BufMut, BytesMut};
 use futures::StreamExt;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    postgres::{JSON, JSONB, TEXT, UUID},
     statement::{BatchStream, RunningStatement},
 };
 use tokio_util::sync::CancellationToken;
@@ -90,6 +91,15 @@ impl Rows {
     pub(super) fn of(running: RunningStatement) -> Self {
         let (columns, schema) = (columns(&running.schema), client_schema(&running.schema));
         Self { columns, schema, batches: running.batches, current: None }
+    }
+
+    /// Sends texts as the `uuid` or JSON that the client has been told. A plan can lose such a mark once it has its values.
+    pub(super) fn keep_described_types(&mut self, described: &[Column]) {
+        for (own, told) in Arc::make_mut(&mut self.columns).iter_mut().zip(described) {
+            if *own.kind.of == TEXT && [&JSON, &JSONB, &UUID].contains(&told.kind.of) {
+                own.clone_from(told);
+            }
+        }
     }
 
     /// Sends up to `max` rows, or all. Returns how many, and whether there are no more.

@@ -87,14 +87,7 @@ pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -
                 **value = cast(std::mem::take(value), UNCONSTRAINED);
             }
             Some(of) if field.data_type().is_string() && !is_list(value, &scope.schema) => convert_to_text(of, value),
-            Some(of)
-                if of.name.starts_with("bit")
-                    && of.name.ends_with("[]")
-                    && find_element(field.data_type()).is_some_and(DataType::is_numeric) =>
-            {
-                return Err(of.refuse_operation("a cast to numbers"));
-            }
-            None if matches!(from, Meaning::Bits) => convert_bits(value, field.data_type())?,
+            _ if holds_bits(from) => convert_bits(value, field.data_type())?,
             _ => {}
         }
         return Ok(match Meaning::of_field(field) {
@@ -122,8 +115,18 @@ pub(super) fn rewrite_cast(expr: &mut Expr, from: &Meaning, scope: &Scope<'_>) -
     Ok(Meaning::Typed(to))
 }
 
+fn holds_bits(meaning: &Meaning) -> bool {
+    match meaning {
+        Meaning::Typed(array) => matches!(describe_type(&array.name), Meaning::Bits),
+        other => matches!(other, Meaning::Bits),
+    }
+}
+
 /// Reads a bit string that is cast to an integer as a binary number.
 fn convert_bits(bits: &mut Expr, to: &DataType) -> Result<()> {
+    if find_element(to).is_some_and(DataType::is_integer) {
+        return Err(external(unsupported("a cast of an array of bit strings to integers")));
+    }
     if to.is_integer() {
         let width = if *to == DataType::Int64 { 64_i64 } else { 32 };
         *bits = scalar_function("bits_as_integer")?.call(vec![std::mem::take(bits), lit(width)]);

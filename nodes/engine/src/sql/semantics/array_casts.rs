@@ -28,14 +28,11 @@ pub(crate) fn cast_elements(expr: &mut Expr) -> Result<()> {
         _ => return Ok(()),
     }
     let rounds = matches!(element, Time(Some(..SECOND_DIGITS), _) | Timestamp(Some(..SECOND_DIGITS), _));
-    if !matches!(**array, Expr::Array(_)) {
-        return if rounds {
-            Err(unsupported(format_args!("a cast of a computed array to `{element}[]`")))
-        } else {
-            Ok(())
-        };
+    if matches!(**array, Expr::Array(_)) {
+        cast_within(array, element, rounds);
+    } else if rounds {
+        return Err(unsupported(format_args!("a cast of a computed array to `{element}[]`")));
     }
-    cast_within(array, element, rounds);
     if let Timestamp(digits @ (None | Some(..SECOND_DIGITS)), _) = element {
         *digits = Some(SECOND_DIGITS);
     }
