@@ -56,6 +56,10 @@ pub(crate) fn read_declared_types(values: &RecordBatch, zone: Zone) -> Result<Re
 /// Returns `None` for a parameter that stays as it is.
 fn read_parameter(field: &Field, value: &ArrayRef, zone: Zone) -> Result<Option<ArrayRef>> {
     let Some(oid) = find_declared_oid(field) else { return Ok(None) };
+    // `EXECUTE` passes an array in quotes as one text, which its place in the statement reads.
+    if find_arrow_type(oid).is_list() != field.data_type().is_list() {
+        return Ok(None);
+    }
     let declared = find_element_type(&find_arrow_type(oid)).clone();
     if !declared.is_primitive() || *find_element_type(field.data_type()) != DataType::Utf8 {
         return Ok(None);
