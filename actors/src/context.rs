@@ -5,7 +5,9 @@ use std::sync::{Arc, OnceLock};
 
 use greylag_cluster::{Environment, Mesh};
 use greylag_config::{Limits, Timing};
-use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, memories::Embedder, repair::Repairer};
+use greylag_protocol::{
+    ErrorCode, MeshError, NodeId, Result, issuer::IdentityProviders, memories::Embedder, repair::Repairer,
+};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -65,6 +67,8 @@ pub struct NodeCtx {
     pub repairer: OnceLock<Arc<dyn Repairer>>,
     /// Unset while the node starts; then `None` if memories are found by their words.
     pub embedder: OnceLock<Option<Arc<dyn Embedder>>>,
+    /// Set once the node has read the issuers and the directory in its configuration.
+    pub identity: OnceLock<Arc<dyn IdentityProviders>>,
     /// Set if the node caches results.
     pub results: OnceLock<Arc<ResultCache>>,
     /// What runs in the roles of this node.

@@ -258,6 +258,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
         events: Events::new(node, &history),
         history,
         tracer: Default::default(),
+        identity: Default::default(),
         repairer: Default::default(),
         embedder: Default::default(),
         work: Work::default(),

@@ -7,7 +7,8 @@ pub use greylag_protocol::issuer::{ClaimsConfig, SigningAlgorithm as Algorithm};
 use greylag_protocol::{
     MeshError, Result,
     claims::Choices,
-    issuer::{LEEWAY_SECS, LEEWAY_SECS_MAX},
+    directory::DirectoryConfig,
+    issuer::{LEEWAY_SECS, LEEWAY_SECS_MAX, RequiredClaim},
     principal::attribute,
 };
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,8 @@ pub struct Identity {
     pub issuers: Vec<IssuerConfig>,
     /// Set if client certificates name principals.
     pub certificates: Option<CertificatesConfig>,
+    /// Set if people sign in with the name and password of a directory.
+    pub ldap: Option<DirectoryConfig>,
 }
 
 /// How client certificates name principals. They are signed by `gateway.client_ca` and contain
@@ -80,6 +83,21 @@ pub struct IssuerConfig {
     /// Set if people can sign in to the HTTP server at the issuer's pages (OpenID Connect).
     #[serde(default)]
     pub sign_in: Option<SignIn>,
+    /// Other values of `iss` that mean this issuer.
+    #[serde(default)]
+    pub aliases: Vec<String>,
+    /// Claims that every token must have, with their allowed values.
+    #[serde(default)]
+    pub require: BTreeMap<String, RequiredClaim>,
+    /// For each claim in which the issuer sends several names as one string, what stands between them.
+    #[serde(default)]
+    pub separators: BTreeMap<String, String>,
+    /// Put before the ids, groups and unmapped roles of this issuer, so that policies can tell them from another's.
+    #[serde(default)]
+    pub prefix: String,
+    /// The scopes that MCP clients are told to request; `query` if absent and `scopes_limit` is set.
+    #[serde(default)]
+    pub request_scopes: Vec<String>,
 }
 
 /// How this node is registered at an issuer, with the redirect URL `https://<host>/v1/session/callback`.

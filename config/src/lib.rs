@@ -20,6 +20,7 @@ mod node;
 mod organisation;
 mod outbound;
 mod places;
+mod principal;
 mod resource;
 mod scheduled;
 mod trigger;

@@ -163,7 +163,7 @@ pub fn parse_value(key: &str, text: &str) -> Value {
 }
 
 /// Maps with user-defined keys. They are not flattened.
-const MAPS: [&str; 7] = [
+const MAPS: [&str; 9] = [
     "labels",
     "adbc",
     "cache.store",
@@ -171,6 +171,8 @@ const MAPS: [&str; 7] = [
     "traces.headers",
     "identity.certificates.roles",
     "identity.certificates.may",
+    "identity.ldap.role_map",
+    "identity.ldap.attributes",
 ];
 
 /// The leaves of a table, with dotted keys.
@@ -215,6 +217,7 @@ pub(crate) fn known_keys() -> BTreeMap<String, Value> {
     let path = || Some(std::path::PathBuf::new());
     whole.gateway = Gateway { certificate: path(), key: path(), client_ca: path(), ..Gateway::default() };
     whole.identity.certificates = Some(CertificatesConfig::default());
+    whole.identity.ldap.get_or_insert_default().ca = path();
     (whole.audit.dir, whole.audit.keep_days, whole.audit.keep_bytes_max) = (path(), Some(0), Some(0));
     (whole.embeddings.url, whole.embeddings.key, whole.embeddings.ca) =
         (Some(String::new()), Some(String::new()), path());

@@ -12,6 +12,7 @@
 //! | `Contract` | `name` of a table or view; `owner`, `columns`, `checks`, `freshness`, `freshness_column`, `check_every` |
 //! | `Organisation` | `name`, `prefix`, `paths`, `secrets`, `hosts`, `drivers`, `labels` |
 //! | `Trigger` | `name`; `sql`, or `similar_to` and `threshold`; `principal`, `check_every`, `url`, `secret`, `tls_ca` |
+//! | `User` | `name`, `id`, `issuer`, `organisation`, `roles`, `groups`, `attributes` |
 //! | `Term` | `name`, `definition`, `owner` |
 //! | `Description` | `name` of a source, table or column; `text`, `owner`, `terms` |
 //! | `Dashboard` | `name`, `title`, `description`, `panels`: a list of `{title, sql, chart, width}` |
@@ -32,6 +33,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     organisation::OrganisationDocument,
+    principal::UserDocument,
     scheduled::{Interval, MaterializedDocument},
     trigger::TriggerDocument,
     yaml::{self, Fault, Node},
@@ -160,6 +162,7 @@ define_documents! {
     },
     Organisation(OrganisationDocument),
     Trigger(TriggerDocument),
+    User(UserDocument),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -289,6 +292,7 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
         }
         Document::Organisation(document) => Resource::Organisation(Box::new(document.into())),
         Document::Trigger(document) => Resource::Trigger(Box::new(document.read_trigger()?)),
+        Document::User(document) => Resource::User(Box::new(document.read_user()?)),
         Document::Term { name, definition, owner } => {
             Resource::Term(GlossaryTerm { name: named("name", name)?, definition, owner })
         }
@@ -346,6 +350,7 @@ impl From<&Resource> for WrittenDocument {
             }
             Resource::Organisation(organisation) => Self::Organisation((*organisation).into()),
             Resource::Trigger(trigger) => Self::Trigger((*trigger).into()),
+            Resource::User(user) => Self::User((*user).into()),
             Resource::Term(GlossaryTerm { name, definition, owner }) => Self::Term { name, definition, owner },
             Resource::Description(Description { name, text, owner, terms }) => {
                 Self::Description { name, text, owner, terms }

@@ -1,14 +1,13 @@
 //! The document of a trigger.
 
-use std::collections::BTreeMap;
-
-use greylag_protocol::{
-    principal::{Principal, PrincipalKind, attribute},
-    state::{Condition, Trigger},
-};
+use greylag_protocol::state::{Condition, Trigger};
 use serde::{Deserialize, Serialize};
 
-use crate::{scheduled::Interval, yaml::Fault};
+use crate::{
+    principal::{PrincipalDocument, read_principal, write_principal},
+    scheduled::Interval,
+    yaml::Fault,
+};
 
 const THOUSAND: f64 = 1_000.0;
 const THRESHOLD: f64 = 0.5;
@@ -32,23 +31,6 @@ pub(crate) struct TriggerDocument {
     secret: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_ca: Option<String>,
-}
-
-#[derive(Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-struct PrincipalDocument {
-    id: String,
-    kind: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    organisation: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    acts_for: Option<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    roles: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    groups: Vec<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    attributes: BTreeMap<String, String>,
 }
 
 impl TriggerDocument {
@@ -78,27 +60,4 @@ impl From<Trigger> for TriggerDocument {
         let (principal, check_every) = (principal.map(write_principal), Some(Interval(every_ms)));
         Self { name, sql, similar_to, threshold, principal, check_every, url, secret, tls_ca }
     }
-}
-
-fn read_principal(document: PrincipalDocument) -> Result<Principal, Fault> {
-    let PrincipalDocument { id, kind, organisation, acts_for, roles, groups, mut attributes } = document;
-    let kind = match kind.as_deref() {
-        None | Some("person") => PrincipalKind::Person,
-        Some("agent") => PrincipalKind::Agent,
-        Some("service") => PrincipalKind::Service,
-        Some(_) => return Err(Fault::new("principal", "its `kind` must be person, agent or service")),
-    };
-    attributes.extend(organisation.map(|name| (attribute::ORGANISATION.to_owned(), name)));
-    attributes.extend(acts_for.map(|person| (attribute::ACTS_FOR.to_owned(), person)));
-    let mut principal = Principal { id, kind, roles, attributes };
-    groups.iter().for_each(|group| principal.join_group(group));
-    Ok(principal)
-}
-
-fn write_principal(principal: Principal) -> PrincipalDocument {
-    let groups = principal.groups().map(str::to_owned).collect();
-    let Principal { id, kind, roles, mut attributes } = principal;
-    attributes.retain(|name, _| !name.starts_with(attribute::GROUP_PREFIX));
-    let [organisation, acts_for] = [attribute::ORGANISATION, attribute::ACTS_FOR].map(|name| attributes.remove(name));
-    PrincipalDocument { id, kind: Some(kind.as_str().to_owned()), organisation, acts_for, roles, groups, attributes }
 }

@@ -89,6 +89,8 @@ codes! {
     BudgetExceeded 2010 "53400" Permanent "the statement would read more than its principal's budget" "narrow it as the message says, or request a larger budget";
     ForeignSite 2011 "28000" Permanent "the request was made for another site or by one" "use a name of the server, and only its own pages";
     SignInFailed 2012 "28000" Permanent "signing in through an issuer has failed" "begin again at `/v1/session/login`; if it repeats, check `sign_in` of the issuer in the node's configuration";
+    DirectoryUnavailable 2013 "57P03" Transient "the LDAP directory cannot be asked" "check `identity.ldap` in the node's configuration, and the node's log";
+    SharingEnded 2014 "42501" Permanent "a shared view has lost the rights of its owner" "ask somebody who may read its inputs to share it again";
     // 3xxx: sources and edges.
     NoEdge 3001 "57P03" Transient "no edge is available for the source" "see system.roles and system.sources";
     SourceUnreachable 3002 "08006" Transient "the source cannot be reached from its edge" "check the database and the source's options";
@@ -281,8 +283,9 @@ impl FromStr for SourceName {
 #[cfg(test)]
 #[expect(clippy::unwrap_used)]
 mod tests {
-    use super::*;
     use std::collections::BTreeSet;
+
+    use super::*;
 
     #[test]
     fn numbers_are_unique_and_states_are_five_characters() {

@@ -1,8 +1,12 @@
 //! What the configuration of an outside issuer of tokens and the verification of its tokens agree on.
 
+use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use crate::principal::attribute;
+use crate::{
+    error::Result,
+    principal::{Principal, attribute},
+};
 
 /// Default for how much the clocks of issuer and node may differ, seconds.
 pub const LEEWAY_SECS: u64 = 30;
@@ -64,4 +68,40 @@ impl Default for ClaimsConfig {
             attributes: Vec::new(),
         }
     }
+}
+
+/// What a claim must be: one value, or any of several. `"*"` stands for every value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged, expecting = "expected a text, a whole number, a boolean or a list of texts")]
+#[non_exhaustive]
+pub enum RequiredClaim {
+    Bool(bool),
+    Integer(i64),
+    Text(String),
+    AnyOf(Vec<String>),
+}
+
+impl RequiredClaim {
+    /// Whether a claim with these values, written as strings, meets the requirement.
+    pub fn is_met_by(&self, values: &[String]) -> bool {
+        match self {
+            Self::Bool(required) => values.contains(&required.to_string()),
+            Self::Integer(required) => values.contains(&required.to_string()),
+            Self::Text(required) => required == "*" || values.contains(required),
+            Self::AnyOf(allowed) => allowed.iter().any(|required| values.contains(required)),
+        }
+    }
+}
+
+/// What a node's coordinator needs to know of the issuers and the directory in the node's configuration.
+#[async_trait]
+pub trait IdentityProviders: Send + Sync + 'static {
+    /// The issuer of tokens, if there is exactly one and no client certificate names a principal.
+    fn find_only_issuer(&self) -> Option<&str>;
+
+    /// The name of the directory, which its people have as their issuer.
+    fn name_directory(&self) -> Option<&str>;
+
+    /// Looks up an active account in the directory. GL2013 if the directory cannot be asked.
+    async fn find_person(&self, name: &str) -> Result<Option<Principal>>;
 }

@@ -30,7 +30,10 @@ impl Level {
     /// REST, ADBC and Flight SQL sources; cached results, materialized views, contracts, organisations, memories and
     /// triggers.
     pub const RESULTS: Self = Self(9);
-    pub const NEWEST: Self = Self::RESULTS;
+    /// Memories belong to an issuer's subject. Files of resources are applied at once, and users and shared views can
+    /// be declared.
+    pub const GOVERNANCE: Self = Self(10);
+    pub const NEWEST: Self = Self::GOVERNANCE;
 }
 
 /// The level of a mesh whose log states none.

@@ -13,6 +13,7 @@ pub mod decimal;
 pub mod deprecated;
 pub mod diagnosis;
 pub mod dialect;
+pub mod directory;
 pub mod duration;
 pub mod error;
 mod error_constructors;

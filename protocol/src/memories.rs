@@ -1,15 +1,17 @@
 //! Agent memory: texts that a principal stores in the mesh, and that only it can read.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     Result,
+    level::Level,
     name::TableName,
     owner::Owner,
-    principal::Principal,
+    principal::{Principal, attribute},
     state::{ControlState, MEMORIES},
     text::json::quoted,
 };
@@ -64,14 +66,42 @@ pub fn build_memory_schema() -> SchemaRef {
     ))
 }
 
-/// The value of [`OWNER_COLUMN`]. It is stored, so its form never changes.
+/// The value of [`OWNER_COLUMN`]. It is stored, so its form never changes. Only the subject of an issuer has a fifth part.
 pub fn write_owner(principal: &Principal) -> String {
-    let Owner { organisation, kind, id, acts_for } = Owner::from(principal);
+    let Owner { organisation, kind, id, acts_for, issuer } = Owner::from(principal);
     let parts = [organisation.as_deref(), Some(kind.as_str()), Some(&id), acts_for.as_deref()];
-    format!("[{}]", parts.map(|part| part.map_or("null".to_owned(), quoted)).join(","))
+    let mut parts = parts.map(|part| part.map_or("null".to_owned(), quoted)).to_vec();
+    parts.extend(issuer.as_deref().map(quoted));
+    format!("[{}]", parts.join(","))
+}
+
+/// Gives memories that were stored without an issuer to the subjects of one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Reassignment {
+    pub issuer: String,
+    /// The ids whose memories move. If it is empty, those of all ids move.
+    pub only: BTreeSet<String>,
+    /// The ids whose memories stay.
+    pub except: BTreeSet<String>,
+}
+
+impl Reassignment {
+    pub fn covers(&self, id: &str) -> bool {
+        (self.only.is_empty() || self.only.contains(id)) && !self.except.contains(id)
+    }
 }
 
 impl ControlState {
+    /// The owner under which this mesh stores a principal's memories. Older nodes know no issuer.
+    pub fn name_memory_owner(&self, principal: &Principal) -> String {
+        let mut owner = principal.clone();
+        if self.level < Level::GOVERNANCE {
+            owner.attributes.remove(attribute::ISSUER);
+        }
+        write_owner(&owner)
+    }
+
     pub fn find_memory_table(&self) -> Option<TableName> {
         let source = self.sources.values().find(|source| source.spec.has_memories())?;
         Some(TableName { source: source.spec.name.to_string(), schema: "main".into(), table: MEMORIES.into() })

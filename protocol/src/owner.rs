@@ -1,6 +1,6 @@
 //! The owner of a statement, its result, a ticket or a session's options.
 //!
-//! INVARIANT: two principals are the same owner only if organisation, kind and id are equal, and for an agent or
+//! INVARIANT: two principals are the same owner only if issuer, organisation, kind and id are equal, and for an agent or
 //! service also the person that it acts for. The id alone is not enough, because issuers and organisations assign ids
 //! independently.
 
@@ -18,6 +18,9 @@ pub struct Owner {
     /// The person for whom an agent or service acts. What it does for one person is not accessible to others who use
     /// it.
     pub acts_for: Option<String>,
+    /// `None` for a principal of the mesh itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
 }
 
 impl Owner {
@@ -25,6 +28,7 @@ impl Owner {
         self.organisation.as_deref() == principal.organisation()
             && self.kind == principal.kind
             && self.id == principal.id
+            && self.issuer.as_deref() == principal.issuer()
             && self.acts_for.as_deref() == principal.attribute(attribute::ACTS_FOR)
     }
 
@@ -38,7 +42,8 @@ impl From<&Principal> for Owner {
     fn from(principal: &Principal) -> Self {
         let organisation = principal.organisation().map(str::to_owned);
         let acts_for = principal.attribute(attribute::ACTS_FOR).map(str::to_owned);
-        Self { organisation, kind: principal.kind, id: principal.id.clone(), acts_for }
+        let issuer = principal.issuer().map(str::to_owned);
+        Self { organisation, kind: principal.kind, id: principal.id.clone(), acts_for, issuer }
     }
 }
 
@@ -62,7 +67,10 @@ mod tests {
         assert!(owner.is(&ada) && owner.admits(&again), "other attributes do not change the owner");
         let mut acting = ada.clone();
         acting.attributes.insert(attribute::ACTS_FOR.into(), "bob".into());
+        let mut outside = ada.clone();
+        outside.attributes.insert(attribute::ISSUER.into(), "https://login.example".into());
         for other in [
+            outside,
             principal("lab", PrincipalKind::Person, "ada"),
             principal("", PrincipalKind::Person, "ada"),
             principal("clinic", PrincipalKind::Agent, "ada"),

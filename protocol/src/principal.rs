@@ -69,6 +69,17 @@ pub mod attribute {
     /// `may:acts_for:ada`, `may:agent_id:planner`, `may:framework:langgraph`.
     pub const MAY_PREFIX: &str = "may:";
 
+    /// Prefix of the attributes that say how the principal was identified.
+    pub const IDENTITY_PREFIX: &str = "identity:";
+    /// The issuer or directory that has assigned the principal's id. The mesh's own principals have none.
+    pub const ISSUER: &str = "identity:issuer";
+    /// The tool that runs statements as this person.
+    pub const IMPERSONATED_BY: &str = "identity:impersonated_by";
+    /// Marks the token of somebody who has signed in with a password. The directory supplies their groups at each call.
+    pub const DIRECTORY_SESSION: &str = "identity:directory_session";
+    /// Prefix that marks an attribute for which the issuer has sent several values: `identity:list:departments`.
+    pub const LIST_PREFIX: &str = "identity:list:";
+
     /// The attribute that allows the credential's holder to choose `value` for the attribute `name`.
     pub fn may(name: &str, value: &str) -> String {
         format!("{MAY_PREFIX}{name}:{value}")
@@ -79,6 +90,7 @@ pub mod attribute {
         [ACTS_FOR, SCOPES, CREDENTIAL, MADE_WITH].contains(&name)
             || name.starts_with(GROUP_PREFIX)
             || name.starts_with(MAY_PREFIX)
+            || name.starts_with(IDENTITY_PREFIX)
     }
 }
 
@@ -125,6 +137,36 @@ impl Principal {
 
     pub fn organisation(&self) -> Option<&str> {
         self.attribute(attribute::ORGANISATION)
+    }
+
+    /// The issuer or directory that has assigned the id, or `None` if the mesh has.
+    pub fn issuer(&self) -> Option<&str> {
+        self.attribute(attribute::ISSUER)
+    }
+
+    /// Returns the principal without what describes its credential, which policies cannot see.
+    pub fn without_credential(&self) -> Self {
+        let mut principal = self.clone();
+        for name in [attribute::CREDENTIAL, attribute::MADE_WITH, attribute::SCOPES] {
+            principal.attributes.remove(name);
+        }
+        principal
+    }
+
+    /// Sets an attribute to a list, with commas between the values. Returns false if a comma in one of several values
+    /// would change the list.
+    #[must_use]
+    pub fn set_list(&mut self, name: &str, values: &[String]) -> bool {
+        if values.len() > 1 {
+            if values.iter().any(|value| value.contains(',')) {
+                return false;
+            }
+            self.attributes.insert(format!("{}{name}", attribute::LIST_PREFIX), String::new());
+        }
+        if !values.is_empty() {
+            self.attributes.insert(name.to_owned(), values.join(","));
+        }
+        true
     }
 
     /// The agent involved: the principal itself if it is one, or the agent through which a person or service works.

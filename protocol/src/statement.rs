@@ -265,6 +265,13 @@ pub enum AdminCall {
     StopChaos {
         id: Option<Uuid>,
     },
+    /// Gives memories that were stored without an issuer to this issuer's subjects of the same ids. Without `ids`, all
+    /// memories move but those of ids for which the mesh lists a key or token.
+    ReassignMemories {
+        issuer: String,
+        #[serde(default)]
+        ids: Vec<String>,
+    },
     #[deprecated(note = "use `PutResource`")]
     ApplySource {
         spec: SourceSpec,
@@ -416,6 +423,9 @@ pub enum AdminReply {
     Chaos(ChaosProgress),
     /// False if no such experiment was running.
     ChaosStopped(bool),
+    Reassigned {
+        memories: u64,
+    },
 }
 
 /// The coordinator's service for gateways.
@@ -455,6 +465,12 @@ pub trait StatementService: Send + Sync + 'static {
     async fn cancel(&self, session: &Session, query: QueryId) -> Result<bool>;
     /// Runs a statement over system tables again and again, and returns its result whenever it has changed.
     async fn watch(&self, session: &Session, sql: &str, options: WatchOptions) -> Result<Changes>;
+    /// Returns the principal with which the session's tool runs statements as the person of this name. GL2003 unless a
+    /// policy permits that.
+    async fn impersonate(&self, _session: &Session, _user: &str) -> Result<Principal> {
+        Err(MeshError::unsupported("this service cannot run statements as another user"))
+    }
+
     /// Creates a bearer token for the session's principal, which a gateway has just seen signing in at its issuer.
     async fn sign_in(&self, session: &Session, ttl: Duration) -> Result<String>;
     /// Revokes the session's credential if [`Self::sign_in`] has created it.

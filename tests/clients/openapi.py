@@ -49,6 +49,7 @@ RESOURCES = [
     {"kind": "Quota", "organisation": "clinic", "agent": "scribe", "period": "day", "credits": 1.5},
     {"kind": "View", "name": "one", "description": "1", "sql": "SELECT 1 AS n", "measures": {"all": "sum(n)"}},
     {"kind": "Contract", "name": "greylag.views.one", "owner": "office", "checks": {"positive": "n > 0"}},
+    {"kind": "User", "name": "ada@example.org", "id": "1001", "issuer": "https://login.example", "groups": ["staff"]},
     {"kind": "Organisation", "name": "Sales", "prefix": "sales", "paths": ["/srv/sales"], "hosts": ["db:5432"]},
     {"kind": "Term", "name": "ward", "definition": "A part of the clinic.", "owner": "office"},
     {
@@ -245,6 +246,7 @@ def call_credentials(api: Api) -> None:
     assert api.call("signIn", {})["principal"] == api.call("getSession")["principal"]
     api.call("signOut")
     assert api.call("listIssuers") == []
+    assert api.call("listSignInMethods") == {"password": False}
     api.call("beginSignIn", to="/", status=400)
     api.call("finishSignIn", state="a", code="b", status=400)
     api.call("revokeKey", key=api.call("createKey", api.get_example("createKey"))["id"])

@@ -23,7 +23,7 @@ PACKAGE_STEPS = {"pack", "packages"}
 TOURS = {"demo", "tour", "hostile", "governance", "scale"}
 CRATE_STEPS = {"fmt", "clippy", "unit"}
 E2E_STEPS = {"chaos", "e2e", "newest", "old-clients"}
-SUITES = {"agents", "clinic", "console", "doctests", "lakes", "simulate"}
+SUITES = {"agents", "clinic", "console", "doctests", "governance", "lakes", "simulate"}
 
 # The steps that run the binary of this crate.
 BINARY = "greylag"
@@ -67,7 +67,8 @@ READERS: dict[str, Readers | None] = {
     "tests/console/": Readers({"console"}),
     "tests/dialects/": Readers({"dialects"}, {"greylag-dialects"}),
     "tests/e2e/": Readers(crates={"greylag-tests"}),
-    "tests/harness/": Readers(CLIENT_STEPS | PACKAGE_STEPS | {"agents", "lakes"}),
+    "tests/governance/": Readers({"governance"}),
+    "tests/harness/": Readers(CLIENT_STEPS | PACKAGE_STEPS | {"agents", "governance", "lakes"}),
     "tests/lakes/": Readers(PACKAGE_STEPS | {"lakes"}),
     "tests/lint-crates": Readers({"clippy"}),
     "tests/lint-scripts": Readers(),

@@ -77,6 +77,9 @@ pub(super) fn subject(call: &AdminCall) -> AuditSubject {
         AdminCall::RaiseLevel { to } => {
             AuditSubject::new("raise level", to.map_or_else(|| "to the newest".into(), |to| format!("to {to}")))
         }
+        AdminCall::ReassignMemories { issuer, ids } => {
+            AuditSubject::new("reassign memories", format!("to {issuer}: {}", ids.join(" ")))
+        }
         AdminCall::PlanChaos(spec) => AuditSubject::new("plan chaos", spec),
         AdminCall::StartChaos(spec) => AuditSubject::new("start chaos", spec),
         AdminCall::PollChaos { .. } => AuditSubject::new("poll chaos", ""),
@@ -114,6 +117,7 @@ fn name_put(resource: &Resource) -> AuditSubject {
         Resource::Contract(contract) => AuditSubject::new("put contract", &contract.name),
         Resource::Organisation(organisation) => AuditSubject::new("put organisation", &organisation.name),
         Resource::Trigger(trigger) => AuditSubject::new("put trigger", &trigger.name),
+        Resource::User(user) => AuditSubject::new("put user", &user.name),
     }
 }
 
@@ -133,5 +137,6 @@ fn name_delete(id: &ResourceId) -> AuditSubject {
         ResourceId::Contract(name) => AuditSubject::new("drop contract", name),
         ResourceId::Organisation(name) => AuditSubject::new("drop organisation", name),
         ResourceId::Trigger(name) => AuditSubject::new("drop trigger", name),
+        ResourceId::User(name) => AuditSubject::new("drop user", name),
     }
 }

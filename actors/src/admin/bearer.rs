@@ -11,13 +11,16 @@
 
 use std::{sync::Arc, time::Duration};
 
+use greylag_cluster::state::KEY_BYTES_MAX;
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
     duration::DAY,
+    level::Level,
     messages::control::{BearerClaim, BearerRequest, ControlReply, ControlRequest},
-    principal::Principal,
+    principal::{ADMIN_ROLE, Principal, attribute},
     state::{BearerToken, Command, GovernCommand, MemberStatus, Outcome, Role},
     statement::AdminReply,
+    wire,
 };
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -37,7 +40,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub async fn issue(ctx: &Arc<NodeCtx>, created_by: &str, principal: Principal, ttl_secs: u64) -> Result<AdminReply> {
     check(&principal, ttl_secs)?;
     let id = Uuid::new_v4().simple().to_string();
-    let token = Box::new(BearerToken::new(&id, &principal, created_by, ctx.environment.clock.unix_ms(), ttl_secs));
+    let token = Box::new(make_entry(ctx, &id, &principal, created_by, ttl_secs));
     if let Outcome::Refused(error) = ctx.mesh.propose(Command::Govern(GovernCommand::PutBearer { token })).await? {
         return Err(error);
     }
@@ -52,6 +55,25 @@ pub async fn issue(ctx: &Arc<NodeCtx>, created_by: &str, principal: Principal, t
             reply => return reply,
         }
     }
+}
+
+/// The entry has the whole principal if that fits, so that `system.access` can say what the token may read.
+fn make_entry(ctx: &NodeCtx, id: &str, principal: &Principal, created_by: &str, ttl_secs: u64) -> BearerToken {
+    let mut entry = BearerToken::new(id, principal, created_by, ctx.environment.clock.unix_ms(), ttl_secs);
+    let fits = wire::measure(principal).is_some_and(|bytes| bytes <= KEY_BYTES_MAX);
+    let is_looked_up = principal.attributes.contains_key(attribute::DIRECTORY_SESSION);
+    if ctx.mesh.state().level < Level::GOVERNANCE || is_looked_up {
+        return entry;
+    }
+    if fits {
+        return BearerToken { principal: principal.clone(), is_complete: true, ..entry };
+    }
+    // An issuer may send hundreds of roles, too. Only the role `admin` decides who may revoke the token.
+
+    if wire::measure(&entry.principal).is_none_or(|bytes| bytes > KEY_BYTES_MAX) {
+        entry.principal.roles.retain(|role| role == ADMIN_ROLE);
+    }
+    entry
 }
 
 async fn request_from_ca_holders(
@@ -113,7 +135,7 @@ fn check(principal: &Principal, ttl_secs: u64) -> Result<()> {
 
 /// Fails with GL4008 for a token that this node does not find in the log yet.
 fn check_listed(ctx: &NodeCtx, id: &str, requested: &Principal, ttl_secs: u64) -> Result<()> {
-    let expected = BearerToken::new(id, requested, "", ctx.environment.clock.unix_ms(), ttl_secs);
+    let expected = make_entry(ctx, id, requested, "", ttl_secs);
     let state = ctx.mesh.state();
     let is_listed = state.governance.bearers.get(id).is_some_and(|token| {
         let apart = token.expires_unix_ms.abs_diff(expected.expires_unix_ms);

@@ -11,6 +11,7 @@ mod levels;
 mod made;
 mod materialized;
 mod members;
+mod memory_owners;
 mod metadata;
 mod resources;
 mod settings;
@@ -23,6 +24,7 @@ mod why;
 
 use std::{sync::Arc, time::Duration};
 
+pub use audit_copy::copy_audit;
 use greylag_cluster::state::Archive;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
@@ -30,7 +32,7 @@ use greylag_protocol::{
     state::{Command, GovernCommand, Outcome},
     statement::{AdminCall, AdminReply, Session},
 };
-
+pub use sign_in::{sign_in, sign_out};
 use tokio::time::timeout;
 
 use crate::{
@@ -38,9 +40,6 @@ use crate::{
     coordinator::Coordinator,
     management::{Manager, policy_validator::away, recorded},
 };
-
-pub use audit_copy::copy_audit;
-pub use sign_in::{sign_in, sign_out};
 
 /// Longest time for which the old and the new certificate authority are both trusted.
 const OVERLAP_MAX: Duration = DAY.saturating_mul(365);
@@ -163,7 +162,10 @@ async fn govern(
         AdminCall::ListBearers { after } => Ok(bearers::list(ctx, &manager, after.as_deref())),
         AdminCall::RevokeBearer { id } => bearers::revoke(ctx, id).await,
         AdminCall::DescribeLevels => Ok(AdminReply::Levels(levels::describe_levels(&ctx.mesh.state()))),
-        AdminCall::RaiseLevel { to } => levels::raise_level(ctx, to).await,
+        AdminCall::RaiseLevel { to } => levels::raise_level(ctx, session, to).await,
+        AdminCall::ReassignMemories { issuer, ids } => {
+            Ok(AdminReply::Reassigned { memories: memory_owners::reassign_memories(ctx, session, issuer, ids).await? })
+        }
         AdminCall::TryPolicies(request) => trial::try_changes(&coordinator?, *request).await.map(AdminReply::Trial),
         AdminCall::Why(request) => why::explain(&coordinator?, session, manager, *request).await,
         other => {

@@ -16,7 +16,7 @@ use super::{Beside, done, materialized, metadata, settings, sources, views};
 use crate::{
     NodeCtx,
     coordinator::Coordinator,
-    management::policy_validator::PolicyValidator,
+    management::{check_principal, policy_validator::PolicyValidator},
     scheduler::{validate_contract, validate_trigger},
 };
 
@@ -146,6 +146,7 @@ pub(super) async fn validate(
         | Resource::Term(_)
         | Resource::Description(_)
         | Resource::Organisation(_)
+        | Resource::User(_)
         | Resource::Dashboard(_) => {}
     }
     Ok(0)
@@ -176,6 +177,7 @@ fn check_alone(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
         Resource::Source(spec) => sources::check(ctx, spec),
         Resource::Tag { tag, places } => check_places(tag, places),
         Resource::Governance(settings) => settings::check(settings),
+        Resource::User(user) => check_principal(&user.principal),
         Resource::Term(term) => metadata::check_term(term),
         Resource::Description(description) => metadata::check_description(description),
         Resource::Policy { .. }

@@ -87,6 +87,8 @@ fn of(who: &Who) -> AuditRow {
         claimed: who.claimed.iter().map(|(name, value)| format!("{name}={value}")).collect(),
         written_by: None,
         missing_sources: Vec::new(),
+        issuer: who.issuer.clone(),
+        impersonated_by: who.impersonated_by.clone(),
     }
 }
 

@@ -12,8 +12,10 @@ use greylag_protocol::{
     frame::{FrameKind, StreamTag},
     ipc::{Compression, Encoder},
     level::Level,
-    messages::edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest},
-    messages::write::{WriteReply, WriteRequest, WriteStep},
+    messages::{
+        edge::{EDGE_CALL_VERSION, EdgeCall, EdgeReply, EdgeRequest},
+        write::{WriteReply, WriteRequest, WriteStep},
+    },
     schema::SourceSchema,
     state::Role,
     statement::BatchStream,
@@ -198,7 +200,8 @@ pub async fn write_table(
 ) -> Result<WriteReply> {
     await_link(ctx, source).await;
     let state = ctx.mesh.state();
-    let edge = nearest(ctx, source).into_iter().find(|edge| state.find_level_of(*edge) >= Level::RESULTS);
+    let needed = if matches!(request.step, WriteStep::Reassign(_)) { Level::GOVERNANCE } else { Level::RESULTS };
+    let edge = nearest(ctx, source).into_iter().find(|edge| state.find_level_of(*edge) >= needed);
     let edge =
         edge.ok_or_else(|| MeshError::new(ErrorCode::NoEdge, "no edge can write to it").of_source(source.clone()))?;
     if edge == ctx.node {

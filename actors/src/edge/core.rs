@@ -92,13 +92,12 @@ pub(super) fn reject_caller(caller: NodeId) -> MeshError {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use greylag_protocol::ErrorClass;
     use std::sync::Arc;
 
     use arrow::datatypes::Schema;
     use greylag_protocol::{
-        AttemptId, QueryId, SubqueryId, messages::edge::Compression, owner::Owner, principal::PrincipalKind,
-        schema::WireSchema,
+        AttemptId, ErrorClass, QueryId, SubqueryId, messages::edge::Compression, owner::Owner,
+        principal::PrincipalKind, schema::WireSchema,
     };
 
     use super::*;
@@ -111,7 +110,13 @@ mod tests {
             source: SourceName::new("orders").unwrap(),
             sql: "SELECT 1".into(),
             schema: WireSchema(Arc::new(Schema::empty())),
-            owner: Owner { organisation: None, kind: PrincipalKind::Person, id: "ada".into(), acts_for: None },
+            owner: Owner {
+                organisation: None,
+                kind: PrincipalKind::Person,
+                id: "ada".into(),
+                acts_for: None,
+                issuer: None,
+            },
             epoch: Epoch(5),
             expires_unix_ms: 2_000,
             batch_rows: 8,

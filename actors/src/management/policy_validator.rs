@@ -82,6 +82,9 @@ impl PolicyValidator {
             let message = format!("policy `{id}`: `Managed` needs protocol level {}", Level::RESULTS);
             return Err(MeshError::new(ErrorCode::LevelTooLow, message));
         }
+        if policy.is_about_impersonation() {
+            self.ctx.mesh.state().require_level(Level::GOVERNANCE, format_args!("policy `{id}`: `impersonate`"))?;
+        }
         if let Some(named) = policy.named().filter(|named| *named != id) {
             let message = format!("policy `{id}`: its `@id` is `{named}`");
             return Err(MeshError::new(ErrorCode::InvalidPolicy, message));

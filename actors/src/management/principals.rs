@@ -6,16 +6,18 @@ use greylag_protocol::{
     state::Scope,
 };
 
-/// Longest principal id, role name, attribute name and attribute value, in bytes.
+/// Longest principal id and role name, in bytes.
 const NAME_BYTES_MAX: usize = 256;
+/// Longest attribute, in bytes. An issuer may send a list, or a group by its distinguished name.
+const ATTRIBUTE_BYTES_MAX: usize = 16 << 10;
 /// Most roles, and most attributes, of a principal.
-const NAMES_MAX: usize = 64;
+const NAMES_MAX: usize = 1_100;
 
 /// Fails with GL6002 if a principal is not valid in a credential. The attribute `scopes` is allowed, because it limits
 /// a bearer token.
 pub fn check_principal(principal: &Principal) -> Result<()> {
-    let is_name =
-        |name: &str| !name.trim().is_empty() && name.len() <= NAME_BYTES_MAX && !name.chars().any(char::is_control);
+    let is_text = |name: &str| !name.trim().is_empty() && !name.chars().any(char::is_control);
+    let is_name = |name: &str| is_text(name) && name.len() <= NAME_BYTES_MAX;
     if !is_name(&principal.id) {
         return Err(MeshError::invalid_resource(format!(
             "a principal's id must be 1 to {NAME_BYTES_MAX} bytes of text"
@@ -31,10 +33,10 @@ pub fn check_principal(principal: &Principal) -> Result<()> {
     }
     for (name, value) in &principal.attributes {
         let group = name.strip_prefix(attribute::GROUP_PREFIX);
-        if !is_name(name) || group == Some("") || value.len() > NAME_BYTES_MAX {
+        if !is_text(name) || group == Some("") || name.len() + value.len() > ATTRIBUTE_BYTES_MAX {
             return Err(MeshError::invalid_resource(format!("attribute `{name}`: the name or value is not valid")));
         }
-        if name == attribute::CREDENTIAL {
+        if name == attribute::CREDENTIAL || name == attribute::IMPERSONATED_BY {
             return Err(MeshError::invalid_resource(format!("attribute `{name}` is set by the mesh itself")));
         }
         if name == attribute::SCOPES {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use greylag_protocol::{
     Backoff, ErrorCode, MeshError, Result, SourceName,
-    memories::write_owner,
     messages::write::{MemoryChange, MemoryContent, WriteReply, WriteRequest, WriteStep},
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -26,14 +25,14 @@ const RETRY: Backoff = Backoff { min: Duration::from_millis(20), max: Duration::
 
 /// Adds a memory of the reader's principal, in place of any with the same id.
 pub(super) async fn store_memory(reader: &MemoryReader<'_>, id: String, content: MemoryContent) -> Result<()> {
-    let change = MemoryChange { owner: write_owner(&reader.session.principal), id: Some(id), new: Some(content) };
+    let change = MemoryChange { owner: name_owner(reader), id: Some(id), new: Some(content) };
     write_change(reader, "remember", change).await?;
     Ok(())
 }
 
 /// Deletes one memory of the reader's principal, or all of them without an id. Returns how many were deleted.
 pub(super) async fn delete_memories(reader: &MemoryReader<'_>, id: Option<String>) -> Result<u64> {
-    let change = MemoryChange { owner: write_owner(&reader.session.principal), id, new: None };
+    let change = MemoryChange { owner: name_owner(reader), id, new: None };
     write_change(reader, "forget", change).await
 }
 
@@ -76,4 +75,8 @@ async fn send_until_written(ctx: &NodeCtx, source: &SourceName, request: WriteRe
 
 fn is_transient(error: &MeshError) -> bool {
     error.is_retryable() && error.code != ErrorCode::DiskFull
+}
+
+fn name_owner(reader: &MemoryReader<'_>) -> String {
+    reader.service.ctx.mesh.state().name_memory_owner(&reader.session.principal)
 }

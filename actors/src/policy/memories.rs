@@ -8,7 +8,7 @@
 use greylag_protocol::{
     Result,
     filter::{Comparison, FilterNode, FilterValue, Term},
-    memories::{OWNER_COLUMN, write_owner},
+    memories::OWNER_COLUMN,
     messages::control::Decision,
     obligation::TableObligation,
     principal::Principal,
@@ -21,7 +21,8 @@ pub(super) fn add_owner_filter(state: &ControlState, reader: &Principal, decisio
     let (filter, masks, hidden, policies) =
         decided.map(|of| (of.filter, of.masks, of.hidden, of.policies)).unwrap_or_default();
     let mut nodes: Vec<FilterNode> = filter.map(Vec::from).unwrap_or_default();
-    let (left, right) = (Term::Column(OWNER_COLUMN.into()), Term::Value(FilterValue::Text(write_owner(reader))));
+    let (left, right) =
+        (Term::Column(OWNER_COLUMN.into()), Term::Value(FilterValue::Text(state.name_memory_owner(reader))));
     let own = nodes.len() as u32;
     nodes.push(FilterNode::Compare { op: Comparison::Equal, left, right });
     nodes.extend(own.checked_sub(1).map(|decided| FilterNode::And(vec![decided, own])));

@@ -2,6 +2,7 @@
 //! owns it: administration, memories, previews or repair.
 
 mod features;
+mod impersonation;
 mod preview;
 mod repair;
 
@@ -14,6 +15,7 @@ use greylag_protocol::{
     JobId, NodeId, QueryId, Result,
     memories::{MemoryCall, MemoryReply},
     preview::Preview,
+    principal::Principal,
     sql::{Command, Handler},
     statement::{
         AdminCall, AdminReply, AuditCopy, Changes, Progress, RunningStatement, Session, StatementInfo,
@@ -22,6 +24,7 @@ use greylag_protocol::{
 };
 
 pub use self::features::coordinator_spec;
+use self::impersonation::Impersonator;
 use crate::{
     NodeCtx,
     admin::{self, commands},
@@ -32,11 +35,12 @@ use crate::{
 /// Returns the service for the gateways of this node. It outlives the coordinator's actor, and answers GL5005 while
 /// none runs.
 pub fn statements(ctx: &Arc<NodeCtx>) -> Arc<dyn StatementService> {
-    Arc::new(Service { statements: Statements::new(ctx.clone()) })
+    Arc::new(Service { statements: Statements::new(ctx.clone()), impersonator: Impersonator::default() })
 }
 
 struct Service {
     statements: Statements,
+    impersonator: Impersonator,
 }
 
 #[async_trait]
@@ -117,6 +121,10 @@ impl StatementService for Service {
     async fn watch(&self, session: &Session, sql: &str, options: WatchOptions) -> Result<Changes> {
         self.statements.check_stays()?;
         watch::watch(self.statements.coordinator().await?, session, sql, options).await
+    }
+
+    async fn impersonate(&self, session: &Session, user: &str) -> Result<Principal> {
+        self.impersonator.impersonate(&self.statements.ctx, session, user).await
     }
 
     async fn sign_in(&self, session: &Session, ttl: Duration) -> Result<String> {

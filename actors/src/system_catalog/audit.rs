@@ -85,6 +85,10 @@ declare_table! {
         written_by: Option<String>,
         /// The sources that a partial result leaves out, separated by commas. It is NULL if there are none.
         missing_sources: Option<String>,
+        /// The issuer or directory that has assigned the principal's id. It is NULL for a principal of the mesh.
+        issuer: Option<String>,
+        /// The tool that has run the statement as this principal, with its own credential. It is NULL if there is none.
+        impersonated_by: Option<String>,
     }
 }
 

@@ -56,6 +56,8 @@ fn describe_record(record: control::AuditRow, reader: &Principal) -> AuditRow {
         claimed: record.claimed.join(", "),
         written_by: record.written_by,
         missing_sources: join_unless_empty(&record.missing_sources, ", "),
+        issuer: record.issuer,
+        impersonated_by: record.impersonated_by,
     }
 }
 

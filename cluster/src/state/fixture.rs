@@ -79,6 +79,7 @@ pub(crate) fn key(id: &str, secret: u8) -> ApiKey {
 
 pub(crate) fn bearer(id: &str, expires_unix_ms: u64) -> BearerToken {
     BearerToken {
+        is_complete: false,
         id: id.into(),
         principal: key("", 0).principal,
         created_by: "root".into(),

@@ -6,7 +6,7 @@
 use greylag_protocol::{
     MeshError, NodeId, Result,
     level::{Level, RELEASE_NAME_BYTES_MAX, Release},
-    state::{ControlState, Member},
+    state::{BearerToken, ControlState, Member},
 };
 
 use super::{change::Change, governance, members};
@@ -35,6 +35,10 @@ pub(super) fn raise_level(state: &mut ControlState, to: Level) -> Result<Change>
     if behind.is_empty() {
         if state.level < Level::CONSOLE && to >= Level::CONSOLE {
             governance::extend_founding_policy(state);
+        }
+        if state.level < Level::GOVERNANCE && to >= Level::GOVERNANCE {
+            // Older nodes have signed people in without their issuer, which would make them principals of the mesh.
+            state.governance.bearers.retain(|_, token| token.created_by != BearerToken::SIGN_IN);
         }
         return Ok(Change::made_if(std::mem::replace(&mut state.level, to) != to));
     }

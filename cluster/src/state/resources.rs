@@ -34,6 +34,7 @@ const ATTRIBUTES_MAX: usize = 256;
 const SETTINGS_LISTED_MAX: usize = 1024;
 /// Quotas at a time.
 const QUOTAS_MAX: usize = 1024;
+const USERS: metadata::Limits = metadata::Limits { kind: "user", count_max: 2_000, bytes_max: 32 << 10 };
 
 pub(super) fn put(
     state: &mut ControlState,
@@ -96,6 +97,7 @@ fn store(
         Resource::Tag { tag, places } => put_tag(governance, tag, places, expect_version)?,
         Resource::Attribute { name, kind } => put_attribute(governance, name, *kind)?,
         Resource::Governance(settings) => put_settings(governance, settings, expect_version)?,
+        Resource::User(user) => metadata::put_within(&USERS, &mut governance.users, &user.name, user, expect_version)?,
     };
     Ok(note_decisive(state, change))
 }
@@ -134,6 +136,7 @@ fn remove(state: &mut ControlState, id: &ResourceId, now_unix_ms: u64) -> Result
         ResourceId::Attribute(name) => {
             Change::Source { version: 0, changed: governance.attributes.remove(name).is_some() }
         }
+        ResourceId::User(name) => metadata::delete_named(&mut governance.users, name),
         ResourceId::Governance => {
             return Err(MeshError::invalid_resource("the governance settings cannot be deleted"));
         }

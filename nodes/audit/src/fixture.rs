@@ -25,6 +25,8 @@ pub fn query(number: u64) -> QueryId {
 
 pub fn facts(number: u64, sql: &str) -> StatementFacts {
     let who = Who {
+        issuer: None,
+        impersonated_by: None,
         principal: "ada".into(),
         principal_kind: "person".into(),
         organisation: Some("clinic".into()),

@@ -122,6 +122,12 @@ pub struct Who {
     pub agent_id: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub framework: Option<String>,
+    /// The issuer or directory that has assigned the principal's id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+    /// The tool that has acted as the principal. The credential is the tool's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impersonated_by: Option<String>,
     /// `low`, `normal`, `high`, `critical`.
     pub priority: String,
     /// `agent_id`, `framework`, `request_id` and `priority` as the caller claims them, unverified.
@@ -141,6 +147,8 @@ impl Who {
             acts_for: attribute(attribute::ACTS_FOR),
             agent_id: principal.agent_id().map(str::to_owned),
             framework: attribute(attribute::FRAMEWORK),
+            issuer: attribute(attribute::ISSUER),
+            impersonated_by: attribute(attribute::IMPERSONATED_BY),
             priority: principal.priority().as_str().into(),
             claimed: claims.named().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         }

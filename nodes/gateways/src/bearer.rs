@@ -29,7 +29,7 @@ pub const AUDIENCE: &str = "greylag";
 /// Allowed difference between the clocks of mesh and client, seconds.
 pub const LEEWAY_SECS: u64 = 5;
 /// Maximum length of a token, bytes.
-pub const TOKEN_BYTES_MAX: usize = 8 << 10;
+pub const TOKEN_BYTES_MAX: usize = greylag_governance::identity::CREDENTIAL_BYTES_MAX;
 /// Maximum lifetime of a token.
 pub const TTL_MAX: Duration = DAY.saturating_mul(366);
 /// Length of the mesh's raw public key, bytes.

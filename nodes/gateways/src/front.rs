@@ -19,6 +19,7 @@ use crate::{
     identity::{Authenticator, Need},
     listener::{Client, Connection, Connections},
     model::Model,
+    session::CLAIM_BYTES_MAX,
     tls::ServerTls,
 };
 
@@ -91,6 +92,27 @@ pub(crate) fn session(
     let options = options(&principal)?;
     let client = client.map(|client| client.address.ip().to_canonical());
     Ok(Session { principal, client, gateway: gateway.into(), options, claims: choice.claims })
+}
+
+/// The principal of a call whose caller may have asked to run it as another `user`. GL2003 unless a policy permits that.
+pub(crate) async fn choose_principal(
+    service: &dyn StatementService,
+    gateway: &'static str,
+    caller: Principal,
+    user: Option<&str>,
+    choice: &Choice,
+    client: Option<&Client>,
+) -> Result<Principal> {
+    let Some(user) = user else { return Ok(caller) };
+    if caller.kind == PrincipalKind::Person && caller.id == user {
+        return Ok(caller);
+    }
+    // A tool that has failed to fill in a name must not get its own rights instead.
+    if user.is_empty() || user.len() > CLAIM_BYTES_MAX {
+        return Err(MeshError::invalid_resource(format!("the name of a user has 1 to {CLAIM_BYTES_MAX} bytes")));
+    }
+    let own = session(gateway, caller, Need::DESCRIBE, choice.clone(), |_| Ok(SessionOptions::default()), client)?;
+    service.impersonate(&own, user).await
 }
 
 /// Stands for a client that has not authenticated yet.

@@ -14,6 +14,7 @@ use greylag_gateways::bearer;
 use greylag_protocol::{
     MeshError, Result,
     duration::DAY,
+    level::Level,
     principal::{ADMIN_ROLE, Principal, PrincipalKind, attribute},
     state::{BearerToken, Command, CredentialStatus, GovernCommand, Outcome},
 };
@@ -81,6 +82,7 @@ pub async fn write(mesh: &Mesh, own: &OwnToken, closing: &CancellationToken) -> 
         *own.0.lock() = Some(made.clone());
         let mut entry = BearerToken::new(&made.id, &admin(), &mesh.node().to_string(), now_unix_ms, 0);
         entry.expires_unix_ms = made.expires_unix_secs * 1000;
+        entry.is_complete = mesh.state().level >= Level::GOVERNANCE;
         let mut listing = Box::pin(list(mesh.clone(), entry));
         if timeout(LISTED_WAIT, &mut listing).await.is_err() {
             tokio::spawn(closing.clone().run_until_cancelled_owned(listing));

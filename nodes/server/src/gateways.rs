@@ -84,6 +84,7 @@ impl Gateways {
         let mesh = &node.ctx().mesh;
         let (tls, providers) = (identity.tls.clone(), identity.providers.clone());
         let authenticator = identity.authenticator(mesh, own)?;
+        node.ctx().identity.get_or_init(|| authenticator.clone());
         let reporting = report_key_uses(mesh.clone(), authenticator.clone());
         tokio::spawn(closing.clone().run_until_cancelled_owned(reporting));
         let front = Front {

@@ -12,7 +12,7 @@ use greylag_config::identity::{Gateway, Identity, IssuerConfig};
 use greylag_connectors::NodeSecrets;
 use greylag_gateways::{
     bearer::Verifier,
-    identity::{Authenticator, AuthenticatorParts, HttpsKeys, KnownCredentials, Provider, ProviderParts},
+    identity::{Authenticator, AuthenticatorParts, Directory, HttpsKeys, KnownCredentials, Provider, ProviderParts},
     tls::{ServerTls, TlsFiles},
 };
 use greylag_governance::identity::{
@@ -20,7 +20,9 @@ use greylag_governance::identity::{
 };
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    state::{ApiKey, Command, CredentialStatus, GovernCommand, Member},
+    directory::DirectoryConfig,
+    principal::Principal,
+    state::{ApiKey, Command, CredentialStatus, GovernCommand, Member, Scope},
 };
 use tokio::time::timeout;
 
@@ -61,6 +63,10 @@ impl KnownCredentials for StateKeys {
         }
     }
 
+    fn check_attribute_shapes(&self, principal: &Principal) -> Result<()> {
+        self.mesh.state().governance.check_attribute_shapes(principal)
+    }
+
     async fn catch_up(&self) -> bool {
         matches!(timeout(KNOWN_WAIT, self.mesh.catch_up()).await, Ok(Ok(())))
     }
@@ -69,6 +75,7 @@ impl KnownCredentials for StateKeys {
 /// The identity settings, loaded and checked before the mesh starts. GL6001 for invalid ones.
 pub struct GatewayIdentity {
     issuers: Vec<IssuerKeys>,
+    directory: Option<Directory>,
     certificates: Option<CertificateTrust>,
     pub tls: Option<Arc<ServerTls>>,
     /// Issuers at which people can sign in.
@@ -91,7 +98,8 @@ impl GatewayIdentity {
             })?)),
             _ => None,
         };
-        Ok(Self { issuers, certificates, tls, providers })
+        let directory = identity.ldap.as_ref().map(open_directory).transpose()?;
+        Ok(Self { issuers, directory, certificates, tls, providers })
     }
 
     /// Builds the authenticator, once the node is a member.
@@ -108,7 +116,7 @@ impl GatewayIdentity {
             clock: Arc::new(move || clock.unix_ms()),
             ..AuthenticatorParts::new(bearer)
         };
-        Authenticator::new(parts).map(Arc::new)
+        Ok(Arc::new(Authenticator::new(parts)?.with_directory(self.directory)))
     }
 }
 
@@ -119,12 +127,26 @@ fn issuer(config: &IssuerConfig) -> Result<IssuerKeys> {
     trusted.claims = ClaimNames::from(config.claims.clone());
     trusted.claims.scopes_limit = config.scopes_limit;
     trusted.claims.role_map = config.role_map.clone();
+    trusted.claims.required = config.require.clone();
+    trusted.claims.separators = config.separators.clone();
+    trusted.claims.prefix = config.prefix.clone();
+    trusted.aliases = config.aliases.clone();
+    trusted.request_scopes = config.request_scopes.clone();
+    if config.scopes_limit && config.request_scopes.is_empty() {
+        trusted.request_scopes.push(Scope::Query.to_string());
+    }
     trusted.validate()?;
     let source: Arc<dyn KeySource> = match FileKeys::from_url(&config.jwks) {
         Some(file) => Arc::new(file),
         None => Arc::new(HttpsKeys::new(&config.jwks, config.jwks_ca.as_deref())?),
     };
     Ok(IssuerKeys::new(trusted, source, KeyCacheLimits::default()))
+}
+
+fn open_directory(config: &DirectoryConfig) -> Result<Directory> {
+    let unreadable =
+        |error: MeshError| MeshError::invalid_config(format!("`identity.ldap.bind_password`: {}", error.message));
+    Directory::new(config.clone(), NodeSecrets.resolve(&config.bind_password).map_err(unreadable)?)
 }
 
 /// `None` for an issuer at which nobody can sign in.

@@ -276,6 +276,10 @@ pub struct AuditRow {
     /// Sources that a partial result leaves out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_sources: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impersonated_by: Option<String>,
 }
 
 /// The part of a decision that `system.audit` and `system.decisions` show.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ErrorCode, MeshError, MeshId, Result,
     decimal::UNCONSTRAINED,
+    memories::Reassignment,
     postgres::ColumnType,
     schema::{LOGICAL_TYPE_MARK, WireSchema},
     state::StoredVersion,
@@ -46,6 +47,8 @@ pub enum WriteStep {
     Erase { last_run: u64 },
     /// Commits at once, to the table of memories. It can be repeated.
     Change(MemoryChange),
+    /// Commits at once, to the table of memories. It can be repeated, and needs `Level::GOVERNANCE`.
+    Reassign(Reassignment),
 }
 
 /// Deletes the owner's memory with this id, or all of them, and then adds the new one.
@@ -86,6 +89,9 @@ pub enum WriteReply {
     Done,
     Changed {
         deleted: u64,
+    },
+    Reassigned {
+        memories: u64,
     },
 }
 

@@ -63,6 +63,7 @@ pub(super) fn parse_set(mut words: Words<'_>) -> Result<Command> {
     }
     let name = match read_setting_name(&mut words)? {
         name if name == "names" => "client_encoding".to_owned(),
+        name if name == "authorization" => "session_authorization".to_owned(),
         name => name,
     };
     if !words.take_keyword("to") {

@@ -83,7 +83,7 @@ pub struct ApiKey {
 pub struct BearerToken {
     /// Its `jti`.
     pub id: String,
-    /// The principal it names, with only the organisation as an attribute; the token itself contains the others.
+    /// The principal it names. Unless the entry `is_complete`, only the token itself has all its attributes.
     pub principal: Principal,
     /// Who requested it.
     pub created_by: String,
@@ -92,9 +92,19 @@ pub struct BearerToken {
     pub revoked_unix_ms: Option<u64>,
     /// Accurate to about an hour.
     pub last_used_unix_ms: Option<u64>,
+    /// Whether `principal` has all that policies can see.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_complete: bool,
 }
 
 impl BearerToken {
+    /// The creator of the tokens that people get for signing in.
+    pub const SIGN_IN: &str = "sign-in";
+
+    pub fn is_valid(&self, now_unix_ms: u64) -> bool {
+        self.revoked_unix_ms.is_none() && now_unix_ms < self.expires_unix_ms
+    }
+
     /// Creates the entry for a new token of this principal.
     pub fn new(id: &str, principal: &Principal, created_by: &str, now_unix_ms: u64, ttl_secs: u64) -> Self {
         let organisation = principal.organisation().map(|name| (attribute::ORGANISATION.to_owned(), name.to_owned()));
@@ -111,6 +121,7 @@ impl BearerToken {
             expires_unix_ms: now_unix_ms.saturating_add(ttl_secs.saturating_mul(1_000)),
             revoked_unix_ms: None,
             last_used_unix_ms: None,
+            is_complete: false,
         }
     }
 }

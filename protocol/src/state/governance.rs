@@ -10,9 +10,11 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{ApiKey, AuditHead, BearerToken, CredentialStatus, QuotaLedger};
+use super::{ApiKey, AuditHead, BearerToken, CredentialStatus, QuotaLedger, user::User};
 use crate::{
+    error::{MeshError, Result},
     ids::{Epoch, NodeId},
+    principal::{Principal, attribute},
     wire::unknown_fields::skip_unknown_fields_of_nodes,
 };
 
@@ -35,9 +37,31 @@ pub struct Governance {
     pub audit_heads: BTreeMap<NodeId, AuditHead>,
     /// Bearer tokens by their ids.
     pub bearers: BTreeMap<String, BearerToken>,
+    /// People whose roles, groups and attributes the mesh has to know while they are away.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub users: BTreeMap<String, Versioned<User>>,
 }
 
 impl Governance {
+    /// GL2001 if an issuer or the directory has sent an attribute in another shape than its declaration says. The attribute
+    /// would count as missing, or be compared as one string, and so escape a `forbid`.
+    pub fn check_attribute_shapes(&self, principal: &Principal) -> Result<()> {
+        for (name, kind) in &self.attributes {
+            let Some(value) = principal.attribute(name) else { continue };
+            let is_list = principal.attributes.contains_key(&format!("{}{name}", attribute::LIST_PREFIX));
+            let expected = match kind {
+                AttributeKind::Text if is_list => "one text",
+                AttributeKind::Integer if value.trim().parse::<i64>().is_err() => "an integer",
+                AttributeKind::Bool if value.trim().parse::<bool>().is_err() => "true or false",
+                _ => continue,
+            };
+            let message =
+                format!("the credential is refused: its `{name}` is not {expected}, as the attribute is declared");
+            return Err(MeshError::unauthenticated(message));
+        }
+        Ok(())
+    }
+
     /// The status of a credential by its name, `key:<id>` or `bearer:<id>`. Other credentials cannot be revoked by the
     /// mesh and always count as valid here.
     pub fn status(&self, credential: &str, now_unix_ms: u64) -> CredentialStatus {

@@ -59,6 +59,7 @@ impl ResourceId {
             | Self::View(_) => Level::OLDEST,
             Self::Term(_) | Self::Description(_) | Self::Dashboard(_) => Level::CONSOLE,
             Self::Contract(_) | Self::Organisation(_) | Self::Trigger(_) => Level::RESULTS,
+            Self::User(_) => Level::GOVERNANCE,
         }
     }
 }
@@ -130,11 +131,15 @@ impl Command {
 impl ControlState {
     /// GL4018 if the command has to wait for a higher level.
     pub fn check_command_level(&self, command: &Command) -> Result<()> {
-        let (needed, level) = (command.level(), self.level);
-        if needed <= level {
+        self.require_level(command.level(), format_args!("`{command}`"))
+    }
+
+    /// GL4018 if the mesh's level is too low for what `subject` describes.
+    pub fn require_level(&self, needed: Level, subject: impl std::fmt::Display) -> Result<()> {
+        if needed <= self.level {
             return Ok(());
         }
-        let message = format!("`{command}` needs protocol level {needed}, but the mesh is at level {level}");
+        let message = format!("{subject} needs protocol level {needed}, but the mesh is at level {}", self.level);
         Err(MeshError::new(ErrorCode::LevelTooLow, message))
     }
 

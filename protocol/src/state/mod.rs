@@ -16,17 +16,10 @@ mod register;
 mod resource;
 mod schedule;
 mod trigger;
+mod user;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
-
-use serde::{Deserialize, Serialize};
-
-use crate::{
-    ids::{Epoch, MeshId, NodeId, NodeUuid, SourceName},
-    level::{Level, Release},
-    wire::unknown_fields::skip_unknown_fields_of_nodes,
-};
 
 pub use access::{ApiKey, AuditHead, BearerToken, CredentialStatus, Network, Scope};
 pub use allowed::{Allowed, AllowedRoles};
@@ -47,8 +40,16 @@ pub use resource::{Resource, ResourceId};
 pub use schedule::{
     EndedRun, Extent, Input, OpenRun, Publication, RunCommand, SCHEDULER_CREDENTIAL, Schedule, StoredVersion,
 };
+use serde::{Deserialize, Serialize};
 pub use trigger::{Condition, Firing, Outbox, PENDING_MAX, Trigger, name_trigger_subject};
+pub use user::User;
 pub use view::{Materialization, VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views, qualify_view};
+
+use crate::{
+    ids::{Epoch, MeshId, NodeId, NodeUuid, SourceName},
+    level::{Level, Release},
+    wire::unknown_fields::skip_unknown_fields_of_nodes,
+};
 
 /// Version of the snapshot format. New fields and variants leave it alone: see [`crate::level`].
 pub const STATE_VERSION: u16 = 10;

@@ -46,6 +46,7 @@ impl Organisation {
             | ResourceId::Quota(_)
             | ResourceId::Term(_)
             | ResourceId::Dashboard(_)
+            | ResourceId::User(_)
             | ResourceId::Organisation(_) => false,
         }
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AttributeKind, Contract, ControlState, Dashboard, Description, GlossaryTerm, Governance, GovernanceSettings,
-    Organisation, QuotaKey, SourceSpec, TagPlace, Trigger, View,
+    Organisation, QuotaKey, SourceSpec, TagPlace, Trigger, User, View,
 };
 use crate::{MeshError, Result, SourceName};
 
@@ -43,6 +43,7 @@ pub enum Resource {
     Contract(Box<Contract>),
     Organisation(Box<Organisation>),
     Trigger(Box<Trigger>),
+    User(Box<User>),
 }
 
 /// Identifies a declared resource.
@@ -62,6 +63,7 @@ pub enum ResourceId {
     Contract(String),
     Organisation(String),
     Trigger(String),
+    User(String),
 }
 
 impl Resource {
@@ -80,6 +82,7 @@ impl Resource {
             Self::Contract(contract) => ResourceId::Contract(contract.name.clone()),
             Self::Organisation(organisation) => ResourceId::Organisation(organisation.name.clone()),
             Self::Trigger(trigger) => ResourceId::Trigger(trigger.name.clone()),
+            Self::User(user) => ResourceId::User(user.name.clone()),
         }
     }
 
@@ -87,7 +90,7 @@ impl Resource {
     pub fn turn(&self) -> u8 {
         match self {
             Self::Governance(_) => 0,
-            Self::Attribute { .. } | Self::Organisation(_) => 1,
+            Self::Attribute { .. } | Self::Organisation(_) | Self::User(_) => 1,
             Self::Source(_) => 2,
             Self::Tag { .. } => 3,
             Self::Policy { .. } => 4,
@@ -113,7 +116,7 @@ impl fmt::Display for ResourceId {
 
 impl ResourceId {
     /// The kinds whose resources have a name and can be dropped: all but `governance`.
-    pub const NAMED_KINDS: [&str; 12] = [
+    pub const NAMED_KINDS: [&str; 13] = [
         "source",
         "policy",
         "tag",
@@ -126,9 +129,10 @@ impl ResourceId {
         "contract",
         "organisation",
         "trigger",
+        "user",
     ];
 
-    pub const KINDS: [&str; 13] = [
+    pub const KINDS: [&str; 14] = [
         "source",
         "policy",
         "tag",
@@ -142,6 +146,7 @@ impl ResourceId {
         "contract",
         "organisation",
         "trigger",
+        "user",
     ];
 
     /// One of [`Self::KINDS`].
@@ -164,6 +169,7 @@ impl ResourceId {
             Self::Contract(name) => ("contract", name),
             Self::Organisation(name) => ("organisation", name),
             Self::Trigger(name) => ("trigger", name),
+            Self::User(name) => ("user", name),
         }
     }
 
@@ -183,6 +189,7 @@ impl ResourceId {
             "contract" => Self::Contract(name.to_owned()),
             "organisation" => Self::Organisation(name.to_owned()),
             "trigger" => Self::Trigger(name.to_owned()),
+            "user" => Self::User(name.to_owned()),
             "quota" => Self::Quota(QuotaKey::named(name).ok_or_else(|| {
                 MeshError::invalid_resource(format!(
                     "`{name}` is not `ORGANISATION/PERIOD`; periods are second, hour, day and month"
@@ -200,6 +207,7 @@ impl ControlState {
         let ids = std::iter::once(ResourceId::Governance)
             .chain(attributes.keys().cloned().map(ResourceId::Attribute))
             .chain(self.organisations.keys().cloned().map(ResourceId::Organisation))
+            .chain(self.governance.users.keys().cloned().map(ResourceId::User))
             .chain(self.sources.keys().cloned().map(ResourceId::Source))
             .chain(tags.keys().cloned().map(ResourceId::Tag))
             .chain(policies.keys().cloned().map(ResourceId::Policy))
@@ -235,6 +243,7 @@ impl ControlState {
             ResourceId::Dashboard(name) => Resource::Dashboard(self.metadata.dashboards.get(&name)?.value.clone()),
             ResourceId::Contract(name) => Resource::Contract(Box::new(self.contracts.get(&name)?.value.clone())),
             ResourceId::Trigger(name) => Resource::Trigger(Box::new(self.triggers.get(&name)?.value.clone())),
+            ResourceId::User(name) => Resource::User(Box::new(self.governance.users.get(&name)?.value.clone())),
             ResourceId::Organisation(name) => {
                 Resource::Organisation(Box::new(self.organisations.get(&name)?.value.clone()))
             }

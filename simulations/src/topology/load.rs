@@ -115,6 +115,7 @@ fn read_resources(document: &Document, folder: &Path, outline: &Node) -> anyhow:
                 | Resource::Dashboard(_)
                 | Resource::Contract(_)
                 | Resource::Trigger(_)
+                | Resource::User(_)
                 | Resource::Organisation(_)
         )
     });

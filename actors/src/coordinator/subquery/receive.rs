@@ -161,7 +161,13 @@ async fn remote(
 fn disclose_owner(ctx: &NodeCtx, edge: NodeId, owner: &Owner) -> Owner {
     match ctx.mesh.state().member(edge) {
         Some(member) if !member.is_edge_only() => owner.clone(),
-        _ => Owner { organisation: None, kind: PrincipalKind::Service, id: "mesh".to_owned(), acts_for: None },
+        _ => Owner {
+            organisation: None,
+            kind: PrincipalKind::Service,
+            id: "mesh".to_owned(),
+            acts_for: None,
+            issuer: None,
+        },
     }
 }
 

@@ -2,7 +2,7 @@ import type { ComponentChildren, JSX } from "preact";
 import { useId } from "preact/hooks";
 import { Message } from "./notice";
 
-/** Gives the trimmed text of a field. */
+/** Gives the text of a field, trimmed unless its name is `password`. */
 export type ReadField = (name: string) => string;
 
 interface FormProps {
@@ -15,7 +15,11 @@ export function Form({ onSubmit, children }: FormProps): JSX.Element {
   const submit = (event: SubmitEvent): void => {
     event.preventDefault();
     const values = new FormData(event.currentTarget as HTMLFormElement);
-    onSubmit((name) => String(values.get(name) ?? "").trim(), event.submitter?.getAttribute("value") ?? "");
+    const read = (name: string): string => {
+      const text = String(values.get(name) ?? "");
+      return name === "password" ? text : text.trim();
+    };
+    onSubmit(read, event.submitter?.getAttribute("value") ?? "");
   };
   return (
     <form class="stack" onSubmit={submit}>
@@ -37,12 +41,13 @@ interface FieldProps {
   required?: boolean;
   readOnly?: boolean;
   autofocus?: boolean;
+  autocomplete?: string;
 }
 
 export function Field({ label, initial, help, lines, isCode, type, ...rest }: FieldProps): JSX.Element {
   const id = useId();
   const shared = { id, defaultValue: initial ?? "", class: isCode ? "mono" : "", spellcheck: false, ...rest };
-  const described = { "aria-describedby": help && `${id}-help`, autocomplete: "off" };
+  const described = { "aria-describedby": help && `${id}-help`, autocomplete: rest.autocomplete ?? "off" };
   return (
     <div class="field">
       <label for={id}>{label}</label>

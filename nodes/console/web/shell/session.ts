@@ -22,7 +22,7 @@ export const signInError = signal<GreylagError | null>(null);
 
 export const canManage = (): boolean => caller.value?.manages ?? false;
 
-export async function signIn(body: { credential: string } | { code: string }): Promise<void> {
+export async function signIn(body: { credential: string; name?: string } | { code: string }): Promise<void> {
   await client.call("POST", "/v1/session", { body });
   caller.value = await client.call("GET", "/v1/session");
   signInError.value = null;

@@ -10,6 +10,8 @@ import { keepAddress, signIn, signInError } from "./session";
 export function SignIn(): JSX.Element {
   const [attempt, issuers] = [useTask<void>(), useTask<string[]>()];
   useEffect(() => issuers.run(() => client.call("GET", "/v1/session/issuers")), []);
+  const methods = useTask<{ password: boolean }>();
+  useEffect(() => methods.run(() => client.call("GET", "/v1/session/methods")), []);
   return (
     <main class="sign-in">
       <div class="card stack">
@@ -25,6 +27,15 @@ export function SignIn(): JSX.Element {
             Continue with {issuer.replace(/^https?:\/\//, "")}
           </a>
         ))}
+        {methods.value?.password && (
+          <Form onSubmit={(read) => attempt.run(() => signIn({ name: read("name"), credential: read("password") }))}>
+            <Field label="Name" name="name" autocomplete="username" required />
+            <Field label="Password" name="password" type="password" autocomplete="current-password" required />
+            <button class="primary" disabled={attempt.isBusy}>
+              Sign in with password
+            </button>
+          </Form>
+        )}
         <Form onSubmit={(read) => attempt.run(() => signIn({ credential: read("credential") }))}>
           <Field label="Token or API key" name="credential" type="password" required autofocus />
           <button class="primary" disabled={attempt.isBusy}>

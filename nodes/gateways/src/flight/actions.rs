@@ -67,7 +67,9 @@ pub(super) async fn run(
         }
         CONSOLE_ACTION => {
             let missing = || MeshError::unsupported("a browser needs a token or API key: pass `--token`");
-            let credential = secret(session::header_text(metadata.as_ref(), "authorization")?.ok_or_else(missing)?)?;
+            let presented = session::header_text(metadata.as_ref(), "authorization")?;
+            let presented = presented.filter(|header| !gateway.authenticator.has_password(header));
+            let credential = secret(presented.ok_or_else(missing)?)?;
             let host = gateway.own.rsplit_once(':').map_or(gateway.own.as_str(), |(host, _)| host);
             json(&gateway.authenticator.codes.issue_link(&session.principal, credential, host)?)
         }

@@ -32,26 +32,25 @@ pub mod web;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use arrow_flight::flight_service_server::FlightServiceServer;
+use authenticate::Authenticate;
+pub use deprecated::paths::*;
+pub use gateway::Gateways;
 use greylag_client::wire;
 use greylag_macros::compile_once;
 use greylag_protocol::{MeshError, Result};
-use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
-use tonic::transport::Server;
-
-pub use deprecated::paths::*;
-pub use gateway::Gateways;
 pub use headers::COOKIE;
 pub use jobs::POLL_WAIT_MAX;
 pub use results::MESSAGE_BYTES_SPLIT;
+use sessions::Sessions;
+use ticket::Sealer;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::Server;
 
 use crate::{
     front::{CLOSING_GRACE, Front},
     listener::accept,
 };
-use authenticate::Authenticate;
-use sessions::Sessions;
-use ticket::Sealer;
 
 /// Maximum number of open calls per connection.
 const CALLS_PER_CONNECTION_MAX: u32 = 128;
@@ -60,7 +59,7 @@ const CALLS_PER_CONNECTION_MAX: u32 = 128;
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
 const CALL_WINDOW_BYTES: u32 = 128 << 10;
 /// Maximum size of a call's headers, bytes: a token, a session, and headers added by proxies.
-const HEADER_BYTES_MAX: u32 = 16 << 10;
+const HEADER_BYTES_MAX: u32 = 48 << 10;
 /// Calls that a client may start and reset before they are accepted. One more closes its connection.
 const RESET_CALLS_MAX: usize = 20;
 /// Clients are pinged at this interval. One that does not respond within the timeout is disconnected, which cancels its

@@ -11,10 +11,15 @@ use arrow_flight::{
 };
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
 use greylag_client::status::{normal, to_status};
-use greylag_protocol::{MeshError, principal::Principal, statement::Session};
+use greylag_protocol::{
+    MeshError,
+    claims::Choice,
+    principal::Principal,
+    statement::{Session, SessionOptions},
+};
 use tokio_util::sync::CancellationToken;
 use tonic::{
-    Request, Response, Status, Streaming,
+    Extensions, Request, Response, Status, Streaming,
     metadata::{MetadataMap, MetadataValue},
 };
 
@@ -24,10 +29,10 @@ use super::{
 };
 use crate::{
     clock::now_unix_ms,
-    front::{session, shutting_down},
-    identity::{Need, secret},
+    front::{choose_principal, session, shutting_down},
+    identity::{HandshakeTokens, Need, open_password_session, secret},
     listener::Client,
-    session::choice_of,
+    session::{choice_of, find_user},
 };
 
 /// Name of this gateway in `system.queries`.
@@ -38,6 +43,7 @@ const AUTHORIZATION: &str = "authorization";
 pub(super) struct Sessions {
     gateway: Gateway,
     sealer: Arc<dyn Sealer>,
+    handshake_tokens: HandshakeTokens,
     closing: CancellationToken,
 }
 
@@ -45,21 +51,53 @@ impl Sessions {
     /// `own` is this gateway's address.
     pub(super) fn new(parts: GatewayParts, own: String, closing: CancellationToken) -> Self {
         let gateway = Gateway::new(&parts, own, closing.clone());
-        Self { gateway, sealer: parts.sealer, closing }
+        Self { gateway, sealer: parts.sealer, handshake_tokens: HandshakeTokens::default(), closing }
     }
 
     /// Adds the session to the request if the caller's credential covers `need`.
-    fn admit<T>(&self, mut request: Request<T>, need: Need) -> Result<Request<T>, Status> {
-        let session = self.session(&request, need).map_err(|e| to_status(&e))?;
-        request.extensions_mut().insert(session);
-        Ok(request)
+    async fn admit<T>(&self, request: Request<T>, need: Need) -> Result<Request<T>, Status> {
+        let (headers, mut extensions, message) = request.into_parts();
+        let session = self.session(&headers, &extensions, need).await.map_err(|e| to_status(&e))?;
+        extensions.insert(session);
+        Ok(Request::from_parts(headers, extensions, message))
     }
 
-    fn session<T>(&self, request: &Request<T>, need: Need) -> greylag_protocol::Result<Session> {
-        let headers = request.metadata();
+    async fn session(
+        &self,
+        headers: &MetadataMap,
+        extensions: &Extensions,
+        need: Need,
+    ) -> greylag_protocol::Result<Session> {
+        let client = extensions.get::<Client>();
+        let choice = choice_of(headers.as_ref())?;
+        let user = find_user(headers.as_ref())?;
+        let service = self.gateway.service.as_ref();
+        let principal = choose_principal(service, GATEWAY, principal(extensions)?, user, &choice, client).await?;
         let options = |principal: &_| headers::options_of(headers, principal, self.sealer.as_ref(), now_unix_ms());
-        let client = request.extensions().get::<Client>();
-        session(GATEWAY, principal(request)?, need, choice_of(headers.as_ref())?, options, client)
+        session(GATEWAY, principal, need, choice, options, client)
+    }
+
+    /// The credential for all further calls: the token or key of the handshake, or a token in place of its password.
+    async fn choose_token(&self, headers: &MetadataMap, extensions: &Extensions) -> greylag_protocol::Result<String> {
+        let caller = principal(extensions)?;
+        let needless = || MeshError::unauthenticated("no handshake is needed with a client certificate alone");
+        let presented = authorization(headers.as_ref())?.ok_or_else(needless)?;
+        let authenticator = &self.gateway.authenticator;
+        if !authenticator.has_password(presented) {
+            return secret(presented);
+        }
+        let client = extensions.get::<Client>();
+        if let Some((token, client)) = self.handshake_tokens.find(&caller.id).zip(client)
+            && client.authenticate(authenticator, Some(&format!("Bearer {token}"))).await.is_ok()
+        {
+            return Ok(token);
+        }
+        let person = caller.id.clone();
+        let own =
+            session(GATEWAY, caller, Need::DESCRIBE, Choice::default(), |_| Ok(SessionOptions::default()), client)?;
+        let token = open_password_session(self.gateway.service.as_ref(), own).await?;
+        self.handshake_tokens.keep(person, token.clone());
+        Ok(token)
     }
 
     /// Awaits a call of the gateway, or fails when the gateway shuts down.
@@ -75,18 +113,9 @@ impl Sessions {
 }
 
 /// The caller, as authenticated by `authenticate`.
-fn principal<T>(request: &Request<T>) -> greylag_protocol::Result<Principal> {
-    let principal = request.extensions().get::<Principal>().cloned();
+fn principal(extensions: &Extensions) -> greylag_protocol::Result<Principal> {
+    let principal = extensions.get::<Principal>().cloned();
     principal.ok_or_else(|| MeshError::internal("the call was not authenticated"))
-}
-
-/// The token or key sent in a handshake. The client uses it for all further calls.
-fn handshake_secret(headers: MetadataMap) -> greylag_protocol::Result<String> {
-    let headers = headers.into_headers();
-    secret(
-        authorization(&headers)?
-            .ok_or_else(|| MeshError::unauthenticated("no handshake is needed with a client certificate alone"))?,
-    )
 }
 
 fn not_offered<T>(what: &str) -> Result<T, Status> {
@@ -107,8 +136,8 @@ impl FlightService for Sessions {
         &self,
         request: Request<Streaming<HandshakeRequest>>,
     ) -> Result<Response<Self::HandshakeStream>, Status> {
-        principal(&request).map_err(|e| to_status(&e))?;
-        let token = handshake_secret(request.into_parts().0).map_err(|e| to_status(&e))?;
+        let (headers, extensions, _) = request.into_parts();
+        let token = self.choose_token(&headers, &extensions).await.map_err(|e| to_status(&e))?;
         let header = MetadataValue::try_from(format!("Bearer {token}"))
             .map_err(|_| to_status(&MeshError::unauthenticated("the token is not plain text")))?;
         let answer = HandshakeResponse { protocol_version: 0, payload: token.into() };
@@ -119,18 +148,18 @@ impl FlightService for Sessions {
     }
 
     async fn get_flight_info(&self, request: Request<FlightDescriptor>) -> Result<Response<FlightInfo>, Status> {
-        let request = self.admit(request, Need::DESCRIBE)?;
+        let request = self.admit(request, Need::DESCRIBE).await?;
         self.until_closing(FlightService::get_flight_info(&self.gateway, request)).await
     }
 
     async fn get_schema(&self, request: Request<FlightDescriptor>) -> Result<Response<SchemaResult>, Status> {
-        let request = self.admit(request, Need::DESCRIBE)?;
+        let request = self.admit(request, Need::DESCRIBE).await?;
         self.until_closing(self.gateway.schema_of(request)).await
     }
 
     async fn do_get(&self, request: Request<Ticket>) -> Result<Response<Self::DoGetStream>, Status> {
         let need = needs::of_ticket(request.get_ref());
-        let request = self.admit(request, need)?;
+        let request = self.admit(request, need).await?;
         let pads = first_client::is_caller(request.metadata());
         let response = self.until_closing(FlightService::do_get(&self.gateway, request)).await?;
         Ok(response
@@ -138,28 +167,28 @@ impl FlightService for Sessions {
     }
 
     async fn do_put(&self, request: Request<Streaming<FlightData>>) -> Result<Response<Self::DoPutStream>, Status> {
-        let request = self.admit(request, Need::QUERY)?;
+        let request = self.admit(request, Need::QUERY).await?;
         self.until_closing(FlightService::do_put(&self.gateway, request)).await
     }
 
     async fn do_action(&self, request: Request<Action>) -> Result<Response<Self::DoActionStream>, Status> {
         let need = needs::of_action(request.get_ref());
-        let request = self.admit(request, need)?;
+        let request = self.admit(request, need).await?;
         self.until_closing(FlightService::do_action(&self.gateway, request)).await
     }
 
     async fn list_actions(&self, request: Request<Empty>) -> Result<Response<Self::ListActionsStream>, Status> {
-        let request = self.admit(request, Need::DESCRIBE)?;
+        let request = self.admit(request, Need::DESCRIBE).await?;
         self.until_closing(FlightService::list_actions(&self.gateway, request)).await
     }
 
     async fn list_flights(&self, request: Request<Criteria>) -> Result<Response<Self::ListFlightsStream>, Status> {
-        self.admit(request, Need::DESCRIBE)?;
+        self.admit(request, Need::DESCRIBE).await?;
         not_offered("ListFlights")
     }
 
     async fn poll_flight_info(&self, request: Request<FlightDescriptor>) -> Result<Response<PollInfo>, Status> {
-        let request = self.admit(request, Need::QUERY)?;
+        let request = self.admit(request, Need::QUERY).await?;
         self.until_closing(self.gateway.poll(request)).await
     }
 
@@ -167,7 +196,7 @@ impl FlightService for Sessions {
         &self,
         request: Request<Streaming<FlightData>>,
     ) -> Result<Response<Self::DoExchangeStream>, Status> {
-        self.admit(request, Need::QUERY)?;
+        self.admit(request, Need::QUERY).await?;
         not_offered("DoExchange")
     }
 }

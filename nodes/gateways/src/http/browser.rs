@@ -1,11 +1,12 @@
 //! Sign-in for browsers: a cookie holds the credential, and scripts of the page cannot read it. The credential is
 //! checked at every call, so revoking it also ends the session.
 //!
-//! People bring a token, an API key or a code of `greylag console`, or sign in at an issuer (`login`), which sends them back to `callback`.
+//! People bring a token, an API key, a directory's password or a code of `greylag console`, or sign in at an issuer
+//! (`login`), which sends them back to `callback`.
 
 use axum::{body::Body, response::Response};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use greylag_protocol::{ErrorCode, MeshError, Result};
+use greylag_protocol::{ErrorCode, MeshError, Result, issuer::IdentityProviders};
 use hyper::{
     StatusCode,
     header::{CONTENT_TYPE, HeaderValue, LOCATION, SET_COOKIE},
@@ -15,14 +16,14 @@ use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
 
 use super::{
-    call::Call,
+    call::{CREDENTIAL_PIECE_BYTES, Call, name_credential_piece},
     fault,
     handler::{Json, JsonBody, Output, Query},
     openapi::Description,
     principal::WrittenKind,
 };
 use crate::{
-    identity::{Begun, Need, Provider, secret},
+    identity::{Begun, Need, PASSWORD_SESSION, Provider, open_password_session, secret},
     session::{cookie, header_text},
 };
 
@@ -47,6 +48,8 @@ pub(super) struct SignIn {
     credential: String,
     /// In its place, the code in a link of `greylag console`.
     code: Option<String>,
+    /// A name in the directory. `credential` is then its password.
+    name: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -73,6 +76,12 @@ pub(super) struct Caller {
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct Issuers(Vec<String>);
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct SignInMethods {
+    /// Whether the node has a directory whose names and passwords it accepts.
+    password: bool,
+}
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -136,7 +145,7 @@ fn set_cookie(response: &mut Response, call: &Call, [name, value]: [&str; 2], se
     let name = call.server.cookie(name);
     let line = format!("{name}={value}; Path=/; Max-Age={secs}; HttpOnly; SameSite={site}{secure}");
     if line.len() > COOKIE_BYTES_MAX {
-        let message = "the credential is too long for a cookie: use one with fewer roles and groups";
+        let message = "the address to return to is too long for a cookie";
         return Err(MeshError::invalid_resource(message));
     }
     let line = HeaderValue::try_from(line);
@@ -145,22 +154,43 @@ fn set_cookie(response: &mut Response, call: &Call, [name, value]: [&str; 2], se
     Ok(())
 }
 
+/// Stores a credential in as many cookies as it takes. The next cookie is deleted, so that no piece of a longer one follows.
+fn set_credential(response: &mut Response, call: &Call, credential: &str, secs: u64) -> Result<()> {
+    let pieces = credential.as_bytes().chunks(CREDENTIAL_PIECE_BYTES);
+    let count = pieces.len();
+    for (index, piece) in pieces.enumerate() {
+        set_cookie(response, call, [&name_credential_piece(index), &String::from_utf8_lossy(piece)], secs, "Strict")?;
+    }
+    // A browser that comes from an issuer's page does not send the cookies that it has.
+    for index in count..call.list_credential_pieces().count().max(count + 1) {
+        set_cookie(response, call, [&name_credential_piece(index), ""], 0, "Strict")?;
+    }
+    Ok(())
+}
+
 /// The credential comes in the `authorization` header or in the body.
 pub(super) async fn sign_in(mut call: Call, body: JsonBody<SignIn>) -> Result<Json<SessionState>> {
-    let header = header_text(&call.headers, "authorization")?.map(str::to_owned);
-    let credential = match header {
-        Some(header) => secret(&header)?,
+    let front = call.server.parts.front.clone();
+    let authorization = match header_text(&call.headers, "authorization")?.map(str::to_owned) {
+        Some(header) => header,
         None => match body.read_anonymously(&mut call).await? {
-            SignIn { code: Some(code), .. } => call.server.parts.front.authenticator.codes.redeem(&code)?,
-            SignIn { credential, .. } => credential.trim().to_owned(),
+            SignIn { code: Some(code), .. } => format!("Bearer {}", front.authenticator.codes.redeem(&code)?),
+            SignIn { name: Some(name), credential, .. } => front.authenticator.present(&name, &credential),
+            SignIn { credential, .. } => format!("Bearer {credential}"),
         },
     };
-    if credential.is_empty() || credential.contains([';', ',', ' ', '"']) {
-        return Err(MeshError::unauthenticated("send a token or API key as `credential`"));
+    if front.authenticator.has_password(&authorization) {
+        let session = call.session_of(Some(&authorization), Need::DESCRIBE).await?;
+        let mut reply = Json::new(&SessionState { principal: Some(session.principal.id.clone()) })?;
+        let token = open_password_session(front.service.as_ref(), session).await?;
+        set_credential(&mut reply.response, &call, &token, PASSWORD_SESSION.as_secs())?;
+        return Ok(reply);
     }
+    let credential = secret(&authorization).ok().filter(|credential| !credential.contains([';', ',', ' ', '"']));
+    let credential = credential.ok_or_else(|| MeshError::unauthenticated("send a token or API key as `credential`"))?;
     let principal = call.authenticate(Some(&format!("Bearer {credential}"))).await?;
     let mut reply = Json::new(&SessionState { principal: Some(principal.id) })?;
-    set_cookie(&mut reply.response, &call, [CREDENTIAL, &credential], SESSION_SECS_MAX, "Strict")?;
+    set_credential(&mut reply.response, &call, &credential, SESSION_SECS_MAX)?;
     Ok(reply)
 }
 
@@ -174,7 +204,7 @@ pub(super) async fn sign_out(call: Call) -> Result<Json<SessionState>> {
         Ok(()) => Json::new(&SessionState { principal: None })?,
         Err(error) => Json::from_error(fault::status(error.code), &error),
     };
-    set_cookie(&mut reply.response, &call, [CREDENTIAL, ""], 0, "Strict")?;
+    set_credential(&mut reply.response, &call, "", 0)?;
     Ok(reply)
 }
 
@@ -190,6 +220,10 @@ pub(super) async fn who(call: Call) -> Result<Json<Caller>> {
 
 pub(super) async fn list_issuers(call: Call) -> Result<Json<Issuers>> {
     Json::new(&Issuers(call.server.parts.providers.iter().map(|provider| provider.issuer.clone()).collect()))
+}
+
+pub(super) async fn list_methods(call: Call) -> Result<Json<SignInMethods>> {
+    Json::new(&SignInMethods { password: call.server.parts.front.authenticator.name_directory().is_some() })
 }
 
 fn failed(message: impl Into<String>) -> MeshError {
@@ -268,7 +302,7 @@ pub(super) async fn callback(call: Call, Query(query): Query<CallbackQuery>) -> 
     headers.insert("content-security-policy", HeaderValue::from_static("default-src 'none'"));
     headers.insert("cache-control", HeaderValue::from_static("no-store"));
     headers.insert("referrer-policy", HeaderValue::from_static("no-referrer"));
-    set_cookie(&mut response, &call, [CREDENTIAL, &credential], provider.session.as_secs(), "Strict")?;
+    set_credential(&mut response, &call, &credential, provider.session.as_secs())?;
     set_cookie(&mut response, &call, [SIGN_IN, ""], 0, "Lax")?;
     Ok(Page(response))
 }

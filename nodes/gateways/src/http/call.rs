@@ -6,6 +6,7 @@ use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use greylag_client::wire::REQUEST_BYTES_MAX;
+use greylag_governance::identity::CREDENTIAL_BYTES_MAX;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     principal::Principal,
@@ -24,9 +25,12 @@ use crate::{
     front,
     identity::Need,
     listener::{Charge, Client},
-    session::{choice_of, cookie, header_text, with_headers},
+    session::{choice_of, cookie, find_user, header_text, with_headers},
 };
 
+/// The part of a credential that one cookie holds, bytes.
+pub(super) const CREDENTIAL_PIECE_BYTES: usize = 3_800;
+const CREDENTIAL_PIECES_MAX: usize = CREDENTIAL_BYTES_MAX.div_ceil(CREDENTIAL_PIECE_BYTES);
 /// Names of this machine, which nobody else can have.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 
@@ -96,9 +100,17 @@ impl Call {
 
     /// What the caller presents: a header, or the cookie of a browser that has signed in.
     pub(super) fn credential(&self) -> Result<Option<String>> {
-        let header = header_text(&self.headers, AUTHORIZATION.as_str())?.map(str::to_owned);
-        Ok(header
-            .or_else(|| cookie(&self.headers, &self.server.cookie(CREDENTIAL)).map(|token| format!("Bearer {token}"))))
+        if let Some(header) = header_text(&self.headers, AUTHORIZATION.as_str())? {
+            return Ok(Some(header.to_owned()));
+        }
+        let token: String = self.list_credential_pieces().collect();
+        Ok((!token.is_empty()).then(|| format!("Bearer {token}")))
+    }
+
+    /// A credential with many groups is too long for one cookie.
+    pub(super) fn list_credential_pieces(&self) -> impl Iterator<Item = &str> {
+        (0..CREDENTIAL_PIECES_MAX)
+            .map_while(|index| cookie(&self.headers, &self.server.cookie(&name_credential_piece(index))))
     }
 
     pub(super) async fn authenticate(&self, credential: Option<&str>) -> Result<Principal> {
@@ -126,9 +138,13 @@ impl Call {
     }
 
     async fn open_session(&self, gateway: &'static str, credential: Option<&str>, need: Need) -> Result<Session> {
-        let principal = self.authenticate(credential).await?;
+        let caller = self.authenticate(credential).await?;
+        let service = self.server.parts.front.service.as_ref();
+        let choice = choice_of(&self.headers)?;
+        let user = find_user(&self.headers)?;
+        let principal = front::choose_principal(service, gateway, caller, user, &choice, Some(&self.client)).await?;
         let options = |_: &Principal| with_headers(SessionOptions::default(), &self.headers);
-        front::session(gateway, principal, need, choice_of(&self.headers)?, options, Some(&self.client))
+        front::session(gateway, principal, need, choice, options, Some(&self.client))
     }
 
     /// The whole body. GL4012 if it is too long, GL5002 if it takes too long to arrive.
@@ -169,6 +185,11 @@ impl Call {
         let kind = self.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         kind.is_some_and(|kind| kind.trim().to_ascii_lowercase().starts_with("application/json"))
     }
+}
+
+/// The name of the cookie with this piece of the credential.
+pub(super) fn name_credential_piece(index: usize) -> String {
+    if index == 0 { CREDENTIAL.to_owned() } else { format!("{CREDENTIAL}_{index}") }
 }
 
 fn late(after: Duration) -> MeshError {

@@ -47,7 +47,11 @@ async fn answer(server: Arc<Server>, issuers: &[String], request: Request) -> Re
     match uri.path() {
         PATH => {}
         path if path.starts_with(METADATA_PATH) && method == Method::GET && !issuers.is_empty() => {
-            let metadata = json!({ "resource": call.own_url(PATH)?, "authorization_servers": issuers });
+            let mut metadata = json!({ "resource": call.own_url(PATH)?, "authorization_servers": issuers });
+            let scopes = server.parts.front.authenticator.list_request_scopes();
+            if !scopes.is_empty() {
+                metadata["scopes_supported"] = json!(scopes);
+            }
             return Ok(Json::<Value>::from_value(&metadata).response);
         }
         path => {
@@ -75,13 +79,22 @@ fn check_origin(call: &Call) -> Result<()> {
     }
 }
 
+/// Tells the client where to get a token, and with which scopes (RFC 6750, section 3).
 fn refuse(call: &Call, error: &MeshError, issuers: &[String]) -> Result<Response> {
     let mut response = fault::response(error);
-    if response.status() == StatusCode::UNAUTHORIZED
-        && !issuers.is_empty()
-        && let Ok(value) =
-            HeaderValue::try_from(format!("Bearer resource_metadata=\"{}\"", call.own_url(METADATA_PATH)?))
-    {
+    let lacks_scope = error.code == ErrorCode::ScopeMissing;
+    if issuers.is_empty() || !(lacks_scope || response.status() == StatusCode::UNAUTHORIZED) {
+        return Ok(response);
+    }
+    let mut challenge = format!("Bearer resource_metadata=\"{}\"", call.own_url(METADATA_PATH)?);
+    if lacks_scope {
+        challenge += ", error=\"insufficient_scope\"";
+    }
+    let scopes = Vec::from_iter(call.server.parts.front.authenticator.list_request_scopes());
+    if !scopes.is_empty() {
+        challenge += &format!(", scope=\"{}\"", scopes.join(" "));
+    }
+    if let Ok(value) = HeaderValue::try_from(challenge) {
         response.headers_mut().insert(WWW_AUTHENTICATE, value);
     }
     Ok(response)

@@ -57,7 +57,7 @@ const PROTOCOLS: &[&[u8]] = &[b"http/1.1"];
 /// Time for a request's headers to arrive, also on a connection that is kept open.
 const HEADERS_TIME_MAX: Duration = Duration::from_secs(60);
 /// Headers of a request, bytes.
-const HEADERS_BYTES_MAX: usize = 32 << 10;
+const HEADERS_BYTES_MAX: usize = 48 << 10;
 
 /// Why a node cannot run statements at the moment; empty if it can.
 pub type Obstacles = Arc<dyn Fn() -> Vec<String> + Send + Sync>;

@@ -20,6 +20,9 @@ pub(super) struct WrittenPrincipal {
     roles: Vec<String>,
     #[serde(default)]
     groups: Vec<String>,
+    /// The issuer or directory that has assigned the id; the mesh if absent.
+    #[serde(default)]
+    issuer: Option<String>,
     /// Whose quota is charged.
     #[serde(default)]
     organisation: Option<String>,
@@ -58,7 +61,11 @@ impl From<WrittenPrincipal> for Principal {
             Some(WrittenKind::Service) => PrincipalKind::Service,
         };
         let mut attributes = written.attributes;
-        let also = [(attribute::ORGANISATION, written.organisation), (attribute::ACTS_FOR, written.acts_for)];
+        let also = [
+            (attribute::ISSUER, written.issuer),
+            (attribute::ORGANISATION, written.organisation),
+            (attribute::ACTS_FOR, written.acts_for),
+        ];
         attributes.extend(also.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
         let mut principal = Self { id: written.id, kind, roles: written.roles, attributes };
         written.groups.iter().for_each(|group| principal.join_group(group));

@@ -109,6 +109,8 @@ routes! {
         "Store the credential in a cookie that scripts cannot read";
     GET "/v1/session/issuers" Open listIssuers browser::list_issuers
         "The issuers at which people can sign in";
+    GET "/v1/session/methods" Open listSignInMethods browser::list_methods
+        "Whether people can sign in with the password of a directory";
     GET "/v1/session/login" Linked beginSignIn browser::login
         "Send the browser to an issuer's page to sign in, and then to the path `to`";
     GET "/v1/session/callback" Linked finishSignIn browser::callback

@@ -14,7 +14,11 @@
 //! INVARIANT: reserved attributes come only from tokens signed by the mesh, from configured issuers under their
 //! configured names, from the log, or from this code. A credential never chooses its own name.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
 
 use async_trait::async_trait;
 use greylag_governance::identity::{
@@ -24,12 +28,20 @@ use greylag_governance::identity::{
 };
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
+    issuer::IdentityProviders,
     principal::{Principal, attribute},
     state::{ApiKey, CredentialStatus},
 };
 use parking_lot::Mutex;
 
-use super::{Presented, attempts::Attempts, codes::SignInCodes, secret};
+use super::{
+    Presented,
+    attempts::Attempts,
+    codes::SignInCodes,
+    directory::Directory,
+    header::{read_basic, write_basic},
+    secret,
+};
 use crate::bearer::Verifier;
 
 /// Maximum number of issuers per node.
@@ -50,6 +62,11 @@ pub trait KnownCredentials: Send + Sync + 'static {
     fn status(&self, credential: &str, now_unix_ms: u64) -> CredentialStatus {
         let _ = (credential, now_unix_ms);
         CredentialStatus::Good
+    }
+
+    /// GL2001 if the attributes that an issuer or the directory has sent do not fit their declarations.
+    fn check_attribute_shapes(&self, _principal: &Principal) -> Result<()> {
+        Ok(())
     }
 
     /// Waits briefly until this node has applied everything that the mesh had committed when the call began. False if
@@ -97,7 +114,8 @@ impl AuthenticatorParts {
 pub struct Authenticator {
     pub(crate) bearer: Verifier,
     known: Arc<dyn KnownCredentials>,
-    issuers: BTreeMap<String, IssuerKeys>,
+    issuers: Vec<IssuerKeys>,
+    directory: Option<Directory>,
     certificates: Option<CertificateTrust>,
     clock: Arc<dyn Fn() -> u64 + Send + Sync>,
     uses: Mutex<KeyUses>,
@@ -108,12 +126,11 @@ pub struct Authenticator {
 impl Authenticator {
     /// GL6001 if two issuers have the same name or there are too many.
     pub fn new(parts: AuthenticatorParts) -> Result<Self> {
-        let mut issuers = BTreeMap::new();
-        for keys in parts.issuers {
-            let name = keys.issuer().issuer.clone();
-            if issuers.insert(name.clone(), keys).is_some() {
-                return Err(MeshError::invalid_config(format!("issuer `{name}` is configured twice")));
-            }
+        let issuers = parts.issuers;
+        let mut names = BTreeSet::new();
+        if let Some(name) = issuers.iter().flat_map(|keys| keys.issuer().list_names()).find(|name| !names.insert(*name))
+        {
+            return Err(MeshError::invalid_config(format!("issuer `{name}` is configured twice")));
         }
         if issuers.len() > ISSUERS_MAX {
             return Err(MeshError::invalid_config(format!("there are more than {ISSUERS_MAX} issuers")));
@@ -121,6 +138,7 @@ impl Authenticator {
         Ok(Self {
             bearer: parts.bearer,
             known: parts.known,
+            directory: None,
             issuers,
             certificates: parts.certificates,
             clock: parts.clock,
@@ -128,6 +146,29 @@ impl Authenticator {
             attempts: Attempts::default(),
             codes: SignInCodes::default(),
         })
+    }
+
+    /// Also accepts the names and passwords of this directory.
+    pub fn with_directory(self, directory: Option<Directory>) -> Self {
+        Self { directory, ..self }
+    }
+
+    /// The `authorization` header that stands for a name and a password, which may be a token or key.
+    pub(crate) fn present(&self, name: &str, password: &str) -> String {
+        if self.directory.is_none() || is_token_or_key(password) || name.contains(':') {
+            return format!("Bearer {password}");
+        }
+        write_basic(name, password)
+    }
+
+    /// Whether the header has a password for the directory, which must not be handed on like a token.
+    pub(crate) fn has_password(&self, authorization: &str) -> bool {
+        self.directory.is_some() && read_password(authorization).is_some()
+    }
+
+    /// The scopes that clients should request from the issuers.
+    pub(crate) fn list_request_scopes(&self) -> BTreeSet<&str> {
+        self.issuers.iter().flat_map(|keys| &keys.issuer().request_scopes).map(String::as_str).collect()
     }
 
     /// The caller's principal. Errors: GL2001 no valid credential, GL2002 expired, GL2006 address not allowed, GL2008
@@ -160,7 +201,7 @@ impl Authenticator {
         let now_unix_ms = (self.clock)();
         let certified = self.certified(presented.certificate, now_unix_ms)?;
         let shown = match presented.authorization {
-            Some(header) => Some(self.named(&secret(header)?, presented.from, now_unix_ms).await?),
+            Some(header) => Some(self.read_header(header, presented.from, now_unix_ms).await?),
             None => None,
         };
         for principal in certified.iter().chain(&shown) {
@@ -187,6 +228,39 @@ impl Authenticator {
         certificate::principal_of(certificate, trust, now_unix_ms / 1000).map(Some)
     }
 
+    async fn read_header(&self, authorization: &str, from: IpAddr, now_unix_ms: u64) -> Result<Principal> {
+        let mut principal = if let Some(directory) = &self.directory
+            && let Some((name, password)) = read_password(authorization)
+        {
+            Box::pin(directory.check_password(&name, &password)).await?
+        } else {
+            self.named(&secret(authorization)?, from, now_unix_ms).await?
+        };
+        if principal.attributes.contains_key(attribute::DIRECTORY_SESSION) {
+            principal = Box::pin(self.resume_password_session(&principal)).await?;
+        }
+        if principal.issuer().is_some() {
+            self.known.check_attribute_shapes(&principal)?;
+        }
+        Ok(principal)
+    }
+
+    /// Describes the holder of a session's token as the directory does now.
+    async fn resume_password_session(&self, holder: &Principal) -> Result<Principal> {
+        let directory = self.directory.as_ref().filter(|directory| holder.issuer() == Some(directory.get_name()));
+        let directory = directory.ok_or_else(|| refused("this node does not know the directory of the session"))?;
+        let person = directory.find_person(&holder.id).await?.filter(|person| person.id == holder.id);
+        let mut person = person.ok_or_else(|| refused("the account has been removed or locked"))?;
+        for name in [attribute::CREDENTIAL, attribute::MADE_WITH, attribute::SCOPES] {
+            person.attributes.extend(holder.attributes.get(name).map(|value| (name.to_owned(), value.clone())));
+        }
+        Ok(person)
+    }
+
+    fn find_issuer(&self, stated: &str) -> Option<&IssuerKeys> {
+        self.issuers.iter().find(|keys| keys.issuer().list_names().any(|name| name == stated))
+    }
+
     /// The principal named by a token or key.
     async fn named(&self, secret: &str, from: IpAddr, now_unix_ms: u64) -> Result<Principal> {
         let mut claimed = String::new();
@@ -196,7 +270,7 @@ impl Authenticator {
                 self.known.keys(&mut |keys| checked = key::check(keys, presented, from, now_unix_ms));
                 checked
             }
-            Credential::Token { issuer, token } => match self.issuers.get(issuer) {
+            Credential::Token { issuer, token } => match self.find_issuer(issuer) {
                 Some(issuer) => issuer.verify(token, now_unix_ms).await,
                 None => self.bearer.verify(token),
             },
@@ -239,6 +313,35 @@ impl Authenticator {
     pub fn due_key_uses(&self, now_unix_ms: u64) -> Vec<(String, u64)> {
         self.uses.lock().due(now_unix_ms)
     }
+}
+
+#[async_trait]
+impl IdentityProviders for Authenticator {
+    fn find_only_issuer(&self) -> Option<&str> {
+        match (&self.issuers[..], &self.certificates) {
+            ([only], None) => Some(&only.issuer().issuer),
+            _ => None,
+        }
+    }
+
+    fn name_directory(&self) -> Option<&str> {
+        self.directory.as_ref().map(Directory::get_name)
+    }
+
+    async fn find_person(&self, name: &str) -> Result<Option<Principal>> {
+        let Some(directory) = &self.directory else { return Ok(None) };
+        let person = directory.find_person(name).await?;
+        Ok(person.filter(|person| self.known.check_attribute_shapes(person).is_ok()))
+    }
+}
+
+fn is_token_or_key(secret: &str) -> bool {
+    Credential::of(secret, &mut String::new()).is_ok()
+}
+
+/// The name and password in a header. A token or key is never sent to the directory.
+fn read_password(authorization: &str) -> Option<(String, String)> {
+    read_basic(authorization).filter(|(_, password)| !is_token_or_key(password))
 }
 
 /// Whether two credentials of one call name the same principal.

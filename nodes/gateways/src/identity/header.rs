@@ -19,15 +19,25 @@ pub(crate) fn secret(authorization: &str) -> Result<String> {
     let secret = if scheme.eq_ignore_ascii_case("bearer") {
         rest.to_owned()
     } else if scheme.eq_ignore_ascii_case("basic") {
-        let pair = BASIC.decode(rest).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-        pair.and_then(|pair| pair.split_once(':').map(|(_, password)| password.to_owned())).unwrap_or_default()
+        read_basic(authorization).map(|(_, password)| password).unwrap_or_default()
     } else {
         return Err(unauthenticated("the scheme is neither `Bearer` nor `Basic`"));
     };
     if secret.is_empty() {
-        return Err(unauthenticated("it contains no token or API key; other passwords are not supported"));
+        return Err(unauthenticated("it contains no token, API key or password"));
     }
     Ok(secret)
+}
+
+/// The name and the password in a `Basic` header.
+pub(super) fn read_basic(authorization: &str) -> Option<(String, String)> {
+    let (_, encoded) = authorization.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
+    let pair = String::from_utf8(BASIC.decode(encoded.trim()).ok()?).ok()?;
+    pair.split_once(':').map(|(name, password)| (name.to_owned(), password.to_owned()))
+}
+
+pub(super) fn write_basic(name: &str, password: &str) -> String {
+    format!("Basic {}", BASIC.encode(format!("{name}:{password}")))
 }
 
 fn unauthenticated(why: &str) -> MeshError {

@@ -10,26 +10,30 @@
 mod attempts;
 mod authenticator;
 mod codes;
+mod directory;
 mod header;
 mod https;
 mod need;
+mod password_sessions;
 mod provider;
+
+use std::net::IpAddr;
 
 pub use authenticator::{Authenticator, AuthenticatorParts, KnownCredentials};
 pub(crate) use codes::ConsoleAddress;
+pub use directory::Directory;
 pub(crate) use header::secret;
 pub use https::HttpsKeys;
 pub use need::Need;
+pub(crate) use password_sessions::{HandshakeTokens, PASSWORD_SESSION, open_password_session};
 pub(crate) use provider::Begun;
 pub use provider::{Provider, ProviderParts};
-
-use std::net::IpAddr;
 
 /// The credentials that a call presents.
 #[derive(Clone, Copy)]
 pub struct Presented<'a> {
     /// The `authorization` header, or its equivalent at this gateway: `Bearer <token or key>`, or `Basic` with the
-    /// token or key as the password.
+    /// token or key as the password, or with a directory's name and password.
     pub authorization: Option<&'a str>,
     /// The peer address of the connection itself. Addresses reported by proxies are ignored.
     pub from: IpAddr,

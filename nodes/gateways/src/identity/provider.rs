@@ -49,9 +49,20 @@ impl<'c> AsyncHttpClient<'c> for Https {
     fn call(&'c self, request: HttpRequest) -> Self::Future {
         Box::pin(async move {
             let request = reqwest::Request::try_from(request).map_err(io::Error::other)?;
-            self.send(request).await.map_err(io::Error::other)
+            self.send(request).await.map(remove_lifetime).map_err(io::Error::other)
         })
     }
+}
+
+/// Removes `expires_in`, which Entra ID's first endpoint writes as a string. It is about the unused access token.
+fn remove_lifetime(response: HttpResponse) -> HttpResponse {
+    response.map(|body| match serde_json::from_slice(&body) {
+        Ok(serde_json::Value::Object(mut reply)) => {
+            reply.remove("expires_in");
+            serde_json::Value::Object(reply).to_string().into_bytes()
+        }
+        _ => body,
+    })
 }
 
 /// How a node is registered at an issuer.

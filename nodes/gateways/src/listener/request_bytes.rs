@@ -40,7 +40,7 @@ impl RequestBytes {
     /// Starts a request of this principal, with nothing charged yet.
     pub fn open(self: &Arc<Self>, principal: &Principal) -> Charge {
         let kind = std::mem::discriminant(&principal.kind);
-        let principal = self.hasher.hash_one((principal.organisation(), kind, &principal.id));
+        let principal = self.hasher.hash_one((principal.issuer(), principal.organisation(), kind, &principal.id));
         Charge { of: self.clone(), principal, bytes: Mutex::default() }
     }
 }

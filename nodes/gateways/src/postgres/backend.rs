@@ -35,7 +35,7 @@ use super::{
     extended::{Portal, Prepared},
     fault::{self, Fault},
     rows::{Rows, Stop, Target},
-    settings::Settings,
+    settings::{Settings, USER_SETTINGS},
     startup::{self, Greeted},
     state::ConnectionState,
     transaction::Transaction,
@@ -271,12 +271,17 @@ impl Backend {
             ErrorCode::Unauthenticated | ErrorCode::TokenExpired | ErrorCode::AddressRefused => Fault::Fatal(error),
             _ => Fault::Error(error),
         })?;
+        let user = self.state.lock().current.user.clone();
+        let choice = self.state.lock().current.choice()?;
+        let service = self.front.service.as_ref();
+        let principal =
+            front::choose_principal(service, GATEWAY, principal, user.as_deref(), &choice, Some(&self.client)).await?;
         let transaction = WeakTransaction(self.repeatable.as_ref().map(Arc::downgrade).unwrap_or_default());
         let connection = WeakConnection(Some(Arc::downgrade(&self.state) as _));
         let settings = &self.state.lock().current;
         let options =
             |_: &Principal| Ok(SessionOptions { described, transaction, connection, ..settings.options.clone() });
-        let session = front::session(GATEWAY, principal, need, settings.choice()?, options, Some(&self.client))?;
+        let session = front::session(GATEWAY, principal, need, choice, options, Some(&self.client))?;
         self.state.key.assign_owner(&session.principal);
         Ok(session)
     }
@@ -387,11 +392,12 @@ impl Backend {
                 self.portals.remove(cursor);
             }
             Command::Close(None) => self.portals.clear(),
-            Command::Set { name, value } => self.state.lock().set(name, value.as_deref(), false)?,
-            Command::SetLocal { name, value } => self.state.lock().set(name, value.as_deref(), true)?,
+            Command::Set { name, value } => self.change_setting(name, value.as_deref(), false).await?,
+            Command::SetLocal { name, value } => self.change_setting(name, value.as_deref(), true).await?,
             Command::Prepare { name, types, query } => self.prepare_query(name, types, query).await?,
             Command::ResetAll => self.state.lock().reset(),
             Command::DiscardAll => {
+                self.state.lock().set("role", None, false)?;
                 self.state.lock().reset();
                 self.prepared.clear();
                 self.portals.clear();
@@ -418,6 +424,16 @@ impl Backend {
         }
         let tag = self.transaction.apply(command);
         self.wire.put(&CommandComplete::new(tag.to_owned()))
+    }
+
+    /// A user that is refused stays set. The statements of a tool that ignores the error then fail too, and do not run with
+    /// the rights of the user before.
+    async fn change_setting(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<(), Fault> {
+        self.state.lock().set(name, value, is_local)?;
+        if USER_SETTINGS.contains(&name) {
+            self.session(Need::DESCRIBE, None).await?;
+        }
+        Ok(())
     }
 
     async fn copy(&mut self, query: &str, format: CopyWriter<'_>, stop: &Stop) -> Result<(), Fault> {

@@ -20,6 +20,8 @@ use crate::session;
 
 /// Prefix of the mesh's own settings.
 pub(super) const OWN: &str = "greylag.";
+/// The names of the setting that makes a tool act as a person.
+pub(super) const USER_SETTINGS: [&str; 3] = ["greylag.user", "role", "session_authorization"];
 /// Settings that clients are told of when they connect and when they change, as they write them.
 const REPORTED: [&str; 13] = [
     "application_name",
@@ -48,6 +50,8 @@ pub(super) struct Settings {
     /// Those that differ from their defaults, by their names in lower case.
     changed: BTreeMap<String, String>,
     pub(super) options: SessionOptions,
+    /// The person as whom a tool runs its statements.
+    pub(super) user: Option<String>,
 }
 
 impl Settings {
@@ -80,6 +84,9 @@ impl Settings {
                 "`{name}`: the value is too long, or there are too many settings"
             )));
         }
+        if USER_SETTINGS.contains(&name) {
+            return self.set_user(name, value);
+        }
         let (given, name) = (name, name_option(name));
         let value = value.or_else(|| self.initial.get(name).cloned());
         if let Some(own) = name.strip_prefix(OWN) {
@@ -111,6 +118,18 @@ impl Settings {
         Ok(())
     }
 
+    /// A user of the start-up message stays, so that a tool can let its people write statements.
+    fn set_user(&mut self, name: &str, value: Option<String>) -> Result<()> {
+        let user = value.filter(|user| name != "role" || user != "none");
+        if !USER_SETTINGS.iter().any(|name| self.initial.contains_key(*name)) {
+            self.user = user;
+        } else if user.is_some() && user != self.user {
+            return Err(MeshError::denied("this connection was opened for one user, who cannot be changed"));
+        }
+        Ok(())
+    }
+
+    /// As in PostgreSQL, the user is not reset with the other settings.
     pub(super) fn reset(&mut self) {
         self.changed.retain(|name, _| ["session_authorization", "is_superuser"].contains(&name.as_str()));
         self.options = SessionOptions::default();
@@ -130,6 +149,11 @@ impl Settings {
     pub(super) fn get(&self, name: &str) -> Result<String> {
         if name == "statement_timeout" {
             return Ok(self.options.timeout.map_or("0".to_owned(), |timeout| format!("{}ms", timeout.as_millis())));
+        }
+        match (name, &self.user) {
+            (_, Some(user)) if USER_SETTINGS.contains(&name) => return Ok(user.clone()),
+            ("role" | "greylag.user", None) => return Ok("none".to_owned()),
+            _ => {}
         }
         let name = name_option(name);
         if let Some(changed) = self.changed.get(name) {

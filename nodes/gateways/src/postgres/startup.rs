@@ -1,6 +1,6 @@
 //! The beginning of a connection: TLS if the client requests it, then the start-up message, then authentication. The
-//! password is a token or an API key; it is requested only if the client has not already identified itself with a
-//! certificate.
+//! password is a token, an API key or that of a directory; it is requested only if the client has not already identified
+//! itself with a certificate.
 
 use std::io;
 
@@ -135,9 +135,12 @@ impl Greeted {
         let password =
             password.map_err(|_| Fault::Fatal(MeshError::unauthenticated("the password message cannot be read")))?;
         if password.password.is_empty() {
-            return Err(Fault::Fatal(MeshError::unauthenticated("the password must be a token or an API key")));
+            return Err(Fault::Fatal(MeshError::unauthenticated(
+                "the password is empty: give a token, an API key or that of your account",
+            )));
         }
-        let authorization = format!("Bearer {}", password.password);
+        let name = self.startup.parameters.get("user").map_or("", String::as_str);
+        let authorization = front.authenticator.present(name, &password.password);
         let principal = self.client.authenticate(&front.authenticator, Some(&authorization)).await;
         Ok((principal.map_err(Fault::Fatal)?, Some(authorization)))
     }

@@ -5,7 +5,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     cancel::CancelKey,
-    settings::{OWN, Settings},
+    settings::{OWN, Settings, USER_SETTINGS},
 };
 
 #[derive(Debug)]
@@ -21,13 +21,24 @@ pub(super) struct Scopes {
     lasting: Option<Settings>,
     /// The time zone before this transaction first changed it, to which a rollback returns.
     former_zone: Option<Option<String>>,
+    /// The user at that moment.
+    former_user: Option<String>,
     /// What the client has been told. `None`: nothing has changed since.
     told: Option<Vec<(String, String)>>,
 }
 
 impl ConnectionState {
     pub(super) fn new(key: CancelKey, settings: Settings) -> Self {
-        Self { key, scopes: Mutex::new(Scopes { current: settings, lasting: None, former_zone: None, told: None }) }
+        Self {
+            key,
+            scopes: Mutex::new(Scopes {
+                current: settings,
+                lasting: None,
+                former_zone: None,
+                former_user: None,
+                told: None,
+            }),
+        }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Scopes> {
@@ -38,7 +49,10 @@ impl ConnectionState {
 impl Scopes {
     fn prepare_change(&mut self) {
         self.told.get_or_insert_with(|| self.current.reported().collect());
-        self.former_zone.get_or_insert_with(|| self.current.options.time_zone.clone());
+        if self.former_zone.is_none() {
+            self.former_zone = Some(self.current.options.time_zone.clone());
+            self.former_user.clone_from(&self.current.user);
+        }
     }
 
     pub(super) fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
@@ -66,6 +80,7 @@ impl Scopes {
         }
         if !is_committed {
             self.current.options.time_zone = former_zone;
+            self.current.user = self.former_user.take();
         }
     }
 
@@ -88,7 +103,7 @@ impl ClientConnection for ConnectionState {
     fn change_setting(&self, name: &str, value: Option<&str>, is_local: bool) -> Result<String> {
         let name = name.to_lowercase();
         // An application may set claims, and then let others write queries.
-        if name.starts_with(OWN) {
+        if name.starts_with(OWN) || USER_SETTINGS.contains(&name.as_str()) {
             return Err(MeshError::unsupported(format!("`set_config` cannot change `{name}`: use SET")));
         }
         let mut scopes = self.lock();

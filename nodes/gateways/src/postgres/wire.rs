@@ -6,7 +6,7 @@ use std::{io, time::Duration};
 use bytes::{Buf, BytesMut};
 use greylag_client::wire::REQUEST_BYTES_MAX;
 use greylag_protocol::{ErrorCode, MeshError};
-use pgwire::messages::{DecodeContext, Message, PgWireFrontendMessage};
+use pgwire::messages::{DecodeContext, Message, PgWireFrontendMessage, startup::PasswordMessageFamily};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
@@ -59,6 +59,11 @@ impl Wire {
             if self.fill().await? == 0 {
                 return Ok(None);
             }
+        }
+        // The library limits passwords to 10,000 bytes, which a token with many groups exceeds.
+        if self.input[0] == b'p' && bytes >= HEAD_BYTES {
+            let body = self.input.split_to(bytes + 1).split_off(HEAD_BYTES);
+            return Ok(Some(PgWireFrontendMessage::PasswordMessageFamily(PasswordMessageFamily::Raw(body))));
         }
         PgWireFrontendMessage::decode(&mut self.input, &self.context).map_err(|error| {
             let message = format!("a message cannot be read: {error}");

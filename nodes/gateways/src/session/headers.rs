@@ -11,6 +11,8 @@ use greylag_client::{
 use greylag_protocol::{MeshError, Result, claims::Choice, statement::SessionOptions, trace::TraceParent};
 use tonic::codegen::http::HeaderMap;
 
+const USER_HEADER: &str = "greylag-user";
+
 /// Headers that set an option, and the option's name.
 const OPTIONS: [(&str, &str); 12] = [
     (DELIVERY_HEADER, "greylag.delivery"),
@@ -32,13 +34,24 @@ pub(crate) fn choice_of(headers: &HeaderMap) -> Result<Choice> {
     super::choice(|name| header_text(headers, &name_header(name)))
 }
 
+/// The person as whom a tool wants to run a call.
+pub(crate) fn find_user(headers: &HeaderMap) -> Result<Option<&str>> {
+    let values: Vec<_> =
+        headers.get_all(USER_HEADER).iter().map(|value| std::str::from_utf8(value.as_bytes())).collect();
+    match values[..] {
+        [] => Ok(None),
+        [Ok(user)] => Ok(Some(user)),
+        _ => Err(MeshError::invalid_resource(format!("header `{USER_HEADER}` must be sent once, in UTF-8"))),
+    }
+}
+
 fn name_header(claim: &str) -> String {
     format!("greylag-{}", claim.replace('_', "-"))
 }
 
 /// The names of all headers with options or claims.
 pub(crate) fn list_headers() -> impl Iterator<Item = String> {
-    let options = OPTIONS.into_iter().map(|(header, _)| header).chain([TRACE_HEADER]);
+    let options = OPTIONS.into_iter().map(|(header, _)| header).chain([TRACE_HEADER, USER_HEADER]);
     options.map(str::to_owned).chain(super::CLAIMS.map(name_header))
 }
 

@@ -7,6 +7,6 @@ mod options;
 mod setting;
 
 pub(crate) use claims::{CLAIM_BYTES_MAX, CLAIMS, choice};
-pub(crate) use headers::{choice_of, cookie, header_text, list_headers, with_headers};
+pub(crate) use headers::{choice_of, cookie, find_user, header_text, list_headers, with_headers};
 pub(crate) use options::{BATCH_ROWS_MAX, listed, set, shown};
 pub(crate) use setting::Setting;

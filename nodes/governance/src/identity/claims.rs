@@ -12,24 +12,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use greylag_protocol::{
     MeshError, Result,
     claims::Choices,
-    issuer::ClaimsConfig,
-    principal::{Principal, PrincipalKind, attribute},
+    issuer::{ClaimsConfig, RequiredClaim},
+    principal::{ADMIN_ROLE, Principal, PrincipalKind, attribute},
 };
 use serde_json::{Map, Value};
 
-use super::refused;
-
-/// Most roles or groups that a token may name.
-pub const NAMES_MAX: usize = 1000;
-/// Longest name or attribute, bytes.
-pub const VALUE_BYTES_MAX: usize = 1024;
+use super::{claim_values::ClaimValues, refused};
 
 /// Names of the claims.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClaimNames {
     /// The id. Required.
     pub subject: String,
-    /// A list of strings, or one string of words separated by spaces.
+    /// A list of strings, or one string.
     pub roles: String,
     pub groups: String,
     pub organisation: String,
@@ -47,11 +42,17 @@ pub struct ClaimNames {
     pub scope: String,
     /// Whether the token's scopes limit its use. Most issuers' scopes have other meanings.
     pub scopes_limit: bool,
-    /// Further claims (strings, numbers, booleans) that become attributes of the same name.
+    /// Further claims (strings, numbers, booleans, and lists of them) that become attributes of the same name.
     pub attributes: BTreeSet<String>,
     /// Accepts only these roles from this issuer, renamed as given. `None`: all but `admin`. An outside issuer can only
     /// make somebody an admin of the mesh through this map.
     pub role_map: Option<BTreeMap<String, String>>,
+    /// Claims that a token must have.
+    pub required: BTreeMap<String, RequiredClaim>,
+    /// For each claim that has several names in one string, what stands between them.
+    pub separators: BTreeMap<String, String>,
+    /// Put before ids, groups, and roles that no map renames.
+    pub prefix: String,
 }
 
 impl Default for ClaimNames {
@@ -78,12 +79,18 @@ impl From<ClaimsConfig> for ClaimNames {
             scopes_limit: false,
             attributes: names.attributes.into_iter().collect(),
             role_map: None,
+            required: BTreeMap::new(),
+            separators: BTreeMap::new(),
+            prefix: String::new(),
         }
     }
 }
 
 impl ClaimNames {
     pub(super) fn validate(&self) -> Result<()> {
+        if self.separators.values().any(String::is_empty) {
+            return Err(MeshError::invalid_config("an issuer's `separators` must not be empty"));
+        }
         match self.attributes.iter().find(|name| attribute::is_reserved(name) || NAMED.contains(&name.as_str())) {
             Some(name) => Err(MeshError::invalid_config(format!(
                 "`{name}` cannot be copied from a claim: the mesh sets it itself"
@@ -98,104 +105,116 @@ const NAMED: [&str; 4] = [attribute::ORGANISATION, attribute::AGENT_ID, attribut
 
 /// The principal that verified claims identify.
 pub(super) fn principal(claims: &Map<String, Value>, names: &ClaimNames, issuer: &str) -> Result<Principal> {
-    let subject = text(claims, &names.subject)?.ok_or_else(|| refused("it has no subject"))?;
-    let actor = at(claims, "act.sub").map(|_| text(claims, "act.sub")).transpose()?.flatten();
-    let agent_id = text(claims, &names.agent_id)?;
-    let said = text(claims, &names.kind)?;
-    let kind = match (said.as_deref(), &actor, &agent_id) {
-        (Some("person"), None, _) => PrincipalKind::Person,
-        (Some("service"), _, _) => PrincipalKind::Service,
-        (Some("agent"), _, _) => PrincipalKind::Agent,
-        (Some(_), None, _) => return Err(refused("it names an unknown kind of principal")),
-        (_, None, None) => PrincipalKind::Person,
-        (_, _, _) => PrincipalKind::Agent,
-    };
-    let mut attributes = BTreeMap::new();
-    let mut set = |name: &str, value: Option<String>| value.map(|value| attributes.insert(name.to_owned(), value));
-    set(attribute::ORGANISATION, text(claims, &names.organisation)?);
-    set(attribute::FRAMEWORK, text(claims, &names.framework)?);
-    set(attribute::PRIORITY, text(claims, &names.priority)?);
+    let values = &ClaimValues { claims, separators: &names.separators };
+    check_required(values, names)?;
+    let mut principal = identify(values, names)?;
+    let mut set =
+        |name: &str, value: Option<String>| principal.attributes.extend(value.map(|value| (name.to_owned(), value)));
+    set(attribute::ISSUER, Some(issuer.to_owned()));
     set(attribute::CREDENTIAL, Some(format!("jwt:{issuer}")));
-    for name in &names.attributes {
-        set(name, scalar(claims, name)?);
-    }
+    set(attribute::ORGANISATION, read_organisation(values, &names.organisation)?);
+    set(attribute::FRAMEWORK, values.read_name(&names.framework)?);
     if names.scopes_limit {
-        set(attribute::SCOPES, Some(list(claims, &names.scope)?.join(" ")));
+        set(attribute::SCOPES, Some(values.read_names(&names.scope)?.join(" ")));
     }
-    let id = match (actor, agent_id) {
-        (Some(acting), _) => {
-            set(attribute::ACTS_FOR, Some(subject));
-            acting
+    for name in &names.attributes {
+        if !principal.set_list(name, &values.read_values(name)?) {
+            return Err(refused(format!("its `{name}` is a list with a comma in one of its values")));
         }
-        (None, Some(agent)) if said.is_none() => {
-            set(attribute::ACTS_FOR, Some(subject).filter(|subject| *subject != agent));
-            agent
-        }
-        (None, agent) => {
-            set(attribute::AGENT_ID, agent.filter(|_| kind != PrincipalKind::Agent));
-            subject
-        }
-    };
-    let mut principal = Principal { id, kind, roles: roles(claims, names)?, attributes };
+    }
+    let priority = values.read_name(&names.priority)?.map(|word| word.parse()).transpose();
     let choices = Choices {
-        act_for: list(claims, &names.may_act_for)?,
-        be_agent: list(claims, &names.may_be_agent)?,
-        use_framework: list(claims, &names.may_use_framework)?,
-        priority: None,
+        act_for: read_prefixed(values, names, &names.may_act_for)?,
+        be_agent: read_prefixed(values, names, &names.may_be_agent)?,
+        use_framework: values.read_names(&names.may_use_framework)?,
+        priority: priority
+            .map_err(|()| refused(format!("its `{}` is not low, normal, high or critical", names.priority)))?,
     };
     choices.give(&mut principal);
-    for group in list(claims, &names.groups)? {
+    for group in read_prefixed(values, names, &names.groups)? {
         principal.join_group(&group);
     }
     Ok(principal)
 }
 
-fn roles(claims: &Map<String, Value>, names: &ClaimNames) -> Result<Vec<String>> {
-    let said = list(claims, &names.roles)?;
+fn check_required(values: &ClaimValues<'_>, names: &ClaimNames) -> Result<()> {
+    for (path, required) in &names.required {
+        if values.find(path)?.is_none() {
+            return Err(refused(format!("it lacks the required claim `{path}`")));
+        }
+        if !required.is_met_by(&values.read_values(path)?) {
+            return Err(refused(format!("its `{path}` does not have a required value")));
+        }
+    }
+    let relies_on_email = names.subject == "email" || names.attributes.contains("email");
+    if relies_on_email && values.read_flag("email_verified")? == Some(false) {
+        return Err(refused("its issuer has not verified its `email`"));
+    }
+    Ok(())
+}
+
+/// Finds out who acts, for whom, and with which roles.
+fn identify(values: &ClaimValues<'_>, names: &ClaimNames) -> Result<Principal> {
+    let read_id = |path: &str| match values.find(path)? {
+        Some(Value::String(_)) | None => Ok(values.read_name(path)?.map(|id| format!("{}{id}", names.prefix))),
+        Some(_) => Err(refused(format!("its `{path}` is not a name"))),
+    };
+    let subject =
+        read_id(&names.subject)?.ok_or_else(|| refused(format!("it has no subject in `{}`", names.subject)))?;
+    let actor = read_id("act.sub")?;
+    if actor.is_none() && values.find("act")?.is_some() {
+        return Err(refused("its `act` does not say who acts"));
+    }
+    let agent_id = read_id(&names.agent_id)?;
+    let said = values.read_name(&names.kind)?;
+    let kind = match said.as_deref() {
+        Some("person") if actor.is_none() => PrincipalKind::Person,
+        Some("service") => PrincipalKind::Service,
+        Some("agent" | "person") => PrincipalKind::Agent,
+        Some(_) => return Err(refused("it names an unknown kind of principal")),
+        None if actor.is_none() && agent_id.is_none() => PrincipalKind::Person,
+        None => PrincipalKind::Agent,
+    };
+    let mut attributes = BTreeMap::new();
+    let id = match (actor, agent_id) {
+        (Some(acting), _) => {
+            attributes.insert(attribute::ACTS_FOR.to_owned(), subject);
+            acting
+        }
+        (None, Some(agent)) if said.is_none() && agent != subject => {
+            attributes.insert(attribute::ACTS_FOR.to_owned(), subject);
+            agent
+        }
+        (None, Some(agent)) if kind != PrincipalKind::Agent => {
+            attributes.insert(attribute::AGENT_ID.to_owned(), agent);
+            subject
+        }
+        (None, _) => subject,
+    };
+    Ok(Principal { id, kind, roles: read_roles(values, names)?, attributes })
+}
+
+fn read_roles(values: &ClaimValues<'_>, names: &ClaimNames) -> Result<Vec<String>> {
     Ok(match &names.role_map {
-        Some(map) => said.iter().filter_map(|role| map.get(role).cloned()).collect(),
-        None => said.into_iter().filter(|role| role != greylag_protocol::principal::ADMIN_ROLE).collect(),
+        Some(map) => values.read_names(&names.roles)?.iter().filter_map(|role| map.get(role).cloned()).collect(),
+        None => read_prefixed(values, names, &names.roles)?.into_iter().filter(|role| role != ADMIN_ROLE).collect(),
     })
 }
 
-/// The claim of this name, or the one at a dotted path.
-fn at<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
-    if let Some(value) = claims.get(path) {
-        return Some(value);
-    }
-    let mut parts = path.split('.');
-    let first = claims.get(parts.next()?)?;
-    parts.try_fold(first, |value, part| value.as_object()?.get(part))
-}
-
-fn text(claims: &Map<String, Value>, path: &str) -> Result<Option<String>> {
-    match at(claims, path) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::String(s)) if !s.is_empty() && s.len() <= VALUE_BYTES_MAX => Ok(Some(s.clone())),
-        Some(_) => Err(refused(format!("its `{path}` is not a name"))),
-    }
-}
-
-fn scalar(claims: &Map<String, Value>, path: &str) -> Result<Option<String>> {
-    match at(claims, path) {
-        Some(Value::Bool(b)) => Ok(Some(b.to_string())),
-        Some(Value::Number(n)) => Ok(Some(n.to_string())),
-        _ => text(claims, path),
-    }
-}
-
-fn list(claims: &Map<String, Value>, path: &str) -> Result<Vec<String>> {
-    let wrong = || refused(format!("its `{path}` is not a list of names"));
-    let all: Vec<String> = match at(claims, path) {
-        None | Some(Value::Null) => Vec::new(),
-        Some(Value::String(words)) => words.split_ascii_whitespace().map(str::to_owned).collect(),
-        Some(Value::Array(items)) => {
-            items.iter().map(|i| i.as_str().map(str::to_owned)).collect::<Option<_>>().ok_or_else(wrong)?
+/// Keycloak sends an object by the organisation's name if it is asked for its id or attributes.
+fn read_organisation(values: &ClaimValues<'_>, path: &str) -> Result<Option<String>> {
+    match values.find(path)? {
+        Some(Value::Object(by_name)) if by_name.len() == 1 && by_name.values().all(Value::is_object) => {
+            Ok(by_name.keys().next().cloned())
         }
-        Some(_) => return Err(wrong()),
-    };
-    if all.len() > NAMES_MAX || all.iter().any(|n| n.is_empty() || n.len() > VALUE_BYTES_MAX) {
-        return Err(wrong());
+        _ => values.read_name(path),
     }
-    Ok(all)
+}
+
+fn read_prefixed(values: &ClaimValues<'_>, names: &ClaimNames, path: &str) -> Result<Vec<String>> {
+    let mut found = values.read_names(path)?;
+    for name in &mut found {
+        name.insert_str(0, &names.prefix);
+    }
+    Ok(found)
 }

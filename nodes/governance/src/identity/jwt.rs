@@ -33,6 +33,10 @@ pub struct TrustedIssuer {
     pub algorithms: BTreeSet<SigningAlgorithm>,
     pub leeway_secs: u64,
     pub claims: ClaimNames,
+    /// Other values of `iss` that mean this issuer.
+    pub aliases: Vec<String>,
+    /// The scopes that clients are told to request.
+    pub request_scopes: Vec<String>,
 }
 
 impl TrustedIssuer {
@@ -48,9 +52,16 @@ impl TrustedIssuer {
             algorithms: algorithms.into_iter().collect(),
             leeway_secs: LEEWAY_SECS,
             claims: ClaimNames::default(),
+            aliases: Vec::new(),
+            request_scopes: Vec::new(),
         };
         trusted.validate()?;
         Ok(trusted)
+    }
+
+    /// Lists the values of `iss` that its tokens can have.
+    pub fn list_names(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.issuer).chain(&self.aliases)
     }
 
     /// Must be called again after fields were changed.
@@ -93,7 +104,9 @@ impl<'a> TokenCheck<'a> {
         let algorithm = named.parse::<Algorithm>().ok();
         let pinned = algorithm.filter(|a| find_signing_algorithm(*a).is_some_and(|s| issuer.algorithms.contains(&s)));
         let algorithm = pinned.ok_or_else(|| refused("its issuer does not sign with that algorithm"))?;
-        let key_id = header.get("kid").and_then(Value::as_str).filter(|key_id| !key_id.is_empty());
+        // AD FS may name its key only by the thumbprint, which is also the id in its key set.
+        let key_id = header.get("kid").or_else(|| header.get("x5t"));
+        let key_id = key_id.and_then(Value::as_str).filter(|key_id| !key_id.is_empty());
         let key_id = key_id.ok_or_else(|| refused("its header has no `kid`"))?.to_owned();
         Ok(Self { issuer, token, algorithm, key_id })
     }
@@ -132,14 +145,16 @@ impl<'a> TokenCheck<'a> {
     }
 
     fn check_claims(&self, claims: &Map<String, Value>, now: u64) -> Result<()> {
-        if claims.get("iss").and_then(Value::as_str) != Some(&self.issuer.issuer) {
+        let stated = claims.get("iss").and_then(Value::as_str);
+        if !self.issuer.list_names().any(|name| stated == Some(name)) {
             return Err(refused("it is from another issuer"));
         }
         let ours = |audience: &Value| audience.as_str().is_some_and(|a| self.issuer.audiences.contains(a));
         let for_us = match claims.get("aud") {
             Some(Value::Array(all)) => all.iter().any(ours),
             Some(one) => ours(one),
-            None => false,
+            // Cognito's access tokens name only the client that they were issued to.
+            None => claims.get("client_id").is_some_and(ours),
         };
         if !for_us {
             return Err(refused("it is for another audience"));

@@ -13,6 +13,7 @@
 //! [`Principal`]: greylag_protocol::principal::Principal
 
 pub mod certificate;
+mod claim_values;
 mod claims;
 mod issuer_keys;
 mod jwks;
@@ -22,16 +23,15 @@ mod signatures;
 mod source;
 
 pub use claims::ClaimNames;
+use greylag_protocol::MeshError;
 pub use issuer_keys::IssuerKeys;
 pub use jwks::{FetchId, KeyCache, KeyCacheLimits, KeySet, Lookup, SET_BYTES_MAX};
 pub use jwt::{SigningAlgorithm, TokenCheck, TrustedIssuer};
 pub use signatures::{SignatureHash, VerifiedSignatures};
 pub use source::{FileKeys, FixedKeys, KeySource};
 
-use greylag_protocol::MeshError;
-
 /// Longest token or key accepted, bytes.
-pub const CREDENTIAL_BYTES_MAX: usize = 16 << 10;
+pub const CREDENTIAL_BYTES_MAX: usize = 32 << 10;
 
 /// What a caller sends after `Bearer`, or as its password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -22,6 +22,7 @@ use super::{
     catalog::{Catalog, ColumnFacts, TableFacts},
     decision,
     evaluation::{Evaluation, Requester, Resource, find},
+    management::validate_policy,
     request_context::{self, RequestContext},
     stored::Policy,
     vocabulary::{self, DeclaredAttributes, Target},
@@ -211,7 +212,10 @@ impl PolicyEngine {
             ));
         }
         if policy.is_about_management() {
-            return super::management::validate_policy(policy, &self.declared).map(|()| 0);
+            return validate_policy(policy, vocabulary::build_management_schema(&self.declared)?).map(|()| 0);
+        }
+        if policy.is_about_impersonation() {
+            return validate_policy(policy, vocabulary::build_impersonation_schema(&self.declared)?).map(|()| 0);
         }
         let mut reached = 0;
         let tables = self.tables.values().filter(|rules| rules.is_subject_to(policy));

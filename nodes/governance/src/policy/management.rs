@@ -15,7 +15,7 @@ use super::{
     evaluation::{Outcome, evaluate},
     request_context::{RequestContext, entity, principal_entities, principal_parents},
     stored::{Mode, Policy},
-    vocabulary::{DeclaredAttributes, MANAGED, Target, build_management_schema, principal_uid, uid},
+    vocabulary::{MANAGED, Target, build_management_schema, principal_uid, uid},
 };
 
 /// What one principal may manage in its own organisation, at one time.
@@ -93,8 +93,8 @@ impl ManagementRights {
 }
 
 /// GL6003 unless it is valid in Cedar's strict mode.
-pub(super) fn validate_policy(policy: &Policy, declared: &DeclaredAttributes) -> Result<()> {
-    let result = Validator::new(build_management_schema(declared)?).validate(policy.alone(), ValidationMode::Strict);
+pub(super) fn validate_policy(policy: &Policy, schema: Schema) -> Result<()> {
+    let result = Validator::new(schema).validate(policy.alone(), ValidationMode::Strict);
     result.validation_errors().next().map_or(Ok(()), |error| Err(policy.invalid(None, error)))
 }
 

@@ -50,6 +50,7 @@ mod decision;
 mod deprecated;
 mod engine;
 mod evaluation;
+mod impersonation;
 mod management;
 pub mod mask;
 #[cfg(test)]
@@ -66,6 +67,7 @@ pub use cache::{DECISION_BYTES_MAX, DECISIONS_MAX, DecisionCache, DecisionKey};
 pub use catalog::{Catalog, ColumnFacts, TableFacts, Tagging, ValueKind};
 pub use engine::{POLICIES_MAX, PolicyDecision, PolicyEngine, Question, ReferencedTable};
 pub use greylag_protocol::state::AttributeKind;
+pub use impersonation::ImpersonationRules;
 pub use management::ManagementRights;
 pub use pattern::{NamePattern, TablePattern};
 pub use request_context::RequestContext;

@@ -14,7 +14,7 @@ use greylag_protocol::{
 
 use super::{
     deprecated::list_context_attributes,
-    vocabulary::{self, ACTS_FOR, DeclaredAttributes, PRINCIPAL, principal_uid, uid},
+    vocabulary::{self, ACTS_FOR, DeclaredAttributes, ISSUER, OWN_ISSUER, PRINCIPAL, principal_uid, uid},
 };
 
 /// Time and origin of a statement. All but `claims` is set by the mesh, not by the client.
@@ -139,6 +139,10 @@ pub fn principal_entities(
         };
         attributes.extend(value.map(|v| (name.to_owned(), RestrictedExpression::new_string(v.to_owned()))));
     }
+    let issuer = principal.issuer().unwrap_or(OWN_ISSUER).to_owned();
+    let issuer =
+        (!declared.contains_key(ISSUER)).then(|| (ISSUER.to_owned(), RestrictedExpression::new_string(issuer)));
+    attributes.extend(issuer.clone());
     let mut entities = Vec::new();
     attributes.remove(ACTS_FOR);
     if principal.attribute(attribute::ACTS_FOR).is_some()
@@ -147,7 +151,10 @@ pub fn principal_entities(
     {
         let person_uid = uid("User", person)?;
         attributes.insert(ACTS_FOR.into(), RestrictedExpression::new_entity_uid(person_uid.clone()));
-        let id = [("id".to_owned(), RestrictedExpression::new_string(person.to_owned()))].into();
+        let id = [("id".to_owned(), RestrictedExpression::new_string(person.to_owned()))]
+            .into_iter()
+            .chain(issuer)
+            .collect();
         entities.push(entity(person_uid, id, HashSet::new(), BTreeMap::new(), schema)?);
     }
     entities.push(entity(principal_uid(principal)?, attributes, principal_parents(principal)?, tags, schema)?);

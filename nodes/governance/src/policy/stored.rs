@@ -182,8 +182,15 @@ impl Policy {
     }
 
     fn check_scope(&self) -> Result<(), String> {
+        let is_plain = self.mask.is_none() && self.tables.is_none() && self.columns.is_none();
+        if self.is_about_impersonation() {
+            let is_alone = !Target::ALL.into_iter().any(|target| self.admits_action(target));
+            let is_about_users = self.find_resource_type().is_none_or(|name| name == "User");
+            let why =
+                "`impersonate` goes with a `User` as the resource, and without other actions, `@tables` and `@mask`";
+            return if is_plain && is_alone && is_about_users { Ok(()) } else { Err(why.into()) };
+        }
         if self.is_about_management() {
-            let is_plain = self.mask.is_none() && self.tables.is_none() && self.columns.is_none();
             let why = "`Managed` goes with the action `manage`, and without `@tables`, `@mask` and `@columns`";
             return if is_plain && self.admits_action(Target::ManageMesh) { Ok(()) } else { Err(why.into()) };
         }
@@ -247,6 +254,23 @@ impl Policy {
 
     pub fn is_about_management(&self) -> bool {
         self.find_resource_type().is_some_and(|name| name == MANAGED)
+    }
+
+    /// Whether its scope names the action `impersonate`.
+    pub fn is_about_impersonation(&self) -> bool {
+        let is_it = |action: &EntityUid| action.id().unescaped() == vocabulary::IMPERSONATE;
+        match self.cedar.action_constraint() {
+            ActionConstraint::Any => false,
+            ActionConstraint::In(actions) => actions.iter().any(is_it),
+            ActionConstraint::Eq(action) => is_it(&action),
+        }
+    }
+
+    /// Whether it is a forbid whose scope limits neither the action nor the tables.
+    pub(super) fn forbids_every_action(&self) -> bool {
+        self.effect == Effect::Forbid
+            && self.tables.is_none()
+            && self.cedar.action_constraint() == ActionConstraint::Any
     }
 
     /// GL2003 unless it is only about the organisation's tables, and permits nothing to others.

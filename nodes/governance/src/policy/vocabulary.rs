@@ -86,6 +86,14 @@ pub const READ: &str = "read";
 /// The type of an organisation's resources and credentials.
 pub const MANAGED: &str = "Managed";
 
+/// The action of a tool that runs statements as a `User`.
+pub const IMPERSONATE: &str = "impersonate";
+
+/// The attribute of principals that names who has assigned their id. A declared attribute of this name replaces it.
+pub const ISSUER: &str = "issuer";
+/// Its value for the mesh's own principals.
+pub const OWN_ISSUER: &str = "greylag";
+
 /// Built-in attributes of principals: name, Cedar type, whether always present.
 pub const PRINCIPAL: [(&str, &str, bool); 4] = [
     ("id", "String", true),
@@ -206,14 +214,24 @@ pub fn resource_uid(target: Target, table: &TableName, column: Option<&str>) -> 
 /// The Cedar schema for checking policies about this table; `None`: about the mesh itself. That one has no actions on
 /// rows, columns and tables, so that policies about them are not checked against a schema without columns.
 pub fn schema(table: Option<&TableFacts>, declared: &DeclaredAttributes) -> Result<Schema> {
-    build_schema(table, if table.is_some() { "Table" } else { "Mesh" }, declared)
+    build_schema(table, if table.is_some() { "Table" } else { "Mesh" }, "manage", declared)
 }
 
 pub fn build_management_schema(declared: &DeclaredAttributes) -> Result<Schema> {
-    build_schema(None, MANAGED, declared)
+    build_schema(None, MANAGED, "manage", declared)
 }
 
-fn build_schema(table: Option<&TableFacts>, managed_type: &str, declared: &DeclaredAttributes) -> Result<Schema> {
+pub fn build_impersonation_schema(declared: &DeclaredAttributes) -> Result<Schema> {
+    build_schema(None, "User", IMPERSONATE, declared)
+}
+
+/// Besides the actions that read, a schema has `other_action`, on resources of `other_type`.
+fn build_schema(
+    table: Option<&TableFacts>,
+    other_type: &str,
+    other_action: &str,
+    declared: &DeclaredAttributes,
+) -> Result<Schema> {
     let mut row = Map::new();
     for column in table.iter().flat_map(|table| &table.columns) {
         if let Some(kind) = column.kind {
@@ -250,7 +268,7 @@ fn build_schema(table: Option<&TableFacts>, managed_type: &str, declared: &Decla
         "select": action(true, of_table(&["Row", "Column"])),
         "describe": action(true, of_table(&["Table", "Column"])),
         "explain": action(true, of_table(&["Table"])),
-        "manage": action(false, &[managed_type]),
+        other_action: action(false, &[other_type]),
     });
     Schema::from_json_value(json!({ "": { "entityTypes": types, "actions": actions } })).map_err(|e| {
         let name = table.map_or_else(|| "the mesh".to_owned(), |table| format!("table `{}`", table.name));
@@ -275,6 +293,7 @@ fn column_type(kind: ValueKind) -> Value {
 
 fn principal_schema(declared: &DeclaredAttributes) -> Value {
     let mut attributes = Map::new();
+    attributes.insert(ISSUER.into(), attribute(json!({ "type": "String" }), true));
     for (name, kind) in declared {
         let of_type = match kind {
             AttributeKind::Text => json!({ "type": "String" }),

@@ -54,6 +54,9 @@ pub struct Traits {
     /// A group; can be repeated
     #[arg(long = "group")]
     pub groups: Vec<String>,
+    /// The issuer or directory whose subject this is; the mesh itself by default
+    #[arg(long)]
+    pub issuer: Option<String>,
     /// The organisation, whose quotas are charged
     #[arg(long = "org")]
     pub organisation: Option<String>,
@@ -94,7 +97,11 @@ pub fn pair(text: &str) -> Result<(String, String), String> {
 impl Traits {
     pub fn principal(self, named: Named) -> Principal {
         let mut attributes: BTreeMap<String, String> = self.attributes.into_iter().collect();
-        let also = [(attribute::ORGANISATION, self.organisation), (attribute::ACTS_FOR, self.acts_for)];
+        let also = [
+            (attribute::ISSUER, self.issuer),
+            (attribute::ORGANISATION, self.organisation),
+            (attribute::ACTS_FOR, self.acts_for),
+        ];
         attributes.extend(also.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
         let mut principal = Principal { id: named.id, kind: named.kind, roles: self.roles, attributes };
         self.groups.iter().for_each(|group| principal.join_group(group));

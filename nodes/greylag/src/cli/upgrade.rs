@@ -41,6 +41,16 @@ enum UpgradeCommand {
         #[command(flatten)]
         target: Target,
     },
+    /// Give memories that were stored before protocol level 10 to the subjects of an issuer
+    Memories {
+        /// The issuer, as in the node's configuration
+        #[arg(long)]
+        issuer: String,
+        /// The ids whose memories move; by default all for which the mesh has issued no key or token
+        ids: Vec<String>,
+        #[command(flatten)]
+        target: Target,
+    },
 }
 
 pub async fn run(args: UpgradeArgs) -> anyhow::Result<ExitCode> {
@@ -52,6 +62,13 @@ pub async fn run(args: UpgradeArgs) -> anyhow::Result<ExitCode> {
             }
             let rows = tabulate_releases(&levels)?;
             render::write(format, rows.schema(), stream::iter([Ok(rows)]).boxed(), &mut std::io::stdout()).await?;
+        }
+        UpgradeCommand::Memories { issuer, ids, target } => {
+            let connection = target.connect().await?;
+            match connection.admin(&AdminCall::ReassignMemories { issuer, ids }).await? {
+                AdminReply::Reassigned { memories } => print_line!("{memories} memories have moved"),
+                other => bail!("unexpected reply: {other:?}"),
+            }
         }
         UpgradeCommand::Finalize { to, target } => {
             let levels = request_levels(&target, &AdminCall::RaiseLevel { to: to.map(Level) }).await?;

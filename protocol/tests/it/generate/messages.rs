@@ -16,8 +16,8 @@ use greylag_protocol::{
     dialect::StatementDialect,
     filter::{Comparison, FilterNode, FilterValue, LikePart, RowFilter, Term},
     level::{Level, Release},
-    messages::write::*,
-    messages::{authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*},
+    memories::Reassignment,
+    messages::{authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*, write::*},
     obligation::{ColumnMask, DateUnit, HiddenColumn, Mask, MaskRule, MaskSalt, Notice, NoticeMode, TableObligation},
     owner::Owner,
     principal::{Principal, PrincipalKind, Priority},
@@ -58,11 +58,23 @@ pub trait TypeVisitor {
     fn visit<T: Each + Serialize + DeserializeOwned>(&mut self, name: &str, shapes: &[&str]);
 }
 
+/// A type that is `#[non_exhaustive]` has no literal here, so the fields of a given value are replaced.
+macro_rules! roll_struct {
+    ($dice:ident, { $($field:ident)* } { $($unsent:ident)* }) => {
+        Self { $($field: Roll::roll($dice),)* $($unsent: Default::default(),)* }
+    };
+    ($dice:ident, { $($field:ident)* } {} ($base:expr)) => {{
+        let mut value = $base;
+        $(value.$field = Roll::roll($dice);)*
+        value
+    }};
+}
+
 macro_rules! structs {
-    ($($name:ident { $($field:ident),* $(,)? } $(+ $unsent:ident)*)*) => {
+    ($($name:ident { $($field:ident),* $(,)? } $(+ $unsent:ident)* $(= $base:tt)?)*) => {
         $(impl Each for $name {
             fn each(dice: &mut Dice) -> Vec<Self> {
-                vec![Self { $($field: Roll::roll(dice),)* $($unsent: Default::default(),)* }]
+                vec![roll_struct!(dice, { $($field)* } { $($unsent)* } $($base)?)]
             }
         })*
 
@@ -274,8 +286,8 @@ enums! {
     JobState { Running, Done, Failed(0) }
     EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request } }
     EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0) }
-    WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0) }
-    WriteReply { Version(0), Staged(0), Done, Changed { deleted } }
+    WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0), Reassign(0) }
+    WriteReply { Version(0), Staged(0), Done, Changed { deleted }, Reassigned { memories } }
     RunCommand { Request { after, extent }, Claim { after, claims, node, now_unix_ms }, End { claims, run, published }, Fire { run, after, mark, checked_unix_ms, firings }, Deliver { id } }
     Condition { Rows { sql }, Similar { text, threshold } }
     Extent { AsDeclared, Whole }
@@ -325,19 +337,19 @@ enums! {
         CreateKey { principal, scopes, networks, ttl_secs }, ListKeys { after }, RevokeKey { id }, ShowResource { of },
         Why(0), ListBearers { after }, RevokeBearer { id }, HeldRoles { node }, ListResources, ListHistory { of },
         DescribeMesh, SaveBackup { from }, DescribeLevels, RaiseLevel { to }, TryPolicies(0),
-        PlanChaos(0), StartChaos(0), PollChaos { id, seen }, StopChaos { id },
+        PlanChaos(0), StartChaos(0), PollChaos { id, seen }, StopChaos { id }, ReassignMemories { issuer, ids },
         ApplySource { spec, expect_version }, DropSource { name }, PutPolicy { id, text, expect_version },
         CheckPolicy { id, text, beside }, DropPolicy { id }, PutTag { tag, places, expect_version },
         DeclareAttribute { name, kind }, PutSettings { settings, expect_version }, SetQuota { key, limit },
     }
     AdminReply { Applied { version, changed }, Token { token }, Tokens(0), Snapshot { hex, bytes, digest },
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
-        Mesh(0), Levels(0), Trial(0), ChaosPlan(0), Chaos(0), ChaosStopped(0),
+        Mesh(0), Levels(0), Trial(0), ChaosPlan(0), Chaos(0), ChaosStopped(0), Reassigned { memories },
     }
-    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0) }
+    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0), User(0) }
     Resource {
         Source(0), Policy { id, text }, Tag { tag, places }, Attribute { name, kind }, Governance(0), Quota { key, limit }, View(0),
-        Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0),
+        Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0), User(0),
     }
     Chart { Table, Number, Line, Bar }
     HistoryKind { Queries, Subqueries, Events, Usage, Load, Requests, Audit }
@@ -393,7 +405,7 @@ structs! {
     AuditRow {
         node, sequence, at_unix_ms, kind, query, principal, organisation, acts_for, agent, credential, gateway, client,
         action, statement, tables, columns, decision, epochs, rows, bytes, attempts, cost, duration_us, outcome, code,
-        claimed, written_by, missing_sources,
+        claimed, written_by, missing_sources, issuer, impersonated_by,
     }
     DecisionRow { permitted, reason, policies, epoch, decided_by, row_filters, masks, hidden, notices }
     CircuitRow { coordinator, source, edge, state, failures, failing_ms, next_try_ms, error }
@@ -404,7 +416,7 @@ structs! {
     }
     EdgeCall { version, trace, parent, deadline_ms, request }
     SignedSubquery { payload, signer, signature }
-    Owner { organisation, kind, id, acts_for }
+    Owner { organisation, kind, id, acts_for, issuer }
     Subquery { attempt, edge, source, sql, schema, owner, epoch, expires_unix_ms, batch_rows, compression, resume, reattach, keyset, snapshot, definitions, part }
     TablePart { index, count, row_groups }
     RowGroups { count, digest }
@@ -464,8 +476,10 @@ structs! {
     Release { name, level_min, level_max }
     LevelOverview { level, possible, newest, members }
     MemberRelease { id, name, release, ceiling }
-    Governance { decided_since, policies, tags, attributes, settings, keys, quotas, audit_heads, bearers }
-    BearerToken { id, principal, created_by, created_unix_ms, expires_unix_ms, revoked_unix_ms, last_used_unix_ms }
+    Governance { decided_since, policies, tags, attributes, settings, keys, quotas, audit_heads, bearers, users }
+    User { name, principal } = (User::new(String::new(), Roll::roll(&mut Dice(0))))
+    Reassignment { issuer, only, except } = (Reassignment::default())
+    BearerToken { id, principal, created_by, created_unix_ms, expires_unix_ms, revoked_unix_ms, last_used_unix_ms, is_complete }
     View { name, sql, description, measures, query, materialized }
     ViewQuery { text, tables, depth, columns }
     ResourceChange { id, by, at_unix_ms, resource }

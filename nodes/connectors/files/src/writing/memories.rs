@@ -17,7 +17,7 @@ use delta_kernel::Snapshot;
 use greylag_connectors_base::threads::get_io_runtime;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    memories::build_memory_schema,
+    memories::{Reassignment, build_memory_schema},
     messages::write::MemoryChange,
     state::{MEMORIES, StoredVersion},
 };
@@ -80,6 +80,21 @@ impl MemoryTable {
             _turn = self.turn.lock() => self.commit_waiting().await,
         }
         outcome.await.map_err(|_| report_conflict())?
+    }
+
+    /// Gives memories to the subjects of an issuer, with one commit for each segment. Returns how many have moved.
+    pub(crate) async fn reassign(&self, reassignment: &Reassignment) -> Result<u64> {
+        let _turn = self.turn.lock().await;
+        let mut latest = self.split_foreign_files(self.read_or_create().await?).await?;
+        let mut moved = 0;
+        for segment in latest.files.clone() {
+            let mut rewrite = Rewrite::new(&self.log.folder, get_time_bound(&latest) + 1);
+            moved += rewrite.reassign_segment(&segment, &latest.files, reassignment).await?;
+            if !rewrite.is_empty() {
+                latest = self.commit_rewrite(&latest, rewrite).await?;
+            }
+        }
+        Ok(moved)
     }
 
     /// Commits the changes whose callers still wait, and answers each. The caller must hold the turn.

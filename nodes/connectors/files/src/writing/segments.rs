@@ -22,8 +22,9 @@ use futures::TryStreamExt;
 use greylag_connectors_base::conversion::convert;
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
-    memories::{MEMORIES_MAX, OWNER_COLUMN, build_memory_schema},
+    memories::{MEMORIES_MAX, OWNER_COLUMN, Reassignment, build_memory_schema},
     messages::write::{MemoryChange, MemoryContent},
+    text::json::quoted,
 };
 use parquet::{
     arrow::ArrowWriter,
@@ -106,6 +107,39 @@ impl<'a> Rewrite<'a> {
         }
         self.removed.push(file.clone());
         Ok(())
+    }
+
+    /// Writes a segment again under its owner's name at an issuer, if the reassignment covers it, and returns how many
+    /// memories have moved. One that the new owner has stored since under the same id replaces the former one.
+    pub(super) async fn reassign_segment(
+        &mut self,
+        segment: &DataFile,
+        files: &[DataFile],
+        reassignment: &Reassignment,
+    ) -> Result<u64> {
+        let batches: Vec<RecordBatch> = read_parquet(self.folder, segment, None).await?.try_collect().await?;
+        let Some(first) = batches.first() else { return Ok(0) };
+        let former = read_strings(first, OWNER_COLUMN)?.pop().unwrap_or_default();
+        let Some(owner) = add_issuer(&former, reassignment) else { return Ok(0) };
+        let owner_digest = digest_owner(&owner);
+        let mut replaced = BTreeSet::new();
+        for file in files.iter().filter(|file| file.path.contains(&owner_digest)) {
+            replaced.extend(self.read_ids(file).await?);
+        }
+        let mut moved = Vec::new();
+        for batch in &batches {
+            let ids = read_strings(batch, ID_COLUMN)?;
+            let (schema, mut columns, count) =
+                select_rows(batch, ids.iter().map(|id| !replaced.contains(id)))?.into_parts();
+            // The owner is the first column of `build_memory_schema`.
+            columns[0] = Arc::new(StringArray::new_repeated(&owner, count));
+            moved.push(RecordBatch::try_new(schema, columns).map_err(report_encoding_failure)?);
+        }
+        let written = self.write_segment(&owner, &moved).await?;
+        let count = written.as_ref().map_or(0, |file| file.rows);
+        self.added.extend(written);
+        self.removed.push(segment.clone());
+        Ok(count)
     }
 
     /// Applies the changes of one owner in order, and returns for each how many memories it has deleted. If the whole
@@ -260,6 +294,13 @@ fn encode_segment(batches: &[RecordBatch]) -> parquet::errors::Result<Vec<u8>> {
         writer.write(batch)?;
     }
     writer.into_inner()
+}
+
+/// Returns the owner with the issuer as its fifth part, or `None` if it has one or is to stay.
+fn add_issuer(owner: &str, reassignment: &Reassignment) -> Option<String> {
+    let [_organisation, _kind, id, _person]: [Option<String>; 4] = serde_json::from_str(owner).ok()?;
+    let parts = owner.strip_suffix(']')?;
+    reassignment.covers(&id?).then(|| format!("{parts},{}]", quoted(&reassignment.issuer)))
 }
 
 /// Returns the first 16 bytes of the owner's SHA-256 digest, in hexadecimal.

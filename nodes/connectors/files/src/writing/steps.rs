@@ -50,7 +50,7 @@ pub(crate) async fn take_step(context: &Arc<Context>, request: WriteRequest, row
             Ok(WriteReply::Done)
         }
         // `MemoryTable` applies changes of memories.
-        WriteStep::Change(_) => Ok(WriteReply::Done),
+        WriteStep::Change(_) | WriteStep::Reassign(_) => Ok(WriteReply::Done),
     }
 }
 
@@ -73,9 +73,11 @@ async fn take_step_without_table(log: &TableLog, step: WriteStep) -> Result<Writ
         }
         // The table has been erased since the run opened it.
         WriteStep::Stage(_) | WriteStep::Commit(_) => Err(report_conflict()),
-        WriteStep::Discard(_) | WriteStep::Clean { .. } | WriteStep::Erase { .. } | WriteStep::Change(_) => {
-            Ok(WriteReply::Done)
-        }
+        WriteStep::Discard(_)
+        | WriteStep::Clean { .. }
+        | WriteStep::Erase { .. }
+        | WriteStep::Change(_)
+        | WriteStep::Reassign(_) => Ok(WriteReply::Done),
     }
 }
 

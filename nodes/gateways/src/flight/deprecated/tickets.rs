@@ -32,7 +32,7 @@ pub(crate) fn unseal_ticket(sealer: &dyn Sealer, bytes: &[u8]) -> Option<Ticket>
     let (purpose, nonce, owner, issued_unix_ms, expires_unix_ms, sql, options, schema, parameters) =
         decode_positional::<TicketFields>(&payload)?;
     let (organisation, kind, id, acts_for) = owner;
-    let owner = Owner { organisation, kind, id, acts_for };
+    let owner = Owner { organisation, kind, id, acts_for, issuer: None };
     let (delivery, timeout, batch_rows, resumable, search_path, (batches, rows, digest), described) = options;
     let resume = ResumePoint { batches, rows, digest };
     let options = SessionOptions {

@@ -100,6 +100,23 @@ pub(in crate::http) enum ResourceDocument {
         /// Stores its rows, and refreshes them.
         materialized: Option<MaterializedDocument>,
     },
+    /// A person for whom tools can act, or who owns shared views. It is no credential.
+    #[schema(title = "User")]
+    User {
+        /// The name that tools send.
+        name: String,
+        /// The subject in the person's own tokens; `name` if absent.
+        id: Option<String>,
+        /// The issuer of those tokens; the mesh if absent.
+        issuer: Option<String>,
+        organisation: Option<String>,
+        #[serde(default)]
+        roles: Vec<String>,
+        #[serde(default)]
+        groups: Vec<String>,
+        #[serde(default)]
+        attributes: BTreeMap<String, String>,
+    },
     /// An entry of the glossary.
     #[schema(title = "Term")]
     Term { name: String, definition: String, owner: Option<String> },

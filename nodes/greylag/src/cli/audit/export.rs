@@ -211,6 +211,8 @@ static COLUMNS: &[(&str, Fill)] = &[
     ("later_record", Fill::Text(|r| r.record.is_later().then(|| r.record.json.to_string()))),
     ("written_by", Fill::Text(|r| read_text(r, "/written_by"))),
     ("missing_sources", Fill::Texts(|r| read_list(r, "/missing_sources", format_value))),
+    ("issuer", Fill::Text(|r| read_text(r, "/who/issuer"))),
+    ("impersonated_by", Fill::Text(|r| read_text(r, "/who/impersonated_by"))),
 ];
 
 fn schema() -> SchemaRef {

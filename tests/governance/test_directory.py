@@ -1,0 +1,106 @@
+"""Names and passwords of OpenLDAP."""
+
+import psycopg
+import pytest
+
+from certificates import write_certificates
+from directory import SIZE_LIMIT, locate_group, locate_person
+from mesh import GATEWAYS
+from processes import wait_for
+
+COUNT = "SELECT count(*) FROM shop.orders"
+
+
+@pytest.mark.parametrize("gateway", GATEWAYS)
+def test_a_password_gives_the_persons_rows(mesh, directory, gateway):
+    name, password = directory.add_person(gateway, l="south", mail=f"{gateway}@example.org", userPassword="pä:ss wort")
+    for typed in (name, name.upper(), f"{name}@example.org"):
+        assert mesh.rows("SELECT current_user, count(*) FROM shop.orders", (typed, password), gateway) == [(name, 2)]
+    for wrong in [(name, "wrong"), ("nobody", password), (f"{name[:-1]}*", password), (f"{name})(uid=*", password)]:
+        assert "name or password is wrong" in mesh.answer(COUNT, wrong, gateway)
+
+
+def test_an_empty_password_is_refused_although_the_server_accepts_it(mesh, directory):
+    assert "GL2001" in mesh.answer(COUNT, ("searcher", ""), "http")
+
+
+def test_nested_groups_count_and_may_form_a_circle(mesh, directory):
+    person = directory.add_person("nested", *(f"team-{number}" for number in range(200)))
+    assert mesh.rows(COUNT, person, "console") == [(3,)]
+    directory.add_groups(locate_group("team-7"), "External Staff")
+    directory.change(f"dn: {locate_group('team-7')}\nchangetype: modify\nadd: member\nmember: {locate_group('team-7')}")
+    wait_for("the forbid", lambda: "GL1002" in mesh.answer(COUNT, person))
+
+
+def test_a_list_of_groups_that_the_server_cuts_short_refuses_the_person(mesh, directory):
+    person = directory.add_person("joiner", *(f"club-{number}" for number in range(SIZE_LIMIT + 1)))
+    assert "GL2013" in mesh.answer(COUNT, person)
+
+
+def test_only_the_role_map_makes_an_administrator(mesh, directory):
+    for person, manages in [(("operator", "operators"), True), (("admin", "admin"), False)]:
+        assert mesh.send("GET", "/v1/session", None, directory.add_person(*person)).read_json()["manages"] is manages
+
+
+def test_two_entries_with_one_id_are_nobody(mesh, directory):
+    directory.add_person("double")
+    _, password = directory.add_person("other", uid="double", mail="other@example.org")
+    assert "GL2001" in mesh.answer(COUNT, ("other@example.org", password))
+
+
+@pytest.mark.parametrize(
+    ("name", "change"),
+    [
+        ("removed", "delete"),
+        ("disabled", "modify\nreplace: userAccountControl\nuserAccountControl: 514"),
+        ("expired", "modify\nreplace: accountExpires\naccountExpires: 132000000000000000"),
+    ],
+)
+def test_an_account_that_ends_loses_its_connections_and_sessions(mesh, directory, name, change):
+    person = directory.add_person(name, userAccountControl=512, accountExpires=2**63 - 1)
+    cookies = mesh.sign_in(person)
+    assert mesh.send("GET", "/v1/session", headers=cookies).status == 200
+    with mesh.connect(person) as connection:
+        directory.change(f"dn: {locate_person(name)}\nchangetype: {change}")
+        wait_for("the session's end", lambda: mesh.send("GET", "/v1/session", headers=cookies).status == 401)
+        wait_for("the password's end", lambda: "GL2001" in mesh.answer(COUNT, person))
+        with pytest.raises(psycopg.Error, match="GL2001"):
+            connection.execute(COUNT)
+
+
+@pytest.mark.parametrize(("failures", "was_known", "gets_in"), [(4, False, True), (5, False, False), (6, True, True)])
+def test_wrong_passwords_lock_an_account_however_its_name_is_spelled(mesh, directory, failures, was_known, gets_in):
+    person = directory.add_person(f"guessed{failures}")
+    if was_known:
+        mesh.rows(COUNT, person)
+    for number in range(failures):
+        assert "GL2001" in mesh.answer(COUNT, (person[0] + " " * number, "wrong"), "http")
+    assert (mesh.answer(COUNT, person) == [(3,)]) is gets_in
+
+
+def test_handshakes_of_one_person_share_a_token(mesh, directory):
+    person = directory.add_person("frequent")
+    for _ in range(3):
+        mesh.rows(COUNT, person, "flight")
+    assert mesh.rows("SELECT count(*) FROM system.tokens WHERE principal = 'frequent'") == [(1,)]
+
+
+def test_without_the_directory_only_its_people_are_refused(mesh, directory):
+    person = directory.add_person("patient")
+    assert mesh.rows(COUNT, person) == [(3,)]
+    directory.server.stop()
+    try:
+        wait_for("the refusal", lambda: "GL2013" in mesh.answer(COUNT, person))
+        assert mesh.rows(COUNT) == [(3,)]
+    finally:
+        directory.server.start()
+        directory.await_ready()
+    assert mesh.rows(COUNT, person) == [(3,)]
+
+
+@pytest.mark.parametrize("is_trusted", [True, False])
+def test_start_tls_verifies_the_server(single, directory, tmp_path, is_trusted):
+    ca = directory.ca if is_trusted else write_certificates(tmp_path) / "ca.pem"
+    single.start(directory.write_settings("ldap").replace(str(directory.ca), str(ca)))
+    answer = single.answer("SELECT 1", ("searcher", "secret of searcher"))
+    assert answer == [(1,)] if is_trusted else "GL2013" in answer
