@@ -16,7 +16,8 @@
 pub use greylag_ports::VisibleMetrics;
 use greylag_protocol::{
     ErrorCode, MeshError,
-    obligation::TableObligation,
+    messages::control::TableName,
+    obligation::{HiddenColumn, TableObligation},
     owner::Owner,
     principal::Principal,
     sql::{Lexeme, LexemeKind},
@@ -34,6 +35,24 @@ pub fn visible_metrics(reader: &Principal, owner: &Owner, kept_back: bool) -> Vi
         (false, true, true) => VisibleMetrics::Returned,
         (false, false, _) => VisibleMetrics::None,
     }
+}
+
+/// These words make an error about an unknown column a denial. Its code stays, because programs rely on it.
+pub const FORBIDDEN_COLUMN: &str = "a policy forbids you to read";
+
+/// Finds the hidden column that an error calls unknown.
+pub fn find_hidden_column<'a>(
+    error: &MeshError,
+    obligations: &'a [TableObligation],
+) -> Option<(&'a TableName, &'a HiddenColumn)> {
+    if error.code != ErrorCode::UnknownColumn {
+        return None;
+    }
+    let named = error.message.split('`').nth(1)?.replace('"', "").to_lowercase();
+    let mut all = obligations.iter().flat_map(|of| of.hidden.iter().map(|hidden| (&of.table, hidden)));
+    all.find(|(_, hidden)| {
+        named.strip_suffix(&hidden.column.to_lowercase()).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    })
 }
 
 /// Errors whose message contains how much was read, estimated or held.

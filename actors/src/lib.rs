@@ -29,6 +29,7 @@ pub mod observation;
 pub mod planner;
 pub mod policy;
 pub mod ports;
+mod probe;
 pub mod quota;
 mod rebatch;
 mod recorder;
@@ -51,5 +52,4 @@ pub use node::{Node, NodeParts, PeersKind};
 #[doc(hidden)]
 pub use result_cache as results;
 pub use rpc::{Peers, RoleDirectory, RoleMessage, Wire};
-pub use supervision::tree::ActorTree;
-pub use supervision::{ActorHome, Budget, ChildSpec, Restart, Strategy, Supervisor, SupervisorRef};
+pub use supervision::{ActorHome, Budget, ChildSpec, Restart, Strategy, Supervisor, SupervisorRef, tree::ActorTree};

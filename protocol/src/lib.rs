@@ -5,6 +5,7 @@
 //! Everything that crosses a process boundary is defined here, with its limits, and nowhere else.
 
 pub mod admin;
+pub mod apply;
 pub mod authorization;
 pub mod backoff;
 pub mod claims;
@@ -39,6 +40,7 @@ pub mod preview;
 pub mod principal;
 pub mod repair;
 pub mod request;
+pub mod restricted;
 pub mod resume;
 pub mod row_bytes;
 pub mod schema;

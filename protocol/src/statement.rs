@@ -14,6 +14,7 @@ use uuid::Uuid;
 use crate::{
     ErrorCode, MeshError, Result,
     admin::{Explanation, KeyInfo, LevelOverview, MeshOverview, Trial, TrialRequest, WhyRequest},
+    apply::{ApplyReport, ApplyRequest},
     claims::Claims,
     dialect::StatementDialect,
     ids::{JobId, NodeId, QueryId, SourceName},
@@ -265,6 +266,8 @@ pub enum AdminCall {
     StopChaos {
         id: Option<Uuid>,
     },
+    /// Checks several changes of declared resources together, and makes all of them or none.
+    ApplyResources(Box<ApplyRequest>),
     /// Gives memories that were stored without an issuer to this issuer's subjects of the same ids. Without `ids`, all
     /// memories move but those of ids for which the mesh lists a key or token.
     ReassignMemories {
@@ -423,6 +426,7 @@ pub enum AdminReply {
     Chaos(ChaosProgress),
     /// False if no such experiment was running.
     ChaosStopped(bool),
+    AppliedAll(Box<ApplyReport>),
     Reassigned {
         memories: u64,
     },

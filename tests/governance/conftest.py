@@ -1,7 +1,9 @@
 """The servers that all tests share, and the summary that `tests/run` counts."""
 
+import os
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from certificates import write_certificates
@@ -68,3 +70,28 @@ def single(pytestconfig, tmp_path):
     """A mesh of one node, which the test starts."""
     with Mesh(pytestconfig.getoption("binary"), tmp_path, "a") as mesh:
         yield mesh
+
+
+@pytest.fixture(scope="session")
+def analyst(mesh):
+    return mesh.issue_token("analyst", "--role", "analyst")
+
+
+@pytest.fixture(scope="session")
+def people(tmp_path_factory):
+    """A folder with the tables `people` and `staff`."""
+    folder = tmp_path_factory.mktemp("people")
+    for table in ("people", "staff"):
+        (folder / f"{table}.csv").write_text("id,region,ssn\n1,north,abc\n2,south,def\n")
+    return folder
+
+
+@pytest.fixture(scope="session")
+def database(tmp_path_factory):
+    """A connection to PostgreSQL, and the reference with which a source finds it."""
+    if not (url := os.environ.get("GREYLAG_TEST_POSTGRES_URL")):
+        pytest.skip("GREYLAG_TEST_POSTGRES_URL is not set; `tests/databases start` prints it")
+    reference = tmp_path_factory.mktemp("database") / "url"
+    reference.write_text(url)
+    with psycopg.connect(url, autocommit=True) as connection:
+        yield connection, f"file:{reference}"

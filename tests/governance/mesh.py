@@ -83,7 +83,7 @@ class Mesh:
             raise Refusal(done.stdout + done.stderr)
         # This call returns once the node that gets the statements has caught up.
         self.send("GET", "/v1/upgrade", credential=self.token)
-        return done.stdout
+        return done.stdout + done.stderr
 
     def apply(self, *documents, options=(), token=None):
         return self.run("apply", "-f", "-", *options, token=token, stdin="\n---\n".join(map(json.dumps, documents)))
@@ -121,7 +121,7 @@ class Mesh:
         result = self.send("POST", "/mcp", body, credential, headers, "mcp").read_json()["result"]
         if result.get("isError"):
             raise Refusal(result["content"][0]["text"])
-        return json.loads(result["content"][0]["text"])
+        return json.loads(result["content"][0]["text"])["data"]
 
     def sign_in(self, credential):
         name, secret = credential if isinstance(credential, tuple) else (None, credential)
@@ -183,3 +183,15 @@ def filter_by_region(name, tables, principal="principal"):
     """A principal with the attribute `region` sees only the rows of that region."""
     condition = "when { principal has region && !(resource has region && resource.region == principal.region) }"
     return policy(name, f'@tables("{tables}") forbid ({principal}, action, resource is Row) {condition};')
+
+
+def mask(name, resource, how="full", principal='principal in Role::"analyst"'):
+    return policy(name, f'@mask("{how}") forbid ({principal}, action, resource is Column in {resource});')
+
+
+def tag(name, tables, columns):
+    return {"kind": "Tag", "name": name, "on": [{"tables": tables, "columns": columns}]}
+
+
+def view(name, sql, **fields):
+    return {"kind": "View", "name": name, "sql": sql} | fields

@@ -14,6 +14,8 @@ use crate::audit::AuditSubject;
 pub(super) fn only_reads(call: &AdminCall) -> bool {
     match call {
         AdminCall::SaveBackup { from } | AdminCall::SaveSnapshot { from } => *from > 0,
+        // Its changes are recorded one by one.
+        AdminCall::ApplyResources(_) => true,
         AdminCall::ListJoinTokens
         | AdminCall::ReadRegister { .. }
         | AdminCall::CheckResource { .. }
@@ -80,6 +82,9 @@ pub(super) fn subject(call: &AdminCall) -> AuditSubject {
         AdminCall::ReassignMemories { issuer, ids } => {
             AuditSubject::new("reassign memories", format!("to {issuer}: {}", ids.join(" ")))
         }
+        AdminCall::ApplyResources(request) => {
+            request.put.first().map_or_else(|| AuditSubject::new("apply resources", ""), name_put)
+        }
         AdminCall::PlanChaos(spec) => AuditSubject::new("plan chaos", spec),
         AdminCall::StartChaos(spec) => AuditSubject::new("start chaos", spec),
         AdminCall::PollChaos { .. } => AuditSubject::new("poll chaos", ""),
@@ -99,7 +104,7 @@ pub(super) fn subject(call: &AdminCall) -> AuditSubject {
 }
 
 /// Names the call that puts this resource.
-fn name_put(resource: &Resource) -> AuditSubject {
+pub(super) fn name_put(resource: &Resource) -> AuditSubject {
     match resource {
         Resource::Source(spec) => AuditSubject::new("apply source", &spec.name),
         Resource::Policy { id, .. } => AuditSubject::new("put policy", id),
@@ -122,7 +127,7 @@ fn name_put(resource: &Resource) -> AuditSubject {
 }
 
 /// Names the call that deletes this resource.
-fn name_delete(id: &ResourceId) -> AuditSubject {
+pub(super) fn name_delete(id: &ResourceId) -> AuditSubject {
     match id {
         ResourceId::Source(name) => AuditSubject::new("drop source", name),
         ResourceId::Policy(id) => AuditSubject::new("drop policy", id),

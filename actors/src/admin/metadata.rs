@@ -12,8 +12,9 @@ use greylag_protocol::{
     statement::Session,
 };
 
+use super::draft::QueryChecker;
 use crate::{
-    coordinator::{Coordinator, catalog::requested, statements::Statements},
+    coordinator::{Coordinator, catalog::requested},
     management::Manager,
     system_tables::system_table,
     task::computed,
@@ -57,8 +58,7 @@ fn check_name(kind: &str, name: &str) -> Result<()> {
 /// Returns the dashboard with the tables that each panel reads. Fails with GL6002 for an invalid field, or with the
 /// error of a panel's query.
 pub(super) async fn plan_dashboard(
-    coordinator: &Arc<Coordinator>,
-    session: &Session,
+    checker: &QueryChecker,
     views: &Views,
     mut dashboard: Dashboard,
 ) -> Result<Dashboard> {
@@ -68,7 +68,7 @@ pub(super) async fn plan_dashboard(
         return Err(MeshError::invalid_resource(format!("dashboard `{name}`: it needs 1 to {PANELS_MAX} panels")));
     }
     for panel in &mut dashboard.panels {
-        panel.tables = plan_panel(coordinator, session, views, panel).await.map_err(|error| MeshError {
+        panel.tables = plan_panel(checker, views, panel).await.map_err(|error| MeshError {
             message: format!("panel `{}` of dashboard `{name}`: {}", panel.title, error.message),
             ..error
         })?;
@@ -76,17 +76,12 @@ pub(super) async fn plan_dashboard(
     Ok(dashboard)
 }
 
-async fn plan_panel(
-    coordinator: &Arc<Coordinator>,
-    session: &Session,
-    views: &Views,
-    panel: &Panel,
-) -> Result<Vec<TableName>> {
+async fn plan_panel(checker: &QueryChecker, views: &Views, panel: &Panel) -> Result<Vec<TableName>> {
     if !(1..=12).contains(&panel.width) {
         return Err(MeshError::invalid_resource("`width` must be from 1 to 12"));
     }
-    let ctx = &coordinator.ctx;
-    let whole = coordinator.catalog.view();
+    let ctx = &checker.coordinator.ctx;
+    let whole = checker.get_catalog();
     let engine = ctx.engine.clone();
     let sql = panel.sql.clone();
     let views = views.clone();
@@ -98,8 +93,7 @@ async fn plan_panel(
         Ok((query, expanded))
     })
     .await?;
-    let session = &session.for_own_statements();
-    if !Statements::new(ctx.clone()).plan(session, &expanded, None).await?.parameters.fields().is_empty() {
+    if !checker.plan(&expanded).await?.parameters.fields().is_empty() {
         return Err(MeshError::invalid_resource("its query has placeholders, for which nobody could give values"));
     }
     Ok(query.tables)

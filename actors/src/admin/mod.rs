@@ -1,11 +1,13 @@
 //! Administrator calls: change resources, keys, tokens and membership, and query them. `management` decides who may
 //! make them. All checks are made before a command is proposed to the log, and no secret is ever written to the log.
 
+mod apply;
 mod audit_copy;
 mod audit_names;
 pub mod bearer;
 mod bearers;
 pub mod commands;
+mod draft;
 mod keys;
 mod levels;
 mod made;
@@ -68,11 +70,15 @@ pub async fn run(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, cal
     let caller = session.clone();
     recorded::recorded(ctx, session, subject, async move {
         let reply = carry_out(&own, coordinator, &caller, call).await?;
-        // If there is no leader, the record contains the epoch known on this node.
-        let _ = timeout(KNOWN_MAX, own.mesh.catch_up()).await;
+        await_own_change(&own).await;
         Ok(reply)
     })
     .await
+}
+
+/// If there is no leader, the call's record contains the epoch known on this node.
+async fn await_own_change(ctx: &NodeCtx) {
+    let _ = timeout(KNOWN_MAX, ctx.mesh.catch_up()).await;
 }
 
 async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, call: AdminCall) -> Result<AdminReply> {
@@ -139,6 +145,10 @@ async fn govern(
         }
         AdminCall::CheckResource { resource, beside } => {
             resources::check(ctx, coordinator, session, &resource, beside).await
+        }
+        AdminCall::ApplyResources(request) => {
+            let report = apply::apply_resources(coordinator?, session, manager, *request).await?;
+            Ok(AdminReply::AppliedAll(Box::new(report)))
         }
         AdminCall::DeleteResource { id } => resources::delete(ctx, coordinator, session, id).await,
         AdminCall::ShowResource { of: id } => Ok(AdminReply::Resource(ctx.mesh.state().resource(&id))),

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use greylag_cluster::state::apply;
 use greylag_governance::policy::{NamePattern, TablePattern, is_built_in};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    ErrorCode, MeshError, Result, SourceName,
     principal::attribute,
     state::{Command, ControlState, Outcome, Resource, ResourceId, TagPlace},
     statement::{AdminReply, Session},
 };
 
-use super::{Beside, done, materialized, metadata, settings, sources, views};
+use super::{Beside, done, draft::QueryChecker, materialized, metadata, settings, sources, views};
 use crate::{
     NodeCtx,
-    coordinator::Coordinator,
-    management::{check_principal, policy_validator::PolicyValidator},
+    coordinator::{Coordinator, catalog::core::CatalogView},
+    management::{check_principal, policy_validator::away, review::Review},
     scheduler::{validate_contract, validate_trigger},
 };
 
@@ -28,19 +28,11 @@ pub(super) async fn put(
     expect_version: Option<u64>,
 ) -> Result<AdminReply> {
     let state = ctx.mesh.state();
-    let resource = match resource {
-        Resource::View(view) => {
-            let mut view = views::planned(ctx, &*coordinator?, session, state.views.clone(), &view).await?;
-            materialized::complete_view(&state, &mut view)?;
-            Resource::View(Box::new(view))
-        }
-        Resource::Dashboard(dashboard) => {
-            Resource::Dashboard(metadata::plan_dashboard(&coordinator?, session, &state.views, dashboard).await?)
-        }
-        other => {
-            validate(ctx, coordinator, &state, &other).await?;
-            other
-        }
+    validate(ctx, coordinator.clone(), &state, &resource).await?;
+    let resource = if has_queries(&resource) {
+        plan_queries(&QueryChecker::new(coordinator?, session, None), &state, resource).await?
+    } else {
+        resource
     };
     let by = session.principal.id.clone();
     let now_unix_ms = ctx.environment.clock.unix_ms();
@@ -63,24 +55,17 @@ pub(super) async fn check(
     for other in beside {
         check_alone(ctx, &other)?;
         // A view is planned, because later views and panels may name it.
-        let other = match (other, resource) {
-            (Resource::View(view), Resource::View(_) | Resource::Dashboard(_)) => Resource::View(Box::new(
-                views::planned(ctx, &*coordinator.clone()?, session, state.views.clone(), &view).await?,
-            )),
-            (other, _) => other,
+        let other = if has_queries(&other) && has_queries(resource) {
+            plan_queries(&QueryChecker::new(coordinator.clone()?, session, None), &state, other).await?
+        } else {
+            other
         };
         if let Outcome::Refused(error) = apply(&mut state, &Command::put(other)) {
             return Err(error);
         }
     }
-    if let Resource::View(view) = resource {
-        let mut view = views::planned(ctx, &*coordinator?, session, state.views.clone(), view).await?;
-        materialized::complete_view(&state, &mut view)?;
-        return Ok(AdminReply::Fits { tables: 0 });
-    }
-    if let Resource::Dashboard(dashboard) = resource {
-        metadata::plan_dashboard(&coordinator?, session, &state.views, dashboard.clone()).await?;
-        return Ok(AdminReply::Fits { tables: 0 });
+    if has_queries(resource) {
+        plan_queries(&QueryChecker::new(coordinator.clone()?, session, None), &state, resource.clone()).await?;
     }
     let tables = validate(ctx, coordinator, &state, resource).await?;
     if let Resource::Description(_) | Resource::Term(_) | Resource::Organisation(_) = resource {
@@ -126,30 +111,67 @@ pub(super) async fn validate(
     resource: &Resource,
 ) -> Result<u64> {
     check_alone(ctx, resource)?;
+    if matches!(resource, Resource::Tag { .. } | Resource::Attribute { .. }) {
+        check_harmless(&coordinator.clone()?, state, &Command::put(resource.clone())).await?;
+    }
+    if !matches!(resource, Resource::Policy { .. } | Resource::Tag { .. }) {
+        return check_job(ctx, resource).await.map(|()| 0);
+    }
+    let coordinator = coordinator?;
+    let review = async |catalog: Arc<CatalogView>| {
+        let own = coordinator.ctx.clone();
+        let state = Arc::new(state.clone());
+        let resource = resource.clone();
+        let is_stored = state.resource(&resource.id()).as_ref() == Some(&resource);
+        away(ctx, move || Review::new(&own, state, catalog).check_resource(&resource, is_stored)).await?
+    };
+    let fit = match review(coordinator.catalog.view()).await {
+        Err(error) if renew_mentioned(&coordinator, &error).await => review(coordinator.catalog.view()).await,
+        fit => fit,
+    };
+    Ok(fit?.tables)
+}
+
+/// Reads the schemas of the sources that an error names again, since a table or column may be new. Returns whether there
+/// were any.
+pub(super) async fn renew_mentioned(coordinator: &Coordinator, error: &MeshError) -> bool {
+    let state = coordinator.ctx.mesh.state();
+    let is_mentioned =
+        |source: &&SourceName| error.source.as_ref() == Some(*source) || error.message.contains(&format!("{source}."));
+    let renewals = state.sources.keys().filter(is_mentioned).map(|source| coordinator.catalog.renew(source.clone()));
+    !futures::future::join_all(Vec::from_iter(renewals)).await.is_empty()
+}
+
+pub(super) fn has_queries(resource: &Resource) -> bool {
+    matches!(resource, Resource::View(_) | Resource::Dashboard(_))
+}
+
+/// Returns a view or dashboard with what planning finds out about its queries, and any other resource as it is.
+pub(super) async fn plan_queries(checker: &QueryChecker, state: &ControlState, resource: Resource) -> Result<Resource> {
+    Ok(match resource {
+        Resource::View(view) => {
+            let mut view = views::planned(checker, state.views.clone(), &view).await?;
+            materialized::complete_view(state, &mut view)?;
+            Resource::View(Box::new(view))
+        }
+        Resource::Dashboard(dashboard) => {
+            Resource::Dashboard(metadata::plan_dashboard(checker, &state.views, dashboard).await?)
+        }
+        other => other,
+    })
+}
+
+/// Checks a contract or a trigger.
+pub(super) async fn check_job(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
     match resource {
-        Resource::Policy { id, text } => {
-            let coordinator = coordinator?;
-            return PolicyValidator::of(&coordinator, state.governance.clone()).fits(id, text).await;
-        }
-        Resource::Tag { .. } | Resource::Attribute { .. } => {
-            check_harmless(&coordinator?, state, &Command::put(resource.clone())).await?;
-        }
         Resource::Contract(contract) => validate_contract(ctx, contract).await?,
         Resource::Trigger(trigger) => validate_trigger(ctx, trigger).await.map_err(|error| MeshError {
             message: format!("trigger `{}`: {}", trigger.name, error.message),
             ..error
         })?,
-        Resource::Source(_)
-        | Resource::Governance(_)
-        | Resource::Quota { .. }
-        | Resource::View(_)
-        | Resource::Term(_)
-        | Resource::Description(_)
-        | Resource::Organisation(_)
-        | Resource::User(_)
-        | Resource::Dashboard(_) => {}
+        _ => {}
     }
-    Ok(0)
+    Ok(())
 }
 
 /// Fails with GL6003 for the first policy that is valid now and would be invalid after the change.
@@ -159,19 +181,27 @@ async fn check_harmless(coordinator: &Arc<Coordinator>, state: &ControlState, ch
     if changed.governance == state.governance {
         return Ok(());
     }
-    let after = PolicyValidator::of(coordinator, changed.governance).problems().await?;
-    if after.is_empty() {
-        return Ok(());
+    let ctx = coordinator.ctx.clone();
+    let catalog = coordinator.catalog.view();
+    let before = Arc::new(state.clone());
+    let reviewing = move || {
+        find_harmed(&Review::new(&ctx, Arc::new(changed), catalog.clone()), || Review::new(&ctx, before, catalog))
+    };
+    away(&coordinator.ctx, reviewing).await?.map_or(Ok(()), Err)
+}
+
+/// Returns the error of the first policy that is invalid after a change, and was not before it.
+pub(super) fn find_harmed(after: &Review, before: impl FnOnce() -> Review) -> Option<MeshError> {
+    let invalid = after.list_invalid();
+    if invalid.is_empty() {
+        return None;
     }
-    let before = PolicyValidator::of(coordinator, state.governance.clone()).problems().await?;
-    match after.into_iter().find(|(id, _)| !before.contains_key(id)) {
-        Some((_, problem)) => Err(problem),
-        None => Ok(()),
-    }
+    let known = before().list_invalid();
+    invalid.into_iter().find(|(id, _)| !known.contains_key(id)).map(|(_, error)| error)
 }
 
 /// Checks what does not depend on other resources.
-fn check_alone(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
+pub(super) fn check_alone(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
     check_id(&resource.id())?;
     match resource {
         Resource::Source(spec) => sources::check(ctx, spec),

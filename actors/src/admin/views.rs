@@ -7,28 +7,18 @@ use greylag_protocol::{
     MeshError, Result,
     schema::WireSchema,
     state::{VIEWS_SCHEMA, Versioned, View, ViewQuery, Views},
-    statement::Session,
 };
 
-use crate::{
-    NodeCtx,
-    coordinator::{Coordinator, statements::Statements},
-    ports::planner::Catalog,
-    task::computed,
-};
+use super::draft::QueryChecker;
+use crate::{ports::planner::Catalog, task::computed};
 
 /// Longest name of a view. Sources have the same limit.
 const NAME_BYTES_MAX: usize = 63;
 
 /// Returns the view with the tables that its query reads and the columns that it returns. Fails with GL6002 for an
 /// invalid name, or with the error of the query.
-pub(super) async fn planned(
-    ctx: &Arc<NodeCtx>,
-    coordinator: &Coordinator,
-    session: &Session,
-    mut views: Views,
-    view: &View,
-) -> Result<View> {
+pub(super) async fn planned(checker: &QueryChecker, mut views: Views, view: &View) -> Result<View> {
+    let ctx = &checker.coordinator.ctx;
     let name = &view.name;
     let is_letter = |c: char| c.is_ascii_lowercase() || c == '_';
     let is_name = name.starts_with(is_letter) && name.chars().all(|c| is_letter(c) || c.is_ascii_digit());
@@ -37,13 +27,13 @@ pub(super) async fn planned(
         return Err(MeshError::invalid_resource(message));
     }
     let narrowed = match ctx.mesh.state().find_organisation(name) {
-        Some(own) if !session.principal.is_admin() => {
+        Some(own) if !checker.session.principal.is_admin() => {
             views.retain(|name, _| own.owns_identifier(name));
-            Some(narrow_catalog(coordinator, session, view.sql.clone(), views.clone()).await?)
+            Some(narrow_catalog(checker.clone(), view.sql.clone(), views.clone()).await?)
         }
         _ => None,
     };
-    let whole = coordinator.catalog.view();
+    let whole = checker.get_catalog();
     let engine = ctx.engine.clone();
     let sql = view.sql.clone();
     let known = views.clone();
@@ -62,17 +52,14 @@ pub(super) async fn planned(
     let engine = ctx.engine.clone();
     let expand = async move { Ok(engine.expand(&all, &views)?.unwrap_or(all)) };
     let all = computed(&ctx.computing, Cores::One, "parsing", (), expand).await?;
-    let statements = Statements::new(ctx.clone());
-    // Views are stored in the engine's SQL, whatever the session's dialect is.
-    let session = &session.for_own_statements();
-    let described = statements.plan(session, &all, None).await.map_err(|error| error.relocate(&all, &view.sql))?;
+    let described = checker.plan(&all).await.map_err(|error| error.relocate(&all, &view.sql))?;
     if !described.parameters.fields().is_empty() {
         let message = format!("view `{name}`: its query has placeholders, for which nobody could give values");
         return Err(MeshError::invalid_resource(message));
     }
     for (measure, sql) in &view.measures {
         let computed = format!("SELECT {sql} AS measure FROM ({all}) AS \"{name}\"");
-        statements.plan(session, &computed, None).await.map_err(|error| {
+        checker.plan(&computed).await.map_err(|error| {
             error.relocate(&computed, sql).reword(|cause| format!("measure `{measure}` of view `{name}`: {cause}"))
         })?;
     }
@@ -81,21 +68,14 @@ pub(super) async fn planned(
     Ok(view)
 }
 
-/// Finds the query's tables as a statement of this session would, so that no error reveals others.
-async fn narrow_catalog(
-    coordinator: &Coordinator,
-    session: &Session,
-    sql: String,
-    views: Views,
-) -> Result<Arc<Catalog>> {
-    let engine = coordinator.ctx.engine.clone();
-    let catalog = coordinator.catalog.clone();
-    let session = session.clone();
+/// Returns the part of the catalog that the session may know of, as far as the query needs it.
+async fn narrow_catalog(checker: QueryChecker, sql: String, views: Views) -> Result<Arc<Catalog>> {
+    let ctx = checker.coordinator.ctx.clone();
     let resolve = async move {
-        let statement = engine.parse(&engine.expand(&sql, &views)?.unwrap_or(sql))?;
-        Ok(catalog.references(&statement, &session).await?.catalog)
+        let expanded = checker.coordinator.ctx.engine.expand(&sql, &views)?.unwrap_or(sql);
+        Ok(checker.resolve(&expanded).await?.catalog)
     };
-    computed(&coordinator.ctx.computing, Cores::One, "parsing", (), resolve).await
+    computed(&ctx.computing, Cores::One, "parsing", (), resolve).await
 }
 
 fn uses_itself(name: &str, query: &ViewQuery, views: &Views) -> bool {

@@ -1,6 +1,6 @@
 //! Explains what would happen to a principal's statement, and which policies decide it. Names are resolved and a policy
-//! actor is called as for a real statement, but nothing is planned or run. For another point in time no policy actor
-//! can be called, so this coordinator evaluates the policies itself.
+//! actor is called as for a real statement, but nothing is run. For another point in time no policy actor can be called,
+//! so this coordinator evaluates the policies itself.
 
 use std::sync::Arc;
 
@@ -8,19 +8,21 @@ use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     ErrorCode, QueryId, Result,
     admin::{Explanation, WhyRequest},
+    claims::Choice,
     messages::control::Verdict,
     statement::{AdminReply, Session},
 };
 use uuid::Uuid;
 
 use crate::{
-    coordinator::{Coordinator, catalog::requested},
+    coordinator::{Coordinator, catalog::requested, query::planning},
+    disclosure::find_hidden_column,
     management::{
         Manager, check_principal,
         policy_validator::{Asked, PolicyValidator, show_obligation},
     },
-    policy::port::{AuthorizationRequest, ask},
-    ports::planner::References,
+    policy::port::{AuthorizationRequest, Decided, Rehearsal, decide_in},
+    ports::planner::{Grant, References},
     task::computed,
 };
 
@@ -32,6 +34,16 @@ pub(super) async fn explain(
 ) -> Result<AdminReply> {
     let WhyRequest { principal, sql, origin, at_unix_ms, claims } = request;
     check_principal(&principal)?;
+    let choice = Choice { acts_for: None, claims: claims.clone() };
+    // Without a choice among several agents, the question is about the credential itself.
+    let principal = principal.clone().narrowed(&choice).unwrap_or(principal);
+    let reader = Session {
+        principal: principal.clone(),
+        gateway: origin.clone().into(),
+        claims: claims.clone(),
+        ..session.clone()
+    };
+    let written = sql.clone();
     let ctx = &coordinator.ctx;
     let resolver = coordinator.clone();
     let session = session.clone();
@@ -45,7 +57,8 @@ pub(super) async fn explain(
         let statement = resolver.catalog.parse_with_views(&session, &sql).await?;
         resolver.catalog.references(&statement, &session).await
     });
-    let References { statement, catalog, tables: names } = references.await?;
+    let references = references.await?;
+    let References { statement, catalog, tables: names } = references.clone();
     if let Some(own) = own
         && names.iter().any(|table| !own.owns_identifier(&table.source))
     {
@@ -63,29 +76,29 @@ pub(super) async fn explain(
     };
     let policy_validator = PolicyValidator::over(ctx, catalog, state.governance.clone());
     let mut explanation = policy_validator.explain(state.epoch, question).await?;
-    if at_unix_ms.is_none() {
-        let query = QueryId(Uuid::new_v4());
-        let call = AuthorizationRequest { query, principal, action: explanation.action, origin, tables, claims };
-        decided(coordinator, &mut explanation, &call).await?;
-    }
-    Ok(AdminReply::Why(Box::new(explanation)))
+    let query = QueryId(Uuid::new_v4());
+    let call = AuthorizationRequest { query, principal, action: explanation.action, origin, tables, claims };
+    let coordinator = coordinator.clone();
+    let deciding = async move {
+        let rehearsal = at_unix_ms.map(|at_unix_ms| Rehearsal::new(state, at_unix_ms));
+        let denial = match decide_in(&coordinator.ctx, &call, rehearsal.as_ref()).await? {
+            Decided::Denied(_, error) => Some(error.message),
+            Decided::Permitted(grant) => {
+                show_grant(&mut explanation, &grant);
+                match find_forbidden_column(&coordinator, &reader, &references, &grant).await {
+                    None if rehearsal.is_none() => find_unknown_name(&coordinator, &reader, &written).await?,
+                    found => found,
+                }
+            }
+        };
+        explanation.verdict = denial.map_or(Verdict::Permit, |reason| Verdict::Deny { reason });
+        Ok(AdminReply::Why(Box::new(explanation)))
+    };
+    computed(&ctx.computing, Cores::One, "explaining a decision", (), deciding).await
 }
 
-/// Replaces the locally evaluated decision with that of a policy actor.
-async fn decided(
-    coordinator: &Arc<Coordinator>,
-    explanation: &mut Explanation,
-    call: &AuthorizationRequest,
-) -> Result<()> {
-    let grant = match ask(&coordinator.ctx, call).await {
-        Ok(grant) => grant,
-        Err(error) if error.code == ErrorCode::Denied => {
-            explanation.verdict = Verdict::Deny { reason: error.message };
-            return Ok(());
-        }
-        Err(error) => return Err(error),
-    };
-    explanation.verdict = Verdict::Permit;
+/// Replaces the locally evaluated decision with the one that a statement would get.
+fn show_grant(explanation: &mut Explanation, grant: &Grant) {
     explanation.epoch = grant.epoch();
     explanation.policies.clone_from(&grant.reasons().policies);
     explanation.notices.clone_from(&grant.reasons().notices);
@@ -93,5 +106,26 @@ async fn decided(
         let obligation = grant.obligation(&table.table);
         show_obligation(table, obligation);
     }
-    Ok(())
+}
+
+/// Only planning shows whether a statement names a hidden column.
+async fn find_forbidden_column(
+    coordinator: &Arc<Coordinator>,
+    reader: &Session,
+    references: &References,
+    grant: &Grant,
+) -> Option<String> {
+    if grant.obligations().iter().all(|obligation| obligation.hidden.is_empty()) {
+        return None;
+    }
+    let error = coordinator.ctx.engine.plan(&planning::request(coordinator, reader, references, grant)).await.err()?;
+    let (table, hidden) = find_hidden_column(&error, grant.obligations())?;
+    Some(format!("policy `{}` forbids column `{}` of `{table}`", hidden.policies.join("`, `"), hidden.column))
+}
+
+/// A reader who may read the tables of another organisation's view still cannot name that view.
+async fn find_unknown_name(coordinator: &Coordinator, reader: &Session, sql: &str) -> Result<Option<String>> {
+    let statement = coordinator.catalog.parse_with_views(reader, &coordinator.translate(reader, sql)?).await?;
+    let error = coordinator.catalog.references(&statement, reader).await.err();
+    Ok(error.filter(|error| error.code == ErrorCode::UnknownTable).map(|error| error.cause().to_owned()))
 }

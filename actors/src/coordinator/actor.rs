@@ -14,7 +14,8 @@ use tokio::time::Instant;
 
 use super::{Coordinator, Features, catalog::CatalogHandle, jobs::notes::Known, watch_revocations};
 use crate::{
-    NodeCtx, RoleMessage, Wire, observation, ports::coordinator::SubqueryHost, rpc::RoleGuard, task::TaskGuard,
+    NodeCtx, RoleMessage, Wire, observation, policy::port::CurrentSchemas, ports::coordinator::SubqueryHost,
+    rpc::RoleGuard, task::TaskGuard,
 };
 
 pub struct CoordinatorActor {
@@ -27,7 +28,7 @@ pub struct State {
     _pings: TaskGuard,
     _schedules: TaskGuard,
     /// Dropped with the actor: gateways find no coordinator then.
-    _guards: [RoleGuard; 3],
+    _guards: [RoleGuard; 4],
 }
 
 impl Drop for State {
@@ -44,6 +45,8 @@ impl Actor for CoordinatorActor {
     async fn pre_start(&self, myself: ActorRef<RoleMessage>, ctx: Arc<NodeCtx>) -> Result<State, ActorProcessingErr> {
         let catalog = CatalogHandle::spawn(&ctx, myself.get_cell()).await?;
         let coordinator = Arc::new(Coordinator::new(ctx.clone(), myself.get_cell(), catalog, self.features.clone()));
+        let schemas =
+            ctx.directory.offer::<dyn CurrentSchemas>(Role::Coordinator, Arc::new(coordinator.catalog.clone()));
         let offered = ctx.directory.offer(Role::Coordinator, coordinator.clone());
         let hosting = ctx.directory.offer::<dyn SubqueryHost>(Role::Coordinator, coordinator.clone());
         let entered = ctx.directory.enter(Role::Coordinator, myself);
@@ -54,7 +57,7 @@ impl Actor for CoordinatorActor {
             coordinator,
             _pings: pings,
             _revocations: TaskGuard::control(watching),
-            _guards: [offered, hosting, entered],
+            _guards: [offered, hosting, schemas, entered],
         })
     }
 

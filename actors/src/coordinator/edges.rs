@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::TryStreamExt;
 use greylag_cluster::{
     LinkState,
+    placement::fits,
     transport::{FrameReader, FrameWriter},
 };
 use greylag_protocol::{
@@ -17,7 +18,7 @@ use greylag_protocol::{
         write::{WriteReply, WriteRequest, WriteStep},
     },
     schema::SourceSchema,
-    state::Role,
+    state::{ControlState, MemberStatus, Role, SourceSpec},
     statement::BatchStream,
     versions::{FileRow, Pin, PinRequest},
 };
@@ -27,7 +28,11 @@ use super::circuits::{Circuits, Condition};
 use crate::{
     NodeCtx,
     ports::{coordinator::Snapshot, edge::LocalEdge, planner::EdgeDirectory},
+    probe::probe_source,
 };
+
+/// Most nodes that are asked for the schema of a source that is not declared yet.
+const PROBED_NODES_MAX: usize = 8;
 
 /// Longest wait for a link to a live edge. An edge dials at least twice in this time.
 const LINK_MAX: Duration = Duration::from_secs(3);
@@ -148,6 +153,40 @@ pub async fn get_schema(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within
         EdgeReply::Schema(schema) => Ok(schema),
         _ => Err(reject_reply("GetSchema", source, edge)),
     }
+}
+
+/// Has a node read the schema of a source as it is about to be declared. Its present edges are asked first.
+pub async fn probe_schema(
+    ctx: &NodeCtx,
+    state: &ControlState,
+    spec: &SourceSpec,
+    within: Duration,
+) -> Result<SourceSchema> {
+    let role = Role::Edge(spec.name.clone());
+    let candidates =
+        state.members.values().filter(|member| member.status == MemberStatus::Up && fits(member, &role, &spec.labels));
+    let mut nodes: Vec<NodeId> = candidates.map(|member| member.id).collect();
+    nodes.retain(|node| *node == ctx.node || state.find_level_of(*node) >= Level::GOVERNANCE);
+    nodes.sort_by_key(|node| !state.holds(*node, &role));
+    let owner = state.find_organisation(spec.name.as_str());
+    let until = Instant::now() + within;
+    let mut first_error = None;
+    for node in nodes.into_iter().take(PROBED_NODES_MAX) {
+        let time_left = until.saturating_duration_since(Instant::now());
+        let reply = if node == ctx.node {
+            probe_source(ctx, spec.clone(), owner, time_left).await.map(EdgeReply::Schema)
+        } else {
+            let request = EdgeRequest::Probe { spec: spec.clone(), owner: owner.cloned().map(Box::new) };
+            call_edge(ctx, &spec.name, node, request, time_left).await
+        };
+        match reply {
+            Ok(EdgeReply::Schema(schema)) if schema.source == spec.name => return Ok(schema),
+            Ok(_) => first_error.get_or_insert(reject_reply("Probe", &spec.name, node)),
+            Err(error) => first_error.get_or_insert(error),
+        };
+    }
+    Err(first_error
+        .unwrap_or_else(|| MeshError::new(ErrorCode::NoEdge, "no node can read its tables before it is declared")))
 }
 
 /// Has one edge make a round trip to its source.

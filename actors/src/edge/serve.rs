@@ -24,12 +24,13 @@ use super::{
     core::{Check, EPOCH_WAIT_MS_MAX, Facts, check, reject_caller},
     detached_results::{DetachedResults, Serving},
     replay_window::ReplayWindow,
-    withheld::{TABLES_BYTES_MAX, withhold_largest},
+    withheld::{TABLES_BYTES_MAX, withhold_largest, withhold_unsendable},
     write::serve_write,
 };
 use crate::{
     NodeCtx,
     ports::edge::{Basis, LocalEdge, LocalSubquery},
+    probe::probe_source,
     task::caught,
     trace::SpanKind,
 };
@@ -148,6 +149,13 @@ async fn answer(
                 await_epoch(ctx, epoch).await?;
             }
             let mut schema = edge(ctx, &source)?.schema(time).await?;
+            withhold_largest(&mut schema, TABLES_BYTES_MAX);
+            send(writer, FrameKind::Reply, &EdgeReply::Schema(schema), deadline).await?;
+        }
+        EdgeRequest::Probe { spec, owner } => {
+            verify_coordinator(ctx, peer).await?;
+            let mut schema = probe_source(ctx, spec, owner.as_deref(), time).await?;
+            schema.tables.iter_mut().for_each(withhold_unsendable);
             withhold_largest(&mut schema, TABLES_BYTES_MAX);
             send(writer, FrameKind::Reply, &EdgeReply::Schema(schema), deadline).await?;
         }

@@ -30,6 +30,7 @@ use crate::{
     NodeCtx,
     limits::admission_queue::{AdmissionQueue, Entry, Permit},
     ports::edge::{Connector, ConnectorQuery, EdgeRows, HeldSnapshot, LocalEdge, LocalSubquery},
+    probe::refuse_links,
     task::{caught, computed},
 };
 
@@ -85,11 +86,8 @@ impl SourceService {
         let none = || MeshError::new(ErrorCode::NoEdge, format!("`{}` is no longer declared", self.source));
         let source = state.sources.get(&self.source).ok_or_else(none)?;
         // At each call, since an organisation may be able to write to its folders.
-        let steps = state.find_organisation(self.source.as_str()).map(|owner| owner.list_path_steps(&source.spec));
-        if let Some(link) = steps.into_iter().flatten().find(|step| self.ctx.connectors.is_link(step)) {
-            let message = format!("`{link}` is a link, which an organisation's `path` cannot contain");
-            return Err(self.named(MeshError::source_refused(message)));
-        }
+        refuse_links(&self.ctx, &source.spec, state.find_organisation(self.source.as_str()))
+            .map_err(|error| self.named(error))?;
         Ok(source.clone())
     }
 

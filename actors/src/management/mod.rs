@@ -4,6 +4,7 @@
 pub mod policy_validator;
 mod principals;
 pub mod recorded;
+pub(crate) mod review;
 mod rights;
 
 pub use principals::check_principal;

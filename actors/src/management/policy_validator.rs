@@ -1,4 +1,4 @@
-//! Checks policies against the tables that this coordinator knows, and explains them to administrators. It does not
+//! Compiles policies for the tables that this coordinator knows, and explains them to administrators. It does not
 //! authorize statements: the policy role does.
 //!
 //! INVARIANT: every catalog table and system table is checked, each with the columns that the catalog has at that time.
@@ -9,52 +9,21 @@ use greylag_governance::policy::{
     Catalog, Policy, PolicyDecision, PolicyEngine, Question, ReferencedTable, RequestContext, Tagging,
 };
 use greylag_protocol::{
-    Epoch, ErrorCode, MeshError, Result,
+    Epoch, MeshError, Result,
     admin::{AccessSummary, Explanation, TableExplanation},
     claims::Claims,
-    level::Level,
     messages::control::{Action, TableName, Verdict},
     obligation::TableObligation,
     principal::Principal,
     schema::WireSchema,
     state::{Governance, GovernanceSettings},
 };
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::oneshot;
 
 use crate::{NodeCtx, coordinator::Coordinator, ports::planner, system_catalog};
 
-/// The error of each invalid policy, by the policy's id.
+/// The error of each policy that cannot be parsed, by the policy's id.
 pub type Problems = BTreeMap<String, MeshError>;
-
-/// Caches the problems of the stored policies. With thousands of tables, Cedar needs seconds to find them.
-#[derive(Default)]
-pub struct ProblemCache(Mutex<Option<CachedProblems>>);
-
-/// The problems that were found for one version of the policies and one catalog.
-struct CachedProblems {
-    decided_since: Epoch,
-    catalog: Arc<planner::Catalog>,
-    problems: Problems,
-}
-
-impl ProblemCache {
-    /// Returns the problems of these policies. `governance` must come from the log, because a change that is only
-    /// proposed can have the same epoch as another.
-    pub async fn find_problems(&self, coordinator: &Coordinator, governance: &Governance) -> Result<Problems> {
-        let catalog = coordinator.catalog.view().catalog.clone();
-        // The lock is held during the check, so that concurrent readers share its result.
-        let mut cached = self.0.lock().await;
-        if let Some(cached) = &*cached
-            && cached.decided_since == governance.decided_since
-            && cached.catalog.sources == catalog.sources
-        {
-            return Ok(cached.problems.clone());
-        }
-        let problems = PolicyValidator::over(&coordinator.ctx, catalog.clone(), governance.clone()).problems().await?;
-        *cached = Some(CachedProblems { decided_since: governance.decided_since, catalog, problems: problems.clone() });
-        Ok(problems)
-    }
-}
 
 /// Policies, tags and attributes, with the tables to check them against.
 pub struct PolicyValidator {
@@ -72,40 +41,6 @@ impl PolicyValidator {
     /// Creates a validator for the given catalog, such as the tables that one statement can see.
     pub fn over(ctx: &Arc<NodeCtx>, sources: Arc<planner::Catalog>, governance: Governance) -> Self {
         Self { ctx: ctx.clone(), sources, governance }
-    }
-
-    /// Returns the number of tables a policy applies to if it is valid for all of them, else GL6003.
-    pub async fn fits(self, id: &str, text: &str) -> Result<u64> {
-        let policy = Policy::parse(id, text)?;
-        // An older node could not parse it, and would deny everything.
-        if policy.is_about_management() && self.ctx.mesh.state().level < Level::RESULTS {
-            let message = format!("policy `{id}`: `Managed` needs protocol level {}", Level::RESULTS);
-            return Err(MeshError::new(ErrorCode::LevelTooLow, message));
-        }
-        if policy.is_about_impersonation() {
-            self.ctx.mesh.state().require_level(Level::GOVERNANCE, format_args!("policy `{id}`: `impersonate`"))?;
-        }
-        if let Some(named) = policy.named().filter(|named| *named != id) {
-            let message = format!("policy `{id}`: its `@id` is `{named}`");
-            return Err(MeshError::new(ErrorCode::InvalidPolicy, message));
-        }
-        let ctx = self.ctx.clone();
-        away(&ctx, move || self.engine().0.check(&policy).map(|reached| reached as u64)).await?
-    }
-
-    /// Returns the policies that are invalid for some table, with the reason.
-    pub async fn problems(self) -> Result<Problems> {
-        let ctx = self.ctx.clone();
-        away(&ctx, move || {
-            let (engine, mut problems) = self.engine();
-            for policy in engine.policies() {
-                if let Err(problem) = engine.check(policy) {
-                    problems.insert(policy.id.clone(), problem);
-                }
-            }
-            problems
-        })
-        .await
     }
 
     /// Returns the decision for a statement that references these tables, and the result of each policy.
@@ -147,7 +82,7 @@ impl PolicyValidator {
 
     /// Builds the engine, and returns with it the policies that cannot be parsed. An older release may have accepted
     /// those.
-    fn engine(&self) -> (PolicyEngine, Problems) {
+    pub(super) fn engine(&self) -> (PolicyEngine, Problems) {
         let mut unreadable = BTreeMap::new();
         let mut policies = Vec::new();
         for (id, stored) in &self.governance.policies {
@@ -162,7 +97,7 @@ impl PolicyValidator {
         (PolicyEngine::new(Epoch(0), policies, &catalog, self.governance.attributes.clone()), unreadable)
     }
 
-    fn catalog(&self) -> Catalog {
+    pub(super) fn catalog(&self) -> Catalog {
         let tags: Vec<Tagging> = self.governance.tags.iter().flat_map(|(tag, t)| Tagging::of(tag, &t.value)).collect();
         let mut catalog = Catalog::default();
         for (source, schema) in &self.sources.sources {
@@ -210,18 +145,22 @@ impl Decider {
 
     pub fn summarize(&self, asked: &Asked) -> AccessSummary {
         let PolicyDecision { verdict, obligations, policies, .. } = self.decide(asked);
-        let mut summary = AccessSummary { policies, ..AccessSummary::default() };
-        if let Verdict::Deny { reason } = verdict {
-            return AccessSummary { denial: Some(reason), ..summary };
+        match verdict {
+            Verdict::Deny { reason } => AccessSummary { denial: Some(reason), policies, ..AccessSummary::default() },
+            Verdict::Permit => summarize_permit(&obligations, policies),
         }
-        for obligation in &obligations {
-            let table = &obligation.table;
-            summary.row_filters.extend(obligation.filter.iter().map(|filter| format!("{table}: {filter}")));
-            summary.masks.extend(obligation.masks.iter().map(|mask| format!("{}: {mask}", table.column(&mask.column))));
-            summary.hidden.extend(obligation.hidden.iter().map(|hidden| table.column(&hidden.column)));
-        }
-        summary
     }
+}
+
+pub fn summarize_permit(obligations: &[TableObligation], policies: Vec<String>) -> AccessSummary {
+    let mut summary = AccessSummary { policies, ..AccessSummary::default() };
+    for obligation in obligations {
+        let table = &obligation.table;
+        summary.row_filters.extend(obligation.filter.iter().map(|filter| format!("{table}: {filter}")));
+        summary.masks.extend(obligation.masks.iter().map(|mask| format!("{}: {mask}", table.column(&mask.column))));
+        summary.hidden.extend(obligation.hidden.iter().map(|hidden| table.column(&hidden.column)));
+    }
+    summary
 }
 
 /// A request to explain a decision.

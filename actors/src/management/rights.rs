@@ -101,6 +101,8 @@ impl Manager {
             AdminCall::Why(request) if own.has_member(&request.principal) => rights.check("policy", ""),
             AdminCall::Why(_) => Err(own.refuse("you can ask only about members; add `--org`")),
             AdminCall::ListResources | AdminCall::ListKeys { .. } | AdminCall::ListBearers { .. } => Ok(()),
+            // Its resources are checked one by one, so that the refusal can name one.
+            AdminCall::ApplyResources(_) => Ok(()),
             _ => check_admin(caller),
         }
     }
@@ -126,7 +128,7 @@ impl Manager {
         })
     }
 
-    fn check_resource(&self, caller: &Principal, resource: &Resource) -> Result<()> {
+    pub fn check_resource(&self, caller: &Principal, resource: &Resource) -> Result<()> {
         self.check_id(&resource.id())?;
         let Some(own) = self.get_organisation() else { return Ok(()) };
         own.check_grants(resource)?;

@@ -154,7 +154,9 @@ impl Evaluation {
         let masks = rules.collect();
         let filtered = selected.obligations.iter().filter(|obligation| obligation.filter.is_some());
         let filtered_by = filtered.flat_map(|obligation| obligation.policies.clone()).collect();
-        Visibility { described: true, hidden, whole, readable, plain, masked, masks, filtered_by }
+        let unreadable = selected.obligations.iter().flat_map(|obligation| &obligation.hidden).map(|of| &of.column);
+        let forbidden = unreadable.filter(|column| hidden.binary_search(column).is_err()).cloned().collect();
+        Visibility { described: true, hidden, whole, readable, plain, masked, masks, filtered_by, forbidden }
     }
 
     fn rule(&self, principal: &Principal, action: Action, referenced: &[ReferencedTable]) -> PolicyDecision {

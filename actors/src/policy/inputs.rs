@@ -16,7 +16,7 @@ use greylag_protocol::{
     state::{ControlState, Input},
 };
 
-pub(super) fn is_stored(state: &ControlState, table: &TableName) -> bool {
+pub fn is_stored(state: &ControlState, table: &TableName) -> bool {
     state.is_writable(&table.source) || state.find_publication(table).is_some()
 }
 

@@ -10,7 +10,9 @@ mod actor;
 mod core;
 mod inputs;
 mod memories;
+mod origins;
 pub mod port;
+mod rehearsal;
 
 use std::sync::Arc;
 

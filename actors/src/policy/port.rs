@@ -16,16 +16,21 @@ use greylag_protocol::{
     obligation::Mask,
     owner::Owner,
     principal::Principal,
-    state::Role,
+    state::{ControlState, Role},
     statement::Session,
     wire,
 };
 use tokio::time::{Instant, sleep};
 
-pub use super::inputs::{add_columns, is_restricted};
+pub use super::{
+    inputs::{add_columns, is_restricted, is_stored},
+    origins::{CurrentSchemas, describe_origin, is_same_input},
+    rehearsal::Rehearsal,
+};
 use super::{
-    inputs::{find_refusal, is_stored, substitute_inputs},
+    inputs::{find_refusal, substitute_inputs},
     memories::add_owner_filter,
+    origins::is_in_doubt,
 };
 use crate::{
     NodeCtx,
@@ -192,12 +197,22 @@ pub async fn ask(ctx: &Arc<NodeCtx>, requesting: &AuthorizationRequest) -> Resul
 
 /// Asks this node's policy actor, then the others, until one answers. GL2004 if none does.
 pub async fn decide(ctx: &Arc<NodeCtx>, requesting: &AuthorizationRequest) -> Result<Decided> {
-    let (state, names) = (ctx.mesh.state(), || requesting.tables.iter().map(|requested| &requested.table));
+    decide_in(ctx, requesting, None).await
+}
+
+/// With a rehearsal, decides without a policy actor. Its grant must not be used to run a statement.
+pub async fn decide_in(
+    ctx: &Arc<NodeCtx>,
+    requesting: &AuthorizationRequest,
+    rehearsal: Option<&Rehearsal>,
+) -> Result<Decided> {
+    let state = rehearsal.map_or_else(|| ctx.mesh.state(), |rehearsal| rehearsal.state.clone());
+    let names = || requesting.tables.iter().map(|requested| &requested.table);
     if !names().any(|table| is_stored(&state, table)) {
-        return conclude(ctx, gather_answers(ctx, requesting).await?).await;
+        return conclude(ctx, gather_answers(ctx, requesting, rehearsal).await?).await;
     }
     let tables = substitute_inputs(&state, &requesting.tables);
-    let mut answers = gather_answers(ctx, &AuthorizationRequest { tables, ..requesting.clone() }).await?;
+    let mut answers = gather_answers(ctx, &AuthorizationRequest { tables, ..requesting.clone() }, rehearsal).await?;
     for (_, decision) in &mut answers {
         add_owner_filter(&state, &requesting.principal, decision)?;
         if let Some(reason) =
@@ -206,6 +221,12 @@ pub async fn decide(ctx: &Arc<NodeCtx>, requesting: &AuthorizationRequest) -> Re
             decision.verdict = Verdict::Deny { reason };
         }
     }
+    if let Some((_, decision)) = answers.iter_mut().max_by_key(|(_, decision)| decision.epoch)
+        && decision.verdict == Verdict::Permit
+        && let Some(reason) = Box::pin(find_doubt(ctx, &state, requesting, decision.epoch)).await?
+    {
+        decision.verdict = Verdict::Deny { reason };
+    }
     let versions =
         names().filter_map(|table| Some((table.clone(), state.find_publication(table)?.stored.name.clone())));
     let versions = versions.collect();
@@ -213,6 +234,32 @@ pub async fn decide(ctx: &Arc<NodeCtx>, requesting: &AuthorizationRequest) -> Re
         Decided::Permitted(grant) => Decided::Permitted(grant.with_versions(names().cloned().collect(), versions)),
         denied => denied,
     })
+}
+
+/// Why stored rows are withheld although their inputs are permitted. Those who may read every version of a stored table
+/// are exempt, which lets a refresh check its new rows.
+async fn find_doubt(
+    ctx: &NodeCtx,
+    state: &ControlState,
+    requesting: &AuthorizationRequest,
+    decided_at: Epoch,
+) -> Result<Option<String>> {
+    for RequestedTable { table, .. } in &requesting.tables {
+        let Some(publication) = state.find_publication(table) else { continue };
+        if state.shows_unpublished(&table.source, &requesting.principal) {
+            continue;
+        }
+        // The policy actor may know of changes that this node does not.
+        if ctx.mesh.state().epoch < decided_at {
+            ctx.mesh.catch_up().await?;
+        }
+        if is_in_doubt(ctx, &ctx.mesh.state(), publication).await {
+            return Ok(Some(format!(
+                "policies have changed since `{table}` was refreshed, and its inputs may have too; refresh the view"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// Whether the session's principal may read what a materialized view has published in this table.
@@ -225,9 +272,15 @@ pub async fn may_read_stored(ctx: &Arc<NodeCtx>, session: &Session, table: Table
 async fn gather_answers(
     ctx: &Arc<NodeCtx>,
     requesting: &AuthorizationRequest,
+    rehearsal: Option<&Rehearsal>,
 ) -> Result<Vec<(DecideRequest, Decision)>> {
     let mut answers = Vec::new();
     for request in requesting.requests()? {
+        if let Some(rehearsal) = rehearsal {
+            let decision = rehearsal.decide(&request, ctx.node)?;
+            answers.push((request, decision));
+            continue;
+        }
         let decision = first_answer(ctx, ControlRequest::Decide(request.clone()), |node, reply, since| match reply {
             ControlReply::Decision(decision) if decision.decided_by != node => Err(Unfit::Other),
             ControlReply::Decision(decision) if decision.epoch < since => Err(Unfit::Behind),

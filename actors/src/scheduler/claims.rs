@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use greylag_protocol::state::{Command, ControlState, OpenRun};
+use greylag_protocol::state::{Command, ControlState, OpenRun, Organisation, ResourceId};
 use tokio::time::timeout;
 
 use super::{
@@ -60,19 +60,29 @@ impl ActiveRuns {
         });
     }
 
-    /// Returns whether the subject has no run on this node, and its pool has room for one.
+    /// Returns whether the subject has no run on this node, and its pool has room for one. Each organisation has
+    /// pools of its own, so that its slow runs delay nobody else.
     fn can_start(&self, state: &ControlState, subject: &str) -> bool {
         if self.0.contains_key(subject) {
             return false;
         }
         let pool = Pool::find(state, subject);
-        let running = self.0.keys().filter(|other| Pool::find(state, other) == pool).count();
+        let owner = find_owner(state, subject);
+        let running =
+            self.0.keys().filter(|other| Pool::find(state, other) == pool && find_owner(state, other) == owner).count();
         running < pool.get_runs_max()
     }
 
     fn start(&mut self, ctx: &Arc<NodeCtx>, subject: String, run: OpenRun) {
         let task = TaskGuard::query(&ctx.environment, carry_out(ctx.clone(), subject.clone(), run));
         self.0.insert(subject, ActiveRun { run, _task: task });
+    }
+}
+
+fn find_owner<'a>(state: &'a ControlState, subject: &str) -> Option<&'a Organisation> {
+    match state.find_trigger(subject) {
+        Some((trigger, _)) => state.find_owner(&ResourceId::Trigger(trigger.name.clone())),
+        None => state.find_organisation(subject),
     }
 }
 

@@ -135,7 +135,7 @@ impl Pool {
         }
     }
 
-    /// Returns how many runs of this pool one node carries out at a time.
+    /// Returns how many runs of this pool one node carries out at a time, for the mesh and for each organisation.
     pub(super) fn get_runs_max(self) -> usize {
         match self {
             Self::Tables => 2,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use arrow::datatypes::{DataType, Schema};
 use greylag_protocol::{
-    MeshError, Result,
+    MeshError, Result, SourceName,
     ids::RESERVED_NAMES,
     messages::{control::TableName, write::choose_stored_field},
     schema::LOGICAL_TYPE_MARK,
@@ -19,7 +19,7 @@ use crate::{
         catalog::requested,
         query::{Findings, pins::has_version_of},
     },
-    policy::port::{add_columns, is_restricted},
+    policy::port::{add_columns, describe_origin, is_restricted},
     ports::planner::{Catalog, Grant},
 };
 
@@ -46,7 +46,7 @@ pub(super) fn list_inputs(state: &ControlState, findings: &Findings) -> Result<V
         } else if table.source == RESERVED_NAMES[0] || state.is_writable(&table.source) {
             return Err(refuse_input(table));
         } else {
-            merge_input(&mut inputs, &describe_input(table, &references.catalog, findings)?);
+            merge_input(&mut inputs, &describe_input(state, table, &references.catalog, findings)?);
         }
     }
     let inputs: Vec<Input> = inputs.into_values().collect();
@@ -91,14 +91,16 @@ pub fn find_growing(columns: &Schema, incremental_by: Option<&str>) -> Result<Op
     Ok(position)
 }
 
-fn describe_input(table: &TableName, catalog: &Catalog, findings: &Findings) -> Result<Input> {
+fn describe_input(state: &ControlState, table: &TableName, catalog: &Catalog, findings: &Findings) -> Result<Input> {
     let columns = requested(table, catalog)?.columns;
     let read = match &findings.reads {
         Some(reads) => reads.iter().filter(|read| read.table == *table).flat_map(|read| read.columns.clone()).collect(),
         // If the plan does not say what it reads, every column counts as read.
         None => columns.0.fields().iter().map(|field| field.name().clone()).collect(),
     };
-    Ok(Input { table: table.clone(), columns, read })
+    let schema = catalog.sources.get(&SourceName::new(&table.source)?);
+    let origin = schema.and_then(|schema| describe_origin(state, table, schema));
+    Ok(Input { table: table.clone(), columns, read, origin })
 }
 
 /// Adds an input, or adds its columns to the input that is already known for the same table.
@@ -108,6 +110,16 @@ fn merge_input(inputs: &mut BTreeMap<TableName, Input>, input: &Input) {
     known.read.extend_from_slice(&input.read);
     known.read.sort();
     known.read.dedup();
+    // Rows that were read at two times are beyond doubt only in what was equal at both.
+    let other = input.origin.clone().unwrap_or_default();
+    if known.origin != input.origin {
+        let origin = known.origin.get_or_insert_default();
+        for (digest, other) in [(&mut origin.table, other.table), (&mut origin.rules, other.rules)] {
+            if *digest != other {
+                digest.clear();
+            }
+        }
+    }
 }
 
 fn check_unrestricted(input: &Input, grant: &Grant) -> Result<()> {

@@ -32,6 +32,7 @@ use super::{
 use crate::{
     NodeCtx,
     coordinator::query::{Findings, Query},
+    policy::port::is_same_input,
     ports::edge::refuse_writing,
 };
 
@@ -68,7 +69,7 @@ pub(super) async fn refresh_view(
     // An earlier attempt at this run may have committed and then failed. Its version is checked and published as it is.
     let needs_commit = stored.run < run.id;
     let staged = if needs_commit {
-        let staging = plan_staging(&definition, &stored, published, run);
+        let staging = plan_staging(&definition, &stored, state.find_publication(&table_name), run);
         Some(stage_rows(statements, &table, &definition, staging).await?)
     } else {
         None
@@ -146,15 +147,19 @@ fn check_not_overtaken(stored: &StoredVersion, definition: &Definition, run: Ope
 }
 
 /// Decides which stored rows stay. A refresh is incremental only if both the latest and the published version were
-/// computed by the present definition.
+/// computed by the present definition, from the same tables.
 fn plan_staging(
     definition: &Definition,
     stored: &StoredVersion,
-    published: Option<&StoredVersion>,
+    published: Option<&Publication>,
     run: OpenRun,
 ) -> Staging {
     let fits = |version: &StoredVersion| version.fingerprint == definition.fingerprint;
-    let is_incremental = run.extent != Extent::Whole && fits(stored) && published.is_some_and(fits);
+    let can_grow = |published: &Publication| {
+        let mut inputs = published.inputs.iter().zip(&definition.inputs);
+        fits(&published.stored) && inputs.all(|(earlier, later)| is_same_input(earlier, later))
+    };
+    let is_incremental = run.extent != Extent::Whole && fits(stored) && published.is_some_and(can_grow);
     Staging {
         run: run.id,
         base: stored.number,

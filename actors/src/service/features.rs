@@ -12,7 +12,7 @@ use crate::{
     ChildSpec, NodeCtx,
     admin::bearer,
     coordinator::{self, Coordinator, Features},
-    management::policy_validator::ProblemCache,
+    management::review::ProblemCache,
     ports::planner::SystemTables,
     scheduler,
     system_tables::Tables,

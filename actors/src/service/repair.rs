@@ -12,7 +12,7 @@ use greylag_protocol::{
 use tokio::time::Instant;
 
 use super::Service;
-use crate::coordinator::repair_mode::is_wanted;
+use crate::{coordinator::repair_mode::is_wanted, disclosure::FORBIDDEN_COLUMN};
 
 /// Errors that another text may avoid.
 const REPAIRABLE: [ErrorCode; 6] = [
@@ -41,7 +41,7 @@ impl Correction {
 
 /// Returns the error again, with a suggestion if there is one that can be planned, unless the correction is to run.
 pub(super) async fn correct(service: &Service, session: &Session, sql: &str, cause: MeshError) -> Result<Correction> {
-    if !is_wanted(session) || !REPAIRABLE.contains(&cause.code) {
+    if !is_wanted(session) || !REPAIRABLE.contains(&cause.code) || cause.message.contains(FORBIDDEN_COLUMN) {
         return Err(cause);
     }
     let Some(repairer) = service.statements.ctx.repairer.get() else { return Err(cause) };

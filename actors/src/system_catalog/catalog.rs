@@ -90,6 +90,8 @@ declare_table! {
         /// A mark that tells another mesh how an enum, a `uuid` or a similar type compares. It is NULL for other types
         /// and for masked columns.
         logical_type: Option<String>,
+        /// Whether the reader may select the column. It is false for one that the reader may only describe.
+        readable: bool,
     }
 }
 

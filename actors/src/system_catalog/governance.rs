@@ -28,8 +28,8 @@ declare_table! {
         changed: UnixMs,
         /// The text of the policy in Cedar.
         text: String,
-        /// The reason why the policy is invalid for a table, so that it denies everything that it applies to. It is
-        /// NULL for a valid policy.
+        /// The reason why the policy is invalid for a table, so that it denies everything that it applies to; or a
+        /// table, column or tag that it names and that does not exist. It is NULL if nothing is wrong.
         problem: Option<String>,
         /// The organisation that owns the policy. It is NULL if no organisation does.
         organisation: Option<String>,
@@ -49,6 +49,8 @@ declare_table! {
         tables: String,
         /// The pattern of the columns, with `*` as a wildcard. It is NULL if the tag applies to the tables themselves.
         columns: Option<String>,
+        /// Why the patterns match nothing. It is NULL if they match, or if their source is away.
+        problem: Option<String>,
     }
 }
 
@@ -127,8 +129,9 @@ declare_table! {
 
 declare_table! {
     /// Each row says what one principal may select from one table of a source, now and over HTTP. The principals are
-    /// those of valid keys and tokens and of the statements in the history, at most 10,000. Only administrators get
-    /// rows.
+    /// those of valid keys and tokens and of the statements in the history, at most 10,000. A token from before protocol
+    /// level 10, or with more than 1 KiB of roles, groups and attributes, appears after its first statement. Only
+    /// administrators get rows.
     ACCESS = "access";
 
     struct AccessRow {

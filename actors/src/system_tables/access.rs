@@ -5,26 +5,30 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use arrow::array::RecordBatch;
 use futures::{StreamExt, TryStreamExt, stream};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
-    claims::Claims,
+    ErrorCode, MeshError, QueryId, Result,
+    admin::AccessSummary,
+    claims::{Choice, Claims},
     messages::{
         control::{Action, TableName},
         history::{Selection, Span},
     },
     principal::{Principal, attribute},
-    state::CredentialStatus,
+    state::{CredentialStatus, Scope},
     statement::BatchStream,
 };
 use serde_json::json;
+use uuid::Uuid;
 
 use crate::{
     NodeCtx,
-    coordinator::Coordinator,
+    coordinator::{Coordinator, catalog::requested},
     history::RequestRecord,
-    management::policy_validator::{Asked, Decider, PolicyValidator},
-    ports::planner::ScanConditions,
+    management::policy_validator::{Asked, Decider, PolicyValidator, summarize_permit},
+    policy::port::{AuthorizationRequest, Decided, decide, is_stored},
+    ports::planner::{Catalog, ScanConditions},
     recorder::scan_records,
     system_catalog::governance::{ACCESS, AccessRow},
 };
@@ -47,13 +51,57 @@ pub async fn scan_access(
     let validator = PolicyValidator::of(coordinator, ctx.mesh.state().governance.clone());
     let decider = validator.into_decider().await?;
     let now_unix_ms = ctx.environment.clock.unix_ms();
-    let batches_per_principal = tables.len().div_ceil(BATCH_ROWS);
-    let batches = (0..principals.len() * batches_per_principal).map(move |batch| {
-        let principal = &principals[batch / batches_per_principal];
-        let tables = tables.chunks(BATCH_ROWS).nth(batch % batches_per_principal).unwrap_or_default();
-        ACCESS.build_batch(tables.iter().map(|table| describe_access(&decider, principal, table, now_unix_ms)))
-    });
-    Ok(stream::iter(batches).boxed())
+    let batches = principals.len() * tables.len().div_ceil(BATCH_ROWS);
+    let catalog = coordinator.catalog.view().catalog.clone();
+    let scan = Arc::new(AccessScan { ctx: ctx.clone(), catalog, decider, principals, tables, now_unix_ms });
+    Ok(stream::iter(0..batches).then(move |batch| scan.clone().make_batch(batch)).boxed())
+}
+
+struct AccessScan {
+    ctx: Arc<NodeCtx>,
+    catalog: Arc<Catalog>,
+    decider: Decider,
+    principals: Vec<KnownPrincipal>,
+    tables: Vec<TableName>,
+    now_unix_ms: u64,
+}
+
+impl AccessScan {
+    async fn make_batch(self: Arc<Self>, batch: usize) -> Result<RecordBatch> {
+        let batches_per_principal = self.tables.len().div_ceil(BATCH_ROWS);
+        let known = &self.principals[batch / batches_per_principal];
+        let mut rows = Vec::new();
+        for table in self.tables.chunks(BATCH_ROWS).nth(batch % batches_per_principal).unwrap_or_default() {
+            rows.push(describe_access(known, table, self.summarize(known.principal.clone(), table).await?));
+        }
+        ACCESS.build_batch(rows)
+    }
+
+    /// Stored tables and memories have rules besides their policies, so they are decided on as for a statement.
+    async fn summarize(&self, principal: Principal, table: &TableName) -> Result<AccessSummary> {
+        let action = Action::Select;
+        let origin = "http".to_owned();
+        let claims = Claims::default();
+        if !is_stored(&self.ctx.mesh.state(), table) {
+            let tables = vec![table.clone()];
+            return Ok(self.decider.summarize(&Asked {
+                principal,
+                action,
+                tables,
+                origin,
+                at_unix_ms: self.now_unix_ms,
+                claims,
+            }));
+        }
+        let tables = vec![requested(table, &self.catalog)?];
+        let request = AuthorizationRequest { query: QueryId(Uuid::nil()), principal, action, origin, tables, claims };
+        Ok(match decide(&self.ctx, &request).await? {
+            Decided::Permitted(grant) => summarize_permit(grant.obligations(), grant.reasons().policies.clone()),
+            Decided::Denied(decision, error) => {
+                AccessSummary { denial: Some(error.message), policies: decision.policies, ..AccessSummary::default() }
+            }
+        })
+    }
 }
 
 /// Lists the tables of all sources, as far as the scan's conditions select them.
@@ -77,16 +125,8 @@ fn list_tables(coordinator: &Coordinator, conditions: &ScanConditions) -> Vec<Ta
     tables
 }
 
-fn describe_access(decider: &Decider, known: &KnownPrincipal, table: &TableName, at_unix_ms: u64) -> AccessRow {
+fn describe_access(known: &KnownPrincipal, table: &TableName, access: AccessSummary) -> AccessRow {
     let principal = &known.principal;
-    let access = decider.summarize(&Asked {
-        principal: principal.clone(),
-        action: Action::Select,
-        tables: vec![table.clone()],
-        origin: "http".to_owned(),
-        at_unix_ms,
-        claims: Claims::default(),
-    });
     let table_name = table.to_string();
     let has_row_filter = !access.row_filters.is_empty();
     AccessRow {
@@ -115,14 +155,16 @@ fn join_without_table(items: &[String], table: &str) -> String {
     shortened.join(", ")
 }
 
-/// Lists the principals of valid keys, of the statements in the history, and of valid tokens. The replicated state has
-/// no attributes of a token, so a token counts only if its principal is not known from elsewhere.
+/// Lists the principals of valid keys, of the statements in the history, and of valid tokens. A credential is left out if
+/// it cannot run queries, if each call has to choose its agent, or if the state lacks some of its attributes.
 async fn list_principals(ctx: &Arc<NodeCtx>, selected_id: Option<&String>) -> Result<Vec<KnownPrincipal>> {
     let state = ctx.mesh.state();
     let now_unix_ms = ctx.environment.clock.unix_ms();
     let mut principals = Principals { selected_id, found: BTreeMap::new() };
     for key in state.governance.keys.values() {
-        if state.governance.status(&format!("key:{}", key.id), now_unix_ms) == CredentialStatus::Good {
+        if state.governance.status(&format!("key:{}", key.id), now_unix_ms) == CredentialStatus::Good
+            && key.scopes.contains(&Scope::Query)
+        {
             principals.add(key.principal.clone(), "key")?;
         }
     }
@@ -133,8 +175,8 @@ async fn list_principals(ctx: &Arc<NodeCtx>, selected_id: Option<&String>) -> Re
         }
     }
     for token in state.governance.bearers.values() {
-        let is_valid = token.revoked_unix_ms.is_none() && now_unix_ms < token.expires_unix_ms;
-        if is_valid && !principals.has_id_and_roles(&token.principal) {
+        let is_good = |credential: &str| state.governance.status(credential, now_unix_ms) == CredentialStatus::Good;
+        if token.is_complete && token.is_valid(now_unix_ms) && token.principal.credentials().all(is_good) {
             principals.add(token.principal.clone(), "token")?;
         }
     }
@@ -164,11 +206,12 @@ struct Principals<'a> {
 }
 
 impl Principals<'_> {
-    fn add(&mut self, mut principal: Principal, known_from: &'static str) -> Result<()> {
-        if self.selected_id.is_some_and(|id| *id != principal.id) {
+    fn add(&mut self, principal: Principal, known_from: &'static str) -> Result<()> {
+        if self.selected_id.is_some_and(|id| *id != principal.id) || !principal.has_scope(Scope::Query.as_str()) {
             return Ok(());
         }
-        principal.attributes.remove(attribute::SCOPES);
+        let Ok(mut principal) = principal.without_credential().narrowed(&Choice::default()) else { return Ok(()) };
+        principal.attributes.remove(attribute::IMPERSONATED_BY);
         let identity = Identity {
             id: principal.id.clone(),
             kind: principal.kind as u8,
@@ -181,9 +224,5 @@ impl Principals<'_> {
             return Err(MeshError::new(ErrorCode::Memory, message));
         }
         Ok(())
-    }
-
-    fn has_id_and_roles(&self, principal: &Principal) -> bool {
-        self.found.keys().any(|known| known.id == principal.id && known.roles == principal.roles)
     }
 }

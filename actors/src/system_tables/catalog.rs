@@ -120,6 +120,7 @@ fn describe_columns(table: &KnownTable, tagging: &[Tagging], state: &ControlStat
             mask: join_distinct(masks.clone().map(|mask| &mask.mask)),
             masked_by: join_distinct(masks.flat_map(|mask| &mask.policies)),
             logical_type: table.find_logical_type(index),
+            readable: table.visibility.readable && table.visibility.forbidden.binary_search(name).is_err(),
         });
     }
     rows

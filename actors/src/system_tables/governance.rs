@@ -13,7 +13,7 @@ use greylag_protocol::{
 use super::lists::{join_items, join_pairs};
 use crate::{
     coordinator::Coordinator,
-    management::policy_validator::ProblemCache,
+    management::review::ProblemCache,
     system_catalog::{
         UnixMs,
         governance::{
@@ -24,7 +24,7 @@ use crate::{
 
 pub async fn list_policies(coordinator: &Coordinator, problem_cache: &ProblemCache) -> Result<RecordBatch> {
     let state = coordinator.ctx.mesh.state();
-    let mut problems = problem_cache.find_problems(coordinator, &state.governance).await?;
+    let problems = problem_cache.find_problems(coordinator, &state).await?;
     let mut rows = Vec::new();
     for (id, stored) in &state.governance.policies {
         let parsed = Policy::parse_stored(id, &stored.text).ok();
@@ -39,14 +39,16 @@ pub async fn list_policies(coordinator: &Coordinator, problem_cache: &ProblemCac
             changed_by: stored.changed_by.clone(),
             changed: UnixMs(stored.changed_unix_ms),
             text: stored.text.clone(),
-            problem: problems.remove(id).map(|problem| problem.message),
+            problem: problems.policies.get(id).cloned(),
             organisation: state.find_owner(&ResourceId::Policy(id.clone())).map(|owner| owner.name.clone()),
         });
     }
     POLICIES.build_batch(rows)
 }
 
-pub fn list_tags(state: &ControlState) -> Result<RecordBatch> {
+pub async fn list_tags(coordinator: &Coordinator, problem_cache: &ProblemCache) -> Result<RecordBatch> {
+    let state = coordinator.ctx.mesh.state();
+    let problems = problem_cache.find_problems(coordinator, &state).await?;
     let mut rows = Vec::new();
     for (tag, places) in &state.governance.tags {
         for place in &places.value {
@@ -55,6 +57,7 @@ pub fn list_tags(state: &ControlState) -> Result<RecordBatch> {
                 version: places.version,
                 tables: place.tables.clone(),
                 columns: place.columns.clone(),
+                problem: problems.places.get(place).cloned(),
             });
         }
     }

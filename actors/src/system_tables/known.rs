@@ -308,11 +308,13 @@ fn describe_view(view: &View, tables: &BTreeMap<&TableName, &KnownTable>) -> Opt
         let used = tables.get(name)?.visibility.clone();
         visibility.readable &= used.readable;
         visibility.hidden.extend(used.hidden);
+        visibility.forbidden.extend(used.forbidden);
         visibility.masked.extend(used.masked);
         visibility.masks.extend(used.masks);
         visibility.filtered_by.extend(used.filtered_by);
     }
     visibility.hidden.sort();
+    visibility.forbidden.sort();
     visibility.masked.sort();
     visibility.masks.sort_by(|a, b| a.column.cmp(&b.column));
     Some(KnownTable {

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     coordinator::Coordinator,
-    management::{Manager, policy_validator::ProblemCache},
+    management::{Manager, review::ProblemCache},
     ports::planner::{ScanConditions, SystemTables},
     system_catalog::{
         self, SystemTable,
@@ -90,7 +90,7 @@ impl Tables {
             SystemTable::Usage => usage::list_usage(&USAGE, gather::usage(coordinator).await, reader),
             SystemTable::Quotas => usage::list_quotas(ctx),
             SystemTable::Policies => governance::list_policies(coordinator, &self.policy_problems).await,
-            SystemTable::Tags => governance::list_tags(&ctx.mesh.state()),
+            SystemTable::Tags => governance::list_tags(coordinator, &self.policy_problems).await,
             SystemTable::Attributes => governance::list_attributes(&ctx.mesh.state()),
             SystemTable::Keys => governance::list_keys(&ctx.mesh.state()),
             SystemTable::Tokens => governance::list_tokens(&ctx.mesh.state()),

@@ -160,7 +160,8 @@ impl Choice<'_> {
     }
 }
 
-fn fits(member: &Member, role: &Role, labels: &BTreeMap<String, String>) -> bool {
+/// Whether a member may hold a role that requires these labels.
+pub fn fits(member: &Member, role: &Role, labels: &BTreeMap<String, String>) -> bool {
     member.may_hold(role)
         && labels.iter().all(|(key, value)| match key.as_str() {
             NODE_LABEL => &member.name == value,

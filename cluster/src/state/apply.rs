@@ -70,6 +70,9 @@ fn change(state: &mut ControlState, command: &Command) -> Result<Change> {
             resources::put(state, resource, *expect_version, by, *now_unix_ms)
         }
         Command::DeleteResource { id, by, now_unix_ms } => resources::delete(state, id, by, *now_unix_ms),
+        Command::ApplyResources { put, delete, by, now_unix_ms } => {
+            resources::apply_all(state, put, delete, by, *now_unix_ms)
+        }
         Command::Want { role, desired } => want(state, role, desired.as_ref()),
         Command::Assign { at, changes } => assign(state, *at, changes),
         Command::PutGrant { grant } => grants::put(state, grant),

@@ -53,6 +53,28 @@ pub(super) fn put(
     Ok(change)
 }
 
+/// All changes get one epoch. What is already gone is not deleted again, so that the command can be repeated.
+pub(super) fn apply_all(
+    state: &mut ControlState,
+    resources: &[Resource],
+    deleted: &[ResourceId],
+    by: &str,
+    now_unix_ms: u64,
+) -> Result<Change> {
+    let mut draft = state.clone();
+    for resource in resources {
+        put(&mut draft, resource, None, by, now_unix_ms)?;
+    }
+    for id in deleted {
+        if draft.resource(id).is_some() {
+            delete(&mut draft, id, by, now_unix_ms)?;
+        }
+    }
+    let change = Change::made_if(draft != *state);
+    *state = draft;
+    Ok(change)
+}
+
 /// There is one, and no view is stored in its place.
 fn check_memory_table(state: &ControlState, resource: &Resource) -> Result<()> {
     let why = match (resource, state.find_memory_table()) {

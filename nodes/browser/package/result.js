@@ -44,6 +44,10 @@ export class Result {
   /** The id in `system.queries`. It changes when the result is resumed.
    * @type {string | null} */
   query = null;
+  /** The tables whose rows policies filter, separated by commas. */
+  filteredTables = "";
+  /** The masked columns that the result may depend on, separated by commas. */
+  maskedColumns = "";
   /** How often the connection was lost and the result resumed. */
   resumes = 0;
   /** @type {GreylagError | null} */
@@ -157,6 +161,8 @@ export class Result {
     instance.askJson({ reconnect: {} });
     this.resumes += this.query === null ? 0 : 1;
     this.query = response.headers.get("greylag-query");
+    this.filteredTables = decodeURIComponent(response.headers.get("greylag-filtered-tables") ?? "");
+    this.maskedColumns = decodeURIComponent(response.headers.get("greylag-masked-columns") ?? "");
     const reader = /** @type {ReadableStream<Uint8Array>} */ (response.body).getReader();
     for (let drawn = performance.now(); this.state === "running";) {
       const { value } = await reader.read();

@@ -67,6 +67,7 @@ fn proposer(command: &Command) -> Proposer {
         | Command::EndRotation { .. } => Proposer::Leader,
         Command::Remove { .. }
         | Command::PutResource { .. }
+        | Command::ApplyResources { .. }
         | Command::DeleteResource { .. }
         | Command::Want { .. }
         | Command::PutGrant { .. }

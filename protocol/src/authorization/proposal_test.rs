@@ -154,6 +154,7 @@ fn of_administrators() -> Vec<Command> {
         GovernCommand::KeysUsed { uses: vec![] },
     ];
     let others = [
+        Command::ApplyResources { put: vec![], delete: vec![], by: String::new(), now_unix_ms: 0 },
         Command::RaiseLevel { to: Level::NEWEST },
         Command::Remove { node: FOUNDER },
         Command::put(Resource::Source(spec)),

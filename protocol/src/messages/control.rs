@@ -266,6 +266,9 @@ pub struct Visibility {
     /// Ids of the policies that determine its rows, if it does not see all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filtered_by: Vec<String>,
+    /// Columns that it may know about but not read, sorted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forbidden: Vec<String>,
 }
 
 /// One mask of a column, without the condition under which it applies.

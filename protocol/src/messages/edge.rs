@@ -15,6 +15,7 @@ use crate::{
     owner::Owner,
     resume::ResumePoint,
     schema::{SourceSchema, WireSchema},
+    state::{Organisation, SourceSpec},
     trace::TraceParent,
     versions::{FileRow, Pin, PinRequest},
 };
@@ -67,6 +68,11 @@ pub enum EdgeRequest {
         source: SourceName,
         epoch: Epoch,
         request: WriteRequest,
+    },
+    /// Read the schema of a source that is not declared like this yet. Needs `Level::GOVERNANCE`.
+    Probe {
+        spec: SourceSpec,
+        owner: Option<Box<Organisation>>,
     },
 }
 

@@ -164,6 +164,13 @@ pub enum Command {
         subject: String,
         command: super::RunCommand,
     },
+    /// Puts resources in order, and then deletes others. If one step is refused, none is made.
+    ApplyResources {
+        put: Vec<Resource>,
+        delete: Vec<ResourceId>,
+        by: String,
+        now_unix_ms: u64,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -236,6 +243,9 @@ impl fmt::Display for Command {
             Command::RaiseLevel { to } => write!(f, "raise the level to {to}"),
             Command::AddRole { role, .. } => write!(f, "add role {role}"),
             Command::Run { subject, .. } => write!(f, "run of {subject}"),
+            Command::ApplyResources { put, delete, .. } => {
+                write!(f, "put {} resources and delete {}", put.len(), delete.len())
+            }
         }
     }
 }

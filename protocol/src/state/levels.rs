@@ -91,6 +91,7 @@ impl Command {
             Self::PutResource { resource, .. } => resource.level(),
             Self::DeleteResource { id, .. } => id.level(),
             Self::Run { .. } => Level::RESULTS,
+            Self::ApplyResources { put, .. } => put.iter().map(Resource::level).fold(Level::GOVERNANCE, Level::max),
             Self::Form { .. }
             | Self::Admit { .. }
             | Self::Restore { .. }

@@ -38,7 +38,8 @@ pub use quota::{Lease, LeaseId, PeriodUse, Quota, QuotaCommand, QuotaKey, QuotaL
 pub use register::{RecentChange, Register, RegisterExpect, RegisterOp, RegisterRequest, Registers};
 pub use resource::{Resource, ResourceId};
 pub use schedule::{
-    EndedRun, Extent, Input, OpenRun, Publication, RunCommand, SCHEDULER_CREDENTIAL, Schedule, StoredVersion,
+    EndedRun, Extent, Input, InputOrigin, OpenRun, Publication, RunCommand, SCHEDULER_CREDENTIAL, Schedule,
+    StoredVersion,
 };
 use serde::{Deserialize, Serialize};
 pub use trigger::{Condition, Firing, Outbox, PENDING_MAX, Trigger, name_trigger_subject};

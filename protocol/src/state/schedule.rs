@@ -89,6 +89,19 @@ pub struct Input {
     pub columns: WireSchema,
     /// The columns that were read, sorted.
     pub read: Vec<String>,
+    /// `None` if the rows were stored below `Level::GOVERNANCE`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<InputOrigin>,
+}
+
+/// What the name of an input stood for when its rows were read. An empty digest matches nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct InputOrigin {
+    /// A digest of where the source is, and of the table's identity there.
+    pub table: String,
+    /// A digest of the policies and tags that can concern the table.
+    pub rules: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

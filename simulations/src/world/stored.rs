@@ -47,7 +47,7 @@ impl StoredTable {
                 let next = staged.filter(|staged| staged.version.number > self.commits.len() as u64).cloned();
                 self.commits.push(next.ok_or_else(|| MeshError::new(ErrorCode::WriteConflict, "the version exists"))?);
             }
-            WriteStep::Change(_) => return Err(refuse_writing()),
+            WriteStep::Change(_) | WriteStep::Reassign(_) => return Err(refuse_writing()),
             WriteStep::Discard(_) | WriteStep::Clean { .. } | WriteStep::Erase { .. } => return Ok(WriteReply::Done),
         }
         Ok(WriteReply::Version(self.commits.last().map(|commit| commit.version.clone()).unwrap_or_default()))

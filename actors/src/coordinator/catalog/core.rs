@@ -66,6 +66,8 @@ pub struct CatalogView {
     pub failures: BTreeMap<SourceName, MeshError>,
     /// Sources whose schemas are being read.
     pub reading: BTreeSet<SourceName>,
+    /// For each schema, the epoch at which its read began.
+    pub read_at: BTreeMap<SourceName, Epoch>,
 }
 
 impl CatalogView {
@@ -77,6 +79,35 @@ impl CatalogView {
     /// Chooses the catalog for the text of a query. A text that cannot be parsed names no type.
     pub fn choose_catalog_for_text(&self, engine: &dyn QueryEngine, sql: &str) -> Arc<Catalog> {
         engine.parse(sql).map_or(&self.catalog, |statement| self.choose_catalog(&*statement)).clone()
+    }
+
+    /// Forgets the sources without a schema that do not concern a statement, so that it neither waits for them nor fails
+    /// because of them.
+    pub fn keep_unavailable(mut self: Arc<Self>, concerns: impl Fn(&SourceName) -> bool) -> Arc<Self> {
+        if !self.catalog.unavailable.keys().all(&concerns) {
+            let view = Arc::make_mut(&mut self);
+            view.pending.retain(&concerns);
+            for catalog in [&mut view.catalog, &mut view.catalog_with_types] {
+                Arc::make_mut(catalog).unavailable.retain(|source, _| concerns(source));
+            }
+        }
+        self
+    }
+
+    /// Assumes that a source has this schema, or cannot be read.
+    pub fn assume(&mut self, source: &SourceName, schema: Result<SourceSchema>) {
+        let with_types = schema.map(Arc::new);
+        for (catalog, schema) in
+            [(&mut self.catalog, with_types.clone().map(remove_types)), (&mut self.catalog_with_types, with_types)]
+        {
+            let catalog = Arc::make_mut(catalog);
+            catalog.sources.remove(source);
+            catalog.unavailable.remove(source);
+            match schema {
+                Ok(schema) => drop(catalog.sources.insert(source.clone(), schema)),
+                Err(error) => drop(catalog.unavailable.insert(source.clone(), error)),
+            }
+        }
     }
 
     /// Whether the schema of every source is known.
@@ -94,6 +125,9 @@ struct Entry {
     failure: Option<MeshError>,
     failures: u32,
     reading: Option<u64>,
+    /// The epochs at which the latest read, and the read of `schema`, began.
+    asked_at: Epoch,
+    read_at: Epoch,
     /// Time of the next read; `None` until something changes.
     due_ms: Option<u64>,
 }
@@ -159,6 +193,7 @@ impl CatalogCore {
             match (&entry.schema, &entry.failure) {
                 (Some(schema), _) => {
                     catalog.sources.insert(name.clone(), schema.clone());
+                    view.read_at.insert(name.clone(), entry.read_at);
                 }
                 (None, Some(failure)) => {
                     catalog.unavailable.insert(name.clone(), failure.clone());
@@ -200,6 +235,7 @@ impl CatalogCore {
             Ok(schema) if schema.source == *source => {
                 entry.schema = Some(remove_types(schema.clone()));
                 entry.schema_with_types = Some(schema);
+                entry.read_at = entry.asked_at;
                 entry.failure = None;
                 entry.failures = 0;
                 entry.due_ms = Some(now_ms + self.ttl_ms);
@@ -226,6 +262,7 @@ impl CatalogCore {
             };
             self.tickets += 1;
             entry.reading = Some(self.tickets);
+            entry.asked_at = self.epoch.unwrap_or_default();
             fetches.push(Fetch { source: name.clone(), edge, ticket: self.tickets });
         }
         fetches

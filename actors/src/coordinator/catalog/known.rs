@@ -50,7 +50,7 @@ pub async fn references(
         return Ok(of(catalog, tables));
     }
     let known = self::known(ctx, session, &statement.candidates(catalog), catalog).await?;
-    let narrowed = Arc::new(only(catalog, &known));
+    let narrowed = Arc::new(narrow_catalog(catalog, &known));
     let tables = statement.tables(&narrowed).map_err(|error| without_hints(error, catalog))?;
     Ok(of(&narrowed, tables))
 }
@@ -98,7 +98,7 @@ pub(super) async fn known(
 }
 
 /// The catalog reduced to these tables.
-fn only(catalog: &Catalog, tables: &BTreeSet<TableName>) -> Catalog {
+pub fn narrow_catalog(catalog: &Catalog, tables: &BTreeSet<TableName>) -> Catalog {
     let mut narrowed = Catalog { search_path: catalog.search_path.clone(), ..Catalog::default() };
     for name in tables {
         let source = SourceName::new(name.source.clone()).ok().and_then(|source| catalog.sources.get(&source));

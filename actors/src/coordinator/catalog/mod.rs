@@ -13,9 +13,10 @@ mod views;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use greylag_protocol::{
-    Epoch, ErrorClass, ErrorCode, MeshError, Result, SourceName, messages::control::TableName, schema::SourceSchema,
-    statement::Session,
+    Epoch, ErrorClass, ErrorCode, MeshError, Result, SourceName, messages::control::TableName, principal::Principal,
+    schema::SourceSchema, state::ControlState, statement::Session,
 };
 use parking_lot::Mutex;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
@@ -24,15 +25,19 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-pub use self::requested::requested;
 use self::{
     actor::{CatalogActor, CatalogMessage, has_files},
     core::CatalogView,
     views::Expansions,
 };
-pub use self::{known::nothing, views::point_at_storage};
+pub use self::{
+    known::{narrow_catalog, nothing},
+    requested::requested,
+    views::point_at_storage,
+};
 use crate::{
     NodeCtx,
+    policy::port::CurrentSchemas,
     ports::planner::{Catalog, ParsedStatement, References},
 };
 
@@ -76,6 +81,11 @@ impl CatalogHandle {
         self.views.borrow().clone()
     }
 
+    /// Returns the catalog once it has the sources that are declared now, or after a short wait.
+    pub async fn await_declared(&self) -> Arc<CatalogView> {
+        settled(&mut self.views.clone(), self.ctx.mesh.state().epoch, |_| true).await
+    }
+
     /// Requests a new read of a source's schema and waits for it.
     pub async fn renew(&self, source: SourceName) {
         let (sender, begun) = oneshot::channel();
@@ -100,9 +110,9 @@ impl CatalogHandle {
     }
 
     /// Lists the tables of folders and lakes again, since each new file may be one. Returns whether there are any.
-    async fn look_for_files(&self, only: Option<&SourceName>) -> bool {
+    async fn look_for_files(&self, may_help: impl Fn(&SourceName) -> bool) -> bool {
         let state = self.ctx.mesh.state();
-        let is_wanted = |name: &SourceName| only.is_none_or(|only| only == name) && has_files(&state, name);
+        let is_wanted = |name: &SourceName| may_help(name) && has_files(&state, name);
         let look = async |source: &SourceName| {
             let is_first = self.view().pending.contains(source);
             let mut views = self.views.clone();
@@ -157,7 +167,9 @@ impl CatalogHandle {
     /// This may compute for long: call it where it delays nobody else.
     pub async fn references(&self, statement: &Arc<dyn ParsedStatement>, session: &Session) -> Result<References> {
         let mut views = self.views.clone();
-        let mut view = settled(&mut views, self.ctx.mesh.state().epoch, Instant::now() + SETTLE_MAX).await;
+        let state = self.ctx.mesh.state();
+        let concerns = |source: &SourceName| !is_foreign(&state, source, &session.principal, statement.text());
+        let mut view = settled(&mut views, state.epoch, concerns).await;
         let error = match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement)).await {
             Ok(references) => return Ok(references),
             Err(error) if !may_be_helped(&error) => return Err(error),
@@ -167,10 +179,10 @@ impl CatalogHandle {
         let _ = timeout(CATCH_UP_MAX, self.ctx.mesh.catch_up()).await;
         // An error names only the first of the sources that are still being read.
         let only = error.source.as_ref().filter(|source| !view.pending.contains(*source));
-        let error = match self.look_for_files(only).await {
+        let error = match self.look_for_files(|name| concerns(name) && only.is_none_or(|only| only == name)).await {
             false => error,
             true => {
-                view = views.borrow_and_update().clone();
+                view = views.borrow_and_update().clone().keep_unavailable(concerns);
                 match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement)).await {
                     Err(error) if may_be_helped(&error) => error,
                     outcome => return outcome,
@@ -185,7 +197,7 @@ impl CatalogHandle {
         let _ = self.actor.cast(CatalogMessage::Refresh);
         loop {
             let changed = timeout_at(until, views.changed()).await;
-            view = views.borrow_and_update().clone();
+            view = views.borrow_and_update().clone().keep_unavailable(concerns);
             match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement)).await {
                 Ok(references) => return Ok(references),
                 Err(error) if !may_be_helped(&error) || !matches!(changed, Ok(Ok(()))) => return Err(error),
@@ -194,6 +206,35 @@ impl CatalogHandle {
             }
         }
     }
+}
+
+#[async_trait]
+impl CurrentSchemas for CatalogHandle {
+    async fn read_since(&self, source: &SourceName, epoch: Epoch) -> Option<Arc<SourceSchema>> {
+        let mut views = self.views.clone();
+        let until = Instant::now() + NEEDED_MAX;
+        loop {
+            let view = views.borrow_and_update().clone();
+            if view.read_at.get(source).is_some_and(|read_at| *read_at >= epoch) {
+                return view.catalog_with_types.sources.get(source).cloned();
+            }
+            if view.failures.contains_key(source) || Instant::now() >= until {
+                return None;
+            }
+            if view.epoch >= Some(epoch) {
+                self.renew_later(source);
+            }
+            timeout_at(until, views.changed()).await.ok()?.ok()?;
+        }
+    }
+}
+
+/// Whether the source belongs to another organisation than the reader, and the statement does not mention that one.
+fn is_foreign(state: &ControlState, source: &SourceName, reader: &Principal, sql: &str) -> bool {
+    let Some(owner) = state.find_organisation(source.as_str()) else { return false };
+    let is_of_another =
+        reader.organisation().is_some_and(|own| own != owner.name && state.organisations.contains_key(own));
+    is_of_another && !sql.to_lowercase().contains(&owner.prefix)
 }
 
 /// Whether reading the sources again could help.
@@ -210,9 +251,14 @@ fn is_final(view: &CatalogView) -> bool {
     view.pending.is_empty() && !view.catalog.unavailable.iter().any(hopeful)
 }
 
-async fn settled(views: &mut watch::Receiver<Arc<CatalogView>>, epoch: Epoch, until: Instant) -> Arc<CatalogView> {
+async fn settled(
+    views: &mut watch::Receiver<Arc<CatalogView>>,
+    epoch: Epoch,
+    concerns: impl Fn(&SourceName) -> bool + Copy,
+) -> Arc<CatalogView> {
+    let until = Instant::now() + SETTLE_MAX;
     loop {
-        let view = views.borrow_and_update().clone();
+        let view = views.borrow_and_update().clone().keep_unavailable(concerns);
         let known = view.epoch >= Some(epoch) && view.pending.is_empty();
         if known || !matches!(timeout_at(until, views.changed()).await, Ok(Ok(()))) {
             return view;

@@ -12,7 +12,9 @@ pub use super::prepared::Prepared;
 use super::{crew::count_workers, prepared, restart::Restarts, state::Query};
 use crate::{
     NodeCtx,
-    coordinator::{Coordinator, HANDLE_WAIT_MAX, edges::LiveEdges, handle_within},
+    coordinator::{Coordinator, HANDLE_WAIT_MAX, catalog::requested, edges::LiveEdges, handle_within},
+    disclosure::{FORBIDDEN_COLUMN, find_hidden_column},
+    policy::port::visibility_of,
     ports::planner::{Grant, PlanRequest, Planner, References},
 };
 
@@ -84,7 +86,7 @@ pub(super) async fn plan(
                     let message = "the statement does not fit its tables as they were";
                     Err(MeshError::new(ErrorCode::TablesChanged, message).of_source(source))
                 }
-                None => Err(add_advice(error, references, grant)),
+                None => Err(name_forbidden_column(query, add_advice(error, references, grant), &authorized).await?),
             }
         }
         Err(error) => Err(error),
@@ -94,6 +96,21 @@ pub(super) async fn plan(
 /// Whether a statement may fit tables that have changed a moment ago.
 fn is_about_columns(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::UnknownColumn | ErrorCode::InvalidStatement | ErrorCode::Execution)
+}
+
+/// Says that an unknown column is forbidden, if the principal may know that it exists.
+async fn name_forbidden_column(
+    query: &Query,
+    error: MeshError,
+    authorized: &prepared::Authorized,
+) -> Result<MeshError> {
+    let Some((table, hidden)) = find_hidden_column(&error, authorized.grant.obligations()) else { return Ok(error) };
+    let asked = [requested(table, &authorized.references.catalog)?];
+    let visible = Box::pin(visibility_of(query.ctx(), &query.session, &asked)).await?;
+    if !visible.iter().any(|visibility| visibility.forbidden.contains(&hidden.column)) {
+        return Ok(error);
+    }
+    Ok(error.reword(|cause| format!("{cause}; {FORBIDDEN_COLUMN} `{}`", table.column(&hidden.column))))
 }
 
 /// Says why a column that the statement may have taken for a number or a date is text.

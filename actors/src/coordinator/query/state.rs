@@ -305,7 +305,7 @@ impl Query {
 
     /// Tells the caller that the plan is ready. One that was planned anew must have the columns that were announced.
     pub fn announce(&self, prepared: &Prepared) -> Result<()> {
-        let schema = prepared.label_schema();
+        let schema = prepared.mark_restrictions(prepared.label_schema());
         self.findings.lock().announce(&schema)?;
         if let Some(Caller { announce, rows }) = self.life.caller.lock().take() {
             // If the caller has gone, dropping the rows ends the query.

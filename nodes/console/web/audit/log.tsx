@@ -27,7 +27,7 @@ const SCOPES: [string, string][] = [
 ];
 /** The console itself reads system tables all the time. */
 const CONDITIONS: Record<string, string> = {
-  "": "(tables NOT LIKE '%.system.%' OR kind = 'change')",
+  "": "(tables !~ '^(greylag[.]system[.][a-z_]+(, |$))+$' OR kind = 'change')",
   changes: "kind = 'change'",
 };
 

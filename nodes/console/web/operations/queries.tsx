@@ -27,6 +27,12 @@ const ORDERS: [string, string][] = [
 export const measureQuery = ({ started, ended }: QueryRow): number =>
   Math.max(0, (ended ? Date.parse(ended) : Date.now()) - Date.parse(started)) * 1000;
 
+/** `ended` cannot tell, because readers behind a row filter or mask do not get it. */
+export const hasEnded = ({ state }: QueryRow): boolean => ["done", "failed", "cancelled"].includes(state);
+
+export const formatQueryTime = (query: QueryRow): string =>
+  hasEnded(query) && !query.ended ? "" : formatMicros(measureQuery(query));
+
 export function Queries(): JSX.Element {
   const [search, state, order, period] = [
     bindParameter("search"),
@@ -71,7 +77,7 @@ export function Queries(): JSX.Element {
                 "wide",
               ],
               ["Principal", (row) => row.principal],
-              ["Time", (row) => formatMicros(measureQuery(row)), "number"],
+              ["Time", formatQueryTime, "number"],
               ["Rows", (row) => formatCount(row.rows), "number"],
             ]}
           />

@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 import { type AuditRow, AuditFacts, DecisionFacts } from "../audit/record";
-import { countThings, formatBytes, formatCount, formatCredits, formatMicros } from "../data/format";
+import { countThings, formatBytes, formatCount, formatCredits } from "../data/format";
 import { useNow } from "../data/hooks";
 import { quoteText } from "../data/sql";
 import { useWatch } from "../data/watch";
@@ -11,7 +11,7 @@ import { Badge, Empty, Facts, Loaded, Message, Time } from "../parts/notice";
 import { Plan, type Subquery } from "../parts/plan";
 import { linkToSql, route } from "../shell/route";
 import { useNodeNames } from "./health";
-import { measureQuery } from "./queries";
+import { formatQueryTime, hasEnded } from "./queries";
 import { type AttemptRow, Kill, Progress, type QueryRow } from "./running";
 import { Timeline } from "./timeline";
 
@@ -29,7 +29,7 @@ export type FullQueryRow = QueryRow & {
 export function QueryPage(): JSX.Element {
   const id = quoteText(route.value.query.get("id") ?? "");
   const queries = useWatch<FullQueryRow>(`SELECT * FROM system.query_history WHERE query = ${id}`, ([row]) =>
-    Boolean(row?.ended),
+    Boolean(row && hasEnded(row)),
   );
   const unknown = (
     <Empty title="This query is not known">
@@ -47,11 +47,11 @@ function QueryDetails({ query }: { query: FullQueryRow }): JSX.Element {
   const [id, nameNodes] = [quoteText(query.query), useNodeNames()];
   const attemptsSql = `SELECT * FROM system.subquery_history WHERE query = ${id} ORDER BY ordinal, attempt LIMIT 500`;
   const haveEnded = (rows: AttemptRow[]): boolean =>
-    query.ended !== null && rows.every(({ state }) => state !== "running");
-  const attempts = useWatch<AttemptRow>(attemptsSql, haveEnded, Number(query.ended !== null)).rows ?? [];
+    hasEnded(query) && rows.every(({ state }) => state !== "running");
+  const attempts = useWatch<AttemptRow>(attemptsSql, haveEnded, Number(hasEnded(query))).rows ?? [];
   const auditSql = `SELECT * FROM system.audit_history WHERE query = ${id} ORDER BY sequence DESC`;
   const records = useWatch<AuditRow>(auditSql, ([row]) => row?.kind === "statement");
-  useNow(query.ended ? null : 500);
+  useNow(hasEnded(query) ? null : 500);
   const subqueries = new Map<number, Subquery>();
   for (const { ordinal, source, sql, edge, rows } of attempts) {
     subqueries.set(ordinal, {
@@ -70,7 +70,7 @@ function QueryDetails({ query }: { query: FullQueryRow }): JSX.Element {
     <>
       <Card
         title={`Query ${query.query}`}
-        tools={[tools, !query.ended && <Kill query={query.query} sql={query.sql} />]}
+        tools={[tools, !hasEnded(query) && <Kill query={query.query} sql={query.sql} />]}
       >
         <div class="body stack">
           <Code text={query.sql} />
@@ -80,7 +80,7 @@ function QueryDetails({ query }: { query: FullQueryRow }): JSX.Element {
             </p>
           )}
           <Summary query={query} attempts={attempts} coordinator={nameNodes(query.coordinator)} />
-          {(!query.ended || query.workers) && <Progress attempts={attempts} workers={query.workers} />}
+          {(!hasEnded(query) || query.workers) && <Progress attempts={attempts} workers={query.workers} />}
         </div>
       </Card>
       <Card title="Steps and attempts" sql={attemptsSql}>
@@ -122,7 +122,7 @@ function Summary({
         of={{
           Principal: query.principal,
           Started: <Time at={query.started} />,
-          Time: formatMicros(measureQuery(query)),
+          Time: formatQueryTime(query),
           Rows: formatCount(query.rows),
           Size: formatBytes(query.bytes),
           Credits: formatCredits(query.cost),

@@ -43,9 +43,9 @@ export interface AttemptRow {
 
 const QUERIES_MAX = 50;
 const QUERIES_SQL = `SELECT query, principal, state, left(sql, 400) AS sql, started, queue_position, rows, restarts, workers
-  FROM system.queries WHERE ended IS NULL ORDER BY started LIMIT ${QUERIES_MAX}`;
+  FROM system.queries WHERE state NOT IN ('done', 'failed', 'cancelled') ORDER BY started LIMIT ${QUERIES_MAX}`;
 const ATTEMPTS_SQL = `SELECT query, ordinal, attempt, source, edge, state, rows, rows_expected FROM system.subqueries
-  WHERE query IN (SELECT query FROM system.queries WHERE ended IS NULL) ORDER BY ordinal, attempt LIMIT 2000`;
+  WHERE query IN (SELECT query FROM system.queries WHERE state NOT IN ('done', 'failed', 'cancelled')) ORDER BY ordinal, attempt LIMIT 2000`;
 
 export function Kill({ query, sql }: Pick<QueryRow, "query" | "sql">): JSX.Element {
   const kill = async (): Promise<void> =>

@@ -66,8 +66,19 @@ export function Output({ workspace, run, shown, onShow, readWritten, onOpen }: O
         {shown === "history" && <History workspace={workspace} onOpen={onOpen} />}
         {["rows", "chart"].includes(shown) && [<Failure error={result?.error} />, showResult()]}
       </div>
+      {result && <Restrictions result={result} />}
       {run && <Foot run={run} version={version} />}
     </section>
+  );
+}
+
+function Restrictions({ result: { filteredTables, maskedColumns } }: { result: Result }): JSX.Element | null {
+  if (!filteredTables && !maskedColumns) return null;
+  return (
+    <div class="controls muted" role="note">
+      {filteredTables && <span>Policies filter the rows of {filteredTables.replaceAll(",", ", ")}.</span>}
+      {maskedColumns && <span>Policies mask {maskedColumns.replaceAll(",", ", ")}.</span>}
+    </div>
   );
 }
 

@@ -28,7 +28,7 @@ const NO_KEY_COLUMNS: &str = "NULL AS key, NULL AS k2, NULL AS k3, NULL AS k4, N
 const KEYS: &str = "LEFT JOIN information_schema.foreign_key_columns k \
     ON (k.source, k.schema, k.\"table\", k.\"column\") = (c.source, c.schema, c.\"table\", c.name)";
 const READABLE: &str =
-    "WHERE t.readable AND t.kind <> 'system' ORDER BY c.source, c.schema, c.\"table\", c.position, key";
+    "WHERE c.readable AND t.kind <> 'system' ORDER BY c.source, c.schema, c.\"table\", c.position, key";
 
 pub(super) struct Listing {
     /// Equal for equal rows.

@@ -1,6 +1,9 @@
 //! Writes the reply to an operation from the rows that its reads have fetched.
 
-use greylag_protocol::text;
+use std::collections::{BTreeMap, BTreeSet};
+
+use greylag_protocol::{restricted::list_marks, text};
+use serde_json::json;
 
 use super::{
     catalog::{NO_TABLES, QUERY, Shape},
@@ -30,8 +33,23 @@ pub(super) fn write_reply(
         };
         written.map_err(|failure| failure.locate(field.at).name_root(&field.key))
     })?;
+    let mut marks = BTreeMap::new();
+    collect_marks(fetched, &mut marks);
+    if !marks.is_empty() {
+        writer.write_raw(&format!(",\"extensions\":{}", json!(marks)))?;
+    }
     writer.write_raw("}\n")?;
     Ok(writer.0)
+}
+
+/// Collects the tables that policies filter, and the columns that they mask, in all reads.
+fn collect_marks<'a>(reads: &'a [Fetched], marks: &mut BTreeMap<&'static str, BTreeSet<&'a str>>) {
+    for fetched in reads {
+        for (mark, names) in list_marks(fetched.rows.schema_ref()) {
+            marks.entry(mark).or_default().extend(names);
+        }
+        collect_marks(&fetched.nested, marks);
+    }
 }
 
 /// The value of a read's field in one row of its parent.

@@ -13,6 +13,7 @@ use greylag_protocol::{
     MeshError, Result,
     partial::list_missing,
     postgres::ColumnType,
+    restricted::list_marks,
     schema::distinct_names,
     text::{self, json},
 };
@@ -166,6 +167,9 @@ impl Encoder {
                 let missing = list_missing(&encoder.schema);
                 if !missing.is_empty() {
                     out.put_slice(format!("\"missing_sources\":{},\n", json!(missing)).as_bytes());
+                }
+                for (mark, names) in list_marks(&encoder.schema) {
+                    out.put_slice(format!("\"{mark}\":{},\n", json!(names)).as_bytes());
                 }
                 out.put_slice(b"\"rows\":[");
             }

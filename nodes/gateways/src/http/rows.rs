@@ -62,6 +62,8 @@ impl Output for Rows {
         description.add_header(StatusCode::OK, QUERY_HEADER, "The id of the query, by which it can be cancelled.");
         description.add_header(StatusCode::OK, CORRECTION_HEADER, "What runs instead, if a model has corrected it.");
         description.add_header(StatusCode::OK, MISSING_SOURCES_HEADER, "The sources that a partial result lacks.");
+        description.add_header(StatusCode::OK, "greylag-filtered-tables", "The tables whose rows policies filter.");
+        description.add_header(StatusCode::OK, "greylag-masked-columns", "The columns that policies mask.");
     }
 }
 
@@ -73,6 +75,10 @@ struct ResultSet {
     /// The sources that a partial result lacks.
     #[schema(nullable = false)]
     missing_sources: Option<Vec<String>>,
+    /// The tables whose rows policies filter for the caller, if there are any.
+    filtered_tables: Option<Vec<String>>,
+    /// The masked columns that the result may depend on, if there are any.
+    masked_columns: Option<Vec<String>>,
     rows: Vec<Row>,
     #[schema(nullable = false)]
     row_count: Option<u64>,

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use arrow::array::RecordBatch;
-use axum::{body::Body, response::Response};
+use arrow::{array::RecordBatch, datatypes::Schema};
+use axum::{body::Body, http::HeaderName, response::Response};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use greylag_client::wire::{CORRECTION_HEADER, MISSING_SOURCES_HEADER, QUERY_HEADER, RESUME_HEADER, write_correction};
@@ -12,6 +12,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, Result,
     name::quote_identifier,
     partial::get_label,
+    restricted::list_marks,
     statement::{BatchStream, RunningStatement, Session},
 };
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -151,17 +152,28 @@ pub(super) async fn read_system_table(
     respond(running, format, &session, &call).await
 }
 
+/// The names are encoded like a correction, since a header has only ASCII.
+fn write_mark_headers(schema: &Schema) -> Vec<(HeaderName, HeaderValue)> {
+    let headers = list_marks(schema).filter_map(|(mark, names)| {
+        let header = HeaderName::try_from(format!("greylag-{}", mark.replace('_', "-"))).ok()?;
+        Some((header, HeaderValue::try_from(write_correction(&names.join(","))).ok()?))
+    });
+    headers.collect()
+}
+
 /// Streams a running statement. Errors before the first row are returned, so that the response has their status.
 pub(super) async fn respond(running: RunningStatement, format: Format, session: &Session, call: &Call) -> Result<Rows> {
     let query = HeaderValue::try_from(running.query.to_string()).ok();
     let correction = running.correction.as_deref().and_then(|sql| HeaderValue::try_from(write_correction(sql)).ok());
     let label = get_label(&running.schema).map(HeaderValue::try_from).transpose();
     let label = label.map_err(|_| MeshError::internal("the name of a missing source is not plain text"))?;
+    let marks = write_mark_headers(&running.schema);
     let body = match format {
         Format::Frames => stream_frames(running, &session.options, call)?,
         _ => stream_rows(running, format, call).await?,
     };
     let mut response = streamed(format, body);
+    response.headers_mut().extend(marks);
     if let Some(query) = query {
         response.headers_mut().insert(QUERY_HEADER, query);
     }

@@ -13,6 +13,7 @@ use greylag_protocol::{
     partial::write_notice,
     postgres::DATABASE,
     principal::Principal,
+    restricted::write_restriction_notice,
     sql::{Command, Isolation},
     statement::{RunningStatement, Session, SessionOptions},
     transaction::{self, WeakTransaction},
@@ -300,7 +301,7 @@ impl Backend {
         if let Some(sql) = &running.correction {
             self.wire.put(&fault::make_notice(&format!("a model's correction runs in its place: {sql}")))?;
         }
-        if let Some(notice) = write_notice(&running.schema) {
+        for notice in write_notice(&running.schema).into_iter().chain(write_restriction_notice(&running.schema)) {
             self.wire.put(&fault::make_notice(&notice))?;
         }
         let rows = Rows::of(running);

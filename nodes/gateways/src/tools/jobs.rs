@@ -67,8 +67,10 @@ impl Tools<'_> {
         let page = Page::read(running, &Cursor { rows: offset.unwrap_or_default(), digest: None }, limits).await?;
         let mut written = page.write();
         (answer["columns"], answer["rows"]) = (written["columns"].take(), written["rows"].take());
-        if let Some(missing) = written.get("missing_sources") {
-            answer["missing_sources"] = missing.clone();
+        for mark in ["missing_sources", "filtered_tables", "masked_columns"] {
+            if let Some(names) = written.get(mark) {
+                answer[mark] = names.clone();
+            }
         }
         if let Some(next) = page.next {
             answer["next_offset"] = json!(next.rows);

@@ -65,7 +65,7 @@ pub(super) fn list_paths(keys: &[ForeignKey], start: &Table, joins_max: usize) -
 }
 
 impl Tools<'_> {
-    /// Those of one source whose tables and columns the caller may know of.
+    /// Those of one source whose tables and columns the caller may read.
     pub(super) async fn list_foreign_keys(self, source: &str) -> Result<Vec<ForeignKey>> {
         let sql = "SELECT schema, \"table\", name, \"column\", referenced_schema, referenced_table, referenced_column \
                    FROM information_schema.foreign_key_columns WHERE source = $1 ORDER BY 1, 2, 3, position";
@@ -76,6 +76,15 @@ impl Tools<'_> {
             let key = keys.entry((from.clone(), name)).or_insert(ForeignKey { from, to, columns: Vec::new() });
             key.columns.push((column, to_column));
         }
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+        let sql = "SELECT schema, \"table\", name FROM greylag.system.columns WHERE source = $1 AND NOT readable";
+        let unreadable: BTreeSet<[String; 3]> = self.list(sql, &[json!(source)]).await?.into_iter().collect();
+        let can_read = |Table([_, schema, table]): &Table, column: &String| {
+            !unreadable.contains(&[schema, table, column].map(String::clone))
+        };
+        keys.retain(|_, key| key.columns.iter().all(|(from, to)| can_read(&key.from, from) && can_read(&key.to, to)));
         Ok(keys.into_values().collect())
     }
 }

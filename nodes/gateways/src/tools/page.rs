@@ -10,7 +10,10 @@ use arrow::{
     datatypes::FieldRef,
 };
 use futures::TryStreamExt;
-use greylag_protocol::{ErrorCode, MeshError, Result, partial::list_missing, statement::RunningStatement, text::json};
+use greylag_protocol::{
+    ErrorCode, MeshError, Result, partial::list_missing, restricted::list_marks, statement::RunningStatement,
+    text::json,
+};
 use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
 
@@ -76,6 +79,8 @@ pub(crate) struct Page {
     pub rows: Vec<Vec<Value>>,
     pub correction: Option<String>,
     missing: Vec<String>,
+    /// The marks of row filters and masks, by their names.
+    marks: Vec<(&'static str, Value)>,
     /// `None` after the last row.
     pub(super) next: Option<Cursor>,
 }
@@ -86,8 +91,15 @@ impl Page {
         let schema = marked_schema(&running.schema);
         let columns = schema.fields().iter().map(|field| (cut_text(field.name(), limits.chars), name_type(field)));
         let missing = list_missing(&schema).into_iter().map(str::to_owned).collect();
-        let mut page =
-            Self { columns: columns.collect(), rows: Vec::new(), correction: running.correction, missing, next: None };
+        let marks = list_marks(&schema).map(|(mark, names)| (mark, json!(names))).collect();
+        let mut page = Self {
+            columns: columns.collect(),
+            rows: Vec::new(),
+            correction: running.correction,
+            missing,
+            marks,
+            next: None,
+        };
         let (mut digest, mut seen, mut bytes) = (Context::new(&SHA256), 0, write_visibly(&page.write()).len());
         // A cursor continues only a result that lacks the same sources.
         digest.update(page.missing.join(",").as_bytes());
@@ -135,6 +147,9 @@ impl Page {
         }
         if !self.missing.is_empty() {
             page["missing_sources"] = json!(self.missing);
+        }
+        for (mark, names) in &self.marks {
+            page[*mark] = names.clone();
         }
         page
     }

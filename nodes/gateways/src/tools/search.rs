@@ -103,8 +103,8 @@ impl Tools<'_> {
             tables = self.rank_tables(&[]).await?;
         }
         let mut outline = String::new();
-        for (table, entry) in tables.iter().take(OUTLINED_MAX) {
-            let columns = self.describe_columns(table, entry.get("readable").is_none()).await?;
+        for (table, _) in tables.iter().filter(|(_, entry)| entry.get("readable").is_none()).take(OUTLINED_MAX) {
+            let columns = self.describe_columns(table, true).await?;
             let readable = columns.iter().filter(|column| column.get("readable").is_none());
             let columns =
                 readable.filter_map(|column| Some([column["name"].as_str()?, column["type"].as_str()?].join(" ")));

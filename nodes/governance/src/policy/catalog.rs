@@ -140,6 +140,11 @@ impl Catalog {
         self.tables.get(name)
     }
 
+    /// Lists the tables, and those that partitions belong to.
+    pub(super) fn tables_and_ancestors(&self) -> impl Iterator<Item = &TableFacts> {
+        self.tables.values().map(AsRef::as_ref).chain(self.ancestors.values().flatten())
+    }
+
     pub fn tables(&self) -> impl Iterator<Item = &Arc<TableFacts>> {
         self.tables.values()
     }

@@ -205,6 +205,11 @@ impl PolicyEngine {
     /// tables. A policy that reaches none yet is accepted; if it does not fit a later table, access to that table is
     /// denied.
     pub fn check(&self, policy: &Policy) -> Result<usize> {
+        self.check_among(policy, |_| true)
+    }
+
+    /// As [`Self::check`], with only some of the tables.
+    pub fn check_among(&self, policy: &Policy, includes: impl Fn(&TableName) -> bool) -> Result<usize> {
         if self.policies.len() >= POLICIES_MAX && self.policies.iter().all(|p| p.id != policy.id) {
             return Err(MeshError::new(
                 ErrorCode::InvalidPolicy,
@@ -218,7 +223,7 @@ impl PolicyEngine {
             return validate_policy(policy, vocabulary::build_impersonation_schema(&self.declared)?).map(|()| 0);
         }
         let mut reached = 0;
-        let tables = self.tables.values().filter(|rules| rules.is_subject_to(policy));
+        let tables = self.tables.values().filter(|rules| rules.is_subject_to(policy) && includes(&rules.facts.name));
         for rules in tables.chain([&self.mesh]) {
             if let Some(why) = policy.explain_ambiguity(&rules.facts) {
                 let message = format!("policy `{}`: on table `{}`: {why}", policy.id, rules.facts.name);

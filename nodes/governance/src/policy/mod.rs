@@ -60,6 +60,7 @@ pub mod reference;
 mod request_context;
 mod residual;
 mod stored;
+mod targets;
 mod vocabulary;
 mod why;
 
@@ -72,4 +73,5 @@ pub use management::ManagementRights;
 pub use pattern::{NamePattern, TablePattern};
 pub use request_context::RequestContext;
 pub use stored::{Mode, POLICY_BYTES_MAX, POLICY_DEPTH_MAX, Policy, parse_policies};
+pub use targets::{AbsentTarget, Targets};
 pub use vocabulary::{DeclaredAttributes, action_name, is_built_in};

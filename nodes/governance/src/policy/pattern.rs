@@ -24,7 +24,7 @@ impl NamePattern {
         }
     }
 
-    fn of(part: &name::Part) -> Self {
+    pub(super) fn of(part: &name::Part) -> Self {
         if part.quoted { Self::exactly(&name::part(&part.text), &part.text) } else { Self::with_marks(&part.text) }
     }
 
@@ -50,6 +50,10 @@ impl NamePattern {
         is_like(name, &self.parts)
     }
 
+    pub(super) fn is_exact(&self) -> bool {
+        !self.parts.contains(&LikePart::Any)
+    }
+
     pub fn as_str(&self) -> &str {
         &self.text
     }
@@ -73,9 +77,28 @@ impl TablePattern {
         Self::parse(text).or_else(|| Some(Self(unquoted()?.map(NamePattern::with_marks))))
     }
 
+    /// Matches what begins with these parts of a name: all of a source, all of a schema, or one table.
+    pub(super) fn of_names(parts: &[name::Part]) -> Self {
+        Self(std::array::from_fn(|index| parts.get(index).map_or_else(|| NamePattern::new("*"), NamePattern::of)))
+    }
+
+    pub(super) fn is_exact(&self) -> bool {
+        self.0.iter().all(NamePattern::is_exact)
+    }
+
+    pub(super) fn matches_source(&self, source: &str) -> bool {
+        self.0[0].matches(source)
+    }
+
     pub fn matches(&self, table: &TableName) -> bool {
         let [source, schema, name] = &self.0;
         source.matches(&table.source) && schema.matches(&table.schema) && name.matches(&table.table)
+    }
+}
+
+impl std::fmt::Display for TablePattern {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0.each_ref().map(NamePattern::as_str).join("."))
     }
 }
 

@@ -252,6 +252,10 @@ impl Policy {
         self.find_resource_type().is_none_or(|name| name == target.resource_type()) && self.admits_action(target)
     }
 
+    pub fn is_forbid(&self) -> bool {
+        self.effect == Effect::Forbid
+    }
+
     pub fn is_about_management(&self) -> bool {
         self.find_resource_type().is_some_and(|name| name == MANAGED)
     }
@@ -361,6 +365,24 @@ impl Policy {
     /// Patterns of `@tables`; `None`: any table.
     pub fn tables(&self) -> Option<String> {
         self.cedar.annotation("tables").map(|list| listed(list).join(", "))
+    }
+
+    pub(super) fn list_table_patterns(&self) -> &[TablePattern] {
+        self.tables.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn list_column_patterns(&self) -> &[NamePattern] {
+        self.columns.as_deref().unwrap_or_default()
+    }
+
+    /// Lists the entities that its scope and conditions name.
+    pub(super) fn list_entities(&self) -> Vec<EntityUid> {
+        self.cedar.entity_literals()
+    }
+
+    /// Whether its scope admits only resources in this entity.
+    pub(super) fn is_limited_to(&self, entity: &EntityUid) -> bool {
+        matches!(self.cedar.resource_constraint(), ResourceConstraint::In(uid) | ResourceConstraint::IsIn(_, uid) if uid == *entity)
     }
 
     pub(super) fn alone(&self) -> &PolicySet {

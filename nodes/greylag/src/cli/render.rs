@@ -25,6 +25,7 @@ use greylag_protocol::{
     explain,
     infinity::Infinity,
     partial::write_notice,
+    restricted::write_restriction_notice,
     schema::distinct_names,
     statement::BatchStream,
     text::{self, written},
@@ -72,7 +73,7 @@ pub async fn write(
     batches: BatchStream,
     out: &mut (impl Write + IsTerminal),
 ) -> anyhow::Result<usize> {
-    if let Some(notice) = write_notice(&schema) {
+    for notice in write_notice(&schema).into_iter().chain(write_restriction_notice(&schema)) {
         print_message!("greylag: {notice}");
     }
     write_result(format, schema, batches, &mut Output { is_terminal: out.is_terminal(), writer: out }).await

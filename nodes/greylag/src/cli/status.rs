@@ -6,6 +6,7 @@ use std::{process::ExitCode, time::Duration};
 use clap::Args;
 use futures::{StreamExt, stream};
 use greylag_protocol::{
+    ErrorCode,
     admin::MeshOverview,
     state::MemberStatus,
     statement::{AdminCall, AdminReply},
@@ -15,6 +16,7 @@ use greylag_server::rows::texts;
 use super::{
     connect::Target,
     overview::{explain_missing_leader, lacks_majority, list_missing_links, tabulate_members},
+    progress::Progress,
     render::{self, Format},
     terminal::{print_line, print_message},
     upgrade::explain_next_step,
@@ -42,6 +44,12 @@ const PROBLEMS: &str = "\
     UNION ALL SELECT 'source ' || name || ': ' || status || coalesce(', ' || error, '') \
         FROM system.sources WHERE status <> 'ready' \
     ORDER BY problem";
+
+/// Only some readers may see these, and nodes of earlier releases lack the second.
+const GOVERNANCE_PROBLEMS: [&str; 2] = [
+    "SELECT problem FROM system.policies WHERE problem IS NOT NULL ORDER BY id",
+    "SELECT 'tag `' || tag || '`: ' || problem FROM system.tags WHERE problem IS NOT NULL ORDER BY 1",
+];
 
 const BRIEF: [(&str, &str); 3] = [
     (
@@ -74,10 +82,19 @@ pub async fn run(args: StatusArgs) -> anyhow::Result<ExitCode> {
         Ok(problems) => problems.map_err(anyhow::Error::from),
         Err(_) => Err(anyhow::anyhow!("no reply in time")),
     };
-    let problems = match (problems, &mesh) {
+    let mut problems = match (problems, &mesh) {
         (Err(error), Some(mesh)) => return print_overview(args.format, mesh, &error).await,
         (problems, _) => texts(&problems?, 0)?,
     };
+    if mesh.is_some() && no_leader.is_none() {
+        for sql in GOVERNANCE_PROBLEMS {
+            match Progress::start("checking policies for").show_during(connection.query(sql)).await {
+                Ok(found) => problems.extend(texts(&found, 0)?),
+                Err(error) if matches!(error.code, ErrorCode::Denied | ErrorCode::UnknownColumn) => {}
+                Err(error) => problems.push(format!("policies and tags cannot be checked: {error}")),
+            }
+        }
+    }
     if args.format == Format::Table {
         if problems.is_empty() && no_leader.is_none() {
             print_line!("no problems");

@@ -15,6 +15,7 @@ use greylag_config::resource_yaml;
 use greylag_gateways::embedded::EmbeddedGateway;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
+    apply::{ApplyReport, ApplyRequest},
     state::{GovernanceSettings, Resource},
     statement::{AdminCall, AdminReply},
 };
@@ -85,18 +86,49 @@ pub fn write_resources(resources: &[Resource]) -> Result<String> {
     Ok(resources.iter().map(resource_yaml).collect::<Result<Vec<_>>>()?.join("---\n"))
 }
 
-/// Applies files as `greylag apply` does, and returns once their sources can be queried. The first error ends it.
+/// Makes all changes or none. Returns `None`, and changes nothing, if the node is too old for that.
+pub async fn apply_together(session: &dyn AdminSession, request: ApplyRequest) -> anyhow::Result<Option<ApplyReport>> {
+    match session.manage(AdminCall::ApplyResources(Box::new(request))).await {
+        Ok(AdminReply::AppliedAll(report)) => Ok(Some(*report)),
+        Ok(other) => bail!("unexpected reply: {other:?}"),
+        Err(error) if error.code == ErrorCode::ProtocolVersion => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Applies files as `greylag apply` does, and returns once their sources can be queried.
 pub async fn apply_files(session: &dyn AdminSession, files: &[PathBuf]) -> anyhow::Result<()> {
-    for kind in read_files(files)?.chunk_by(|a, b| a.resource.turn() == b.resource.turn()) {
+    let declarations = read_files(files)?;
+    let resources: Vec<Resource> = declarations.iter().map(|declaration| declaration.resource.clone()).collect();
+    let sources = name_sources(resources.iter());
+    let Some(report) = apply_together(session, ApplyRequest::new(resources, Vec::new(), false)).await? else {
+        return apply_one_by_one(session, &declarations).await;
+    };
+    if let Some((id, error)) = report.refusal {
+        match declarations.iter().find(|declaration| declaration.resource.id() == id) {
+            Some(declaration) => bail!(locate_error(declaration, error)),
+            None => bail!(error),
+        }
+    }
+    await_tables(session, &sources).await.map(drop)
+}
+
+async fn apply_one_by_one(session: &dyn AdminSession, declarations: &[Declaration]) -> anyhow::Result<()> {
+    for kind in declarations.chunk_by(|a, b| a.resource.turn() == b.resource.turn()) {
         for declaration in kind {
-            session.manage(AdminCall::put(declaration.resource.clone())).await.map_err(|error| {
-                let place = declaration.locate_message(&error.to_string());
-                MeshError { message: format!("{place}: {}", error.message), ..error }
-            })?;
+            session
+                .manage(AdminCall::put(declaration.resource.clone()))
+                .await
+                .map_err(|error| locate_error(declaration, error))?;
         }
         await_tables(session, &name_sources(kind.iter().map(|declaration| &declaration.resource))).await?;
     }
     Ok(())
+}
+
+fn locate_error(declaration: &Declaration, error: MeshError) -> MeshError {
+    let place = declaration.locate_message(&error.to_string());
+    MeshError { message: format!("{place}: {}", error.message), ..error }
 }
 
 pub fn name_sources<'a>(resources: impl Iterator<Item = &'a Resource>) -> Vec<SourceName> {

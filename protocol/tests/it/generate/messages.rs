@@ -12,6 +12,7 @@ use arrow::datatypes::Schema;
 use greylag_protocol::{
     AttemptId, Epoch, ErrorCode, JobId, MeshError, MeshId, NodeId, NodeUuid, QueryId, SourceName, SubqueryId, TraceId,
     admin::*,
+    apply::{AppliedResource, ApplyReport, ApplyRequest},
     claims::Claims,
     dialect::StatementDialect,
     filter::{Comparison, FilterNode, FilterValue, LikePart, RowFilter, Term},
@@ -284,7 +285,7 @@ enums! {
         JobNoted { begun, cancelled }, Turns(_),
     }
     JobState { Running, Done, Failed(0) }
-    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request } }
+    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request }, Probe { spec, owner } }
     EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0) }
     WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0), Reassign(0) }
     WriteReply { Version(0), Staged(0), Done, Changed { deleted }, Reassigned { memories } }
@@ -327,6 +328,7 @@ enums! {
         RotateAuthority { ca_certificate, rotation }, Certified { node, authority }, EndRotation { former_ca },
         Register { name, op, request }, Govern(0), Quota(0), ReportIdleRoles { node, roles },
         ReportRelease { node, release }, RaiseLevel { to }, AddRole { role, desired }, Run { subject, command },
+        ApplyResources { put, delete, by, now_unix_ms },
     }
     AdminCall {
         PutResource { resource, expect_version }, CheckResource { resource, beside }, DeleteResource { id },
@@ -337,14 +339,14 @@ enums! {
         CreateKey { principal, scopes, networks, ttl_secs }, ListKeys { after }, RevokeKey { id }, ShowResource { of },
         Why(0), ListBearers { after }, RevokeBearer { id }, HeldRoles { node }, ListResources, ListHistory { of },
         DescribeMesh, SaveBackup { from }, DescribeLevels, RaiseLevel { to }, TryPolicies(0),
-        PlanChaos(0), StartChaos(0), PollChaos { id, seen }, StopChaos { id }, ReassignMemories { issuer, ids },
+        PlanChaos(0), StartChaos(0), PollChaos { id, seen }, StopChaos { id }, ReassignMemories { issuer, ids }, ApplyResources(0),
         ApplySource { spec, expect_version }, DropSource { name }, PutPolicy { id, text, expect_version },
         CheckPolicy { id, text, beside }, DropPolicy { id }, PutTag { tag, places, expect_version },
         DeclareAttribute { name, kind }, PutSettings { settings, expect_version }, SetQuota { key, limit },
     }
     AdminReply { Applied { version, changed }, Token { token }, Tokens(0), Snapshot { hex, bytes, digest },
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
-        Mesh(0), Levels(0), Trial(0), ChaosPlan(0), Chaos(0), ChaosStopped(0), Reassigned { memories },
+        Mesh(0), Levels(0), Trial(0), ChaosPlan(0), Chaos(0), ChaosStopped(0), AppliedAll(0), Reassigned { memories },
     }
     ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0), User(0) }
     Resource {
@@ -384,7 +386,7 @@ structs! {
     DecideRequest { query, principal, action, origin, tables, requested, claims }
     RequestedTable { table, columns }
     VisibilityRequest { principal, origin, requested, claims }
-    Visibility { described, hidden, whole, readable, plain, masked, masks, filtered_by }
+    Visibility { described, hidden, whole, readable, plain, masked, masks, filtered_by, forbidden }
     MaskReason { column, mask, policies }
     Decision { query, verdict, epoch, decided_by, tables, requested, obligations, policies, notices }
     TableObligation { table, filter, masks, hidden, policies }
@@ -460,7 +462,7 @@ structs! {
     EndedRun { id, began_unix_ms, ended_unix_ms, error, findings }
     Publication { sequence, stored, inputs, fresh_unix_ms, published_unix_ms }
     StoredVersion { number, name, run, fingerprint, watermark, rows }
-    Input { table, columns, read }
+    Input { table, columns, read, origin }
     Materialization { source, every_ms, incremental_by }
     WriteRequest { writer, table, step }
     Staging { run, base, fingerprint, columns, growing, keeps_below }
@@ -479,6 +481,10 @@ structs! {
     Governance { decided_since, policies, tags, attributes, settings, keys, quotas, audit_heads, bearers, users }
     User { name, principal } = (User::new(String::new(), Roll::roll(&mut Dice(0))))
     Reassignment { issuer, only, except } = (Reassignment::default())
+    InputOrigin { table, rules } = (InputOrigin::default())
+    ApplyRequest { put, delete, is_dry_run } = (ApplyRequest::new(vec![], vec![], false))
+    ApplyReport { refusal, applied, warnings } = (ApplyReport::default())
+    AppliedResource { id, version, changed, tables } = (AppliedResource::new(ResourceId::Governance, 0, false, 0))
     BearerToken { id, principal, created_by, created_unix_ms, expires_unix_ms, revoked_unix_ms, last_used_unix_ms, is_complete }
     View { name, sql, description, measures, query, materialized }
     ViewQuery { text, tables, depth, columns }

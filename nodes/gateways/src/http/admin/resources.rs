@@ -2,6 +2,7 @@
 
 use greylag_protocol::{
     MeshError, Result,
+    apply::ApplyRequest,
     state::{Resource, ResourceId},
     statement::{AdminCall, AdminReply, Session},
 };
@@ -134,6 +135,9 @@ pub(in crate::http) struct ApplyResult {
     applied: bool,
     /// One for each document, dependencies first.
     changes: Vec<AppliedDocument>,
+    /// What was accepted although it has no effect yet, or could not be checked.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -167,7 +171,7 @@ pub(in crate::http) async fn apply_resources(
     let mut resources = read(&text)?;
     resources.sort_by_key(Resource::turn);
     let mut changes = Vec::new();
-    for (at, resource) in resources.iter().enumerate() {
+    for resource in &resources {
         let before = fetch_resource(&call, &session, resource.id()).await?.as_ref().map(write).transpose()?;
         let after = write(resource)?;
         let change = match &before {
@@ -175,15 +179,16 @@ pub(in crate::http) async fn apply_resources(
             Some(before) if *before == after => ChangeKind::None,
             Some(_) => ChangeKind::Replace,
         };
-        if is_dry_run {
-            let beside = resources[..at].to_vec();
-            send_call(&call, &session, AdminCall::CheckResource { resource: resource.clone(), beside }).await?;
-        } else if change != ChangeKind::None {
-            send_call(&call, &session, AdminCall::put(resource.clone())).await?;
-        }
         changes.push(AppliedDocument { resource: resource.id().to_string(), change, before, after });
     }
-    Json::new(&ApplyResult { applied: !is_dry_run, changes })
+    let request = Box::new(ApplyRequest::new(resources, Vec::new(), is_dry_run));
+    let AdminReply::AppliedAll(report) = send_call(&call, &session, AdminCall::ApplyResources(request)).await? else {
+        return Err(MeshError::internal("unexpected reply to a change of resources"));
+    };
+    if let Some((_, error)) = report.refusal {
+        return Err(error);
+    }
+    Json::new(&ApplyResult { applied: !is_dry_run, changes, warnings: report.warnings })
 }
 
 /// An unknown word is refused, because its sender may have meant to change nothing.

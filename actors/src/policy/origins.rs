@@ -1,0 +1,114 @@
+//! Finds out whether stored rows can still be judged by the names of their inputs.
+//!
+//! Somebody who renames a column moves its mask to the new name. Stored rows would then be judged by the former name,
+//! which nothing protects any more. That takes a change of the table and a change of policies, so either of them alone
+//! leaves the rows readable.
+//!
+//! INVARIANT: after policies or tags have changed, stored rows are served only if a schema that was read since then shows
+//! the same table with the same columns.
+
+use std::sync::Arc;
+
+use arrow::datatypes::Schema;
+use async_trait::async_trait;
+use greylag_protocol::{
+    Epoch, SourceName,
+    level::Level,
+    messages::control::TableName,
+    schema::{Dialect, SourceSchema, TableSchema},
+    state::{CACHE_TTL, ControlState, Input, InputOrigin, JOIN_KEYS, Organisation, Publication, Role},
+};
+use ring::digest::{SHA256, digest};
+use serde_json::{Value, json};
+
+use crate::NodeCtx;
+
+/// A handle of `Role::Coordinator`.
+#[async_trait]
+pub trait CurrentSchemas: Send + Sync + 'static {
+    /// Returns the source's schema as it was at this epoch or later, unless the source is away.
+    async fn read_since(&self, source: &SourceName, epoch: Epoch) -> Option<Arc<SourceSchema>>;
+}
+
+/// Describes what a table's name stands for now.
+pub fn describe_origin(state: &ControlState, table: &TableName, schema: &SourceSchema) -> Option<InputOrigin> {
+    let mut origin = InputOrigin::default();
+    origin.table = digest_table(state, schema, find_table(schema, table)?)?;
+    origin.rules = digest_rules(state, table);
+    (state.level >= Level::GOVERNANCE).then_some(origin)
+}
+
+/// Whether two refreshes have read the same table, so that one can add to the rows of the other.
+pub fn is_same_input(earlier: &Input, later: &Input) -> bool {
+    let origins = earlier.origin.as_ref().zip(later.origin.as_ref());
+    earlier.table == later.table
+        && origins.is_none_or(|(earlier, later)| earlier.table == later.table)
+        && has_columns_in_place(earlier, &later.columns.0)
+}
+
+pub(super) async fn is_in_doubt(ctx: &NodeCtx, state: &ControlState, publication: &Publication) -> bool {
+    for input in &publication.inputs {
+        let has_same_rules =
+            input.origin.as_ref().is_some_and(|origin| origin.rules == digest_rules(state, &input.table));
+        if !has_same_rules && !is_unchanged(ctx, state, input).await {
+            return true;
+        }
+    }
+    false
+}
+
+async fn is_unchanged(ctx: &NodeCtx, state: &ControlState, input: &Input) -> bool {
+    let Some(source) = state.sources.keys().find(|name| name.as_str() == input.table.source) else { return false };
+    let Some(schemas) = ctx.directory.handle::<dyn CurrentSchemas>(&Role::Coordinator) else { return false };
+    let Some(schema) = schemas.read_since(source, state.governance.decided_since).await else {
+        // Rows without an origin cannot tell whether policies have changed. They keep outlasting their source.
+        return input.origin.is_none();
+    };
+    let Some(table) = find_table(&schema, &input.table) else { return false };
+    let is_same_table = |origin: &InputOrigin| digest_table(state, &schema, table).as_ref() == Some(&origin.table);
+    input.origin.as_ref().is_none_or(is_same_table) && has_columns_in_place(input, &table.every_column())
+}
+
+/// A column at another position may be another column under the same name.
+fn has_columns_in_place(input: &Input, columns: &Schema) -> bool {
+    let mut read =
+        input.columns.0.fields().iter().enumerate().filter(|(_, field)| input.read.binary_search(field.name()).is_ok());
+    read.all(|(position, field)| columns.fields().get(position).is_some_and(|now| now.name() == field.name()))
+}
+
+fn find_table<'a>(schema: &'a SourceSchema, name: &TableName) -> Option<&'a TableSchema> {
+    schema.tables.iter().find(|table| table.schema == name.schema && table.name == name.table)
+}
+
+fn digest_table(state: &ControlState, schema: &SourceSchema, table: &TableSchema) -> Option<String> {
+    let spec = &state.sources.get(&schema.source)?.spec;
+    let place: Vec<_> = spec.options.iter().filter(|(option, _)| !is_tuning(option)).collect();
+    // The definition of a PostgreSQL table begins with its oid, which a new table of the same name does not have.
+    let oid = if schema.dialect == Dialect::Postgres { table.definition.split('/').next() } else { None };
+    Some(digest_json(&json!([spec.kind, place, oid])))
+}
+
+/// Whether an option is known to have no part in which rows a source has.
+fn is_tuning(option: &str) -> bool {
+    [CACHE_TTL, JOIN_KEYS, "password", "schemas"].contains(&option)
+        || ["tls", "timeout", "connections"].iter().any(|word| option.contains(word))
+}
+
+/// The policies and tags of other organisations are left out, since they cannot reach the table.
+fn digest_rules(state: &ControlState, table: &TableName) -> String {
+    let others: Vec<&Organisation> = state
+        .organisations
+        .values()
+        .map(|known| &known.value)
+        .filter(|known| !known.owns_identifier(&table.source))
+        .collect();
+    let can_reach = |name: &str| !others.iter().any(|other| other.owns_name(name));
+    let policies = state.governance.policies.iter().filter(|(id, _)| can_reach(id));
+    let policies: Vec<_> = policies.map(|(id, policy)| (id, policy.version, policy.changed_unix_ms)).collect();
+    let tags: Vec<_> = state.governance.tags.iter().filter(|(tag, _)| can_reach(tag)).collect();
+    digest_json(&json!([policies, tags]))
+}
+
+fn digest_json(value: &Value) -> String {
+    hex::encode(&digest(&SHA256, value.to_string().as_bytes()).as_ref()[..16])
+}

@@ -1,0 +1,127 @@
+//! Finds policies and tags whose targets do not exist. A mask with a typo in its column masks nothing, and says nothing.
+
+use std::collections::BTreeSet;
+
+use greylag_protocol::{
+    SourceName,
+    ids::RESERVED_NAMES,
+    messages::control::TableName,
+    name,
+    state::{ControlState, TagPlace, qualify_view},
+};
+
+use super::{
+    catalog::{Catalog, TableFacts},
+    pattern::{NamePattern, TablePattern},
+    stored::Policy,
+};
+
+/// Why a policy or tag has no effect, or only a part of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AbsentTarget {
+    pub reason: String,
+    /// Whether it is a mistake. Otherwise it may be meant for what is still to come, as a pattern with `*` can be.
+    pub is_certain: bool,
+}
+
+/// What policies and tags can name.
+#[non_exhaustive]
+pub struct Targets<'a> {
+    state: &'a ControlState,
+    catalog: &'a Catalog,
+    /// The sources whose tables are all in the catalog. Of a source that is away, nothing is known to be absent.
+    listed: BTreeSet<&'a str>,
+}
+
+impl<'a> Targets<'a> {
+    pub fn new(state: &'a ControlState, catalog: &'a Catalog, listed: impl Iterator<Item = &'a str>) -> Self {
+        Self { state, catalog, listed: listed.chain([RESERVED_NAMES[0]]).collect() }
+    }
+
+    /// A forbid needs all of its targets. A permit that `reaches_tables` is harmless without the others.
+    pub fn check_policy(&self, policy: &Policy, reaches_tables: bool) -> Option<AbsentTarget> {
+        let restricts = policy.is_forbid();
+        if reaches_tables && !restricts {
+            return None;
+        }
+        let mut found: Vec<AbsentTarget> = Vec::new();
+        for tables in policy.list_table_patterns() {
+            found.extend(self.check_pattern(std::slice::from_ref(tables), None, restricts));
+        }
+        let all_tables = Vec::from_iter(TablePattern::parse("*"));
+        let mut scope = policy.list_table_patterns().to_vec();
+        for entity in policy.list_entities() {
+            let id = entity.id().unescaped();
+            match entity.type_name().basename() {
+                "Tag" if !self.state.governance.tags.contains_key(id) => {
+                    found.push(AbsentTarget { reason: format!("there is no tag `{id}`"), is_certain: true });
+                }
+                kind @ ("Source" | "Schema" | "Table" | "Column") => {
+                    let parts = name::read(id).unwrap_or_default();
+                    let tables = TablePattern::of_names(&parts);
+                    let column = parts.get(3).map(NamePattern::of);
+                    found.extend(self.check_pattern(std::slice::from_ref(&tables), column.as_ref(), restricts));
+                    if kind == "Table" && policy.is_limited_to(&entity) {
+                        scope = vec![tables];
+                    }
+                }
+                _ => {}
+            }
+        }
+        for columns in policy.list_column_patterns() {
+            found.extend(self.check_pattern(
+                if scope.is_empty() { &all_tables } else { &scope },
+                Some(columns),
+                restricts,
+            ));
+        }
+        found.into_iter().min_by_key(|absent| !absent.is_certain)
+    }
+
+    pub fn check_place(&self, place: &TagPlace) -> Option<AbsentTarget> {
+        let tables = TablePattern::parse_stored(&place.tables)?;
+        self.check_pattern(&[tables], place.columns.as_deref().map(NamePattern::new).as_ref(), true)
+    }
+
+    fn check_pattern(
+        &self,
+        tables: &[TablePattern],
+        columns: Option<&NamePattern>,
+        restricts: bool,
+    ) -> Option<AbsentTarget> {
+        let matches = |table: &TableName| tables.iter().any(|pattern| pattern.matches(table));
+        let stored: Vec<TableName> =
+            self.state.views.values().filter_map(|view| view.value.name_storage()).filter(matches).collect();
+        // The columns of some tables are read only when a statement needs them.
+        let has_columns = |table: &TableFacts| {
+            let mut names = table.columns.iter().flat_map(|column| column.list_names());
+            table.columns.is_empty() || columns.is_none_or(|pattern| names.any(|name| pattern.matches(name)))
+        };
+        let mut governed =
+            self.catalog.tables_and_ancestors().filter(|table| matches(&table.name) && !stored.contains(&table.name));
+        let mut away = self.state.sources.keys().map(SourceName::as_str).filter(|source| !self.listed.contains(source));
+        // An organisation's refresh needs a permit for the table that it has not published yet.
+        if governed.any(has_columns)
+            || away.any(|source| tables.iter().any(|pattern| pattern.matches_source(source)))
+            || (!restricts && !stored.is_empty())
+        {
+            return None;
+        }
+        let written: Vec<String> = tables.iter().map(ToString::to_string).collect();
+        let written = written.join(", ");
+        let is_exact = tables.iter().all(TablePattern::is_exact);
+        if written.starts_with(&qualify_view("")) || (is_exact && !stored.is_empty()) {
+            let reason = format!(
+                "`{written}` is a view or its stored table, which has the policies of the tables that it reads; name those"
+            );
+            return Some(AbsentTarget { reason, is_certain: true });
+        }
+        let is_listed = tables.iter().all(|pattern| self.listed.iter().any(|source| pattern.matches_source(source)));
+        let reason = match columns {
+            Some(columns) => format!("there is no column `{}` in `{written}`", columns.as_str()),
+            None => format!("there is no table `{written}`"),
+        };
+        Some(AbsentTarget { reason, is_certain: is_listed && is_exact && columns.is_none_or(NamePattern::is_exact) })
+    }
+}

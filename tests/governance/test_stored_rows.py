@@ -1,0 +1,60 @@
+"""The rows of a materialized view never become more readable because their inputs have changed."""
+
+import pytest
+
+from mesh import Refusal, mask, permit, source, tag, view
+from processes import wait_for
+
+RENAME_COLUMN = "ALTER TABLE t RENAME ssn TO tax_id"
+RENAME_TABLE = "ALTER TABLE t RENAME TO former"
+STORED = {"source": "marts"}
+
+
+@pytest.mark.parametrize(
+    ("name", "change", "table", "column", "is_served"),
+    [
+        ("renamed", RENAME_COLUMN, "t", "tax_id", False),
+        ("reused", f"{RENAME_COLUMN}; ALTER TABLE t ADD ssn text", "t", "tax_id", False),
+        ("dropped", "ALTER TABLE t DROP ssn", "t", "note", False),
+        ("moved", RENAME_TABLE, "former", "ssn", False),
+        ("replaced", f"{RENAME_TABLE}; CREATE TABLE t (LIKE former)", "former", "ssn", False),
+        ("widened", "ALTER TABLE t ADD more text; DELETE FROM t", "t", "note", True),
+    ],
+)
+def test_a_mask_that_follows_its_column(mesh, database, analyst, name, change, table, column, is_served):
+    connection, url = database
+    connection.execute(f"DROP SCHEMA IF EXISTS {name} CASCADE; CREATE SCHEMA {name}; SET search_path = {name}")
+    connection.execute("CREATE TABLE t AS SELECT 'n' AS note, '111' AS ssn")
+    mesh.apply(
+        source(name, "postgres", url=url, schemas=name),
+        permit(name, f"{name}.*.*"),
+        tag(name, f"{name}.{name}.t", "ssn"),
+        mask(f"{name}-mask", f'Tag::"{name}"'),
+        view(f"v_{name}", f"SELECT ssn FROM {name}.{name}.t", materialized=STORED),
+    )
+    try:
+        mesh.rows(f"REFRESH MATERIALIZED VIEW v_{name}")
+        mesh.await_rows(f"SELECT ssn FROM marts.v_{name}", [("111",)])
+        assert mesh.rows(f"SELECT ssn FROM views.v_{name}", analyst) == [("***",)]
+        connection.execute(change)
+        mesh.apply(tag(name, f"{name}.{name}.{table}", column))
+        for sql in (f"SELECT ssn FROM views.v_{name}", f"SELECT ssn FROM marts.v_{name}"):
+            if is_served:
+                mesh.await_rows(sql, [("111",)], analyst)
+            else:
+                assert mesh.answer(sql, analyst) != [("111",)]
+    finally:
+        mesh.run("drop", "source", name)
+        connection.execute(f"DROP SCHEMA {name} CASCADE")
+
+
+def test_a_source_that_points_elsewhere_opens_no_former_rows(mesh, people, analyst, tmp_path):
+    growing = view("v_pointed", "SELECT id, ssn FROM pointed.people", materialized=STORED | {"incremental_by": "id"})
+    mesh.apply(source("pointed", "files", path=people), growing)
+    mesh.rows("REFRESH MATERIALIZED VIEW v_pointed")
+    (tmp_path / "people.csv").write_text("id,region,ssn\n3,north,public\n")
+    mesh.apply(source("pointed", "files", path=tmp_path), permit("pointed", "pointed.*.*"))
+    rows = wait_for("the view", lambda: mesh.rows("SELECT ssn FROM views.v_pointed", analyst), tolerated=(Refusal,))
+    assert rows == [("public",)]
+    mesh.rows("REFRESH MATERIALIZED VIEW v_pointed")
+    mesh.await_rows("SELECT ssn FROM marts.v_pointed", [("public",)], analyst)
