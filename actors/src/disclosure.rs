@@ -14,6 +14,7 @@
 //! `docs/governance.md` lists what cannot be withheld (how long a reply takes, when a quota is spent).
 
 pub use greylag_ports::VisibleMetrics;
+use greylag_ports::planner::Grant;
 use greylag_protocol::{
     ErrorCode, MeshError,
     messages::control::TableName,
@@ -26,6 +27,20 @@ use greylag_protocol::{
 /// Whether policies hide rows or values of the statement's tables from its owner.
 pub fn is_kept_back(obligations: &[TableObligation]) -> bool {
     obligations.iter().any(|obligation| obligation.filter.is_some() || !obligation.masks.is_empty())
+}
+
+/// The same for a whole statement. A shared view keeps its inputs back.
+pub fn keeps_back(grant: &Grant) -> bool {
+    is_kept_back(grant.obligations()) || !grant.shared_views().is_empty()
+}
+
+/// An error of a running statement may quote a value of a shared view's inputs.
+pub fn conceal_values(error: MeshError) -> MeshError {
+    if !may_quote(error.code) {
+        return error;
+    }
+    let summary = error.code.summary();
+    error.reword(|_| format!("{summary}; details are hidden because the statement reads a shared view"))
 }
 
 /// The metrics of a statement of `owner` that `reader` may see.

@@ -8,7 +8,7 @@
 //! | `Attribute` | `name`, `type`: `text`, `integer`, `bool`, `texts` |
 //! | `Governance` | `environment`, `utc_offset` such as `"+02:00"`, `prices`, `budgets`, `weights` |
 //! | `Quota` | `organisation`, `agent`, `period`: `hour`, `day`, `month`; `credits` |
-//! | `View` | `name`, `description`, `sql`, `measures`: names with aggregates over the columns; `materialized` |
+//! | `View` | `name`, `description`, `sql`, `measures`: names with aggregates over the columns; `materialized`, `shared` |
 //! | `Contract` | `name` of a table or view; `owner`, `columns`, `checks`, `freshness`, `freshness_column`, `check_every` |
 //! | `Organisation` | `name`, `prefix`, `paths`, `secrets`, `hosts`, `drivers`, `labels` |
 //! | `Trigger` | `name`; `sql`, or `similar_to` and `threshold`; `principal`, `check_every`, `url`, `secret`, `tls_ca` |
@@ -121,6 +121,8 @@ define_documents! {
         measures: BTreeMap<String, String>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         materialized: Option<MaterializedDocument>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        shared: bool,
     },
     Term {
         name: String,
@@ -285,10 +287,18 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
             let contract = Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms };
             Resource::Contract(Box::new(contract))
         }
-        Document::View { name, description, sql, measures, materialized } => {
+        Document::View { name, description, sql, measures, materialized, shared } => {
             let (name, materialized) = (named("name", name)?, materialized.map(Into::into));
             let sql = sql.trim().trim_end_matches(';').to_owned();
-            Resource::View(Box::new(View { name, sql, description, measures, query: None, materialized }))
+            Resource::View(Box::new(View {
+                name,
+                sql,
+                description,
+                measures,
+                query: None,
+                materialized,
+                sharing: shared.then(Default::default),
+            }))
         }
         Document::Organisation(document) => Resource::Organisation(Box::new(document.into())),
         Document::Trigger(document) => Resource::Trigger(Box::new(document.read_trigger()?)),
@@ -340,8 +350,15 @@ impl From<&Resource> for WrittenDocument {
                 Self::Quota { organisation, agent, period, credits, statements }
             }
             Resource::View(view) => {
-                let View { name, sql, description, measures, query: _, materialized } = *view;
-                Self::View { name, description, sql, measures, materialized: materialized.map(Into::into) }
+                let View { name, sql, description, measures, query: _, materialized, sharing } = *view;
+                Self::View {
+                    name,
+                    description,
+                    sql,
+                    measures,
+                    materialized: materialized.map(Into::into),
+                    shared: sharing.is_some(),
+                }
             }
             Resource::Contract(contract) => {
                 let Contract { name, owner, columns, checks, freshness_ms, freshness_column, every_ms } = *contract;

@@ -15,8 +15,9 @@ from processes import wait_for
         (mask("m", 'Column::"typo.main.people.snn"'), "no column `snn`"),
         (mask("m", 'Table::"typo.main.peple"'), "no table `typo.main.peple`"),
         (mask("m", 'Tag::"pi"'), "no tag `pi`"),
-        (mask("m", 'Table::"greylag.views.fine"'), "is a view"),
-        (mask("m", 'Table::"marts.main.fine"'), "is a view"),
+        (mask("m", 'Column::"greylag.views.fine.snn"'), "no column `snn`"),
+        (mask("m", 'Column::"marts.main.fine.snn"'), "no column `snn`"),
+        (permit("p", "greylag.views.fine"), "is no shared view"),
         (
             policy(
                 "m",

@@ -56,10 +56,9 @@ def test_from_a_laptop_to_a_restricted_edge(single, rack, embedded, tmp_path):
 
     assert "view wards: to create" in single.run(*push, "--dry-run") and rack[0].run("export") == before
     said = single.run(*push, "--option", f"clinic.path={tmp_path}/absent", fails=True)
-    assert "incomplete" in said and said.index("policy analysts-see-no-names: applied") < said.index(
-        "source clinic: applied"
-    )
-    assert "1 to create, 1 to change" in single.run(*push, "--option", f"clinic.path={data}", "--replace-sources")
+    assert "nothing was applied" in said and rack[0].run("export") == before
+    assert "view wards: applied" in single.run(*push, "--option", f"clinic.path={data}")
+    assert "0 to create, 1 to change" in single.run(*push, "--option", f"clinic.path={data}/", "--replace-sources")
     said = single.run(*push)
     assert "source clinic: differs" in said and "0 to create, 0 to change" in said
     assert "everyone-sees-own-statements" not in rack[0].run("export")

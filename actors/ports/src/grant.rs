@@ -32,6 +32,10 @@ pub struct Grant {
     reasons: Arc<Reasons>,
     visible_metrics: VisibleMetrics,
     versions: Vec<(TableName, String)>,
+    /// The grant of each shared view's owner, by the view's name.
+    shared: Vec<(String, Grant)>,
+    /// Those of `tables` that only shared views may read.
+    behind_views: Vec<TableName>,
 }
 
 /// Why a statement is permitted, for `EXPLAIN` and the audit.
@@ -71,6 +75,8 @@ impl Grant {
             reasons: Arc::default(),
             visible_metrics: VisibleMetrics::All,
             versions: Vec::new(),
+            shared: Vec::new(),
+            behind_views: Vec::new(),
         }
     }
 
@@ -83,6 +89,20 @@ impl Grant {
     pub fn with_versions(mut self, tables: Vec<TableName>, versions: Vec<(TableName, String)>) -> Self {
         self.obligations.retain(|obligation| tables.contains(&obligation.table));
         Self { tables, versions, ..self }
+    }
+
+    /// Adds what the owner of a shared view may read in that view.
+    pub fn with_shared_view(mut self, view: String, owners: Grant) -> Self {
+        for table in &owners.tables {
+            if let Err(position) = self.tables.binary_search(table) {
+                self.tables.insert(position, table.clone());
+                self.behind_views.push(table.clone());
+            }
+        }
+        self.epoch = self.epoch.min(owners.epoch);
+        self.versions.extend_from_slice(&owners.versions);
+        self.shared.push((view, owners));
+        self
     }
 
     pub fn with_reasons(self, reasons: Reasons) -> Self {
@@ -117,8 +137,19 @@ impl Grant {
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
+    /// Whether the statement's own text may name the table.
     pub fn covers(&self, table: &TableName) -> bool {
-        self.tables.contains(table)
+        self.tables.contains(table) && !self.behind_views.contains(table)
+    }
+
+    pub fn shared_views(&self) -> &[(String, Grant)] {
+        &self.shared
+    }
+
+    /// Lists its own obligations, and then those of each shared view's owner.
+    pub fn list_all_obligations(&self) -> Vec<&[TableObligation]> {
+        let of_owners = self.shared.iter().flat_map(|(_, grant)| grant.list_all_obligations());
+        std::iter::once(&self.obligations[..]).chain(of_owners).collect()
     }
     /// What is asked of one table, if anything is.
     pub fn obligation(&self, table: &TableName) -> Option<&TableObligation> {

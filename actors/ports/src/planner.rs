@@ -15,10 +15,11 @@ use greylag_protocol::{
     ErrorCode, MeshError, NodeId, QueryId, Result, SourceName,
     dialect::{StatementDialect, Translation},
     messages::{
-        control::{Action, TableName},
+        control::{Action, RequestedTable, TableName},
         edge::TablePart,
         history::Span,
     },
+    principal::Principal,
     schema::SourceSchema,
     state::{ViewQuery, Views},
     statement::{BatchStream, Session, SessionOptions},
@@ -43,6 +44,40 @@ pub struct Catalog {
     pub search_path: Vec<String>,
     /// Sources that a partial result leaves out. Planning fails with GL3001, which names one, if it is needed.
     pub missing: BTreeSet<SourceName>,
+    /// The views that the statement reads as tables.
+    pub views: NestedViews,
+}
+
+pub type NestedViews = BTreeMap<String, Arc<NestedView>>;
+
+/// A view that is decided on like a table, because it is shared or policies name it. Its query is a statement of its own,
+/// so no text of a reader can be mistaken for a part of it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct NestedView {
+    pub described: RequestedTable,
+    pub version: u64,
+    pub query: References,
+    /// The principal whose rights the query has, unless those are the reader's.
+    pub owner: Option<Principal>,
+    /// Whether the query reads the view's stored table, which has no other rows than the view.
+    pub is_stored: bool,
+}
+
+impl NestedView {
+    pub fn new(described: RequestedTable, version: u64, query: References) -> Self {
+        Self { described, version, query, owner: None, is_stored: false }
+    }
+}
+
+impl Catalog {
+    /// Lists its views, each followed by those within it.
+    pub fn list_nested_views(&self) -> Vec<&NestedView> {
+        self.views
+            .values()
+            .flat_map(|view| std::iter::once(&**view).chain(view.query.catalog.list_nested_views()))
+            .collect()
+    }
 }
 
 /// A statement that the engine has parsed, once for all steps.
@@ -71,6 +106,11 @@ pub trait ParsedStatement: Any + std::fmt::Debug + Send + Sync {
     /// sorted, each once. `system` tables have the source `greylag` and the schema `system`. Errors: GL1002, GL1009,
     /// GL3001.
     fn tables(&self, catalog: &Catalog) -> Result<Vec<TableName>>;
+    /// The names that it gives in the schema of views. Views that were replaced by their queries are not among them.
+    fn list_view_names(&self) -> BTreeSet<String> {
+        BTreeSet::new()
+    }
+
     /// The past versions of tables that it names, by their own names (`AsOf::name_table`): sorted, each once.
     fn past_tables(&self, _catalog: &Catalog) -> Vec<TableName> {
         Vec::new()
@@ -84,7 +124,7 @@ pub trait ParsedStatement: Any + std::fmt::Debug + Send + Sync {
 pub struct References {
     pub statement: Arc<dyn ParsedStatement>,
     pub catalog: Arc<Catalog>,
-    /// See [`ParsedStatement::tables`].
+    /// See [`ParsedStatement::tables`]. Those of nested views are included.
     pub tables: Vec<TableName>,
 }
 

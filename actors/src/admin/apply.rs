@@ -127,10 +127,11 @@ impl File {
         let mut checked = Checked::default();
         let outline = Arc::new(self.outline_state().await?);
         let catalog = self.read_catalog(&outline, &mut checked.report.warnings).await;
-        let mut fits = self.review_policies(&outline, &catalog).await?;
+
         let differs = outline.sources != self.before.sources || outline.governance != self.before.governance;
         let now_unix_ms = self.coordinator.ctx.environment.clock.unix_ms();
-        let draft = differs.then(|| Draft { rehearsal: Rehearsal::new(outline, now_unix_ms), catalog });
+        let draft =
+            differs.then(|| Draft { rehearsal: Rehearsal::new(outline, now_unix_ms), catalog: catalog.clone() });
         let checker = QueryChecker::new(self.coordinator.clone(), &self.session, draft);
         let mut state = ControlState::clone(&self.before);
         for resource in &self.request.put {
@@ -141,13 +142,17 @@ impl File {
                 AdminReply::Applied { version, changed } => (version, changed),
                 _ => (0, true),
             };
-            let fit = fits.remove(&id).unwrap_or_default();
-            checked.report.warnings.extend(fit.warning.map(|warning| format!("{id}: {warning}")));
-            checked.report.applied.push(AppliedResource::new(id, version, changed, fit.tables));
+            checked.report.applied.push(AppliedResource::new(id, version, changed, 0));
             checked.changed.extend(changed.then_some(planned));
         }
         for id in &self.request.delete {
             done(apply(&mut state, &self.write_deletion(id))).map_err(blame(id.clone()))?;
+        }
+        let mut fits = self.review_policies(&Arc::new(state), &catalog).await?;
+        for applied in &mut checked.report.applied {
+            let fit = fits.remove(&applied.id).unwrap_or_default();
+            applied.tables = fit.tables;
+            checked.report.warnings.extend(fit.warning.map(|warning| format!("{}: {warning}", applied.id)));
         }
         Ok(checked)
     }
@@ -160,6 +165,9 @@ impl File {
             let checking = async {
                 self.manager.check_resource(&self.session.principal, resource)?;
                 check_alone(ctx, resource)?;
+                if let Resource::Policy { id, text } = resource {
+                    Policy::parse(id, text)?;
+                }
                 check_job(ctx, resource).await?;
                 let command = Command::put(resource.clone());
                 state.check_command_level(&command)?;
@@ -210,7 +218,7 @@ impl File {
 
     async fn review_policies(
         &self,
-        outline: &Arc<ControlState>,
+        after: &Arc<ControlState>,
         catalog: &Arc<CatalogView>,
     ) -> Result<BTreeMap<ResourceId, Fit>, Refusal> {
         let reviewed: Vec<Resource> =
@@ -218,15 +226,15 @@ impl File {
         let mut ids = self.request.put.iter().map(Resource::id).chain(self.request.delete.iter().cloned());
         let vocabulary = ids.find(|id| {
             matches!(id, ResourceId::Tag(_) | ResourceId::Attribute(_))
-                && outline.resource(id) != self.before.resource(id)
+                && after.resource(id) != self.before.resource(id)
         });
         let Some(first) = reviewed.first().map(Resource::id).or(vocabulary.clone()) else { return Ok(BTreeMap::new()) };
         let ctx = self.coordinator.ctx.clone();
         let before = self.before.clone();
-        let outline = outline.clone();
+        let after = after.clone();
         let catalog = catalog.clone();
         let reviewing = move || {
-            let review = Review::new(&ctx, outline, catalog.clone());
+            let review = Review::new(&ctx, after, catalog.clone());
             let mut fits = BTreeMap::new();
             for resource in &reviewed {
                 let is_stored = before.resource(&resource.id()).as_ref() == Some(resource);

@@ -115,6 +115,7 @@ pub(super) fn name_put(resource: &Resource) -> AuditSubject {
             AuditSubject::new("set quota", format!("{key}: {limit} statements"))
         }
         Resource::Quota { key, limit } => AuditSubject::new("set quota", format!("{key}: {limit} micro-credits")),
+        Resource::View(view) if view.sharing.is_some() => AuditSubject::new("share view", &view.name),
         Resource::View(view) => AuditSubject::new("put view", &view.name),
         Resource::Term(term) => AuditSubject::new("put term", &term.name),
         Resource::Description(description) => AuditSubject::new("put description", &description.name),

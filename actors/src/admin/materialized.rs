@@ -26,8 +26,15 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// Checks a planned view, and gives it the only writable source if it names none.
 pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()> {
+    let shared = view.list_used(&state.views).into_iter().find(|used| used.sharing.is_some());
     let (Some(how), Some(query)) = (&mut view.materialized, &view.query) else { return Ok(()) };
     let refuse = |why: &str| Err(MeshError::invalid_resource(format!("view `{}`: {why}", view.name)));
+    if let Some(shared) = shared {
+        return refuse(&format!(
+            "its rows would outlast the sharing of `{}`; materialize that view instead",
+            shared.name
+        ));
+    }
     // An organisation can read and change the files of its sources.
     let is_fit =
         |name: &str| state.is_writable(name) && state.find_organisation(name) == state.find_organisation(&view.name);

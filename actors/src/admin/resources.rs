@@ -17,6 +17,7 @@ use crate::{
     NodeCtx,
     coordinator::{Coordinator, catalog::core::CatalogView},
     management::{check_principal, policy_validator::away, review::Review},
+    policy::port::share_view,
     scheduler::{validate_contract, validate_trigger},
 };
 
@@ -152,6 +153,10 @@ pub(super) async fn plan_queries(checker: &QueryChecker, state: &ControlState, r
         Resource::View(view) => {
             let mut view = views::planned(checker, state.views.clone(), &view).await?;
             materialized::complete_view(state, &mut view)?;
+            if view.sharing.is_some() {
+                view.sharing =
+                    Some(share_view(&checker.coordinator.ctx, state, &view, &checker.session.principal).await?);
+            }
             Resource::View(Box::new(view))
         }
         Resource::Dashboard(dashboard) => {

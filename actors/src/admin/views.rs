@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     MeshError, Result,
+    restricted::set_marks,
     schema::WireSchema,
     state::{VIEWS_SCHEMA, Versioned, View, ViewQuery, Views},
 };
@@ -63,7 +64,7 @@ pub(super) async fn planned(checker: &QueryChecker, mut views: Views, view: &Vie
             error.relocate(&computed, sql).reword(|cause| format!("measure `{measure}` of view `{name}`: {cause}"))
         })?;
     }
-    query.columns = WireSchema(described.schema);
+    query.columns = WireSchema(set_marks(described.schema, &[], &[]));
     view.query = Some(query);
     Ok(view)
 }

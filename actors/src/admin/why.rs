@@ -5,23 +5,27 @@
 use std::sync::Arc;
 
 use greylag_cluster::environment::Cores;
+use greylag_governance::policy::may_be_named;
 use greylag_protocol::{
     ErrorCode, QueryId, Result,
     admin::{Explanation, WhyRequest},
     claims::Choice,
-    messages::control::Verdict,
+    messages::control::{TableName, Verdict},
     statement::{AdminReply, Session},
 };
 use uuid::Uuid;
 
 use crate::{
-    coordinator::{Coordinator, catalog::requested, query::planning},
+    coordinator::{
+        Coordinator,
+        query::{decision, planning},
+    },
     disclosure::find_hidden_column,
     management::{
         Manager, check_principal,
         policy_validator::{Asked, PolicyValidator, show_obligation},
     },
-    policy::port::{AuthorizationRequest, Decided, Rehearsal, decide_in},
+    policy::port::{Decided, Rehearsal, decide_in},
     ports::planner::{Grant, References},
     task::computed,
 };
@@ -48,7 +52,9 @@ pub(super) async fn explain(
     let resolver = coordinator.clone();
     let session = session.clone();
     let own = manager.get_organisation();
-    let mut views = ctx.mesh.state().views.clone();
+    let state = ctx.mesh.state();
+    let mut views = state.views.clone();
+    views.retain(|_, view| view.value.sharing.is_none() && !may_be_named(&state, &view.value));
     views.retain(|name, _| own.is_none_or(|own| own.owns_identifier(name)));
     let references = computed(&ctx.computing, Cores::One, "parsing", (), async move {
         let sql = resolver.translate(&session, &sql)?;
@@ -58,26 +64,17 @@ pub(super) async fn explain(
         resolver.catalog.references(&statement, &session).await
     });
     let references = references.await?;
-    let References { statement, catalog, tables: names } = references.clone();
+    let call = decision::request(QueryId(Uuid::new_v4()), &reader, &references)?;
+    let names: Vec<TableName> = call.tables.iter().map(|requested| requested.table.clone()).collect();
     if let Some(own) = own
-        && names.iter().any(|table| !own.owns_identifier(&table.source))
+        && names.iter().any(|table| !own.owns_subject(&table.to_string()))
     {
         return Err(own.refuse("you can ask only about your own sources"));
     }
-    let tables = names.iter().map(|table| requested(table, &catalog)).collect::<Result<Vec<_>>>()?;
-    let state = ctx.mesh.state();
-    let question = Asked {
-        principal: principal.clone(),
-        action: statement.action(),
-        tables: names,
-        origin: origin.clone(),
-        at_unix_ms: at_unix_ms.unwrap_or_else(|| ctx.environment.clock.unix_ms()),
-        claims: claims.clone(),
-    };
-    let policy_validator = PolicyValidator::over(ctx, catalog, state.governance.clone());
+    let asked_unix_ms = at_unix_ms.unwrap_or_else(|| ctx.environment.clock.unix_ms());
+    let question = Asked { principal, action: call.action, tables: names, origin, at_unix_ms: asked_unix_ms, claims };
+    let policy_validator = PolicyValidator::over(ctx, references.catalog.clone(), state.governance.clone());
     let mut explanation = policy_validator.explain(state.epoch, question).await?;
-    let query = QueryId(Uuid::new_v4());
-    let call = AuthorizationRequest { query, principal, action: explanation.action, origin, tables, claims };
     let coordinator = coordinator.clone();
     let deciding = async move {
         let rehearsal = at_unix_ms.map(|at_unix_ms| Rehearsal::new(state, at_unix_ms));

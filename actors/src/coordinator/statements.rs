@@ -93,8 +93,10 @@ impl Statements {
 
     /// Plans a query, and keeps the plan for a moment.
     pub async fn plan(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<StatementInfo> {
-        let (query, Prepared { plan, .. }) = self.prepare(session, sql, parameters).await?;
-        Ok(StatementInfo { query: Some(query), schema: plan.schema(), parameters: plan.parameters() })
+        let (query, prepared) = self.prepare(session, sql, parameters).await?;
+        // ADBC's driver gives its rows this schema, and not that of their stream.
+        let schema = prepared.mark_restrictions(prepared.plan.schema());
+        Ok(StatementInfo { query: Some(query), schema, parameters: prepared.plan.parameters() })
     }
 
     pub async fn prepare(

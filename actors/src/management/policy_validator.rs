@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use greylag_governance::policy::{
-    Catalog, Policy, PolicyDecision, PolicyEngine, Question, ReferencedTable, RequestContext, Tagging,
+    Catalog, Policy, PolicyDecision, PolicyEngine, Question, ReferencedTable, RequestContext, Tagging, describe_view,
 };
 use greylag_protocol::{
     Epoch, MeshError, Result,
@@ -16,7 +16,7 @@ use greylag_protocol::{
     obligation::TableObligation,
     principal::Principal,
     schema::WireSchema,
-    state::{Governance, GovernanceSettings},
+    state::{ControlState, Governance, GovernanceSettings},
 };
 use tokio::sync::oneshot;
 
@@ -30,6 +30,8 @@ pub struct PolicyValidator {
     ctx: Arc<NodeCtx>,
     sources: Arc<planner::Catalog>,
     governance: Governance,
+    /// The state whose views policies can name.
+    views_of: Arc<ControlState>,
 }
 
 impl PolicyValidator {
@@ -40,7 +42,11 @@ impl PolicyValidator {
 
     /// Creates a validator for the given catalog, such as the tables that one statement can see.
     pub fn over(ctx: &Arc<NodeCtx>, sources: Arc<planner::Catalog>, governance: Governance) -> Self {
-        Self { ctx: ctx.clone(), sources, governance }
+        Self { ctx: ctx.clone(), sources, governance, views_of: ctx.mesh.state() }
+    }
+
+    pub(super) fn with_views_of(self, views_of: Arc<ControlState>) -> Self {
+        Self { views_of, ..self }
     }
 
     /// Returns the decision for a statement that references these tables, and the result of each policy.
@@ -106,6 +112,9 @@ impl PolicyValidator {
                     TableName { source: source.to_string(), schema: table.schema.clone(), table: table.name.clone() };
                 catalog.add_table(name, &WireSchema(table.every_column()), &tags);
             }
+        }
+        for view in self.views_of.views.values().map(|view| describe_view(&view.value)) {
+            catalog.add_table(view.table, &view.columns, &tags);
         }
         for (table, columns) in system_catalog::schemas() {
             let name = system_catalog::system_table(table);

@@ -37,8 +37,12 @@ pub struct Review {
 
 impl Review {
     pub fn new(ctx: &Arc<NodeCtx>, state: Arc<ControlState>, view: Arc<CatalogView>) -> Self {
-        let (engine, _) = PolicyValidator::over(ctx, view.catalog.clone(), state.governance.clone()).engine();
-        let named = PolicyValidator::over(ctx, view.catalog_with_types.clone(), Governance::default()).catalog();
+        let (engine, _) = PolicyValidator::over(ctx, view.catalog.clone(), state.governance.clone())
+            .with_views_of(state.clone())
+            .engine();
+        let named = PolicyValidator::over(ctx, view.catalog_with_types.clone(), Governance::default())
+            .with_views_of(state.clone())
+            .catalog();
         Self { state, view, engine, named }
     }
 
@@ -96,9 +100,10 @@ impl Review {
             Err(error) => error,
         };
         let mut tables =
-            self.engine.check_among(policy, |table| self.state.find_organisation(&table.source).is_none())?;
+            self.engine.check_among(policy, |table| self.state.find_organisation(&table.to_string()).is_none())?;
         for owner in self.state.organisations.values() {
-            tables += self.engine.check_among(policy, |table| owner.value.owns_identifier(&table.source)).unwrap_or(0);
+            tables +=
+                self.engine.check_among(policy, |table| owner.value.owns_subject(&table.to_string())).unwrap_or(0);
         }
         if tables == 0 { Err(error) } else { Ok(Fit { tables: tables as u64, warning: Some(error.message) }) }
     }

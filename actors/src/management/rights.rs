@@ -137,7 +137,7 @@ impl Manager {
                 trigger.principal.iter().try_for_each(|holder| self.check_holder(caller, holder))
             }
             Resource::Policy { id, text } => Policy::parse(id, text)?.check_confined(own),
-            Resource::Tag { tag, places } if places.iter().any(|place| !own.owns_identifier(&place.tables)) => {
+            Resource::Tag { tag, places } if places.iter().any(|place| !own.owns_subject(&place.tables)) => {
                 Err(own.refuse(&format!("tag `{tag}`: it can be only on own sources")))
             }
             _ => Ok(()),

@@ -88,6 +88,10 @@ impl Planner for PlannerService {
 impl PlannerService {
     /// Returns the plan of an equal statement, that of one with other values, or a new one.
     async fn planned(&self, request: &PlanRequest, cores: Cores) -> Result<Option<Arc<dyn ExecutablePlan>>> {
+        // A key has neither the queries of nested views, nor the rights of their owners.
+        if !request.catalog.views.is_empty() {
+            return if cores == Cores::Shared { Ok(None) } else { self.ctx.engine.plan(request).await.map(Some) };
+        }
         let key = PlanKey::of(request, self.ctx.mesh.state().governance.decided_since);
         let is_repeated = match self.plans.get(&key) {
             Known::Plan(plan) => return Ok(Some(plan)),

@@ -8,20 +8,26 @@
 use std::collections::BTreeMap;
 
 use arrow::datatypes::Schema;
+use greylag_governance::policy::{describe_stored_view, may_be_named};
 use greylag_protocol::{
     messages::control::{RequestedTable, TableName},
     obligation::TableObligation,
     principal::Principal,
     schema::WireSchema,
-    state::{ControlState, Input},
+    state::{ControlState, Input, Publication, View},
 };
 
 pub fn is_stored(state: &ControlState, table: &TableName) -> bool {
     state.is_writable(&table.source) || state.find_publication(table).is_some()
 }
 
-/// The tables with the inputs of published ones in their place, sorted and each once.
-pub(super) fn substitute_inputs(state: &ControlState, tables: &[RequestedTable]) -> Vec<RequestedTable> {
+/// The tables with the inputs of published ones in their place, sorted and each once. Views that went into
+/// stored rows are included if policies name them, and `is_governed` says so.
+pub(super) fn substitute_inputs(
+    state: &ControlState,
+    tables: &[RequestedTable],
+    is_governed: impl Fn(&View) -> bool,
+) -> Vec<RequestedTable> {
     let plain = tables.iter().filter(|requested| state.find_publication(&requested.table).is_none());
     let mut all: BTreeMap<_, _> = plain.map(|requested| (requested.table.clone(), requested.columns.clone())).collect();
     for input in
@@ -29,7 +35,31 @@ pub(super) fn substitute_inputs(state: &ControlState, tables: &[RequestedTable])
     {
         add_columns(all.entry(input.table.clone()).or_insert_with(|| input.columns.clone()), &input.columns);
     }
+    for stored in tables {
+        for view in list_named_views(state, &stored.table).into_iter().filter(|view| is_governed(view)) {
+            let described = describe_stored_view(view, (view.name == stored.table.table).then_some(&stored.columns));
+            all.entry(described.table).or_insert(described.columns);
+        }
+    }
     all.into_iter().map(|(table, columns)| RequestedTable { table, columns }).collect()
+}
+
+/// Lists the view that has published a table, and the views that it uses, as far as policies may name them.
+pub(super) fn list_named_views<'a>(state: &'a ControlState, table: &TableName) -> Vec<&'a View> {
+    let Some(view) = state.find_publication(table).and(state.views.get(&table.table)) else { return Vec::new() };
+    let mut views = view.value.list_used(&state.views);
+    views.push(&view.value);
+    views.retain(|view| may_be_named(state, view));
+    views
+}
+
+/// Gives a stored table the row filter and the masks of its view.
+pub(super) fn copy_view_obligation(state: &ControlState, table: &TableName, obligations: &mut Vec<TableObligation>) {
+    if state.find_publication(table).is_some()
+        && let Some(of_view) = obligations.iter().find(|of| of.table.is_view() && of.table.table == table.table)
+    {
+        obligations.push(TableObligation { table: table.clone(), ..of_view.clone() });
+    }
 }
 
 /// A column that was dropped since still has its policies.
@@ -55,8 +85,17 @@ pub(super) fn find_refusal(
     table: &TableName,
     obligations: &[TableObligation],
 ) -> Option<String> {
+    let restricts_used_view = |of: &TableObligation| {
+        of.table.is_view()
+            && of.table.table != table.table
+            && list_named_views(state, table).iter().any(|view| view.name == of.table.table)
+    };
+    let hides_inputs = |published: &Publication| {
+        published.inputs.iter().any(|input| is_restricted(input, obligations))
+            || obligations.iter().any(restricts_used_view)
+    };
     match state.find_publication(table) {
-        Some(published) => published.inputs.iter().any(|input| is_restricted(input, obligations)).then(|| {
+        Some(published) => hides_inputs(published).then(|| {
             format!("policies hide rows or values that went into `{table}`; read `views.{}` instead", table.table)
         }),
         None if state.is_memory_table(table) => None,

@@ -13,6 +13,7 @@ mod memories;
 mod origins;
 pub mod port;
 mod rehearsal;
+mod sharing;
 
 use std::sync::Arc;
 

@@ -109,6 +109,6 @@ fn digest_rules(state: &ControlState, table: &TableName) -> String {
     digest_json(&json!([policies, tags]))
 }
 
-fn digest_json(value: &Value) -> String {
+pub(super) fn digest_json(value: &Value) -> String {
     hex::encode(&digest(&SHA256, value.to_string().as_bytes()).as_ref()[..16])
 }

@@ -6,6 +6,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
+use greylag_governance::policy::describe_stored_view;
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, QueryId, Result,
     claims::Claims,
@@ -16,7 +18,7 @@ use greylag_protocol::{
     obligation::Mask,
     owner::Owner,
     principal::Principal,
-    state::{ControlState, Role},
+    state::{ControlState, Role, SCHEDULER_CREDENTIAL, View},
     statement::Session,
     wire,
 };
@@ -26,9 +28,10 @@ pub use super::{
     inputs::{add_columns, is_restricted, is_stored},
     origins::{CurrentSchemas, describe_origin, is_same_input},
     rehearsal::Rehearsal,
+    sharing::{find_view_owner, is_private, report_ended_sharing, share_view},
 };
 use super::{
-    inputs::{find_refusal, substitute_inputs},
+    inputs::{copy_view_obligation, find_refusal, list_named_views, substitute_inputs},
     memories::add_owner_filter,
     origins::is_in_doubt,
 };
@@ -64,13 +67,26 @@ pub struct AuthorizationRequest {
     pub tables: Vec<RequestedTable>,
     /// What the caller says about itself.
     pub claims: Claims,
+    /// The requests of the owners of the shared views among the tables.
+    pub shared: Vec<AuthorizationRequest>,
+    /// For such a request, the name and version of the view.
+    pub within: Option<(String, u64)>,
 }
 
 impl AuthorizationRequest {
     /// Whether the session's principal may select from these tables.
     pub fn of(query: QueryId, session: &Session, tables: Vec<RequestedTable>) -> Self {
         let (principal, origin) = (session.principal.clone(), session.gateway.to_string());
-        Self { query, principal, action: Action::Select, origin, tables, claims: session.claims.clone() }
+        Self {
+            query,
+            principal,
+            action: Action::Select,
+            origin,
+            tables,
+            claims: session.claims.clone(),
+            shared: Vec::new(),
+            within: None,
+        }
     }
 
     /// One request for each part of the tables; one without tables if there are none. GL3018 for a table whose edge has
@@ -206,15 +222,61 @@ pub async fn decide_in(
     requesting: &AuthorizationRequest,
     rehearsal: Option<&Rehearsal>,
 ) -> Result<Decided> {
+    match decide_tables(ctx, requesting, rehearsal).await? {
+        Decided::Permitted(grant) if !requesting.shared.is_empty() => {
+            add_shared_views(ctx, requesting, rehearsal, grant).await.map(Decided::Permitted)
+        }
+        decided => Ok(decided),
+    }
+}
+
+/// Decides for the owners of shared views. They are looked up again, because a stored result outlives its request.
+fn add_shared_views<'a>(
+    ctx: &'a Arc<NodeCtx>,
+    requesting: &'a AuthorizationRequest,
+    rehearsal: Option<&'a Rehearsal>,
+    mut grant: Grant,
+) -> BoxFuture<'a, Result<Grant>> {
+    Box::pin(async move {
+        let state = ctx.mesh.state();
+        for request in &requesting.shared {
+            let (name, version) = request.within.clone().unwrap_or_default();
+            let changed = || MeshError::new(ErrorCode::StaleDecision, format!("the view `{name}` has changed"));
+            let view = state.views.get(&name).filter(|view| view.version == version).ok_or_else(changed)?;
+            let request =
+                AuthorizationRequest { principal: find_view_owner(ctx, &state, &view.value).await?, ..request.clone() };
+            match decide_in(ctx, &request, rehearsal).await? {
+                Decided::Permitted(owners) => grant = grant.with_shared_view(name, owners),
+                Decided::Denied(..) => return Err(report_ended_sharing(&name)),
+            }
+        }
+        let reader = &requesting.principal;
+        Ok(grant.with_visible_metrics(visible_metrics(reader, &Owner::from(reader), true)))
+    })
+}
+
+async fn decide_tables(
+    ctx: &Arc<NodeCtx>,
+    requesting: &AuthorizationRequest,
+    rehearsal: Option<&Rehearsal>,
+) -> Result<Decided> {
     let state = rehearsal.map_or_else(|| ctx.mesh.state(), |rehearsal| rehearsal.state.clone());
     let names = || requesting.tables.iter().map(|requested| &requested.table);
     if !names().any(|table| is_stored(&state, table)) {
         return conclude(ctx, gather_answers(ctx, requesting, rehearsal).await?).await;
     }
-    let tables = substitute_inputs(&state, &requesting.tables);
+    // A refresh and a contract need a view's true rows. The policies on a shared view are applied to its reader.
+    let is_run = requesting.origin == SCHEDULER_CREDENTIAL
+        && requesting.principal.id.rsplit('/').next() == Some(SCHEDULER_CREDENTIAL);
+    let is_governed = |view: &View| {
+        let is_own_run = is_run && state.shows_unpublished(&view.name, &requesting.principal);
+        !is_own_run && requesting.within.as_ref().is_none_or(|(name, _)| *name != view.name)
+    };
+    let tables = substitute_inputs(&state, &requesting.tables, is_governed);
     let mut answers = gather_answers(ctx, &AuthorizationRequest { tables, ..requesting.clone() }, rehearsal).await?;
     for (_, decision) in &mut answers {
         add_owner_filter(&state, &requesting.principal, decision)?;
+        names().for_each(|table| copy_view_obligation(&state, table, &mut decision.obligations));
         if let Some(reason) =
             names().find_map(|table| find_refusal(&state, &requesting.principal, table, &decision.obligations))
         {
@@ -324,7 +386,7 @@ pub async fn visibility_of(
         }
     }
     let state = ctx.mesh.state();
-    for (RequestedTable { table, .. }, visibility) in tables.iter().zip(&mut all) {
+    for (RequestedTable { table, columns }, visibility) in tables.iter().zip(&mut all) {
         if state.is_memory_table(table) {
             (visibility.whole, visibility.plain) = (false, false);
         } else if state.find_publication(table).is_some()
@@ -332,6 +394,11 @@ pub async fn visibility_of(
         {
             let may = may_read_stored(ctx, session, table.clone()).await?;
             *visibility = Visibility { described: may, whole: may, readable: may, plain: may, ..Visibility::default() };
+            if may && let Some(view) = list_named_views(&state, table).into_iter().find(|view| view.name == table.table)
+            {
+                let described = vec![describe_stored_view(view, Some(columns))];
+                *visibility = ask_visibility(ctx, session, described).await?.pop().unwrap_or_default();
+            }
         }
     }
     Ok(all)
@@ -456,6 +523,8 @@ mod tests {
 
     fn requesting(tables: Vec<RequestedTable>) -> AuthorizationRequest {
         AuthorizationRequest {
+            shared: Vec::new(),
+            within: None,
             query: QueryId(uuid::Uuid::from_u128(7)),
             principal: Principal {
                 id: "ada".into(),

@@ -90,15 +90,20 @@ pub(crate) fn derive_key(inputs: &KeyInputs<'_>) -> Result<Cacheable, Uncacheabl
     }
 
     let past_tables = references.statement.past_tables(&references.catalog);
-    let all_tables = references.tables.iter().chain(&past_tables);
+    let all_tables = references.tables.iter().filter(|table| !table.is_view()).chain(&past_tables);
     let tables: Vec<TableDigest> = all_tables.map(|table| digest_table(inputs, table)).collect::<Result<_, _>>()?;
     let query = inputs.engine.digest_query(&*references.statement).ok_or(Uncacheable::Volatile)?;
     let parameters = encode_parameters(inputs.parameters).map_err(|_| Uncacheable::TooLarge)?;
     let obligations =
-        wire::encode(&inputs.grant.obligations(), OBLIGATIONS_BYTES_MAX).map_err(|_| Uncacheable::TooLarge)?;
+        wire::encode(&inputs.grant.list_all_obligations(), OBLIGATIONS_BYTES_MAX).map_err(|_| Uncacheable::TooLarge)?;
 
+    let views = references.catalog.list_nested_views().into_iter().map(|view| {
+        let query = inputs.engine.digest_query(&*view.query.statement).ok_or(Uncacheable::Volatile)?;
+        Ok(digest_value(&(&view.described.table, view.described.columns.0.fields(), view.owner.is_some(), query)))
+    });
     let key = digest_value(&KeyFields {
         query,
+        views: views.collect::<Result<_, _>>()?,
         parameters,
         search_path: &options.search_path,
         time_zone: &options.time_zone,
@@ -115,6 +120,8 @@ pub(crate) fn derive_key(inputs: &KeyInputs<'_>) -> Result<Cacheable, Uncacheabl
 #[derive(Hash)]
 struct KeyFields<'a, Zone> {
     query: [u8; 32],
+    /// A digest of each nested view.
+    views: Vec<Key>,
     parameters: Option<[Vec<u8>; 2]>,
     search_path: &'a [String],
     time_zone: &'a Zone,

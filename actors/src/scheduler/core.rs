@@ -336,8 +336,15 @@ mod tests {
             depth: 2,
             columns: Schema::empty().into(),
         });
-        let value =
-            View { name: name.into(), sql: String::new(), description: None, measures: [].into(), query, materialized };
+        let value = View {
+            name: name.into(),
+            sharing: None,
+            sql: String::new(),
+            description: None,
+            measures: [].into(),
+            query,
+            materialized,
+        };
         state.views.insert(name.into(), Versioned { version: 1, value });
     }
 

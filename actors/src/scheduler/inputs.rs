@@ -35,7 +35,19 @@ pub(super) fn list_inputs(state: &ControlState, findings: &Findings) -> Result<V
     };
     let past_tables = references.statement.past_tables(&references.catalog);
     let mut inputs = BTreeMap::new();
-    for table in &references.tables {
+    if let Some((view, _)) = grant.shared_views().first() {
+        let message = format!("the shared view `{view}` cannot go into stored rows, which would outlast its sharing");
+        return Err(MeshError::invalid_resource(message));
+    }
+    if let Some(restricted) =
+        grant.obligations().iter().find(|of| of.table.is_view() || state.find_publication(&of.table).is_some())
+    {
+        return Err(MeshError::denied(format!(
+            "policies hide rows or values of `{}` from the scheduler",
+            restricted.table
+        )));
+    }
+    for table in references.tables.iter().filter(|table| !table.is_view()) {
         if has_version_of(&past_tables, table) {
             return Err(refuse_input(table));
         }

@@ -118,7 +118,9 @@ async fn define_rows(statements: &JobStatements, state: &ControlState, view: &Vi
     let prepared = statements.plan(&sql).await?;
     let inputs = list_inputs(state, &Findings::of(&prepared))?;
     let columns = statements.mark_columns(&prepared.references, &prepared.grant, &prepared.plan.schema()).await?;
-    let fingerprint = take_fingerprint(prepared.references.statement.text(), &columns, &inputs, &upstream);
+    let mut text = prepared.references.statement.text().to_owned();
+    text.extend(prepared.references.catalog.list_nested_views().iter().map(|view| view.query.statement.text()));
+    let fingerprint = take_fingerprint(&text, &columns, &inputs, &upstream);
     let growing = find_growing(&columns, materialization.incremental_by.as_deref())?;
     Ok(Definition { sql, columns, growing, inputs, fingerprint })
 }

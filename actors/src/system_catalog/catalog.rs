@@ -110,6 +110,8 @@ declare_table! {
         measures: String,
         /// The view's query. It is NULL unless the reader is an administrator.
         sql: Option<String>,
+        /// The id of the owner with whose rights the view runs. It is NULL unless the view is shared.
+        shared_by: Option<String>,
     }
 }
 

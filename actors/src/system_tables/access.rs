@@ -94,7 +94,16 @@ impl AccessScan {
             }));
         }
         let tables = vec![requested(table, &self.catalog)?];
-        let request = AuthorizationRequest { query: QueryId(Uuid::nil()), principal, action, origin, tables, claims };
+        let request = AuthorizationRequest {
+            query: QueryId(Uuid::nil()),
+            principal,
+            action,
+            origin,
+            tables,
+            claims,
+            shared: Vec::new(),
+            within: None,
+        };
         Ok(match decide(&self.ctx, &request).await? {
             Decided::Permitted(grant) => summarize_permit(grant.obligations(), grant.reasons().policies.clone()),
             Decided::Denied(decision, error) => {

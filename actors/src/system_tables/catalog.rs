@@ -139,6 +139,7 @@ pub fn list_views(ctx: &NodeCtx, known: &Known, reader: &Principal) -> Result<Re
             description: table.comment.clone(),
             measures: measures.join("\n"),
             sql: table.show_view_sql(reader).map(str::to_owned),
+            shared_by: view.value.sharing.as_ref().and_then(|sharing| Some(sharing.owner.as_ref()?.id.clone())),
         });
     }
     VIEWS.build_batch(rows)

@@ -6,19 +6,20 @@ use std::{
 };
 
 use arrow::datatypes::SchemaRef;
-use greylag_governance::policy::{TableFacts, Tagging};
+use greylag_governance::policy::{self, TableFacts, Tagging, may_be_named};
 use greylag_protocol::{
     MeshError, Result, SourceName,
     messages::control::{MaskReason, RequestedTable, TableName, Visibility},
     principal::Principal,
     schema::{Dialect, LOGICAL_TYPE_MARK, NativeColumn, SourceSchema, TableSchema, WireSchema},
-    state::{ControlState, Description, VIEWS_SCHEMA, View, Views},
+    state::{ControlState, Description, View},
     statement::Session,
 };
 
 use super::lists::join_items;
 use crate::{
-    coordinator::Coordinator,
+    NodeCtx,
+    coordinator::{Coordinator, catalog::list_needed},
     policy::port::visibility_of,
     system_catalog::{SystemTable, schema_of, system_table},
 };
@@ -62,9 +63,9 @@ impl Known {
         }
 
         let state = coordinator.ctx.mesh.state();
-        let views = list_views(&state.views, &tables);
+        let views = list_views(&coordinator.ctx, session, &state, &tables).await?;
         let composite_types = tables.extract_if(.., |table| table.is_composite_type()).collect();
-        tables.extend(views.into_iter().filter(|view| state.shows_view(&view.name.table, &session.principal)));
+        tables.extend(views);
         for table in &mut tables {
             table.add_descriptions(&state);
         }
@@ -290,22 +291,39 @@ impl KnownTable {
     }
 }
 
-/// Lists the views of which the reader may know every table.
-fn list_views(views: &Views, tables: &[KnownTable]) -> Vec<KnownTable> {
-    if views.is_empty() {
-        return Vec::new();
+/// Lists the shared views that the reader may describe, and the others of which it may know every input.
+async fn list_views(
+    ctx: &Arc<NodeCtx>,
+    session: &Session,
+    state: &ControlState,
+    tables: &[KnownTable],
+) -> Result<Vec<KnownTable>> {
+    if state.views.is_empty() {
+        return Ok(Vec::new());
     }
-    let tables: BTreeMap<&TableName, &KnownTable> = tables.iter().map(|table| (&table.name, table)).collect();
-    views.values().filter_map(|stored| describe_view(&stored.value, &tables)).collect()
+    let mut views: Vec<&View> = state.views.values().map(|stored| &stored.value).collect();
+    views.retain(|view| view.sharing.is_some() || state.shows_view(&view.name, &session.principal));
+    let governed: Vec<RequestedTable> = views
+        .iter()
+        .filter(|view| view.sharing.is_some() || may_be_named(state, view))
+        .map(|view| policy::describe_view(view))
+        .collect();
+    let visibilities = visibility_of(ctx, session, &governed).await?;
+    let mut known: BTreeMap<&TableName, &Visibility> =
+        tables.iter().map(|table| (&table.name, &table.visibility)).collect();
+    known.extend(
+        governed.iter().map(|view| &view.table).zip(&visibilities).filter(|(_, visibility)| visibility.described),
+    );
+    Ok(views.into_iter().filter_map(|view| describe_view(state, view, &known)).collect())
 }
 
 /// Describes a view, or returns `None` if one of its tables is not known. A column is hidden or counts as masked if one
 /// of its tables has such a column with the same name.
-fn describe_view(view: &View, tables: &BTreeMap<&TableName, &KnownTable>) -> Option<KnownTable> {
+fn describe_view(state: &ControlState, view: &View, known: &BTreeMap<&TableName, &Visibility>) -> Option<KnownTable> {
     let query = view.query.as_ref()?;
     let mut visibility = Visibility { described: true, readable: true, ..Visibility::default() };
-    for name in &query.tables {
-        let used = tables.get(name)?.visibility.clone();
+    for name in &list_needed(state, view) {
+        let used = Visibility::clone(known.get(name)?);
         visibility.readable &= used.readable;
         visibility.hidden.extend(used.hidden);
         visibility.forbidden.extend(used.forbidden);
@@ -318,7 +336,7 @@ fn describe_view(view: &View, tables: &BTreeMap<&TableName, &KnownTable>) -> Opt
     visibility.masked.sort();
     visibility.masks.sort_by(|a, b| a.column.cmp(&b.column));
     Some(KnownTable {
-        name: system_table(&format!("{VIEWS_SCHEMA}.{}", view.name)),
+        name: view.name_table(),
         columns: query.columns.0.clone(),
         visibility,
         comment: view.description.clone(),

@@ -103,6 +103,9 @@ fn store(
     let governance = &mut state.governance;
     let change = match resource {
         Resource::Source(spec) => return sources::apply_source(state, spec, expect_version),
+        Resource::View(view) if view.sharing.is_some() || views::is_shared(&state.views, &view.name) => {
+            views::put(&mut state.views, view, expect_version)?
+        }
         Resource::View(view) => return views::put(&mut state.views, view, expect_version),
         Resource::Term(term) => return metadata::put_term(&mut state.metadata, term, expect_version),
         Resource::Description(value) => return metadata::put_description(&mut state.metadata, value, expect_version),
@@ -137,6 +140,7 @@ fn remove(state: &mut ControlState, id: &ResourceId, now_unix_ms: u64) -> Result
     let governance = &mut state.governance;
     let change = match id {
         ResourceId::Source(name) => return sources::drop_source(state, name),
+        ResourceId::View(name) if views::is_shared(&state.views, name) => views::delete(&mut state.views, name)?,
         ResourceId::View(name) => return views::delete(&mut state.views, name),
         ResourceId::Term(name) => return metadata::delete_term(&mut state.metadata, name),
         ResourceId::Description(name) => return Ok(metadata::delete_named(&mut state.metadata.descriptions, name)),

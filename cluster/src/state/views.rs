@@ -47,3 +47,8 @@ pub(super) fn delete(views: &mut Views, name: &str) -> Result<Change> {
     let removed = views.remove(name);
     Ok(Change::Source { version: removed.as_ref().map_or(0, |view| view.version), changed: removed.is_some() })
 }
+
+/// Decisions depend on shared views, and on no others.
+pub(super) fn is_shared(views: &Views, name: &str) -> bool {
+    views.get(name).is_some_and(|view| view.value.sharing.is_some())
+}

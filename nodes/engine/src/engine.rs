@@ -131,7 +131,7 @@ impl Engine {
         }
         let state = self.sessions.statement(request);
         let context = StatementContext::new(&state, &request.catalog, &request.grant, &request.system);
-        let found = limits::run_metered(request.statement.text().len(), || Ok(find_type_error(query, &context)));
+        let found = limits::run_metered(measure_text(request), || Ok(find_type_error(query, &context)));
         found.ok().flatten().unwrap_or(error)
     }
 
@@ -217,7 +217,13 @@ fn bind_query(
     values: Option<&RecordBatch>,
     own_types: OwnTypes,
 ) -> Result<BoundQuery> {
-    limits::run_metered(request.statement.text().len(), || plan_syntax(state, request, query, values, own_types))
+    limits::run_metered(measure_text(request), || plan_syntax(state, request, query, values, own_types))
+}
+
+/// The length of the statement with the queries of its nested views, which decides how much work it may take.
+fn measure_text(request: &PlanRequest) -> usize {
+    let views = request.catalog.list_nested_views().into_iter().map(|view| view.query.statement.text().len());
+    request.statement.text().len() + views.sum::<usize>()
 }
 
 fn plan_syntax(

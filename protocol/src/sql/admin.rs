@@ -12,7 +12,7 @@ use crate::{
     error::{MeshError, Result},
     ids::{QueryId, SourceName},
     name::dotted,
-    state::{Extent, Materialization, Resource, ResourceId, SourceSpec, View},
+    state::{Extent, Materialization, Resource, ResourceId, Sharing, SourceSpec, View},
 };
 
 const MATERIALIZED_FORM: &str =
@@ -202,9 +202,10 @@ fn read_resource_name(words: &mut Words<'_>, kind: &str) -> Result<String> {
     Ok(name.strip_prefix("views.").unwrap_or(&name).to_owned())
 }
 
-/// `name [COMMENT 'text'] [MEASURES (revenue AS sum(price), ...)] AS query`
+/// `name [WITH (security_invoker = false)] [COMMENT 'text'] [MEASURES (revenue AS sum(price), ...)] AS query`
 fn read_view(mut words: Words<'_>, is_materialized: bool) -> Result<View> {
     let name = read_resource_name(&mut words, "view")?;
+    let sharing = if words.take_keyword("with") { read_sharing(&mut words)? } else { None };
     let materialized = is_materialized.then(|| read_materialization(&mut words)).transpose()?;
     let description = words.take_keyword("comment").then(|| words.read_text("the comment")).transpose()?;
     let measures = if words.take_keyword("measures") { read_measures(&mut words)? } else { BTreeMap::new() };
@@ -214,7 +215,18 @@ fn read_view(mut words: Words<'_>, is_materialized: bool) -> Result<View> {
     };
     let end = if is_materialized { find_query_end(words.clone())? } else { words.sql.len() };
     let sql = words.sql[begin..end].trim().trim_end_matches(';').trim_end().to_owned();
-    Ok(View { name, sql, description, measures, query: None, materialized })
+    Ok(View { name, sql, description, measures, query: None, materialized, sharing })
+}
+
+/// `(security_invoker = false)` shares a view, as in PostgreSQL. Unlike there, it is not the default.
+fn read_sharing(words: &mut Words<'_>) -> Result<Option<Sharing>> {
+    if words.take_symbol('(') && words.take_keyword("security_invoker") && words.take_symbol('=') {
+        let is_shared = words.take_keyword("false") || words.take_keyword("off");
+        if (is_shared || words.take_keyword("true") || words.take_keyword("on")) && words.take_symbol(')') {
+            return Ok(is_shared.then(Sharing::default));
+        }
+    }
+    Err(words.report_expected("WITH (security_invoker = false) or WITH (security_invoker = true)"))
 }
 
 /// PostgreSQL writes `WITH DATA` after the query of a materialized view.

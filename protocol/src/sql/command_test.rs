@@ -254,6 +254,7 @@ fn drop_takes_every_kind_of_named_resource() {
             ResourceId::Contract(_) => "contract",
             ResourceId::Organisation(_) => "organisation",
             ResourceId::Trigger(_) => "trigger",
+            ResourceId::User(_) => "user",
             ResourceId::Governance => "governance",
         });
     }

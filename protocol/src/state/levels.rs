@@ -71,7 +71,9 @@ impl Resource {
                 || [CACHE_TTL, WRITABLE, MEMORIES].iter().any(|option| source.options.contains_key(*option))
         };
         let is_materialized = matches!(self, Self::View(view) if view.materialized.is_some());
-        if is_materialized || matches!(self, Self::Source(source) if is_newer(source)) {
+        if matches!(self, Self::View(view) if view.sharing.is_some()) {
+            Level::GOVERNANCE
+        } else if is_materialized || matches!(self, Self::Source(source) if is_newer(source)) {
             Level::RESULTS
         } else {
             self.id().level()

@@ -44,7 +44,7 @@ pub use schedule::{
 use serde::{Deserialize, Serialize};
 pub use trigger::{Condition, Firing, Outbox, PENDING_MAX, Trigger, name_trigger_subject};
 pub use user::User;
-pub use view::{Materialization, VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views, qualify_view};
+pub use view::{Materialization, Sharing, VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, ViewQuery, Views, qualify_view};
 
 use crate::{
     ids::{Epoch, MeshId, NodeId, NodeUuid, SourceName},

@@ -107,7 +107,14 @@ fn roles_do_not_import_each_other() {
 
 #[test]
 fn only_the_policy_role_makes_grants() {
-    let builders = ["Grant::new(", ".with_obligations(", ".with_reasons(", ".with_versions(", ".with_visible_metrics("];
+    let builders = [
+        "Grant::new(",
+        ".with_obligations(",
+        ".with_reasons(",
+        ".with_shared_view(",
+        ".with_versions(",
+        ".with_visible_metrics(",
+    ];
     let makes_grants = |file: &SourceFile| builders.iter().any(|builder| file.code().contains(builder));
     let makers: Vec<String> =
         files("rs").into_iter().filter(|file| !file.is_test() && makes_grants(file)).map(|file| file.path).collect();

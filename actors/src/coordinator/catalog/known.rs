@@ -20,7 +20,7 @@ use super::requested;
 use crate::{
     NodeCtx,
     policy::port::visibility_of,
-    ports::planner::{Catalog, ParsedStatement, References},
+    ports::planner::{Catalog, NestedViews, ParsedStatement, References},
 };
 
 /// Resolves the tables of a statement in the part of the catalog that its principal may know of.
@@ -29,8 +29,9 @@ pub async fn references(
     session: &Session,
     statement: &Arc<dyn ParsedStatement>,
     catalog: &Arc<Catalog>,
+    views: &NestedViews,
 ) -> Result<References> {
-    let catalog = &with_search_path(catalog, session);
+    let catalog = &adapt_catalog(catalog, session, views);
     let of =
         |catalog: &Arc<Catalog>, tables| References { statement: statement.clone(), catalog: catalog.clone(), tables };
     let whole = statement.tables(catalog);
@@ -55,12 +56,13 @@ pub async fn references(
     Ok(of(&narrowed, tables))
 }
 
-fn with_search_path(catalog: &Arc<Catalog>, session: &Session) -> Arc<Catalog> {
+/// Gives the catalog the session's search path and the statement's nested views.
+fn adapt_catalog(catalog: &Arc<Catalog>, session: &Session, views: &NestedViews) -> Arc<Catalog> {
     let search_path = &session.options.search_path;
-    match search_path.is_empty() {
-        true => catalog.clone(),
-        false => Arc::new(Catalog { search_path: search_path.clone(), ..Catalog::clone(catalog) }),
+    if search_path.is_empty() && views.is_empty() {
+        return catalog.clone();
     }
+    Arc::new(Catalog { search_path: search_path.clone(), views: views.clone(), ..Catalog::clone(catalog) })
 }
 
 /// Stands for a table that does not exist. Only a policy about all resources can permit anything on it.
@@ -99,7 +101,8 @@ pub(super) async fn known(
 
 /// The catalog reduced to these tables.
 pub fn narrow_catalog(catalog: &Catalog, tables: &BTreeSet<TableName>) -> Catalog {
-    let mut narrowed = Catalog { search_path: catalog.search_path.clone(), ..Catalog::default() };
+    let mut narrowed =
+        Catalog { search_path: catalog.search_path.clone(), views: catalog.views.clone(), ..Catalog::default() };
     for name in tables {
         let source = SourceName::new(name.source.clone()).ok().and_then(|source| catalog.sources.get(&source));
         let Some(source) = source else { continue };

@@ -6,12 +6,17 @@ pub mod core;
 #[cfg(test)]
 mod core_test;
 mod known;
+mod nested;
 #[cfg(test)]
 mod renew_test;
 mod requested;
 mod views;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use greylag_protocol::{
@@ -33,12 +38,12 @@ use self::{
 pub use self::{
     known::{narrow_catalog, nothing},
     requested::requested,
-    views::point_at_storage,
+    views::{list_needed, point_at_storage},
 };
 use crate::{
     NodeCtx,
     policy::port::CurrentSchemas,
-    ports::planner::{Catalog, ParsedStatement, References},
+    ports::planner::{Catalog, NestedViews, ParsedStatement, References},
 };
 
 /// Longest time a statement waits for sources whose schemas are not known yet, whether it uses them or not.
@@ -166,15 +171,28 @@ impl CatalogHandle {
     /// Resolves the tables of a statement. If names cannot be resolved, sources that could help are read once more.
     /// This may compute for long: call it where it delays nobody else.
     pub async fn references(&self, statement: &Arc<dyn ParsedStatement>, session: &Session) -> Result<References> {
+        if statement.list_view_names().is_empty() {
+            return self.resolve_names(statement, session, &NestedViews::new()).await;
+        }
+        self.resolve_with_views(statement, session, &AtomicUsize::new(0)).await
+    }
+
+    async fn resolve_names(
+        &self,
+        statement: &Arc<dyn ParsedStatement>,
+        session: &Session,
+        nested: &NestedViews,
+    ) -> Result<References> {
         let mut views = self.views.clone();
         let state = self.ctx.mesh.state();
         let concerns = |source: &SourceName| !is_foreign(&state, source, &session.principal, statement.text());
         let mut view = settled(&mut views, state.epoch, concerns).await;
-        let error = match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement)).await {
-            Ok(references) => return Ok(references),
-            Err(error) if !may_be_helped(&error) => return Err(error),
-            Err(error) => error,
-        };
+        let error =
+            match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement), nested).await {
+                Ok(references) => return Ok(references),
+                Err(error) if !may_be_helped(&error) => return Err(error),
+                Err(error) => error,
+            };
         // The source may just have been declared on another node. Without a leader this is impossible.
         let _ = timeout(CATCH_UP_MAX, self.ctx.mesh.catch_up()).await;
         // An error names only the first of the sources that are still being read.
@@ -183,7 +201,8 @@ impl CatalogHandle {
             false => error,
             true => {
                 view = views.borrow_and_update().clone().keep_unavailable(concerns);
-                match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement)).await {
+                match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement), nested).await
+                {
                     Err(error) if may_be_helped(&error) => error,
                     outcome => return outcome,
                 }
@@ -198,7 +217,7 @@ impl CatalogHandle {
         loop {
             let changed = timeout_at(until, views.changed()).await;
             view = views.borrow_and_update().clone().keep_unavailable(concerns);
-            match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement)).await {
+            match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement), nested).await {
                 Ok(references) => return Ok(references),
                 Err(error) if !may_be_helped(&error) || !matches!(changed, Ok(Ok(()))) => return Err(error),
                 Err(error) if view.refreshes > requested && is_final(&view) => return Err(error),

@@ -17,6 +17,11 @@ use crate::{ports::planner::Catalog, system_catalog};
 
 /// A table as a plan over this catalog would see it.
 pub fn requested(table: &TableName, catalog: &Catalog) -> Result<RequestedTable> {
+    if table.is_view()
+        && let Some(view) = catalog.list_nested_views().iter().find(|view| view.described.table == *table)
+    {
+        return Ok(view.described.clone());
+    }
     let columns = match system_catalog::schema_of(table) {
         Some(schema) => Some(schema),
         None => SourceName::new(table.source.clone()).ok().and_then(|source| {

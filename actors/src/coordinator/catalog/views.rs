@@ -3,12 +3,18 @@
 //! INVARIANT: the views are chosen anew for each statement, by its principal's rights. A kept text is used only for the
 //! very views that it was made of.
 
-use std::{borrow::Cow, collections::BTreeSet, num::NonZeroUsize, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroUsize,
+    sync::Arc,
+};
 
+use greylag_governance::policy::{describe_view, may_be_named};
 use greylag_protocol::{
     Epoch, Result,
     messages::control::TableName,
-    state::{ControlState, View, Views},
+    state::{ControlState, Versioned, View, Views},
     statement::Session,
     wire,
 };
@@ -20,7 +26,10 @@ use super::{
     known::{is_own, known},
     requested,
 };
-use crate::{policy::port::may_read_stored, ports::planner::ParsedStatement};
+use crate::{
+    policy::port::{may_read_stored, visibility_of},
+    ports::planner::ParsedStatement,
+};
 
 const STATEMENTS_MAX: NonZeroUsize = NonZeroUsize::new(256).unwrap();
 /// Of one statement: readers with other rights get other views.
@@ -91,33 +100,90 @@ impl CatalogHandle {
         Ok(self.expansions.find_text(sql, &chosen).map(Cow::from))
     }
 
-    /// To a principal that may not know of all tables of a view it is as if the view did not exist. One that may not
-    /// read a materialized view's table gets its query.
+    /// To a principal that may not know of all inputs of a view it is as if the view did not exist. One that may not
+    /// read a materialized view's table gets its query. A view that is to be nested is returned without its text.
     async fn choose_views(&self, state: &ControlState, session: &Session, mut views: Views) -> Result<Views> {
-        let ctx = &self.ctx;
-        let catalog = &self.view().catalog_with_types;
         views.retain(|name, _| state.shows_view(name, &session.principal));
-        for view in views.values_mut().map(|view| &mut view.value) {
-            if let Some(table) = view
-                .name_storage()
-                .filter(|table| state.is_writable(&table.source) && state.find_publication(table).is_some())
-                && may_read_stored(ctx, session, table).await?
+        let mut inputs = BTreeMap::new();
+        for (name, Versioned { value: view, .. }) in &mut views {
+            if view.sharing.is_none() && self.choose_storage(state, session, view).await? {
+                continue;
+            }
+            inputs.insert(name.clone(), list_needed(state, view));
+            if (view.sharing.is_some() || may_be_named(state, view))
+                && let Some(query) = &mut view.query
             {
-                point_at_storage(view, "");
+                query.text.clear();
             }
         }
-        if !views.is_empty() && !session.principal.is_admin() {
-            let tables = views.values().filter_map(|view| view.value.query.as_ref()).flat_map(|query| &query.tables);
-            let tables: BTreeSet<TableName> = tables.cloned().collect();
-            let exists = |table: &TableName| is_own(table) || requested(table, catalog).is_ok();
-            let tables: Vec<TableName> = tables.into_iter().filter(exists).collect();
-            let known = known(ctx, session, &tables, catalog).await?;
-            let is_known =
-                |view: &View| view.query.iter().flat_map(|query| &query.tables).all(|table| known.contains(table));
-            views.retain(|_, view| is_known(&view.value));
-        }
+        let known = self.keep_known(state, session, inputs.values().flatten().cloned().collect()).await?;
+        views.retain(|name, _| inputs.get(name).is_none_or(|needed| needed.is_subset(&known)));
         Ok(views)
     }
+
+    /// Whether the principal may name a view with its schema. That way, a shared view is also open to other organisations.
+    pub(super) async fn shows_nested(&self, state: &ControlState, session: &Session, view: &View) -> Result<bool> {
+        if view.sharing.is_none() && !(state.shows_view(&view.name, &session.principal) && may_be_named(state, view)) {
+            return Ok(false);
+        }
+        let needed = list_needed(state, view);
+        Ok(self.keep_known(state, session, needed.clone()).await? == needed)
+    }
+
+    /// Points a materialized view at its table if the principal may read that, and says whether it has.
+    pub(super) async fn choose_storage(
+        &self,
+        state: &ControlState,
+        session: &Session,
+        view: &mut View,
+    ) -> Result<bool> {
+        let published = view
+            .name_storage()
+            .filter(|table| state.is_writable(&table.source) && state.find_publication(table).is_some());
+        let Some(table) = published else { return Ok(false) };
+        let may_read = may_read_stored(&self.ctx, session, table).await?;
+        if may_read {
+            point_at_storage(view, "");
+        }
+        Ok(may_read)
+    }
+
+    /// Returns those of the tables and views that the principal may know of.
+    async fn keep_known(
+        &self,
+        state: &ControlState,
+        session: &Session,
+        names: BTreeSet<TableName>,
+    ) -> Result<BTreeSet<TableName>> {
+        if names.is_empty() || session.principal.is_admin() {
+            return Ok(names);
+        }
+        let catalog = &self.view().catalog_with_types;
+        let (views, mut tables): (Vec<TableName>, Vec<TableName>) = names.into_iter().partition(TableName::is_view);
+        tables.retain(|table| is_own(table) || requested(table, catalog).is_ok());
+        let mut known = known(&self.ctx, session, &tables, catalog).await?;
+        let views: Vec<_> =
+            views.iter().filter_map(|name| Some(describe_view(&state.views.get(&name.table)?.value))).collect();
+        let visibilities = visibility_of(&self.ctx, session, &views).await?;
+        known.extend(
+            views
+                .into_iter()
+                .zip(visibilities)
+                .filter(|(_, visibility)| visibility.known())
+                .map(|(view, _)| view.table),
+        );
+        Ok(known)
+    }
+}
+
+/// Lists the tables and views that a reader has to know of in order to know of this view.
+pub fn list_needed(state: &ControlState, view: &View) -> BTreeSet<TableName> {
+    if view.sharing.is_some() {
+        return [view.name_table()].into();
+    }
+    let mut needed = view.list_inputs(&state.views);
+    needed.extend(may_be_named(state, view).then(|| view.name_table()));
+    needed
 }
 
 /// Makes a materialized view read its table, with `clause` after its name, in place of its query.

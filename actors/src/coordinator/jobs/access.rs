@@ -6,15 +6,9 @@
 
 use std::sync::Arc;
 
-use crate::{
-    NodeCtx,
-    coordinator::credential_holds,
-    policy::port::{AuthorizationRequest, Decided, decide},
-    ports::planner::Grant,
-};
 use futures::{StreamExt, stream};
 use greylag_protocol::{
-    Epoch, ErrorCode, MeshError, Result,
+    ErrorCode, MeshError, Result,
     filter::RowFilter,
     obligation::{ColumnMask, Mask, TableObligation},
     owner::Owner,
@@ -22,6 +16,13 @@ use greylag_protocol::{
     statement::{BatchStream, Session},
 };
 use parking_lot::Mutex;
+
+use crate::{
+    NodeCtx,
+    coordinator::credential_holds,
+    policy::port::{AuthorizationRequest, Decided, decide},
+    ports::planner::Grant,
+};
 
 /// The latest decision about one statement, shared by all clones.
 #[derive(Clone, Default)]
@@ -31,7 +32,7 @@ impl AccessSlot {
     /// Replaces the decision. When policies change, a statement is authorized again, and its further rows depend on the
     /// new decision.
     pub fn set(&self, request: AuthorizationRequest, grant: &Grant) {
-        let access = ResultAccess { request, obligations: grant.obligations().to_vec(), epoch: grant.epoch() };
+        let access = ResultAccess { request, grant: grant.clone() };
         *self.0.lock() = Some(Arc::new(access));
     }
 
@@ -43,8 +44,7 @@ impl AccessSlot {
 
 pub struct ResultAccess {
     request: AuthorizationRequest,
-    obligations: Vec<TableObligation>,
-    epoch: Epoch,
+    grant: Grant,
 }
 
 impl ResultAccess {
@@ -58,10 +58,12 @@ impl ResultAccess {
             AuthorizationRequest { principal: principal.clone(), origin: origin.to_owned(), ..self.request.clone() };
         let Decided::Permitted(grant) = decide(ctx, &request).await? else { return Ok(false) };
         // A filter may contain the time of its decision. A difference in that time alone does not change the decision.
-        let same_question = ctx.mesh.state().governance.decided_since <= self.epoch
+        let same_question = ctx.mesh.state().governance.decided_since <= self.grant.epoch()
+            && self.request.shared.is_empty()
             && same_asker(&self.request.principal, principal)
             && self.request.origin == origin;
-        Ok(same_question || !self.is_of(principal) || same_effect(&self.obligations, grant.obligations()))
+        let mut obligations = self.grant.list_all_obligations().into_iter().zip(grant.list_all_obligations());
+        Ok(same_question || !self.is_of(principal) || obligations.all(|(before, now)| same_effect(before, now)))
     }
 
     /// Whether the principal owns the result. Otherwise it is an administrator.

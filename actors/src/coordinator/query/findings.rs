@@ -33,6 +33,8 @@ pub struct Findings {
     pub missing: Vec<String>,
     /// What its principal may know of its metrics, by the strictest decision so far.
     pub visible_metrics: VisibleMetrics,
+    /// Whether it has had a plan with a shared view.
+    pub(super) reads_shared_view: bool,
     /// Names and types of the result's columns, once its caller knows them.
     announced: Option<Vec<(String, DataType)>>,
 }
@@ -46,6 +48,7 @@ impl Default for Findings {
             reads: None,
             missing: Vec::new(),
             visible_metrics: VisibleMetrics::All,
+            reads_shared_view: false,
             announced: None,
         }
     }
@@ -62,6 +65,7 @@ impl Findings {
 
     pub(super) fn planned(&mut self, prepared: &Prepared) {
         self.reads = prepared.plan.reads().map(<[_]>::to_vec);
+        self.reads_shared_view |= !prepared.grant.shared_views().is_empty();
     }
 
     pub fn granted(&mut self, grant: Grant) {

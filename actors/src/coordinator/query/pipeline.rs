@@ -167,7 +167,8 @@ async fn resolve_tables(query: &Query, progress: &mut Progress) -> Result<Option
     if let Some(source) = progress.restarts.take_changed() {
         query.coordinator.catalog.renew(source).await;
     }
-    if progress.statement.is_none() {
+    // Which views are replaced by their queries depends on the policies.
+    if progress.statement.is_none() || progress.restarts.was_outdated() {
         let sql = progress.translation.as_ref().map_or(&query.sql, |translation| &translation.sql);
         progress.statement = tables::parse(query, sql, progress.cores).await?;
     }

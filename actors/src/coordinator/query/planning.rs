@@ -117,7 +117,7 @@ async fn name_forbidden_column(
 fn add_advice(mut error: MeshError, references: &References, grant: &Grant) -> MeshError {
     let text = references.statement.text().to_lowercase();
     // Hidden columns are not mentioned.
-    for name in grant.tables().iter().filter(|table| grant.obligation(table).is_none()) {
+    for name in grant.tables().iter().filter(|table| grant.covers(table) && grant.obligation(table).is_none()) {
         let sources = references.catalog.sources.values().filter(|source| source.source.as_str() == name.source);
         let tables =
             sources.flat_map(|source| &source.tables).filter(|t| t.schema == name.schema && t.name == name.table);

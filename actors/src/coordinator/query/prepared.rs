@@ -36,12 +36,15 @@ impl Prepared {
 
     /// Adds the marks of row filters and masks to the result's schema. System tables and memories show everybody their own
     /// rows, which needs no mark.
-    pub(super) fn mark_restrictions(&self, schema: SchemaRef) -> SchemaRef {
+    pub(crate) fn mark_restrictions(&self, schema: SchemaRef) -> SchemaRef {
         let mut filtered = Vec::new();
         let mut masked = Vec::new();
         for obligation in self.grant.obligations() {
             let table = &obligation.table;
-            if obligation.filter.is_some() && !obligation.policies.is_empty() && table.source != RESERVED_NAMES[0] {
+            if obligation.filter.is_some()
+                && !obligation.policies.is_empty()
+                && (table.is_view() || table.source != RESERVED_NAMES[0])
+            {
                 filtered.push(table.to_string());
             }
             let read = self.plan.reads().and_then(|reads| reads.iter().find(|read| read.table == *table));

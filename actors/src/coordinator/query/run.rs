@@ -28,7 +28,7 @@ use crate::{
         replay_buffer::{Room, core::Buffering},
         subquery::{self, Budget, LostEdges, Opening, ParentRun, RunFacts},
     },
-    disclosure::is_kept_back,
+    disclosure::keeps_back,
     ports::{
         coordinator::{Loss, RunBrief, Snapshot},
         planner::{MergeOrder, SubqueryPlan},
@@ -79,7 +79,7 @@ impl Run {
             trace: TraceId(query.id.0.as_u128()),
             span,
             owner: Owner::from(&query.session.principal),
-            kept_back: is_kept_back(prepared.grant.obligations()),
+            kept_back: keeps_back(&prepared.grant),
             epoch: prepared.grant.epoch(),
             deadline: query.deadline,
             batch_rows: query.batch_rows(),

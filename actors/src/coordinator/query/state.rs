@@ -358,7 +358,10 @@ impl Query {
             Ending::Cancelled(error) => (Stage::Cancelled, Some(error)),
         };
         let visible = self.findings.lock().visible_metrics;
-        let error = error.map(|error| disclosure::to_owner(error, visible));
+        let mut error = error.map(|error| disclosure::to_owner(error, visible));
+        if !self.session.principal.is_admin() && self.findings.lock().reads_shared_view {
+            error = error.map(disclosure::conceal_values);
+        }
         tracing::debug!(query = %self.id, gateway = %self.session.gateway, stage = stage.name(), "a statement has ended");
         if let Some(error) = &error {
             self.history.error(error);

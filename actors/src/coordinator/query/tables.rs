@@ -35,10 +35,12 @@ pub(super) async fn parse(query: &Query, sql: &str, cores: Cores) -> Result<Opti
     }
     let Some(sql) = catalog.expand_briefly(&query.session, sql).await? else { return Ok(None) };
     let ctx = query.ctx();
-    match ctx.results.get().and_then(|cache| cache.find_statement(&sql)) {
-        Some(statement) => Ok(Some(statement)),
-        None => ctx.engine.parse_briefly(&sql),
-    }
+    let statement = match ctx.results.get().and_then(|cache| cache.find_statement(&sql)) {
+        Some(statement) => Some(statement),
+        None => ctx.engine.parse_briefly(&sql)?,
+    };
+    // The queries of nested views still have to be parsed, and may be long.
+    Ok(statement.filter(|statement| statement.list_view_names().is_empty()))
 }
 
 /// Resolves the statement's names among the tables that its principal may know of.

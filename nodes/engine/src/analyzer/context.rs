@@ -72,8 +72,8 @@ pub(crate) struct Attribute {
 /// The binder's view of one statement's world.
 pub(crate) struct StatementContext<'a> {
     state: &'a SessionState,
-    catalog: &'a Catalog,
-    grant: &'a Grant,
+    pub(crate) catalog: &'a Catalog,
+    pub(crate) grant: &'a Grant,
     system: &'a Arc<dyn SystemTables>,
     /// Those of the session, between ours.
     operators: Vec<Arc<dyn ExprPlanner>>,
@@ -110,6 +110,11 @@ impl<'a> StatementContext<'a> {
             operands: Mutex::default(),
             times: Mutex::default(),
         }
+    }
+
+    /// The context of a nested view's query.
+    pub(crate) fn enter_view<'b>(&'b self, catalog: &'b Catalog, grant: &'b Grant) -> StatementContext<'b> {
+        StatementContext::new(self.state, catalog, grant, self.system)
     }
 
     pub(crate) fn times(&self) -> StepTimes {

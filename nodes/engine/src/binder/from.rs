@@ -115,10 +115,10 @@ impl Binder<'_> {
         let reference = object_name_to_table_reference(name.clone(), true)?;
         let own_name = alias.map_or_else(|| reference.table().to_owned(), |alias| folded(&alias.name));
         let qualifier = self.reserve_qualifier(&own_name);
-        let cte = if let [only] = &parts[..] { self.read_cte(only)? } else { None };
+        let defined = if let [only] = &parts[..] { self.read_cte(only)? } else { self.bind_nested_view(&reference)? };
         let mut prefixes = Vec::new();
         let mut member_names = Rc::default();
-        let input = match cte {
+        let input = match defined {
             Some(result) if has_alias(&result.plan, &qualifier) => result.into_input(),
             Some(result) => result.qualify(&qualifier)?.into_input(),
             None => {

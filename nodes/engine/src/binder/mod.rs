@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `scope`, `names` | what a name can stand for, and what it does stand for |
 //! | `query`, `ctes`, `sets`, `values`, `pipes`, `paging` | a query and its parts; `result` is what they return |
-//! | `from`, `joins` | the items of `FROM` |
+//! | `from`, `joins`, `nested_views` | the items of `FROM` |
 //! | `select`, `select_list`, `group_keys` | the clauses of one `SELECT`; `grouping` and `nodes` build its plan |
 //! | `expressions`, `literals`, `parameters`, `array_literals`, `operators`, `fields`, `rows`, `records`, `subqueries` | expressions |
 //! | `result_types`, `elements`, `row_shapes` | nothing: they settle the types of results, arrays and rows |
@@ -36,6 +36,7 @@ mod joins;
 mod literals;
 mod mistakes;
 mod names;
+mod nested_views;
 mod nodes;
 mod operators;
 mod paging;
@@ -68,26 +69,14 @@ use datafusion::{
 use greylag_protocol::MeshError;
 
 use self::state::Binder;
-use crate::{analyzer::context::StatementContext, error::mesh_error, functions::call::unsupported};
+use crate::{analyzer::context::StatementContext, error::mesh_error};
 
 /// The plan of a query.
 pub(crate) fn bind_statement(statement: &Statement, context: &StatementContext<'_>) -> Result<LogicalPlan> {
     let Statement::Query(query) = statement else { return internal_err!("only queries are bound") };
     let mut binder = Binder::new(context);
-    let mut result = binder.bind_query(query)?;
-    // Only the first pass can tell which relations need a column that says whether an outer join has found them.
-    let marked = binder.marked_relations.len();
-    if marked > 0 {
-        result = binder.bind_query(query)?;
-    }
-    if binder.marked_relations.len() > marked {
-        return unsupported("a whole row of an outer join in this place");
-    }
-    let mut plan = result.into_final_plan()?;
-    if binder.shared_count > 0 {
-        plan = shared_items::compute_shared_items(plan)?;
-    }
-    binder.integer_sums.correct_quotients(plan)
+    let plan = binder.bind_outermost(query)?.into_final_plan()?;
+    binder.finish_plan(plan)
 }
 
 /// Finds the first expression whose types do not fit. Deriving the type of every expression takes long, so this runs

@@ -2,7 +2,7 @@
 
 use datafusion::{
     common::Result,
-    logical_expr::{Expr, SortExpr},
+    logical_expr::{Expr, LogicalPlan, SortExpr},
     sql::sqlparser::ast::{self, OrderBy, OrderByExpr, OrderByKind, OrderByOptions, Query, SetExpr, Spanned, Value},
 };
 
@@ -11,6 +11,7 @@ use super::{
     names::Spelling,
     result::QueryResult,
     scope::Clause,
+    shared_items::compute_shared_items,
     state::Binder,
 };
 use crate::{
@@ -19,6 +20,28 @@ use crate::{
 };
 
 impl Binder<'_> {
+    /// Binds a query that is in no other.
+    pub(super) fn bind_outermost(&mut self, query: &Query) -> Result<QueryResult> {
+        let mut result = self.bind_query(query)?;
+        // Only the first pass can tell which relations need a column that says whether an outer join has found them.
+        let marked = self.marked_relations.len();
+        if marked > 0 {
+            result = self.bind_query(query)?;
+        }
+        if self.marked_relations.len() > marked {
+            return unsupported("a whole row of an outer join in this place");
+        }
+        Ok(result)
+    }
+
+    /// Makes the changes that need the whole plan of the outermost query.
+    pub(super) fn finish_plan(self, mut plan: LogicalPlan) -> Result<LogicalPlan> {
+        if self.shared_count > 0 {
+            plan = compute_shared_items(plan)?;
+        }
+        self.integer_sums.correct_quotients(plan)
+    }
+
     pub(super) fn bind_query(&mut self, query: &Query) -> Result<QueryResult> {
         check()?;
         let Query {

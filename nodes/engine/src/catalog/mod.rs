@@ -10,6 +10,8 @@ mod resolve;
 mod system;
 mod table;
 
-pub(crate) use resolve::{MESH_CATALOG, Resolved, candidates, name_table, resolve, split_version, system};
+pub(crate) use resolve::{
+    MESH_CATALOG, Resolved, candidates, find_view_name, name_table, resolve, split_version, system,
+};
 pub(crate) use system::{SYSTEM_TABLES, SystemTable};
 pub(crate) use table::SourceTable;

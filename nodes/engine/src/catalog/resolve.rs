@@ -18,6 +18,7 @@ use greylag_protocol::{
     messages::control::TableName,
     name,
     schema::{Dialect, SourceSchema, TableSchema},
+    state::VIEWS_SCHEMA,
     versions::AsOf,
 };
 
@@ -37,7 +38,7 @@ const CANDIDATES_MAX: usize = 8;
 pub(crate) enum Resolved {
     /// The table at `index` of a source.
     Source { source: Arc<SourceSchema>, index: usize },
-    /// A system table of this name, whether or not it exists.
+    /// A system table of this name, whether or not it exists, or a nested view as `views.NAME`.
     System(String),
 }
 
@@ -93,6 +94,9 @@ fn resolve_current(catalog: &Catalog, name: &TableReference) -> Result<Resolved>
     if let Some(table) = system(name) {
         return Ok(Resolved::System(table));
     }
+    if let Some(view) = find_view_name(name).filter(|view| catalog.views.contains_key(*view)) {
+        return Ok(Resolved::System(format!("{VIEWS_SCHEMA}.{view}")));
+    }
     match &of_source(catalog, name) {
         TableReference::Full { catalog: source, schema, table } => full(catalog, source, schema, table),
         TableReference::Partial { schema, table } => partial(catalog, schema, table),
@@ -101,6 +105,12 @@ fn resolve_current(catalog: &Catalog, name: &TableReference) -> Result<Resolved>
             None => search(catalog, None, table, name),
         },
     }
+}
+
+/// The last part of `views.name` or `greylag.views.name`.
+pub(crate) fn find_view_name(name: &TableReference) -> Option<&str> {
+    (name.schema() == Some(VIEWS_SCHEMA) && name.catalog().is_none_or(|catalog| catalog == MESH_CATALOG))
+        .then(|| name.table())
 }
 
 /// The first table of this name in the session's own order of schemas. An unavailable source among them is an error:
@@ -300,9 +310,10 @@ fn unknown(catalog: &Catalog, name: &TableReference, why: &str) -> MeshError {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::*;
     use arrow::datatypes::Schema;
     use greylag_protocol::schema::{Dialect, TableSchema};
+
+    use super::*;
 
     fn source(name: &str, default_schema: &str, tables: &[(&str, &str)]) -> (SourceName, Arc<SourceSchema>) {
         let tables = tables.iter().map(|(schema, name)| TableSchema {

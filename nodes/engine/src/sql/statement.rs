@@ -37,7 +37,7 @@ use super::{
     tokens::rewrite_tokens,
 };
 use crate::{
-    catalog::{candidates, resolve, split_version},
+    catalog::{candidates, find_view_name, resolve, split_version},
     error::{mesh_error, unsupported},
     limits::{STATEMENT_BYTES_MAX, run_metered, run_within, too_much, with_room},
     trees::visit_mut,
@@ -218,6 +218,12 @@ pub(crate) fn parsed(request: &PlanRequest) -> Result<&Parsed> {
     parsed.ok_or_else(|| MeshError::internal("another engine has parsed the statement"))
 }
 
+/// The query of a nested view, which this engine has parsed.
+pub(crate) fn find_query(statement: &dyn ParsedStatement) -> Option<&Query> {
+    let Command::Query(statement) = &(statement as &dyn Any).downcast_ref::<Parsed>()?.command else { return None };
+    if let SqlStatement::Query(query) = &**statement { Some(query) } else { None }
+}
+
 impl ParsedStatement for Parsed {
     fn text(&self) -> &str {
         &self.text
@@ -259,6 +265,10 @@ impl ParsedStatement for Parsed {
         });
         let tables: BTreeSet<TableName> = found.collect::<Result<_>>()?;
         Ok(tables.into_iter().collect())
+    }
+
+    fn list_view_names(&self) -> BTreeSet<String> {
+        self.tables.iter().filter_map(find_view_name).map(str::to_owned).collect()
     }
 
     fn past_tables(&self, catalog: &Catalog) -> Vec<TableName> {

@@ -21,6 +21,7 @@ use sha2::{Digest, Sha256};
 use super::{
     aliases::list_meant_names,
     pattern::{NamePattern, TablePattern},
+    views,
 };
 
 /// The Cedar types that columns can have.
@@ -79,8 +80,10 @@ impl Tagging {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalog {
     tables: BTreeMap<TableName, Arc<TableFacts>>,
-    /// For each partition: its columns with the name and tags of each ancestor, the root last.
+    /// For each partition: its columns with the name and tags of each ancestor, the root last. For a
+    /// materialized view: the same for its table.
     ancestors: BTreeMap<TableName, Vec<TableFacts>>,
+    shared_views: BTreeSet<TableName>,
 }
 
 impl Catalog {
@@ -115,6 +118,9 @@ impl Catalog {
 
     /// Adds a table of a source, which may be a partition.
     pub fn add_table(&mut self, name: TableName, columns: &WireSchema, tags: &[Tagging]) {
+        if name.is_view() {
+            return self.add_view(name, columns, tags);
+        }
         let (fields, spellings) = (columns.0.fields(), columns.list_spellings());
         let describe = |name| TableFacts::with_spellings(name, fields.iter().map(AsRef::as_ref), &spellings, tags);
         let ancestors = columns.ancestors().into_iter();
@@ -125,6 +131,24 @@ impl Catalog {
             self.ancestors.insert(name.clone(), ancestors);
         }
         self.insert(describe(name));
+    }
+
+    fn add_view(&mut self, name: TableName, columns: &WireSchema, tags: &[Tagging]) {
+        let describe = |name: TableName, has_all_tags: bool| {
+            let tags: Vec<Tagging> =
+                tags.iter().filter(|tagging| has_all_tags || tagging.tables.names(&name)).cloned().collect();
+            TableFacts::new(name, columns.0.fields().iter().map(AsRef::as_ref), &tags)
+        };
+        if let Some(storage) = views::find_storage(&name, columns) {
+            self.ancestors.insert(name.clone(), vec![describe(storage, false)]);
+        }
+        let is_shared = views::is_shared(columns);
+        self.shared_views.extend(is_shared.then(|| name.clone()));
+        self.insert(describe(name, is_shared));
+    }
+
+    pub(super) fn is_shared_view(&self, name: &TableName) -> bool {
+        self.shared_views.contains(name)
     }
 
     pub(super) fn ancestors(&self, name: &TableName) -> &[TableFacts] {
@@ -140,7 +164,7 @@ impl Catalog {
         self.tables.get(name)
     }
 
-    /// Lists the tables, and those that partitions belong to.
+    /// Lists the tables, those that partitions belong to, and those of materialized views.
     pub(super) fn tables_and_ancestors(&self) -> impl Iterator<Item = &TableFacts> {
         self.tables.values().map(AsRef::as_ref).chain(self.ancestors.values().flatten())
     }

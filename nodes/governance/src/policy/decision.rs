@@ -14,8 +14,8 @@ use greylag_protocol::{
 use super::{
     aliases::list_meant_names,
     catalog::TableFacts,
-    condition::{Shared, and, not, or},
-    engine::{PolicyDecision, PolicyEngine, Question, ReferencedTable, TableEvaluations},
+    condition::{Shared, and, constant, not, or},
+    engine::{PolicyDecision, PolicyEngine, Question, ReferencedTable, SubjectTo, TableEvaluations},
     evaluation::{Evaluation, Outcome},
     mask,
     stored::{Mode, Policy},
@@ -125,9 +125,10 @@ fn of_table(
             return Err(Box::new(deny(reason, vec![policy.id.clone()])));
         }
     }
-    let (passes, mut policies) = admitted(counted, question, &what, &found.rows)?;
+    let needs_permit = found.rules.subject_to != SubjectTo::ForbidsThatNameIt;
+    let (passes, mut policies) = admitted(counted, question, &what, &found.rows, needs_permit)?;
     if let Some(explain) = &found.explain {
-        policies.extend(admitted(counted, question, &what, explain)?.1);
+        policies.extend(admitted(counted, question, &what, explain, needs_permit)?.1);
         policies.sort();
         policies.dedup();
     }
@@ -161,11 +162,12 @@ fn admitted(
     question: &Question<'_>,
     what: &str,
     evaluations: &[Evaluation],
+    needs_permit: bool,
 ) -> Result<(Shared, Vec<String>), Box<PolicyDecision>> {
     let plain = || counted.of(evaluations).filter(|(p, o)| p.mask.is_none() && o.may_hold());
     let of = |effect| plain().filter(move |(p, _)| p.effect == effect);
     let ids = |effect| of(effect).map(|(p, _)| p.id.clone()).collect::<Vec<String>>();
-    let permits = or(of(Effect::Permit).map(|(_, o)| o.when()));
+    let permits = if needs_permit { or(of(Effect::Permit).map(|(_, o)| o.when())) } else { constant(true) };
     let forbids = or(of(Effect::Forbid).map(|(_, o)| o.when()));
     let principal = &question.principal.id;
     if forbids.as_constant() == Some(true) {

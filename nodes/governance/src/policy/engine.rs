@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use cedar_policy::{Effect, Schema, ValidationMode, Validator};
+use cedar_policy::{Schema, ValidationMode, Validator};
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, NodeId, Result,
     messages::control::{Action, DecideRequest, Decision, TableName, Verdict},
@@ -89,8 +89,19 @@ pub(super) struct TableRules {
     schema: OnceLock<Arc<Schema>>,
     /// Indexes of the policies about it.
     policies: Vec<usize>,
-    /// For a partition: the rules for its columns under the name of its parent.
+    /// The rules for its columns under the name of a partition's parent, or of a materialized view's table.
     parent: Option<Box<TableRules>>,
+    pub subject_to: SubjectTo,
+}
+
+/// Which of the policies about a table apply to it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SubjectTo {
+    All,
+    /// Only the root permits a partition: a permit for all tables but the root would otherwise open it.
+    Forbids,
+    /// It is permitted with its inputs; see `views`.
+    ForbidsThatNameIt,
 }
 
 /// Evaluations of the policies about one table of a statement.
@@ -108,14 +119,44 @@ impl TableRules {
     fn new(facts: Arc<TableFacts>, ancestors: &[TableFacts], policies: &[Policy]) -> Self {
         let parent =
             ancestors.split_first().map(|(parent, rest)| Box::new(Self::new(Arc::new(parent.clone()), rest, policies)));
+        let subject_to = if parent.is_some() { SubjectTo::Forbids } else { SubjectTo::All };
+        Self::with_parent(facts, parent, subject_to, policies)
+    }
+
+    fn find_in(catalog: &Catalog, facts: Arc<TableFacts>, policies: &[Policy]) -> Self {
+        let ancestors = catalog.ancestors(&facts.name);
+        if !facts.name.is_view() {
+            return Self::new(facts, ancestors, policies);
+        }
+        let storage = ancestors.first().map(|table| {
+            Box::new(Self::with_parent(Arc::new(table.clone()), None, SubjectTo::ForbidsThatNameIt, policies))
+        });
+        let subject_to =
+            if catalog.is_shared_view(&facts.name) { SubjectTo::All } else { SubjectTo::ForbidsThatNameIt };
+        Self::with_parent(facts, storage, subject_to, policies)
+    }
+
+    fn with_parent(
+        facts: Arc<TableFacts>,
+        parent: Option<Box<Self>>,
+        subject_to: SubjectTo,
+        policies: &[Policy],
+    ) -> Self {
         let mut positions = BTreeMap::new();
         for (at, column) in facts.columns.iter().enumerate() {
             for name in column.list_names() {
                 positions.entry(name.to_owned()).or_insert(at);
             }
         }
-        let mut rules =
-            Self { facts, positions, is_mesh: false, schema: OnceLock::new(), policies: Vec::new(), parent };
+        let mut rules = Self {
+            facts,
+            positions,
+            is_mesh: false,
+            schema: OnceLock::new(),
+            policies: Vec::new(),
+            parent,
+            subject_to,
+        };
         rules.policies =
             policies.iter().enumerate().filter(|(_, p)| rules.is_subject_to(p)).map(|(at, _)| at).collect();
         rules
@@ -125,9 +166,13 @@ impl TableRules {
         self.facts.columns.get(*self.positions.get(name?)?)
     }
 
-    /// Only the root permits a partition: a permit for all tables but the root would otherwise open it.
     fn is_subject_to(&self, policy: &Policy) -> bool {
-        policy.is_about(&self.facts.name) && (self.parent.is_none() || policy.effect == Effect::Forbid)
+        policy.is_about(&self.facts.name)
+            && match self.subject_to {
+                SubjectTo::All => true,
+                SubjectTo::Forbids => policy.is_forbid(),
+                SubjectTo::ForbidsThatNameIt => policy.is_forbid() && policy.names(&self.facts),
+            }
     }
 
     /// These rules, and those of the ancestors.
@@ -160,9 +205,7 @@ impl PolicyEngine {
     ) -> Self {
         let tables = catalog
             .tables()
-            .map(|facts| {
-                (facts.name.clone(), TableRules::new(facts.clone(), catalog.ancestors(&facts.name), &policies))
-            })
+            .map(|facts| (facts.name.clone(), TableRules::find_in(catalog, facts.clone(), &policies)))
             .collect();
         let nothing = TableName { source: String::new(), schema: String::new(), table: String::new() };
         let nowhere = Arc::new(TableFacts::new(nothing, std::iter::empty(), &[]));
@@ -223,7 +266,14 @@ impl PolicyEngine {
             return validate_policy(policy, vocabulary::build_impersonation_schema(&self.declared)?).map(|()| 0);
         }
         let mut reached = 0;
-        let tables = self.tables.values().filter(|rules| rules.is_subject_to(policy) && includes(&rules.facts.name));
+        let stored =
+            self.tables.values().filter(|rules| rules.facts.name.is_view()).filter_map(|rules| rules.parent.as_deref());
+        let unlisted = stored.filter(|rules| !self.tables.contains_key(&rules.facts.name));
+        let tables = self
+            .tables
+            .values()
+            .chain(unlisted)
+            .filter(|rules| rules.is_subject_to(policy) && includes(&rules.facts.name));
         for rules in tables.chain([&self.mesh]) {
             if let Some(why) = policy.explain_ambiguity(&rules.facts) {
                 let message = format!("policy `{}`: on table `{}`: {why}", policy.id, rules.facts.name);
@@ -292,6 +342,7 @@ impl PolicyEngine {
 
     pub(super) fn evaluations(&self, question: &Question<'_>) -> Result<Vec<TableEvaluations<'_>>> {
         let rules = question.referenced.iter().filter_map(|t| self.tables.get(&t.table)).flat_map(TableRules::lineage);
+        let rules = rules.filter(|rules| rules.subject_to != SubjectTo::ForbidsThatNameIt);
         let tables: Vec<TableName> = rules.map(|rules| rules.facts.name.clone()).collect();
         let requester = Requester {
             principal: question.principal,

@@ -61,6 +61,7 @@ mod request_context;
 mod residual;
 mod stored;
 mod targets;
+mod views;
 mod vocabulary;
 mod why;
 
@@ -74,4 +75,5 @@ pub use pattern::{NamePattern, TablePattern};
 pub use request_context::RequestContext;
 pub use stored::{Mode, POLICY_BYTES_MAX, POLICY_DEPTH_MAX, Policy, parse_policies};
 pub use targets::{AbsentTarget, Targets};
+pub use views::{describe_stored_view, describe_view, may_be_named};
 pub use vocabulary::{DeclaredAttributes, action_name, is_built_in};

@@ -86,6 +86,12 @@ impl TablePattern {
         self.0.iter().all(NamePattern::is_exact)
     }
 
+    /// Whether it matches a view or stored table on purpose: it spells out `greylag.views`, or the table's source.
+    pub(super) fn names(&self, table: &TableName) -> bool {
+        let [source, schema, _] = &self.0;
+        source.is_exact() && (schema.is_exact() || !table.is_view()) && self.matches(table)
+    }
+
     pub(super) fn matches_source(&self, source: &str) -> bool {
         self.0[0].matches(source)
     }

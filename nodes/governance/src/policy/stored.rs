@@ -18,7 +18,8 @@ use cedar_policy::{
     pst::{Clause, Expr, Literal, Var},
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, messages::control::TableName, name::listed, obligation::Mask, state::Organisation,
+    ErrorCode, MeshError, Result, messages::control::TableName, name, name::listed, obligation::Mask,
+    state::Organisation,
 };
 use miette::Diagnostic;
 use serde::{Deserialize, Serialize};
@@ -282,7 +283,7 @@ impl Policy {
         let Organisation { name, prefix, .. } = owner;
         let refuse = |why: String| Err(owner.refuse(&format!("policy `{}`: {why}", self.id)));
         let tables = listed(self.cedar.annotation("tables").unwrap_or("*"));
-        if !tables.into_iter().all(|pattern| owner.owns_identifier(pattern)) {
+        if !tables.into_iter().all(|pattern| owner.owns_subject(pattern)) {
             return refuse(format!("it needs `@tables` with own sources only, such as `{prefix}_*.*.*`"));
         }
         let is_own = |uid: &EntityUid| match uid.type_name().basename() {
@@ -365,6 +366,22 @@ impl Policy {
     /// Patterns of `@tables`; `None`: any table.
     pub fn tables(&self) -> Option<String> {
         self.cedar.annotation("tables").map(|list| listed(list).join(", "))
+    }
+
+    /// Whether it names a view or stored table: in `@tables`, as an entity, or by a tag.
+    pub(super) fn names(&self, table: &TableFacts) -> bool {
+        let is_named_by = |entity: EntityUid| {
+            let id = entity.id().unescaped();
+            match entity.type_name().basename() {
+                "Tag" => table.tags.contains(id) || table.columns.iter().any(|column| column.tags.contains(id)),
+                "Source" | "Schema" | "Table" | "Column" => {
+                    TablePattern::of_names(&name::read(id).unwrap_or_default()).names(&table.name)
+                }
+                _ => false,
+            }
+        };
+        self.list_table_patterns().iter().any(|pattern| pattern.names(&table.name))
+            || self.list_entities().into_iter().any(is_named_by)
     }
 
     pub(super) fn list_table_patterns(&self) -> &[TablePattern] {

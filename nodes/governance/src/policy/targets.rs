@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use greylag_protocol::{
     SourceName,
     ids::RESERVED_NAMES,
+    level::Level,
     messages::control::TableName,
     name,
     state::{ControlState, TagPlace, qualify_view},
@@ -90,32 +91,42 @@ impl<'a> Targets<'a> {
         columns: Option<&NamePattern>,
         restricts: bool,
     ) -> Option<AbsentTarget> {
-        let matches = |table: &TableName| tables.iter().any(|pattern| pattern.matches(table));
-        let stored: Vec<TableName> =
-            self.state.views.values().filter_map(|view| view.value.name_storage()).filter(matches).collect();
+        let mut views = self
+            .state
+            .views
+            .values()
+            .flat_map(|view| view.value.name_storage().into_iter().chain([view.value.name_table()]));
+        if restricts
+            && self.state.level < Level::GOVERNANCE
+            && let Some(view) = views.find(|view| tables.iter().any(|pattern| pattern.names(view)))
+        {
+            let reason = format!("restricting `{view}` needs protocol level {}", Level::GOVERNANCE);
+            return Some(AbsentTarget { reason, is_certain: tables.iter().all(TablePattern::is_exact) });
+        }
+        let matches = |table: &TableName| {
+            let is_plain = !table.is_view() || self.catalog.is_shared_view(table);
+            tables
+                .iter()
+                .any(|pattern| if is_plain { pattern.matches(table) } else { restricts && pattern.names(table) })
+        };
         // The columns of some tables are read only when a statement needs them.
         let has_columns = |table: &TableFacts| {
             let mut names = table.columns.iter().flat_map(|column| column.list_names());
             table.columns.is_empty() || columns.is_none_or(|pattern| names.any(|name| pattern.matches(name)))
         };
-        let mut governed =
-            self.catalog.tables_and_ancestors().filter(|table| matches(&table.name) && !stored.contains(&table.name));
+        let mut governed = self.catalog.tables_and_ancestors().filter(|table| matches(&table.name));
         let mut away = self.state.sources.keys().map(SourceName::as_str).filter(|source| !self.listed.contains(source));
-        // An organisation's refresh needs a permit for the table that it has not published yet.
-        if governed.any(has_columns)
-            || away.any(|source| tables.iter().any(|pattern| pattern.matches_source(source)))
-            || (!restricts && !stored.is_empty())
-        {
+
+        if governed.any(has_columns) || away.any(|source| tables.iter().any(|pattern| pattern.matches_source(source))) {
             return None;
         }
         let written: Vec<String> = tables.iter().map(ToString::to_string).collect();
         let written = written.join(", ");
         let is_exact = tables.iter().all(TablePattern::is_exact);
-        if written.starts_with(&qualify_view("")) || (is_exact && !stored.is_empty()) {
-            let reason = format!(
-                "`{written}` is a view or its stored table, which has the policies of the tables that it reads; name those"
-            );
-            return Some(AbsentTarget { reason, is_certain: true });
+        if !restricts && written.starts_with(&qualify_view("")) {
+            let reason =
+                format!("`{written}` is no shared view, and other views are permitted with the tables that they read");
+            return Some(AbsentTarget { reason, is_certain: is_exact });
         }
         let is_listed = tables.iter().all(|pattern| self.listed.iter().any(|source| pattern.matches_source(source)));
         let reason = match columns {

@@ -14,13 +14,16 @@ use clap::Args;
 use greylag_client::Connection;
 use greylag_protocol::{
     ErrorCode, MeshError,
+    apply::{ApplyReport, ApplyRequest},
     state::{Resource, ResourceId, SourceSpec},
     statement::AdminCall,
 };
-use greylag_server::resources::{await_tables, list_own_resources, list_resources, name_sources, read_files};
+use greylag_server::resources::{
+    apply_together, await_tables, list_own_resources, list_resources, name_sources, read_files,
+};
 
 use super::{
-    apply::{apply, difference, lines, list_vocabulary},
+    apply::{apply, difference, lines, list_vocabulary, print_outcome},
     connect::Target,
     principal::pair,
     progress::Progress,
@@ -67,7 +70,7 @@ struct Change {
     after: Resource,
 }
 
-/// When a change is applied.
+/// When a change is applied at a server of an earlier release, which takes one resource at a time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Rules,
@@ -105,6 +108,11 @@ pub async fn run(args: PushArgs) -> anyhow::Result<ExitCode> {
     if !args.yes && stdin().is_terminal() {
         ensure!(ask_consent()?, "nothing was applied");
         check_unchanged(&server, &changes).await?;
+    }
+    if let Some(report) = Progress::start("applying for").show_during(send_together(&server, &changes, false)).await? {
+        report.applied.iter().for_each(|applied| print_outcome(&applied.id, applied.version, applied.changed));
+        await_sources(&server, &changes).await?;
+        return Ok(ExitCode::SUCCESS);
     }
     let applied = apply_changes(&server, &changes).await;
     applied.inspect_err(|_| print_message!("the push is incomplete; the next one applies the rest"))?;
@@ -175,8 +183,27 @@ fn show_difference(
     Ok(changes)
 }
 
-/// Has the server check all that it can before the new sources exist.
+/// Has the server check or make all changes at once. Returns `None` if it is too old for that.
+async fn send_together(
+    server: &Connection,
+    changes: &[Change],
+    is_dry_run: bool,
+) -> anyhow::Result<Option<ApplyReport>> {
+    let put = changes.iter().map(|change| change.after.clone()).collect();
+    let mut report = apply_together(server.client(), ApplyRequest::new(put, Vec::new(), is_dry_run)).await?;
+    if let Some((id, error)) = report.as_mut().and_then(|report| report.refusal.take()) {
+        print_message!("{id}: refused, so nothing was applied");
+        return Err(error.into());
+    }
+    Ok(report)
+}
+
+/// A server of an earlier release checks only what it can before the new sources exist.
 async fn check_changes(server: &Connection, changes: &[Change]) -> anyhow::Result<()> {
+    if let Some(report) = send_together(server, changes, true).await? {
+        report.warnings.iter().for_each(|warning| print_message!("greylag: warning: {warning}"));
+        return Ok(());
+    }
     let vocabulary = list_vocabulary(changes.iter().map(|change| &change.after));
     let changes_tables = changes.iter().any(|change| matches!(change.before, Some(Resource::Source(_))));
     for change in changes.iter().filter(|change| change.find_phase() != Phase::Dependants) {
@@ -214,12 +241,17 @@ async fn apply_changes(server: &Connection, changes: &[Change]) -> anyhow::Resul
         for Change { after, .. } in kind {
             apply(server, after.clone()).await.inspect_err(|_| print_message!("{}: not applied", after.id()))?;
         }
-        let sources = name_sources(kind.iter().map(|change| &change.after));
-        let opened = Progress::start("opening the sources for").show_during(await_tables(server.client(), &sources));
-        let empty = opened.await.inspect_err(|_| {
-            print_message!("a source cannot be opened at the server; correct it with --replace-sources and --option");
-        })?;
-        empty.iter().for_each(|name| print_message!("greylag: warning: source `{name}` has no tables at the server"));
+        await_sources(server, kind).await?;
     }
+    Ok(())
+}
+
+async fn await_sources(server: &Connection, changes: &[Change]) -> anyhow::Result<()> {
+    let sources = name_sources(changes.iter().map(|change| &change.after));
+    let opened = Progress::start("opening the sources for").show_during(await_tables(server.client(), &sources));
+    let empty = opened.await.inspect_err(|_| {
+        print_message!("a source cannot be opened at the server; correct it with --replace-sources and --option");
+    })?;
+    empty.iter().for_each(|name| print_message!("greylag: warning: source `{name}` has no tables at the server"));
     Ok(())
 }

@@ -486,7 +486,8 @@ structs! {
     ApplyReport { refusal, applied, warnings } = (ApplyReport::default())
     AppliedResource { id, version, changed, tables } = (AppliedResource::new(ResourceId::Governance, 0, false, 0))
     BearerToken { id, principal, created_by, created_unix_ms, expires_unix_ms, revoked_unix_ms, last_used_unix_ms, is_complete }
-    View { name, sql, description, measures, query, materialized }
+    View { name, sql, description, measures, query, materialized, sharing }
+    Sharing { owner, delegated_views } = (Sharing::default())
     ViewQuery { text, tables, depth, columns }
     ResourceChange { id, by, at_unix_ms, resource }
     StoredPolicy { text, version, changed_by, changed_unix_ms }

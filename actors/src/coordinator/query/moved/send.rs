@@ -31,7 +31,7 @@ use crate::{
         },
         subquery::core::Rule,
     },
-    disclosure::is_kept_back,
+    disclosure::keeps_back,
     exchange::node_lost,
     history::Attempt,
     ports::planner::Undivided,
@@ -52,6 +52,10 @@ pub(in crate::coordinator::query) async fn run_elsewhere(inputs: RunInputs<'_>) 
     }
     // Some system tables show what only this node knows.
     if prepared.grant.tables().iter().any(|table| system_catalog::schema_of(table).is_some()) {
+        return None;
+    }
+    // The other coordinator could not confirm that it has found the same views and owners.
+    if !prepared.references.catalog.views.is_empty() {
         return None;
     }
     // Only this node knows which sources are left out.
@@ -184,7 +188,7 @@ fn describe_move(query: &Query, prepared: &Prepared, source: &SourceName, node: 
         state: String::new(),
         sql: "(the whole statement)".to_owned(),
         owner: Owner::from(&query.session.principal),
-        kept_back: is_kept_back(prepared.grant.obligations()),
+        kept_back: keeps_back(&prepared.grant),
         undivided: Undivided::Hidden,
         started_unix_ms: query.ctx().environment.clock.unix_ms(),
         elapsed_us: 0,

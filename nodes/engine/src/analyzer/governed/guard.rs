@@ -11,6 +11,8 @@
 //! source that cannot check the filter would send the hidden rows that match the statement's condition, and their
 //! number would show in the statement's cost and duration.
 //!
+//! The guard above a shared view is sealed: nothing passes it, not even the keys of a join.
+//!
 //! INVARIANT: a condition that could fail is evaluated only for rows that have passed the row filter. Which rows a
 //! source sends depends on a hidden row only if it sends all rows.
 
@@ -48,6 +50,7 @@ pub(super) struct GuardNode {
     /// Whether conditions may go below, to a source that checks the row filter as well. The push-down removes such a
     /// guard.
     passable: bool,
+    is_sealed: bool,
 }
 
 impl PartialOrd for GuardNode {
@@ -58,16 +61,19 @@ impl PartialOrd for GuardNode {
 
 impl GuardNode {
     pub(super) fn over(input: LogicalPlan) -> LogicalPlan {
-        LogicalPlan::Extension(Extension { node: Arc::new(Self { input, passable: false }) })
+        LogicalPlan::Extension(Extension { node: Arc::new(Self { input, passable: false, is_sealed: false }) })
     }
 
     fn passable_over(input: LogicalPlan) -> LogicalPlan {
-        LogicalPlan::Extension(Extension { node: Arc::new(Self { input, passable: true }) })
+        LogicalPlan::Extension(Extension { node: Arc::new(Self { input, passable: true, is_sealed: false }) })
     }
 
+    /// The guard of a row filter.
     fn of(plan: &LogicalPlan) -> Option<&Self> {
         match plan {
-            LogicalPlan::Extension(extension) => extension.node.as_any().downcast_ref(),
+            LogicalPlan::Extension(extension) => {
+                extension.node.as_any().downcast_ref::<Self>().filter(|guard| !guard.is_sealed)
+            }
             _ => None,
         }
     }
@@ -98,7 +104,7 @@ impl UserDefinedLogicalNodeCore for GuardNode {
 
     fn with_exprs_and_inputs(&self, _: Vec<Expr>, mut inputs: Vec<LogicalPlan>) -> Result<Self> {
         match (inputs.pop(), inputs.is_empty()) {
-            (Some(input), true) => Ok(Self { input, passable: self.passable }),
+            (Some(input), true) => Ok(Self { input, passable: self.passable, is_sealed: self.is_sealed }),
             _ => internal_err!("a guard has one input"),
         }
     }
@@ -106,6 +112,11 @@ impl UserDefinedLogicalNodeCore for GuardNode {
     fn necessary_children_exprs(&self, output_columns: &[usize]) -> Option<Vec<Vec<usize>>> {
         Some(vec![output_columns.to_vec()])
     }
+}
+
+/// Keeps all conditions out of a plan.
+pub(crate) fn seal(input: LogicalPlan) -> LogicalPlan {
+    LogicalPlan::Extension(Extension { node: Arc::new(GuardNode { input, passable: false, is_sealed: true }) })
 }
 
 /// The input of a passable guard.
@@ -275,11 +286,9 @@ impl ExtensionPlanner for GuardPlanner {
         _: &dyn Session,
         _: &PhysicalPlanningContext,
     ) -> Result<Option<Arc<dyn ExecutionPlan>>> {
-        if !node.as_any().is::<GuardNode>() {
-            return Ok(None);
-        }
+        let Some(guard) = node.as_any().downcast_ref::<GuardNode>() else { return Ok(None) };
         match inputs {
-            [input] => Ok(Some(GuardExec::over(Arc::clone(input)))),
+            [input] => Ok(Some(GuardExec::over(Arc::clone(input), guard.is_sealed))),
             _ => internal_err!("a guard has one input"),
         }
     }
@@ -289,11 +298,12 @@ impl ExtensionPlanner for GuardPlanner {
 #[derive(Debug)]
 pub(crate) struct GuardExec {
     input: Arc<dyn ExecutionPlan>,
+    pub(crate) is_sealed: bool,
 }
 
 impl GuardExec {
-    pub(crate) fn over(input: Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
-        Arc::new(Self { input })
+    pub(crate) fn over(input: Arc<dyn ExecutionPlan>, is_sealed: bool) -> Arc<dyn ExecutionPlan> {
+        Arc::new(Self { input, is_sealed })
     }
 }
 
@@ -304,7 +314,7 @@ impl ExecutionPlan for GuardExec {
 
     fn with_new_children(self: Arc<Self>, children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         match <[_; 1]>::try_from(children) {
-            Ok([input]) => Ok(Arc::new(Self { input })),
+            Ok([input]) => Ok(Self::over(input, self.is_sealed)),
             Err(_) => internal_err!("a guard has one input"),
         }
     }

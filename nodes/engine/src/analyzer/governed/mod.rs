@@ -29,12 +29,12 @@ use greylag_protocol::{
     obligation::{ColumnMask, Mask, TableObligation},
     step::{Step, StepTimes},
 };
+pub(crate) use guard::{GuardExec, GuardPlanner, lower, passable, seal};
+pub(crate) use mask::{MaskFunction, is_ours, list_functions};
 
 use self::{condition::Row, guard::GuardNode};
 use super::logical_types::exempt_condition;
 use crate::{columns::project, error::external};
-pub(crate) use guard::{GuardExec, GuardPlanner, lower, passable};
-pub(crate) use mask::{MaskFunction, is_ours, list_functions};
 
 /// A table as visible to a statement.
 pub(crate) struct GovernedTable {
@@ -43,6 +43,11 @@ pub(crate) struct GovernedTable {
 }
 
 impl GovernedTable {
+    /// The rows of a plan as a table, with nothing kept back yet.
+    pub(crate) fn of_plan(plan: LogicalPlan) -> Self {
+        Self { schema: Arc::new(plan.schema().as_arrow().clone()), plan }
+    }
+
     /// Returns GL2005 if the obligation names columns that the table does not have: the decision was then made for
     /// another table.
     pub(crate) fn new(
@@ -79,7 +84,7 @@ impl GovernedTable {
         }
         let plan = project(builder.build()?, columns)?;
         times.add(Step::Masks, began.elapsed().as_micros() as u64);
-        Ok(Self { schema: Arc::new(plan.schema().as_arrow().clone()), plan })
+        Ok(Self::of_plan(plan))
     }
 }
 

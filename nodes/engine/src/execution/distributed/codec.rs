@@ -96,7 +96,9 @@ enum Kind {
         #[serde(with = "crate::portable")]
         schema: SchemaRef,
     },
-    Guard,
+    Guard {
+        is_sealed: bool,
+    },
     Forget,
 }
 
@@ -153,8 +155,8 @@ pub(super) fn encode_operator(node: &Arc<dyn ExecutionPlan>) -> Result<Operator>
     let converter = Converter { inputs: &inputs, functions: &Functions(None) };
     let kind = if let Some(leaf) = node.downcast_ref::<EdgeScanExec>() {
         Kind::Scan { scan: Arc::clone(leaf.scan()), schema: leaf.schema() }
-    } else if node.is::<GuardExec>() {
-        Kind::Guard
+    } else if let Some(guard) = node.downcast_ref::<GuardExec>() {
+        Kind::Guard { is_sealed: guard.is_sealed }
     } else if node.is::<Forget>() {
         Kind::Forget
     } else if EXCHANGING.contains(&node.name()) {
@@ -193,7 +195,7 @@ fn decode_operator(kind: &Kind, converter: &Converter<'_>, context: &TaskContext
         (Kind::Scan { scan, schema }, []) => {
             return Ok(Arc::new(EdgeScanExec::new(Arc::clone(scan), Arc::clone(schema))));
         }
-        (Kind::Guard, [input]) => return Ok(GuardExec::over(Arc::clone(input))),
+        (Kind::Guard { is_sealed }, [input]) => return Ok(GuardExec::over(Arc::clone(input), *is_sealed)),
         (Kind::Forget, [input]) => return Ok(Forget::over(Arc::clone(input))),
         (Kind::Exchanging(bytes), inputs) => {
             (DistributedCodec.try_decode(bytes, inputs, context, converter)?, |node| EXCHANGING.contains(&node.name()))

@@ -29,6 +29,7 @@ use super::{
     build_keys::{BuildKeysExec, is_integer},
 };
 use crate::{
+    analyzer::governed::GuardExec,
     execution::{
         common_tables::CommonScanExec, distributed::staged::StagedExec, edge_scan::EdgeScanExec, hidden::HiddenExec,
     },
@@ -38,7 +39,7 @@ use crate::{
 
 /// Operators that return rows of their only input unchanged. Never one between tasks: the keys of one task would drop rows
 /// that others need.
-const PASSING: [&str; 9] = [
+const PASSING: [&str; 8] = [
     "CoalesceBatchesExec",
     "CoalescePartitionsExec",
     "CooperativeExec",
@@ -46,7 +47,6 @@ const PASSING: [&str; 9] = [
     "SortPreservingMergeExec",
     "ForgetPropertiesExec",
     "BuildKeysExec",
-    "GuardExec",
     "SortExec",
 ];
 /// Operators that return the rows of several inputs.
@@ -91,6 +91,10 @@ pub(crate) fn attach(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPl
 pub(crate) fn list_key_readers(join: &HashJoinExec) -> Vec<u32> {
     let found = selects(join.left()).then(|| readers(join, &mut BuildKeysExec::new(join.left())));
     found.into_iter().flat_map(BTreeMap::into_keys).collect()
+}
+
+fn passes_keys(plan: &Arc<dyn ExecutionPlan>) -> bool {
+    PASSING.contains(&plan.name()) || plan.downcast_ref::<GuardExec>().is_some_and(|guard| !guard.is_sealed)
 }
 
 /// Whether a plan leaves out rows of its tables by anything but their keys.
@@ -173,7 +177,7 @@ fn follow<'a>(node: &'a Arc<dyn ExecutionPlan>, at: usize, found: &mut Vec<(&'a 
         }
     } else if let Some(join) = node.downcast_ref::<HashJoinExec>() {
         follow_join(join, at, found);
-    } else if UNITING.contains(&node.name()) || (PASSING.contains(&node.name()) && node.children().len() == 1) {
+    } else if UNITING.contains(&node.name()) || (passes_keys(node) && node.children().len() == 1) {
         node.children().into_iter().for_each(|input| follow(input, at, found));
     }
 }

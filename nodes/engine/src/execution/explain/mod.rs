@@ -137,8 +137,9 @@ fn advice(plan: &Arc<dyn ExecutionPlan>) -> Vec<Line> {
 /// its tables are: which side of a join is built depends on it.
 pub(crate) fn without_sizes(request: &PlanRequest) -> PlanRequest {
     let mut catalog = (*request.catalog).clone();
-    for obligation in request.grant.obligations() {
-        let TableName { source, schema, table } = &obligation.table;
+    let restricted = request.grant.obligations().iter().map(|obligation| &obligation.table);
+    let behind_views = request.catalog.views.values().flat_map(|view| &view.query.tables);
+    for TableName { source, schema, table } in restricted.chain(behind_views) {
         let source = SourceName::new(source.clone()).ok().and_then(|source| catalog.sources.get_mut(&source));
         let Some(source) = source.map(Arc::make_mut) else { continue };
         for found in source.tables.iter_mut().filter(|found| found.schema == *schema && found.name == *table) {

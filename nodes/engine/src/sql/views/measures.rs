@@ -166,8 +166,15 @@ mod tests {
         let view = |name: &str, measures: &[(&str, &str)]| {
             let measures = measures.iter().map(|(name, sql)| ((*name).to_owned(), (*sql).to_owned())).collect();
             let query = Some(query.clone());
-            let value =
-                View { name: name.into(), sql: String::new(), description: None, measures, query, materialized: None };
+            let value = View {
+                name: name.into(),
+                sharing: None,
+                sql: String::new(),
+                description: None,
+                measures,
+                query,
+                materialized: None,
+            };
             (name.to_owned(), Versioned { version: 1, value })
         };
         [view("sales", &[("revenue", "sum(price)"), ("orders", "count(*)")]), view("costs", &[("orders", "count(1)")])]

@@ -244,7 +244,8 @@ impl VisitorMut for Naming<'_> {
     }
 }
 
-/// Puts the query of a view in its place. The walk then goes on inside of it, where all names are full.
+/// Puts the query of a view in its place. The walk then goes on inside of it, where all names are full. A view
+/// without a text is to be nested, and only gets its full name.
 struct Expand;
 
 impl Work for Expand {
@@ -256,6 +257,10 @@ impl Work for Expand {
         let TableFactor::Table { name, alias, .. } = factor else { return Ok(()) };
         let query = view.query.as_ref().map(|query| query.text.as_str()).unwrap_or_default();
         found.add(query.len().max(1), &view.name)?;
+        if query.is_empty() {
+            *name = full([MESH_CATALOG, VIEWS_SCHEMA, &view.name]);
+            return Ok(());
+        }
         let DfStatement::Statement(inner) = one_statement(Text::of(query)?)? else { return Ok(()) };
         let Statement::Query(subquery) = *inner else { return Ok(()) };
         let own = name.0.last().and_then(|part| part.as_ident()).cloned();

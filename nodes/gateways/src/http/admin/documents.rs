@@ -99,6 +99,9 @@ pub(in crate::http) enum ResourceDocument {
         measures: BTreeMap<String, String>,
         /// Stores its rows, and refreshes them.
         materialized: Option<MaterializedDocument>,
+        /// Runs it with the rights of whoever applies it, so that it can be permitted without its inputs.
+        #[serde(default)]
+        shared: bool,
     },
     /// A person for whom tools can act, or who owns shared views. It is no credential.
     #[schema(title = "User")]

@@ -1,0 +1,102 @@
+//! Resolves the views that a statement reads as tables: shared ones, and those that policies name.
+//!
+//! INVARIANT: a view that the reader may not know of is not nested, so its name fails like that of no view.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use futures::future::BoxFuture;
+use greylag_governance::policy::describe_view;
+use greylag_protocol::{
+    ErrorCode, MeshError, Result,
+    claims::Claims,
+    messages::control::TableName,
+    state::{ControlState, Versioned, View},
+    statement::Session,
+};
+
+use super::{CatalogHandle, known::narrow_catalog, requested::requested};
+use crate::{
+    policy::port::{find_view_owner, is_private, report_ended_sharing},
+    ports::planner::{Catalog, NestedView, NestedViews, ParsedStatement, References},
+};
+
+/// Most nested views of one statement, also within each other.
+const NESTED_MAX: usize = 64;
+
+impl CatalogHandle {
+    /// `count` is the number of views that the outermost statement has nested so far.
+    pub(super) fn resolve_with_views<'a>(
+        &'a self,
+        statement: &'a Arc<dyn ParsedStatement>,
+        session: &'a Session,
+        count: &'a AtomicUsize,
+    ) -> BoxFuture<'a, Result<References>> {
+        Box::pin(async move {
+            let state = self.ctx.mesh.state();
+            let mut views = NestedViews::new();
+            for name in statement.list_view_names() {
+                if let Some(stored) = state.views.get(&name)
+                    && self.shows_nested(&state, session, &stored.value).await?
+                {
+                    if count.fetch_add(1, Ordering::Relaxed) >= NESTED_MAX {
+                        return Err(MeshError::unsupported(format!(
+                            "a statement can read at most {NESTED_MAX} views that are shared or have policies"
+                        )));
+                    }
+                    views.insert(name, Arc::new(self.nest_view(&state, session, stored, count).await?));
+                }
+            }
+            let mut references = self.resolve_names(statement, session, &views).await?;
+            let within = views.values().flat_map(|view| &view.query.tables);
+            let tables: BTreeSet<TableName> = references.tables.iter().chain(within).cloned().collect();
+            if tables.iter().any(|table| requested(table, &references.catalog).is_err()) {
+                // The reader's catalog lacks what only the views read.
+                let sources = narrow_catalog(&self.view().catalog_with_types, &tables).sources;
+                references.catalog = Arc::new(Catalog { sources, ..Catalog::clone(&references.catalog) });
+            }
+            Ok(References { tables: tables.into_iter().collect(), ..references })
+        })
+    }
+
+    async fn nest_view(
+        &self,
+        state: &ControlState,
+        reader: &Session,
+        stored: &Versioned<View>,
+        count: &AtomicUsize,
+    ) -> Result<NestedView> {
+        let mut view = stored.value.clone();
+        let described = describe_view(&view);
+        if view.sharing.is_none() {
+            return Ok(NestedView::new(described, stored.version, self.resolve_query(&view, reader, count).await?));
+        }
+        let principal = find_view_owner(&self.ctx, state, &view).await?;
+        let owner = Session { principal, claims: Claims::default(), ..reader.clone() };
+        let is_stored = self.choose_storage(state, &owner, &mut view).await?;
+        let query = self.resolve_query(&view, &owner, count).await.map_err(|error| match error.code {
+            ErrorCode::UnknownTable => report_ended_sharing(&view.name),
+            ErrorCode::NoEdge => {
+                MeshError::new(error.code, format!("an input of the view `{}` cannot be read at the moment", view.name))
+            }
+            _ => error,
+        })?;
+        if query.tables.iter().any(|table| is_private(state, table)) {
+            return Err(report_ended_sharing(&view.name));
+        }
+        let mut nested = NestedView::new(described, stored.version, query);
+        nested.owner = Some(owner.principal);
+        nested.is_stored = is_stored;
+        Ok(nested)
+    }
+
+    async fn resolve_query(&self, view: &View, session: &Session, count: &AtomicUsize) -> Result<References> {
+        let statement = self.parse_with_views(session, view.query.as_ref().map_or("", |query| &query.text)).await?;
+        self.resolve_with_views(&statement, session, count).await
+    }
+}

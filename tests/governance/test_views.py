@@ -1,0 +1,225 @@
+"""Shared views, and policies that name views and stored tables."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from mesh import GATEWAYS, Refusal, filter_by_region, mask, permit, policy, source, tag, view
+from processes import wait_for
+
+MANUAL = Path(__file__).parents[2] / "docs/shared-views.md"
+ANALYSTS = 'principal in Role::"analyst"'
+HEAD = "id,region,salary,code\n"
+VISIBLE = "1,north,10,7\n2,north,30,8\n"
+STORED = {"source": "marts"}
+
+
+def share(mesh, name, sql, *more, token=None, **fields):
+    granted = permit(f"read-{name}", f"greylag.views.{name}", ANALYSTS)
+    mesh.apply(view(name, sql, shared=True, **fields), granted, *more, token=token)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def payroll(mesh, tmp_path_factory):
+    """Only administrators may read its tables."""
+    folder = tmp_path_factory.mktemp("payroll")
+    (folder / "salaries.csv").write_text(f"{HEAD}{VISIBLE}3,south,20,secret\n")
+    mesh.apply(source("payroll", "files", path=folder))
+    mesh.run("sql", "-c", "SELECT * FROM payroll.salaries")
+    mesh.await_rows("SELECT count(*) FROM payroll.salaries", [(3,)])
+    [example] = re.findall(r"```yaml\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    mesh.run("apply", "-f", "-", stdin=example)
+    return folder
+
+
+@pytest.mark.parametrize("gateway", GATEWAYS)
+def test_a_total_is_shared_without_its_rows(mesh, analyst, gateway):
+    assert mesh.rows("SELECT region FROM pay_by_region WHERE total = 40", analyst, gateway) == [("north",)]
+    for sql in ("SELECT * FROM payroll.salaries", "SELECT * FROM pay_by_region, payroll.main.salaries"):
+        assert "GL1002" in mesh.answer(sql, analyst, gateway)
+
+
+def test_only_its_readers_know_of_a_shared_view(mesh, analyst):
+    stranger = mesh.issue_token("stranger")
+    for prefix in ("", "views.", "greylag.views."):
+        hidden = mesh.answer(f"SELECT * FROM {prefix}pay_by_region", stranger)
+        assert hidden.replace("pay", "fee") == mesh.answer(f"SELECT * FROM {prefix}fee_by_region", stranger)
+    listing = "SELECT shared_by, sql FROM system.views WHERE name = 'pay_by_region'"
+    assert [mesh.rows(listing, token) for token in (analyst, stranger)] == [[("admin", None)], []]
+    assert "permitted" in mesh.run("policy", "why", "--as", "x", "--role", "analyst", "SELECT * FROM pay_by_region")
+    mesh.await_rows("SELECT principal FROM system.audit WHERE action = 'share view' LIMIT 1", [("admin",)])
+
+
+def test_views_nest_and_keep_their_order_and_measures(mesh, analyst):
+    sql = "SELECT id, region FROM payroll.salaries ORDER BY salary DESC"
+    share(mesh, "ranked", sql, filter_by_region("ranked", "greylag.views.ranked"), measures={"n": "count(*)"})
+    mesh.rows("CREATE VIEW both_kinds AS SELECT r.id FROM ranked r JOIN shop.orders o USING (id)")
+    mesh.rows("CREATE VIEW again WITH (security_invoker = false) AS SELECT max(id) AS id FROM both_kinds")
+    mesh.apply(permit("again", "greylag.views.again", ANALYSTS))
+    northern = mesh.issue_token("nora", "--role", "analyst", "--attr", "region=north")
+    assert mesh.rows("SELECT id FROM ranked", analyst) == [(2,), (3,), (1,)]
+    assert mesh.rows("SELECT * FROM ranked", northern) == [(2, "north"), (1, "north")]
+    assert mesh.rows("SELECT measure(n) FROM ranked", northern) == [(2,)]
+    assert mesh.rows("SELECT b.id, a.id FROM both_kinds b, again a", northern) == [(1, 3)]
+    assert mesh.read_json("SELECT id FROM ranked", northern)["filtered_tables"] == ["greylag.views.ranked"]
+    with pytest.raises(Refusal, match="outlast"):
+        mesh.apply(view("copy", "SELECT * FROM both_kinds", materialized=STORED))
+    with pytest.raises(Refusal, match="who reads them"):
+        share(mesh, "spy", "SELECT sql FROM system.queries")
+
+
+@pytest.mark.parametrize("fields", [{}, {"materialized": STORED}], ids=["plain", "stored"])
+def test_a_view_has_the_rights_that_its_owner_has_now(mesh, analyst, fields):
+    name = f"owned_{len(fields)}"
+    owner = mesh.issue_token(name, "--role", "admin", "--attr", "region=south")
+    share(mesh, name, "SELECT id FROM payroll.salaries", token=owner, **fields)
+    if fields:
+        mesh.rows(f"REFRESH MATERIALIZED VIEW {name}")
+    count = f"SELECT count(*) FROM views.{name}"
+    mesh.await_rows(count, [(3,)], analyst)
+    mesh.apply(filter_by_region(name, "payroll.*.*", f'principal == User::"{name}"'))
+    assert mesh.rows(count, analyst) == [(1,)]
+    mesh.apply(policy(name, f'@tables("payroll.*.*") forbid (principal == User::"{name}", action, resource);'))
+    assert "GL2014" in mesh.answer(count, analyst)
+    with pytest.raises(Refusal, match="GL2003"):
+        share(mesh, "unreadable", "SELECT id FROM payroll.salaries", token=owner)
+    mesh.run("drop", "policy", name)
+    assert mesh.rows(count, analyst) == [(3,)]
+    [(token_id,)] = mesh.rows(f"SELECT id FROM system.tokens WHERE principal = '{name}'")
+    mesh.run("token", "bearer", "--revoke", token_id)
+    assert "GL2014" in mesh.answer(count, analyst)
+
+
+def test_the_subject_of_an_issuer_shares_as_a_declared_user(mesh, issuers, analyst):
+    owner = issuers.sign(sub="olga", roles="dba")
+    with pytest.raises(Refusal, match="kind: User"):
+        share(mesh, "olgas", "SELECT count(*) FROM payroll.salaries", token=owner)
+    declared = {"kind": "User", "name": "olga", "issuer": "https://first.example"}
+    share(mesh, "olgas", "SELECT count(*) FROM payroll.salaries", declared | {"roles": ["admin"]}, token=owner)
+    assert mesh.rows("SELECT * FROM olgas", analyst) == [(3,)]
+    mesh.apply(declared)
+    assert "GL2014" in mesh.answer("SELECT * FROM olgas", analyst)
+
+
+def test_an_organisation_cannot_borrow_the_rights_of_an_owner(mesh, analyst):
+    manages = 'permit (principal in Role::"lab/boss", action == Action::"manage", resource is Managed);'
+    mesh.apply({"kind": "Organisation", "name": "lab"}, policy("lab-manages", manages))
+    boss = mesh.issue_token("boss", "--org", "lab", "--role", "lab/boss")
+    own = permit("lab/read", "greylag.views.lab_own", 'principal in Organisation::"lab"')
+    mesh.apply(view("lab_inner", "SELECT 1 AS id"), view("lab_own", "SELECT 2 AS id", shared=True), own, token=boss)
+    share(mesh, "outer_view", "SELECT id FROM lab_inner", permit("lab-own", "greylag.views.lab_own", ANALYSTS))
+    assert mesh.rows("SELECT * FROM outer_view, views.lab_own", analyst) == [(1, 2)]
+    mesh.apply(view("lab_inner", "SELECT id FROM shop.orders"), token=boss)
+    assert "GL2014" in mesh.answer("SELECT * FROM outer_view", analyst)
+    with pytest.raises(Refusal, match="not of your organisation"):
+        mesh.apply(view("lab_own", "SELECT id FROM shop.orders", shared=True), token=boss)
+
+
+def test_neither_errors_nor_new_columns_show_the_inputs(mesh, analyst, payroll):
+    share(mesh, "codes", "SELECT sum(code::int) FROM payroll.salaries")
+    assert "secret" in mesh.answer("SELECT * FROM codes")
+    for gateway in GATEWAYS:
+        error = mesh.answer("SELECT * FROM codes", analyst, gateway)
+        assert "details are hidden" in error and "secret" not in error
+    (payroll / "growing.csv").write_text("id\n1\n")
+    share(mesh, "everything", "SELECT * FROM payroll.growing")
+    (payroll / "growing.csv").write_text("id,salary\n1,10\n")
+    mesh.await_rows("SELECT * FROM payroll.growing", [(1, 10)])
+    assert mesh.rows("SELECT * FROM everything", analyst) == [(1,)]
+
+
+def test_no_condition_of_the_reader_reaches_the_source(mesh, analyst):
+    share(mesh, "sealed", "SELECT id FROM payroll.salaries WHERE region = 'north'")
+    plan = str(mesh.rows("EXPLAIN SELECT * FROM sealed WHERE id = 4711", analyst))
+    assert "Guard" in plan
+    assert mesh.rows("SELECT * FROM sealed WHERE id = 4711") == []
+    assert mesh.rows("SELECT s.id FROM (VALUES (4711), (1)) k (id) JOIN sealed s USING (id)") == [(1,)]
+    sent = "SELECT s.sql FROM system.subqueries s JOIN system.queries q USING (query) WHERE q.sql ~ 'sealed'"
+    [(condition,)] = set(mesh.rows(sent))
+    assert condition.rstrip(")").endswith("'north'")
+
+
+@pytest.mark.parametrize(("named", "is_stored"), [("greylag.views", False), ("greylag.views", True), ("marts.main", True)])
+def test_policies_on_a_view_hold_under_both_its_names(mesh, named, is_stored):
+    name = f"{named[0]}_named_{int(is_stored)}"
+    mesh.apply(
+        view(name, "SELECT id, region, region AS place, 1 AS one FROM shop.orders", materialized=STORED if is_stored else None),
+        view(f"above_{name}", f"SELECT id, place FROM {name}", materialized=STORED),
+        tag(name, f"{named}.{name}", "place"),
+        mask(name, f'Tag::"{name}"'),
+        policy(f"{name}-one", f'forbid ({ANALYSTS}, action, resource == Column::"{named}.{name}.one");'),
+        policy(
+            f"{name}-rows",
+            f'@tables("{named}.{name}") forbid ({ANALYSTS}, action, resource is Row) '
+            "when { resource has id && resource.id > 1 };",
+        ),
+        policy(f"{name}-all", f'forbid (principal == User::"banned", action, resource in Table::"{named}.{name}");'),
+    )
+    analyst = mesh.issue_token("ann", "--role", "analyst")
+    other = mesh.issue_token("other")
+    mesh.await_rows(f"SELECT count(*) FROM marts.above_{name}", [(3,)], other)
+    for table in [f"views.{name}", f"marts.{name}"][: 1 + is_stored]:
+        assert mesh.rows(f"SELECT * FROM {table}", analyst) == [(1, "north", "*****")]
+        assert mesh.rows(f"SELECT * FROM {table} WHERE id = 2", other) == [(2, "south", "south", 1)]
+        assert "GL1002" in mesh.answer(f"SELECT id FROM {table}", mesh.issue_token("banned"))
+    assert mesh.rows(f"SELECT * FROM views.above_{name}", analyst) == [(1, "*****")]
+    assert "GL1002" in mesh.answer(f"SELECT * FROM marts.above_{name}", analyst)
+    columns = f"SELECT DISTINCT name, masked FROM system.columns WHERE \"table\" = '{name}' ORDER BY 1"
+    assert mesh.rows(columns, analyst) == [("id", False), ("place", True), ("region", False)]
+
+
+PROBES = [
+    "SELECT * FROM {} ORDER BY id",
+    "SELECT count(*), max(salary) FROM {}",
+    "SELECT id FROM {} WHERE 100 / salary > 5",
+    "SELECT id FROM {} WHERE code::int = 8",
+    "SELECT a.id FROM {0} a JOIN {0} b ON 30 / a.salary = b.id ORDER BY 1",
+    "SELECT id FROM {0} a WHERE EXISTS (SELECT 1 FROM {0} b WHERE b.code::int = a.id + 6) ORDER BY 1",
+    "SELECT 1 / (salary - 10) FROM {}",
+    "EXPLAIN ANALYZE SELECT id FROM {}",
+]
+
+
+def test_hidden_rows_change_no_answer_error_or_plan(mesh, tmp_path):
+    file = tmp_path / "t.csv"
+    file.write_text(f"{HEAD}{VISIBLE}3,south,1,x\n")
+    northern = "SELECT * FROM twins.t WHERE region = 'north'"
+    acts = 'permit (principal == Machine::"prober", action == Action::"impersonate", resource == User::"probe");'
+    share(
+        mesh,
+        "twin_shared",
+        northern,
+        source("twins", "files", path=tmp_path),
+        view("twin_stored", "SELECT * FROM twins.t", materialized=STORED, shared=True),
+        view("twin_plain", "SELECT * FROM twins.t", materialized=STORED),
+        permit("twins", "twins.*.*, greylag.views.twin_stored", ANALYSTS),
+        filter_by_region("twin-rows", "twins.*.*, greylag.views.twin_stored"),
+        {"kind": "User", "name": "probe", "roles": ["analyst"], "attributes": {"region": "north"}},
+        policy("prober", acts),
+    )
+    tool = mesh.issue_token("machine:prober")
+    person = mesh.issue_token("probe", "--role", "analyst", "--attr", "region=north")
+
+    def observe():
+        seen = []
+        for name in ("twin_stored", "twin_plain"):
+            mesh.rows(f"REFRESH MATERIALIZED VIEW {name}")
+        for table in ("twins.t", "views.twin_shared", "views.twin_stored", "views.twin_plain"):
+            wait_for(table, lambda table=table: mesh.rows(f"SELECT id FROM {table}", person), tolerated=(Refusal,))
+            for sql in (probe.format(table) for probe in PROBES):
+                # The administrator's result is in the cache first, and the tool may get the person's from there.
+                mesh.answer(sql)
+                seen.append((sql, mesh.answer(sql, person)))
+                assert mesh.answer(sql, tool, user="probe") == seen[-1][1]
+            plan = mesh.rows(f"EXPLAIN {PROBES[4].format(table)}", person)
+            seen.append([line for line in plan if re.search("Exec|SELECT", str(line))])
+            assert seen[-1]
+        return seen
+
+    few = observe()
+    assert few[0][1] == [(1, "north", 10, "7"), (2, "north", 30, "8")]
+    file.write_text(HEAD + VISIBLE + "".join(f"{n},south,{n % 2},x{n}\n" for n in range(3, 5000)))
+    assert observe() == few
+    hits = "SELECT count(*) > 0 FROM system.queries WHERE principal = 'probe' AND cache = 'memory' AND sql ~ 'stored'"
+    assert mesh.rows(hits) == [(True,)]
