@@ -86,6 +86,15 @@ def test_nothing_runs_after_a_denial(mesh, node, model, scribe):
     assert hidden["message"].replace("events", "evenst") == missing["message"] and "suggests" in missing["message"]
 
 
+def test_a_forbidden_column_is_not_taken_for_a_misspelling(mesh, node, model):
+    rule = 'forbid (principal == User::"rita", action == Action::"select", resource is Column in Tag::"note");'
+    mesh.apply({"kind": "Policy", "name": "rita-reads-no-notes", "text": rule})
+    model.play(say("SELECT diagnosis FROM visits"))
+    doctor = mesh.sign("rita", organisation="clinic", roles=["doctor"], ward="north")
+    assert "a policy forbids you" in node.refuse("SELECT note FROM visits", doctor, greylag_repair="run")["message"]
+    assert model.requests == []
+
+
 @pytest.mark.parametrize("mode", ["suggest", "run"])
 @pytest.mark.parametrize(
     "hostile",

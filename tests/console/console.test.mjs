@@ -274,6 +274,7 @@ test("an analyst sees a mask's reason, and nothing that SQL would refuse", async
   await signIn(analyst, await mesh.issueToken(ANALYST));
   await runSql(analyst, "SELECT DISTINCT region, email LIKE '%@example.org' AS is_plain FROM shop.customers");
   assert.ok((await readRows(analyst)).slice(1).every(([region, isPlain]) => region === "north" && isPlain !== "true"));
+  await see(/Policies mask/, analyst);
   await visit(analyst, "catalog?search=contact");
   await analyst.getByRole("link", { name: "shop.public.customers" }).click();
   await see("analysts-see-no-contacts", analyst.getByRole("row", { name: /email/ }));

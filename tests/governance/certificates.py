@@ -13,7 +13,7 @@ from processes import HOST
 def write_certificates(folder):
     """Writes `ca.pem`, `server.pem` and `server.key`."""
     keys = {name: ec.generate_private_key(ec.SECP256R1()) for name in ("ca", "server")}
-    now = datetime.datetime.now(datetime.timezone.utc)
+    now = datetime.datetime.now(datetime.UTC)
     for name, key in keys.items():
         certificate = (
             x509.CertificateBuilder()

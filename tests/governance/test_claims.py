@@ -21,7 +21,11 @@ POD |= {"aud": ["greylag"], "kubernetes.io": {"namespace": "bi", "serviceaccount
 # For each provider: its claims, the id that they give, and the claim with groups.
 PROVIDERS = {
     "Entra ID": (ENTRA | {"scp": "query", "ver": "2.0"}, "ada", "groups"),
-    "Okta": ({"iss": "https://example.okta.com/oauth2/default", "aud": "api://default", "scp": ["a"]}, "1001", "groups"),
+    "Okta": (
+        {"iss": "https://example.okta.com/oauth2/default", "aud": "api://default", "scp": ["a"]},
+        "1001",
+        "groups",
+    ),
     "Google": (GOOGLE, "ada@example.org", None),
     "Keycloak": (KEYCLOAK, "1001", "groups"),
     "AD FS": (ADFS | {"header": {"x5t": "one"}, "upn": "ada@example.org", "role": "a b"}, "ada@example.org", "group"),

@@ -80,7 +80,9 @@ def test_the_audit_log_has_both_names_and_the_person_pays(mesh, tool):
     mesh.apply(user("poor", organisation="poor"))
     assert mesh.rows(WHO, tool, user="poor") == [("poor", 3)]
     mesh.await_rows("SELECT DISTINCT impersonated_by FROM system.audit WHERE principal = 'poor'", [("metabase",)])
-    mesh.apply(user("poor", organisation="none"), {"kind": "Quota", "organisation": "none", "period": "day", "credits": 0})
+    mesh.apply(
+        user("poor", organisation="none"), {"kind": "Quota", "organisation": "none", "period": "day", "credits": 0}
+    )
     assert "GL5007" in mesh.answer(WHO, tool, user="poor")
     mesh.run("drop", "user", "poor")
     assert "GL2003" in mesh.answer(WHO, tool, user="poor")

@@ -44,8 +44,13 @@ def test_slow_refreshes_delay_no_other_organisation(mesh, database, tmp_path_fac
     connection.execute("DROP SCHEMA IF EXISTS slow CASCADE; CREATE SCHEMA slow")
     connection.execute("CREATE VIEW slow.t AS SELECT pg_sleep(300)::text AS slept")
     # These are as many as all three nodes run at a time.
-    slow = [view(f"sales_slow{number}", "SELECT * FROM sales_db.slow.t", materialized={"source": "sales_marts"}) for number in range(6)]
-    stores = [source(f"{of}_marts", "delta", path=tmp_path_factory.mktemp(of), writable="true") for of in ("sales", "hr")]
+    slow = [
+        view(f"sales_slow{number}", "SELECT * FROM sales_db.slow.t", materialized={"source": "sales_marts"})
+        for number in range(6)
+    ]
+    stores = [
+        source(f"{of}_marts", "delta", path=tmp_path_factory.mktemp(of), writable="true") for of in ("sales", "hr")
+    ]
     mesh.apply(source("sales_db", "postgres", url=url, schemas="slow"), *stores, *slow)
     try:
         running = "SELECT count(*) FROM system.queries WHERE principal = 'sales/scheduler' AND state = 'running'"

@@ -31,7 +31,10 @@ def draw_policy(dice, name):
 
 @pytest.fixture(scope="module")
 def stored(mesh, people):
-    mesh.apply(source("dice", "files", path=people), view("v_dice", "SELECT * FROM dice.people", materialized={"source": "marts"}))
+    mesh.apply(
+        source("dice", "files", path=people),
+        view("v_dice", "SELECT * FROM dice.people", materialized={"source": "marts"}),
+    )
     mesh.rows("REFRESH MATERIALIZED VIEW v_dice")
     mesh.await_rows("SELECT count(*) FROM marts.v_dice", [(2,)])
     return "marts.main.v_dice"
@@ -72,7 +75,9 @@ def test_access_why_marks_and_audit_agree_with_statements(mesh, stored, seed):
                 assert (len(answer) == 1) == is_filtered == ("filtered_tables" in result)
                 assert (answer[0] != ("abc",)) == is_masked == ("masked_columns" in result)
                 recorded = "SELECT DISTINCT row_filters <> '', masks <> '' FROM system.audit"
-                mesh.await_rows(f"{recorded} WHERE principal = '{name}' AND tables = '{table}'", [(is_filtered, is_masked)])
+                mesh.await_rows(
+                    f"{recorded} WHERE principal = '{name}' AND tables = '{table}'", [(is_filtered, is_masked)]
+                )
 
 
 @pytest.fixture(scope="module")
@@ -99,7 +104,11 @@ def test_every_gateway_marks_a_restricted_result(mesh, reader):
         graphql = mesh.send("POST", "/graphql", {"query": "{ marked_people { ssn } }"}, token).read_json()
         metadata = mesh.read_arrow(sql, token).schema.metadata or {}
         for mark, [name] in marks.items():
-            for result in (mesh.read_json(sql, token), mesh.call_tool("query", token, sql=sql), graphql.get("extensions", {})):
+            for result in (
+                mesh.read_json(sql, token),
+                mesh.call_tool("query", token, sql=sql),
+                graphql.get("extensions", {}),
+            ):
                 assert result.get(mark) == ([name] if is_marked else None)
             assert headers[f"greylag-{mark.replace('_', '-')}"] == (name if is_marked else None)
             assert metadata.get(f"greylag.{mark}".encode()) == (name.encode() if is_marked else None)

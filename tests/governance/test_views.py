@@ -117,7 +117,7 @@ def test_an_organisation_cannot_borrow_the_rights_of_an_owner(mesh, analyst):
 
 
 def test_neither_errors_nor_new_columns_show_the_inputs(mesh, analyst, payroll):
-    share(mesh, "codes", "SELECT sum(code::int) FROM payroll.salaries")
+    share(mesh, "codes", "SELECT sum((code || nothing)::int) FROM payroll.salaries, (VALUES ('')) v (nothing)")
     assert "secret" in mesh.answer("SELECT * FROM codes")
     for gateway in GATEWAYS:
         error = mesh.answer("SELECT * FROM codes", analyst, gateway)
@@ -140,11 +140,17 @@ def test_no_condition_of_the_reader_reaches_the_source(mesh, analyst):
     assert condition.rstrip(")").endswith("'north'")
 
 
-@pytest.mark.parametrize(("named", "is_stored"), [("greylag.views", False), ("greylag.views", True), ("marts.main", True)])
+@pytest.mark.parametrize(
+    ("named", "is_stored"), [("greylag.views", False), ("greylag.views", True), ("marts.main", True)]
+)
 def test_policies_on_a_view_hold_under_both_its_names(mesh, named, is_stored):
     name = f"{named[0]}_named_{int(is_stored)}"
     mesh.apply(
-        view(name, "SELECT id, region, region AS place, 1 AS one FROM shop.orders", materialized=STORED if is_stored else None),
+        view(
+            name,
+            "SELECT id, region, region AS place, 1 AS one FROM shop.orders",
+            materialized=STORED if is_stored else None,
+        ),
         view(f"above_{name}", f"SELECT id, place FROM {name}", materialized=STORED),
         tag(name, f"{named}.{name}", "place"),
         mask(name, f'Tag::"{name}"'),

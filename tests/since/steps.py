@@ -23,7 +23,7 @@ PACKAGE_STEPS = {"pack", "packages"}
 TOURS = {"demo", "tour", "hostile", "governance", "scale"}
 CRATE_STEPS = {"fmt", "clippy", "unit"}
 E2E_STEPS = {"chaos", "e2e", "newest", "old-clients"}
-SUITES = {"agents", "clinic", "console", "doctests", "governance", "lakes", "simulate"}
+SUITES = {"access", "agents", "clinic", "console", "doctests", "lakes", "simulate"}
 
 # The steps that run the binary of this crate.
 BINARY = "greylag"
@@ -67,8 +67,8 @@ READERS: dict[str, Readers | None] = {
     "tests/console/": Readers({"console"}),
     "tests/dialects/": Readers({"dialects"}, {"greylag-dialects"}),
     "tests/e2e/": Readers(crates={"greylag-tests"}),
-    "tests/governance/": Readers({"governance"}),
-    "tests/harness/": Readers(CLIENT_STEPS | PACKAGE_STEPS | {"agents", "governance", "lakes"}),
+    "tests/governance/": Readers({"access"}),
+    "tests/harness/": Readers(CLIENT_STEPS | PACKAGE_STEPS | {"access", "agents", "lakes"}),
     "tests/lakes/": Readers(PACKAGE_STEPS | {"lakes"}),
     "tests/lint-crates": Readers({"clippy"}),
     "tests/lint-scripts": Readers(),

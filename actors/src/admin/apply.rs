@@ -45,6 +45,8 @@ const PROBES_AT_ONCE: usize = 8;
 const RESERVED_RECORDS_MAX: usize = 512;
 /// Largest command. The message that takes it to the leader needs some room too.
 const COMMAND_BYTES_MAX: usize = FORWARD_BYTES_MAX - (4 << 10);
+/// Most changes in one command, since a node applies nothing else meanwhile.
+const COMMAND_CHANGES_MAX: usize = 2000;
 
 /// A resource, and why it is refused.
 type Refusal = Box<(ResourceId, MeshError)>;
@@ -144,6 +146,7 @@ impl File {
             };
             checked.report.applied.push(AppliedResource::new(id, version, changed, 0));
             checked.changed.extend(changed.then_some(planned));
+            tokio::task::yield_now().await;
         }
         for id in &self.request.delete {
             done(apply(&mut state, &self.write_deletion(id))).map_err(blame(id.clone()))?;
@@ -174,6 +177,7 @@ impl File {
                 done(apply(&mut state, &command))
             };
             checking.await.map_err(blame(resource.id()))?;
+            tokio::task::yield_now().await;
         }
         // Planned views keep what they have published, and the table that they are stored in.
         state.schedules.clone_from(&self.before.schedules);
@@ -274,15 +278,17 @@ impl File {
         let by = &self.session.principal.id;
         let now_unix_ms = self.coordinator.ctx.environment.clock.unix_ms();
         let delete = &self.request.delete;
-        if put.len() + delete.len() > 1 {
+        let count = put.len() + delete.len();
+        if count > 1 {
             let whole =
                 Command::ApplyResources { put: put.clone(), delete: delete.clone(), by: by.clone(), now_unix_ms };
-            if whole.level() <= self.before.level && wire::encode(&whole, COMMAND_BYTES_MAX).is_ok() {
+            let fits = count <= COMMAND_CHANGES_MAX && wire::encode(&whole, COMMAND_BYTES_MAX).is_ok();
+            if fits && whole.level() <= self.before.level {
                 return vec![whole];
             }
             warnings.push(format!(
                 "the changes were checked together but stored one by one, forbids first; one step needs protocol level \
-                 {}, and at most {COMMAND_BYTES_MAX} bytes",
+                 {}, and at most {COMMAND_CHANGES_MAX} changes of {COMMAND_BYTES_MAX} bytes together",
                 Level::GOVERNANCE
             ));
         }

@@ -19,7 +19,7 @@ use greylag_protocol::{
     statement::AdminCall,
 };
 use greylag_server::resources::{
-    apply_together, await_tables, list_own_resources, list_resources, name_sources, read_files,
+    apply_together, await_tables, list_own_resources, list_resources, name_sources, needs_tables, read_files,
 };
 
 use super::{
@@ -84,11 +84,7 @@ impl Change {
     fn find_phase(&self) -> Phase {
         match self.after {
             Resource::Source(_) if self.before.is_none() => Phase::NewSources,
-            Resource::View(_)
-            | Resource::Term(_)
-            | Resource::Description(_)
-            | Resource::Dashboard(_)
-            | Resource::Trigger(_) => Phase::Dependants,
+            _ if needs_tables(&self.after) => Phase::Dependants,
             _ => Phase::Rules,
         }
     }

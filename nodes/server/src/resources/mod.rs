@@ -16,7 +16,7 @@ use greylag_gateways::embedded::EmbeddedGateway;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
     apply::{ApplyReport, ApplyRequest},
-    state::{GovernanceSettings, Resource},
+    state::{GovernanceSettings, Resource, ResourceId},
     statement::{AdminCall, AdminReply},
 };
 use tokio::time::{Instant, sleep};
@@ -101,9 +101,21 @@ pub async fn apply_files(session: &dyn AdminSession, files: &[PathBuf]) -> anyho
     let declarations = read_files(files)?;
     let resources: Vec<Resource> = declarations.iter().map(|declaration| declaration.resource.clone()).collect();
     let sources = name_sources(resources.iter());
-    let Some(report) = apply_together(session, ApplyRequest::new(resources, Vec::new(), false)).await? else {
+    let apply = |put: Vec<Resource>| apply_together(session, ApplyRequest::new(put, Vec::new(), false));
+    let Some(mut report) = apply(resources.clone()).await? else {
         return apply_one_by_one(session, &declarations).await;
     };
+    // Some sources can be read only once they are declared. They go first then, together with their policies.
+    if let Some((ResourceId::View(_) | ResourceId::Dashboard(_), error)) = &report.refusal
+        && error.code == ErrorCode::NoEdge
+        && !sources.is_empty()
+    {
+        let first = resources.iter().filter(|resource| !needs_tables(resource)).cloned().collect();
+        if apply(first).await?.is_some_and(|report| report.refusal.is_none()) {
+            await_tables(session, &sources).await?;
+            report = apply(resources).await?.unwrap_or(report);
+        }
+    }
     if let Some((id, error)) = report.refusal {
         match declarations.iter().find(|declaration| declaration.resource.id() == id) {
             Some(declaration) => bail!(locate_error(declaration, error)),
@@ -111,6 +123,18 @@ pub async fn apply_files(session: &dyn AdminSession, files: &[PathBuf]) -> anyho
         }
     }
     await_tables(session, &sources).await.map(drop)
+}
+
+/// Whether the resource is checked against tables, so that their sources have to be readable first.
+pub fn needs_tables(resource: &Resource) -> bool {
+    matches!(
+        resource,
+        Resource::View(_)
+            | Resource::Term(_)
+            | Resource::Description(_)
+            | Resource::Dashboard(_)
+            | Resource::Trigger(_)
+    )
 }
 
 async fn apply_one_by_one(session: &dyn AdminSession, declarations: &[Declaration]) -> anyhow::Result<()> {

@@ -171,17 +171,22 @@ pub(in crate::http) async fn apply_resources(
     let mut resources = read(&text)?;
     resources.sort_by_key(Resource::turn);
     let mut changes = Vec::new();
-    for resource in &resources {
+    let mut put = Vec::new();
+    for resource in resources {
         let before = fetch_resource(&call, &session, resource.id()).await?.as_ref().map(write).transpose()?;
-        let after = write(resource)?;
+        let after = write(&resource)?;
         let change = match &before {
             None => ChangeKind::Create,
             Some(before) if *before == after => ChangeKind::None,
             Some(_) => ChangeKind::Replace,
         };
+        // The same document can give a shared view a new owner.
+        let is_shared = matches!(&resource, Resource::View(view) if view.sharing.is_some());
+        let is_sent = is_dry_run || is_shared || change != ChangeKind::None;
         changes.push(AppliedDocument { resource: resource.id().to_string(), change, before, after });
+        put.extend(is_sent.then_some(resource));
     }
-    let request = Box::new(ApplyRequest::new(resources, Vec::new(), is_dry_run));
+    let request = Box::new(ApplyRequest::new(put, Vec::new(), is_dry_run));
     let AdminReply::AppliedAll(report) = send_call(&call, &session, AdminCall::ApplyResources(request)).await? else {
         return Err(MeshError::internal("unexpected reply to a change of resources"));
     };
