@@ -1,4 +1,5 @@
-//! Reads the schema of a source before it is declared, so that its views and policies can be checked and stored with it.
+//! Reads the schema of a source before it is declared, so that its views and policies can be checked and stored with
+//! it.
 //!
 //! INVARIANT: only a node that could become the source's edge opens it. Nothing is written, and no row is returned.
 

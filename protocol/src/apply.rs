@@ -5,13 +5,14 @@ use serde::{Deserialize, Serialize};
 use crate::{
     error::MeshError,
     state::{Resource, ResourceId},
+    wire::unknown_fields::skip_unknown_fields_of_nodes,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(remote = "Self", deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ApplyRequest {
-    /// The resources to create or replace, in any order.
+    /// The resources to create or replace. A view must follow those that it uses; the rest may have any order.
     pub put: Vec<Resource>,
     /// The resources to delete afterwards, dependants first.
     #[serde(default)]
@@ -19,6 +20,7 @@ pub struct ApplyRequest {
     #[serde(default)]
     pub is_dry_run: bool,
 }
+skip_unknown_fields_of_nodes!(ApplyRequest);
 
 impl ApplyRequest {
     pub fn new(put: Vec<Resource>, delete: Vec<ResourceId>, is_dry_run: bool) -> Self {

@@ -66,7 +66,8 @@ pub fn build_memory_schema() -> SchemaRef {
     ))
 }
 
-/// The value of [`OWNER_COLUMN`]. It is stored, so its form never changes. Only the subject of an issuer has a fifth part.
+/// The value of [`OWNER_COLUMN`]. It is stored, so its form never changes. Only the subject of an issuer has a fifth
+/// part.
 pub fn write_owner(principal: &Principal) -> String {
     let Owner { organisation, kind, id, acts_for, issuer } = Owner::from(principal);
     let parts = [organisation.as_deref(), Some(kind.as_str()), Some(&id), acts_for.as_deref()];

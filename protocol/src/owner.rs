@@ -1,8 +1,8 @@
 //! The owner of a statement, its result, a ticket or a session's options.
 //!
-//! INVARIANT: two principals are the same owner only if issuer, organisation, kind and id are equal, and for an agent or
-//! service also the person that it acts for. The id alone is not enough, because issuers and organisations assign ids
-//! independently.
+//! INVARIANT: two principals are the same owner only if issuer, organisation, kind and id are equal, and for an agent
+//! or service also the person that it acts for. The id alone is not enough, because issuers and organisations assign
+//! ids independently.
 
 use serde::{Deserialize, Serialize};
 

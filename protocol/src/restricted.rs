@@ -1,5 +1,5 @@
-//! The marks of a result for which policies have filtered rows or masked values. Like the label of a partial result, they
-//! are in the metadata of its schema.
+//! The marks of a result for which policies have filtered rows or masked values. Like the label of a partial result,
+//! they are in the metadata of its schema.
 //!
 //! INVARIANT: the marks follow from the policy decision and the statement, and never from rows. So they do not tell how
 //! much is hidden, or whether anything is.

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 
+from conftest import create_key
 from mesh import wait_for
 from servers import call_tool, say
 
@@ -90,7 +91,7 @@ def test_a_forbidden_column_is_not_taken_for_a_misspelling(mesh, node, model):
     rule = 'forbid (principal == User::"rita", action == Action::"select", resource is Column in Tag::"note");'
     mesh.apply({"kind": "Policy", "name": "rita-reads-no-notes", "text": rule})
     model.play(say("SELECT diagnosis FROM visits"))
-    doctor = mesh.sign("rita", organisation="clinic", roles=["doctor"], ward="north")
+    doctor = create_key(mesh, "user:rita", "--scope", "query", "--org", "clinic", "--role", "doctor", "--attr", "ward=north")
     assert "a policy forbids you" in node.refuse("SELECT note FROM visits", doctor, greylag_repair="run")["message"]
     assert model.requests == []
 

@@ -179,8 +179,9 @@ impl Sites {
         let options = SessionOptions { partial_results: true, ..SessionOptions::default() };
         let connection = greylag_client::Connection::with_options(&server, &self.key, options).await?;
         let job = connection.client().submit(TOTAL).await?.to_string();
+        let filtered = "policies filter the rows of `lima.main.sales`, `oslo.main.sales`, `rome.main.sales`";
         for output in [script, greylag(&[&["job", "fetch", &job], &target[..]].concat())] {
-            assert_eq!(join_output(&output), format!("greylag: {NOTICE}\ntotal\n101\n"));
+            assert_eq!(join_output(&output), format!("greylag: {NOTICE}\ngreylag: {filtered}\ntotal\n101\n"));
         }
         Ok(())
     }

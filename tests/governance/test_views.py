@@ -117,11 +117,11 @@ def test_an_organisation_cannot_borrow_the_rights_of_an_owner(mesh, analyst):
 
 
 def test_neither_errors_nor_new_columns_show_the_inputs(mesh, analyst, payroll):
-    share(mesh, "codes", "SELECT sum((code || nothing)::int) FROM payroll.salaries, (VALUES ('')) v (nothing)")
-    assert "secret" in mesh.answer("SELECT * FROM codes")
+    share(mesh, "codes", "SELECT sum(code::int) FROM payroll.salaries")
+    assert "cannot be cast to" in mesh.answer("SELECT * FROM codes")
     for gateway in GATEWAYS:
         error = mesh.answer("SELECT * FROM codes", analyst, gateway)
-        assert "details are hidden" in error and "secret" not in error
+        assert "details are hidden" in error and "cannot be cast to" not in error
     (payroll / "growing.csv").write_text("id\n1\n")
     share(mesh, "everything", "SELECT * FROM payroll.growing")
     (payroll / "growing.csv").write_text("id,salary\n1,10\n")

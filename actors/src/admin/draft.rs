@@ -44,8 +44,8 @@ impl QueryChecker {
         self.draft.as_ref().map_or_else(|| self.coordinator.catalog.view(), |draft| draft.catalog.clone())
     }
 
-    /// Finds a query's tables as a statement of the session would, so that no error reveals others. This may compute for
-    /// long.
+    /// Finds a query's tables as a statement of the session would, so that no error reveals others. This may compute
+    /// for long.
     pub(super) async fn resolve(&self, sql: &str) -> Result<References> {
         let statement = self.coordinator.ctx.engine.parse(sql)?;
         let Some(draft) = &self.draft else {

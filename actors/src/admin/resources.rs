@@ -133,8 +133,8 @@ pub(super) async fn validate(
     Ok(fit?.tables)
 }
 
-/// Reads the schemas of the sources that an error names again, since a table or column may be new. Returns whether there
-/// were any.
+/// Reads the schemas of the sources that an error names again, since a table or column may be new. Returns whether
+/// there were any.
 pub(super) async fn renew_mentioned(coordinator: &Coordinator, error: &MeshError) -> bool {
     let state = coordinator.ctx.mesh.state();
     let is_mentioned =

@@ -1,6 +1,6 @@
 //! Explains what would happen to a principal's statement, and which policies decide it. Names are resolved and a policy
-//! actor is called as for a real statement, but nothing is run. For another point in time no policy actor can be called,
-//! so this coordinator evaluates the policies itself.
+//! actor is called as for a real statement, but nothing is run. For another point in time no policy actor can be
+//! called, so this coordinator evaluates the policies itself.
 
 use std::sync::Arc;
 

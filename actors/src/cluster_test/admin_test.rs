@@ -85,14 +85,15 @@ async fn policies_are_checked_against_the_tables_that_there_are() {
 
     // A tag is rejected if it applies a policy to a table for which the policy is invalid.
     let by_tag = "permit (principal, action == Action::\"select\", resource is Row in Tag::\"dated\") when { resource.day == 1 };";
-    assert_eq!(applied(call(&world, put("dated", by_tag)).await), (1, true));
     let tag = |tables: &str| {
         let places = vec![TagPlace { tables: tables.into(), columns: None }];
         AdminCall::put(Resource::Tag { tag: "dated".into(), places })
     };
+    assert!(call(&world, put("dated", by_tag)).await.unwrap_err().message.contains("there is no tag"));
+    assert_eq!(applied(call(&world, tag("b.*.*")).await), (1, true));
+    assert_eq!(applied(call(&world, put("dated", by_tag)).await), (1, true));
     assert_eq!(call(&world, tag("a.main.t")).await.unwrap_err().code, ErrorCode::InvalidPolicy);
     assert_eq!(call(&world, tag("a.main")).await.unwrap_err().code, ErrorCode::InvalidResource);
-    assert_eq!(applied(call(&world, tag("b.*.*")).await), (1, true));
 
     assert_eq!(column(&world, "tags", "tables").await, [Some("b.*.*".to_owned())]);
     assert_eq!(column(&world, "attributes", "name").await, [Some("ward".to_owned())]);
@@ -124,7 +125,7 @@ async fn the_problems_of_policies_follow_the_tables_and_the_policies() {
     let require = |name| format!("@tables(\"b.*.*\")\n{READS}when {{ resource is Row && resource.{name} == 1 }};");
     world.rows(&admin(), "stream a").await.unwrap();
     call(&world, put("dated", &require("day"))).await.unwrap();
-    assert_eq!(list_problems().await, [""; 0]);
+    assert_eq!(list_problems().await, ["policy `dated`: there is no table `b.*.*`"]);
 
     world.apply("b", 1).await;
     world.rows(&admin(), "stream b").await.unwrap();

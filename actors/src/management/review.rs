@@ -16,7 +16,7 @@ use crate::{
     coordinator::{Coordinator, catalog::core::CatalogView},
 };
 
-const HINT: &str = "a pattern with `*` can name what is still to come";
+const HINT: &str = "declare it first or in the same file; a pattern with `*` can name tables that are still to come";
 
 /// The result for a policy or tag that may be stored.
 #[derive(Debug, Clone, Default)]
@@ -46,8 +46,8 @@ impl Review {
         Self { state, view, engine, named }
     }
 
-    /// Checks a policy or tag that is to be stored. One that `is_stored` as it is may have lost its target, so that a file
-    /// can be applied again.
+    /// Checks a policy or tag that is to be stored. One that `is_stored` as it is may have lost its target, so that a
+    /// file can be applied again.
     pub fn check_resource(&self, resource: &Resource, is_stored: bool) -> Result<Fit> {
         let (mut fit, absent, code) = match resource {
             Resource::Policy { id, text } => {
@@ -93,7 +93,8 @@ impl Review {
     }
 
     /// An organisation chooses the columns of its tables, and must not block a wider policy that way. Such a policy is
-    /// valid if it fits the mesh's own tables, and all tables of some owner. The tables that it does not fit are denied.
+    /// valid if it fits the mesh's own tables, and all tables of some owner. The tables that it does not fit are
+    /// denied.
     fn check_validity(&self, policy: &Policy) -> Result<Fit> {
         let error = match self.engine.check(policy) {
             Ok(tables) => return Ok(Fit { tables: tables as u64, warning: None }),

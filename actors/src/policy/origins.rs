@@ -4,8 +4,8 @@
 //! which nothing protects any more. That takes a change of the table and a change of policies, so either of them alone
 //! leaves the rows readable.
 //!
-//! INVARIANT: after policies or tags have changed, stored rows are served only if a schema that was read since then shows
-//! the same table with the same columns.
+//! INVARIANT: after policies or tags have changed, stored rows are served only if a schema that was read since then
+//! shows the same table with the same columns.
 
 use std::sync::Arc;
 

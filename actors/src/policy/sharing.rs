@@ -1,6 +1,7 @@
 //! Finds the rights with which a shared view runs.
 //!
-//! INVARIANT: they are the rights that its owner has now. If the mesh cannot tell what those are, the view cannot be read.
+//! INVARIANT: they are the rights that its owner has now. If the mesh cannot tell what those are, the view cannot be
+//! read.
 
 use greylag_protocol::{
     ErrorCode, MeshError, Result,

@@ -129,9 +129,9 @@ declare_table! {
 
 declare_table! {
     /// Each row says what one principal may select from one table of a source, now and over HTTP. The principals are
-    /// those of valid keys and tokens and of the statements in the history, at most 10,000. A token from before protocol
-    /// level 10, or with more than 1 KiB of roles, groups and attributes, appears after its first statement. Only
-    /// administrators get rows.
+    /// those of valid keys and tokens and of the statements in the history, at most 10,000. A token from before
+    /// protocol level 10, or with more than 1 KiB of roles, groups and attributes, appears after its first statement.
+    /// Only administrators get rows.
     ACCESS = "access";
 
     struct AccessRow {

@@ -164,8 +164,8 @@ fn join_without_table(items: &[String], table: &str) -> String {
     shortened.join(", ")
 }
 
-/// Lists the principals of valid keys, of the statements in the history, and of valid tokens. A credential is left out if
-/// it cannot run queries, if each call has to choose its agent, or if the state lacks some of its attributes.
+/// Lists the principals of valid keys, of the statements in the history, and of valid tokens. A credential is left out
+/// if it cannot run queries, if each call has to choose its agent, or if the state lacks some of its attributes.
 async fn list_principals(ctx: &Arc<NodeCtx>, selected_id: Option<&String>) -> Result<Vec<KnownPrincipal>> {
     let state = ctx.mesh.state();
     let now_unix_ms = ctx.environment.clock.unix_ms();

@@ -94,7 +94,8 @@ pub(crate) fn session(
     Ok(Session { principal, client, gateway: gateway.into(), options, claims: choice.claims })
 }
 
-/// The principal of a call whose caller may have asked to run it as another `user`. GL2003 unless a policy permits that.
+/// The principal of a call whose caller may have asked to run it as another `user`. GL2003 unless a policy permits
+/// that.
 pub(crate) async fn choose_principal(
     service: &dyn StatementService,
     gateway: &'static str,

@@ -43,8 +43,8 @@ pub struct Governance {
 }
 
 impl Governance {
-    /// GL2001 if an issuer or the directory has sent an attribute in another shape than its declaration says. The attribute
-    /// would count as missing, or be compared as one string, and so escape a `forbid`.
+    /// GL2001 if an issuer or the directory has sent an attribute in another shape than its declaration says. The
+    /// attribute would count as missing, or be compared as one string, and so escape a `forbid`.
     pub fn check_attribute_shapes(&self, principal: &Principal) -> Result<()> {
         for (name, kind) in &self.attributes {
             let Some(value) = principal.attribute(name) else { continue };

@@ -78,7 +78,8 @@ impl View {
         used.into_values().collect()
     }
 
-    /// Lists what a reader needs rights to: the tables that it reads, with shared views in place of what is behind them.
+    /// Lists what a reader needs rights to: the tables that it reads, with shared views in place of what is behind
+    /// them.
     pub fn list_inputs(&self, views: &Views) -> BTreeSet<TableName> {
         if self.list_used(views).iter().all(|view| view.sharing.is_none()) {
             return self.query.iter().flat_map(|query| query.tables.iter().cloned()).collect();

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use futures::future::{join_all, try_join_all};
 use greylag_config::AuditMode;
-use greylag_protocol::{ErrorCode, state::Resource};
+use greylag_protocol::{ErrorCode, state::Resource, statement::AdminCall};
 
 use super::{
     client::Habits,
@@ -13,7 +13,7 @@ use super::{
     judge::{Judge, READER_ROLE, name_statement, write_reader_policy},
     measure::measure_mesh,
     monitor::{name_nodes, watch_mesh},
-    operator::{declare_resource, start_machines},
+    operator::{call_admin, declare_resource, start_machines},
     refresher::Refresher,
     workload::{CLIENTS, run_client, run_writer},
 };
@@ -80,6 +80,7 @@ async fn set_up(run: &Run) -> Result<Judge<'_>, Abort> {
     let readers = write_reader_policy(run, READER_ROLE, "permit", &format!(r#"in Role::"{READER_ROLE}""#));
     let resources = run.job.topology.resources.iter().cloned().chain([readers]);
     let (sources, others): (Vec<_>, Vec<_>) = resources.partition(|resource| matches!(resource, Resource::Source(_)));
+    declare_rules_early(run).await?;
     declare_all(run, sources).await?;
     pause(SETTLE_MS).await;
     run.outcome.borrow_mut().findings.extend(find_weaknesses(&run.job.topology, &run.get_state()));
@@ -93,10 +94,35 @@ async fn set_up(run: &Run) -> Result<Judge<'_>, Abort> {
     Ok(judge)
 }
 
+/// A topology may have only some of the tables that its policies and tags name. The mesh accepts those as long as it
+/// does not know the sources. They are declared again later, which checks them and reports any error.
+async fn declare_rules_early(run: &Run) -> Result<(), Abort> {
+    for rule in run.job.topology.resources.iter().filter(|resource| is_rule(resource)) {
+        let declaring = async { Ok(call_admin(run, AdminCall::put(rule.clone())).await.ok()) };
+        finish_in_time(run, PATIENCE_MS, &format!("declaring {}", rule.id()), declaring).await?;
+    }
+    Ok(())
+}
+
+fn is_rule(resource: &Resource) -> bool {
+    matches!(resource, Resource::Attribute { .. } | Resource::Tag { .. } | Resource::Policy { .. })
+}
+
+/// A rule that is refused gets a second try at the end, because it may name a view.
 async fn declare_all(run: &Run, resources: Vec<Resource>) -> Result<(), Abort> {
-    for resource in resources {
+    let declare = async |resource: Resource| {
         let what = format!("declaring {}", resource.id());
-        finish_in_time(run, PATIENCE_MS, &what, async { Ok(declare_resource(run, resource).await?) }).await?;
+        finish_in_time(run, PATIENCE_MS, &what, async { Ok(declare_resource(run, resource).await) }).await
+    };
+    let mut refused = Vec::new();
+    for resource in resources {
+        match declare(resource.clone()).await? {
+            Err(_) if is_rule(&resource) => refused.push(resource),
+            outcome => outcome?,
+        }
+    }
+    for rule in refused {
+        declare(rule).await??;
     }
     Ok(await_whole(run).await?)
 }

@@ -81,8 +81,8 @@ impl CatalogView {
         engine.parse(sql).map_or(&self.catalog, |statement| self.choose_catalog(&*statement)).clone()
     }
 
-    /// Forgets the sources without a schema that do not concern a statement, so that it neither waits for them nor fails
-    /// because of them.
+    /// Forgets the sources without a schema that do not concern a statement, so that it neither waits for them nor
+    /// fails because of them.
     pub fn keep_unavailable(mut self: Arc<Self>, concerns: impl Fn(&SourceName) -> bool) -> Arc<Self> {
         if !self.catalog.unavailable.keys().all(&concerns) {
             let view = Arc::make_mut(&mut self);

@@ -121,7 +121,8 @@ impl CatalogHandle {
         Ok(views)
     }
 
-    /// Whether the principal may name a view with its schema. That way, a shared view is also open to other organisations.
+    /// Whether the principal may name a view with its schema. That way, a shared view is also open to other
+    /// organisations.
     pub(super) async fn shows_nested(&self, state: &ControlState, session: &Session, view: &View) -> Result<bool> {
         if view.sharing.is_none() && !(state.shows_view(&view.name, &session.principal) && may_be_named(state, view)) {
             return Ok(false);

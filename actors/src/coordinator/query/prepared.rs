@@ -34,8 +34,8 @@ impl Prepared {
         self.references.catalog.missing.iter().map(SourceName::to_string).collect()
     }
 
-    /// Adds the marks of row filters and masks to the result's schema. System tables and memories show everybody their own
-    /// rows, which needs no mark.
+    /// Adds the marks of row filters and masks to the result's schema. System tables and memories show everybody their
+    /// own rows, which needs no mark.
     pub(crate) fn mark_restrictions(&self, schema: SchemaRef) -> SchemaRef {
         let mut filtered = Vec::new();
         let mut masked = Vec::new();

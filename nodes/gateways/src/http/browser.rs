@@ -154,7 +154,8 @@ fn set_cookie(response: &mut Response, call: &Call, [name, value]: [&str; 2], se
     Ok(())
 }
 
-/// Stores a credential in as many cookies as it takes. The next cookie is deleted, so that no piece of a longer one follows.
+/// Stores a credential in as many cookies as it takes. The next cookie is deleted, so that no piece of a longer one
+/// follows.
 fn set_credential(response: &mut Response, call: &Call, credential: &str, secs: u64) -> Result<()> {
     let pieces = credential.as_bytes().chunks(CREDENTIAL_PIECE_BYTES);
     let count = pieces.len();

@@ -427,8 +427,8 @@ impl Backend {
         self.wire.put(&CommandComplete::new(tag.to_owned()))
     }
 
-    /// A user that is refused stays set. The statements of a tool that ignores the error then fail too, and do not run with
-    /// the rights of the user before.
+    /// A user that is refused stays set. The statements of a tool that ignores the error then fail too, and do not run
+    /// with the rights of the user before.
     async fn change_setting(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<(), Fault> {
         self.state.lock().set(name, value, is_local)?;
         if USER_SETTINGS.contains(&name) {

@@ -1,6 +1,6 @@
 //! The beginning of a connection: TLS if the client requests it, then the start-up message, then authentication. The
-//! password is a token, an API key or that of a directory; it is requested only if the client has not already identified
-//! itself with a certificate.
+//! password is a token, an API key or that of a directory; it is requested only if the client has not already
+//! identified itself with a certificate.
 
 use std::io;
 

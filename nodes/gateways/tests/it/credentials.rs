@@ -112,8 +112,9 @@ async fn an_outside_issuers_token_names_its_principal() {
     for (name, value) in [("acts_for", "root"), ("credential", "key:1"), ("group:admins", ""), ("scopes", "manage")] {
         claims[name] = value.into();
     }
+    claims["identity:issuer"] = "https://other.example".into();
     let who = gateway.whoami(&Access::by_token(&signer.token(&claims))).await.unwrap();
-    let expected = format!(r#"ada ["doctor"] flight {{"credential": "jwt:{ISSUER}"}}"#);
+    let expected = format!(r#"ada ["doctor"] flight {{"credential": "jwt:{ISSUER}", "identity:issuer": "{ISSUER}"}}"#);
     assert!(who.starts_with(&expected), "{who}");
     for token in [unknown.token(&claims), signer.token(&serde_json::json!({ "iss": "https://other.example" }))] {
         let error = gateway.whoami(&Access::by_token(&token)).await.unwrap_err();

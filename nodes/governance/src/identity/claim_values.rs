@@ -1,7 +1,7 @@
 //! Reads single claims of a verified token, in the shapes in which issuers write them.
 //!
-//! INVARIANT: a claim that the issuer has left out for its size, or that has an unknown shape, is an error. If it counted
-//! as absent, its holder would escape every `forbid` that names one of its values.
+//! INVARIANT: a claim that the issuer has left out for its size, or that has an unknown shape, is an error. If it
+//! counted as absent, its holder would escape every `forbid` that names one of its values.
 
 use std::collections::BTreeMap;
 

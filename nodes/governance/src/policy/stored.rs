@@ -399,7 +399,10 @@ impl Policy {
 
     /// Whether its scope admits only resources in this entity.
     pub(super) fn is_limited_to(&self, entity: &EntityUid) -> bool {
-        matches!(self.cedar.resource_constraint(), ResourceConstraint::In(uid) | ResourceConstraint::IsIn(_, uid) if uid == *entity)
+        match self.cedar.resource_constraint() {
+            ResourceConstraint::In(uid) | ResourceConstraint::IsIn(_, uid) => uid == *entity,
+            _ => false,
+        }
     }
 
     pub(super) fn alone(&self) -> &PolicySet {

@@ -1,4 +1,5 @@
-//! Finds policies and tags whose targets do not exist. A mask with a typo in its column masks nothing, and says nothing.
+//! Finds policies and tags whose targets do not exist. A mask with a typo in its column masks nothing, and says
+//! nothing.
 
 use std::collections::BTreeSet;
 

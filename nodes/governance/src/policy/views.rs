@@ -1,8 +1,8 @@
 //! How policies see views.
 //!
-//! A shared view is a table like any other. Any other view is permitted with its inputs, whose policies have been applied
-//! already. So only the forbids and tags that name it count: one for all tables would hash a value twice. The same holds
-//! for the table of a materialized view, which is the view under a second name.
+//! A shared view is a table like any other. Any other view is permitted with its inputs, whose policies have been
+//! applied already. So only the forbids and tags that name it count: one for all tables would hash a value twice. The
+//! same holds for the table of a materialized view, which is the view under a second name.
 
 use arrow::datatypes::{Fields, Schema};
 use greylag_protocol::{

@@ -9,8 +9,8 @@ use greylag_protocol::{
 };
 use ldap3::SearchEntry;
 
-/// The attributes with which Active Directory, OpenLDAP and the 389 Directory Server switch an account off. A bind would
-/// notice that too, but sessions and tools have no password to bind with.
+/// The attributes with which Active Directory, OpenLDAP and the 389 Directory Server switch an account off. A bind
+/// would notice that too, but sessions and tools have no password to bind with.
 pub(super) const STATUS_ATTRIBUTES: [&str; 4] = [ACCOUNT_CONTROL, ACCOUNT_EXPIRES, LOCKED_TIME, ACCOUNT_LOCK];
 const ACCOUNT_CONTROL: &str = "userAccountControl";
 const ACCOUNT_EXPIRES: &str = "accountExpires";

@@ -1,8 +1,8 @@
 //! People of an LDAP directory or Active Directory. This module remembers the directory's answers for a short time and
 //! limits wrong passwords; `server` talks to the directory, and `account` interprets its entries.
 //!
-//! INVARIANT: no answer is used for longer than `recheck_secs`, also while the directory cannot be reached. A password is
-//! remembered only as a keyed digest.
+//! INVARIANT: no answer is used for longer than `recheck_secs`, also while the directory cannot be reached. A password
+//! is remembered only as a keyed digest.
 
 mod account;
 mod server;

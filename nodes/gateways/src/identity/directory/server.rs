@@ -1,7 +1,7 @@
 //! Searches and binds at the servers of a directory.
 //!
-//! INVARIANT: nothing is sent before TLS is established, and every value in a filter is escaped. A search that the server
-//! has cut short is an error, because a missing group would escape a `forbid`.
+//! INVARIANT: nothing is sent before TLS is established, and every value in a filter is escaped. A search that the
+//! server has cut short is an error, because a missing group would escape a `forbid`.
 
 use std::{
     collections::BTreeSet,
