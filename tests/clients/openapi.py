@@ -152,9 +152,10 @@ class Api:
             described = self.resolve(self.operations[operation][2]["responses"][str(status)])
             media_type = response.headers["content-type"]
             validator = self.make_validator(described["content"][media_type]["schema"])
-            # This node corrects no statements, and all its results are complete.
+            # This node corrects no statements, and all its results are complete and unmasked.
             absent = {header for header in described.get("headers", []) if header not in response.headers}
-            assert absent <= {"greylag-correction", "greylag-missing-sources"}, response.headers
+            marks = {"correction", "missing-sources", "filtered-tables", "masked-columns"}
+            assert absent <= {f"greylag-{mark}" for mark in marks}, response.headers
             if status == 200:
                 self.succeeded.add((operation, media_type))
             if not media_type.endswith("json"):
@@ -246,6 +247,7 @@ def call_credentials(api: Api) -> None:
     assert api.call("signIn", {})["principal"] == api.call("getSession")["principal"]
     api.call("signOut")
     assert api.call("listIssuers") == []
+    assert api.call("listSignInMethods") == {"password": False}
     assert api.call("listSignInMethods") == {"password": False}
     api.call("beginSignIn", to="/", status=400)
     api.call("finishSignIn", state="a", code="b", status=400)

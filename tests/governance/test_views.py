@@ -117,7 +117,7 @@ def test_an_organisation_cannot_borrow_the_rights_of_an_owner(mesh, analyst):
 
 
 def test_neither_errors_nor_new_columns_show_the_inputs(mesh, analyst, payroll):
-    share(mesh, "codes", "SELECT sum(code::int) FROM payroll.salaries")
+    share(mesh, "codes", "SELECT sum((code || nothing)::int) FROM payroll.salaries, (VALUES ('')) v (nothing)")
     assert "cannot be cast to" in mesh.answer("SELECT * FROM codes")
     for gateway in GATEWAYS:
         error = mesh.answer("SELECT * FROM codes", analyst, gateway)
