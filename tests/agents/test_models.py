@@ -91,7 +91,9 @@ def test_a_forbidden_column_is_not_taken_for_a_misspelling(mesh, node, model):
     rule = 'forbid (principal == User::"rita", action == Action::"select", resource is Column in Tag::"note");'
     mesh.apply({"kind": "Policy", "name": "rita-reads-no-notes", "text": rule})
     model.play(say("SELECT diagnosis FROM visits"))
-    doctor = create_key(mesh, "user:rita", "--scope", "query", "--org", "clinic", "--role", "doctor", "--attr", "ward=north")
+    doctor = create_key(
+        mesh, "user:rita", "--scope", "query", "--org", "clinic", "--role", "doctor", "--attr", "ward=north"
+    )
     assert "a policy forbids you" in node.refuse("SELECT note FROM visits", doctor, greylag_repair="run")["message"]
     assert model.requests == []
 
