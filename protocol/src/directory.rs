@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct DirectoryConfig {
     /// The issuer that its people have. It is part of their identity, so it must not change.
     pub name: String,
-    /// Its servers, which are tried in order: `ldaps://HOST`, or `ldap://HOST` for StartTLS.
+    /// The directory's servers are tried in this order: `ldaps://HOST`, or `ldap://HOST` for StartTLS.
     pub urls: Vec<String>,
     /// CAs for these servers, PEM; the public ones if absent.
     pub ca: Option<PathBuf>,

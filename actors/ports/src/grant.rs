@@ -34,7 +34,7 @@ pub struct Grant {
     versions: Vec<(TableName, String)>,
     /// The grant of each shared view's owner, by the view's name.
     shared: Vec<(String, Grant)>,
-    /// Those of `tables` that only shared views may read.
+    /// This list has the entries of `tables` that only shared views may read.
     behind_views: Vec<TableName>,
 }
 

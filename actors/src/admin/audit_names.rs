@@ -14,7 +14,7 @@ use crate::audit::AuditSubject;
 pub(super) fn only_reads(call: &AdminCall) -> bool {
     match call {
         AdminCall::SaveBackup { from } | AdminCall::SaveSnapshot { from } => *from > 0,
-        // Its changes are recorded one by one.
+        // `apply_resources` writes an audit record for each change.
         AdminCall::ApplyResources(_) => true,
         AdminCall::ListJoinTokens
         | AdminCall::ReadRegister { .. }

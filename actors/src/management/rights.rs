@@ -101,7 +101,7 @@ impl Manager {
             AdminCall::Why(request) if own.has_member(&request.principal) => rights.check("policy", ""),
             AdminCall::Why(_) => Err(own.refuse("you can ask only about members; add `--org`")),
             AdminCall::ListResources | AdminCall::ListKeys { .. } | AdminCall::ListBearers { .. } => Ok(()),
-            // Its resources are checked one by one, so that the refusal can name one.
+            // `apply_resources` checks the rights to each resource, so that a refusal can name the resource.
             AdminCall::ApplyResources(_) => Ok(()),
             _ => check_admin(caller),
         }

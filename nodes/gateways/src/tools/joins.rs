@@ -65,7 +65,7 @@ pub(super) fn list_paths(keys: &[ForeignKey], start: &Table, joins_max: usize) -
 }
 
 impl Tools<'_> {
-    /// Those of one source whose tables and columns the caller may read.
+    /// Lists the foreign keys of one source whose tables and columns the caller may read.
     pub(super) async fn list_foreign_keys(self, source: &str) -> Result<Vec<ForeignKey>> {
         let sql = "SELECT schema, \"table\", name, \"column\", referenced_schema, referenced_table, referenced_column \
                    FROM information_schema.foreign_key_columns WHERE source = $1 ORDER BY 1, 2, 3, position";

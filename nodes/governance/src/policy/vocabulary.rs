@@ -91,7 +91,7 @@ pub const IMPERSONATE: &str = "impersonate";
 
 /// The attribute of principals that names who has assigned their id. A declared attribute of this name replaces it.
 pub const ISSUER: &str = "issuer";
-/// Its value for the mesh's own principals.
+/// The attribute `issuer` has this value for the mesh's own principals.
 pub const OWN_ISSUER: &str = "greylag";
 
 /// Built-in attributes of principals: name, Cedar type, whether always present.
