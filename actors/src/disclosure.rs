@@ -29,9 +29,9 @@ pub fn is_kept_back(obligations: &[TableObligation]) -> bool {
     obligations.iter().any(|obligation| obligation.filter.is_some() || !obligation.masks.is_empty())
 }
 
-/// The same for a whole statement. A shared view keeps its inputs back.
+/// The same for a whole statement. A shared view keeps its inputs back, and a database may hide rows from a role.
 pub fn keeps_back(grant: &Grant) -> bool {
-    is_kept_back(grant.obligations()) || !grant.shared_views().is_empty()
+    is_kept_back(grant.obligations()) || !grant.shared_views().is_empty() || !grant.table_roles().is_empty()
 }
 
 /// An error of a running statement may quote a value of a shared view's inputs.

@@ -37,6 +37,7 @@ pub mod result_cache;
 pub mod roles;
 pub mod rpc;
 mod scheduler;
+mod sealed;
 pub mod service;
 pub mod spill;
 pub mod supervision;

@@ -12,6 +12,7 @@
 //! ├── roles          coordinator, planner, policy, edge/…, worker: restarts without limit, with back-off
 //! ├── placement      starts and stops the children of `roles`
 //! ├── source-health  reports whether this node reaches the sources of its edges
+//! ├── key-sharing    passes the keys of sealed credentials on to new edges
 //! ├── drain          reports the idle roles of a draining node
 //! ├── quota          obtains this node's share of the mesh's quotas
 //! ├── audit          writes the audit chain and commits its head
@@ -51,7 +52,7 @@ use crate::{
         source_health,
     },
     rpc::{ClusterPeers, Peers, RoleDirectory, StreamPeers},
-    service,
+    sealed, service,
     spill::SpillSpace,
     supervision::{ActorHome, Budget, ChildSpec, Strategy, Supervisor, SupervisorRef},
     task::Computing,
@@ -133,13 +134,15 @@ impl Node {
         });
         let (reported_to, work) = (mesh.clone(), ctx.work.clone());
         let draining = ChildSpec::task(&ctx.home, "drain", move || drain::watch(reported_to.clone(), work.clone()));
+        let holder = mesh.clone();
+        let sharing = ChildSpec::task(&ctx.home, "key-sharing", move || sealed::share_keys(holder.clone()));
         let spending = ctx.quota.clone();
         let quota = ChildSpec::task(&ctx.home, "quota", move || quota::drive(spending.clone()));
         // Opened before anything that has to be recorded can arrive.
         ctx.audit.open().await;
         let recording = ctx.audit.clone();
         let audit = ChildSpec::task(&ctx.home, "audit", move || audit::drive(recording.clone()));
-        let last = vec![roles, placement, health, draining, quota, audit, recorder::child_spec(&ctx)];
+        let last = vec![roles, placement, health, sharing, draining, quota, audit, recorder::child_spec(&ctx)];
         let children = [vec![peers_spec], services, last].concat();
         let root =
             Supervisor::spawn(&ctx.home, "node", Strategy::RestForOne, Budget::endless(), children, None).await?;

@@ -13,7 +13,7 @@ use greylag_protocol::{
 };
 use tokio::time::timeout;
 
-use crate::{NodeCtx, task::caught};
+use crate::{NodeCtx, sealed::SourceSecrets, task::caught};
 
 pub(crate) async fn probe_source(
     ctx: &NodeCtx,
@@ -29,7 +29,7 @@ pub(crate) async fn probe_source(
     if spec.is_writable() {
         return Err(MeshError::unsupported("a writable source is opened only once it is declared"));
     }
-    let reading = async { ctx.connectors.open(&spec, &*ctx.secrets).await?.schema().await };
+    let reading = async { ctx.connectors.open(&spec, &SourceSecrets { ctx, spec: &spec }).await?.schema().await };
     let late = |_| MeshError::source_unreachable(format!("its tables were not read within {} s", within.as_secs()));
     timeout(within, caught("opening a source", reading)).await.map_err(late)?
 }

@@ -13,6 +13,7 @@ pub mod mesh;
 mod migration;
 pub mod placement;
 pub mod raft;
+pub mod sealing;
 pub mod state;
 pub mod transport;
 

@@ -12,7 +12,7 @@ use greylag_protocol::{
     messages::join::Authority,
     obligation::MaskSalt,
     request::Request,
-    state::{AllowedRoles, Command, ControlState, Outcome, Register, RegisterOp, RegisterRequest},
+    state::{AllowedRoles, Command, ControlState, Outcome, Register, RegisterOp, RegisterRequest, SealedSecret},
 };
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -24,6 +24,7 @@ use crate::{
     health::{Gatherer, Health},
     identity::{Keyring, NodeKey, key, token},
     raft::{LinkState, RaftNode},
+    sealing::DataKey,
     state::Archive,
     transport::{Endpoint, Incoming, Proposer, Switchboard},
 };
@@ -250,6 +251,11 @@ impl Mesh {
     /// Signs `bytes` with this node's Ed25519 key.
     pub fn sign(&self, bytes: &[u8]) -> Vec<u8> {
         self.inner.key.sign(bytes)
+    }
+
+    /// Returns the data key of a sealed credential, if it has been wrapped for this node.
+    pub fn find_data_key(&self, secret: &SealedSecret) -> Option<DataKey> {
+        DataKey::unwrap_with(&self.inner.key, secret.wrapped_keys.get(&self.node())?)
     }
 
     /// Verifies a signature of a current member. GL3005 if it is invalid.

@@ -24,6 +24,7 @@ mod principal;
 mod resource;
 mod scheduled;
 mod trigger;
+mod vault;
 pub mod yaml;
 
 pub use adbc::AdbcDriver;
@@ -39,3 +40,4 @@ pub use outbound::{Embeddings, Model, Traces};
 pub use resource::{
     parse_declarations, parse_resources, parse_utc_offset, read_mesh_dashboard, resource_json, resource_yaml,
 };
+pub use vault::{Vault, VaultMethod};

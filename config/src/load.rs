@@ -14,6 +14,7 @@ use crate::{
     nearest::nearest,
     node::NodeConfig,
     places::Places,
+    vault::Vault,
 };
 
 /// Prefix of environment variables: `GREYLAG_LIMITS__RUNNING_STATEMENTS_MAX` sets `limits.running_statements_max`.
@@ -223,6 +224,11 @@ pub(crate) fn known_keys() -> BTreeMap<String, Value> {
         (Some(String::new()), Some(String::new()), path());
     (whole.model.url, whole.model.key, whole.model.ca) = (Some(String::new()), Some(String::new()), path());
     whole.cache.key = Some(String::new());
+    let Vault { url, ca, namespace, role, credential, mount, .. } = &mut whole.vault;
+    *ca = path();
+    for text in [url, namespace, role, credential, mount] {
+        *text = Some(String::new());
+    }
     (whole.traces.url, whole.traces.ca) = (Some(String::new()), path());
     match Value::try_from(&whole) {
         Ok(Value::Table(table)) => flatten("", &table).into_iter().collect(),

@@ -19,6 +19,7 @@ use crate::{
     history::History,
     identity::{Gateway, Identity},
     outbound::{Embeddings, Model, Traces},
+    vault::Vault,
 };
 
 /// Limits of `certificate_life_ms`: a few seconds, for tests, to one year.
@@ -74,6 +75,7 @@ pub struct NodeConfig {
     pub identity: Identity,
     pub sources: Sources,
     pub egress: Egress,
+    pub vault: Vault,
     pub adbc: BTreeMap<String, AdbcDriver>,
     pub limits: Limits,
     pub timing: Timing,
@@ -219,6 +221,7 @@ impl Default for NodeConfig {
             identity: Identity::default(),
             sources: Sources::default(),
             egress: Egress::default(),
+            vault: Vault::default(),
             adbc: BTreeMap::new(),
             limits: Limits::default(),
             timing: Timing::default(),
@@ -339,6 +342,7 @@ impl NodeConfig {
         validate_origins("mcp", &self.mcp.origins)?;
         self.model.validate()?;
         self.egress.validate()?;
+        self.vault.validate()?;
         self.cache.validate()?;
         self.grpc_web.validate()?;
         self.limits.validate()

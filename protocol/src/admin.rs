@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+#[expect(deprecated, reason = "their former paths")]
+pub use crate::deprecated::{CheckBeside, ResourceContent, ResourceId};
 use crate::{
     MeshError, Result,
     claims::Claims,
@@ -17,11 +19,9 @@ use crate::{
     messages::control::{Action, TableName, Verdict},
     obligation::{ColumnMask, HiddenColumn, Notice},
     principal::Principal,
+    source_role::TableRole,
     state::{ApiKey, MemberStatus, Network, Resource, Scope},
 };
-
-#[expect(deprecated, reason = "their former paths")]
-pub use crate::deprecated::{CheckBeside, ResourceContent, ResourceId};
 
 /// Maximum number of keys in one reply.
 pub const KEYS_LISTED_MAX: usize = 500;
@@ -162,6 +162,9 @@ pub struct TableExplanation {
     pub hidden: Vec<HiddenColumn>,
     /// The result of each policy that concerns the table, sorted by id.
     pub words: Vec<PolicyWord>,
+    /// Set if the source reads the table in the principal's own database role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_role: Option<TableRole>,
 }
 
 /// The result of one policy for one resource.

@@ -33,7 +33,9 @@ impl Level {
     /// Memories belong to an issuer's subject. Files of resources are applied at once, and users and shared views can
     /// be declared.
     pub const GOVERNANCE: Self = Self(10);
-    pub const NEWEST: Self = Self::GOVERNANCE;
+    /// Sources can run statements in their readers' roles, and can have credentials that are sealed or in Vault.
+    pub const CREDENTIALS: Self = Self(11);
+    pub const NEWEST: Self = Self::CREDENTIALS;
 }
 
 /// The level of a mesh whose log states none.

@@ -44,6 +44,7 @@ pub mod restricted;
 pub mod resume;
 pub mod row_bytes;
 pub mod schema;
+pub mod source_role;
 pub mod sql;
 pub mod state;
 pub mod statement;
@@ -52,6 +53,7 @@ pub mod suggestion;
 pub mod text;
 pub mod trace;
 pub mod transaction;
+pub mod vault;
 pub mod versions;
 pub mod wire;
 

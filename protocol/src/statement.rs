@@ -27,7 +27,7 @@ use crate::{
     resume::Digests,
     state::{
         Allowed, AllowedRoles, AttributeKind, BearerToken, GovernanceSettings, History, Network, QuotaKey, RegisterOp,
-        RegisterRequest, Resource, ResourceId, Scope, SourceSpec, TagPlace,
+        RegisterRequest, Resource, ResourceId, Scope, SecretText, SourceSpec, TagPlace,
     },
 };
 pub use crate::{
@@ -274,6 +274,12 @@ pub enum AdminCall {
         issuer: String,
         #[serde(default)]
         ids: Vec<String>,
+    },
+    /// Encrypts a credential for the nodes that can serve its source. The option's declared value must be `sealed`.
+    SealSecret {
+        source: SourceName,
+        option: String,
+        value: SecretText,
     },
     #[deprecated(note = "use `PutResource`")]
     ApplySource {

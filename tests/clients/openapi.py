@@ -241,13 +241,16 @@ def call_resources(api: Api) -> None:
     assert api.call("getResource", **quota)["credits"] == 1.5
     api.call("deleteResource", **quota)
     assert [change["resource"] is None for change in api.call("listHistory", **quota)] == [False, True]
+    api.call("applyResources", {"kind": "Source", "name": "typed", "connector": "mysql", "options": {"url": "sealed"}})
+    assert api.call("sealSecret", api.get_example("sealSecret"), source="typed", option="url")["changed"]
+    api.call("sealSecret", api.get_example("sealSecret"), source="typed", option="token", status=400)
+    api.call("deleteResource", kind="source", name="typed")
 
 
 def call_credentials(api: Api) -> None:
     assert api.call("signIn", {})["principal"] == api.call("getSession")["principal"]
     api.call("signOut")
     assert api.call("listIssuers") == []
-    assert api.call("listSignInMethods") == {"password": False}
     assert api.call("listSignInMethods") == {"password": False}
     api.call("beginSignIn", to="/", status=400)
     api.call("finishSignIn", state="a", code="b", status=400)

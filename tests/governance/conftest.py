@@ -10,11 +10,13 @@ from certificates import write_certificates
 from directory import Directory
 from issuers import Issuers
 from mesh import Mesh, filter_by_region, permit, policy, source
+from postgres import Database
 
 
 def pytest_addoption(parser):
     parser.addoption("--binary", type=Path, help="the `greylag` program")
     parser.addoption("--openldap", type=Path, help="OpenLDAP's unpacked packages; without them, its tests are skipped")
+    parser.addoption("--vault", type=Path, help="the `vault` program; without it, its tests are skipped")
 
 
 def pytest_unconfigure(config):
@@ -95,3 +97,20 @@ def database(tmp_path_factory):
     reference.write_text(url)
     with psycopg.connect(url, autocommit=True) as connection:
         yield connection, f"file:{reference}"
+
+
+@pytest.fixture(scope="module")
+def own_database(request):
+    """A database for one file of tests. `DATABASE` there has its name, and `ROLES` a pattern for the roles it creates."""
+    if not (url := os.environ.get("GREYLAG_TEST_POSTGRES_ADMIN_URL")):
+        pytest.skip("GREYLAG_TEST_POSTGRES_ADMIN_URL is not set; `tests/databases start` prints it")
+    database = Database(url, request.module.DATABASE, request.module.ROLES)
+    yield database
+    database.drop()
+
+
+@pytest.fixture(scope="module")
+def own_mesh(pytestconfig, tmp_path_factory):
+    """Three nodes for one file of tests, which starts them."""
+    with Mesh(pytestconfig.getoption("binary"), tmp_path_factory.mktemp("own")) as mesh:
+        yield mesh

@@ -65,6 +65,8 @@ class SignInPages(BaseHTTPRequestHandler):
         url = self.server.issuers.url
         if self.path == "/keys":
             self.reply(json.loads(self.server.issuers.key_set.read_text()))
+        elif self.path == "/echo":
+            self.reply([{"presented": self.headers["Authorization"]}])
         else:
             self.reply({"issuer": url, "authorization_endpoint": f"{url}/page", "token_endpoint": f"{url}/token"})
 

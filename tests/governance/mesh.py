@@ -7,9 +7,12 @@ pair of a name and a password.
 import base64
 import http.client
 import json
+import re
+import subprocess
 from contextlib import closing
 from dataclasses import dataclass
 from http.cookies import SimpleCookie
+from pathlib import Path
 
 import adbc_driver_flightsql.dbapi
 import adbc_driver_manager
@@ -56,6 +59,7 @@ class Mesh:
         self.founding = write_founding(self.seeds)
         self.gateways = self.ports.get("b", self.ports["a"])
         self.nodes = {}
+        self.variables = {}
 
     def __enter__(self):
         return self
@@ -64,18 +68,19 @@ class Mesh:
         for node in self.nodes.values():
             node.kill()
 
-    def start(self, settings):
+    def start(self, settings, timing=""):
+        settings = self.founding + settings + TIMING + timing
         for name, ports in self.ports.items():
-            self.nodes[name] = Member(self.binary, self.folder, name, ports, self.founding + settings + TIMING, {})
+            self.nodes[name] = Member(self.binary, self.folder, name, ports, settings, self.variables)
         self.token = self.nodes["a"].wait_for_admin_token()
         self.nodes["a"].wait_for("the mesh", lambda: self.send("GET", "/health/ready").status == 200)
         self.await_rows("SELECT 1", [(1,)])
 
-    def start_edge(self):
-        joining = write_joining(self.seeds, self.run("token", "create", "--role", "edge").split()[0])
-        settings = f'{joining}outbound_only = true\nsources.allow_writes = true\nlabels.site = "edge"\n{TIMING}'
-        self.nodes["edge"] = Member(self.binary, self.folder, "edge", find_ports(), settings, {})
-        self.await_rows("SELECT count(release) FROM system.nodes WHERE name = 'edge'", [(1,)])
+    def start_edge(self, name="edge", site="edge", more="", role="edge"):
+        joining = write_joining(self.seeds, self.run("token", "create", "--role", role).split()[0])
+        settings = f'{joining}outbound_only = true\nsources.allow_writes = true\nlabels.site = "{site}"\n{more}{TIMING}'
+        self.nodes[name] = Member(self.binary, self.folder, name, find_ports(), settings, self.variables)
+        self.await_rows(f"SELECT count(release) FROM system.nodes WHERE name = '{name}'", [(1,)])
 
     def run(self, *arguments, token=None, stdin=""):
         done = run_command(self.binary, self.ports["a"]["flight"], token or self.token, arguments, stdin)
@@ -164,6 +169,18 @@ class Mesh:
 
     def await_rows(self, sql, expected, credential=None):
         wait_for(sql, lambda: self.rows(sql, credential) == expected, tolerated=(Refusal,))
+
+    def await_error(self, sql, expected, credential=None):
+        wait_for(f"{sql}: {expected}", lambda: expected in self.answer(sql, credential))
+
+    def list_files_with(self, text):
+        """Searches the logs and data directories of all nodes."""
+        found = subprocess.run(["grep", "-rlsF", "-e", text, self.folder], capture_output=True, text=True, check=False)
+        return found.stdout.split()
+
+
+def read_examples(page, language):
+    return re.findall(rf"```{language}\n(.*?)```", (Path(__file__).parents[2] / "docs" / page).read_text(), re.DOTALL)
 
 
 def source(name, connector, **options):

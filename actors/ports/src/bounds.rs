@@ -39,8 +39,11 @@ impl Bounds {
     /// Lists a limit that was created elsewhere.
     pub fn list(&self, bound: &Arc<Bound>) {
         let mut all = self.0.lock();
-        all.retain(|bound| bound.strong_count() > 0);
-        all.push(Arc::downgrade(bound));
+        let bound = Arc::downgrade(bound);
+        all.retain(|listed| listed.strong_count() > 0);
+        if !all.iter().any(|listed| listed.ptr_eq(&bound)) {
+            all.push(bound);
+        }
     }
 
     pub fn is_any_used(&self) -> bool {

@@ -5,19 +5,21 @@ use std::{any::Any, collections::BTreeMap, sync::Arc, time::Duration};
 
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
+pub use greylag_protocol::state::SECRET_OPTIONS;
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, Result,
-    messages::edge::{Keyset, SharedSnapshot, TablePart},
-    messages::write::{WriteReply, WriteRequest},
+    messages::{
+        edge::{Keyset, SharedSnapshot, TablePart},
+        write::{WriteReply, WriteRequest},
+    },
     resume::ResumePoint,
     schema::SourceSchema,
+    source_role::Privileges,
     state::{Firing, SourceSpec, Trigger},
     statement::BatchStream,
     versions::{FileRow, Pin, PinRequest},
 };
 use tokio_util::sync::CancellationToken;
-
-pub use greylag_protocol::state::SECRET_OPTIONS;
 
 use crate::bounds::Bound;
 
@@ -70,6 +72,10 @@ pub trait Connector: Send + Sync + 'static {
     async fn list_files(&self) -> Result<Vec<FileRow>> {
         Ok(Vec::new())
     }
+    /// Lists what a database role may read. GL2003 if the source's account cannot take that role.
+    async fn list_privileges(&self, _role: &str) -> Result<Privileges> {
+        Err(refuse_roles())
+    }
     /// Runs a sub-query that depends on more than its text.
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {
         basis.check_no_snapshot()?;
@@ -93,6 +99,10 @@ pub trait Connector: Send + Sync + 'static {
     }
 }
 
+fn refuse_roles() -> MeshError {
+    MeshError::unsupported("the source has no roles for its readers")
+}
+
 pub fn refuse_writing() -> MeshError {
     MeshError::new(ErrorCode::ReadOnly, "the source is not a `delta` source with `writable: true`")
 }
@@ -108,6 +118,8 @@ pub struct Basis {
     pub definitions: Vec<String>,
     /// Set if it reads only a part of its table.
     pub part: Option<TablePart>,
+    /// The database role in which the sub-query runs. Edges pass one exactly if the source has `user_role`.
+    pub role: Option<String>,
 }
 
 impl Basis {
@@ -169,6 +181,10 @@ pub trait Receiver: Send + Sync {
 pub trait Secrets: Send + Sync {
     /// Returns the value behind a reference. GL6002 if the value is not a reference or the reference has no target.
     fn resolve(&self, reference: &str) -> Result<String>;
+    /// Returns the sealed credential of an option of the source that is being opened.
+    fn unseal(&self, _option: &str) -> Result<String> {
+        Err(MeshError::invalid_resource("only a credential of a source can be `sealed`"))
+    }
 }
 
 /// Options with resolved references, for the connector to parse.
@@ -202,6 +218,10 @@ pub trait LocalEdge: Send + Sync + 'static {
     /// See [`Connector::pin`].
     async fn pin(&self, tables: Vec<PinRequest>, timeout: Duration) -> Result<Vec<Pin>>;
     async fn list_files(&self, timeout: Duration) -> Result<Vec<FileRow>>;
+    /// See [`Connector::list_privileges`].
+    async fn list_privileges(&self, _role: &str, _timeout: Duration) -> Result<Privileges> {
+        Err(refuse_roles())
+    }
     /// See [`Connector::write`].
     async fn write(&self, _request: WriteRequest, _rows: BatchStream, _timeout: Duration) -> Result<WriteReply> {
         Err(refuse_writing())

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use greylag_protocol::{
     Epoch, NodeId, QueryId,
+    ids::SourceName,
     messages::control::{Decision, TableName},
     obligation::{Notice, TableObligation},
+    source_role::{SourceRoles, TableRole},
 };
 
 /// The metrics of a statement that a reader may see.
@@ -36,6 +38,7 @@ pub struct Grant {
     shared: Vec<(String, Grant)>,
     /// This list has the entries of `tables` that only shared views may read.
     behind_views: Vec<TableName>,
+    table_roles: Vec<(TableName, TableRole)>,
 }
 
 /// Why a statement is permitted, for `EXPLAIN` and the audit.
@@ -77,6 +80,7 @@ impl Grant {
             versions: Vec::new(),
             shared: Vec::new(),
             behind_views: Vec::new(),
+            table_roles: Vec::new(),
         }
     }
 
@@ -103,6 +107,10 @@ impl Grant {
         self.versions.extend_from_slice(&owners.versions);
         self.shared.push((view, owners));
         self
+    }
+
+    pub fn with_table_roles(self, table_roles: Vec<(TableName, TableRole)>) -> Self {
+        Self { table_roles, ..self }
     }
 
     pub fn with_reasons(self, reasons: Reasons) -> Self {
@@ -140,6 +148,16 @@ impl Grant {
     /// Whether the statement's own text may name the table.
     pub fn covers(&self, table: &TableName) -> bool {
         self.tables.contains(table) && !self.behind_views.contains(table)
+    }
+
+    /// The tables that are read in the principal's own database role.
+    pub fn table_roles(&self) -> &[(TableName, TableRole)] {
+        &self.table_roles
+    }
+
+    pub fn list_source_roles(&self) -> SourceRoles {
+        let roles = self.table_roles.iter();
+        roles.filter_map(|(table, role)| Some((SourceName::new(&table.source).ok()?, role.name.clone()))).collect()
     }
 
     pub fn shared_views(&self) -> &[(String, Grant)] {

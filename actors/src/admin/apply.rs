@@ -24,6 +24,7 @@ use super::{
     draft::{Draft, QueryChecker},
     materialized::erase_former_table,
     resources::{check_alone, check_job, find_harmed, has_queries, plan_queries, renew_mentioned},
+    sealing::warn_of_unsealed,
 };
 use crate::{
     audit::AuditSubject,
@@ -133,7 +134,7 @@ impl File {
         let differs = outline.sources != self.before.sources || outline.governance != self.before.governance;
         let now_unix_ms = self.coordinator.ctx.environment.clock.unix_ms();
         let draft =
-            differs.then(|| Draft { rehearsal: Rehearsal::new(outline, now_unix_ms), catalog: catalog.clone() });
+            differs.then(|| Draft { rehearsal: Rehearsal::for_draft(outline, now_unix_ms), catalog: catalog.clone() });
         let checker = QueryChecker::new(self.coordinator.clone(), &self.session, draft);
         let mut state = ControlState::clone(&self.before);
         for resource in &self.request.put {
@@ -146,6 +147,9 @@ impl File {
             };
             checked.report.applied.push(AppliedResource::new(id, version, changed, 0));
             checked.changed.extend(changed.then_some(planned));
+            if let Resource::Source(spec) = resource {
+                checked.report.warnings.extend(warn_of_unsealed(&self.before, spec));
+            }
             tokio::task::yield_now().await;
         }
         for id in &self.request.delete {

@@ -4,7 +4,7 @@
 //! INVARIANT: a name contains no secret and no literal of a statement.
 
 use greylag_protocol::{
-    state::{Period, Resource, ResourceId},
+    state::{Period, Resource, ResourceId, SECRET_OPTIONS},
     statement::AdminCall,
 };
 
@@ -85,6 +85,10 @@ pub(super) fn subject(call: &AdminCall) -> AuditSubject {
         AdminCall::ApplyResources(request) => {
             request.put.first().map_or_else(|| AuditSubject::new("apply resources", ""), name_put)
         }
+        AdminCall::SealSecret { source, option, .. } if SECRET_OPTIONS.contains(&option.as_str()) => {
+            AuditSubject::new("seal secret", format!("{source}: {option}"))
+        }
+        AdminCall::SealSecret { source, .. } => AuditSubject::new("seal secret", source),
         AdminCall::PlanChaos(spec) => AuditSubject::new("plan chaos", spec),
         AdminCall::StartChaos(spec) => AuditSubject::new("start chaos", spec),
         AdminCall::PollChaos { .. } => AuditSubject::new("poll chaos", ""),

@@ -67,8 +67,8 @@ impl QueryChecker {
     /// Plans a query in which the views have been replaced.
     pub(super) async fn plan(&self, sql: &str) -> Result<StatementInfo> {
         let ctx = &self.coordinator.ctx;
-        if let Some(draft) = self.draft.clone() {
-            let checker = self.clone();
+        if let Some(draft) = self.draft.clone().or_else(|| self.draft_without_roles(sql)) {
+            let checker = Self { draft: Some(draft.clone()), ..self.clone() };
             let sql = sql.to_owned();
             let planning = async move { checker.plan_in_draft(&draft, &sql).await };
             if let Some(described) = computed(&ctx.computing, Cores::One, "planning", (), planning).await? {
@@ -76,6 +76,19 @@ impl QueryChecker {
             }
         }
         Statements::new(ctx.clone()).plan(&self.session, sql, None).await
+    }
+
+    /// Returns the present state as a draft if the query may name a source with `user_role`. A statement would need the
+    /// caller's role there, and the view would get only the columns of that role.
+    fn draft_without_roles(&self, sql: &str) -> Option<Arc<Draft>> {
+        let ctx = &self.coordinator.ctx;
+        let state = ctx.mesh.state();
+        state
+            .sources
+            .values()
+            .find(|source| source.spec.has_user_roles() && sql.contains(source.spec.name.as_str()))?;
+        let rehearsal = Rehearsal::for_draft(state, ctx.environment.clock.unix_ms());
+        Some(Arc::new(Draft { rehearsal, catalog: self.get_catalog() }))
     }
 
     /// Returns `None` if only an edge can tell the columns of a table.

@@ -55,6 +55,11 @@ pub(super) fn complete_view(state: &ControlState, view: &mut View) -> Result<()>
     if let Some(table) = query.tables.iter().find(is_unfit_input) {
         return refuse(&format!("`{table}` cannot be materialized; other materialized views are read as `views.NAME`"));
     }
+    if let Some(table) = query.tables.iter().find(|table| state.find_role_source(&table.source).is_some()) {
+        return refuse(&format!(
+            "`{table}` cannot be materialized: with `user_role` its rows depend on who reads them"
+        ));
+    }
     find_growing(&query.columns.0, how.incremental_by.as_deref()).map(drop)
 }
 

@@ -1,5 +1,5 @@
 //! Administrator calls: change resources, keys, tokens and membership, and query them. `management` decides who may
-//! make them. All checks are made before a command is proposed to the log, and no secret is ever written to the log.
+//! make them. All checks are made before a command is proposed to the log, and no readable secret goes into the log.
 
 mod apply;
 mod audit_copy;
@@ -16,6 +16,7 @@ mod members;
 mod memory_owners;
 mod metadata;
 mod resources;
+mod sealing;
 mod settings;
 mod sign_in;
 mod sources;
@@ -176,6 +177,7 @@ async fn govern(
         AdminCall::ReassignMemories { issuer, ids } => {
             Ok(AdminReply::Reassigned { memories: memory_owners::reassign_memories(ctx, session, issuer, ids).await? })
         }
+        AdminCall::SealSecret { source, option, value } => sealing::seal_option(ctx, source, option, value).await,
         AdminCall::TryPolicies(request) => trial::try_changes(&coordinator?, *request).await.map(AdminReply::Trial),
         AdminCall::Why(request) => why::explain(&coordinator?, session, manager, *request).await,
         other => {

@@ -1,6 +1,10 @@
 //! Validates source declarations before an edge tries to open them.
 
-use greylag_protocol::{MeshError, Result, state::SourceSpec};
+use greylag_protocol::{
+    MeshError, Result,
+    state::{SEALED, SourceSpec},
+    vault::VAULT_PREFIX,
+};
 
 use crate::{NodeCtx, ports::edge::SECRET_OPTIONS};
 
@@ -17,10 +21,15 @@ pub(super) fn check(ctx: &NodeCtx, spec: &SourceSpec) -> Result<()> {
         return invalid(format!("field `replicas`: {} is not between 1 and {REPLICAS_MAX}", spec.replicas));
     }
     for name in SECRET_OPTIONS {
-        let plain = |value: &String| !value.starts_with("env:") && !value.starts_with("file:");
+        let plain = |value: &String| {
+            value != SEALED && !["env:", "file:", VAULT_PREFIX].iter().any(|scheme| value.starts_with(scheme))
+        };
         if spec.options.get(name).is_some_and(plain) {
             // The error does not repeat the value, because it may be a secret.
-            return invalid(format!("option `{name}` must be a reference `env:NAME` or `file:/path`, not the value"));
+            return invalid(format!(
+                "option `{name}` must be a reference `env:NAME`, `file:/path` or `vault:PATH#FIELD`, or `sealed`, \
+                 not the value"
+            ));
         }
     }
     ctx.connectors.validate(spec)

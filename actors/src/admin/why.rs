@@ -102,6 +102,8 @@ fn show_grant(explanation: &mut Explanation, grant: &Grant) {
     for table in &mut explanation.tables {
         let obligation = grant.obligation(&table.table);
         show_obligation(table, obligation);
+        let role = grant.table_roles().iter().find(|(name, _)| *name == table.table);
+        table.source_role = role.map(|(_, role)| role.clone());
     }
 }
 

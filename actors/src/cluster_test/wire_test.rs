@@ -157,6 +157,7 @@ fn call(world: &World, from: usize, edge: usize, change: impl FnOnce(&mut Subque
         snapshot: None,
         definitions: Vec::new(),
         part: None,
+        role: None,
     };
     change(&mut subquery);
     let payload = wire::encode(&subquery, REQUEST_BYTES_MAX).unwrap();

@@ -106,6 +106,7 @@ impl World {
     /// The first order of a run of node 0 for node 1.
     fn sign_beginning(&self, signer: usize, build: &str) -> Vec<u8> {
         let brief = RunBrief {
+            roles: Default::default(),
             span: None,
             owner: Owner::from(&anybody().principal),
             kept_back: false,

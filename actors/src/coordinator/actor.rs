@@ -12,10 +12,15 @@ use greylag_protocol::{
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent};
 use tokio::time::Instant;
 
-use super::{Coordinator, Features, catalog::CatalogHandle, jobs::notes::Known, watch_revocations};
+use super::{
+    Coordinator, Features, catalog::CatalogHandle, jobs::notes::Known, privileges::PrivilegeCache, watch_revocations,
+};
 use crate::{
-    NodeCtx, RoleMessage, Wire, observation, policy::port::CurrentSchemas, ports::coordinator::SubqueryHost,
-    rpc::RoleGuard, task::TaskGuard,
+    NodeCtx, RoleMessage, Wire, observation,
+    policy::port::{CurrentSchemas, RolePrivileges},
+    ports::coordinator::SubqueryHost,
+    rpc::RoleGuard,
+    task::TaskGuard,
 };
 
 pub struct CoordinatorActor {
@@ -28,7 +33,7 @@ pub struct State {
     _pings: TaskGuard,
     _schedules: TaskGuard,
     /// Dropped with the actor: gateways find no coordinator then.
-    _guards: [RoleGuard; 4],
+    _guards: [RoleGuard; 5],
 }
 
 impl Drop for State {
@@ -47,6 +52,8 @@ impl Actor for CoordinatorActor {
         let coordinator = Arc::new(Coordinator::new(ctx.clone(), myself.get_cell(), catalog, self.features.clone()));
         let schemas =
             ctx.directory.offer::<dyn CurrentSchemas>(Role::Coordinator, Arc::new(coordinator.catalog.clone()));
+        let privileges =
+            ctx.directory.offer::<dyn RolePrivileges>(Role::Coordinator, Arc::new(PrivilegeCache::new(&coordinator)));
         let offered = ctx.directory.offer(Role::Coordinator, coordinator.clone());
         let hosting = ctx.directory.offer::<dyn SubqueryHost>(Role::Coordinator, coordinator.clone());
         let entered = ctx.directory.enter(Role::Coordinator, myself);
@@ -57,7 +64,7 @@ impl Actor for CoordinatorActor {
             coordinator,
             _pings: pings,
             _revocations: TaskGuard::control(watching),
-            _guards: [offered, hosting, schemas, entered],
+            _guards: [offered, hosting, schemas, privileges, entered],
         })
     }
 

@@ -18,6 +18,7 @@ use greylag_protocol::{
         write::{WriteReply, WriteRequest, WriteStep},
     },
     schema::SourceSchema,
+    source_role::Privileges,
     state::{ControlState, MemberStatus, Role, SourceSpec},
     statement::BatchStream,
     versions::{FileRow, Pin, PinRequest},
@@ -226,6 +227,29 @@ pub async fn list_files(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within
     match call_edge(ctx, source, edge, EdgeRequest::ListFiles { source: source.clone() }, within).await? {
         EdgeReply::Files(files) => Ok(files),
         _ => Err(reject_reply("ListFiles", source, edge)),
+    }
+}
+
+/// Has one edge list what a database role may read.
+pub(super) async fn list_privileges(
+    ctx: &NodeCtx,
+    source: &SourceName,
+    edge: NodeId,
+    role: &str,
+    within: Duration,
+) -> Result<Privileges> {
+    if edge == ctx.node {
+        return local_edge(ctx, source)?.list_privileges(role, within).await;
+    }
+    let state = ctx.mesh.state();
+    if state.find_level_of(edge) < Level::CREDENTIALS {
+        let error = MeshError::new(ErrorCode::NoEdge, "the edge's release is too old for `user_role`");
+        return Err(error.of_source(source.clone()).at_node(edge));
+    }
+    let request = EdgeRequest::ListPrivileges { source: source.clone(), epoch: state.epoch, role: role.to_owned() };
+    match call_edge(ctx, source, edge, request, within).await? {
+        EdgeReply::Privileges(privileges) => Ok(privileges),
+        _ => Err(reject_reply("ListPrivileges", source, edge)),
     }
 }
 

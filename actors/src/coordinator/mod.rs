@@ -20,6 +20,7 @@ pub(crate) mod edges;
 pub(crate) mod health;
 mod jobs;
 pub mod metering;
+mod privileges;
 pub mod query;
 mod rates;
 pub(crate) mod repair_mode;
@@ -35,15 +36,6 @@ use std::{
     time::Duration,
 };
 
-use self::{
-    catalog::CatalogHandle,
-    circuits::Circuits,
-    health::SourceHealth,
-    jobs::{Jobs, notes::JobNotes},
-    query::{DescribedQueries, Ending, Query, SnapshotPermits},
-    rates::Rates,
-    translations::Translations,
-};
 use futures::future::BoxFuture;
 use greylag_cluster::Incoming;
 use greylag_protocol::{
@@ -63,13 +55,21 @@ use tokio::{
 };
 use uuid::Uuid;
 
+use self::{
+    catalog::CatalogHandle,
+    circuits::Circuits,
+    health::SourceHealth,
+    jobs::{Jobs, notes::JobNotes},
+    query::{DescribedQueries, Ending, Query, SnapshotPermits},
+    rates::Rates,
+    translations::Translations,
+};
 use crate::{
     ChildSpec, NodeCtx,
     history::QueryHistory,
     limits::{admission_queue::AdmissionQueue, bounds::Bound},
     ports::planner::SystemTables,
 };
-
 // These items have moved, and programs may still name them here.
 #[doc(hidden)]
 pub use crate::{

@@ -127,6 +127,7 @@ mod tests {
             snapshot: None,
             definitions: Vec::new(),
             part: None,
+            role: None,
         }
     }
 

@@ -56,6 +56,7 @@ struct Facts {
     owner: Owner,
     batch_rows: u32,
     snapshot: Option<String>,
+    role: Option<String>,
 }
 
 enum Slot {
@@ -139,6 +140,7 @@ fn facts(subquery: &Subquery) -> Facts {
         owner: subquery.owner.clone(),
         batch_rows: subquery.batch_rows,
         snapshot: subquery.snapshot.clone(),
+        role: subquery.role.clone(),
     }
 }
 

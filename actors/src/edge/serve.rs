@@ -176,6 +176,10 @@ async fn answer(
             let reply = serve_write(&*await_edge(ctx, peer, &source, epoch).await?, request, reader, time).await?;
             send(writer, FrameKind::Reply, &EdgeReply::Written(reply), deadline).await?;
         }
+        EdgeRequest::ListPrivileges { source, epoch, role } => {
+            let privileges = await_edge(ctx, peer, &source, epoch).await?.list_privileges(&role, time).await?;
+            send(writer, FrameKind::Reply, &EdgeReply::Privileges(privileges), deadline).await?;
+        }
         EdgeRequest::ListFiles { source } => {
             verify_coordinator(ctx, peer).await?;
             let files = edge(ctx, &source)?.list_files(time).await?;
@@ -247,6 +251,7 @@ async fn begin(server: &EdgeServer, subquery: &Subquery, deadline: Instant) -> R
                 snapshot: subquery.snapshot.clone(),
                 definitions: subquery.definitions.clone(),
                 part: subquery.part,
+                role: subquery.role.clone(),
             },
         })
         .await?;

@@ -11,6 +11,7 @@ use greylag_protocol::{
     messages::write::{WriteReply, WriteRequest},
     resume::ResumePoint,
     schema::SourceSchema,
+    source_role::Privileges,
     state::{Role, Source},
     statement::BatchStream,
     versions::{FileRow, Pin, PinRequest},
@@ -31,6 +32,7 @@ use crate::{
     limits::admission_queue::{AdmissionQueue, Entry, Permit},
     ports::edge::{Connector, ConnectorQuery, EdgeRows, HeldSnapshot, LocalEdge, LocalSubquery},
     probe::refuse_links,
+    sealed::SourceSecrets,
     task::{caught, computed},
 };
 
@@ -92,7 +94,21 @@ impl SourceService {
     }
 
     async fn connector(&self) -> Result<Arc<dyn Connector>> {
+        self.open_declared(self.declaration()?).await
+    }
+
+    /// GL2009 unless the sub-query has a role exactly if the source asks for one. Without a role it would get the
+    /// rights of the account.
+    async fn open_for_role(&self, role: Option<&str>) -> Result<Arc<dyn Connector>> {
         let declared = self.declaration()?;
+        if declared.spec.has_user_roles() != role.is_some() {
+            let message = "the source's option `user_role` has changed since the statement was authorized";
+            return Err(MeshError::new(ErrorCode::StaleDecision, message));
+        }
+        self.open_declared(declared).await
+    }
+
+    async fn open_declared(&self, declared: Source) -> Result<Arc<dyn Connector>> {
         let mut opened = self.opened.lock().await;
         if opened.version != declared.version {
             *opened = Opened { version: declared.version, ..Opened::default() };
@@ -105,7 +121,8 @@ impl SourceService {
         {
             return Err(error.clone());
         }
-        let opening = self.ctx.connectors.open(&declared.spec, &*self.ctx.secrets);
+        let secrets = SourceSecrets { ctx: &self.ctx, spec: &declared.spec };
+        let opening = self.ctx.connectors.open(&declared.spec, &secrets);
         let outcome = timeout(OPEN_MAX, caught("opening a source", opening)).await.unwrap_or_else(|_| {
             let message = format!("the source was not opened within {} s", OPEN_MAX.as_secs());
             Err(MeshError::source_unreachable(message))
@@ -169,7 +186,7 @@ impl LocalEdge for SourceService {
             if let Some(delay) = delay {
                 sleep(delay).await;
             }
-            let connector = self.connector().await?;
+            let connector = self.open_for_role(subquery.basis.role.as_deref()).await?;
             let computes = connector.computes();
             let query = ConnectorQuery {
                 sql: subquery.sql,
@@ -224,6 +241,11 @@ impl LocalEdge for SourceService {
         self.bounded(Instant::now() + timeout, call).await
     }
 
+    async fn list_privileges(&self, role: &str, timeout: Duration) -> Result<Privileges> {
+        let call = async { self.open_for_role(Some(role)).await?.list_privileges(role).await };
+        self.bounded(Instant::now() + timeout, call).await
+    }
+
     async fn write(&self, request: WriteRequest, rows: BatchStream, timeout: Duration) -> Result<WriteReply> {
         let call =
             async {
@@ -238,7 +260,12 @@ impl LocalEdge for SourceService {
     }
 
     async fn ping(&self, timeout: Duration) -> Result<Duration> {
-        let call = async { self.pinger.ping(&*self.connector().await?).await };
+        let call = async {
+            let connector = self.connector().await?;
+            // A connector gets a new pool with each new credential from Vault.
+            connector.bounds().iter().for_each(|bound| self.ctx.bounds.list(bound));
+            self.pinger.ping(&*connector).await
+        };
         self.bounded(Instant::now() + timeout, call).await
     }
 }

@@ -59,8 +59,14 @@ impl PolicyValidator {
             if !requested.tables.is_empty() {
                 for (table, words) in decider.ask(&requested, PolicyEngine::words)? {
                     let obligation = obligations.iter().find(|obligation| obligation.table == table);
-                    let mut explanation =
-                        TableExplanation { table, filter: None, masks: Vec::new(), hidden: Vec::new(), words };
+                    let mut explanation = TableExplanation {
+                        table,
+                        filter: None,
+                        masks: Vec::new(),
+                        hidden: Vec::new(),
+                        words,
+                        source_role: None,
+                    };
                     show_obligation(&mut explanation, obligation);
                     tables.push(explanation);
                 }

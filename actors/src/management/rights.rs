@@ -94,6 +94,7 @@ impl Manager {
                 self.check_holder(caller, &principal)?;
                 check_credential_count(&state, own, ctx.environment.clock.unix_ms())
             }
+            AdminCall::SealSecret { source, .. } => self.check_id(&ResourceId::Source(source)),
             AdminCall::RevokeKey { id } => check_revoked(state.governance.keys.get(&id).map(|key| &key.principal)),
             AdminCall::RevokeBearer { id } => {
                 check_revoked(state.governance.bearers.get(&id).map(|token| &token.principal))

@@ -95,6 +95,11 @@ pub(super) fn find_refusal(
             || obligations.iter().any(restricts_used_view)
     };
     match state.find_publication(table) {
+        Some(published)
+            if published.inputs.iter().any(|input| state.find_role_source(&input.table.source).is_some()) =>
+        {
+            Some(format!("`{table}` has rows of a source with `user_role`; read `views.{}` instead", table.table))
+        }
         Some(published) => hides_inputs(published).then(|| {
             format!("policies hide rows or values that went into `{table}`; read `views.{}` instead", table.table)
         }),

@@ -14,6 +14,7 @@ mod origins;
 pub mod port;
 mod rehearsal;
 mod sharing;
+mod source_roles;
 
 use std::sync::Arc;
 

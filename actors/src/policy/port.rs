@@ -18,26 +18,30 @@ use greylag_protocol::{
     obligation::Mask,
     owner::Owner,
     principal::Principal,
+    source_role::TableRole,
     state::{ControlState, Role, SCHEDULER_CREDENTIAL, View},
     statement::Session,
     wire,
 };
 use tokio::time::{Instant, sleep};
 
+pub(crate) use super::source_roles::name_grants;
 pub use super::{
     inputs::{add_columns, is_restricted, is_stored},
     origins::{CurrentSchemas, describe_origin, is_same_input},
     rehearsal::Rehearsal,
     sharing::{find_view_owner, is_private, report_ended_sharing, share_view},
+    source_roles::RolePrivileges,
 };
 use super::{
     inputs::{copy_view_obligation, find_refusal, list_named_views, substitute_inputs},
     memories::add_owner_filter,
     origins::is_in_doubt,
+    source_roles::{apply_grants, narrow_visibilities},
 };
 use crate::{
     NodeCtx,
-    disclosure::{VisibleMetrics, is_kept_back, visible_metrics},
+    disclosure::{VisibleMetrics, keeps_back, visible_metrics},
     ports::planner::{Grant, Reasons},
 };
 
@@ -160,13 +164,17 @@ pub enum Decided {
 /// Turns the answers to all of a statement's requests into a grant. GL2003 with the reason if one was denied, GL2005
 /// if one is about anything else than what was asked.
 pub fn grant(answers: Vec<(DecideRequest, Decision)>, salt: &Arc<[u8]>) -> Result<Grant> {
-    match decided(answers, salt)? {
+    match decided(answers, Vec::new(), salt)? {
         Decided::Permitted(grant) => Ok(grant),
         Decided::Denied(_, error) => Err(error),
     }
 }
 
-fn decided(answers: Vec<(DecideRequest, Decision)>, salt: &Arc<[u8]>) -> Result<Decided> {
+fn decided(
+    answers: Vec<(DecideRequest, Decision)>,
+    roles: Vec<(TableName, TableRole)>,
+    salt: &Arc<[u8]>,
+) -> Result<Decided> {
     let (mut grant, mut obligations): (Option<Grant>, Vec<_>) = (None, Vec::new());
     let (mut reasons, mut asker) = (Reasons::default(), None);
     for (requested, decision) in answers {
@@ -189,11 +197,10 @@ fn decided(answers: Vec<(DecideRequest, Decision)>, salt: &Arc<[u8]>) -> Result<
     }
     obligations.sort_by(|a, b| a.table.cmp(&b.table));
     let grant = grant.ok_or_else(|| MeshError::new(ErrorCode::NoDecision, "nothing was decided"))?;
-    let kept_back = is_kept_back(&obligations);
+    let grant = grant.with_obligations(obligations, Arc::clone(salt)).with_table_roles(roles);
+    let kept_back = keeps_back(&grant);
     let reported = asker.map_or(VisibleMetrics::None, |asker| visible_metrics(&asker, &Owner::from(&asker), kept_back));
-    Ok(Decided::Permitted(
-        grant.with_obligations(obligations, Arc::clone(salt)).with_reasons(reasons).with_visible_metrics(reported),
-    ))
+    Ok(Decided::Permitted(grant.with_reasons(reasons).with_visible_metrics(reported)))
 }
 
 /// The reason names the policies, unless there is none.
@@ -263,7 +270,8 @@ async fn decide_tables(
     let state = rehearsal.map_or_else(|| ctx.mesh.state(), |rehearsal| rehearsal.state.clone());
     let names = || requesting.tables.iter().map(|requested| &requested.table);
     if !names().any(|table| is_stored(&state, table)) {
-        return conclude(ctx, gather_answers(ctx, requesting, rehearsal).await?).await;
+        let answers = gather_answers(ctx, requesting, rehearsal).await?;
+        return conclude(ctx, &state, answers, rehearsal).await;
     }
     // A refresh and a contract need a view's true rows. The policies on a shared view are applied to its reader.
     let is_run = requesting.origin == SCHEDULER_CREDENTIAL
@@ -292,7 +300,7 @@ async fn decide_tables(
     let versions =
         names().filter_map(|table| Some((table.clone(), state.find_publication(table)?.stored.name.clone())));
     let versions = versions.collect();
-    Ok(match conclude(ctx, answers).await? {
+    Ok(match conclude(ctx, &state, answers, rehearsal).await? {
         Decided::Permitted(grant) => Decided::Permitted(grant.with_versions(names().cloned().collect(), versions)),
         denied => denied,
     })
@@ -354,11 +362,47 @@ async fn gather_answers(
     Ok(answers)
 }
 
-async fn conclude(ctx: &NodeCtx, answers: Vec<(DecideRequest, Decision)>) -> Result<Decided> {
+/// Applies the grants of the principal's database roles to what policies have permitted, and returns these roles.
+async fn consult_sources(
+    ctx: &NodeCtx,
+    state: &ControlState,
+    answers: &mut [(DecideRequest, Decision)],
+    rehearsal: Option<&Rehearsal>,
+) -> Result<Vec<(TableName, TableRole)>> {
+    let mut roles = Vec::new();
+    if answers.iter().any(|(_, decision)| decision.verdict != Verdict::Permit) {
+        return Ok(roles);
+    }
+    for (request, decision) in answers {
+        for requested in &request.requested {
+            let Some(source) = state.find_role_source(&requested.table.source) else { continue };
+            if rehearsal.is_some_and(|rehearsal| rehearsal.waives_role(source, &request.principal)) {
+                continue;
+            }
+            match Box::pin(apply_grants(ctx, source, request, requested, &mut decision.obligations)).await {
+                Ok(role) => roles.push((requested.table.clone(), role)),
+                Err(error) if error.code == ErrorCode::Denied => {
+                    decision.verdict = Verdict::Deny { reason: error.message };
+                    decision.policies.clear();
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(roles)
+}
+
+async fn conclude(
+    ctx: &NodeCtx,
+    state: &ControlState,
+    mut answers: Vec<(DecideRequest, Decision)>,
+    rehearsal: Option<&Rehearsal>,
+) -> Result<Decided> {
+    let roles = consult_sources(ctx, state, &mut answers, rehearsal).await?;
     // Nothing else needs it, and it may have to be asked for.
     let salt =
         if answers.iter().any(|(_, decision)| hashes(decision)) { ctx.mesh.mask_salt().await?.0 } else { vec![] };
-    decided(answers, &Arc::from(salt))
+    decided(answers, roles, &Arc::from(salt))
 }
 
 fn hashes(decision: &Decision) -> bool {
@@ -386,6 +430,7 @@ pub async fn visibility_of(
         }
     }
     let state = ctx.mesh.state();
+    narrow_visibilities(ctx, &state, &session.principal, tables, &mut all).await;
     for (RequestedTable { table, columns }, visibility) in tables.iter().zip(&mut all) {
         if state.is_memory_table(table) {
             (visibility.whole, visibility.plain) = (false, false);

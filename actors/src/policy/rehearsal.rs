@@ -8,7 +8,8 @@ use greylag_protocol::{
     NodeId, Result,
     claims::Claims,
     messages::control::{DecideRequest, Decision, RequestedTable, Visibility},
-    state::ControlState,
+    principal::Principal,
+    state::{ControlState, Source},
     statement::Session,
 };
 use parking_lot::Mutex;
@@ -20,11 +21,23 @@ pub struct Rehearsal {
     pub state: Arc<ControlState>,
     engines: Mutex<PolicyEngines>,
     at_unix_ms: u64,
+    is_draft: bool,
 }
 
 impl Rehearsal {
     pub fn new(state: Arc<ControlState>, at_unix_ms: u64) -> Self {
-        Self { state, engines: Mutex::default(), at_unix_ms }
+        Self { state, engines: Mutex::default(), at_unix_ms, is_draft: false }
+    }
+
+    /// Makes a rehearsal for planning the queries of resources that are being declared.
+    pub(crate) fn for_draft(state: Arc<ControlState>, at_unix_ms: u64) -> Self {
+        Self { is_draft: true, ..Self::new(state, at_unix_ms) }
+    }
+
+    /// Whoever manages a source needs no database role to declare a view of it.
+    pub(super) fn waives_role(&self, source: &Source, manager: &Principal) -> bool {
+        let owner = self.state.find_organisation(source.spec.name.as_str());
+        self.is_draft && (manager.is_admin() || owner.is_some_and(|owner| owner.has_member(manager)))
     }
 
     /// This may compute for long.

@@ -43,7 +43,9 @@ pub async fn share_view(ctx: &NodeCtx, state: &ControlState, view: &View, caller
 
 /// Whether a table shows each reader other rows, whatever policies say.
 pub fn is_private(state: &ControlState, table: &TableName) -> bool {
-    (table.source == RESERVED_NAMES[0] && !table.is_view()) || state.is_memory_table(table)
+    (table.source == RESERVED_NAMES[0] && !table.is_view())
+        || state.is_memory_table(table)
+        || state.find_role_source(&table.source).is_some()
 }
 
 /// Returns the owner of a shared view as they are described now, or GL2014.

@@ -9,6 +9,7 @@ use greylag_protocol::{
     messages::{edge::SharedSnapshot, join::Authority},
     owner::Owner,
     principal::Principal,
+    source_role::SourceRoles,
     statement::Delivery,
     trace::TraceParent,
 };
@@ -58,6 +59,8 @@ pub struct RunBrief {
     /// Set if the statement is traced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub span: Option<TraceParent>,
+    #[serde(default, skip_serializing_if = "SourceRoles::is_empty")]
+    pub roles: SourceRoles,
 }
 
 /// Why a run cannot succeed any more, although another may.

@@ -145,7 +145,7 @@ fn encode_parameters(parameters: Option<&RecordBatch>) -> greylag_protocol::Resu
 
 #[derive(Hash)]
 struct TableDigest {
-    /// A digest of the table's source, definition and version.
+    /// A digest of the table's source, definition and version, and of the database role that reads it.
     digest: Key,
     /// The `cache_ttl` of the table's source.
     age_ms_max: Option<u64>,
@@ -176,6 +176,9 @@ fn digest_table(inputs: &KeyInputs<'_>, name: &TableName) -> Result<TableDigest,
     // A definition covers the columns, and is much shorter.
     let columns = table.definition.is_empty().then(|| table.columns.0.fields());
     let declaration = (source.version, &spec.kind, &spec.options, &spec.labels);
-    let digest = digest_value(&(name, declaration, &table.definition, columns, content));
+    let mut digest = digest_value(&(name, declaration, &table.definition, columns, content));
+    if let Some((_, role)) = inputs.grant.table_roles().iter().find(|(table, _)| table == name) {
+        digest = digest_value(&(digest, &role.name, role.has_row_security));
+    }
     Ok(TableDigest { digest, age_ms_max })
 }

@@ -37,6 +37,12 @@ declare_table! {
         owner: Option<String>,
         /// The organisation that owns the source. It is NULL if no organisation does.
         organisation: Option<String>,
+        /// The options that are declared `sealed`, separated by commas. It is NULL if there are none, or if the reader
+        /// does not manage the source.
+        sealed_options: Option<String>,
+        /// The ids of the nodes that can open all of these options, separated by commas. It is NULL if
+        /// `sealed_options` is.
+        sealed_for: Option<String>,
     }
 }
 

@@ -77,12 +77,14 @@ impl AccessScan {
         ACCESS.build_batch(rows)
     }
 
-    /// Stored tables and memories have rules besides their policies, so they are decided on as for a statement.
+    /// Stored tables, memories and sources with `user_role` have rules besides their policies, so they are decided on
+    /// as for a statement.
     async fn summarize(&self, principal: Principal, table: &TableName) -> Result<AccessSummary> {
         let action = Action::Select;
         let origin = "http".to_owned();
         let claims = Claims::default();
-        if !is_stored(&self.ctx.mesh.state(), table) {
+        let state = self.ctx.mesh.state();
+        if !is_stored(&state, table) && state.find_role_source(&table.source).is_none() {
             let tables = vec![table.clone()];
             return Ok(self.decider.summarize(&Asked {
                 principal,
@@ -104,8 +106,21 @@ impl AccessScan {
             shared: Vec::new(),
             within: None,
         };
-        Ok(match decide(&self.ctx, &request).await? {
-            Decided::Permitted(grant) => summarize_permit(grant.obligations(), grant.reasons().policies.clone()),
+        let decided = match decide(&self.ctx, &request).await {
+            // A source that cannot be asked about a role must not hide the rows of all others.
+            Err(error) if error.source.is_some() => {
+                return Ok(AccessSummary { denial: Some(error.to_string()), ..AccessSummary::default() });
+            }
+            decided => decided?,
+        };
+        Ok(match decided {
+            Decided::Permitted(grant) => {
+                let mut summary = summarize_permit(grant.obligations(), grant.reasons().policies.clone());
+                for (table, role) in grant.table_roles().iter().filter(|(_, role)| role.has_row_security) {
+                    summary.row_filters.push(format!("{table}: row security of the role {}", role.name));
+                }
+                summary
+            }
             Decided::Denied(decision, error) => {
                 AccessSummary { denial: Some(error.message), policies: decision.policies, ..AccessSummary::default() }
             }

@@ -9,7 +9,7 @@ use greylag_protocol::{
     NodeId, Result, SourceName,
     messages::control::CircuitRow,
     principal::Principal,
-    state::{ResourceId, SourceSpec},
+    state::{ControlState, ResourceId, SourceSpec, refers_to_vault},
 };
 
 use super::lists::{join_items, join_pairs};
@@ -46,6 +46,7 @@ pub fn list_sources(
         let error = checks.errors.into_iter().next().or_else(|| read_failure.map(ToString::to_string));
         let description = state.metadata.descriptions.get(name.as_str()).map(|stored| &stored.value);
         let is_managed = manages(ResourceId::Source(name.clone()));
+        let sealed = Some(source.spec.list_sealed_options()).filter(|options| is_managed && !options.is_empty());
         rows.push(SourcesRow {
             name: name.to_string(),
             kind: source.spec.kind.clone(),
@@ -60,6 +61,8 @@ pub fn list_sources(
             comment: description.and_then(|description| description.text.clone()),
             owner: description.and_then(|description| description.owner.clone()),
             organisation: state.find_organisation(name.as_str()).map(|owner| owner.name.clone()),
+            sealed_for: sealed.as_ref().map(|options| join_items(list_key_holders(&state, name, options))),
+            sealed_options: sealed.map(join_items),
         });
     }
     SOURCES.build_batch(rows)
@@ -113,7 +116,20 @@ impl EdgeChecks {
     }
 }
 
+fn list_key_holders(state: &ControlState, source: &SourceName, options: &[&str]) -> Vec<NodeId> {
+    let mut nodes: Vec<NodeId> = state.members.keys().copied().collect();
+    for option in options {
+        let secret = state.find_sealed(source, option);
+        nodes.retain(|node| secret.is_some_and(|secret| secret.wrapped_keys.contains_key(node)));
+    }
+    nodes
+}
+
 /// Writes the options that cannot hold credentials.
 fn write_public_options(spec: &SourceSpec) -> String {
-    join_pairs(spec.options.iter().filter(|(option, _)| !SECRET_OPTIONS.contains(&option.as_str())))
+    join_pairs(
+        spec.options
+            .iter()
+            .filter(|(option, value)| !SECRET_OPTIONS.contains(&option.as_str()) && !refers_to_vault(option, value)),
+    )
 }

@@ -1,9 +1,11 @@
 //! A node's Ed25519 key: it signs the node's certificate request, its TLS handshakes and its sub-queries, and it never
 //! leaves the node.
 
+use std::ops::Range;
+
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use ring::{
-    hmac,
+    digest, hmac,
     rand::SystemRandom,
     signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey},
 };
@@ -11,6 +13,8 @@ use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
 /// Bytes of a raw Ed25519 public key.
 pub const PUBLIC_KEY_BYTES: usize = 32;
+/// The place of the seed in the PKCS#8 document that ring writes.
+const SEED_IN_PKCS8: Range<usize> = 16..48;
 
 pub struct NodeKey {
     pair: Ed25519KeyPair,
@@ -69,6 +73,13 @@ impl NodeKey {
     pub fn reset_key(&self) -> hmac::Key {
         let root = hmac::Key::new(hmac::HMAC_SHA256, &self.pkcs8);
         hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&root, b"greylag stateless reset").as_ref())
+    }
+
+    /// The secret scalar before clamping (RFC 8032, 5.1.5), which is also the node's X25519 key.
+    pub(crate) fn derive_scalar(&self) -> Option<[u8; 32]> {
+        let seed = self.pkcs8.get(SEED_IN_PKCS8)?;
+        Ed25519KeyPair::from_seed_and_public_key(seed, self.public_key()).ok()?;
+        digest::digest(&digest::SHA512, seed).as_ref().first_chunk().copied()
     }
 
     pub(crate) fn rcgen_key(&self) -> Result<rcgen::KeyPair> {

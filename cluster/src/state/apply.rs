@@ -19,7 +19,7 @@ use super::{
     change::Change,
     governance, grants, levels,
     members::{self, labels_bytes, release},
-    registers, resources, schedules, sources,
+    registers, resources, schedules, sealed, sources,
 };
 
 /// Applies one committed command.
@@ -72,6 +72,12 @@ fn change(state: &mut ControlState, command: &Command) -> Result<Change> {
         Command::DeleteResource { id, by, now_unix_ms } => resources::delete(state, id, by, *now_unix_ms),
         Command::ApplyResources { put, delete, by, now_unix_ms } => {
             resources::apply_all(state, put, delete, by, *now_unix_ms)
+        }
+        Command::SealSecret { source, version, option, secret } => {
+            sealed::put_secret(state, source, *version, option, secret)
+        }
+        Command::ShareSecret { node, source, option, id, wrapped_keys } => {
+            Ok(sealed::share_secret(state, *node, source, option, *id, wrapped_keys))
         }
         Command::Want { role, desired } => want(state, role, desired.as_ref()),
         Command::Assign { at, changes } => assign(state, *at, changes),

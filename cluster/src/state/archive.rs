@@ -28,7 +28,9 @@ pub struct Archive {
 }
 
 impl Archive {
-    pub fn new(state: ControlState, authority: Authority) -> Self {
+    /// Sealed credentials are left out, because no node of a restored mesh could open them.
+    pub fn new(mut state: ControlState, authority: Authority) -> Self {
+        state.sealed.clear();
         Self { state, authority }
     }
 

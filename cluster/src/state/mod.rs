@@ -21,6 +21,7 @@ mod part;
 mod registers;
 mod resources;
 mod schedules;
+mod sealed;
 mod snapshot;
 mod sources;
 mod triggers;
@@ -31,6 +32,7 @@ pub use archive::Archive;
 pub use bearers::EXPIRED_KEPT_MS;
 pub use governance::{REVOKED_KEPT_MS, is_founding_policy};
 pub use part::part_for;
+pub use sealed::{list_awaiting, list_recipients};
 pub use snapshot::{SNAPSHOT_BYTES_MAX, decode_snapshot, encode_snapshot};
 
 /// Members at a time.

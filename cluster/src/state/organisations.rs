@@ -6,7 +6,9 @@
 use greylag_protocol::{
     MeshError, Result,
     ids::RESERVED_NAMES,
+    level::Level,
     state::{ControlState, Organisation, Resource, ResourceId},
+    vault::{VAULT_PREFIX, is_vault_path},
     wire,
 };
 
@@ -22,7 +24,7 @@ const PREFIX_BYTES_MAX: usize = 24;
 const OWNED_BYTES_MAX: usize = 512 << 10;
 
 pub(super) fn put_organisation(state: &mut ControlState, new: &Organisation, expected: Option<u64>) -> Result<Change> {
-    check_fields(new)?;
+    check_fields(new, state.level)?;
     let former = state.organisations.get(&new.name).map(|known| &known.value);
     if former.is_none_or(|former| former.prefix != new.prefix) {
         former.map(|former| check_empty(state, former)).transpose()?;
@@ -60,18 +62,22 @@ pub(super) fn check_owned(state: &ControlState, resource: &Resource) -> Result<(
     Ok(())
 }
 
-fn check_fields(organisation: &Organisation) -> Result<()> {
+fn check_fields(organisation: &Organisation, level: Level) -> Result<()> {
     let Organisation { name, prefix, paths, secrets, hosts, .. } = organisation;
     check_name(name)?;
     let is_plain = prefix.starts_with(|c: char| c.is_ascii_lowercase())
         && prefix.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
     let has_bucket = |url: &str| url.split_once("://").is_some_and(|(_, rest)| !rest.is_empty());
+    let is_secret = |secret: &String| match secret.strip_prefix(VAULT_PREFIX) {
+        Some(path) => level >= Level::CREDENTIALS && is_vault_path(path.trim_end_matches('/')),
+        None => secret.starts_with("env:") || secret.starts_with("file:/"),
+    };
     let why = if !is_plain || prefix.len() > PREFIX_BYTES_MAX || RESERVED_NAMES.contains(&prefix.as_str()) {
         &format!("it needs a `prefix` of up to {PREFIX_BYTES_MAX} lower-case letters and digits that is not reserved")
     } else if paths.iter().any(|path| !path.starts_with('/') && !has_bucket(path)) {
         "each of its `paths` must be absolute, or the URL of a bucket"
-    } else if secrets.iter().any(|secret| !secret.starts_with("env:") && !secret.starts_with("file:/")) {
-        "each of its `secrets` must be `env:NAME`, `env:BEGINNING*` or `file:/path`"
+    } else if !secrets.iter().all(is_secret) {
+        "each of its `secrets` must be `env:NAME`, `env:BEGINNING*`, `file:/path` or `vault:PATH`"
     } else if hosts.iter().any(|host| host.is_empty() || host.contains("://")) {
         "each of its `hosts` must be `host` or `host:port`"
     } else {

@@ -14,6 +14,8 @@ use greylag_protocol::{
     state::{Allowed, AllowedRoles, ControlState, Governance, Grant, Member, Organisation, Role, Versioned},
 };
 
+use super::sealed::outline_secrets;
+
 /// The part for an edge-only member: itself, the sources whose edges it holds, who coordinates, and how to reach the
 /// members that may request rows from it or admit nodes. A node that is not a member (yet, or any more) gets only the
 /// facts about the mesh.
@@ -44,6 +46,7 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
         organisations,
         triggers: _,
         outboxes: _,
+        sealed: _,
     } = state;
     let understood = state.find_level_of(node);
     let mut part = ControlState {
@@ -64,6 +67,7 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
     let served: BTreeSet<SourceName> = part.held.keys().filter_map(source_of).collect();
     part.sources = sources.iter().filter(|(name, _)| served.contains(name)).map(owned).collect();
     part.organisations = outline_owners(organisations, &served);
+    part.sealed = outline_secrets(state, node);
     // Its own failures to reach these sources.
     let own_failures = |nodes: &BTreeMap<NodeId, _>| nodes.get(&node).map(|failures| [(node, *failures)].into());
     let failures = unreached.iter().filter(|(name, _)| served.contains(name));

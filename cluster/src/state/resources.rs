@@ -4,7 +4,7 @@
 //! INVARIANT: putting a resource again as it is changes nothing, whatever version was expected.
 
 use greylag_protocol::{
-    MeshError, Result,
+    MeshError, Result, SourceName,
     state::{
         AttributeKind, ControlState, Governance, GovernanceSettings, MEMORIES, QuotaKey, QuotaLedger, Resource,
         ResourceId, StoredPolicy, TagPlace, Versioned,
@@ -100,8 +100,12 @@ fn store(
         let message = format!("{} has no version that could be expected", resource.id());
         return Err(MeshError::invalid_resource(message));
     }
+    let had_user_roles = |name: &SourceName| state.sources.get(name).is_some_and(|known| known.spec.has_user_roles());
     let governance = &mut state.governance;
     let change = match resource {
+        Resource::Source(spec) if spec.has_user_roles() || had_user_roles(&spec.name) => {
+            sources::apply_source(state, spec, expect_version)?
+        }
         Resource::Source(spec) => return sources::apply_source(state, spec, expect_version),
         Resource::View(view) if view.sharing.is_some() || views::is_shared(&state.views, &view.name) => {
             views::put(&mut state.views, view, expect_version)?

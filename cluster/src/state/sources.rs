@@ -10,6 +10,7 @@ use super::{
     change::Change,
     checks::check_version,
     members::{known, labels_bytes},
+    sealed::forget_unused,
 };
 
 /// An identical spec changes nothing, whatever version was expected: the requested state already holds.
@@ -29,6 +30,7 @@ pub(super) fn apply_source(state: &mut ControlState, spec: &SourceSpec, expect_v
     state.sources.insert(spec.name.clone(), Source { spec: spec.clone(), version });
     // Nodes that could not reach the previous version may reach this one.
     state.unreached.remove(&spec.name);
+    forget_unused(&mut state.sealed, spec);
     let desired = DesiredRole { count: RoleCount::AtMost(spec.replicas), labels: spec.labels.clone() };
     state.desired.insert(Role::Edge(spec.name.clone()), desired);
     Ok(Change::Source { version, changed: true })
@@ -42,6 +44,7 @@ pub(super) fn drop_source(state: &mut ControlState, name: &SourceName) -> Result
     state.desired.remove(&role);
     state.held.remove(&role);
     state.unreached.remove(name);
+    state.sealed.remove(name);
     Ok(Change::Made)
 }
 

@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use greylag_config::{AdbcDriver, Egress, NodeConfig, Sources};
+use futures::FutureExt;
+use greylag_config::{AdbcDriver, Egress, NodeConfig, Sources, Vault};
 use greylag_connectors_base::{
     options::did_you_mean,
-    secrets::{check_references, resolve_options},
+    secrets::{check_references, reread_files, resolve_options},
 };
 use greylag_connectors_databases::{
     adbc::{self, AdbcConnector},
@@ -24,14 +25,19 @@ use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
 use greylag_ports::{
     bounds::Bounds,
-    edge::{Connector, ConnectorFactory, Receiver, Secrets},
+    edge::{Connector, ConnectorFactory, Options, Receiver, Secrets},
 };
 use greylag_protocol::{
     MeshError, MeshId, Result,
-    state::{SourceSpec, Trigger},
+    state::{SourceSpec, Trigger, refers_to_vault},
+    vault::VAULT_PREFIX,
 };
 
-use crate::{metered::Metered, webhook::Webhook};
+use crate::{
+    metered::Metered,
+    vault::{Renewing, read_once},
+    webhook::Webhook,
+};
 
 /// All kinds, in the order shown to users.
 pub const KINDS: [&str; 9] = ["sqlite", "files", "postgres", "mysql", "delta", "iceberg", "rest", "adbc", "flight_sql"];
@@ -43,6 +49,7 @@ pub struct Connectors {
     memory: NodeMemory,
     permissions: Sources,
     egress: Egress,
+    vault: Vault,
     drivers: BTreeMap<String, AdbcDriver>,
     mesh: Option<MeshId>,
     /// The connections of every database that was opened. They may outlive their connector.
@@ -57,7 +64,7 @@ impl Connectors {
         let drivers = Default::default();
         let mesh = Default::default();
         let connections = Default::default();
-        Self { memory, permissions, egress, drivers, mesh, connections }
+        Self { memory, permissions, egress, vault: Vault::default(), drivers, mesh, connections }
     }
 
     pub fn with_permissions(self, permissions: Sources) -> Self {
@@ -69,7 +76,8 @@ impl Connectors {
         let permissions = Sources { allow_writes: config.sources.allow_writes || config.dev, ..config.sources };
         let egress = config.egress.clone();
         let drivers = config.adbc.clone();
-        Self { egress, drivers, mesh: Some(mesh), ..self.with_permissions(permissions) }
+        let vault = config.vault.clone();
+        Self { egress, vault, drivers, mesh: Some(mesh), ..self.with_permissions(permissions) }
     }
 
     /// Waits until no connection is in use. That of an abandoned statement is, until its server has stopped it.
@@ -102,7 +110,11 @@ impl ConnectorFactory for Connectors {
     }
 
     async fn open_webhook(&self, trigger: &Trigger, secrets: &dyn Secrets) -> Result<Box<dyn Receiver>> {
-        let secret = secrets.resolve(&trigger.secret)?;
+        let secret = if trigger.secret.starts_with(VAULT_PREFIX) {
+            read_once(&self.vault, &trigger.secret).await?
+        } else {
+            secrets.resolve(&trigger.secret)?
+        };
         Ok(Box::new(Webhook::open(trigger, &secret, self.permissions, &self.egress).await?))
     }
 
@@ -112,7 +124,26 @@ impl ConnectorFactory for Connectors {
 
     async fn open(&self, spec: &SourceSpec, secrets: &dyn Secrets) -> Result<Arc<dyn Connector>> {
         self.validate(spec)?;
-        let options = resolve_options(spec, secrets)?;
+        let (in_vault, local): (Options, Options) =
+            spec.options.clone().into_iter().partition(|(option, value)| refers_to_vault(option, value));
+        let local = resolve_options(&SourceSpec { options: local, ..spec.clone() }, secrets)?;
+        if in_vault.is_empty() {
+            return self.open_resolved(spec, local).await;
+        }
+        let factory = self.clone();
+        let declared = spec.clone();
+        let open = move |mut options: Options| {
+            options.extend(local.clone());
+            let factory = factory.clone();
+            let spec = declared.clone();
+            async move { factory.open_resolved(&spec, reread_files(&spec, options)?).await }.boxed()
+        };
+        Ok(Arc::new(Renewing::open(spec.name.clone(), self.vault.clone(), in_vault, Box::new(open)).await?))
+    }
+}
+
+impl Connectors {
+    async fn open_resolved(&self, spec: &SourceSpec, options: Options) -> Result<Arc<dyn Connector>> {
         let connector = match spec.kind.as_str() {
             "sqlite" => SqliteConnector::open(spec, options).await?,
             // These connectors charge their own reads.

@@ -18,6 +18,7 @@ mod factory;
 #[cfg(test)]
 mod flight_sql_test;
 mod metered;
+mod vault;
 mod webhook;
 
 pub use factory::{Connectors, KINDS};

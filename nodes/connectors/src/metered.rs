@@ -11,7 +11,9 @@ use greylag_ports::{
     bounds::Bound,
     edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot},
 };
-use greylag_protocol::{Result, SourceName, messages::edge::Keyset, schema::SourceSchema, statement::BatchStream};
+use greylag_protocol::{
+    Result, SourceName, messages::edge::Keyset, schema::SourceSchema, source_role::Privileges, statement::BatchStream,
+};
 
 pub(crate) struct Metered {
     source: SourceName,
@@ -44,6 +46,10 @@ impl Metered {
 impl Connector for Metered {
     async fn schema(&self) -> Result<SourceSchema> {
         self.connector.schema().await
+    }
+
+    async fn list_privileges(&self, role: &str) -> Result<Privileges> {
+        self.connector.list_privileges(role).await
     }
 
     async fn ping(&self) -> Result<()> {

@@ -58,7 +58,9 @@ fn proposer(command: &Command) -> Proposer {
         | Command::Certified { node, .. }
         | Command::ReportIdleRoles { node, .. }
         | Command::ReportRelease { node, .. } => Proposer::Itself(*node, Member),
-        Command::ReportSourceHealth { node, source, .. } => Proposer::Holder(*node, Role::Edge(source.clone())),
+        Command::ReportSourceHealth { node, source, .. } | Command::ShareSecret { node, source, .. } => {
+            Proposer::Holder(*node, Role::Edge(source.clone()))
+        }
         Command::SetStatus { .. }
         | Command::SetVoter { .. }
         | Command::AddRole { .. }
@@ -68,6 +70,7 @@ fn proposer(command: &Command) -> Proposer {
         Command::Remove { .. }
         | Command::PutResource { .. }
         | Command::ApplyResources { .. }
+        | Command::SealSecret { .. }
         | Command::DeleteResource { .. }
         | Command::Want { .. }
         | Command::PutGrant { .. }

@@ -95,6 +95,10 @@ fn reach(node: NodeId, name: &str) -> Command {
     Command::ReportSourceHealth { node, source: source(name), version: 1, reached: false, now_unix_ms: 0 }
 }
 
+fn share(node: NodeId, name: &str) -> Command {
+    Command::ShareSecret { node, source: source(name), option: "url".into(), id: 1, wrapped_keys: Default::default() }
+}
+
 fn spending(node: NodeId) -> [Command; 2] {
     let key = QuotaKey { organisation: "o".into(), agent: None, period: Period::Day };
     let lease = LeaseId { node, incarnation: 1, sequence: 1 };
@@ -155,6 +159,7 @@ fn of_administrators() -> Vec<Command> {
     ];
     let others = [
         Command::ApplyResources { put: vec![], delete: vec![], by: String::new(), now_unix_ms: 0 },
+        Command::SealSecret { source: source("archive"), version: 1, option: "url".into(), secret: Default::default() },
         Command::RaiseLevel { to: Level::NEWEST },
         Command::Remove { node: FOUNDER },
         Command::put(Resource::Source(spec)),
@@ -207,6 +212,8 @@ fn a_member_proposes_what_its_token_covers() {
     }
     only(&[EDGE], [reach(EDGE, "archive")]);
     only(&[], [reach(EDGE, "payroll"), reach(COORDINATOR, "archive")]);
+    only(&[EDGE], [share(EDGE, "archive")]);
+    only(&[], [share(EDGE, "payroll"), share(COORDINATOR, "archive")]);
     only(&[COORDINATOR], spending(COORDINATOR));
     only(&[], spending(EDGE));
 }

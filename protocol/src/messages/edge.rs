@@ -15,6 +15,7 @@ use crate::{
     owner::Owner,
     resume::ResumePoint,
     schema::{SourceSchema, WireSchema},
+    source_role::Privileges,
     state::{Organisation, SourceSpec},
     trace::TraceParent,
     versions::{FileRow, Pin, PinRequest},
@@ -74,6 +75,12 @@ pub enum EdgeRequest {
         spec: SourceSpec,
         owner: Option<Box<Organisation>>,
     },
+    /// List what a database role may read. Needs `Level::CREDENTIALS`.
+    ListPrivileges {
+        source: SourceName,
+        epoch: Epoch,
+        role: String,
+    },
 }
 
 /// An encoded [`Subquery`] with the signature of the coordinator's node key over exactly these bytes.
@@ -121,6 +128,9 @@ pub struct Subquery {
     pub definitions: Vec<String>,
     /// Set if it reads only a part of its table.
     pub part: Option<TablePart>,
+    /// The database role in which the sub-query runs, if its source has `user_role`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<String>,
 }
 
 /// One of several sub-queries that together read each row of a table once.
@@ -183,6 +193,7 @@ pub enum EdgeReply {
     Pins(Vec<Pin>),
     Files(Vec<FileRow>),
     Written(WriteReply),
+    Privileges(Privileges),
 }
 
 /// Last frame of the response to `Query`. It shows that the stream is complete; TLS protects its content.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ControlState, DesiredRole, GovernCommand, Grant, Member, MemberStatus, MeshFacts, QuotaCommand, QuotaOutcome,
-    RegisterOp, RegisterRequest, Resource, ResourceId, Role, Rotation,
+    RegisterOp, RegisterRequest, Resource, ResourceId, Role, Rotation, SealedSecret,
 };
 use crate::{
     error::MeshError,
@@ -171,6 +171,21 @@ pub enum Command {
         by: String,
         now_unix_ms: u64,
     },
+    /// Stores a credential that was sealed for this version of its source, and raises the version.
+    SealSecret {
+        source: SourceName,
+        version: u64,
+        option: String,
+        secret: SealedSecret,
+    },
+    /// Adds the keys that `node` has wrapped for further nodes. Ignored unless the secret still has this `id`.
+    ShareSecret {
+        node: NodeId,
+        source: SourceName,
+        option: String,
+        id: u64,
+        wrapped_keys: BTreeMap<NodeId, Vec<u8>>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -242,6 +257,8 @@ impl fmt::Display for Command {
             Command::ReportRelease { node, release } => write!(f, "{node} supports level {}", release.level_max),
             Command::RaiseLevel { to } => write!(f, "raise the level to {to}"),
             Command::AddRole { role, .. } => write!(f, "add role {role}"),
+            Command::SealSecret { source, option, .. } => write!(f, "seal {option} of {source}"),
+            Command::ShareSecret { node, source, option, .. } => write!(f, "{node} shares {option} of {source}"),
             Command::Run { subject, .. } => write!(f, "run of {subject}"),
             Command::ApplyResources { put, delete, .. } => {
                 write!(f, "put {} resources and delete {}", put.len(), delete.len())

@@ -8,7 +8,7 @@ use super::{
     Allowed, CACHE_TTL, Command, ControlState, DesiredRole, GovernCommand, MEMORIES, Member, Period, QuotaCommand,
     RegisterOp, Resource, ResourceId, Role, RoleCount, SourceSpec, WRITABLE,
 };
-use crate::{ErrorCode, MeshError, NodeId, Result, level::Level};
+use crate::{ErrorCode, MeshError, NodeId, Result, level::Level, vault::VAULT_PREFIX};
 
 /// Policy nodes of a mesh, if it has that many members.
 const POLICY_NODES: u32 = 3;
@@ -71,13 +71,24 @@ impl Resource {
                 || [CACHE_TTL, WRITABLE, MEMORIES].iter().any(|option| source.options.contains_key(*option))
         };
         let is_materialized = matches!(self, Self::View(view) if view.materialized.is_some());
-        if matches!(self, Self::View(view) if view.sharing.is_some()) {
+        if self.has_roles_or_stored_secrets() {
+            Level::CREDENTIALS
+        } else if matches!(self, Self::View(view) if view.sharing.is_some()) {
             Level::GOVERNANCE
         } else if is_materialized || matches!(self, Self::Source(source) if is_newer(source)) {
             Level::RESULTS
         } else {
             self.id().level()
         }
+    }
+
+    fn has_roles_or_stored_secrets(&self) -> bool {
+        if let Self::Source(spec) = self {
+            return spec.has_user_roles() || spec.uses_vault() || !spec.list_sealed_options().is_empty();
+        }
+        let is_in_vault = |reference: &String| reference.starts_with(VAULT_PREFIX);
+        matches!(self, Self::Trigger(trigger) if is_in_vault(&trigger.secret))
+            || matches!(self, Self::Organisation(owner) if owner.secrets.iter().any(is_in_vault))
     }
 }
 
@@ -93,6 +104,7 @@ impl Command {
             Self::PutResource { resource, .. } => resource.level(),
             Self::DeleteResource { id, .. } => id.level(),
             Self::Run { .. } => Level::RESULTS,
+            Self::SealSecret { .. } | Self::ShareSecret { .. } => Level::CREDENTIALS,
             Self::ApplyResources { put, .. } => put.iter().map(Resource::level).fold(Level::GOVERNANCE, Level::max),
             Self::Form { .. }
             | Self::Admit { .. }

@@ -15,6 +15,7 @@ mod quota;
 mod register;
 mod resource;
 mod schedule;
+mod sealed;
 mod trigger;
 mod user;
 mod view;
@@ -41,6 +42,7 @@ pub use schedule::{
     EndedRun, Extent, Input, InputOrigin, OpenRun, Publication, RunCommand, SCHEDULER_CREDENTIAL, Schedule,
     StoredVersion,
 };
+pub use sealed::{SEALED, SEALED_BYTES_MAX, SealedSecret, SealedSecrets, SecretText};
 use serde::{Deserialize, Serialize};
 pub use trigger::{Condition, Firing, Outbox, PENDING_MAX, Trigger, name_trigger_subject};
 pub use user::User;
@@ -49,6 +51,7 @@ pub use view::{Materialization, Sharing, VIEW_DEPTH_MAX, VIEWS_SCHEMA, View, Vie
 use crate::{
     ids::{Epoch, MeshId, NodeId, NodeUuid, SourceName},
     level::{Level, Release},
+    vault::VAULT_PREFIX,
     wire::unknown_fields::skip_unknown_fields_of_nodes,
 };
 
@@ -107,6 +110,8 @@ pub struct ControlState {
     /// One for each trigger, by the subject of its schedule.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outboxes: BTreeMap<String, Outbox>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sealed: SealedSecrets,
 }
 
 /// Facts about the mesh, set when it is founded.
@@ -196,7 +201,7 @@ pub struct SourceSpec {
     pub name: SourceName,
     /// Connector kind: `sqlite`, `files`, `postgres`, `mysql`.
     pub kind: String,
-    /// Options of the connector. Credentials only as references (`env:NAME`, `file:/path`), resolved on the edge.
+    /// Options of the connector. Credentials appear only as references, which the edge resolves.
     #[serde(default)]
     pub options: BTreeMap<String, String>,
     /// Labels that a node needs to serve the source.
@@ -230,13 +235,29 @@ pub const SECRET_OPTIONS: [&str; 10] = [
     "sas_token",
 ];
 
+/// Whether an option's value refers to Vault. `user` may do so too, because a lease has an account of its own.
+pub fn refers_to_vault(option: &str, value: &str) -> bool {
+    (option == "user" || SECRET_OPTIONS.contains(&option)) && value.starts_with(VAULT_PREFIX)
+}
+
 impl SourceSpec {
+    pub fn uses_vault(&self) -> bool {
+        self.options.iter().any(|(option, value)| refers_to_vault(option, value))
+    }
+
     pub fn is_writable(&self) -> bool {
         self.has_flag(WRITABLE)
     }
 
     pub fn has_memories(&self) -> bool {
         self.has_flag(MEMORIES)
+    }
+
+    pub fn list_sealed_options(&self) -> Vec<&'static str> {
+        SECRET_OPTIONS
+            .into_iter()
+            .filter(|option| self.options.get(*option).is_some_and(|value| value == SEALED))
+            .collect()
     }
 
     fn has_flag(&self, option: &str) -> bool {
@@ -261,7 +282,7 @@ fn one() -> u32 {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
     pub spec: SourceSpec,
-    /// Incremented at every change of `spec`, starting at 1.
+    /// Incremented at every change of `spec` or of a sealed credential, starting at 1.
     pub version: u64,
 }
 
@@ -307,6 +328,10 @@ impl ControlState {
     /// `None` if the member was removed or never existed.
     pub fn member(&self, node: NodeId) -> Option<&Member> {
         self.members.get(&node)
+    }
+
+    pub fn find_sealed(&self, source: &SourceName, option: &str) -> Option<&SealedSecret> {
+        self.sealed.get(source)?.get(option)
     }
 
     /// Whether the node is passed over for this role if another can take it.

@@ -7,8 +7,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ControlState, MEMORIES, Resource, ResourceId, SECRET_OPTIONS, SourceSpec, Trigger, qualify_view};
-use crate::{MeshError, Result, principal::Principal};
+use super::{
+    ControlState, MEMORIES, Resource, ResourceId, SEALED, SECRET_OPTIONS, SourceSpec, Trigger, qualify_view,
+    refers_to_vault,
+};
+use crate::{
+    MeshError, Result,
+    principal::Principal,
+    vault::{VAULT_PREFIX, VaultReference},
+};
 
 const TLS_FILES: [&str; 3] = ["tls_ca", "tls_cert", "tls_key"];
 
@@ -20,7 +27,7 @@ pub struct Organisation {
     pub prefix: String,
     /// Folders, on the edges' disks or as URLs of object stores.
     pub paths: Vec<String>,
-    /// `env:NAME`, `env:BEGINNING*`, or `file:` with a file or folder.
+    /// `env:NAME`, `env:BEGINNING*`, `file:` with a file or folder, or `vault:` with a path.
     pub secrets: Vec<String>,
     /// `host` or `host:port`, exactly as sources write them.
     pub hosts: Vec<String>,
@@ -101,7 +108,13 @@ impl Organisation {
                 "driver" => (self.drivers.contains(value), "drivers"),
                 "credentials" if value != "keys" => return refuse("it cannot use the machine's identity".into()),
                 MEMORIES => return refuse("only a source of the mesh can store memories".into()),
-                key if SECRET_OPTIONS.contains(&key) => (self.grants_secret(value), "secrets"),
+                "url" | "service_account_key" if value == SEALED => {
+                    return refuse(format!("it cannot seal a `{key}`, which could name any host"));
+                }
+                key if SECRET_OPTIONS.contains(&key) && value == SEALED => continue,
+                key if SECRET_OPTIONS.contains(&key) || refers_to_vault(key, value) => {
+                    (self.grants_secret(value), "secrets")
+                }
                 key if TLS_FILES.contains(&key) => (self.grants_secret(&format!("file:{value}")), "secrets"),
                 _ => continue,
             };
@@ -113,6 +126,10 @@ impl Organisation {
     }
 
     fn grants_secret(&self, reference: &str) -> bool {
+        if let Ok(VaultReference { path, .. }) = VaultReference::parse(reference) {
+            let mut roots = self.secrets.iter().filter_map(|granted| granted.strip_prefix(VAULT_PREFIX));
+            return roots.any(|root| is_below(path, root));
+        }
         self.secrets.iter().any(|granted| match granted.strip_suffix('*').filter(|_| granted.starts_with("env:")) {
             Some(beginning) => reference.starts_with(beginning),
             None => is_below(reference, granted),

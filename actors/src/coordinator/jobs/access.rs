@@ -57,6 +57,9 @@ impl ResultAccess {
         let request =
             AuthorizationRequest { principal: principal.clone(), origin: origin.to_owned(), ..self.request.clone() };
         let Decided::Permitted(grant) = decide(ctx, &request).await? else { return Ok(false) };
+        if grant.table_roles() != self.grant.table_roles() {
+            return Ok(false);
+        }
         // A filter may contain the time of its decision. A difference in that time alone does not change the decision.
         let same_question = ctx.mesh.state().governance.decided_since <= self.grant.epoch()
             && self.request.shared.is_empty()

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::datatypes::{DataType, SchemaRef};
-use greylag_governance::audit::{DecisionRecord, SourceRead, StatementFacts, TableRead, Who};
+use greylag_governance::audit::{DecisionRecord, RowsRead, SourceRead, StatementFacts, TableRead, Who};
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, QueryId, Result,
     messages::control::{Action, Decision, TableName, Verdict},
@@ -19,6 +19,7 @@ use crate::{
     NodeCtx,
     disclosure::VisibleMetrics,
     history::{QueryHistory, UNREADABLE},
+    policy::port::name_grants,
     ports::planner::{ColumnsRead, Grant, References},
 };
 
@@ -97,7 +98,7 @@ pub fn facts(ctx: &NodeCtx, query: QueryId, session: &Session, findings: &Findin
     };
     let read = |table: &TableName| TableRead { table: table.to_string(), columns: columns(table) };
     let decision = match (&findings.grant, &findings.denial) {
-        (Some(grant), _) => Some(DecisionRecord::of(&permitted(grant))),
+        (Some(grant), _) => Some(record_grant(grant)),
         (None, Some(denial)) => Some(DecisionRecord::of(denial)),
         (None, None) => None,
     };
@@ -114,6 +115,19 @@ pub fn facts(ctx: &NodeCtx, query: QueryId, session: &Session, findings: &Findin
         written_by: session.options.written_by.map(|task| task.name().to_owned()),
         missing_sources: findings.missing.clone(),
     }
+}
+
+/// A database's row security is recorded like a row filter.
+fn record_grant(grant: &Grant) -> DecisionRecord {
+    let mut record = DecisionRecord::of(&permitted(grant));
+    for (table, _) in grant.table_roles().iter().filter(|(_, role)| role.has_row_security) {
+        let name = table.to_string();
+        match record.row_filters.iter_mut().find(|filter| filter.table == name) {
+            Some(filter) => filter.policies.push(name_grants(table)),
+            None => record.row_filters.push(RowsRead { table: name, policies: vec![name_grants(table)] }),
+        }
+    }
+    record
 }
 
 /// The decision behind a grant.

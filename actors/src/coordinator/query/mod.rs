@@ -9,7 +9,7 @@
 mod actor;
 pub mod admission;
 mod agreed;
-mod asking;
+pub(super) mod asking;
 mod audit;
 mod cache;
 pub mod cost;

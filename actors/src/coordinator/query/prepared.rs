@@ -59,6 +59,11 @@ impl Prepared {
                 }
             }
         }
+        for (table, role) in self.grant.table_roles() {
+            if role.has_row_security && !filtered.contains(&table.to_string()) {
+                filtered.push(table.to_string());
+            }
+        }
         set_marks(schema, &filtered, &masked)
     }
 

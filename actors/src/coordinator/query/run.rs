@@ -79,6 +79,7 @@ impl Run {
             trace: TraceId(query.id.0.as_u128()),
             span,
             owner: Owner::from(&query.session.principal),
+            roles: prepared.grant.list_source_roles(),
             kept_back: keeps_back(&prepared.grant),
             epoch: prepared.grant.epoch(),
             deadline: query.deadline,
@@ -117,6 +118,7 @@ impl Run {
             trace: TraceId(id.query.0.as_u128()),
             span: brief.span,
             owner: brief.owner,
+            roles: brief.roles,
             kept_back: brief.kept_back,
             epoch: brief.epoch,
             deadline: Instant::now() + brief.time_left.min(TIMEOUT_MAX),
@@ -176,6 +178,7 @@ impl Run {
         snapshots.extend(reader.await_all().await?.as_deref().cloned().unwrap_or_default());
         Ok(RunBrief {
             owner: facts.owner.clone(),
+            roles: facts.roles.clone(),
             kept_back: facts.kept_back,
             epoch: facts.epoch,
             time_left: facts.deadline.saturating_duration_since(Instant::now()),

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use greylag_protocol::{Epoch, MeshError, NodeId, QueryId, TraceId, owner::Owner, resume::Digests, trace::TraceParent};
+use greylag_protocol::{
+    Epoch, MeshError, NodeId, QueryId, TraceId, owner::Owner, resume::Digests, source_role::SourceRoles,
+    trace::TraceParent,
+};
 use ractor::ActorCell;
 use tokio::time::Instant;
 
@@ -36,6 +39,7 @@ pub struct RunFacts {
     /// The parent of their spans.
     pub span: Option<TraceParent>,
     pub owner: Owner,
+    pub roles: SourceRoles,
     /// See [`crate::disclosure::is_kept_back`].
     pub kept_back: bool,
     /// Epoch the statement was decided at.

@@ -122,6 +122,7 @@ async fn local(arguments: &AttemptArguments, entry: &AttemptEntry) -> Result<(),
             snapshot: arguments.snapshot.clone(),
             definitions: definitions(arguments),
             part: plan.part,
+            role: facts.roles.get(&plan.source).cloned(),
         },
     };
     let answer = edge.query(subquery).await?;
@@ -193,6 +194,7 @@ fn call(arguments: &AttemptArguments, parent: Option<TraceParent>) -> Result<Edg
         snapshot: arguments.snapshot.clone(),
         definitions: definitions(arguments),
         part: plan.part,
+        role: facts.roles.get(&plan.source).cloned(),
     };
     let payload = wire::encode(&subquery, REQUEST_BYTES_MAX)?;
     let signature = ctx.mesh.sign(&payload);

@@ -1,13 +1,18 @@
 //! Resolves credential references on this node: `env:NAME` is an environment variable, `file:/path` the content of a
 //! file without its trailing line break. Options that hold credentials must be references, so that no credential is
-//! ever replicated; every other option is used as it is written.
+//! ever replicated in plain text; every other option is used as it is written. The edge opens `sealed` values, and the
+//! factory reads those in Vault.
 //!
 //! INVARIANT: neither a resolved value nor a value that should have been a reference appears in any message or log.
 
 use std::{fs::File, io::Read};
 
 use greylag_ports::edge::{Options, SECRET_OPTIONS, Secrets};
-use greylag_protocol::{MeshError, Result, state::SourceSpec};
+use greylag_protocol::{
+    MeshError, Result,
+    state::{SEALED, SourceSpec, refers_to_vault},
+    vault::{VAULT_PREFIX, VaultReference},
+};
 
 /// Largest file that a reference may name, bytes.
 const SECRET_BYTES_MAX: u64 = 64 << 10;
@@ -52,6 +57,9 @@ impl<'a> Reference<'a> {
         {
             return Ok(Self::File(path));
         }
+        if text == SEALED || text.starts_with(VAULT_PREFIX) {
+            return Err(MeshError::invalid_resource("this credential can only be `env:NAME` or `file:/path`"));
+        }
         Err(MeshError::invalid_resource(
             "a credential must be a reference, `env:NAME` or `file:/path`, not the value itself",
         ))
@@ -74,8 +82,10 @@ fn read_secret(path: &str) -> Result<String> {
 
 /// Refuses (GL6002) a source that holds a credential in plain text.
 pub fn check_references(spec: &SourceSpec) -> Result<()> {
-    for key in SECRET_OPTIONS {
-        if let Some(value) = spec.options.get(key) {
+    for (key, value) in &spec.options {
+        if refers_to_vault(key, value) {
+            VaultReference::parse(value).map_err(|error| about(spec, key, error))?;
+        } else if SECRET_OPTIONS.contains(&key.as_str()) && value != SEALED {
             Reference::parse(value).map_err(|error| about(spec, key, error))?;
         }
     }
@@ -87,6 +97,10 @@ pub fn resolve_options(spec: &SourceSpec, secrets: &dyn Secrets) -> Result<Optio
     let mut options = spec.options.clone();
     for key in SECRET_OPTIONS {
         if let Some(value) = options.get_mut(key) {
+            if value == SEALED {
+                *value = secrets.unseal(key).map_err(|error| about(spec, key, error))?;
+                continue;
+            }
             // Checked here too, so that another resolver cannot accept a plain value.
             Reference::parse(value).map_err(|error| about(spec, key, error))?;
             *value = secrets.resolve(value).map_err(|error| about(spec, key, error))?;

@@ -19,7 +19,7 @@ use hyper::{
 
 use super::{
     Server,
-    admin::{credentials, nodes, policies, resources},
+    admin::{credentials, nodes, policies, resources, secrets},
     ask, audit, browser,
     call::Call,
     console, fault, graphql,
@@ -137,6 +137,8 @@ routes! {
         "Run test cases as `greylag policy test` does, against the policies of the mesh and changes to them";
     POST "/v1/policies/try" Session tryPolicies policies::try_policies
         "Decide recent statements again as if resources had been changed, and list those whose decision differs";
+    PUT "/v1/sources/{source}/secrets/{option}" Session sealSecret secrets::seal_secret
+        "Encrypt a credential of a source for the nodes that can serve it";
     GET "/v1/nodes/{node}/roles" Session listNodeRoles nodes::list_roles
         "Roles that a node holds";
     POST "/v1/nodes/{node}/drain" Session drainNode nodes::drain_node

@@ -30,6 +30,7 @@ mod push;
 mod recover;
 mod register;
 mod render;
+mod seal;
 mod shadow;
 mod simulate;
 mod snapshot;
@@ -42,18 +43,17 @@ mod topology;
 mod translate;
 mod upgrade;
 
-pub use connect::Target;
-pub use greylag_client::Connection;
-pub use greylag_server::{connect::connect_commands, rows::counted_rows};
-pub use render::Format;
-pub use sql::prompt;
-
 use std::{process::ExitCode, sync::LazyLock};
 
 use clap::{CommandFactory, Parser, Subcommand};
+pub use connect::Target;
+pub use greylag_client::Connection;
 use greylag_demo::{bench, demo::DemoArgs};
 use greylag_protocol::{MeshError, level::Release};
 use greylag_server::{BUILD_WARNING, embedded::build_runtime};
+pub use greylag_server::{connect::connect_commands, rows::counted_rows};
+pub use render::Format;
+pub use sql::prompt;
 
 /// Set by the build script, if it knows the commit.
 const COMMIT: Option<&str> = option_env!("GREYLAG_COMMIT");
@@ -114,6 +114,8 @@ enum Command {
     Audit(audit::AuditArgs),
     /// Read and change small values that are shared by the whole mesh
     Register(register::RegisterArgs),
+    /// Encrypt a password of a source for its edges. The value is typed unseen, or read from standard input
+    Seal(seal::SealArgs),
     /// Back up the control state to a file, or restore a lost mesh from it
     Snapshot(snapshot::SnapshotArgs),
     /// Show the releases of the nodes, or complete a rolling upgrade
@@ -181,6 +183,7 @@ impl Cli {
             Command::Key(args) => runtime.block_on(key::run(args)),
             Command::Audit(args) => audit::run(args),
             Command::Register(args) => runtime.block_on(register::run(args)),
+            Command::Seal(args) => runtime.block_on(seal::run(args)),
             Command::Snapshot(args) => runtime.block_on(snapshot::run(args)),
             Command::Upgrade(args) => runtime.block_on(upgrade::run(args)),
             Command::Chaos(args) => runtime.block_on(chaos::run(args)),

@@ -25,6 +25,7 @@ use greylag_protocol::{
     repair::RepairMode,
     resume::ResumePoint,
     schema::{Dialect, ForeignKey, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
+    source_role::{TablePrivilege, TableRole},
     state::{ResourceId, *},
     statement::{
         AdminCall, AdminReply, Delivery, Distribution, JobState, JoinTokenInfo, Progress, SessionOptions, WideDecimals,
@@ -202,6 +203,12 @@ impl Each for Level {
         vec![Level(Roll::roll(dice))]
     }
 }
+impl Each for SecretText {
+    fn each(dice: &mut Dice) -> Vec<Self> {
+        vec![SecretText::new(Roll::roll(dice))]
+    }
+}
+
 impl Each for MaskSalt {
     fn each(dice: &mut Dice) -> Vec<Self> {
         vec![MaskSalt(Roll::roll(dice))]
@@ -285,8 +292,8 @@ enums! {
         JobNoted { begun, cancelled }, Turns(_),
     }
     JobState { Running, Done, Failed(0) }
-    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request }, Probe { spec, owner } }
-    EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0) }
+    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request }, Probe { spec, owner }, ListPrivileges { source, epoch, role } }
+    EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0), Privileges(0) }
     WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0), Reassign(0) }
     WriteReply { Version(0), Staged(0), Done, Changed { deleted }, Reassigned { memories } }
     RunCommand { Request { after, extent }, Claim { after, claims, node, now_unix_ms }, End { claims, run, published }, Fire { run, after, mark, checked_unix_ms, firings }, Deliver { id } }
@@ -328,7 +335,8 @@ enums! {
         RotateAuthority { ca_certificate, rotation }, Certified { node, authority }, EndRotation { former_ca },
         Register { name, op, request }, Govern(0), Quota(0), ReportIdleRoles { node, roles },
         ReportRelease { node, release }, RaiseLevel { to }, AddRole { role, desired }, Run { subject, command },
-        ApplyResources { put, delete, by, now_unix_ms },
+        ApplyResources { put, delete, by, now_unix_ms }, SealSecret { source, version, option, secret },
+        ShareSecret { node, source, option, id, wrapped_keys },
     }
     AdminCall {
         PutResource { resource, expect_version }, CheckResource { resource, beside }, DeleteResource { id },
@@ -340,6 +348,7 @@ enums! {
         Why(0), ListBearers { after }, RevokeBearer { id }, HeldRoles { node }, ListResources, ListHistory { of },
         DescribeMesh, SaveBackup { from }, DescribeLevels, RaiseLevel { to }, TryPolicies(0),
         PlanChaos(0), StartChaos(0), PollChaos { id, seen }, StopChaos { id }, ReassignMemories { issuer, ids }, ApplyResources(0),
+        SealSecret { source, option, value },
         ApplySource { spec, expect_version }, DropSource { name }, PutPolicy { id, text, expect_version },
         CheckPolicy { id, text, beside }, DropPolicy { id }, PutTag { tag, places, expect_version },
         DeclareAttribute { name, kind }, PutSettings { settings, expect_version }, SetQuota { key, limit },
@@ -419,7 +428,7 @@ structs! {
     EdgeCall { version, trace, parent, deadline_ms, request }
     SignedSubquery { payload, signer, signature }
     Owner { organisation, kind, id, acts_for, issuer }
-    Subquery { attempt, edge, source, sql, schema, owner, epoch, expires_unix_ms, batch_rows, compression, resume, reattach, keyset, snapshot, definitions, part }
+    Subquery { attempt, edge, source, sql, schema, owner, epoch, expires_unix_ms, batch_rows, compression, resume, reattach, keyset, snapshot, definitions, part, role }
     TablePart { index, count, row_groups }
     RowGroups { count, digest }
     SharedSnapshot { name, one_by_one }
@@ -448,7 +457,7 @@ structs! {
     Candidate { mesh_name, expect, uuid, name, address, labels, gateway, outbound_only, knows }
     Enrolment { mesh, node, certificate, ca_certificate, authority, members, rotation, epoch }
     Authority { ca_key, bearer_key }
-    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules, organisations, triggers, outboxes }
+    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules, organisations, triggers, outboxes, sealed }
     Trigger { name, condition, principal, every_ms, url, secret, tls_ca }
     Outbox { mark, checked_unix_ms, pending, delivered }
     Firing { id, at_unix_ms, body }
@@ -488,6 +497,9 @@ structs! {
     BearerToken { id, principal, created_by, created_unix_ms, expires_unix_ms, revoked_unix_ms, last_used_unix_ms, is_complete }
     View { name, sql, description, measures, query, materialized, sharing }
     Sharing { owner, delegated_views } = (Sharing::default())
+    SealedSecret { id, ciphertext, wrapped_keys, awaited_by } = (SealedSecret::default())
+    TablePrivilege { columns, has_row_security } = (TablePrivilege::default())
+    TableRole { name, has_row_security } = (TableRole::new(String::new(), false))
     ViewQuery { text, tables, depth, columns }
     ResourceChange { id, by, at_unix_ms, resource }
     StoredPolicy { text, version, changed_by, changed_unix_ms }
@@ -533,6 +545,6 @@ structs! {
     }
     WhyRequest { principal, sql, origin, at_unix_ms, claims }
     Explanation { action, verdict, epoch, at_unix_ms, policies, tables, notices }
-    TableExplanation { table, filter, masks, hidden, words }
+    TableExplanation { table, filter, masks, hidden, words, source_role }
     PolicyWord { policy, mode, deed, about, outcome }
 }

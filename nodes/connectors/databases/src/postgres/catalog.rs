@@ -47,16 +47,34 @@ const PARTITION_COLUMNS_MAX: u32 = 50_000;
 const ONE_PIECE: RowGroups = RowGroups { count: 1, digest: 0 };
 
 /// No view or function of the account runs here, so its settings need not apply.
-const SETTINGS: &str = "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL DateStyle = 'ISO, YMD'; \
+pub(super) const SETTINGS: &str = "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL DateStyle = 'ISO, YMD'; \
     SET LOCAL quote_all_identifiers = off; SET LOCAL jit = off; SET LOCAL statement_timeout = '30s'; \
     SET LOCAL lock_timeout = '250ms'";
 const FACTS: &str = "SELECT current_setting('server_version'), current_setting('server_encoding'), \
     coalesce(to_jsonb(d)->>'datlocprovider', 'c'), d.datcollate FROM pg_database d WHERE d.datname = current_database()";
 
 /// Kinds of relations: ordinary, partitioned and foreign tables, views, materialised views, and composite types.
-const READABLE: &str = "c.relkind IN ('r', 'p', 'f', 'v', 'm', 'c') AND has_schema_privilege(n.oid, 'USAGE') \
+pub(super) const HAS_COLUMNS: &str = "c.relkind IN ('r', 'p', 'f', 'v', 'm', 'c')";
+/// Whether the current role may read something of the relation `c` in the schema `n`.
+pub(super) const READABLE: &str = "has_schema_privilege(n.oid, 'USAGE') \
     AND CASE c.relkind WHEN 'c' THEN has_type_privilege(c.reltype, 'USAGE') \
         ELSE has_any_column_privilege(c.oid, 'SELECT') END";
+
+/// Whose rights the tables are listed for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    Account,
+    /// Every table is listed, and each reader's privileges select among them. The statistics of columns are left out,
+    /// because they contain values. No table is read in parts, because a grant of columns does not cover `ctid`.
+    Roles,
+}
+
+impl Audience {
+    /// Returns SQL for a condition on the account's privileges, as far as those matter.
+    fn require(self, privilege: &str) -> &str {
+        if self == Self::Account { privilege } else { "true" }
+    }
+}
 
 /// Reads the whole catalog. `schemas` are exposed in the order given; `source.table` refers to the first. `explicit`
 /// says that they are configured, so each must exist.
@@ -65,8 +83,9 @@ pub(super) async fn read(
     source: &SourceName,
     schemas: &[String],
     explicit: bool,
+    audience: Audience,
 ) -> Result<SourceSchema> {
-    let reads_parts = can_export(&held);
+    let reads_parts = audience == Audience::Account && can_export(&held);
     let facts = held.begin(REPEATABLE_READ, &format!("{SETTINGS}; {FACTS}")).await?;
     let facts = facts.first().ok_or_else(|| MeshError::internal("pg_database has no row for this database"))?;
     let session = held.session()?;
@@ -76,9 +95,8 @@ pub(super) async fn read(
     }
     let names = schemas.iter().map(|name| literal(name)).collect::<Vec<_>>().join(", ");
     if explicit {
-        let sql = format!(
-            "SELECT nspname FROM pg_namespace WHERE nspname IN ({names}) AND has_schema_privilege(oid, 'USAGE')"
-        );
+        let is_usable = audience.require("has_schema_privilege(oid, 'USAGE')");
+        let sql = format!("SELECT nspname FROM pg_namespace WHERE nspname IN ({names}) AND {is_usable}");
         let found = session.text_rows(&sql).await?;
         if let Some(missing) = schemas.iter().find(|name| !found.iter().any(|row| text(row, 0) == name.as_str())) {
             let message = format!("option `schemas`: the database has no schema `{missing}` that the account may use");
@@ -90,13 +108,13 @@ pub(super) async fn read(
         collation_is_binary: collation_is_binary(text(facts, 2), text(facts, 3)),
     };
     let mut tables = BTreeMap::new();
-    let listed = select_relations(session, &names).await?;
+    let listed = select_relations(session, &names, audience).await?;
     for row in read_rows(session, |is_detailed| tables_sql(&listed, is_detailed)).await? {
         if is_utf8(text(&row, 2)) {
             tables.insert(text(&row, 0).to_owned(), Building::new(&row, reads_parts));
         }
     }
-    for row in read_rows(session, |is_detailed| columns_sql(&listed, is_detailed)).await? {
+    for row in read_rows(session, |is_detailed| columns_sql(&listed, is_detailed, audience)).await? {
         if let Some(table) = tables.get_mut(text(&row, 0))
             && is_utf8(text(&row, 1))
         {
@@ -133,8 +151,8 @@ pub(super) async fn read(
 }
 
 /// SQL for whether the relation `c` in the schema `n` is listed.
-async fn select_relations(session: &mut Session, schemas: &str) -> Result<String> {
-    let readable = format!("n.nspname IN ({schemas}) AND {READABLE}");
+async fn select_relations(session: &mut Session, schemas: &str, audience: Audience) -> Result<String> {
+    let readable = format!("n.nspname IN ({schemas}) AND {HAS_COLUMNS} AND {}", audience.require(READABLE));
     let too_many = format!(
         "SELECT 1 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relispartition AND {readable} \
          HAVING sum(c.relnatts) > {PARTITION_COLUMNS_MAX}"
@@ -200,9 +218,10 @@ const RANGED: &str = "'int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'date':
 const NO_STATISTICS: &str = "(SELECT '' AS schemaname, '' AS tablename, '' AS attname, false AS inherited, \
     0 AS n_distinct, 0 AS null_frac, NULL AS histogram_bounds, NULL AS most_common_vals WHERE false)";
 
-fn columns_sql(listed: &str, is_detailed: bool) -> String {
-    let (statistics, comment) =
-        if is_detailed { ("pg_stats", "col_description(c.oid, a.attnum)") } else { (NO_STATISTICS, "NULL") };
+fn columns_sql(listed: &str, is_detailed: bool, audience: Audience) -> String {
+    let statistics = if is_detailed && audience == Audience::Account { "pg_stats" } else { NO_STATISTICS };
+    let comment = if is_detailed { "col_description(c.oid, a.attnum)" } else { "NULL" };
+    let is_readable = audience.require("has_column_privilege(c.oid, a.attnum, 'SELECT')");
     let type_facts = logical_types::select_facts();
     let money = "'money'::regtype, 'money[]'::regtype";
     format!(
@@ -230,7 +249,7 @@ fn columns_sql(listed: &str, is_detailed: bool) -> String {
             FROM unnest(CASE WHEN r.base IN ({RANGED}) AND a.attndims = 0 \
                 THEN s.histogram_bounds::text::text[] || s.most_common_vals::text::text[] END) b(value) \
             WHERE value NOT LIKE '%infinity') known(day)) v ON true \
-         WHERE {listed} AND (c.relkind = 'c' OR has_column_privilege(c.oid, a.attnum, 'SELECT')) \
+         WHERE {listed} AND (c.relkind = 'c' OR {is_readable}) \
          ORDER BY c.oid, a.attnum"
     )
 }

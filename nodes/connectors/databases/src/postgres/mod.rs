@@ -10,6 +10,7 @@
 //! - A sub-query: `statement`, `qualify`, `definition` (detects changed tables), `snapshot` (names what a transaction
 //!   sees), `shared` (snapshots that several sub-queries read), `decode` (rows to Arrow), `errors`.
 //! - The source's schema: `catalog`, `types`.
+//! - A reader's own role: `roles`.
 //! - SQL text: `quoting`.
 //!
 //! Rows are read with the extended protocol and binary results, not with `COPY`, which describes no types.
@@ -30,6 +31,7 @@ mod logical_types;
 mod passfile;
 mod qualify;
 mod quoting;
+mod roles;
 mod route;
 mod session;
 mod settings;
@@ -58,12 +60,13 @@ use greylag_ports::{
     edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot, Options},
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, SourceName, messages::edge::Keyset, schema::SourceSchema, state::SourceSpec,
-    statement::BatchStream,
+    ErrorCode, MeshError, Result, SourceName, messages::edge::Keyset, schema::SourceSchema, source_role::Privileges,
+    state::SourceSpec, statement::BatchStream,
 };
 use tokio_util::sync::CancellationToken;
 
 use self::{
+    catalog::Audience,
     connections::Connections,
     definition::Definitions,
     held::{Held, READ_COMMITTED},
@@ -85,6 +88,7 @@ pub struct PostgresConnector {
     schemas: Vec<String>,
     /// Whether the schemas are configured.
     schemas_explicit: bool,
+    audience: Audience,
     wide_decimals: bool,
 }
 
@@ -97,6 +101,8 @@ struct View {
     keyset: Option<Keyset>,
     /// The table definitions of the plan.
     definitions: Definitions,
+    /// The reader's role, if the account's own rights are not to apply.
+    role: Option<String>,
 }
 
 impl View {
@@ -107,6 +113,11 @@ impl View {
             && !held.session()?.in_transaction
         {
             snapshot::import(held, shared).await?;
+        }
+        if let Some(role) = &self.role {
+            Box::pin(roles::assume_role(held, role)).await?;
+            // Naming a snapshot needs privileges that a reader's role may lack.
+            return Ok(None);
         }
         let name = match &self.keyset {
             Some(keyset) if self.shared.is_some() => snapshot::name_shared(held.session()?, keyset).await?,
@@ -152,6 +163,7 @@ impl PostgresConnector {
             snapshots: Arc::default(),
             schemas,
             schemas_explicit,
+            audience: if spec.has_user_roles() { Audience::Roles } else { Audience::Account },
             wide_decimals: server.wide_decimals,
         })
     }
@@ -186,6 +198,10 @@ impl PostgresConnector {
                 query.sql.clone_from(&after.sql);
                 check_is_query(&query.sql)?;
             }
+        }
+        // The search path now begins with the role's own schema, in which it could define operators.
+        if view.role.is_some() && !held.session()?.profile.hides_built_ins {
+            query.sql = qualify::qualify_names(&query.sql);
         }
         let statement = (&query, &view.definitions);
         match statement::begin(held, statement, expiry).await {
@@ -232,10 +248,19 @@ impl Connector for PostgresConnector {
         let mut expiry = Expiry::new(CATALOG_TIMEOUT, CancellationToken::new());
         let read = expiry.bound(async {
             let held = Held::acquire(&self.connections, CATALOG_TIMEOUT).await?;
-            catalog::read(held, &self.source, &self.schemas, self.schemas_explicit).await
+            catalog::read(held, &self.source, &self.schemas, self.schemas_explicit, self.audience).await
         });
         let schema = read.await.map_err(|error| error.of_source(self.source.clone()))?;
         Ok(if self.wide_decimals { schema } else { narrow_decimals(schema) })
+    }
+
+    async fn list_privileges(&self, role: &str) -> Result<Privileges> {
+        let mut expiry = Expiry::new(CATALOG_TIMEOUT, CancellationToken::new());
+        let listing = expiry.bound(async {
+            let held = Held::acquire(&self.connections, CATALOG_TIMEOUT).await?;
+            roles::list_privileges(held, role, &self.schemas).await
+        });
+        listing.await.map_err(|error| error.of_source(self.source.clone()))
     }
 
     async fn ping(&self) -> Result<()> {
@@ -256,8 +281,8 @@ impl Connector for PostgresConnector {
     }
 
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {
-        let Basis { keyset, snapshot, definitions, .. } = basis;
+        let Basis { keyset, snapshot, definitions, role, .. } = basis;
         let definitions = Definitions::new(&definitions, snapshot.is_some());
-        self.run(query, View { shared: snapshot, keyset, definitions }).await
+        self.run(query, View { shared: snapshot, keyset, definitions, role }).await
     }
 }

@@ -6,7 +6,11 @@ use std::path::PathBuf;
 
 use greylag_connectors_base::{options::OptionReader, tls::TlsMode};
 use greylag_ports::edge::Options;
-use greylag_protocol::{Result, state::SourceSpec};
+use greylag_protocol::{
+    Result,
+    source_role::{USER_ROLE, USER_ROLE_ISSUERS},
+    state::SourceSpec,
+};
 
 /// Keys that every kind of server knows.
 const COMMON_OPTIONS: [&str; 13] = [
@@ -66,7 +70,12 @@ pub(crate) struct ServerOptions {
 impl ServerOptions {
     /// GL6002 names the option. `url` and `password` may still be references, so their values are not checked.
     pub(crate) fn read(spec: &SourceSpec, options: &Options) -> Result<Self> {
-        let reader = OptionReader::new(spec, options, &COMMON_OPTIONS)?;
+        spec.check_user_roles().map_err(|error| error.of_source(spec.name.clone()))?;
+        let mut known = COMMON_OPTIONS.to_vec();
+        if spec.kind == "postgres" {
+            known.extend([USER_ROLE, USER_ROLE_ISSUERS]);
+        }
+        let reader = OptionReader::new(spec, options, &known)?;
         let tls = match reader.text("tls") {
             None => None,
             Some(_) => Some(match reader.choice("tls", &["disable", "require", "verify-ca", "verify"])? {

@@ -139,7 +139,8 @@ pub(crate) fn without_sizes(request: &PlanRequest) -> PlanRequest {
     let mut catalog = (*request.catalog).clone();
     let restricted = request.grant.obligations().iter().map(|obligation| &obligation.table);
     let behind_views = request.catalog.views.values().flat_map(|view| &view.query.tables);
-    for TableName { source, schema, table } in restricted.chain(behind_views) {
+    let with_roles = request.grant.table_roles().iter().map(|(table, _)| table);
+    for TableName { source, schema, table } in restricted.chain(behind_views).chain(with_roles) {
         let source = SourceName::new(source.clone()).ok().and_then(|source| catalog.sources.get_mut(&source));
         let Some(source) = source.map(Arc::make_mut) else { continue };
         for found in source.tables.iter_mut().filter(|found| found.schema == *schema && found.name == *table) {

@@ -181,7 +181,7 @@ pub(in crate::http) enum ResourceDocument {
         /// `1 minute` if absent.
         check_every: Option<String>,
         url: String,
-        /// A reference to the key that signs: `env:NAME` or `file:/path`, on each coordinator.
+        /// A reference to the key that signs: `env:NAME`, `file:/path` or `vault:PATH#FIELD`, on each coordinator.
         secret: String,
         /// A file of CAs for that server; the public ones if absent.
         tls_ca: Option<String>,
@@ -196,7 +196,7 @@ pub(in crate::http) enum ResourceDocument {
         /// Folders, on the edges' disks or as URLs of object stores.
         #[serde(default)]
         paths: Vec<String>,
-        /// `env:NAME`, `env:BEGINNING*`, or `file:` with a file or folder.
+        /// `env:NAME`, `env:BEGINNING*`, `file:` with a file or folder, or `vault:` with a path.
         #[serde(default)]
         secrets: Vec<String>,
         /// `host` or `host:port`, exactly as it writes them.

@@ -7,6 +7,7 @@ mod documents;
 pub(super) mod nodes;
 pub(super) mod policies;
 pub(super) mod resources;
+pub(super) mod secrets;
 
 use greylag_protocol::{
     MeshError, Result,

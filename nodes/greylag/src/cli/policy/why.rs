@@ -14,12 +14,10 @@ use greylag_protocol::{
 };
 use greylag_server::cases::instant;
 
-use crate::{
-    cli::terminal::{escape_for_stdout, print_line},
-    cli::{
-        connect::Target,
-        principal::{Named, Traits, pair, priority},
-    },
+use crate::cli::{
+    connect::Target,
+    principal::{Named, Traits, pair, priority},
+    terminal::{escape_for_stdout, print_line},
 };
 
 #[derive(Debug, Args)]
@@ -108,7 +106,14 @@ fn shown(who: &str, explanation: &Explanation) -> String {
 fn of_table(out: &mut String, table: &TableExplanation, permitted: bool) {
     let _ = writeln!(out, "{}", table.table);
     if permitted {
-        let _ = writeln!(out, "  rows: {}", table.filter.as_ref().map_or("all".into(), RowFilter::to_string));
+        let rows = table.filter.as_ref().map_or("all".into(), RowFilter::to_string);
+        let _ = match &table.source_role {
+            Some(role) if role.has_row_security => {
+                writeln!(out, "  rows: {rows}, within the row security of the database role {}", role.name)
+            }
+            Some(role) => writeln!(out, "  rows: {rows}, read as the database role {}", role.name),
+            None => writeln!(out, "  rows: {rows}"),
+        };
     }
     for mask in &table.masks {
         for MaskRule { mask: how, when, policies } in &mask.rules {
@@ -166,6 +171,7 @@ mod tests {
         };
         let masked = MaskRule { mask: Mask::Full, when: None, policies: vec!["m".into()] };
         let table = TableExplanation {
+            source_role: None,
             table: TableName { source: "a".into(), schema: "b".into(), table: "c".into() },
             filter: Some(RowFilter::nothing()),
             masks: vec![ColumnMask { column: "name".into(), rules: vec![masked] }],
