@@ -89,6 +89,26 @@ test("a source is added and tested in the page", async () => {
   await declareRest(mesh);
 });
 
+test("a password is typed into the page, and corrected there", async () => {
+  const url = new URL(readFileSync(join(mesh.folder, "shop.url"), "utf8"));
+  const { password } = url;
+  url.password = "";
+  await visit(page, "catalog/sources");
+  await page.getByRole("link", { name: "Add a source" }).click();
+  const fields = { Name: "typed", "Connection URL": url.href, Password: "wrong @$&/", Labels: "site = shop" };
+  for (const [label, value] of Object.entries(fields)) await page.getByLabel(label, { exact: true }).fill(value);
+  await press("Add and test");
+  await see("password authentication failed", page.locator(".failure"));
+  await visit(page, "catalog/sources");
+  await press("Set url");
+  url.password = password;
+  await page.getByLabel("Value").fill(url.href);
+  await press("Seal");
+  await see("ready", page.getByRole("row", { name: "typed" }));
+  assert.deepEqual((await mesh.admin.call("GET", "/v1/resources/source/typed")).options, { url: "sealed" });
+  await mesh.admin.call("DELETE", "/v1/resources/source/typed");
+});
+
 test("a materialized view is refreshed in the page, which shows breaches and drift", async () => {
   const options = { path: join(mesh.folder, "marts"), writable: "true" };
   mkdirSync(options.path);

@@ -1,7 +1,7 @@
 import { GreylagError } from "@greylag/client";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { applyResource } from "../data/client";
+import { applyResource, sealSecret } from "../data/client";
 import { countThings } from "../data/format";
 import { useTask } from "../data/hooks";
 import { useNodeNames, useSources } from "../operations/health";
@@ -11,13 +11,13 @@ import { Badge, Busy, Failure, Message } from "../parts/notice";
 import { linkTo } from "../shell/route";
 import { RemoveSource } from "./sources";
 
-const URL_HELP = "Where the edge finds the connection URL: `file:/path` or `env:NAME`. The mesh stores no password.";
+const URL_HELP = "A URL, which is encrypted for the edges, or a reference: `file:/path`, `env:NAME`, `vault:..`.";
 const PATH_HELP = "A path on the edge's machine, or an address such as `s3://bucket/folder`.";
 
 /** The title of each connector, and its main option: name, label, example and help. */
 const CONNECTORS = {
-  postgres: ["PostgreSQL", "url", "Connection URL", "file:/etc/greylag/orders.url", URL_HELP],
-  mysql: ["MySQL or MariaDB", "url", "Connection URL", "file:/etc/greylag/crm.url", URL_HELP],
+  postgres: ["PostgreSQL", "url", "Connection URL", "postgres://reader@db.example.com/orders", URL_HELP],
+  mysql: ["MySQL or MariaDB", "url", "Connection URL", "mysql://reader@db.example.com/crm", URL_HELP],
   sqlite: ["SQLite", "path", "Path", "/srv/shop.sqlite", "The file on the edge's machine."],
   files: ["Files: Parquet, CSV, JSON, workbooks", "path", "Path", "/srv/lake", PATH_HELP],
   delta: ["Delta Lake", "path", "Path", "/srv/lake/orders", PATH_HELP],
@@ -42,13 +42,28 @@ function parsePairs(text: string): Record<string, string> {
   return Object.fromEntries(pairs);
 }
 
+/** Returns the values to seal, by option. A typed URL is sealed as a whole, with the password in it. */
+function gatherSecrets(url: string, password: string): Record<string, string> {
+  if (!/^(?!file:)\w+:\/\//.test(url)) return password ? { password } : {};
+  if (!password) return { url };
+  if (!/^\w+:\/\/[^:@/]+@/.test(url)) {
+    throw refuse("the URL names no user, or has a password of its own", "write it like `postgres://USER@HOST/NAME`");
+  }
+  return { url: url.replace("@", `:${encodeURIComponent(password)}@`) };
+}
+
 export function AddSource(): JSX.Element {
   const [connector, setConnector] = useState("postgres");
   const [title, option, label, example, help] = CONNECTORS[connector as keyof typeof CONNECTORS];
   const [added, setAdded] = useState("");
   const task = useTask<string>();
   const add = async (read: ReadField): Promise<string> => {
-    const options = { ...(read("main") ? { [option]: read("main") } : {}), ...parsePairs(read("options")) };
+    const options: Record<string, string> = {
+      ...(read("main") ? { [option]: read("main") } : {}),
+      ...parsePairs(read("options")),
+    };
+    const secrets = Object.entries(gatherSecrets(options.url ?? "", read("password")));
+    for (const [name] of secrets) options[name] = "sealed";
     const source = {
       kind: "Source",
       name: read("name"),
@@ -63,6 +78,7 @@ export function AddSource(): JSX.Element {
     }
     await applyResource(source);
     setAdded(source.name);
+    for (const [name, value] of secrets) await sealSecret(source.name, name, value);
     return source.name;
   };
   return (
@@ -84,6 +100,15 @@ export function AddSource(): JSX.Element {
               help="The first part of `source.schema.table`."
             />
             <Field label={label} name="main" isCode placeholder={example} help={help} />
+            {option === "url" && (
+              <Field
+                label="Password"
+                name="password"
+                type="password"
+                autocomplete="new-password"
+                help="It is encrypted for the edges. Leave it empty if the URL is a reference."
+              />
+            )}
             <Field
               label="Other options"
               name="options"

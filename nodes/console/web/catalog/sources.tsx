@@ -1,8 +1,10 @@
 import type { JSX } from "preact";
-import { deleteResource } from "../data/client";
+import { deleteResource, sealSecret } from "../data/client";
+import { splitList } from "../data/format";
 import { SOURCES_SQL, useNodeNames, useSources } from "../operations/health";
 import { Card } from "../parts/card";
 import { Action } from "../parts/dialog";
+import { Field } from "../parts/form";
 import { Badge, Empty, Loaded, Message } from "../parts/notice";
 import { Table } from "../parts/table";
 import { linkTo } from "../shell/route";
@@ -18,6 +20,28 @@ export function RemoveSource({ name, onRemoved }: { name: string; onRemoved?: ()
       act={() => deleteResource("source", name).then(() => onRemoved?.())}
     >
       <p>Statements on its tables fail from now on. Its data stays where it is.</p>
+    </Action>
+  );
+}
+
+function SealSecret({ source, option }: { source: string; option: string }): JSX.Element {
+  return (
+    <Action
+      label={`Set ${option}`}
+      title={`Set the ${option} of ${source}`}
+      verb="Seal"
+      act={async (read) => {
+        await sealSecret(source, option, read("password"));
+      }}
+    >
+      <Field
+        label="Value"
+        name="password"
+        type="password"
+        autocomplete="new-password"
+        required
+        help="It is encrypted for the edges of this source, and cannot be shown again."
+      />
     </Action>
   );
 }
@@ -52,7 +76,16 @@ export function Sources(): JSX.Element {
               ["Note", ({ error, comment }) => (error ? <Message text={error} /> : comment), "text"],
               [
                 "Actions",
-                (row) => canManage() && [<Describe name={row.name} now={row} />, " ", <RemoveSource name={row.name} />],
+                (row) =>
+                  canManage() && [
+                    splitList(row.sealed_options).map((option) => [
+                      <SealSecret source={row.name} option={option} />,
+                      " ",
+                    ]),
+                    <Describe name={row.name} now={row} />,
+                    " ",
+                    <RemoveSource name={row.name} />,
+                  ],
                 "action",
               ],
             ]}

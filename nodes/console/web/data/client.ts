@@ -25,6 +25,11 @@ export function deleteResource(kind: string, name: string): Promise<unknown> {
   return client.call("DELETE", `/v1/resources/${kind}/${encodeURIComponent(name)}`);
 }
 
+export function sealSecret(source: string, option: string, value: string): Promise<unknown> {
+  const path = `/v1/sources/${encodeURIComponent(source)}/secrets/${encodeURIComponent(option)}`;
+  return client.call("PUT", path, { body: { value } });
+}
+
 export function saveFile(name: string, content: Blob): void {
   const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(content), download: name });
   link.click();

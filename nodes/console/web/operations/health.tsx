@@ -29,6 +29,7 @@ export interface SourceRow {
   error: string | null;
   comment: string | null;
   owner: string | null;
+  sealed_options: string | null;
 }
 
 export interface Problem {
@@ -41,7 +42,7 @@ export interface Problem {
 export const NODES_SQL = `SELECT id, name, address, status, status_since, voter, leader, labels, allowed, health, detail, release, mesh_level
   FROM system.nodes ORDER BY name`;
 export const SOURCES_SQL =
-  "SELECT name, kind, status, edges, tables, error, comment, owner FROM system.sources ORDER BY name";
+  "SELECT name, kind, status, edges, tables, error, comment, owner, sealed_options FROM system.sources ORDER BY name";
 
 export const useNodes = (): Rows<NodeRow> => useWatch(NODES_SQL);
 export const useSources = (): Rows<SourceRow> => useWatch(SOURCES_SQL);
