@@ -63,7 +63,7 @@ READERS: dict[str, Readers | None] = {
     "tests/agents/": Readers({"agents"}),
     "tests/chaos/": Readers(crates={"greylag-tests"}),
     "tests/clients/": Readers(CLIENT_STEPS),
-    "tests/compat/": Readers({"console", "lakes"}, {"greylag-cluster", "greylag-protocol", "greylag-tests"}),
+    "tests/compat/": Readers({"access", "console", "lakes"}, {"greylag-cluster", "greylag-protocol", "greylag-tests"}),
     "tests/console/": Readers({"console"}),
     "tests/dialects/": Readers({"dialects"}, {"greylag-dialects"}),
     "tests/e2e/": Readers(crates={"greylag-tests"}),

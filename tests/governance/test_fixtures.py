@@ -1,0 +1,25 @@
+"""Data directories that earlier builds have written, at the protocol levels that added to access control."""
+
+import json
+import subprocess
+
+import pytest
+
+from processes import wait_for
+from record import FIXTURES
+
+
+@pytest.mark.parametrize("level", [10, 11])
+def test_users_sharing_and_secrets_are_kept(single, level):
+    archive = FIXTURES / f"level-{level}.tar.xz"
+    subprocess.run(["tar", "-xf", archive, "--exclude=admin.token"], cwd=single.folder, check=True)
+    keys = json.loads((single.folder / "keys.json").read_text())
+    single.start('labels.site = "edge"\nsources.allow_writes = true\n')
+    assert single.rows("SELECT mesh_level FROM system.nodes") == [(level,)]
+    single.run("upgrade", "finalize")
+    total = "SELECT amount FROM views.total"
+    wait_for("the shared view", lambda: single.answer(total, keys["tool"], user="ada") == [(42,)])
+    assert "is not known" in single.answer(total, keys["tool"])
+    single.await_rows("SELECT n FROM marts.people", [(2,)], keys["owner"])
+    if level >= 11:
+        single.await_error("SELECT * FROM shop.orders", "only_in_the_sealed_value")
