@@ -5,8 +5,9 @@ import subprocess
 
 import pytest
 
+from mesh import source
 from processes import wait_for
-from record import FIXTURES
+from record import FIXTURES, SEALED_URL
 
 
 @pytest.mark.parametrize("level", [10, 11])
@@ -21,5 +22,8 @@ def test_users_sharing_and_secrets_are_kept(single, level):
     wait_for("the shared view", lambda: single.answer(total, keys["tool"], user="ada") == [(42,)])
     assert "is not known" in single.answer(total, keys["tool"])
     single.await_rows("SELECT n FROM marts.people", [(2,)], keys["owner"])
-    if level >= 11:
-        single.await_error("SELECT * FROM shop.orders", "only_in_the_sealed_value")
+    if level < 11:
+        # The node's key is older than sealing, and must open a secret too.
+        single.apply(source("shop", "postgres", url="sealed"))
+        single.run("seal", "shop", "url", stdin=SEALED_URL)
+    single.await_error("SELECT * FROM shop.orders", "only_in_the_sealed_value")
