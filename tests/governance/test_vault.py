@@ -151,6 +151,27 @@ def test_a_transaction_outlasts_the_change_of_its_account(mesh, vault, declare, 
     wait_for("the revocation", lambda: first not in own_database.list_roles("^v-"))
 
 
+def test_a_new_token_that_is_refused_does_not_end_the_checks_with_the_old_one(mesh, vault, declare, own_database):
+    vault.call("old/db", **write_account("one"))
+    fixed = declare("fixed", "old/db", "agent")
+    await_account(mesh, fixed)
+    account = await_account(mesh, declare("lasting", "database/creds/long", "agent"))
+
+    def read_end():
+        return own_database.execute(f"SELECT rolvaliduntil FROM pg_roles WHERE rolname = '{account}'")
+
+    (vault.ca.parent / "token").write_text("mistyped")
+    try:
+        wait_for("a failure", lambda: re.search("not renewed.*lasting", mesh.nodes["agent"].log.read_text()))
+        end = read_end()
+        wait_for("a renewal", lambda: read_end() > end)
+        assert mesh.rows(fixed) == [("vault_one",)]
+        vault.call("old/db", "DELETE")
+        mesh.await_error(fixed, "GL6002")
+    finally:
+        write_token(vault)
+
+
 def test_without_vault_credentials_last_until_they_expire(mesh, vault, declare):
     vault.call("old/db", **write_account("one"))
     lasting = [declare("fixed", "old/db"), declare("lasting", "database/creds/long")]

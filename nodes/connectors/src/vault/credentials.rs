@@ -41,7 +41,7 @@ struct Lease {
 /// The result of a check that Vault has answered.
 pub(super) enum Standing {
     Current,
-    /// The values have changed, or less than half of a lease is left.
+    /// The values or the token have changed, or less than half of a lease is left.
     Outdated,
 }
 
@@ -96,13 +96,6 @@ impl Credentials {
 
     /// Renews the leases, and reads the other values again.
     pub(super) async fn check(&self) -> Result<Standing> {
-        // A file that is being rewritten may be missing for a moment.
-        if self.config.method == VaultMethod::Token
-            && let Ok(token) = read_credential(&self.config)
-            && self.client.token != Some(token)
-        {
-            return Ok(Standing::Outdated);
-        }
         for lease in self.leases.iter().filter(|lease| lease.is_renewable) {
             lease.renew(&self.client).await?;
         }
@@ -115,7 +108,13 @@ impl Credentials {
             }
         }
         let is_ending = self.leases.iter().any(|lease| lease.measure_rest() < lease.duration / 2);
-        Ok(if is_ending { Standing::Outdated } else { Standing::Current })
+        Ok(if is_ending || self.has_other_token() { Standing::Outdated } else { Standing::Current })
+    }
+
+    /// Whether the node has been given another token. A file that is being rewritten may be missing for a moment.
+    fn has_other_token(&self) -> bool {
+        self.config.method == VaultMethod::Token
+            && read_credential(&self.config).is_ok_and(|token| self.client.token != Some(token))
     }
 
     /// Returns the time until the next check. A third of each lease is then left for replacing it.
