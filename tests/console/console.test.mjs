@@ -64,6 +64,21 @@ test("a wrong credential is refused, and a link of `greylag console` signs in on
   await second.context().close();
 });
 
+test("a directory's password is sent as it was typed", async () => {
+  const visitor = await openPage(browser, mesh.urls["rack-1"]);
+  // This mesh has no directory. The governance suite sends the same call to one that has.
+  await visitor.route("**/v1/session/methods", (route) => route.fulfill({ json: { password: true } }));
+  await visitor.goto("/");
+  await visitor.getByLabel("Name", { exact: true }).fill(" ada ");
+  await visitor.getByLabel("Password", { exact: true }).fill(" pä:ss ");
+  const sent = visitor.waitForRequest((request) => request.method() === "POST");
+  await visitor.getByRole("button", { name: "Sign in with password" }).click();
+  assert.deepEqual((await sent).postDataJSON(), { name: "ada", credential: " pä:ss " });
+  await visitor.getByRole("alert").waitFor();
+  await checkAccessibility(visitor, "sign-in with a password");
+  await visitor.context().close();
+});
+
 test("every screen of an empty mesh loads without an error", async () => {
   for (const screen of SCREENS) {
     await visit(page, screen);
