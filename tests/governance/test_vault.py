@@ -19,6 +19,7 @@ POLICY = """
 path "secret/data/open/*" { capabilities = ["read"] }
 path "old/*" { capabilities = ["read"] }
 path "database/creds/*" { capabilities = ["read"] }
+path "database/static-creds/*" { capabilities = ["read"] }
 path "sys/leases/revoke" { capabilities = ["update"] }
 """
 
@@ -36,7 +37,7 @@ def vault(pytestconfig, tmp_path_factory, own_database):
     plugin = "postgresql-database-plugin"
     vault.call("database/config/pg", plugin_name=plugin, connection_url=own_database.admin_url, allowed_roles="*")
     creation = """CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"""
-    for role, ttl, age in [("reader", LEASE_SECONDS, 2 * LEASE_SECONDS), ("long", 3600, 3600), ("brief", 6, 3600)]:
+    for role, ttl, age in [("reader", LEASE_SECONDS, 2 * LEASE_SECONDS), ("long", 3600, 7200), ("brief", 6, 3600)]:
         vault.call(f"database/roles/{role}", db_name="pg", creation_statements=creation, default_ttl=ttl, max_ttl=age)
     yield vault
     vault.kill()
@@ -158,7 +159,7 @@ def test_a_new_token_that_is_refused_does_not_end_the_checks_with_the_old_one(me
     account = await_account(mesh, declare("lasting", "database/creds/long", "agent"))
 
     def read_end():
-        return own_database.execute(f"SELECT rolvaliduntil FROM pg_roles WHERE rolname = '{account}'")
+        return own_database.execute(f"SELECT rolvaliduntil FROM pg_roles WHERE rolname = '{account}'").fetchall()
 
     (vault.ca.parent / "token").write_text("mistyped")
     try:
@@ -197,6 +198,17 @@ def test_a_lease_stays_in_use_while_vault_cannot_reach_the_database(mesh, vault,
         assert mesh.rows(sql) == [(account,)]
     finally:
         vault.call("database/config/pg", connection_url=own_database.admin_url)
+
+
+def test_a_statement_outlasts_the_rotation_of_its_password(mesh, vault, declare, own_database):
+    own_database.execute("CREATE ROLE vault_static LOGIN")
+    vault.call("database/static-roles/static", db_name="pg", username="vault_static", rotation_period=3600)
+    sql = declare("rotated", "database/static-creds/static", "pod")
+    await_account(mesh, sql)
+    for _ in range(3):
+        vault.call("database/rotate-role/static")
+        own_database.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'vault_static'")
+        assert mesh.rows(sql) == [("vault_static",)]
 
 
 def test_a_mysql_source_reads_its_url_from_vault(mesh, vault):

@@ -1,5 +1,5 @@
 //! A source whose credentials come from Vault. A task renews them, and opens the source again when they are replaced,
-//! so no statement waits for Vault and no connector knows of it.
+//! so only a refused sub-query waits for Vault, and no connector knows of it.
 //!
 //! INVARIANT: replaced credentials are not revoked before the last sub-query and snapshot that use them have ended.
 
@@ -44,6 +44,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY: Backoff = Backoff { min: PAUSE_MIN, max: Duration::from_secs(15) };
 /// Time limit for opening the source with new credentials.
 const OPEN_MAX: Duration = Duration::from_secs(15);
+/// Longest time for which a refused sub-query waits for new credentials.
+const RECHECK_MAX: Duration = Duration::from_secs(5);
 
 /// Opens the source, given the values of the options that refer to Vault.
 type Opener = Box<dyn Fn(Options) -> BoxFuture<'static, Result<Arc<dyn Connector>>> + Send + Sync>;
@@ -69,13 +71,23 @@ struct Keeper {
     current: Mutex<Result<Arc<Opening>>>,
     /// Brings the next check forward after the source has refused something, which may have been the password.
     doubt: Notify,
+    /// Signals the end of each check.
+    checked: Notify,
 }
 
 impl Renewing {
     /// A failure of Vault is returned by the connector's calls, while its task tries again with a back-off.
     pub(crate) async fn open(source: SourceName, config: Vault, references: Options, open: Opener) -> Result<Self> {
         let current = Mutex::new(Err(MeshError::source_unreachable("Vault has not been asked yet")));
-        let keeper = Arc::new(Keeper { source, config, references, open, current, doubt: Notify::new() });
+        let keeper = Arc::new(Keeper {
+            source,
+            config,
+            references,
+            open,
+            current,
+            doubt: Notify::new(),
+            checked: Notify::new(),
+        });
         let first = keeper.replace(None).await;
         *keeper.current.lock() = first;
         let mut task = JoinSet::new();
@@ -85,6 +97,16 @@ impl Renewing {
 
     fn get_current(&self) -> Result<Arc<Opening>> {
         self.keeper.current.lock().clone()
+    }
+
+    /// Waits for the next check, and returns the source with other credentials if that has found any.
+    async fn await_successor(&self, refused: &Opening) -> Option<Arc<Opening>> {
+        let find = || self.get_current().ok().filter(|current| !Arc::ptr_eq(&current.connector, &refused.connector));
+        let checked = self.keeper.checked.notified();
+        if find().is_none() {
+            timeout(RECHECK_MAX, checked).await.ok()?;
+        }
+        find()
     }
 
     fn note_failure(&self, error: &MeshError) {
@@ -105,7 +127,9 @@ impl Keeper {
             };
             sleep(PAUSE_MIN).await;
             let _ = timeout(pause.saturating_sub(PAUSE_MIN), self.doubt.notified()).await;
-            match self.refresh().await {
+            let outcome = self.refresh().await;
+            self.checked.notify_waiters();
+            match outcome {
                 Ok(()) => failures = 0,
                 Err(error) => {
                     failures = failures.saturating_add(1);
@@ -174,8 +198,15 @@ impl Connector for Renewing {
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {
         let current = self.get_current()?;
         let holder = basis.snapshot.as_ref().and_then(|name| self.snapshots.lock().get(name)?.upgrade());
-        let opening = holder.map_or(current, Arc::unwrap_or_clone);
-        let answer = opening.connector.query_on(query, basis).await.inspect_err(|error| self.note_failure(error))?;
+        let mut opening = holder.map_or(current, Arc::unwrap_or_clone);
+        let first = opening.connector.query_on(query.clone(), basis.clone()).await;
+        let answer = match first.inspect_err(|error| self.note_failure(error)) {
+            Err(error) if error.code == ErrorCode::SourceRefused => {
+                opening = self.await_successor(&opening).await.ok_or(error)?;
+                opening.connector.query_on(query, basis).await?
+            }
+            answer => answer?,
+        };
         let rows = answer.rows.inspect(move |_| {
             let _in_use = &opening;
         });
