@@ -26,7 +26,8 @@ pub struct DirectoryConfig {
     /// Further attributes whose value people may give as their name, such as `mail`.
     pub login_attributes: Vec<String>,
     pub group_base: String,
-    /// The groups of an entry. `{dn}` stands for a person or a nested group, and `{name}` for the person's id.
+    /// The groups of an entry. `{dn}` stands for a person or a nested group, `{name}` for the person's id, and `{gid}`
+    /// for their `gidNumber`.
     pub group_filter: String,
     pub group_name_attribute: String,
     /// The role that the members of a group have.
@@ -53,7 +54,9 @@ impl Default for DirectoryConfig {
             name_attribute: "uid".into(),
             login_attributes: Vec::new(),
             group_base: String::new(),
-            group_filter: "(|(member={dn})(uniqueMember={dn})(memberUid={name}))".into(),
+            group_filter:
+                "(|(member={dn})(uniqueMember={dn})(memberUid={name})(&(objectClass=posixGroup)(gidNumber={gid})))"
+                    .into(),
             group_name_attribute: "cn".into(),
             role_map: BTreeMap::new(),
             attributes: BTreeMap::new(),

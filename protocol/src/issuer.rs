@@ -102,6 +102,11 @@ pub trait IdentityProviders: Send + Sync + 'static {
     /// The name of the directory, which its people have as their issuer.
     fn name_directory(&self) -> Option<&str>;
 
+    /// Finds an issuer or the directory by its name or an alias. Returns its name, and the prefix of its ids.
+    fn find_name_and_prefix<'a>(&'a self, stated: &'a str) -> Option<(&'a str, &'a str)> {
+        Some((stated, ""))
+    }
+
     /// Looks up an active account in the directory. GL2013 if the directory cannot be asked.
     async fn find_person(&self, name: &str) -> Result<Option<Principal>>;
 }

@@ -79,6 +79,10 @@ pub mod attribute {
     pub const DIRECTORY_SESSION: &str = "identity:directory_session";
     /// Prefix that marks an attribute for which the issuer has sent several values: `identity:list:departments`.
     pub const LIST_PREFIX: &str = "identity:list:";
+    /// Prefix that marks an attribute whose values would change if it were split at commas and trimmed.
+    pub const VERBATIM_PREFIX: &str = "identity:verbatim:";
+    /// The unique id of a person's entry in the directory. Their name may be given to somebody else later.
+    pub const DIRECTORY_ENTRY: &str = "identity:entry";
 
     /// The attribute that allows the credential's holder to choose `value` for the attribute `name`.
     pub fn may(name: &str, value: &str) -> String {
@@ -144,6 +148,12 @@ impl Principal {
         self.attribute(attribute::ISSUER)
     }
 
+    /// Whether this person of the directory is the one who was described earlier, and no later holder of the name.
+    pub fn has_account_of(&self, earlier: &Self) -> bool {
+        let entry = earlier.attribute(attribute::DIRECTORY_ENTRY);
+        self.id == earlier.id && (entry.is_none() || entry == self.attribute(attribute::DIRECTORY_ENTRY))
+    }
+
     /// Returns the principal without what describes its credential, which policies cannot see.
     pub fn without_credential(&self) -> Self {
         let mut principal = self.clone();
@@ -162,6 +172,9 @@ impl Principal {
                 return false;
             }
             self.attributes.insert(format!("{}{name}", attribute::LIST_PREFIX), String::new());
+        }
+        if values.iter().any(|value| value.contains(',') || value.trim() != value) {
+            self.attributes.insert(format!("{}{name}", attribute::VERBATIM_PREFIX), String::new());
         }
         if !values.is_empty() {
             self.attributes.insert(name.to_owned(), values.join(","));

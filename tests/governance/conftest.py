@@ -59,12 +59,19 @@ def mesh(pytestconfig, tmp_path_factory, issuers, optional_directory):
             source("shop", "files", path=shop),
             source("marts", "delta", path=tmp_path_factory.mktemp("marts"), writable="true", memories="true"),
             {"kind": "Attribute", "name": "region", "type": "text"},
+            {"kind": "Attribute", "name": "teams", "type": "texts"},
             permit("all-read", "shop.main.orders, marts.main.memories"),
             filter_by_region("own-region", "shop.main.orders"),
             policy("external", '@tables("shop.*.*") forbid (principal in Group::"External Staff", action, resource);'),
         )
         mesh.await_rows("SELECT count(*) FROM shop.orders UNION ALL SELECT count(*) + 3 FROM memories", [(3,), (3,)])
         yield mesh
+
+
+@pytest.fixture
+def tmp_path(tmp_path_factory):
+    """The folder outlasts its test. A source that had lost its folder would change the errors of later tests."""
+    return tmp_path_factory.mktemp("test")
 
 
 @pytest.fixture

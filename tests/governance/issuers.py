@@ -1,5 +1,6 @@
 """A mock of several issuers. Their settings are those of docs/identity.md, and one key signs all their tokens."""
 
+import base64
 import json
 import re
 import ssl
@@ -25,7 +26,9 @@ class Issuers:
         self.key = rsa.generate_private_key(65537, 2048)
         self.key_set = certificates / "keys.json"
         public = jwt.algorithms.RSAAlgorithm.to_jwk(self.key.public_key(), as_dict=True)
-        self.key_set.write_text(json.dumps({"keys": [public | {"kid": "one"}]}))
+        padded = base64.urlsafe_b64encode(self.key.public_key().public_numbers().n.to_bytes(257, "big")).decode()
+        keys = [public | {"kid": "one"}, public | {"kid": "padded", "n": padded}]
+        self.key_set.write_text(json.dumps({"keys": keys}))
         self.server = ThreadingHTTPServer((HOST, 0), SignInPages)
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(certificates / "server.pem", certificates / "server.key")

@@ -54,10 +54,14 @@ def test_two_entries_with_one_id_are_nobody(mesh, directory):
         ("removed", "delete"),
         ("disabled", "modify\nreplace: userAccountControl\nuserAccountControl: 514"),
         ("expired", "modify\nreplace: accountExpires\naccountExpires: 132000000000000000"),
+        ("ended", "modify\nreplace: pwdEndTime\npwdEndTime: 20200101000000Z"),
+        ("shadowed", "modify\nreplace: shadowExpire\nshadowExpire: 1"),
     ],
 )
 def test_an_account_that_ends_loses_its_connections_and_sessions(mesh, directory, name, change):
-    person = directory.add_person(name, userAccountControl=512, accountExpires=2**63 - 1)
+    person = directory.add_person(
+        name, userAccountControl=512, accountExpires=2**63 - 1, pwdEndTime="29990101000000Z", shadowExpire=-1
+    )
     cookies = mesh.sign_in(person)
     assert mesh.send("GET", "/v1/session", headers=cookies).status == 200
     with mesh.connect(person) as connection:
@@ -68,7 +72,7 @@ def test_an_account_that_ends_loses_its_connections_and_sessions(mesh, directory
             connection.execute(COUNT)
 
 
-@pytest.mark.parametrize(("failures", "was_known", "gets_in"), [(4, False, True), (5, False, False), (6, True, True)])
+@pytest.mark.parametrize(("failures", "was_known", "gets_in"), [(4, False, True), (5, False, False), (6, True, False)])
 def test_wrong_passwords_lock_an_account_however_its_name_is_spelled(mesh, directory, failures, was_known, gets_in):
     person = directory.add_person(f"guessed{failures}")
     if was_known:
@@ -76,6 +80,38 @@ def test_wrong_passwords_lock_an_account_however_its_name_is_spelled(mesh, direc
     for number in range(failures):
         assert "GL2001" in mesh.answer(COUNT, (person[0] + " " * number, "wrong"), "http")
     assert (mesh.answer(COUNT, person) == [(3,)]) is gets_in
+
+
+def test_a_lock_ends_no_open_connection(mesh, directory):
+    person = directory.add_person("besieged")
+    with mesh.connect(person) as connection:
+        for guess in [*"12345", person[1]]:
+            assert "GL2001" in mesh.answer(COUNT, ("besieged", guess), "http")
+        assert connection.execute(COUNT).fetchall() == [(3,)]
+
+
+def test_the_next_holder_of_a_name_gets_no_former_session(mesh, directory):
+    cookies = mesh.sign_in(directory.add_person("heir"))
+    directory.change(f"dn: {locate_person('heir')}\nchangetype: delete")
+    wait_for("the session's end", lambda: mesh.send("GET", "/v1/session", headers=cookies).status == 401)
+    own = mesh.sign_in(directory.add_person("heir", userPassword="another"))
+    assert [mesh.send("GET", "/v1/session", headers=sent).status for sent in (cookies, own)] == [401, 200]
+
+
+def test_a_posix_account_has_its_primary_group_and_the_id_in_its_name(mesh, directory):
+    classes = "objectClass: inetOrgPerson\nobjectClass: extensibleObject"
+    values = "uid: nick\nuid: unix\ncn: u\nsn: u\ngidNumber: 77\nuserPassword: word"
+    directory.change(f"dn: uid=unix,ou=people,dc=example\n{classes}\n{values}")
+    assert mesh.rows("SELECT current_user, count(*) FROM shop.orders", ("nick", "word")) == [("unix", 3)]
+    group = "objectClass: posixGroup\ncn: primary\ncn: External Staff\ngidNumber: 77"
+    directory.change(f"dn: {locate_group('primary')}\n{group}")
+    wait_for("the forbid", lambda: "GL1002" in mesh.answer(COUNT, ("unix", "word")))
+
+
+def test_an_attribute_that_the_server_names_otherwise_is_not_taken_for_absent(single, directory):
+    single.start(directory.write_settings().replace('"l"', '"localityName"'))
+    assert "GL2013" in single.answer("SELECT 1", directory.add_person("local", l="north"))
+    assert single.list_files_with("it has sent `l`")
 
 
 def test_handshakes_of_one_person_share_a_token(mesh, directory):

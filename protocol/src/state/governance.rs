@@ -46,20 +46,26 @@ impl Governance {
     /// GL2001 if an issuer or the directory has sent an attribute in another shape than its declaration says. The
     /// attribute would count as missing, or be compared as one string, and so escape a `forbid`.
     pub fn check_attribute_shapes(&self, principal: &Principal) -> Result<()> {
-        for (name, kind) in &self.attributes {
-            let Some(value) = principal.attribute(name) else { continue };
-            let is_list = principal.attributes.contains_key(&format!("{}{name}", attribute::LIST_PREFIX));
+        match self.explain_unfit_attribute(principal) {
+            Some(why) => Err(MeshError::unauthenticated(format!("the credential is refused: {why}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Describes the first attribute that does not fit its declaration.
+    pub fn explain_unfit_attribute(&self, principal: &Principal) -> Option<String> {
+        self.attributes.iter().find_map(|(name, kind)| {
+            let value = principal.attribute(name)?;
+            let has_mark = |prefix: &str| principal.attributes.contains_key(&format!("{prefix}{name}"));
             let expected = match kind {
-                AttributeKind::Text if is_list => "one text",
+                AttributeKind::Text if has_mark(attribute::LIST_PREFIX) => "one text",
+                AttributeKind::Texts if has_mark(attribute::VERBATIM_PREFIX) => "texts without commas or outer blanks",
                 AttributeKind::Integer if value.trim().parse::<i64>().is_err() => "an integer",
                 AttributeKind::Bool if value.trim().parse::<bool>().is_err() => "true or false",
-                _ => continue,
+                _ => return None,
             };
-            let message =
-                format!("the credential is refused: its `{name}` is not {expected}, as the attribute is declared");
-            return Err(MeshError::unauthenticated(message));
-        }
-        Ok(())
+            Some(format!("its `{name}` is not {expected}, as the attribute is declared"))
+        })
     }
 
     /// The status of a credential by its name, `key:<id>` or `bearer:<id>`. Other credentials cannot be revoked by the

@@ -38,7 +38,7 @@ use super::{
     Presented,
     attempts::Attempts,
     codes::SignInCodes,
-    directory::Directory,
+    directory::{Directory, Occasion},
     header::{read_basic, write_basic},
     secret,
 };
@@ -175,9 +175,18 @@ impl Authenticator {
     /// an issuer's keys are unavailable, GL4007 the mesh has not formed, GL5005 this node only serves sources, GL5009
     /// the address keeps failing and too many of its callers are waiting.
     pub async fn authenticate(&self, presented: Presented<'_>) -> Result<Principal> {
+        self.check_attempt(presented, Occasion::New).await
+    }
+
+    /// The same for a credential with which the caller's connection was opened.
+    pub(crate) async fn authenticate_again(&self, presented: Presented<'_>) -> Result<Principal> {
+        self.check_attempt(presented, Occasion::Repeated).await
+    }
+
+    async fn check_attempt(&self, presented: Presented<'_>, occasion: Occasion) -> Result<Principal> {
         self.known.serves_clients()?;
         let attempt = self.attempts.begin(&presented).await?;
-        let checked = self.check(presented).await;
+        let checked = self.check(presented, occasion).await;
         attempt.end(&checked);
         checked
     }
@@ -197,11 +206,11 @@ impl Authenticator {
         token
     }
 
-    async fn check(&self, presented: Presented<'_>) -> Result<Principal> {
+    async fn check(&self, presented: Presented<'_>, occasion: Occasion) -> Result<Principal> {
         let now_unix_ms = (self.clock)();
         let certified = self.certified(presented.certificate, now_unix_ms)?;
         let shown = match presented.authorization {
-            Some(header) => Some(self.read_header(header, presented.from, now_unix_ms).await?),
+            Some(header) => Some(self.read_header(header, presented.from, now_unix_ms, occasion).await?),
             None => None,
         };
         for principal in certified.iter().chain(&shown) {
@@ -228,11 +237,17 @@ impl Authenticator {
         certificate::principal_of(certificate, trust, now_unix_ms / 1000).map(Some)
     }
 
-    async fn read_header(&self, authorization: &str, from: IpAddr, now_unix_ms: u64) -> Result<Principal> {
+    async fn read_header(
+        &self,
+        authorization: &str,
+        from: IpAddr,
+        now_unix_ms: u64,
+        occasion: Occasion,
+    ) -> Result<Principal> {
         let mut principal = if let Some(directory) = &self.directory
             && let Some((name, password)) = read_password(authorization)
         {
-            Box::pin(directory.check_password(&name, &password)).await?
+            Box::pin(directory.check_password(&name, &password, occasion)).await?
         } else {
             self.named(&secret(authorization)?, from, now_unix_ms).await?
         };
@@ -249,7 +264,7 @@ impl Authenticator {
     async fn resume_password_session(&self, holder: &Principal) -> Result<Principal> {
         let directory = self.directory.as_ref().filter(|directory| holder.issuer() == Some(directory.get_name()));
         let directory = directory.ok_or_else(|| refused("this node does not know the directory of the session"))?;
-        let person = directory.find_person(&holder.id).await?.filter(|person| person.id == holder.id);
+        let person = directory.find_person(&holder.id).await?.filter(|person| person.has_account_of(holder));
         let mut person = person.ok_or_else(|| refused("the account has been removed or locked"))?;
         for name in [attribute::CREDENTIAL, attribute::MADE_WITH, attribute::SCOPES] {
             person.attributes.extend(holder.attributes.get(name).map(|value| (name.to_owned(), value.clone())));
@@ -326,6 +341,13 @@ impl IdentityProviders for Authenticator {
 
     fn name_directory(&self) -> Option<&str> {
         self.directory.as_ref().map(Directory::get_name)
+    }
+
+    fn find_name_and_prefix<'a>(&'a self, stated: &'a str) -> Option<(&'a str, &'a str)> {
+        match self.find_issuer(stated).map(IssuerKeys::issuer) {
+            Some(trusted) => Some((&trusted.issuer, &trusted.claims.prefix)),
+            None => (self.name_directory() == Some(stated)).then_some((stated, "")),
+        }
     }
 
     async fn find_person(&self, name: &str) -> Result<Option<Principal>> {

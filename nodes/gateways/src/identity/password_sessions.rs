@@ -22,7 +22,7 @@ pub(crate) async fn open_password_session(service: &dyn StatementService, mut se
     if session.principal.attribute(attribute::IMPERSONATED_BY).is_some() {
         return Err(MeshError::denied("a tool cannot sign in as another user"));
     }
-    let kept = [attribute::ISSUER, attribute::CREDENTIAL, attribute::ORGANISATION];
+    let kept = [attribute::ISSUER, attribute::CREDENTIAL, attribute::ORGANISATION, attribute::DIRECTORY_ENTRY];
     session.principal.attributes.retain(|name, _| kept.contains(&name.as_str()));
     session.principal.attributes.insert(attribute::DIRECTORY_SESSION.to_owned(), String::new());
     service.sign_in(&session, PASSWORD_SESSION).await

@@ -210,6 +210,16 @@ impl Client {
         &self.registered.connections
     }
 
+    /// Checks the credential with which this connection was opened once more.
+    pub(crate) async fn authenticate_again(
+        &self,
+        authenticator: &Authenticator,
+        authorization: Option<&str>,
+    ) -> Result<Principal> {
+        let presented = Presented { authorization, from: self.address.ip(), certificate: self.certificate.as_deref() };
+        authenticator.authenticate_again(presented).await
+    }
+
     /// The principal named by `authorization` or by the connection's certificate. The first success marks the
     /// connection as authenticated. Errors are those of [`Authenticator::authenticate`], and GL5009 if a limit is
     /// reached.

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     GATEWAY,
     cancel::CancelKeys,
-    command::parse_command,
+    command::{Ending, is_about_user, parse_command},
     copy::CopyWriter,
     encode::{Column, Format},
     extended::{Portal, Prepared},
@@ -191,6 +191,9 @@ impl Backend {
     /// Sends an error. Clients show a caret below its `character`.
     fn fail(&mut self, error: &MeshError, character: Option<usize>) -> Result<(), Fault> {
         self.transaction = self.transaction.failed();
+        if self.transaction == Transaction::None {
+            self.state.lock().fail_outside_transaction();
+        }
         let mut response = fault::response(error, "ERROR");
         response.fields.extend(character.map(|character| (b'P', character.to_string())));
         self.wire.put(&response)
@@ -211,8 +214,8 @@ impl Backend {
             self.wire.put(&EmptyQueryResponse::new())?;
         }
         while let Some((sql, rest)) = next {
-            let ran = match parse_command(sql) {
-                Ok(command) => self.statement(&command).await,
+            let ran = match self.read_command(sql) {
+                Ok(command) => self.statement(&command, &Ending::read(&command, sql)).await,
                 Err(error) => Err(error.into()),
             };
             match ran {
@@ -227,12 +230,21 @@ impl Backend {
         self.ready().await
     }
 
+    /// A malformed `SET ROLE` counts as a refused one.
+    pub(super) fn read_command(&self, sql: &str) -> Result<Command> {
+        parse_command(sql).inspect_err(|_| {
+            if is_about_user(sql) {
+                self.state.lock().refuse_user();
+            }
+        })
+    }
+
     /// By the current dialect, which each statement may change.
     pub(super) fn split_first<'t>(&self, text: &'t str) -> Option<(&'t str, Option<&'t str>)> {
         crate::script::split_first(self.state.lock().current.options.dialect, text)
     }
 
-    async fn statement(&mut self, command: &Command) -> Result<(), Fault> {
+    async fn statement(&mut self, command: &Command, ending: &Ending) -> Result<(), Fault> {
         self.transaction.check(command)?;
         let stop = self.begin_statement();
         match command {
@@ -256,7 +268,7 @@ impl Backend {
                 rows.send(&mut self.wire, None, &Target::Client(&[]), &stop).await?;
                 self.wire.put(&CommandComplete::new("SHOW".into()))
             }
-            other => self.control(other, None, &stop).await,
+            other => self.control(other, ending, None, &stop).await,
         }
     }
 
@@ -267,12 +279,12 @@ impl Backend {
 
     /// The session of one call. The client is authenticated again.
     pub(super) async fn session(&mut self, need: Need, described: Option<QueryId>) -> Result<Session, Fault> {
-        let principal = self.client.authenticate(&self.front.authenticator, self.authorization.as_deref()).await;
+        let principal = self.client.authenticate_again(&self.front.authenticator, self.authorization.as_deref()).await;
         let principal = principal.map_err(|error| match error.code {
             ErrorCode::Unauthenticated | ErrorCode::TokenExpired | ErrorCode::AddressRefused => Fault::Fatal(error),
             _ => Fault::Error(error),
         })?;
-        let user = self.state.lock().current.user.clone();
+        let user = self.state.lock().current.get_user()?;
         let choice = self.state.lock().current.choice()?;
         let service = self.front.service.as_ref();
         let principal =
@@ -378,6 +390,7 @@ impl Backend {
     pub(super) async fn control(
         &mut self,
         command: &Command,
+        ending: &Ending,
         parameters: Option<RecordBatch>,
         stop: &Stop,
     ) -> Result<(), Fault> {
@@ -415,26 +428,36 @@ impl Backend {
             Command::Begin(Some(level)) | Command::SetIsolation(level) if self.transaction != Transaction::None => {
                 self.set_isolation(*level)?;
             }
+            Command::Savepoint => self.state.lock().add_savepoint(&ending.savepoint),
+            Command::Release => self.state.lock().release_savepoint(&ending.savepoint),
+            Command::RollbackTo => self.state.lock().return_to_savepoint(&ending.savepoint)?,
+            Command::Commit | Command::Rollback if ending.chains && self.transaction == Transaction::None => {
+                return Err(MeshError::unsupported("AND CHAIN needs an open transaction").into());
+            }
             Command::Commit | Command::Rollback => {
                 self.portals.retain(|_, portal| portal.hold);
-                self.repeatable = None;
+                self.repeatable = (ending.chains && self.repeatable.is_some()).then(Arc::default);
                 let is_committed = *command == Command::Commit && self.transaction != Transaction::Failed;
                 self.state.lock().end_transaction(is_committed || self.transaction == Transaction::None);
             }
             _ => {}
         }
         let tag = self.transaction.apply(command);
+        if ending.chains {
+            self.transaction = Transaction::Open;
+        }
         self.wire.put(&CommandComplete::new(tag.to_owned()))
     }
 
-    /// A user that is refused stays set. The statements of a tool that ignores the error then fail too, and do not run
-    /// with the rights of the user before.
     async fn change_setting(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<(), Fault> {
-        self.state.lock().set(name, value, is_local)?;
-        if USER_SETTINGS.contains(&name) {
-            self.session(Need::DESCRIBE, None).await?;
-        }
-        Ok(())
+        let Some(name) = USER_SETTINGS.into_iter().find(|known| known.eq_ignore_ascii_case(name)) else {
+            return Ok(self.state.lock().set(name, value, is_local)?);
+        };
+        let changing = async {
+            self.state.lock().set(name, value, is_local)?;
+            self.session(Need::DESCRIBE, None).await.map(drop)
+        };
+        changing.await.inspect_err(|_| self.state.lock().refuse_user())
     }
 
     async fn copy(&mut self, query: &str, format: CopyWriter<'_>, stop: &Stop) -> Result<(), Fault> {

@@ -3,12 +3,52 @@
 
 use greylag_protocol::{
     Result,
-    sql::{Command, Handler},
+    sql::{Command, Handler, Tokens},
 };
+
+use super::settings::USER_SETTINGS;
+
+/// PostgreSQL cuts longer names too.
+const NAME_CHARACTERS_MAX: usize = 63;
 
 /// A command of the connection, or a [`Command::Query`] for the coordinator.
 pub(super) fn parse_command(sql: &str) -> Result<Command> {
     Ok(Command::parse(sql, Handler::Connection)?.unwrap_or_else(|| Command::Query(sql.to_owned())))
+}
+
+/// The last words of a command about the transaction, which [`Command`] does not keep.
+#[derive(Debug, Default)]
+pub(super) struct Ending {
+    pub(super) savepoint: String,
+    /// Whether it ends with `AND CHAIN`, and so begins the next transaction.
+    pub(super) chains: bool,
+}
+
+impl Ending {
+    pub(super) fn read(command: &Command, sql: &str) -> Self {
+        match command {
+            Command::Savepoint | Command::Release | Command::RollbackTo => {
+                let name = list_words(sql).last().unwrap_or_default();
+                Self { savepoint: name.chars().take(NAME_CHARACTERS_MAX).collect(), chains: false }
+            }
+            Command::Commit | Command::Rollback => {
+                let chains = list_words(sql).skip_while(|word| word != "and").eq(["and", "chain"]);
+                Self { chains, ..Self::default() }
+            }
+            _ => Self::default(),
+        }
+    }
+}
+
+/// Whether a text begins like a command that sets the user.
+pub(super) fn is_about_user(sql: &str) -> bool {
+    let mut words = list_words(sql).map(|word| word.to_lowercase()).filter(|word| word != "session" && word != "local");
+    words.next().is_some_and(|first| first == "set")
+        && words.next().is_some_and(|name| name == "authorization" || USER_SETTINGS.contains(&name.as_str()))
+}
+
+fn list_words(sql: &str) -> impl Iterator<Item = String> {
+    Tokens::of(sql).filter_map(|(token, ..)| token.name().map(str::to_owned))
 }
 
 /// The tag with which its success is reported, if it returns no rows.

@@ -14,7 +14,7 @@ use pgwire::messages::{
 
 use super::{
     backend::Backend,
-    command::{get_tag, parse_command},
+    command::{Ending, get_tag},
     decode,
     describe::{Description, describe_query},
     encode::{Column, Format},
@@ -33,6 +33,7 @@ const STATEMENT: u8 = b'S';
 pub(super) struct Prepared {
     /// `None`: an empty text.
     pub(super) command: Option<Command>,
+    ending: Ending,
     /// Oids of the parameters' types.
     pub(super) parameters: Vec<u32>,
     /// The oids that the client has declared, or 0.
@@ -67,6 +68,7 @@ impl Portal {
         let prepared = Prepared {
             given: Vec::new(),
             command: None,
+            ending: Ending::default(),
             parameters: Vec::new(),
             declared: Vec::new(),
             columns: Some(rows.columns.clone()),
@@ -133,8 +135,11 @@ impl Backend {
             Some((sql, rest)) if rest.and_then(|rest| self.split_first(rest)).is_none() => Some(sql),
             _ => return Err(MeshError::syntax("a prepared statement must be a single one").into()),
         };
-        let command = statement.map(parse_command).transpose()?;
-        match self.prepare(parse.name.unwrap_or_default(), command, &parse.type_oids, Vec::new(), charge).await {
+        let command = statement.map(|sql| self.read_command(sql)).transpose()?;
+        let ending =
+            command.as_ref().zip(statement).map(|(command, sql)| Ending::read(command, sql)).unwrap_or_default();
+        match self.prepare(parse.name.unwrap_or_default(), command, ending, &parse.type_oids, Vec::new(), charge).await
+        {
             Ok(()) => self.wire.put(&ParseComplete::new()),
             Err(Fault::Error(error)) => {
                 let character = statement.and_then(|statement| find_character(&error, statement, &parse.query));
@@ -149,6 +154,7 @@ impl Backend {
         &mut self,
         name: String,
         command: Option<Command>,
+        ending: Ending,
         given: &[u32],
         declared: Vec<String>,
         charge: Charge,
@@ -172,6 +178,7 @@ impl Backend {
             described: Mutex::default(),
             _charge: Some(charge),
             command,
+            ending,
         };
         match &prepared.command {
             Some(Command::Query(sql)) => {
@@ -271,7 +278,7 @@ impl Backend {
                 self.cursor(cursor)?.formats = portal.formats;
                 return self.fetch(cursor, *count, *skip, &stop).await;
             }
-            other => return self.control(other, portal.parameters.take(), &stop).await,
+            other => return self.control(other, &prepared.ending, portal.parameters.take(), &stop).await,
         }
         portal.started = true;
         let (sent, ended) = match &mut portal.rows {

@@ -7,6 +7,7 @@ use greylag_protocol::{MeshError, QueryId, postgres::ColumnType, sql::Command};
 
 use super::{
     backend::Backend,
+    command::Ending,
     decode::make_row,
     fault::Fault,
     rows::{Rows, Stop},
@@ -25,7 +26,15 @@ impl Backend {
             let found = stop.or(&mut self.wire, service.describe(&session, &sql, None)).await?;
             oids.extend(found.schema.fields().iter().map(|field| ColumnType::of(field).oid()));
         }
-        self.prepare(name.to_owned(), Some(Command::Query(query.to_owned())), &oids, types.to_vec(), charge).await
+        self.prepare(
+            name.to_owned(),
+            Some(Command::Query(query.to_owned())),
+            Ending::default(),
+            &oids,
+            types.to_vec(),
+            charge,
+        )
+        .await
     }
 
     /// Starts a query, or the prepared one that `EXECUTE` names.

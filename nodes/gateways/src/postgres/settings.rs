@@ -51,7 +51,16 @@ pub(super) struct Settings {
     changed: BTreeMap<String, String>,
     pub(super) options: SessionOptions,
     /// The person as whom a tool runs its statements.
-    pub(super) user: Option<String>,
+    user: Option<String>,
+    pub(super) is_user_refused: bool,
+}
+
+/// The settings to which a rollback returns.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Restorable {
+    time_zone: Option<String>,
+    user: Option<String>,
+    is_user_refused: bool,
 }
 
 impl Settings {
@@ -121,12 +130,40 @@ impl Settings {
     /// A user of the start-up message stays, so that a tool can let its people write statements.
     fn set_user(&mut self, name: &str, value: Option<String>) -> Result<()> {
         let user = value.filter(|user| name != "role" || user != "none");
-        if !USER_SETTINGS.iter().any(|name| self.initial.contains_key(*name)) {
+        if !self.has_fixed_user() {
             self.user = user;
+            self.is_user_refused = false;
         } else if user.is_some() && user != self.user {
             return Err(MeshError::denied("this connection was opened for one user, who cannot be changed"));
         }
         Ok(())
+    }
+
+    pub(super) fn has_fixed_user(&self) -> bool {
+        USER_SETTINGS.iter().any(|name| self.initial.contains_key(*name))
+    }
+
+    /// GL2003 after a refused change of the user. The statements of a tool that has ignored that error must not run
+    /// with the rights of the user before.
+    pub(super) fn get_user(&self) -> Result<Option<String>> {
+        if self.is_user_refused {
+            return Err(MeshError::denied("the last change of the user was refused: run `SET ROLE` or `RESET ROLE`"));
+        }
+        Ok(self.user.clone())
+    }
+
+    pub(super) fn save(&self) -> Restorable {
+        Restorable {
+            time_zone: self.options.time_zone.clone(),
+            user: self.user.clone(),
+            is_user_refused: self.is_user_refused,
+        }
+    }
+
+    pub(super) fn restore(&mut self, saved: Restorable) {
+        self.options.time_zone = saved.time_zone;
+        self.user = saved.user;
+        self.is_user_refused = saved.is_user_refused;
     }
 
     /// As in PostgreSQL, the user is not reset with the other settings.
@@ -142,7 +179,8 @@ impl Settings {
     /// Those that differ from their defaults and are no options of the mesh.
     pub(super) fn list_changed(&self) -> Vec<(String, String)> {
         let timeout = ("statement_timeout".to_owned(), self.get("statement_timeout").unwrap_or_default());
-        self.changed.clone().into_iter().chain([timeout]).collect()
+        let role = self.user.clone().map(|user| ("role".to_owned(), user));
+        self.changed.clone().into_iter().chain([timeout]).chain(role).collect()
     }
 
     /// The value of a setting. GL6002 for an unknown one.

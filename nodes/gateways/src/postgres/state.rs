@@ -1,12 +1,17 @@
 //! The part of a connection that its statements see and change too, through `set_config` and the like.
 
+use std::collections::VecDeque;
+
 use greylag_protocol::{MeshError, Result, connection::ClientConnection, principal::Principal};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     cancel::CancelKey,
-    settings::{OWN, Settings, USER_SETTINGS},
+    settings::{OWN, Restorable, Settings, USER_SETTINGS},
 };
+
+/// Most savepoints that are remembered. Some drivers set one before each statement, and release none.
+const SAVEPOINTS_MAX: usize = 1_000;
 
 #[derive(Debug)]
 pub(super) struct ConnectionState {
@@ -19,12 +24,19 @@ pub(super) struct Scopes {
     pub(super) current: Settings,
     /// Without the changes of `SET LOCAL`, if there are any.
     lasting: Option<Settings>,
-    /// The time zone before this transaction first changed it, to which a rollback returns.
-    former_zone: Option<Option<String>>,
-    /// The user at that moment.
-    former_user: Option<String>,
+    /// The settings before this transaction first changed one.
+    former: Option<Restorable>,
+    /// The savepoints of this transaction, the newest last.
+    savepoints: VecDeque<Savepoint>,
     /// What the client has been told. `None`: nothing has changed since.
     told: Option<Vec<(String, String)>>,
+}
+
+#[derive(Debug, Clone)]
+struct Savepoint {
+    name: String,
+    current: Restorable,
+    lasting: Restorable,
 }
 
 impl ConnectionState {
@@ -34,8 +46,8 @@ impl ConnectionState {
             scopes: Mutex::new(Scopes {
                 current: settings,
                 lasting: None,
-                former_zone: None,
-                former_user: None,
+                former: None,
+                savepoints: VecDeque::new(),
                 told: None,
             }),
         }
@@ -49,10 +61,7 @@ impl ConnectionState {
 impl Scopes {
     fn prepare_change(&mut self) {
         self.told.get_or_insert_with(|| self.current.reported().collect());
-        if self.former_zone.is_none() {
-            self.former_zone = Some(self.current.options.time_zone.clone());
-            self.former_user.clone_from(&self.current.user);
-        }
+        self.former.get_or_insert_with(|| self.current.save());
     }
 
     pub(super) fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
@@ -73,15 +82,62 @@ impl Scopes {
 
     /// Also after statements that were in no transaction.
     pub(super) fn end_transaction(&mut self, is_committed: bool) {
-        let Some(former_zone) = self.former_zone.take() else { return };
+        self.savepoints.clear();
+        let Some(former) = self.former.take() else { return };
         self.told.get_or_insert_with(|| self.current.reported().collect());
         if let Some(lasting) = self.lasting.take() {
             self.current = lasting;
         }
         if !is_committed {
-            self.current.options.time_zone = former_zone;
-            self.current.user = self.former_user.take();
+            self.current.restore(former);
         }
+    }
+
+    /// The statements of one message are rolled back together, as in PostgreSQL. A refusal of the user stays.
+    pub(super) fn fail_outside_transaction(&mut self) {
+        let is_user_refused = self.current.is_user_refused;
+        self.end_transaction(false);
+        self.current.is_user_refused |= is_user_refused;
+    }
+
+    pub(super) fn refuse_user(&mut self) {
+        self.prepare_change();
+        self.current.is_user_refused = !self.current.has_fixed_user();
+    }
+
+    pub(super) fn add_savepoint(&mut self, name: &str) {
+        if self.savepoints.len() == SAVEPOINTS_MAX {
+            self.savepoints.pop_front();
+        }
+        let lasting = self.lasting.as_ref().unwrap_or(&self.current).save();
+        self.savepoints.push_back(Savepoint { name: name.to_owned(), current: self.current.save(), lasting });
+    }
+
+    pub(super) fn release_savepoint(&mut self, name: &str) {
+        if let Some(position) = self.find_savepoint(name) {
+            self.savepoints.truncate(position);
+        }
+    }
+
+    /// GL6002 for an unknown savepoint, unless the transaction has changed no setting.
+    pub(super) fn return_to_savepoint(&mut self, name: &str) -> Result<()> {
+        let Some(position) = self.find_savepoint(name) else {
+            let unknown =
+                MeshError::invalid_resource(format!("savepoint `{name}` is not among the last {SAVEPOINTS_MAX}"));
+            return if self.former.is_some() { Err(unknown) } else { Ok(()) };
+        };
+        self.prepare_change();
+        self.savepoints.truncate(position + 1);
+        let saved = self.savepoints[position].clone();
+        self.current.restore(saved.current);
+        if let Some(lasting) = &mut self.lasting {
+            lasting.restore(saved.lasting);
+        }
+        Ok(())
+    }
+
+    fn find_savepoint(&self, name: &str) -> Option<usize> {
+        self.savepoints.iter().rposition(|savepoint| savepoint.name == name)
     }
 
     /// The reported settings that the client does not know yet.
@@ -102,6 +158,9 @@ impl ClientConnection for ConnectionState {
 
     fn change_setting(&self, name: &str, value: Option<&str>, is_local: bool) -> Result<String> {
         let name = name.to_lowercase();
+        if USER_SETTINGS.contains(&name.as_str()) {
+            self.lock().refuse_user();
+        }
         // An application may set claims, and then let others write queries.
         if name.starts_with(OWN) || USER_SETTINGS.contains(&name.as_str()) {
             return Err(MeshError::unsupported(format!("`set_config` cannot change `{name}`: use SET")));

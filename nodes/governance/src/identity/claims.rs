@@ -118,7 +118,10 @@ pub(super) fn principal(claims: &Map<String, Value>, names: &ClaimNames, issuer:
         set(attribute::SCOPES, Some(values.read_names(&names.scope)?.join(" ")));
     }
     for name in &names.attributes {
-        if !principal.set_list(name, &values.read_values(name)?) {
+        // An issuer without lists writes `texts` as one string with commas.
+        if matches!(values.find(name)?, Some(Value::String(_))) && !names.separators.contains_key(name) {
+            principal.attributes.extend(values.read_name(name)?.map(|value| (name.clone(), value)));
+        } else if !principal.set_list(name, &values.read_values(name)?) {
             return Err(refused(format!("its `{name}` is a list with a comma in one of its values")));
         }
     }

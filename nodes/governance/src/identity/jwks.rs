@@ -10,10 +10,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use greylag_protocol::{ErrorCode, MeshError, Result, duration::DAY_MS, issuer::SigningAlgorithm};
 use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey,
-    jwk::{Jwk, KeyOperations, PublicKeyUse},
+    jwk::{AlgorithmParameters, Jwk, KeyOperations, PublicKeyUse},
 };
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -70,8 +71,19 @@ impl KeySet {
     }
 }
 
+/// Some issuers pad the Base64 of a number, or put a zero byte before it, although RFC 7518 allows neither.
+fn normalize_number(text: &str) -> Option<String> {
+    let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()?;
+    let first = bytes.iter().position(|byte| *byte != 0)?;
+    Some(URL_SAFE_NO_PAD.encode(&bytes[first..]))
+}
+
 fn usable(value: &Value) -> Option<(String, Arc<IssuerKey>)> {
-    let jwk: Jwk = serde_json::from_value(value.clone()).ok()?;
+    let mut jwk: Jwk = serde_json::from_value(value.clone()).ok()?;
+    if let AlgorithmParameters::RSA(numbers) = &mut jwk.algorithm {
+        numbers.n = normalize_number(&numbers.n)?;
+        numbers.e = normalize_number(&numbers.e)?;
+    }
     let key_id = jwk.common.key_id.clone().filter(|key_id| !key_id.is_empty() && key_id.len() <= KEY_ID_BYTES_MAX)?;
     if jwk.common.public_key_use.as_ref().is_some_and(|u| *u != PublicKeyUse::Signature) {
         return None;

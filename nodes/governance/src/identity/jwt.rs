@@ -159,6 +159,14 @@ impl<'a> TokenCheck<'a> {
         if !for_us {
             return Err(refused("it is for another audience"));
         }
+        // A logout token has the issuer, audience and subject of an ID token, but none of its groups.
+        if claims
+            .get("events")
+            .and_then(Value::as_object)
+            .is_some_and(|events| events.keys().any(|name| name.contains(':')))
+        {
+            return Err(refused("it reports an event (RFC 8417), such as a logout"));
+        }
         let leeway = self.issuer.leeway_secs;
         let expires = moment(claims, "exp")?.ok_or_else(|| refused("it has no `exp`"))?;
         if now >= expires.saturating_add(leeway) {

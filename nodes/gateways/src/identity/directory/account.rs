@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use chrono::DateTime;
 use greylag_protocol::{
     MeshError, Result,
     directory::DirectoryConfig,
@@ -9,13 +10,31 @@ use greylag_protocol::{
 };
 use ldap3::SearchEntry;
 
-/// The attributes with which Active Directory, OpenLDAP and the 389 Directory Server switch an account off. A bind
-/// would notice that too, but sessions and tools have no password to bind with.
-pub(super) const STATUS_ATTRIBUTES: [&str; 4] = [ACCOUNT_CONTROL, ACCOUNT_EXPIRES, LOCKED_TIME, ACCOUNT_LOCK];
+/// The attributes with which Active Directory, OpenLDAP, the 389 Directory Server, POSIX and Kerberos switch an account
+/// off. A bind may notice that too, but sessions and tools have no password to bind with.
+pub(super) const STATUS_ATTRIBUTES: [&str; 8] = [
+    ACCOUNT_CONTROL,
+    ACCOUNT_EXPIRES,
+    LOCKED_TIME,
+    ACCOUNT_LOCK,
+    START_TIME,
+    END_TIME,
+    SHADOW_EXPIRE,
+    KERBEROS_EXPIRATION,
+];
 const ACCOUNT_CONTROL: &str = "userAccountControl";
 const ACCOUNT_EXPIRES: &str = "accountExpires";
 const LOCKED_TIME: &str = "pwdAccountLockedTime";
 const ACCOUNT_LOCK: &str = "nsAccountLock";
+const START_TIME: &str = "pwdStartTime";
+const END_TIME: &str = "pwdEndTime";
+const SHADOW_EXPIRE: &str = "shadowExpire";
+const KERBEROS_EXPIRATION: &str = "krbPrincipalExpiration";
+/// The attributes in which Active Directory, the 389 Directory Server and others keep an entry's unique id.
+pub(super) const UNIQUE_IDS: [&str; 3] = ["objectGUID", "nsUniqueId", "entryUUID"];
+pub(super) const PRIMARY_GROUP: &str = "gidNumber";
+/// `shadowExpire` counts days from 1970, and is 0 or -1 for never.
+const MS_PER_DAY: i64 = 86_400_000;
 /// The flag `ACCOUNTDISABLE` of `userAccountControl`.
 const DISABLED: i64 = 2;
 /// The `pwdAccountLockedTime` of a lock by an administrator. Other locks end by themselves.
@@ -32,9 +51,18 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// Returns `None` unless the entry has exactly one id.
+    /// Of several ids, the one in the entry's distinguished name counts. Returns `None` if no single one is left.
     pub(super) fn read(entry: SearchEntry, name_attribute: &str) -> Option<Self> {
-        let [id] = list_values(&entry, name_attribute) else { return None };
+        let names_entry =
+            |id: &&String| entry.dn.to_lowercase().starts_with(&format!("{name_attribute}={id},").to_lowercase());
+        let id = match list_values(&entry, name_attribute) {
+            [only] => Some(only),
+            several => several.iter().find(names_entry),
+        };
+        let Some(id) = id else {
+            tracing::warn!(dn = entry.dn, name_attribute, "an LDAP entry is refused, because it has no id or several");
+            return None;
+        };
         Some(Self { dn: entry.dn.clone(), id: id.clone(), entry })
     }
 
@@ -42,16 +70,35 @@ impl Account {
     pub(super) fn is_active(&self, now_unix_ms: u64) -> bool {
         let values = |name: &str| list_values(&self.entry, name).iter();
         let is_ahead = |ticks: u64| ticks == 0 || ticks / TICKS_PER_MS > now_unix_ms + MS_FROM_1601_TO_1970;
+        let now = now_unix_ms as i64;
         values(ACCOUNT_CONTROL).all(|flags| flags.parse().is_ok_and(|flags: i64| flags & DISABLED == 0))
             && values(ACCOUNT_EXPIRES).all(|ticks| ticks.parse().is_ok_and(is_ahead))
             && values(LOCKED_TIME).all(|time| time != LOCKED_FOR_GOOD)
             && values(ACCOUNT_LOCK).all(|flag| flag.eq_ignore_ascii_case("false"))
+            && values(START_TIME).all(|time| parse_time(time).is_some_and(|start| start <= now))
+            && values(END_TIME).chain(values(KERBEROS_EXPIRATION)).all(|time| parse_time(time) > Some(now))
+            && values(SHADOW_EXPIRE).all(|day| day.parse().is_ok_and(|day: i64| day <= 0 || day > now / MS_PER_DAY))
+    }
+
+    pub(super) fn find_primary_group(&self) -> Option<u32> {
+        list_values(&self.entry, PRIMARY_GROUP).first()?.parse().ok()
+    }
+
+    /// The distinguished name has to do where the server shows no unique id.
+    fn read_unique_id(&self) -> String {
+        let found = UNIQUE_IDS.iter().find_map(|name| {
+            let binary = self.entry.bin_attrs.iter().find(|(own, _)| own.eq_ignore_ascii_case(name));
+            let binary = binary.and_then(|(_, values)| values.first()).map(hex::encode);
+            binary.or_else(|| list_values(&self.entry, name).first().map(hex::encode))
+        });
+        found.unwrap_or_else(|| self.dn.clone())
     }
 
     pub(super) fn into_principal(self, config: &DirectoryConfig, groups: &BTreeSet<String>) -> Result<Principal> {
         let roles: BTreeSet<&String> = groups.iter().filter_map(|group| config.role_map.get(group)).collect();
         let attributes = [
             (attribute::ISSUER.to_owned(), config.name.clone()),
+            (attribute::DIRECTORY_ENTRY.to_owned(), self.read_unique_id()),
             (attribute::CREDENTIAL.to_owned(), format!("password:{}", config.name)),
         ];
         let mut person = Principal {
@@ -75,6 +122,13 @@ impl Account {
         }
         Ok(person)
     }
+}
+
+/// Converts a generalized time (RFC 4517) to Unix milliseconds.
+fn parse_time(text: &str) -> Option<i64> {
+    let time =
+        ["%Y%m%d%H%M%S%.f%#z", "%Y%m%d%H%M%#z"].iter().find_map(|form| DateTime::parse_from_str(text, form).ok())?;
+    Some(time.timestamp_millis())
 }
 
 /// Lists the values of an attribute, whose name the server may spell in another case.

@@ -36,7 +36,16 @@ type AnswerSlot = tokio::sync::Mutex<Option<Answer>>;
 
 struct Answer {
     asked: Instant,
+    dn: String,
     person: Principal,
+}
+
+/// Whether a connection has shown its password before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    New,
+    /// The password is tried despite a lock, so that guessing ends no connection of the account's owner.
+    Repeated,
 }
 
 struct Failures {
@@ -61,10 +70,11 @@ impl Directory {
     }
 
     /// The error is the same for an unknown name, a wrong password and a locked account.
-    pub(super) async fn check_password(&self, name: &str, password: &str) -> Result<Principal> {
+    pub(super) async fn check_password(&self, name: &str, password: &str, occasion: Occasion) -> Result<Principal> {
         let DirectoryConfig { failures_max, lockout_secs, .. } = self.servers.config;
         // A bind without a password succeeds, as anonymous (RFC 4513, section 5.1.2).
-        let person = if is_acceptable(password) { self.recall_or_ask(name, Some(password)).await? } else { None };
+        let person =
+            if is_acceptable(password) { self.recall_or_ask(name, Some(password), occasion).await? } else { None };
         person.ok_or_else(|| {
             MeshError::unauthenticated(format!(
                 "authentication failed: the name or password is wrong, or the account is locked; {failures_max} wrong \
@@ -75,10 +85,10 @@ impl Directory {
 
     /// Returns `None` unless the directory has an active account of this name.
     pub(super) async fn find_person(&self, name: &str) -> Result<Option<Principal>> {
-        self.recall_or_ask(name, None).await
+        self.recall_or_ask(name, None, Occasion::Repeated).await
     }
 
-    async fn recall_or_ask(&self, name: &str, password: Option<&str>) -> Result<Option<Principal>> {
+    async fn recall_or_ask(&self, name: &str, password: Option<&str>, occasion: Occasion) -> Result<Option<Principal>> {
         if !is_acceptable(name) {
             return Ok(None);
         }
@@ -88,10 +98,10 @@ impl Directory {
         let recalling = async {
             let mut answer = slot.lock().await;
             let lifetime = Duration::from_secs(self.servers.config.recheck_secs);
-            if answer.as_ref().is_none_or(|answer| answer.asked.elapsed() >= lifetime) {
-                let asked = Instant::now();
-                let person = self.ask(name, password, answer.is_some()).await?;
-                *answer = person.map(|person| Answer { asked, person });
+            // During a lock the right password takes the same way, and the same time, as a wrong one.
+            let is_barred = |answer: &Answer| occasion == Occasion::New && self.is_locked(&answer.dn);
+            if answer.as_ref().is_none_or(|answer| answer.asked.elapsed() >= lifetime || is_barred(answer)) {
+                *answer = self.ask(name, password, occasion).await?;
             }
             if answer.is_none() {
                 // Wrong passwords must not push the right ones out.
@@ -102,23 +112,34 @@ impl Directory {
         self.servers.limit_time(recalling).await
     }
 
-    /// A password that `was_right` is tried despite a lock, so that guessing ends no connection of the account's owner.
-    async fn ask(&self, name: &str, password: Option<&str>, was_right: bool) -> Result<Option<Principal>> {
+    async fn ask(&self, name: &str, password: Option<&str>, occasion: Occasion) -> Result<Option<Answer>> {
+        let asked = Instant::now();
         let mut connection = self.servers.connect().await?;
         let Some(account) = connection.find_account(name).await? else { return Ok(None) };
         if let Some(password) = password {
-            if !was_right && !self.count_attempt(&account.dn) {
+            if occasion == Occasion::New && !self.count_attempt(&account.dn) {
                 return Ok(None);
             }
             if !connection.accepts_password(&account, password).await? {
                 return Ok(None);
             }
-            if !was_right {
+            if occasion == Occasion::New {
                 self.failures.lock().pop(&account.dn);
             }
         }
         let groups = connection.list_groups(&account).await?;
-        account.into_principal(&self.servers.config, &groups).map(Some)
+        Ok(Some(Answer {
+            asked,
+            dn: account.dn.clone(),
+            person: account.into_principal(&self.servers.config, &groups)?,
+        }))
+    }
+
+    fn is_locked(&self, dn: &str) -> bool {
+        let DirectoryConfig { failures_max, lockout_secs, .. } = self.servers.config;
+        let locks =
+            |failures: &Failures| failures.count >= failures_max && failures.last.elapsed().as_secs() < lockout_secs;
+        self.failures.lock().peek(dn).is_some_and(locks)
     }
 
     /// Counts an attempt as failed before it is made, so that parallel ones are limited too. Returns false for a locked

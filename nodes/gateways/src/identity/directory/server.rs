@@ -25,7 +25,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::account::{Account, STATUS_ATTRIBUTES, list_values};
+use super::account::{Account, PRIMARY_GROUP, STATUS_ATTRIBUTES, UNIQUE_IDS, list_values};
 use crate::tls;
 
 /// Time limit for connecting to one server, and binding there.
@@ -64,6 +64,9 @@ impl Servers {
     pub(super) fn new(config: DirectoryConfig, bind_password: String) -> Result<Self> {
         check_config(&config, &bind_password)
             .map_err(|why| MeshError::invalid_config(format!("`identity.ldap`: {why}")))?;
+        for group in config.role_map.keys().filter(|group| group.to_lowercase().starts_with("cn=")) {
+            tracing::warn!(group, "`identity.ldap.role_map` takes the `{}` of a group", config.group_name_attribute);
+        }
         let mut tls = tls::outbound(config.ca.as_deref())?;
         tls.alpn_protocols.clear();
         Ok(Self {
@@ -133,8 +136,13 @@ impl Connection<'_> {
         let mut wanted: Vec<&str> = config.attributes.values().map(String::as_str).collect();
         wanted.push(&config.name_attribute);
         wanted.extend(STATUS_ATTRIBUTES);
-        match <[SearchEntry; 1]>::try_from(self.search(&config.user_base, &filter, wanted).await?) {
-            Ok([entry]) => Ok(Account::read(entry, &config.name_attribute)),
+        wanted.extend(UNIQUE_IDS);
+        wanted.push(PRIMARY_GROUP);
+        match <[SearchEntry; 1]>::try_from(self.search(&config.user_base, &filter, wanted.clone()).await?) {
+            Ok([entry]) => {
+                check_attribute_names(&entry, &wanted)?;
+                Ok(Account::read(entry, &config.name_attribute))
+            }
             Err(_) => Ok(None),
         }
     }
@@ -155,10 +163,12 @@ impl Connection<'_> {
         let config = &self.servers.config;
         let mut names = BTreeSet::new();
         let mut seen = BTreeSet::new();
+        let template =
+            config.group_filter.replace("{gid}", &account.find_primary_group().map_or(-1, i64::from).to_string());
         let mut members = vec![account.dn.clone()];
         while !members.is_empty() {
             let next = members.split_off(members.len().saturating_sub(GROUPS_PER_SEARCH));
-            let conditions: String = next.iter().map(|dn| fill_filter(&config.group_filter, dn, &account.id)).collect();
+            let conditions: String = next.iter().map(|dn| fill_filter(&template, dn, &account.id)).collect();
             let wanted = vec![config.group_name_attribute.as_str()];
             for group in self.search(&config.group_base, &format!("(|{conditions})"), wanted).await? {
                 match list_values(&group, &config.group_name_attribute) {
@@ -181,6 +191,19 @@ impl Connection<'_> {
         let found = limited.search(base, Scope::Subtree, filter, attributes).await.map_err(report_unavailable)?;
         let (entries, _) = found.success().map_err(report_unavailable)?;
         Ok(entries.into_iter().map(SearchEntry::construct).collect())
+    }
+}
+
+/// A server answers a request for `localityName` with `l`, and one for very many values with a range of them. Both
+/// would count as absent.
+fn check_attribute_names(entry: &SearchEntry, wanted: &[&str]) -> Result<()> {
+    let is_expected =
+        |name: &str| name.contains(";lang-") || wanted.iter().any(|asked| asked.eq_ignore_ascii_case(name));
+    match entry.attrs.keys().find(|name| !is_expected(name)) {
+        Some(name) => {
+            Err(report_unavailable(format!("it has sent `{name}`, which `identity.ldap` must name in this way")))
+        }
+        None => Ok(()),
     }
 }
 
