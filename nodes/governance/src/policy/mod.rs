@@ -53,6 +53,7 @@ mod evaluation;
 mod impersonation;
 mod management;
 pub mod mask;
+mod mistakes;
 #[cfg(test)]
 mod partition_test;
 mod pattern;

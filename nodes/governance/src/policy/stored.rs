@@ -75,7 +75,7 @@ pub struct Policy {
     pub mask: Option<Mask>,
     columns: Option<Vec<NamePattern>>,
     tables: Option<Vec<TablePattern>>,
-    cedar: CedarPolicy,
+    pub(super) cedar: CedarPolicy,
     /// A set of this policy only: policies are evaluated one at a time, so that one that fails can be named.
     alone: PolicySet,
     reads: ContextReads,
@@ -298,7 +298,7 @@ impl Policy {
         }
     }
 
-    fn find_resource_type(&self) -> Option<String> {
+    pub(super) fn find_resource_type(&self) -> Option<String> {
         match self.cedar.resource_constraint() {
             ResourceConstraint::Any | ResourceConstraint::In(_) => None,
             ResourceConstraint::Eq(uid) => Some(uid.type_name().to_string()),
@@ -306,7 +306,7 @@ impl Policy {
         }
     }
 
-    fn admits_action(&self, target: Target) -> bool {
+    pub(super) fn admits_action(&self, target: Target) -> bool {
         let is_action = |uid: &EntityUid| {
             let name: &str = uid.id().as_ref();
             name == action_name(target.action())
@@ -500,7 +500,7 @@ fn check_brackets(id: &str, text: &str) -> Result<()> {
 }
 
 /// Direct operands of an expression.
-fn parts(expr: &Expr) -> Vec<&Expr> {
+pub(super) fn parts(expr: &Expr) -> Vec<&Expr> {
     match expr {
         Expr::UnaryOp { expr, .. } | Expr::GetAttr { expr, .. } | Expr::HasAttr { expr, .. } => vec![expr],
         Expr::Like { expr, .. } => vec![expr],

@@ -14,8 +14,10 @@ use greylag_protocol::{
 
 use super::{
     catalog::{Catalog, TableFacts},
+    mistakes::TestedName,
     pattern::{NamePattern, TablePattern},
     stored::Policy,
+    vocabulary::{ISSUER, is_built_in},
 };
 
 /// Why a policy or tag has no effect, or only a part of it.
@@ -41,17 +43,19 @@ impl<'a> Targets<'a> {
         Self { state, catalog, listed: listed.chain([RESERVED_NAMES[0]]).collect() }
     }
 
-    /// A forbid needs all of its targets. A permit that `reaches_tables` is harmless without the others.
+    /// Returns the gravest of [`Self::list_absent`].
     pub fn check_policy(&self, policy: &Policy, reaches_tables: bool) -> Option<AbsentTarget> {
+        self.list_absent(policy, reaches_tables).into_iter().min_by_key(|absent| !absent.is_certain)
+    }
+
+    /// A forbid needs all of its targets. A permit that `reaches_tables` is harmless without the others.
+    pub fn list_absent(&self, policy: &Policy, reaches_tables: bool) -> Vec<AbsentTarget> {
         let restricts = policy.is_forbid();
-        if reaches_tables && !restricts {
-            return None;
-        }
         let mut found: Vec<AbsentTarget> = Vec::new();
         for tables in policy.list_table_patterns() {
             found.extend(self.check_pattern(std::slice::from_ref(tables), None, restricts));
         }
-        let all_tables = Vec::from_iter(TablePattern::parse("*"));
+
         let mut scope = policy.list_table_patterns().to_vec();
         for entity in policy.list_entities() {
             let id = entity.id().unescaped();
@@ -71,14 +75,67 @@ impl<'a> Targets<'a> {
                 _ => {}
             }
         }
-        for columns in policy.list_column_patterns() {
-            found.extend(self.check_pattern(
-                if scope.is_empty() { &all_tables } else { &scope },
-                Some(columns),
-                restricts,
-            ));
+        if reaches_tables && !restricts {
+            found.clear();
         }
-        found.into_iter().min_by_key(|absent| !absent.is_certain)
+        if scope.is_empty() {
+            scope.extend(TablePattern::parse("*"));
+        }
+        for columns in policy.list_column_patterns() {
+            found.extend(self.check_pattern(&scope, Some(columns), restricts));
+        }
+        for tested in policy.list_tested_names() {
+            let absent = self.check_tested_name(&scope, tested);
+            found.extend(absent.map(|absent| AbsentTarget { is_certain: absent.is_certain && restricts, ..absent }));
+        }
+        found.extend(policy.explain_empty_scope().map(|reason| AbsentTarget { reason, is_certain: true }));
+        found.extend(
+            self.explain_partial_effect(policy, &scope).map(|reason| AbsentTarget { reason, is_certain: false }),
+        );
+        found
+    }
+
+    fn check_tested_name(&self, scope: &[TablePattern], tested: TestedName) -> Option<AbsentTarget> {
+        let check_column =
+            |text: String| self.check_pattern(scope, Some(&NamePattern::of(&name::Part { text, quoted: true })), true);
+        let is_declared = |name: &str| is_built_in(name) || self.state.governance.attributes.contains_key(name);
+        let reason = match tested {
+            TestedName::Attribute(name) if !is_declared(&name) && name != ISSUER => {
+                format!("there is no attribute `{name}`")
+            }
+            TestedName::Tag(name) if is_declared(&name) => {
+                format!("`{name}` is an attribute: write `principal has {name}`")
+            }
+            TestedName::Attribute(_) | TestedName::Tag(_) => return None,
+            TestedName::Value(name) => return self.check_comparable(scope, &name).or_else(|| check_column(name)),
+            TestedName::Column(name) => return check_column(name),
+            TestedName::Table(table) => match name::read(&table).as_deref() {
+                Some(parts @ [_, _, _]) => return self.check_pattern(&[TablePattern::of_names(parts)], None, true),
+                _ => format!("`context.tables` has names of the form `source.schema.table`, unlike `{table}`"),
+            },
+            TestedName::Impossible(reason) => reason,
+        };
+        Some(AbsentTarget { reason, is_certain: true })
+    }
+
+    /// A row lacks the attribute of a column whose type Cedar does not have.
+    fn check_comparable(&self, scope: &[TablePattern], name: &str) -> Option<AbsentTarget> {
+        let mut tables = self.catalog.tables().filter(|table| scope.iter().any(|pattern| pattern.matches(&table.name)));
+        let table = tables.find(|table| table.column(name).is_some_and(|column| column.kind.is_none()))?;
+        let reason = format!("no condition can read `{}`, because of its type", table.name.column(name));
+        Some(AbsentTarget { reason, is_certain: scope.iter().all(TablePattern::is_exact) })
+    }
+
+    fn explain_partial_effect(&self, policy: &Policy, scope: &[TablePattern]) -> Option<String> {
+        if policy.misses_rows() {
+            return Some(
+                "it does not forbid `select`, which is about rows: write `resource in Table::\"..\"`".to_owned(),
+            );
+        }
+        let mut stored = self.state.views.values().filter_map(|view| view.value.name_storage());
+        let table = stored.find(|table| scope.iter().any(|pattern| pattern.is_exact() && pattern.matches(table)))?;
+        (!policy.is_forbid())
+            .then(|| format!("`{table}` is permitted with its inputs: share its view, and permit that"))
     }
 
     pub fn check_place(&self, place: &TagPlace) -> Option<AbsentTarget> {

@@ -314,7 +314,7 @@ fn principal_schema(declared: &DeclaredAttributes) -> Value {
     })
 }
 
-fn context_type() -> Value {
+pub(super) fn context_type() -> Value {
     let always = |of_type: Value| attribute(of_type, true);
     let claimed = CLAIMED.map(|(name, of_type)| (name.to_owned(), attribute(json!({ "type": of_type }), false)));
     let claimed: Map<String, Value> = claimed.into_iter().collect();
