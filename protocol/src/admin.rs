@@ -165,6 +165,9 @@ pub struct TableExplanation {
     /// Set if the source reads the table in the principal's own database role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_role: Option<TableRole>,
+    /// Set if this shared view reads the table, with the filter and masks of its owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub behind_view: Option<String>,
 }
 
 /// The result of one policy for one resource.

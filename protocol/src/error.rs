@@ -90,7 +90,7 @@ codes! {
     ForeignSite 2011 "28000" Permanent "the request was made for another site or by one" "use a name of the server, and only its own pages";
     SignInFailed 2012 "28000" Permanent "signing in through an issuer has failed" "begin again at `/v1/session/login`; if it repeats, check `sign_in` of the issuer in the node's configuration";
     DirectoryUnavailable 2013 "57P03" Transient "the LDAP directory cannot be asked" "check `identity.ldap` in the node's configuration, and the node's log";
-    SharingEnded 2014 "42501" Permanent "a shared view has lost the rights of its owner" "ask somebody who may read its inputs to share it again";
+    SharingEnded 2014 "42501" Permanent "a shared view has lost the rights of its owner" "ask somebody who may read its inputs to change its SQL and apply it";
     // 3xxx: sources and edges.
     NoEdge 3001 "57P03" Transient "no edge is available for the source" "see system.roles and system.sources";
     SourceUnreachable 3002 "08006" Transient "the source cannot be reached from its edge" "check the database and the source's options";

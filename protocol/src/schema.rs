@@ -24,6 +24,8 @@ const SPELLINGS: &str = "greylag.spellings";
 const WITHHELD: &str = "greylag.withheld";
 /// Key of the metadata that marks the attributes of a composite type.
 const COMPOSITE_TYPE: &str = "greylag.composite_type";
+/// Key of the metadata that has the generation of a table's columns.
+const GENERATION: &str = "greylag.generation";
 
 impl WireSchema {
     /// Marks the columns as those of a partition. `ancestors` are schemas and tables, the root last. They are kept with
@@ -35,6 +37,17 @@ impl WireSchema {
     /// See [`Self::with_ancestors`]; empty unless the table is a partition.
     pub fn ancestors(&self) -> Vec<[String; 2]> {
         self.read_pairs(PARTITION_OF)
+    }
+
+    /// Adds a text that changes whenever a column may have been replaced by another of the same name and position.
+    pub fn with_generation(mut self, generation: &str) -> Self {
+        Arc::make_mut(&mut self.0).metadata.insert(GENERATION.to_owned(), generation.to_owned());
+        self
+    }
+
+    /// See [`Self::with_generation`].
+    pub fn find_generation(&self) -> Option<&str> {
+        self.0.metadata().get(GENERATION).map(String::as_str)
     }
 
     /// Adds pairs of a column and another name that it has in one of the table's files: in another case, or with blanks

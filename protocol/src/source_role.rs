@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 use crate::{
     MeshError, Result,
     ids::SourceName,
+    name::TableName,
     principal::{Principal, attribute},
     state::{ControlState, Source, SourceSpec},
 };
@@ -35,6 +36,9 @@ pub struct TablePrivilege {
     pub columns: Option<BTreeSet<String>>,
     /// Whether the source's row security applies to the role.
     pub has_row_security: bool,
+    /// A digest of the table's row policies and of the role's memberships, which decide what rows the role gets.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub row_rules: String,
 }
 
 impl TablePrivilege {
@@ -50,11 +54,14 @@ pub struct TableRole {
     pub name: String,
     /// Whether the database's row security filters the table for this role.
     pub has_row_security: bool,
+    /// See [`TablePrivilege::row_rules`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub row_rules: String,
 }
 
 impl TableRole {
     pub fn new(name: String, has_row_security: bool) -> Self {
-        Self { name, has_row_security }
+        Self { name, has_row_security, row_rules: String::new() }
     }
 }
 
@@ -144,6 +151,11 @@ impl SourceSpec {
         check_role_name(&role)?;
         Ok(role)
     }
+}
+
+/// Returns the name under which explanations and audit records list a source's grants among the policies.
+pub fn name_grants(table: &TableName) -> String {
+    format!("grants:{}", table.source)
 }
 
 impl ControlState {

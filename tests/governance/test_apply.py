@@ -8,6 +8,10 @@ from mesh import Refusal, mask, permit, policy, source, tag, view
 from processes import wait_for
 
 
+def forbid(resource, condition="true"):
+    return policy("f", f'@tables("typo.main.people") forbid (principal, action, {resource}) when {{ {condition} }};')
+
+
 @pytest.mark.parametrize(
     ("wrong", "cause"),
     [
@@ -26,6 +30,25 @@ from processes import wait_for
             ),
             "no column `nme`",
         ),
+        (forbid("resource is Row", 'resource has regoin && resource.regoin == "south"'), "no column `regoin`"),
+        (forbid("resource is Column", 'resource.name == "snn"'), "no column `snn`"),
+        (forbid("resource", "principal has organization"), "no attribute `organization`"),
+        (forbid('resource in Table::"typo.main.staff"'), "which `@tables` leaves out"),
+        (policy("f", 'forbid (principal == Role::"a", action, resource);'), "write `principal in Role"),
+        (
+            policy("m", '@mask("full") forbid (principal, action == Action::"describe", resource is Column);'),
+            "`select`",
+        ),
+        ({"kind": "User", "name": "u", "issuer": "accounts.google.com"}, "is an alias"),
+        ({"kind": "User", "name": "u", "issuer": "https://kubernetes.default.svc.cluster.local"}, "write `k8s:u`"),
+        (forbid("resource", 'principal.hasTag("region")'), "is an attribute"),
+        (forbid("resource", "context has orgin"), "never has `orgin`"),
+        (forbid("resource", "context.claimed has framwork"), "never has `framwork`"),
+        (forbid("resource", 'principal == Group::"a"'), "write `principal in Group"),
+        (forbid("resource", "principal is Role"), "write `principal in Role"),
+        (forbid("resource is Row", 'resource == Table::"typo.main.people"'), "a row is only `in`"),
+        (forbid("resource", 'context.tables.contains("typo.staff")'), "names of the form"),
+        (forbid("resource", 'context.tables.contains("typo.main.staf")'), "no table"),
         (permit("p", "typo.main.peple"), "no table"),
         (tag("t", "typo.main.people", "snn"), "no column `snn`"),
         (view("wrong", "SELECT snn FROM fine"), "GL1003"),
@@ -39,6 +62,60 @@ def test_one_wrong_resource_changes_nothing(mesh, people, wrong, cause, options)
     with pytest.raises(Refusal, match=cause):
         mesh.apply(source("typo", "files", path=people), permit("typo", "typo.*.*"), fine, wrong, options=options)
     assert mesh.run("export") == before
+
+
+@pytest.mark.parametrize(
+    ("resource", "warning"),
+    [
+        (forbid("resource is Column", 'resource.name == "ssn" && principal has organisation'), None),
+        (forbid('resource in Table::"typo.main.people"', "resource has region && principal has region"), None),
+        (forbid('resource == Table::"typo.main.people"'), "does not forbid `select`"),
+        (forbid("resource", 'context.claimed has framework && context.tables.contains("typo.main.staff")'), None),
+        (forbid("resource is Row", 'context has origin && principal is Agent && resource in Source::"typo"'), None),
+        (permit("p", "marts.main.fine"), "share its view"),
+        ({"kind": "User", "name": "k8s:u", "issuer": "https://kubernetes.default.svc.cluster.local"}, None),
+        ({"kind": "User", "name": "u", "issuer": "https://frist.example"}, "has no issuer"),
+    ],
+)
+def test_what_may_have_an_effect_gets_at_most_a_warning(mesh, people, resource, warning):
+    fine = view("fine", "SELECT * FROM typo.people", materialized={"source": "marts"})
+    output = mesh.apply(source("typo", "files", path=people), fine, resource, options=["--dry-run"])
+    assert warning in output if warning else "warning" not in output
+
+
+def test_no_change_of_a_tag_or_attribute_disables_a_forbid(mesh):
+    text = (
+        'forbid (principal, action, resource in Tag::"used") when { principal has rank && principal.hasTag("hall") };'
+    )
+    mesh.apply(
+        tag("used", "shop.main.orders", "id"),
+        {"kind": "Attribute", "name": "rank", "type": "text"},
+        policy("uses", text),
+    )
+    changes = [
+        lambda: mesh.run("drop", "tag", "used"),
+        lambda: mesh.run("drop", "attribute", "rank"),
+        lambda: mesh.apply({"kind": "Attribute", "name": "hall", "type": "text"}),
+    ]
+    for change in changes:
+        with pytest.raises(Refusal, match="would disable policy `uses`"):
+            change()
+    mesh.run("drop", "policy", "uses")
+    for change in changes:
+        change()
+
+
+def test_a_condition_on_a_type_that_cedar_lacks_is_refused(mesh):
+    text = '@tables("greylag.views.scores") forbid (principal, action, resource is Row) when { resource has score };'
+    with pytest.raises(Refusal, match="because of its type"):
+        mesh.apply(view("scores", "SELECT 1.5::float8 AS score"), policy("scores", text))
+
+
+def test_an_unchanged_view_keeps_a_table_whose_short_name_has_become_ambiguous(mesh, tmp_path):
+    (tmp_path / "namesake.csv").write_text("id\n1\n")
+    short = view("short_name", "SELECT id FROM namesake")
+    mesh.apply(source("earlier", "files", path=tmp_path), short)
+    assert "short_name: unchanged" in mesh.apply(source("later", "files", path=tmp_path), short)
 
 
 def test_no_reader_sees_a_permit_without_the_masks_of_its_file(mesh, people, analyst):
@@ -61,6 +138,8 @@ def test_targets_that_are_lost_or_still_to_come_are_problems(mesh, tmp_path):
     file = tmp_path / "t.csv"
     file.write_text("id,ssn\n1,a\n")
     documents = [tag("lost", "lost.main.t", "ssn"), mask("lost", 'Column::"lost.main.t.ssn"')]
+    rows = '@tables("lost.main.t") forbid (principal in Role::"a", action, resource is Row) when { resource has ssn };'
+    documents.append(policy("lost-rows", rows))
     mesh.apply(source("lost", "files", path=tmp_path), *documents)
     mesh.run("sql", "-c", "SELECT ssn FROM lost.t")
     assert "`lost`" not in mesh.run("status")
@@ -71,8 +150,9 @@ def test_targets_that_are_lost_or_still_to_come_are_problems(mesh, tmp_path):
     status = mesh.run("status")
     assert "policy `lost`: there is no column `ssn`" in status
     assert "tag `lost`: there is no column `ssn`" in status
+    assert "policy `lost-rows`: there is no column `ssn`" in status
     assert "`coming`" not in status
-    assert mesh.apply(*documents).count("unchanged") == 2
+    assert mesh.apply(*documents).count("unchanged") == 3
 
 
 def test_below_level_10_the_file_is_checked_first_and_forbids_are_stored_first(single, people):

@@ -1,13 +1,19 @@
 """A tool that runs statements as a person."""
 
+import random
 import re
 
 import psycopg
 import pytest
 
+from directory import locate_person
 from issuers import MANUAL
-from mesh import GATEWAYS, policy
+from mesh import GATEWAYS, Refusal, policy
+from processes import wait_for
 
+DATABASE = "acting"
+ROLES = "^acted_"
+ACTED = ["acted_ada", "acted_bob"]
 WHO = "SELECT current_user, count(*) FROM shop.orders"
 
 
@@ -63,9 +69,57 @@ def test_set_role_behaves_as_in_postgresql(mesh, tool):
         ]:
             connection.execute(command)
             assert connection.execute(WHO, prepare=False).fetchone()[0] == expected, command
-        for refused in ("SELECT set_config('role', 'sam', false)", "SET ROLE guest", WHO):
+
+
+@pytest.mark.parametrize("prepare", [False, True])
+@pytest.mark.parametrize("refused", ["SELECT set_config('role', 'sam', false)", "SET ROLE guest", "SET ROLE a@b.org"])
+def test_statements_fail_after_a_refused_role(mesh, tool, refused, prepare):
+    with mesh.connect(tool) as connection:
+        for sql in (refused, WHO, WHO):
             with pytest.raises(psycopg.Error):
-                connection.execute(refused)
+                connection.execute(sql, prepare=prepare)
+        connection.execute('SET "ROLE" TO sam')
+        assert connection.execute("SELECT current_user, current_setting('role')").fetchall() == [("sam", "sam")]
+
+
+def draw_commands(chance):
+    """Returns a transaction with savepoints, roles and errors, and then a message that fails."""
+    roles = [f"SET {scope} ROLE {name}" for scope in ("", "LOCAL") for name in (*ACTED, "NONE")]
+    commands = [chance.choice(roles), "BEGIN"]
+    savepoints = []
+    for _ in range(6):
+        savepoints.append(chance.choice(["a", "b", '"A"']))
+        commands += [f"SAVEPOINT {savepoints[-1]}", chance.choice(roles)]
+        name = chance.choice(savepoints)
+        if chance.random() < 0.5:
+            del savepoints[len(savepoints) - savepoints[::-1].index(name) :]
+            if chance.random() < 0.3:
+                commands.append(f"RELEASE {savepoints.pop()}")
+            else:
+                commands += [chance.choice(["SELECT 1 / 0", "SELECT 1"]), f"ROLLBACK TO SAVEPOINT {name}"]
+    ending = chance.choice(["AND CHAIN", "AND NO CHAIN"])
+    commands += [f"{chance.choice(['COMMIT', 'ROLLBACK'])} {ending}", chance.choice(roles)]
+    return [*commands, chance.choice(["COMMIT", "ROLLBACK"]), f"{chance.choice(roles)}; SELECT 1 / 0"]
+
+
+@pytest.mark.parametrize("is_extended", [False, True])
+def test_rollbacks_leave_the_role_that_postgresql_has(mesh, tool, own_database, is_extended):
+    for name in ACTED:
+        own_database.execute(f"DROP ROLE IF EXISTS {name}; CREATE ROLE {name}")
+        mesh.apply(user(name))
+
+    def observe(connection, command):
+        if is_extended and ";" not in command:
+            connection.pgconn.exec_params(command.encode(), None)
+        else:
+            connection.pgconn.exec_(command.encode())
+        shown = connection.pgconn.exec_(b"SHOW role")
+        return shown.ntuples and shown.get_value(0, 0)
+
+    with mesh.connect(tool) as ours, psycopg.connect(own_database.admin_url) as judge:
+        for seed in range(30):
+            for command in draw_commands(random.Random(seed)):
+                assert observe(ours, command) == observe(judge, command), (seed, command)
 
 
 def test_the_user_of_a_connection_string_cannot_be_left(mesh, tool):
@@ -93,3 +147,21 @@ def test_the_audit_log_has_both_names_and_the_person_pays(mesh, tool):
 def test_the_directory_describes_people_who_are_not_declared(mesh, tool, directory):
     directory.add_person("listed", "staff", l="north")
     assert mesh.rows(WHO, tool, user="listed") == [("listed", 1)]
+
+
+def test_a_declared_person_of_the_directory_is_still_looked_up(mesh, tool, directory):
+    directory.add_person("both", l="north")
+    mesh.apply(user("both", issuer="ldap"))
+    assert mesh.rows(WHO, tool, user="both") == [("both", 1)]
+    directory.change(f"dn: {locate_person('both')}\nchangetype: delete")
+    wait_for("the refusal", lambda: "GL2003" in mesh.answer(WHO, tool, user="both"))
+
+
+def test_a_declared_attribute_must_fit_its_type(mesh, tool):
+    unfit = user("graded", attributes={"grade": "1.0"})
+    mesh.apply(unfit)
+    assert mesh.rows(WHO, tool, user="graded") == [("graded", 3)]
+    mesh.apply({"kind": "Attribute", "name": "grade", "type": "integer"})
+    assert "GL2003" in mesh.answer(WHO, tool, user="graded")
+    with pytest.raises(Refusal, match="not an integer"):
+        mesh.apply(unfit)

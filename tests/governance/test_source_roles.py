@@ -89,6 +89,35 @@ def test_policies_apply_too_and_a_roles_own_operator_cannot_undo_them(mesh, clin
     assert "GL" in mesh.answer(switching, mesh.tokens["ann"])
 
 
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "SELECT count(*) FROM clinic.visits NATURAL JOIN clinic.wages",
+        "SELECT count(*) FROM clinic.visits WHERE id IN (SELECT id FROM clinic.wages)",
+        "SELECT min(x) FROM clinic.wages w (x)",
+    ],
+)
+def test_a_column_that_is_not_granted_changes_no_meaning(mesh, sql):
+    assert mesh.rows(sql, mesh.tokens["ann"]) in ([(2,)], [(1,)])
+    assert "GL2003" in mesh.answer(sql, mesh.tokens["bob"])
+
+
+def test_cached_rows_follow_groups_and_row_policies(mesh, clinic):
+    clinic.execute("""
+        CREATE ROLE staff_rota ROLE staff_bob; CREATE TABLE rota AS SELECT 1 AS id; GRANT SELECT ON rota TO staff_bob;
+        ALTER TABLE rota ENABLE ROW LEVEL SECURITY; CREATE POLICY team ON rota TO staff_rota USING (true)""")
+    declare(mesh, "clinic_kept", cache_ttl="1 hour")
+    for change, rows in [
+        ("SELECT", [(1,)]),
+        ("REVOKE staff_rota FROM staff_bob", []),
+        ("ALTER POLICY team ON rota TO PUBLIC", [(1,)]),
+    ]:
+        clinic.execute(change)
+        mesh.await_rows("SELECT id FROM clinic_kept.rota", rows, mesh.tokens["bob"])
+    mesh.run("drop", "source", "clinic_kept")
+    clinic.execute("DROP TABLE rota")
+
+
 def test_only_listed_issuers_give_roles(mesh, issuers):
     assert mesh.rows(OWN, issuers.sign(sub="ann")) == EXPECTED["ann"]
     assert "`user_role_issuers` does not list" in mesh.answer(OWN, issuers.sign(sub="ann", iss=SECOND))

@@ -16,6 +16,8 @@ STORED = {"source": "marts"}
         ("renamed", RENAME_COLUMN, "t", "tax_id", False),
         ("reused", f"{RENAME_COLUMN}; ALTER TABLE t ADD ssn text", "t", "tax_id", False),
         ("dropped", "ALTER TABLE t DROP ssn", "t", "note", False),
+        ("readded", "ALTER TABLE t DROP ssn, ADD ssn text", "t", "note", False),
+        ("redefined", "CREATE OR REPLACE VIEW t AS SELECT 'n' AS note, '' AS ssn", "t", "note", False),
         ("moved", RENAME_TABLE, "former", "ssn", False),
         ("replaced", f"{RENAME_TABLE}; CREATE TABLE t (LIKE former)", "former", "ssn", False),
         ("widened", "ALTER TABLE t ADD more text; DELETE FROM t", "t", "note", True),
@@ -24,7 +26,8 @@ STORED = {"source": "marts"}
 def test_a_mask_that_follows_its_column(mesh, database, analyst, name, change, table, column, is_served):
     connection, url = database
     connection.execute(f"DROP SCHEMA IF EXISTS {name} CASCADE; CREATE SCHEMA {name}; SET search_path = {name}")
-    connection.execute("CREATE TABLE t AS SELECT 'n' AS note, '111' AS ssn")
+    kind = "VIEW" if "VIEW" in change else "TABLE"
+    connection.execute(f"CREATE {kind} t AS SELECT 'n' AS note, '111' AS ssn")
     mesh.apply(
         source(name, "postgres", url=url, schemas=name),
         permit(name, f"{name}.*.*"),
@@ -46,6 +49,38 @@ def test_a_mask_that_follows_its_column(mesh, database, analyst, name, change, t
     finally:
         mesh.run("drop", "source", name)
         connection.execute(f"DROP SCHEMA {name} CASCADE")
+
+
+def test_no_increment_is_added_to_the_rows_of_a_former_column(mesh, database):
+    connection, url = database
+    connection.execute("DROP SCHEMA IF EXISTS swap CASCADE; CREATE SCHEMA swap")
+    connection.execute("CREATE TABLE swap.t AS SELECT generate_series(1, 3) AS id, '111' AS ssn")
+    growing = view("v_swap", "SELECT id, ssn FROM swap.swap.t", materialized=STORED | {"incremental_by": "id"})
+    mesh.apply(source("swap", "postgres", url=url, schemas="swap"), growing)
+    try:
+        mesh.rows("REFRESH MATERIALIZED VIEW v_swap")
+        connection.execute("ALTER TABLE swap.t RENAME ssn TO tax_id; ALTER TABLE swap.t ADD ssn text")
+        mesh.rows("REFRESH MATERIALIZED VIEW v_swap")
+        mesh.await_rows("SELECT ssn FROM marts.v_swap", [(None,)] * 3)
+    finally:
+        mesh.run("drop", "source", "swap")
+        connection.execute("DROP SCHEMA swap CASCADE")
+
+
+def test_a_view_of_a_new_table_is_refreshed_by_any_node(mesh, database):
+    connection, url = database
+    connection.execute("DROP SCHEMA IF EXISTS young CASCADE; CREATE SCHEMA young; CREATE TABLE young.t (id int)")
+    mesh.apply(source("young", "postgres", url=url, schemas="young"))
+    try:
+        mesh.await_rows("SELECT * FROM young.young.t", [])
+        for name in ("young_a", "young_b", "young_c"):
+            connection.execute(f"CREATE TABLE young.{name} AS SELECT 1 AS id")
+            mesh.apply(view(name, f"SELECT id FROM young.young.{name}", materialized=STORED))
+            mesh.rows(f"REFRESH MATERIALIZED VIEW {name}")
+            mesh.await_rows(f"SELECT id FROM marts.{name}", [(1,)])
+    finally:
+        mesh.run("drop", "source", "young")
+        connection.execute("DROP SCHEMA young CASCADE")
 
 
 def test_a_source_that_points_elsewhere_opens_no_former_rows(mesh, people, analyst, tmp_path):

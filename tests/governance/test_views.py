@@ -13,6 +13,7 @@ ANALYSTS = 'principal in Role::"analyst"'
 HEAD = "id,region,salary,code\n"
 VISIBLE = "1,north,10,7\n2,north,30,8\n"
 STORED = {"source": "marts"}
+ACCESS = "FROM system.access WHERE roles = 'analyst' AND schema = 'views' AND \"table\""
 
 
 def share(mesh, name, sql, *more, token=None, **fields):
@@ -87,8 +88,90 @@ def test_a_view_has_the_rights_that_its_owner_has_now(mesh, analyst, fields):
     mesh.run("drop", "policy", name)
     assert mesh.rows(count, analyst) == [(3,)]
     [(token_id,)] = mesh.rows(f"SELECT id FROM system.tokens WHERE principal = '{name}'")
+    assert name not in mesh.run("status")
     mesh.run("token", "bearer", "--revoke", token_id)
+    assert "share it anew" in mesh.apply(view(name, "SELECT id FROM payroll.salaries", shared=True, **fields))
     assert "GL2014" in mesh.answer(count, analyst)
+    assert f"the owner of the view `{name}`" in mesh.run("status")
+    assert mesh.rows(f"SELECT DISTINCT permitted {ACCESS} = '{name}'") == [(False,)]
+    assert "rights of `admin`" in mesh.apply(view(name, "SELECT id FROM payroll.salaries s", shared=True, **fields))
+    mesh.await_rows(count, [(3,)], analyst)
+
+
+def test_the_owners_restrictions_are_reported_and_outlast_an_export(mesh, analyst):
+    owner = mesh.issue_token("limited", "--role", "admin", "--attr", "region=south")
+    scope = 'principal == User::"limited"'
+    mesh.apply(
+        filter_by_region("limited-rows", "payroll.main.salaries", scope),
+        mask("limited-codes", 'Column::"payroll.main.salaries.code"', principal=scope),
+    )
+    for token in (owner, mesh.token):
+        share(mesh, "limited", "SELECT code FROM payroll.salaries", token=token)
+    sql = "SELECT code FROM views.limited"
+    assert mesh.rows(sql, analyst) == [("******",)]
+    reply = mesh.read_json(sql, analyst)
+    assert reply["filtered_tables"] + reply["masked_columns"] == ["greylag.views.limited", "greylag.views.limited.*"]
+    assert "filtered_tables" not in mesh.read_json("SELECT * FROM pay_by_region", analyst)
+    why = mesh.run("policy", "why", "--as", "x", "--role", "analyst", sql)
+    assert re.search("for the owner of greylag.views.limited\n.*south", why)
+    assert mesh.rows(f"SELECT DISTINCT permitted AND row_filter ~ 'south' AND masks ~ 'code' {ACCESS} = 'limited'") == [
+        (True,)
+    ]
+    audited = "SELECT count(*) > 0 FROM system.audit WHERE tables ~ 'limited' AND masks ~ 'code' AND row_filters <> ''"
+    mesh.await_rows(audited, [(True,)])
+    share(mesh, "limited", "SELECT 'none' AS code", token=owner)
+    with pytest.raises(Refusal, match="only `limited` can restore"):
+        mesh.run("rollback", "view", "limited")
+    mesh.run("rollback", "view", "limited", token=owner)
+    assert mesh.rows(sql, analyst) == [("******",)]
+
+
+@pytest.mark.parametrize(
+    ("name", "sql", "ends"),
+    [
+        ("captured", "SELECT id FROM shop.orders WHERE region IN (SELECT region FROM payroll.salaries)", True),
+        ("aliased", "SELECT 'north' AS region FROM payroll.salaries WHERE region = 'north'", True),
+        ("joined", "SELECT id FROM shop.orders NATURAL JOIN payroll.salaries", True),
+        ("placed", "SELECT y FROM payroll.salaries t (x, y)", True),
+        ("starred", "WITH t (x, y) AS (SELECT * FROM payroll.salaries) SELECT y FROM t", True),
+        ("united", "SELECT id FROM (SELECT * FROM payroll.salaries INTERSECT SELECT * FROM payroll.salaries) t", True),
+        ("grouped", "SELECT 'x' AS region, count(*) FROM payroll.salaries GROUP BY region", True),
+        ("whole", "SELECT region FROM payroll.salaries region", True),
+        ("distinct", "SELECT count(*) FROM (SELECT DISTINCT * FROM payroll.salaries) t", True),
+        ("spared", "SELECT region FROM shop.orders o WHERE id IN (SELECT id FROM payroll.salaries) ORDER BY 1", False),
+        ("spelled", "SELECT x FROM (SELECT id FROM payroll.salaries) t (x) ORDER BY 1", False),
+    ],
+)
+def test_a_column_that_the_owner_loses_changes_no_meaning(mesh, analyst, name, sql, ends):
+    share(mesh, f"v_{name}", sql, token=mesh.issue_token(name, "--role", "admin"))
+    before = mesh.rows(f"SELECT * FROM v_{name}", analyst)
+    column = 'Column::"payroll.main.salaries.region"'
+    mesh.apply(policy(f"hide-{name}", f'forbid (principal == User::"{name}", action, resource == {column});'))
+    after = mesh.answer(f"SELECT * FROM v_{name}", analyst)
+    assert "GL2014" in after if ends else after == before
+
+
+def test_a_view_cannot_take_its_column_from_a_mask(mesh, analyst):
+    masked = mask("coded", 'Column::"greylag.views.coded.code"')
+    share(mesh, "coded", "SELECT code FROM payroll.salaries", masked)
+    renamed = "SELECT code AS sign FROM payroll.salaries"
+    with pytest.raises(Refusal, match="take its target from policy `coded`"):
+        share(mesh, "coded", renamed, masked)
+    options = "WITH (security_barrier, security_invoker = off)"
+    assert "take its target" in mesh.answer(f"CREATE OR REPLACE VIEW coded {options} AS {renamed}")
+    mesh.run("drop", "view", "coded")
+    assert "take its target" in mesh.answer(f"CREATE VIEW coded {options} AS {renamed}")
+    share(mesh, "coded", renamed, mask("coded", 'Column::"greylag.views.coded.sign"'))
+    assert mesh.rows("SELECT max(sign) FROM coded", analyst) == [("******",)]
+
+
+def test_the_current_user_of_a_shared_view_is_its_reader(mesh):
+    sql = "SELECT count(*) AS n FROM payroll.salaries WHERE region = current_user"
+    share(mesh, "mine", sql)
+    for name, count in [("north", 2), ("south", 1), ("east", 0)]:
+        assert mesh.rows("SELECT n FROM mine", mesh.issue_token(name, "--role", "analyst")) == [(count,)]
+    with pytest.raises(Refusal, match="depend on the reader"):
+        mesh.apply(view("mine_stored", sql, materialized=STORED))
 
 
 def test_the_subject_of_an_issuer_shares_as_a_declared_user(mesh, issuers, analyst):
@@ -126,6 +209,8 @@ def test_neither_errors_nor_new_columns_show_the_inputs(mesh, analyst, payroll):
     share(mesh, "everything", "SELECT * FROM payroll.growing")
     (payroll / "growing.csv").write_text("id,salary\n1,10\n")
     mesh.await_rows("SELECT * FROM payroll.growing", [(1, 10)])
+    mesh.run("sql", "-c", "SELECT salary FROM payroll.growing")
+    share(mesh, "everything", "SELECT * FROM payroll.growing")
     assert mesh.rows("SELECT * FROM everything", analyst) == [(1,)]
 
 

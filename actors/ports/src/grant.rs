@@ -8,6 +8,7 @@ use greylag_protocol::{
     messages::control::{Decision, TableName},
     obligation::{Notice, TableObligation},
     source_role::{SourceRoles, TableRole},
+    state::qualify_view,
 };
 
 /// The metrics of a statement that a reader may see.
@@ -169,6 +170,18 @@ impl Grant {
         let of_owners = self.shared.iter().flat_map(|(_, grant)| grant.list_all_obligations());
         std::iter::once(&self.obligations[..]).chain(of_owners).collect()
     }
+    /// Lists the obligations of the owners of shared views, each with the full name of the view that the statement
+    /// names.
+    pub fn list_owners_obligations(&self) -> Vec<(String, &TableObligation)> {
+        let mut all = Vec::new();
+        for (view, owners) in &self.shared {
+            all.extend(
+                owners.list_all_obligations().into_iter().flatten().map(|obligation| (qualify_view(view), obligation)),
+            );
+        }
+        all
+    }
+
     /// What is asked of one table, if anything is.
     pub fn obligation(&self, table: &TableName) -> Option<&TableObligation> {
         self.obligations.iter().find(|obligation| obligation.table == *table)

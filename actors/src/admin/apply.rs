@@ -25,6 +25,7 @@ use super::{
     materialized::erase_former_table,
     resources::{check_alone, check_job, find_harmed, has_queries, plan_queries, renew_mentioned},
     sealing::warn_of_unsealed,
+    view_changes::{check_targets_kept, warn_of_owner},
 };
 use crate::{
     audit::AuditSubject,
@@ -35,7 +36,7 @@ use crate::{
         recorded::record,
         review::{Fit, Review},
     },
-    policy::port::Rehearsal,
+    policy::port::{Rehearsal, check_user},
     task::caught,
 };
 
@@ -155,6 +156,12 @@ impl File {
         for id in &self.request.delete {
             done(apply(&mut state, &self.write_deletion(id))).map_err(blame(id.clone()))?;
         }
+        for resource in &self.request.put {
+            checked
+                .report
+                .warnings
+                .extend(self.check_beside_others(&state, resource).await.map_err(blame(resource.id()))?);
+        }
         let mut fits = self.review_policies(&Arc::new(state), &catalog).await?;
         for applied in &mut checked.report.applied {
             let fit = fits.remove(&applied.id).unwrap_or_default();
@@ -162,6 +169,19 @@ impl File {
             checked.report.warnings.extend(fit.warning.map(|warning| format!("{}: {warning}", applied.id)));
         }
         Ok(checked)
+    }
+
+    /// Checks a view or user in the state that the whole file would make, and may return a warning.
+    async fn check_beside_others(&self, after: &ControlState, resource: &Resource) -> Result<Option<String>> {
+        let ctx = &self.coordinator.ctx;
+        match resource {
+            Resource::View(view) => {
+                check_targets_kept(&self.coordinator, &self.before, after, &view.name).await?;
+                Ok(warn_of_owner(ctx, &self.before, after, &view.name).await)
+            }
+            Resource::User(user) => check_user(ctx, after, user),
+            _ => Ok(None),
+        }
     }
 
     /// Checks each resource alone, and returns the state that the file would make, with its queries not planned yet.

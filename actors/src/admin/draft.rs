@@ -67,7 +67,7 @@ impl QueryChecker {
     /// Plans a query in which the views have been replaced.
     pub(super) async fn plan(&self, sql: &str) -> Result<StatementInfo> {
         let ctx = &self.coordinator.ctx;
-        if let Some(draft) = self.draft.clone().or_else(|| self.draft_without_roles(sql)) {
+        if let Some(draft) = self.draft.clone().or_else(|| self.draft_without_roles()) {
             let checker = Self { draft: Some(draft.clone()), ..self.clone() };
             let sql = sql.to_owned();
             let planning = async move { checker.plan_in_draft(&draft, &sql).await };
@@ -78,15 +78,12 @@ impl QueryChecker {
         Statements::new(ctx.clone()).plan(&self.session, sql, None).await
     }
 
-    /// Returns the present state as a draft if the query may name a source with `user_role`. A statement would need the
+    /// Returns the present state as a draft if any source has `user_role`. A statement would need the
     /// caller's role there, and the view would get only the columns of that role.
-    fn draft_without_roles(&self, sql: &str) -> Option<Arc<Draft>> {
+    fn draft_without_roles(&self) -> Option<Arc<Draft>> {
         let ctx = &self.coordinator.ctx;
         let state = ctx.mesh.state();
-        state
-            .sources
-            .values()
-            .find(|source| source.spec.has_user_roles() && sql.contains(source.spec.name.as_str()))?;
+        state.sources.values().find(|source| source.spec.has_user_roles())?;
         let rehearsal = Rehearsal::for_draft(state, ctx.environment.clock.unix_ms());
         Some(Arc::new(Draft { rehearsal, catalog: self.get_catalog() }))
     }

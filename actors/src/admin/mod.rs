@@ -22,6 +22,7 @@ mod sign_in;
 mod sources;
 mod tokens;
 mod trial;
+mod view_changes;
 mod views;
 mod why;
 

@@ -12,12 +12,17 @@ use greylag_protocol::{
     statement::{AdminReply, Session},
 };
 
-use super::{Beside, done, draft::QueryChecker, materialized, metadata, settings, sources, views};
+use super::{
+    Beside, done,
+    draft::QueryChecker,
+    materialized, metadata, settings, sources,
+    view_changes::{check_targets_kept, find_named_owner, plan_view},
+};
 use crate::{
     NodeCtx,
     coordinator::{Coordinator, catalog::core::CatalogView},
     management::{check_principal, policy_validator::away, review::Review},
-    policy::port::share_view,
+    policy::port::check_user,
     scheduler::{validate_contract, validate_trigger},
 };
 
@@ -30,14 +35,28 @@ pub(super) async fn put(
 ) -> Result<AdminReply> {
     let state = ctx.mesh.state();
     validate(ctx, coordinator.clone(), &state, &resource).await?;
+    let named_owner = find_named_owner(&resource);
     let resource = if has_queries(&resource) {
-        plan_queries(&QueryChecker::new(coordinator?, session, None), &state, resource).await?
+        plan_queries(&QueryChecker::new(coordinator.clone()?, session, None), &state, resource).await?
     } else {
         resource
     };
+    if let Some(owner) = named_owner
+        && find_named_owner(&resource).as_ref() != Some(&owner)
+    {
+        return Err(MeshError::denied(format!(
+            "only `{}` can restore the view that they had shared; apply it to share it with your own rights",
+            owner.id
+        )));
+    }
     let by = session.principal.id.clone();
     let now_unix_ms = ctx.environment.clock.unix_ms();
     let command = Command::PutResource { resource: resource.clone(), expect_version, by, now_unix_ms };
+    if let Resource::View(view) = &resource {
+        let mut after = ControlState::clone(&state);
+        apply(&mut after, &command);
+        check_targets_kept(&*coordinator?, &state, &after, &view.name).await?;
+    }
     let reply = done(ctx.mesh.propose(command).await?)?;
     if let Resource::View(view) = &resource {
         materialized::erase_former_table(ctx, &state, &view.name, Some(view)).await;
@@ -112,6 +131,9 @@ pub(super) async fn validate(
     resource: &Resource,
 ) -> Result<u64> {
     check_alone(ctx, resource)?;
+    if let Resource::User(user) = resource {
+        check_user(ctx, state, user)?;
+    }
     if matches!(resource, Resource::Tag { .. } | Resource::Attribute { .. }) {
         check_harmless(&coordinator.clone()?, state, &Command::put(resource.clone())).await?;
     }
@@ -150,15 +172,7 @@ pub(super) fn has_queries(resource: &Resource) -> bool {
 /// Returns a view or dashboard with what planning finds out about its queries, and any other resource as it is.
 pub(super) async fn plan_queries(checker: &QueryChecker, state: &ControlState, resource: Resource) -> Result<Resource> {
     Ok(match resource {
-        Resource::View(view) => {
-            let mut view = views::planned(checker, state.views.clone(), &view).await?;
-            materialized::complete_view(state, &mut view)?;
-            if view.sharing.is_some() {
-                view.sharing =
-                    Some(share_view(&checker.coordinator.ctx, state, &view, &checker.session.principal).await?);
-            }
-            Resource::View(Box::new(view))
-        }
+        Resource::View(view) => Resource::View(Box::new(plan_view(checker, state, &view).await?)),
         Resource::Dashboard(dashboard) => {
             Resource::Dashboard(metadata::plan_dashboard(checker, &state.views, dashboard).await?)
         }
@@ -195,14 +209,23 @@ async fn check_harmless(coordinator: &Arc<Coordinator>, state: &ControlState, ch
     away(&coordinator.ctx, reviewing).await?.map_or(Ok(()), Err)
 }
 
-/// Returns the error of the first policy that is invalid after a change, and was not before it.
+/// Returns the error of the first policy that a change makes invalid, or of a forbid from which it takes a target.
 pub(super) fn find_harmed(after: &Review, before: impl FnOnce() -> Review) -> Option<MeshError> {
     let invalid = after.list_invalid();
-    if invalid.is_empty() {
+    let lost = after.list_lost_targets();
+    if invalid.is_empty() && lost.is_empty() {
         return None;
     }
-    let known = before().list_invalid();
-    invalid.into_iter().find(|(id, _)| !known.contains_key(id)).map(|(_, error)| error)
+    let before = before();
+    let known = before.list_invalid();
+    if let Some((_, error)) = invalid.into_iter().find(|(id, _)| !known.contains_key(id)) {
+        return Some(error);
+    }
+    let message = format!(
+        "the change would disable {}; change both in one file",
+        lost.difference(&before.list_lost_targets()).next()?
+    );
+    Some(MeshError::new(ErrorCode::InvalidPolicy, message))
 }
 
 /// Checks what does not depend on other resources.

@@ -5,13 +5,15 @@ use std::{collections::BTreeSet, sync::Arc};
 use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     MeshError, Result,
+    ids::RESERVED_NAMES,
+    name::TableName,
     restricted::set_marks,
     schema::WireSchema,
     state::{VIEWS_SCHEMA, Versioned, View, ViewQuery, Views},
 };
 
 use super::draft::QueryChecker;
-use crate::{ports::planner::Catalog, task::computed};
+use crate::{policy::port::is_private, ports::planner::Catalog, task::computed};
 
 /// Longest name of a view. Sources have the same limit.
 const NAME_BYTES_MAX: usize = 63;
@@ -58,6 +60,9 @@ pub(super) async fn planned(checker: &QueryChecker, mut views: Views, view: &Vie
         let message = format!("view `{name}`: its query has placeholders, for which nobody could give values");
         return Err(MeshError::invalid_resource(message));
     }
+    if view.sharing.is_some() || view.materialized.is_some() {
+        check_session_functions(checker.clone(), &view, all.clone()).await?;
+    }
     for (measure, sql) in &view.measures {
         let computed = format!("SELECT {sql} AS measure FROM ({all}) AS \"{name}\"");
         checker.plan(&computed).await.map_err(|error| {
@@ -67,6 +72,23 @@ pub(super) async fn planned(checker: &QueryChecker, mut views: Views, view: &Vie
     query.columns = WireSchema(set_marks(described.schema, &[], &[]));
     view.query = Some(query);
     Ok(view)
+}
+
+/// Functions such as `current_user` read system tables that the query does not name.
+async fn check_session_functions(checker: QueryChecker, view: &View, sql: String) -> Result<()> {
+    let ctx = checker.coordinator.ctx.clone();
+    let resolving = async move { checker.resolve(&sql).await };
+    let tables = computed(&ctx.computing, Cores::One, "parsing", (), resolving).await?.tables;
+    let is_named = |table: &TableName| view.query.as_ref().is_some_and(|query| query.tables.contains(table));
+    let mut implied =
+        tables.iter().filter(|table| table.source == RESERVED_NAMES[0] && !table.is_view() && !is_named(table));
+    match implied.find(|table| view.materialized.is_some() || is_private(&ctx.mesh.state(), table)) {
+        None => Ok(()),
+        Some(table) => Err(MeshError::invalid_resource(format!(
+            "view `{}`: one of its functions reads `{table}`, whose rows depend on the reader; use a plain view",
+            view.name
+        ))),
+    }
 }
 
 /// Returns the part of the catalog that the session may know of, as far as the query needs it.

@@ -8,9 +8,10 @@ use greylag_cluster::environment::Cores;
 use greylag_governance::policy::may_be_named;
 use greylag_protocol::{
     ErrorCode, QueryId, Result,
-    admin::{Explanation, WhyRequest},
+    admin::{Explanation, TableExplanation, WhyRequest},
     claims::Choice,
     messages::control::{TableName, Verdict},
+    obligation::TableObligation,
     statement::{AdminReply, Session},
 };
 use uuid::Uuid;
@@ -75,6 +76,7 @@ pub(super) async fn explain(
     let question = Asked { principal, action: call.action, tables: names, origin, at_unix_ms: asked_unix_ms, claims };
     let policy_validator = PolicyValidator::over(ctx, references.catalog.clone(), state.governance.clone());
     let mut explanation = policy_validator.explain(state.epoch, question).await?;
+    let manages_all = own.is_none();
     let coordinator = coordinator.clone();
     let deciding = async move {
         let rehearsal = at_unix_ms.map(|at_unix_ms| Rehearsal::new(state, at_unix_ms));
@@ -82,6 +84,9 @@ pub(super) async fn explain(
             Decided::Denied(_, error) => Some(error.message),
             Decided::Permitted(grant) => {
                 show_grant(&mut explanation, &grant);
+                if manages_all {
+                    show_owners(&mut explanation, &grant);
+                }
                 match find_forbidden_column(&coordinator, &reader, &references, &grant).await {
                     None if rehearsal.is_none() => find_unknown_name(&coordinator, &reader, &written).await?,
                     found => found,
@@ -104,6 +109,23 @@ fn show_grant(explanation: &mut Explanation, grant: &Grant) {
         show_obligation(table, obligation);
         let role = grant.table_roles().iter().find(|(name, _)| *name == table.table);
         table.source_role = role.map(|(_, role)| role.clone());
+    }
+}
+
+/// Adds the inputs of shared views that policies restrict for their owners.
+fn show_owners(explanation: &mut Explanation, grant: &Grant) {
+    for (view, obligation) in grant.list_owners_obligations() {
+        let TableObligation { table, filter, masks, hidden, .. } = obligation.clone();
+        let behind_view = Some(view);
+        explanation.tables.push(TableExplanation {
+            table,
+            filter,
+            masks,
+            hidden,
+            words: Vec::new(),
+            source_role: None,
+            behind_view,
+        });
     }
 }
 

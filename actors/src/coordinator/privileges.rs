@@ -62,6 +62,12 @@ impl PrivilegeCache {
         slot
     }
 
+    fn resize_slot(&self, key: (SourceName, String), slot: Slot, bytes: usize) {
+        let mut slots = self.slots.lock();
+        slots.put(key, slot, bytes);
+        slots.shrink_to(BYTES_MAX);
+    }
+
     /// Asks each edge once. Edges whose source is silent are left out, so that it delays no listing of other sources.
     async fn ask_edges(&self, declared: &Source, role: &str) -> Result<Arc<Privileges>> {
         let source = &declared.spec.name;
@@ -113,8 +119,8 @@ impl RolePrivileges for PrivilegeCache {
             // A source that is slow to fail is asked less often.
             lifetime = lifetime.min(arrived.elapsed());
         }
-        let entries = outcome.as_deref().map_or(0, count_entries);
-        self.slots.lock().put(key, slot.clone(), (1 + source.spec.options.len() + entries) * ENTRY_BYTES);
+        let entries = 1 + source.spec.options.len() + outcome.as_deref().map_or(0, count_entries);
+        self.resize_slot(key, slot.clone(), entries * ENTRY_BYTES);
         *answer =
             Some(Answer { source: source.clone(), valid_until: Instant::now() + lifetime, outcome: outcome.clone() });
         outcome

@@ -66,6 +66,7 @@ impl PolicyValidator {
                         hidden: Vec::new(),
                         words,
                         source_role: None,
+                        behind_view: None,
                     };
                     show_obligation(&mut explanation, obligation);
                     tables.push(explanation);

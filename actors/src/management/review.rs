@@ -1,6 +1,9 @@
 //! Reviews the policies and tags of a state against a catalog: which are invalid, and which lack their targets.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use greylag_governance::policy::{AbsentTarget, Catalog, Policy, PolicyEngine, Targets};
 use greylag_protocol::{
@@ -16,7 +19,7 @@ use crate::{
     coordinator::{Coordinator, catalog::core::CatalogView},
 };
 
-const HINT: &str = "declare it first or in the same file; a pattern with `*` can name tables that are still to come";
+const HINT: &str = "what it names is declared first or in the same file; a pattern with `*` can name tables to come";
 
 /// The result for a policy or tag that may be stored.
 #[derive(Debug, Clone, Default)]
@@ -75,6 +78,20 @@ impl Review {
     pub fn list_invalid(&self) -> BTreeMap<String, MeshError> {
         let policies = self.engine.policies().iter();
         policies.filter_map(|policy| Some((policy.id.clone(), self.check_validity(policy).err()?))).collect()
+    }
+
+    /// Describes each target that a forbid or tag names exactly, and that does not exist.
+    pub fn list_lost_targets(&self) -> BTreeSet<String> {
+        let targets = self.list_targets();
+        let mut lost = Vec::new();
+        for policy in self.engine.policies().iter().filter(|policy| policy.is_forbid()) {
+            lost.extend(targets.list_absent(policy, true).into_iter().map(|absent| ("policy", &policy.id, absent)));
+        }
+        for (tag, places) in &self.state.governance.tags {
+            lost.extend(places.value.iter().filter_map(|place| Some(("tag", tag, targets.check_place(place)?))));
+        }
+        lost.retain(|(.., absent)| absent.is_certain);
+        lost.into_iter().map(|(kind, id, absent)| format!("{kind} `{id}`: {}", absent.reason)).collect()
     }
 
     fn parse_new(&self, id: &str, text: &str) -> Result<Policy> {

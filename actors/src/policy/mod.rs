@@ -15,6 +15,7 @@ pub mod port;
 mod rehearsal;
 mod sharing;
 mod source_roles;
+mod users;
 
 use std::sync::Arc;
 

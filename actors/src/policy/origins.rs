@@ -9,13 +9,12 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::Schema;
 use async_trait::async_trait;
 use greylag_protocol::{
     Epoch, SourceName,
     level::Level,
     messages::control::TableName,
-    schema::{Dialect, SourceSchema, TableSchema},
+    schema::{Dialect, SourceSchema, TableSchema, WireSchema},
     state::{CACHE_TTL, ControlState, Input, InputOrigin, JOIN_KEYS, Organisation, Publication, Role},
 };
 use ring::digest::{SHA256, digest};
@@ -43,7 +42,7 @@ pub fn is_same_input(earlier: &Input, later: &Input) -> bool {
     let origins = earlier.origin.as_ref().zip(later.origin.as_ref());
     earlier.table == later.table
         && origins.is_none_or(|(earlier, later)| earlier.table == later.table)
-        && has_columns_in_place(earlier, &later.columns.0)
+        && has_columns_in_place(earlier, &later.columns)
 }
 
 pub(super) async fn is_in_doubt(ctx: &NodeCtx, state: &ControlState, publication: &Publication) -> bool {
@@ -66,14 +65,17 @@ async fn is_unchanged(ctx: &NodeCtx, state: &ControlState, input: &Input) -> boo
     };
     let Some(table) = find_table(&schema, &input.table) else { return false };
     let is_same_table = |origin: &InputOrigin| digest_table(state, &schema, table).as_ref() == Some(&origin.table);
-    input.origin.as_ref().is_none_or(is_same_table) && has_columns_in_place(input, &table.every_column())
+    input.origin.as_ref().is_none_or(is_same_table) && has_columns_in_place(input, &WireSchema(table.every_column()))
 }
 
-/// A column at another position may be another column under the same name.
-fn has_columns_in_place(input: &Input, columns: &Schema) -> bool {
+/// A column at another position, or of another generation, may be another column under the same name.
+fn has_columns_in_place(input: &Input, columns: &WireSchema) -> bool {
+    if input.columns.find_generation().is_some_and(|former| former != columns.find_generation().unwrap_or_default()) {
+        return false;
+    }
     let mut read =
         input.columns.0.fields().iter().enumerate().filter(|(_, field)| input.read.binary_search(field.name()).is_ok());
-    read.all(|(position, field)| columns.fields().get(position).is_some_and(|now| now.name() == field.name()))
+    read.all(|(position, field)| columns.0.fields().get(position).is_some_and(|now| now.name() == field.name()))
 }
 
 fn find_table<'a>(schema: &'a SourceSchema, name: &TableName) -> Option<&'a TableSchema> {

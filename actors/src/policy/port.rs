@@ -25,13 +25,13 @@ use greylag_protocol::{
 };
 use tokio::time::{Instant, sleep};
 
-pub(crate) use super::source_roles::name_grants;
 pub use super::{
     inputs::{add_columns, is_restricted, is_stored},
     origins::{CurrentSchemas, describe_origin, is_same_input},
     rehearsal::Rehearsal,
     sharing::{find_view_owner, is_private, report_ended_sharing, share_view},
     source_roles::RolePrivileges,
+    users::{check_user, describe_user},
 };
 use super::{
     inputs::{copy_view_obligation, find_refusal, list_named_views, substitute_inputs},
@@ -274,8 +274,7 @@ async fn decide_tables(
         return conclude(ctx, &state, answers, rehearsal).await;
     }
     // A refresh and a contract need a view's true rows. The policies on a shared view are applied to its reader.
-    let is_run = requesting.origin == SCHEDULER_CREDENTIAL
-        && requesting.principal.id.rsplit('/').next() == Some(SCHEDULER_CREDENTIAL);
+    let is_run = requesting.origin == SCHEDULER_CREDENTIAL && requesting.principal.is_named_scheduler();
     let is_governed = |view: &View| {
         let is_own_run = is_run && state.shows_unpublished(&view.name, &requesting.principal);
         !is_own_run && requesting.within.as_ref().is_none_or(|(name, _)| *name != view.name)

@@ -13,7 +13,10 @@ use greylag_protocol::{
 };
 use serde_json::json;
 
-use super::origins::digest_json;
+use super::{
+    origins::digest_json,
+    users::{describe_user, find_in_directory, is_of_directory},
+};
 use crate::NodeCtx;
 
 /// Makes the caller the owner of a planned view. GL2003 if the mesh could not follow the caller's rights.
@@ -41,9 +44,10 @@ pub async fn share_view(ctx: &NodeCtx, state: &ControlState, view: &View, caller
     Ok(sharing)
 }
 
-/// Whether a table shows each reader other rows, whatever policies say.
+/// Whether a table shows each reader other rows, whatever policies say. The settings do not count: `current_user` reads
+/// them, and is meant to be the reader.
 pub fn is_private(state: &ControlState, table: &TableName) -> bool {
-    (table.source == RESERVED_NAMES[0] && !table.is_view())
+    (table.source == RESERVED_NAMES[0] && !table.is_view() && table.table != "pg_settings")
         || state.is_memory_table(table)
         || state.find_role_source(&table.source).is_some()
 }
@@ -69,13 +73,10 @@ async fn describe_now(ctx: &NodeCtx, state: &ControlState, owner: &Principal) ->
     let governance = &state.governance;
     let identity = Owner::from(owner);
     if let Some(declared) = governance.users.values().find(|user| identity.is(&user.value.principal)) {
-        return Ok(Some(declared.value.principal.clone()));
+        return describe_user(ctx, state, &declared.value).await;
     }
-    if let Some(providers) = ctx.identity.get()
-        && owner.issuer().is_some()
-        && owner.issuer() == providers.name_directory()
-    {
-        return Ok(providers.find_person(&owner.id).await?.filter(|person| person.id == owner.id));
+    if is_of_directory(ctx, owner) {
+        return find_in_directory(ctx, owner).await;
     }
     let now_unix_ms = ctx.environment.clock.unix_ms();
     let is_good = |credential: &str| governance.status(credential, now_unix_ms) == CredentialStatus::Good;

@@ -12,9 +12,9 @@ use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     messages::control::{DecideRequest, RequestedTable, TableName, Visibility},
     obligation::{HiddenColumn, TableObligation},
-    principal::{Principal, PrincipalKind},
-    source_role::{Privileges, TablePrivilege, TableRole},
-    state::{ControlState, Role, SCHEDULER_CREDENTIAL, Source},
+    principal::Principal,
+    source_role::{Privileges, TablePrivilege, TableRole, name_grants},
+    state::{ControlState, Role, Source},
 };
 
 use crate::context::NodeCtx;
@@ -37,10 +37,7 @@ struct Membership {
 impl Membership {
     /// Only a `statement` waits for a source that is away.
     async fn find(ctx: &NodeCtx, source: &Source, principal: &Principal, statement: Option<QueryId>) -> Result<Self> {
-        let is_scheduler = principal.kind == PrincipalKind::Service
-            && principal.issuer().is_none()
-            && principal.id.rsplit('/').next() == Some(SCHEDULER_CREDENTIAL);
-        if is_scheduler {
+        if principal.is_named_scheduler() {
             let name = &source.spec.name;
             return Err(MeshError::denied(format!("`{name}` has `user_role`, and the scheduler has no role there")));
         }
@@ -76,7 +73,9 @@ pub(super) async fn apply_grants(
         return Err(MeshError::denied(format!("the database role `{}` may not read `{table}`", membership.role)));
     };
     hide_columns(table, list_ungranted(requested, privilege), obligations);
-    Ok(TableRole::new(membership.role.clone(), privilege.has_row_security))
+    let mut role = TableRole::new(membership.role.clone(), privilege.has_row_security);
+    role.row_rules.clone_from(&privilege.row_rules);
+    Ok(role)
 }
 
 fn hide_columns(table: &TableName, columns: Vec<String>, obligations: &mut Vec<TableObligation>) {
@@ -153,9 +152,4 @@ fn narrow_to_privilege(
 fn list_ungranted(requested: &RequestedTable, privilege: &TablePrivilege) -> Vec<String> {
     let columns = requested.columns.0.fields().iter().map(|field| field.name());
     columns.filter(|column| !privilege.covers(column)).cloned().collect()
-}
-
-/// Returns the name under which explanations and audit records list a source's grants among the policies.
-pub(crate) fn name_grants(table: &TableName) -> String {
-    format!("grants:{}", table.source)
 }

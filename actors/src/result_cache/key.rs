@@ -178,7 +178,7 @@ fn digest_table(inputs: &KeyInputs<'_>, name: &TableName) -> Result<TableDigest,
     let declaration = (source.version, &spec.kind, &spec.options, &spec.labels);
     let mut digest = digest_value(&(name, declaration, &table.definition, columns, content));
     if let Some((_, role)) = inputs.grant.table_roles().iter().find(|(table, _)| table == name) {
-        digest = digest_value(&(digest, &role.name, role.has_row_security));
+        digest = digest_value(&(digest, &role.name, role.has_row_security, &role.row_rules));
     }
     Ok(TableDigest { digest, age_ms_max })
 }

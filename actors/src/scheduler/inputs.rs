@@ -104,7 +104,11 @@ pub fn find_growing(columns: &Schema, incremental_by: Option<&str>) -> Result<Op
 }
 
 fn describe_input(state: &ControlState, table: &TableName, catalog: &Catalog, findings: &Findings) -> Result<Input> {
-    let columns = requested(table, catalog)?.columns;
+    let mut columns = requested(table, catalog)?.columns;
+    // Only the inputs that earlier releases have recorded lack a generation.
+    if columns.find_generation().is_none() {
+        columns = columns.with_generation("");
+    }
     let read = match &findings.reads {
         Some(reads) => reads.iter().filter(|read| read.table == *table).flat_map(|read| read.columns.clone()).collect(),
         // If the plan does not say what it reads, every column counts as read.
@@ -119,6 +123,11 @@ fn describe_input(state: &ControlState, table: &TableName, catalog: &Catalog, fi
 fn merge_input(inputs: &mut BTreeMap<TableName, Input>, input: &Input) {
     let known = inputs.entry(input.table.clone()).or_insert_with(|| input.clone());
     add_columns(&mut known.columns, &input.columns);
+    if let (Some(one), Some(other)) = (known.columns.find_generation(), input.columns.find_generation())
+        && one != other
+    {
+        known.columns = known.columns.clone().with_generation(&format!("{one},{other}"));
+    }
     known.read.extend_from_slice(&input.read);
     known.read.sort();
     known.read.dedup();

@@ -115,6 +115,7 @@ async fn define_rows(statements: &JobStatements, state: &ControlState, view: &Vi
     let materialization = view.materialized.as_ref().ok_or_else(report_conflict)?;
     let upstream = list_upstream_fingerprints(state, view)?;
     let sql = format!("SELECT * FROM ({}) AS {}", query.text, quote_identifier(&view.name));
+    statements.look_for_tables(&query.tables).await?;
     let prepared = statements.plan(&sql).await?;
     let inputs = list_inputs(state, &Findings::of(&prepared))?;
     let columns = statements.mark_columns(&prepared.references, &prepared.grant, &prepared.plan.schema()).await?;
@@ -217,9 +218,10 @@ async fn check_ran_as_defined(
     if has_defined_inputs && has_defined_types { Ok(()) } else { Err(report_conflict()) }
 }
 
-/// Returns whether `defined` lists the input's table with every column that was read.
+/// Returns whether `defined` lists the same table with every column that was read. A statement is planned again if its
+/// table has changed, and its rows must not be added to those of the former table.
 fn is_covered(input: &Input, defined: &[Input]) -> bool {
-    defined.iter().any(|known| known.table == input.table && input.read.iter().all(|name| known.read.contains(name)))
+    defined.iter().any(|known| is_same_input(known, input) && input.read.iter().all(|name| known.read.contains(name)))
 }
 
 fn has_same_names_and_types(one: &Schema, other: &Schema) -> bool {

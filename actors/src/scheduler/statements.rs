@@ -11,6 +11,7 @@ use futures::TryStreamExt;
 use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     MeshError, Result,
+    name::TableName,
     principal::Principal,
     repair::RepairMode,
     schema::LOGICAL_TYPE_MARK,
@@ -21,12 +22,14 @@ use super::core::SCHEDULER;
 use crate::{
     NodeCtx,
     coordinator::{
+        catalog::requested,
         query::{
             self, Query,
             planning::{self, Prepared},
         },
         statements::Statements,
     },
+    policy::port::CurrentSchemas,
     ports::planner::{Grant, References},
     task::computed,
 };
@@ -53,6 +56,23 @@ impl JobStatements {
 
     pub(super) fn ctx(&self) -> &Arc<NodeCtx> {
         &self.service.ctx
+    }
+
+    /// Reads the schemas of these tables again if policies have changed since the last time, or if this node lacks a
+    /// table that another one has seen.
+    pub(super) async fn look_for_tables(&self, tables: &[TableName]) -> Result<()> {
+        let catalog = &self.service.coordinator().await?.catalog;
+        let known = catalog.view().catalog_with_types.clone();
+        let decided_since = self.ctx().mesh.state().governance.decided_since;
+        for source in known.sources.keys() {
+            let own: Vec<&TableName> = tables.iter().filter(|table| table.source == source.as_str()).collect();
+            if own.iter().any(|table| requested(table, &known).is_err()) {
+                catalog.renew(source.clone()).await;
+            } else if !own.is_empty() {
+                catalog.read_since(source, decided_since).await;
+            }
+        }
+        Ok(())
     }
 
     /// Authorizes and plans a statement without running it.

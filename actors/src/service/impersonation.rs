@@ -19,6 +19,7 @@ use crate::{
     NodeCtx,
     audit::AuditSubject,
     management::{policy_validator::away, recorded::record},
+    policy::port::describe_user,
 };
 
 #[derive(Default)]
@@ -58,7 +59,7 @@ impl Impersonator {
             return Ok(None);
         }
         let person = match (state.governance.users.get(name), ctx.identity.get()) {
-            (Some(declared), _) => Some(declared.value.principal.clone()),
+            (Some(declared), _) => describe_user(ctx, state, &declared.value).await?,
             (None, Some(providers)) => providers.find_person(name).await?,
             (None, None) => None,
         };

@@ -112,6 +112,9 @@ declare_table! {
         sql: Option<String>,
         /// The id of the owner with whose rights the view runs. It is NULL unless the view is shared.
         shared_by: Option<String>,
+        /// Why a shared view has no owner any more. It is NULL if it has one, and unless the reader is an
+        /// administrator.
+        problem: Option<String>,
     }
 }
 

@@ -1,5 +1,5 @@
 //! Makes the rows of `system.access`: what each principal that the mesh knows of may select from each table of the
-//! sources, now and over HTTP.
+//! sources and each shared view, now and over HTTP.
 //!
 //! INVARIANT: only administrators get rows, because the rows name all tables and the conditions of policies.
 
@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::array::RecordBatch;
 use futures::{StreamExt, TryStreamExt, stream};
+use greylag_cluster::environment::Cores;
 use greylag_protocol::{
     ErrorCode, MeshError, QueryId, Result,
     admin::AccessSummary,
@@ -17,20 +18,21 @@ use greylag_protocol::{
     },
     principal::{Principal, attribute},
     state::{CredentialStatus, Scope},
-    statement::BatchStream,
+    statement::{BatchStream, Session, SessionOptions},
 };
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::{
     NodeCtx,
-    coordinator::{Coordinator, catalog::requested},
+    coordinator::{Coordinator, catalog::requested, query::decision},
     history::RequestRecord,
     management::policy_validator::{Asked, Decider, PolicyValidator, summarize_permit},
-    policy::port::{AuthorizationRequest, Decided, decide, is_stored},
-    ports::planner::{Catalog, ScanConditions},
+    policy::port::{AuthorizationRequest, Decided, ask, decide, is_stored},
+    ports::planner::{Catalog, Grant, ScanConditions},
     recorder::scan_records,
     system_catalog::governance::{ACCESS, AccessRow},
+    task::computed,
 };
 
 const PRINCIPALS_MAX: usize = 10_000;
@@ -38,7 +40,7 @@ const PRINCIPALS_MAX: usize = 10_000;
 const BATCH_ROWS: usize = 64;
 
 pub async fn scan_access(
-    coordinator: &Coordinator,
+    coordinator: &Arc<Coordinator>,
     reader: &Principal,
     conditions: &ScanConditions,
 ) -> Result<BatchStream> {
@@ -53,12 +55,13 @@ pub async fn scan_access(
     let now_unix_ms = ctx.environment.clock.unix_ms();
     let batches = principals.len() * tables.len().div_ceil(BATCH_ROWS);
     let catalog = coordinator.catalog.view().catalog.clone();
-    let scan = Arc::new(AccessScan { ctx: ctx.clone(), catalog, decider, principals, tables, now_unix_ms });
+    let scan =
+        Arc::new(AccessScan { coordinator: coordinator.clone(), catalog, decider, principals, tables, now_unix_ms });
     Ok(stream::iter(0..batches).then(move |batch| scan.clone().make_batch(batch)).boxed())
 }
 
 struct AccessScan {
-    ctx: Arc<NodeCtx>,
+    coordinator: Arc<Coordinator>,
     catalog: Arc<Catalog>,
     decider: Decider,
     principals: Vec<KnownPrincipal>,
@@ -72,9 +75,30 @@ impl AccessScan {
         let known = &self.principals[batch / batches_per_principal];
         let mut rows = Vec::new();
         for table in self.tables.chunks(BATCH_ROWS).nth(batch % batches_per_principal).unwrap_or_default() {
-            rows.push(describe_access(known, table, self.summarize(known.principal.clone(), table).await?));
+            let mut summary = self.summarize(known.principal.clone(), table).await?;
+            if table.is_view() && summary.denial.is_none() {
+                match self.decide_for_owner(known.principal.clone(), table).await {
+                    Ok(grant) => add_owners_restrictions(&mut summary, &grant),
+                    Err(error) => summary = AccessSummary { denial: Some(error.message), ..AccessSummary::default() },
+                }
+            }
+            rows.push(describe_access(known, table, summary));
         }
         ACCESS.build_batch(rows)
+    }
+
+    /// Decides on a statement that reads a shared view, which needs the rights of its owner too.
+    async fn decide_for_owner(&self, principal: Principal, view: &TableName) -> Result<Grant> {
+        let coordinator = self.coordinator.clone();
+        let sql = format!("SELECT * FROM {view}");
+        let options = SessionOptions::default();
+        let session = Session { principal, client: None, gateway: "http".into(), options, claims: Claims::default() };
+        let deciding = async move {
+            let statement = coordinator.catalog.parse_with_views(&session, &sql).await?;
+            let references = coordinator.catalog.references(&statement, &session).await?;
+            ask(&coordinator.ctx, &decision::request(QueryId(Uuid::nil()), &session, &references)?).await
+        };
+        computed(&self.coordinator.ctx.computing, Cores::One, "parsing", (), deciding).await
     }
 
     /// Stored tables, memories and sources with `user_role` have rules besides their policies, so they are decided on
@@ -83,7 +107,7 @@ impl AccessScan {
         let action = Action::Select;
         let origin = "http".to_owned();
         let claims = Claims::default();
-        let state = self.ctx.mesh.state();
+        let state = self.coordinator.ctx.mesh.state();
         if !is_stored(&state, table) && state.find_role_source(&table.source).is_none() {
             let tables = vec![table.clone()];
             return Ok(self.decider.summarize(&Asked {
@@ -106,7 +130,7 @@ impl AccessScan {
             shared: Vec::new(),
             within: None,
         };
-        let decided = match decide(&self.ctx, &request).await {
+        let decided = match decide(&self.coordinator.ctx, &request).await {
             // A source that cannot be asked about a role must not hide the rows of all others.
             Err(error) if error.source.is_some() => {
                 return Ok(AccessSummary { denial: Some(error.to_string()), ..AccessSummary::default() });
@@ -128,7 +152,16 @@ impl AccessScan {
     }
 }
 
-/// Lists the tables of all sources, as far as the scan's conditions select them.
+fn add_owners_restrictions(summary: &mut AccessSummary, grant: &Grant) {
+    for (_, obligation) in grant.list_owners_obligations() {
+        let owners = summarize_permit(std::slice::from_ref(obligation), Vec::new());
+        summary.row_filters.extend(owners.row_filters);
+        summary.masks.extend(owners.masks);
+        summary.hidden.extend(owners.hidden);
+    }
+}
+
+/// Lists the tables of all sources and the shared views, as far as the scan's conditions select them.
 fn list_tables(coordinator: &Coordinator, conditions: &ScanConditions) -> Vec<TableName> {
     let is_selected = |column: &str, value: &str| conditions.texts.get(column).is_none_or(|wanted| wanted == value);
     let mut tables = Vec::new();
@@ -146,6 +179,11 @@ fn list_tables(coordinator: &Coordinator, conditions: &ScanConditions) -> Vec<Ta
             }
         }
     }
+    let state = coordinator.ctx.mesh.state();
+    let shared = state.views.values().filter(|view| view.value.sharing.is_some()).map(|view| view.value.name_table());
+    tables.extend(shared.filter(|view| {
+        is_selected("source", &view.source) && is_selected("schema", &view.schema) && is_selected("table", &view.table)
+    }));
     tables
 }
 

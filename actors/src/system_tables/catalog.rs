@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     NodeCtx,
+    policy::port::find_view_owner,
     system_catalog::catalog::{COLUMNS, ColumnsRow, TABLES, TERMS, TablesRow, TermsRow, VIEWS, ViewsRow},
 };
 
@@ -127,12 +128,14 @@ fn describe_columns(table: &KnownTable, tagging: &[Tagging], state: &ControlStat
 }
 
 /// Lists the views that the reader may know of.
-pub fn list_views(ctx: &NodeCtx, known: &Known, reader: &Principal) -> Result<RecordBatch> {
+pub async fn list_views(ctx: &NodeCtx, known: &Known, reader: &Principal) -> Result<RecordBatch> {
     let state = ctx.mesh.state();
     let mut rows = Vec::new();
     for table in known.tables.iter().filter(|table| table.kind() == TableKind::View) {
         let Some(view) = state.views.get(&table.name.table) else { continue };
         let measures: Vec<String> = view.value.measures.iter().map(|(name, sql)| format!("{name} = {sql}")).collect();
+        let is_checked = reader.is_admin() && view.value.sharing.is_some();
+        let loss = if is_checked { find_view_owner(ctx, &state, &view.value).await.err() } else { None };
         rows.push(ViewsRow {
             name: view.value.name.clone(),
             version: view.version,
@@ -140,6 +143,7 @@ pub fn list_views(ctx: &NodeCtx, known: &Known, reader: &Principal) -> Result<Re
             measures: measures.join("\n"),
             sql: table.show_view_sql(reader).map(str::to_owned),
             shared_by: view.value.sharing.as_ref().and_then(|sharing| Some(sharing.owner.as_ref()?.id.clone())),
+            problem: loss.map(|error| error.message),
         });
     }
     VIEWS.build_batch(rows)

@@ -72,7 +72,7 @@ impl Tables {
             SystemTable::Files => files::list_files(coordinator, reader).await,
             SystemTable::Tables => catalog::list_tables(self.list_known().await?, reader),
             SystemTable::Columns => catalog::list_columns(ctx, self.list_known().await?),
-            SystemTable::Views => catalog::list_views(ctx, self.list_known().await?, reader),
+            SystemTable::Views => catalog::list_views(ctx, self.list_known().await?, reader).await,
             SystemTable::Terms => catalog::list_terms(&ctx.mesh.state()),
             SystemTable::Dashboards => dashboards::list_panels(&ctx.mesh.state(), self.list_known().await?, reader),
             SystemTable::Relations => relations::list_relations(ctx, self.list_known().await?, reader).await,

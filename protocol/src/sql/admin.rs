@@ -220,13 +220,37 @@ fn read_view(mut words: Words<'_>, is_materialized: bool) -> Result<View> {
 
 /// `(security_invoker = false)` shares a view, as in PostgreSQL. Unlike there, it is not the default.
 fn read_sharing(words: &mut Words<'_>) -> Result<Option<Sharing>> {
-    if words.take_symbol('(') && words.take_keyword("security_invoker") && words.take_symbol('=') {
-        let is_shared = words.take_keyword("false") || words.take_keyword("off");
-        if (is_shared || words.take_keyword("true") || words.take_keyword("on")) && words.take_symbol(')') {
-            return Ok(is_shared.then(Sharing::default));
+    let mut is_invoker = true;
+    let mut is_barrier = false;
+    let mut separator = '(';
+    while words.take_symbol(separator) {
+        separator = ',';
+        if words.take_keyword("security_invoker") {
+            is_invoker = read_switch(words)?;
+        } else if words.take_keyword("security_barrier") {
+            is_barrier = read_switch(words)?;
+        } else {
+            return Err(words.report_expected("security_invoker or security_barrier"));
         }
     }
-    Err(words.report_expected("WITH (security_invoker = false) or WITH (security_invoker = true)"))
+    if is_barrier && is_invoker {
+        return Err(words.report_expected("security_invoker = false, because only a shared view is a barrier"));
+    }
+    if separator == '(' || !words.take_symbol(')') {
+        return Err(words.report_expected("WITH (security_invoker = false) or WITH (security_invoker = true)"));
+    }
+    Ok((!is_invoker).then(Sharing::default))
+}
+
+/// An option without a value is switched on.
+fn read_switch(words: &mut Words<'_>) -> Result<bool> {
+    if !words.take_symbol('=') || words.take_keyword("true") || words.take_keyword("on") {
+        Ok(true)
+    } else if words.take_keyword("false") || words.take_keyword("off") {
+        Ok(false)
+    } else {
+        Err(words.report_expected("true or false"))
+    }
 }
 
 /// PostgreSQL writes `WITH DATA` after the query of a materialized view.

@@ -9,12 +9,22 @@ use super::{ControlState, Finding, Firing, View, qualify_view};
 use crate::{
     MeshError, NodeId,
     name::TableName,
-    principal::{Principal, attribute},
+    principal::{Principal, PrincipalKind, attribute},
     schema::WireSchema,
 };
 
 /// The credential of an organisation's runs. No caller can choose its own.
 pub const SCHEDULER_CREDENTIAL: &str = "scheduler";
+
+impl Principal {
+    /// Whether this principal is named like that of the mesh's own runs, or of an organisation's. A key can have such a
+    /// name too, so the name alone must grant nothing.
+    pub fn is_named_scheduler(&self) -> bool {
+        self.kind == PrincipalKind::Service
+            && self.issuer().is_none()
+            && self.id.rsplit('/').next() == Some(SCHEDULER_CREDENTIAL)
+    }
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {

@@ -10,6 +10,7 @@ use greylag_governance::audit::{DecisionRecord, RowsRead, SourceRead, StatementF
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, QueryId, Result,
     messages::control::{Action, Decision, TableName, Verdict},
+    source_role::name_grants,
     statement::Session,
 };
 use parking_lot::Mutex;
@@ -19,7 +20,6 @@ use crate::{
     NodeCtx,
     disclosure::VisibleMetrics,
     history::{QueryHistory, UNREADABLE},
-    policy::port::name_grants,
     ports::planner::{ColumnsRead, Grant, References},
 };
 
@@ -140,7 +140,7 @@ fn permitted(grant: &Grant) -> Decision {
         decided_by: reasons.decided_by.first().copied().unwrap_or(NodeId(0)),
         tables: Vec::new(),
         requested: Vec::new(),
-        obligations: grant.obligations().to_vec(),
+        obligations: grant.list_all_obligations().concat(),
         policies: reasons.policies.clone(),
         notices: reasons.notices.clone(),
     }

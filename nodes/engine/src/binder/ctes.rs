@@ -62,6 +62,7 @@ impl Binder<'_> {
         };
         let references_before = self.outer_references;
         let mut result = if reads_itself { self.bind_recursion(alias, query)? } else { self.bind_inner_query(query)? };
+        self.withheld.check_alias(alias, std::iter::empty())?;
         rename_columns(result.names.iter_mut(), alias)?;
         let name = folded(&alias.name);
         let is_correlated = self.outer_references > references_before;

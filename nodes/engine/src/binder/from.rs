@@ -115,7 +115,8 @@ impl Binder<'_> {
         let reference = object_name_to_table_reference(name.clone(), true)?;
         let own_name = alias.map_or_else(|| reference.table().to_owned(), |alias| folded(&alias.name));
         let qualifier = self.reserve_qualifier(&own_name);
-        let defined = if let [only] = &parts[..] { self.read_cte(only)? } else { self.bind_nested_view(&reference)? };
+        let defined =
+            if let [only] = &parts[..] { self.read_cte(only)? } else { self.bind_nested_view(factor, &reference)? };
         let mut prefixes = Vec::new();
         let mut member_names = Rc::default();
         let input = match defined {
@@ -123,6 +124,7 @@ impl Binder<'_> {
             Some(result) => result.qualify(&qualifier)?.into_input(),
             None => {
                 let table = self.context.find_table(&reference)?;
+                self.withheld.note_table(factor, &table.name, self.context.grant);
                 self.spellings.extend(table.spellings);
                 prefixes.extend(reference.catalog().into_iter().chain(reference.schema()).map(str::to_owned));
                 prefixes.extend([table.name.source, table.name.schema]);
@@ -187,6 +189,8 @@ impl Binder<'_> {
     /// An alias hides the names of all relations within its item.
     fn apply_alias(&mut self, input: Input, factor: &TableFactor, alias: Option<&TableAlias>) -> Result<Input> {
         let Some(alias) = alias else { return Ok(input) };
+        let within = input.namespace.relations.iter().map(|relation| relation.id);
+        self.withheld.check_alias(alias, within.chain([std::ptr::from_ref(factor)]))?;
         let columns = match &input.namespace.column_runs[..] {
             [unchanged] if alias.columns.is_empty() => Rc::clone(unchanged),
             _ => {

@@ -119,6 +119,9 @@ impl Binder<'_> {
         };
         let key = match selected {
             Some(key) => {
+                if let ast::Expr::Identifier(name) = written {
+                    self.withheld.check_name(name)?;
+                }
                 grouping.has_twin_key |= self.scope.outputs.iter().filter(|output| output.value == key).count() > 1;
                 self.check_placement(&key, &Ident::with_span(written.span(), written.to_string()))?;
                 key

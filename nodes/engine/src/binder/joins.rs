@@ -118,7 +118,10 @@ impl Binder<'_> {
                 JoinConstraint::None => None,
                 JoinConstraint::On(condition) => Some(binder.bind_filter(condition)?),
                 JoinConstraint::Using(names) => Some(binder.bind_using(names, sides, join_type)?),
-                JoinConstraint::Natural => Some(binder.bind_using(&list_shared_names(sides), sides, join_type)?),
+                JoinConstraint::Natural => {
+                    binder.withheld.check_natural_join(&binder.scope.namespace)?;
+                    Some(binder.bind_using(&list_shared_names(sides), sides, join_type)?)
+                }
             };
             Ok(std::mem::take(&mut binder.scope.namespace))
         })?;

@@ -12,6 +12,7 @@
 //! | `calls`, `aggregates`, `statistics`, `windows`, `frames`, `snowflake` | calls of functions |
 //! | `shared_items` | items of a select list that are computed once for several uses |
 //! | `integer_sums` | nothing: it corrects the quotients of some sums in the finished plan |
+//! | `withheld` | nothing: it refuses queries whose meaning a hidden column would change |
 //! | `mistakes`, `type_errors` | nothing: they word the errors |
 //!
 //! INVARIANT: the relations that an expression can see have different qualifiers in the plan, so a column of the plan
@@ -60,6 +61,7 @@ mod subqueries;
 mod type_errors;
 mod values;
 mod windows;
+mod withheld;
 
 use datafusion::{
     common::{Result, internal_err},

@@ -3,7 +3,8 @@
 //! The innermost scope that has the name wins, as in PostgreSQL. Only a name that PostgreSQL would not find is looked
 //! up further: among the aliases of the select list, and then in any case, so that `Title` finds `"Title"`.
 //!
-//! INVARIANT: columns that a policy hides are in no scope, so they change no result and no error.
+//! INVARIANT: columns that a policy hides are in no scope, so they change no result and no error. `withheld` has the
+//! exceptions.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -103,17 +104,25 @@ impl Binder<'_> {
                 let columns = scope.namespace.list_columns();
                 if let Some(column) = self.pick_spelled(columns, std::slice::from_ref(name), spelling)? {
                     self.check_nearer_spelling(name, depth)?;
+                    if depth < self.get_depth() {
+                        self.withheld.check_name(name)?;
+                    }
                     return Ok(Some(Found { depth, item: column.clone() }));
                 }
             }
             if !reads_rows && let Some(alias) = find_alias(spelling)? {
+                self.withheld.check_name(name)?;
                 return Ok(Some(alias));
             }
         }
-        match find_alias(Spelling::Exact)? {
-            None => find_alias(Spelling::Loose),
-            exact => Ok(exact),
+        let alias = match find_alias(Spelling::Exact)? {
+            None => find_alias(Spelling::Loose)?,
+            exact => exact,
+        };
+        if alias.is_some() || self.find_relations(std::slice::from_ref(name)).is_some() {
+            self.withheld.check_name(name)?;
         }
+        Ok(alias)
     }
 
     /// `Id` beside an inner `"Id"` hardly means the outer `id`, although PostgreSQL reads it so.

@@ -16,7 +16,7 @@ use datafusion::{
 use greylag_ports::planner::{Catalog, NestedView};
 use greylag_protocol::{ErrorCode, MeshError, obligation::TableObligation, step::StepTimes};
 
-use super::{result::QueryResult, state::Binder};
+use super::{result::QueryResult, scope::RelationId, state::Binder};
 use crate::{
     analyzer::governed::{GovernedTable, seal},
     catalog::find_view_name,
@@ -26,7 +26,11 @@ use crate::{
 
 impl Binder<'_> {
     /// Returns `None` if the name is not that of a nested view.
-    pub(super) fn bind_nested_view(&self, reference: &TableReference) -> Result<Option<QueryResult>> {
+    pub(super) fn bind_nested_view(
+        &mut self,
+        relation: RelationId,
+        reference: &TableReference,
+    ) -> Result<Option<QueryResult>> {
         let Some(view) = find_view_name(reference).and_then(|name| self.context.catalog.views.get(name)) else {
             return Ok(None);
         };
@@ -34,6 +38,7 @@ impl Binder<'_> {
         if !self.context.grant.covers(name) {
             return internal_err!("the decision about this statement does not cover `{name}`");
         }
+        self.withheld.note_table(relation, name, self.context.grant);
         let obligation = self.context.grant.obligation(name);
         let mut result =
             self.bind_view_query(view, obligation).map_err(|error| external(conceal_error(mesh_error(error), view)))?;
@@ -54,6 +59,7 @@ impl Binder<'_> {
         let context = self.context.enter_view(&catalog, grant);
         let Some(query) = find_query(&*view.query.statement) else { return internal_err!("a view has no query") };
         let mut binder = Binder::new(&context);
+        binder.withheld.is_in_shared_view = self.withheld.is_in_shared_view || view.owner.is_some();
         let bound = binder.bind_outermost(query)?;
         let mut outputs = bound.list_outputs();
         if view.owner.is_some() || obligation.is_some() {

@@ -152,6 +152,7 @@ impl Binder<'_> {
             },
             ast::Expr::Value(literal) => {
                 let Value::Number(digits, _) = &literal.value else { return Ok(None) };
+                self.withheld.check_whole_list()?;
                 let position = digits.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
                 let Some(output) = position.and_then(|position| self.scope.outputs.get(position)) else {
                     let message = format_args!("{clause} position {digits} is not in the select list");

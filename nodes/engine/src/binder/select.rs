@@ -190,6 +190,9 @@ impl Binder<'_> {
         if let Some(order_by) = clauses.order_by {
             remaining.order = self.bind_order(order_by, &mut bind_key)?;
         }
+        if *clauses.distinct != Distinct::All {
+            self.withheld.check_whole_list()?;
+        }
         if let Distinct::On(keys) = clauses.distinct {
             for key in keys {
                 let selected = self.find_selected(key, "DISTINCT ON")?;

@@ -94,6 +94,7 @@ impl Binder<'_> {
         if self.scope.namespace.column_runs.is_empty() {
             return reject(Condition::SyntaxError, span, "`*` needs a table in FROM");
         }
+        self.withheld.note_star(&self.scope.namespace.relations);
         let columns = self.scope.namespace.list_columns().cloned().collect();
         self.refer_to_all(self.get_depth(), columns, span)
     }
@@ -113,6 +114,7 @@ impl Binder<'_> {
     /// The columns of `t.*`.
     pub(super) fn expand_table_star(&mut self, table: &[Ident]) -> Result<Vec<NamedColumn>> {
         let Found { depth, item: relation } = self.require_relation(table)?;
+        self.withheld.note_star(std::slice::from_ref(&relation));
         self.refer_to_all(depth, relation.columns.to_vec(), locate_name(table))
     }
 

@@ -38,6 +38,7 @@ impl Binder<'_> {
         quantifier: SetQuantifier,
         written: &SetExpr,
     ) -> Result<QueryResult> {
+        self.withheld.check_whole_list()?;
         let (keeps_duplicates, is_by_name) = match quantifier {
             SetQuantifier::All => (true, false),
             SetQuantifier::AllByName => (true, true),

@@ -22,6 +22,7 @@ use super::{
     integer_sums::IntegerSums,
     result::QueryResult,
     scope::{Clause, Namespace, RelationId, Scope},
+    withheld::Withheld,
 };
 use crate::{
     analyzer::{context::StatementContext, decorrelate::find_subquery},
@@ -73,6 +74,7 @@ pub(super) struct Binder<'a> {
     /// Counts the shared items of all select lists.
     pub(super) shared_count: usize,
     pub(super) integer_sums: IntegerSums,
+    pub(super) withheld: Withheld,
     copied: usize,
 }
 
@@ -94,6 +96,7 @@ impl<'a> Binder<'a> {
             written_names: HashMap::new(),
             shared_count: 0,
             integer_sums: IntegerSums::default(),
+            withheld: Withheld::default(),
             copied: 0,
         }
     }

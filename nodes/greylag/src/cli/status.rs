@@ -45,10 +45,11 @@ const PROBLEMS: &str = "\
         FROM system.sources WHERE status <> 'ready' \
     ORDER BY problem";
 
-/// Only some readers may see these, and nodes of earlier releases lack the second.
-const GOVERNANCE_PROBLEMS: [&str; 2] = [
+/// Only some readers may see these, and nodes of earlier releases have only the first.
+const GOVERNANCE_PROBLEMS: [&str; 3] = [
     "SELECT problem FROM system.policies WHERE problem IS NOT NULL ORDER BY id",
     "SELECT 'tag `' || tag || '`: ' || problem FROM system.tags WHERE problem IS NOT NULL ORDER BY 1",
+    "SELECT problem FROM system.views WHERE problem IS NOT NULL ORDER BY name",
 ];
 
 const BRIEF: [(&str, &str); 3] = [

@@ -498,8 +498,8 @@ structs! {
     View { name, sql, description, measures, query, materialized, sharing }
     Sharing { owner, delegated_views } = (Sharing::default())
     SealedSecret { id, ciphertext, wrapped_keys, awaited_by } = (SealedSecret::default())
-    TablePrivilege { columns, has_row_security } = (TablePrivilege::default())
-    TableRole { name, has_row_security } = (TableRole::new(String::new(), false))
+    TablePrivilege { columns, has_row_security, row_rules } = (TablePrivilege::default())
+    TableRole { name, has_row_security, row_rules } = (TableRole::new(String::new(), false))
     ViewQuery { text, tables, depth, columns }
     ResourceChange { id, by, at_unix_ms, resource }
     StoredPolicy { text, version, changed_by, changed_unix_ms }
@@ -545,6 +545,6 @@ structs! {
     }
     WhyRequest { principal, sql, origin, at_unix_ms, claims }
     Explanation { action, verdict, epoch, at_unix_ms, policies, tables, notices }
-    TableExplanation { table, filter, masks, hidden, words, source_role }
+    TableExplanation { table, filter, masks, hidden, words, source_role, behind_view }
     PolicyWord { policy, mode, deed, about, outcome }
 }

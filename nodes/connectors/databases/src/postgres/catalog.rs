@@ -17,7 +17,7 @@ use greylag_protocol::{
 };
 
 use super::{
-    definition::{DEFINITION, TREE},
+    definition::{DEFINITION, GENERATION, TREE},
     foreign_keys,
     held::{Held, REPEATABLE_READ},
     logical_types,
@@ -198,11 +198,11 @@ fn tables_sql(listed: &str, is_detailed: bool) -> String {
     );
     let (bytes, comment) =
         if is_detailed { (measured.as_str(), "obj_description(c.oid, 'pg_class')") } else { (estimated, "NULL") };
-    // The last field says whether `ctid` can divide the table: column grants do not cover it, and only heaps have pages.
+    // The tenth field says if `ctid` can divide the table: column grants do not cover it, and only heaps have pages.
     format!(
         "SELECT c.oid, n.nspname, c.relname, c.relkind, c.relhassubclass, \
             CASE c.relkind WHEN 'p' THEN p.rows ELSE c.reltuples::float8 END, p.bytes, {DEFINITION}, {comment}, \
-            p.is_heap AND has_table_privilege(c.oid, 'SELECT') \
+            p.is_heap AND has_table_privilege(c.oid, 'SELECT'), {GENERATION} \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          CROSS JOIN LATERAL (SELECT sum(greatest(l.reltuples::float8, 0)) FILTER (WHERE l.relkind = 'r') AS rows, \
             sum({bytes}) FILTER (WHERE l.relkind IN ('r', 'm') AND (c.relkind = 'p' OR l.oid = c.oid)) AS bytes, \
@@ -284,6 +284,7 @@ struct Building {
     schema: String,
     name: String,
     definition: String,
+    generation: String,
     comment: Option<String>,
     kind: Kind,
     /// The planner's estimate; negative if there is none.
@@ -322,6 +323,7 @@ impl Building {
             schema: text(row, 1).to_owned(),
             name: text(row, 2).to_owned(),
             definition: text(row, 7).to_owned(),
+            generation: text(row, 10).to_owned(),
             comment: comment(text(row, 8)),
             kind,
             rows: text(row, 5).parse().unwrap_or(-1.0),
@@ -408,7 +410,10 @@ impl Building {
             (rows, _) if rows >= 0.0 && !(rows == 0.0 && self.kind == Kind::Loose) => Some(rows as u64),
             _ => None,
         };
-        let columns = WireSchema::from(Schema::new(self.fields)).with_ancestors(&self.ancestors);
+        let mut columns = WireSchema::from(Schema::new(self.fields)).with_ancestors(&self.ancestors);
+        if !self.generation.is_empty() {
+            columns = columns.with_generation(&self.generation);
+        }
         TableSchema {
             schema: self.schema,
             name: self.name,

@@ -26,6 +26,12 @@ pub(super) const DEFINITION: &str = "pg_catalog.concat_ws('/', c.oid, c.relkind,
     (SELECT coalesce(sum(i.xmin::text::bigint + i.indexrelid::bigint), 0) FROM pg_catalog.pg_index i \
         WHERE i.indrelid = c.oid))";
 
+/// SQL for a number that changes when the view `c` is redefined, or when the table `c` loses a column. It is NULL for a
+/// table that has lost none.
+pub(super) const GENERATION: &str = "CASE c.relkind \
+    WHEN 'v' THEN (SELECT max(w.xmin::text::bigint) FROM pg_catalog.pg_rewrite w WHERE w.ev_class = c.oid) \
+    ELSE (SELECT sum(1) FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attisdropped) END";
+
 /// SQL for the oids of the relation `c` and its descendants, as an array. `pg_partition_tree` would lock them.
 /// Each level is one row; the `LIMIT` tells the planner so, whose estimate would otherwise turn on JIT compilation.
 pub(super) const TREE: &str = "ARRAY(WITH RECURSIVE tree(oids) AS (SELECT ARRAY[c.oid] \

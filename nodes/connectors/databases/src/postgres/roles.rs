@@ -20,6 +20,11 @@ use super::{
 const IS_EXEMPT: &str = "SELECT current_user OPERATOR(pg_catalog.=) session_user \
     OR pg_catalog.current_setting('is_superuser')::pg_catalog.bool";
 
+/// SQL for `TablePrivilege::row_rules` of the relation `c`.
+const ROW_RULES: &str = "hashtextextended(concat( \
+    ARRAY(SELECT r.oid FROM pg_roles r WHERE pg_has_role(r.oid, 'USAGE') ORDER BY 1), \
+    ARRAY(SELECT p.xmin FROM pg_policy p WHERE p.polrelid = c.oid ORDER BY p.oid)), 0)";
+
 /// Sets the role, in a new transaction unless one is open. GL2003 if it is no role for a reader.
 pub(super) async fn assume_role(held: &mut Held, role: &str) -> Result<()> {
     check_role_name(role)?;
@@ -50,7 +55,7 @@ pub(super) async fn list_privileges(mut held: Held, role: &str, schemas: &[Strin
     let sql = format!(
         "{SETTINGS}; \
          SELECT set_config('client_encoding', 'SQL_ASCII', true) WHERE getdatabaseencoding() = 'SQL_ASCII'; \
-         SELECT n.nspname, c.relname, row_security_active(c.oid), a.attname \
+         SELECT n.nspname, c.relname, row_security_active(c.oid), a.attname, {ROW_RULES} \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND a.attacl IS NOT NULL \
            AND NOT has_table_privilege(c.oid, 'SELECT') AND has_column_privilege(c.oid, a.attnum, 'SELECT') \
@@ -62,6 +67,7 @@ pub(super) async fn list_privileges(mut held: Held, role: &str, schemas: &[Strin
         let tables = privileges.entry(text(&row, 0).to_owned()).or_default();
         let table = tables.entry(text(&row, 1).to_owned()).or_default();
         table.has_row_security = text(&row, 2) == "t";
+        table.row_rules = text(&row, 4).to_owned();
         if let Some(Some(column)) = row.get(3) {
             table.columns.get_or_insert_default().insert(column.clone());
         }

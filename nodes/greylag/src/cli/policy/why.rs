@@ -104,7 +104,10 @@ fn shown(who: &str, explanation: &Explanation) -> String {
 }
 
 fn of_table(out: &mut String, table: &TableExplanation, permitted: bool) {
-    let _ = writeln!(out, "{}", table.table);
+    let _ = match &table.behind_view {
+        Some(view) => writeln!(out, "{}, for the owner of {view}", table.table),
+        None => writeln!(out, "{}", table.table),
+    };
     if permitted {
         let rows = table.filter.as_ref().map_or("all".into(), RowFilter::to_string);
         let _ = match &table.source_role {
@@ -172,6 +175,7 @@ mod tests {
         let masked = MaskRule { mask: Mask::Full, when: None, policies: vec!["m".into()] };
         let table = TableExplanation {
             source_role: None,
+            behind_view: None,
             table: TableName { source: "a".into(), schema: "b".into(), table: "c".into() },
             filter: Some(RowFilter::nothing()),
             masks: vec![ColumnMask { column: "name".into(), rules: vec![masked] }],
