@@ -31,8 +31,8 @@ pub fn check_user(ctx: &NodeCtx, state: &ControlState, user: &User) -> Result<Op
     }
 }
 
-/// Returns `None` if the declaration no longer fits, or if the person's account in the directory has ended. Such a
-/// person has what the directory says, and the declared roles, groups and attributes besides.
+/// Returns `None` if the declaration no longer fits, or if the person's account in the directory has ended. A person
+/// with an active account has what the directory says, and the declared roles, groups and attributes besides.
 pub async fn describe_user(ctx: &NodeCtx, state: &ControlState, user: &User) -> Result<Option<Principal>> {
     if let Err(error) = check_user(ctx, state, user) {
         tracing::warn!(%error, "a declared user is refused");

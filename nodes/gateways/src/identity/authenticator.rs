@@ -178,7 +178,7 @@ impl Authenticator {
         self.check_attempt(presented, Occasion::New).await
     }
 
-    /// The same for a credential with which the caller's connection was opened.
+    /// Authenticates the credential with which the caller's connection was opened, also during a lockout.
     pub(crate) async fn authenticate_again(&self, presented: Presented<'_>) -> Result<Principal> {
         self.check_attempt(presented, Occasion::Repeated).await
     }

@@ -51,7 +51,8 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// Of several ids, the one in the entry's distinguished name counts. Returns `None` if no single one is left.
+    /// Reads the account of an entry. An entry with several ids is known by the one in its distinguished name.
+    /// Returns `None` if that leaves the entry without an id.
     pub(super) fn read(entry: SearchEntry, name_attribute: &str) -> Option<Self> {
         let names_entry =
             |id: &&String| entry.dn.to_lowercase().starts_with(&format!("{name_attribute}={id},").to_lowercase());
