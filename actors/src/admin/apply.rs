@@ -9,7 +9,7 @@ use futures::{StreamExt, stream};
 use greylag_cluster::state::apply;
 use greylag_governance::{audit::AuditRecord, policy::Policy};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    ErrorCode, MeshError, Result, SourceName,
     apply::{AppliedResource, ApplyReport, ApplyRequest},
     frame::FORWARD_BYTES_MAX,
     level::Level,
@@ -25,7 +25,7 @@ use super::{
     materialized::erase_former_table,
     resources::{check_alone, check_job, find_harmed, has_queries, plan_queries, renew_mentioned},
     sealing::warn_of_unsealed,
-    view_changes::{check_targets_kept, warn_of_owner},
+    view_changes::{check_targets_kept, reads_source, warn_of_owner},
 };
 use crate::{
     audit::AuditSubject,
@@ -222,7 +222,8 @@ impl File {
         let mut catalog = self.coordinator.catalog.await_declared().await;
         let mut probes = Vec::new();
         for (name, source) in &outline.sources {
-            if self.before.sources.get(name) != Some(source) {
+            let is_awaited = !catalog.catalog.sources.contains_key(name) && self.repeats_view_of(name);
+            if is_awaited || self.before.sources.get(name) != Some(source) {
                 probes.push(async {
                     (&source.spec, probe_schema(&self.coordinator.ctx, outline, &source.spec, PROBE_MAX).await)
                 });
@@ -242,6 +243,15 @@ impl File {
             Arc::make_mut(&mut catalog).assume(name, Err(MeshError::invalid_resource("it is being deleted")));
         }
         catalog
+    }
+
+    /// Whether the file has a stored view that reads this source, with its SQL unchanged.
+    fn repeats_view_of(&self, source: &SourceName) -> bool {
+        self.request.put.iter().any(|resource| {
+            let Resource::View(view) = resource else { return false };
+            let stored = self.before.views.get(&view.name).filter(|stored| stored.value.sql == view.sql);
+            stored.and_then(|stored| stored.value.query.as_ref()).is_some_and(|query| reads_source(query, source))
+        })
     }
 
     async fn review_policies(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use greylag_governance::policy::may_be_named;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    ErrorCode, MeshError, Result, SourceName,
     owner::Owner,
     state::{ControlState, Resource, View, ViewQuery},
 };
@@ -15,7 +15,7 @@ use greylag_protocol::{
 use super::{draft::QueryChecker, materialized::complete_view, views::planned};
 use crate::{
     context::NodeCtx,
-    coordinator::Coordinator,
+    coordinator::{Coordinator, catalog::core::CatalogView},
     management::{policy_validator::away, review::Review},
     policy::port::{find_view_owner, share_view},
 };
@@ -29,6 +29,10 @@ pub(super) async fn plan_view(checker: &QueryChecker, state: &ControlState, decl
         Some(stored) if kept_sharing.is_some() => {
             let view = plan_with_stored_names(checker, state, declared, stored).await?;
             View { query: view.query.map(|query| ViewQuery { columns: stored.columns.clone(), ..query }), ..view }
+        }
+        // While the source of its table is away, a short name could find another source's table.
+        Some(stored) if reads_absent_source(stored, state, &checker.get_catalog()) => {
+            plan_with_stored_names(checker, state, declared, stored).await?
         }
         stored => match (planned(checker, state.views.clone(), declared).await, stored) {
             // A table that somebody else has added since must not block the file.
@@ -45,6 +49,14 @@ pub(super) async fn plan_view(checker: &QueryChecker, state: &ControlState, decl
         view.sharing = Some(share_view(&checker.coordinator.ctx, state, &view, &checker.session.principal).await?);
     }
     Ok(view)
+}
+
+fn reads_absent_source(query: &ViewQuery, state: &ControlState, view: &CatalogView) -> bool {
+    state.sources.keys().any(|source| !view.catalog.sources.contains_key(source) && reads_source(query, source))
+}
+
+pub(super) fn reads_source(query: &ViewQuery, source: &SourceName) -> bool {
+    query.tables.iter().any(|table| table.source == source.as_str())
 }
 
 async fn plan_with_stored_names(

@@ -180,7 +180,7 @@ pub(in crate::http) async fn apply_resources(
             Some(before) if *before == after => ChangeKind::None,
             Some(_) => ChangeKind::Replace,
         };
-        // The same document can give a shared view a new owner.
+        // An unchanged shared view gets a warning if its owner is gone.
         let is_shared = matches!(&resource, Resource::View(view) if view.sharing.is_some());
         let is_sent = is_dry_run || is_shared || change != ChangeKind::None;
         changes.push(AppliedDocument { resource: resource.id().to_string(), change, before, after });
