@@ -42,6 +42,9 @@ def forbid(resource, condition="true"):
         ({"kind": "User", "name": "u", "issuer": "accounts.google.com"}, "is an alias"),
         ({"kind": "User", "name": "u", "issuer": "https://kubernetes.default.svc.cluster.local"}, "write `k8s:u`"),
         (forbid("resource", 'principal.hasTag("region")'), "is an attribute"),
+        (forbid("resource", 'context.origin == "postgresql"'), "never `postgresql`"),
+        (forbid("resource", 'principal is Agent && "MCP" != context.origin'), "never `MCP`"),
+        (forbid("resource", "[6, 0].contains(context.weekday)"), "never 0, but from 1 to 7"),
         (forbid("resource", "context has orgin"), "never has `orgin`"),
         (forbid("resource", "context.claimed has framwork"), "never has `framwork`"),
         (forbid("resource", 'principal == Group::"a"'), "write `principal in Group"),
@@ -72,6 +75,7 @@ def test_one_wrong_resource_changes_nothing(mesh, people, wrong, cause, options)
         (forbid('resource == Table::"typo.main.people"'), "does not forbid `select`"),
         (forbid("resource", 'context.claimed has framework && context.tables.contains("typo.main.staff")'), None),
         (forbid("resource is Row", 'context has origin && principal is Agent && resource in Source::"typo"'), None),
+        (forbid("resource", 'context.origin == "mcp" && [6, 7].contains(context.weekday) && context.hour < 24'), None),
         (permit("p", "marts.main.fine"), "share its view"),
         ({"kind": "User", "name": "k8s:u", "issuer": "https://kubernetes.default.svc.cluster.local"}, None),
         ({"kind": "User", "name": "u", "issuer": "https://frist.example"}, "has no issuer"),
@@ -116,6 +120,8 @@ def test_an_unchanged_view_keeps_a_table_whose_short_name_has_become_ambiguous(m
     short = view("short_name", "SELECT id FROM namesake")
     mesh.apply(source("earlier", "files", path=tmp_path), short)
     assert "short_name: unchanged" in mesh.apply(source("later", "files", path=tmp_path), short)
+    with pytest.raises(Refusal, match="`earlier` is unavailable"):
+        mesh.apply(source("earlier", "sqlite", path=tmp_path / "absent.db"), short)
 
 
 def test_no_reader_sees_a_permit_without_the_masks_of_its_file(mesh, people, analyst):

@@ -15,6 +15,9 @@ use super::{
 /// The attributes of tables and columns. Any other attribute of a resource is a column of a row.
 const FIXED_ATTRIBUTES: [&str; 6] = ["name", "schema", "source", "table", "type", "kind"];
 
+/// The values of `context.origin`.
+const ORIGINS: [&str; 7] = ["flight", "postgres", "http", "graphql", "mcp", "local", "scheduler"];
+
 /// A name for which a condition tests.
 pub(super) enum TestedName {
     /// The condition is `principal has NAME`.
@@ -73,10 +76,17 @@ impl Policy {
             Expr::Is { expr: subject, entity_type, .. } if matches!(**subject, Expr::Var(Var::Principal)) => {
                 explain_wrong_principal(entity_type.0.id.as_str()).map(TestedName::Impossible)
             }
-            Expr::BinaryOp { op, left, right } => {
-                let Expr::Literal(literal) = &**right else { return None };
-                self.read_comparison(&write_path(left)?, *op, literal)
-            }
+            Expr::BinaryOp { op, left, right } => match (&**left, op, &**right) {
+                (subject, _, Expr::Literal(literal))
+                | (Expr::Literal(literal), BinaryOp::Eq | BinaryOp::NotEq, subject) => {
+                    self.read_comparison(&write_path(subject)?, *op, literal)
+                }
+                (Expr::Set(members), BinaryOp::Contains, subject) => members.iter().find_map(|member| {
+                    let Expr::Literal(literal) = &**member else { return None };
+                    explain_wrong_value(&write_path(subject)?, literal).map(TestedName::Impossible)
+                }),
+                _ => None,
+            },
             _ => None,
         }
     }
@@ -108,6 +118,7 @@ impl Policy {
                 is_impossible
                     .then(|| TestedName::Impossible("a row is only `in` a table, schema, source or tag".to_owned()))
             }
+            (_, BinaryOp::Eq | BinaryOp::NotEq, _) => explain_wrong_value(subject, literal).map(TestedName::Impossible),
             _ => None,
         }
     }
@@ -126,6 +137,22 @@ impl Policy {
         let mut names = name::read(entity.id().unescaped())?.into_iter().map(|part| part.text);
         Some(TableName { source: names.next()?, schema: names.next()?, table: names.next()? })
     }
+}
+
+/// Says which values a part of the context has, unless the literal is one of them.
+fn explain_wrong_value(subject: &str, literal: &Literal) -> Option<String> {
+    let (number, least, greatest) = match (subject, literal) {
+        ("context.origin", Literal::String(origin)) if !ORIGINS.contains(&origin.as_str()) => {
+            return Some(format!("`{subject}` is never `{origin}`, but one of {}", ORIGINS.join(", ")));
+        }
+        ("context.weekday", Literal::Long(number)) => (number, 1, 7),
+        ("context.hour", Literal::Long(number)) => (number, 0, 23),
+        ("context.minute", Literal::Long(number)) => (number, 0, 59),
+        ("context.priority" | "context.claimed.priority", Literal::Long(number)) => (number, 0, 3),
+        _ => return None,
+    };
+    let is_possible = (least..=greatest).contains(number);
+    (!is_possible).then(|| format!("`{subject}` is never {number}, but from {least} to {greatest}"))
 }
 
 fn explain_wrong_principal(entity_type: &str) -> Option<String> {

@@ -20,7 +20,7 @@ use super::{
 /// Time and origin of a statement. All but `claims` is set by the mesh, not by the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestContext {
-    /// The gateway: `flight`, `http`, `postgres`, `mcp`, `graphql`, `cli`, `internal`.
+    /// The gateway, such as `flight`.
     pub origin: String,
     /// The mesh's configured environment, such as `production`.
     pub environment: String,

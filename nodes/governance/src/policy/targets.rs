@@ -51,8 +51,9 @@ impl<'a> Targets<'a> {
     /// A forbid needs all of its targets. A permit that `reaches_tables` is harmless without the others.
     pub fn list_absent(&self, policy: &Policy, reaches_tables: bool) -> Vec<AbsentTarget> {
         let restricts = policy.is_forbid();
+        let needs_all = restricts || !reaches_tables;
         let mut found: Vec<AbsentTarget> = Vec::new();
-        for tables in policy.list_table_patterns() {
+        for tables in policy.list_table_patterns().iter().filter(|_| needs_all) {
             found.extend(self.check_pattern(std::slice::from_ref(tables), None, restricts));
         }
 
@@ -60,23 +61,22 @@ impl<'a> Targets<'a> {
         for entity in policy.list_entities() {
             let id = entity.id().unescaped();
             match entity.type_name().basename() {
-                "Tag" if !self.state.governance.tags.contains_key(id) => {
+                "Tag" if needs_all && !self.state.governance.tags.contains_key(id) => {
                     found.push(AbsentTarget { reason: format!("there is no tag `{id}`"), is_certain: true });
                 }
                 kind @ ("Source" | "Schema" | "Table" | "Column") => {
                     let parts = name::read(id).unwrap_or_default();
                     let tables = TablePattern::of_names(&parts);
                     let column = parts.get(3).map(NamePattern::of);
-                    found.extend(self.check_pattern(std::slice::from_ref(&tables), column.as_ref(), restricts));
+                    if needs_all {
+                        found.extend(self.check_pattern(std::slice::from_ref(&tables), column.as_ref(), restricts));
+                    }
                     if kind == "Table" && policy.is_limited_to(&entity) {
                         scope = vec![tables];
                     }
                 }
                 _ => {}
             }
-        }
-        if reaches_tables && !restricts {
-            found.clear();
         }
         if scope.is_empty() {
             scope.extend(TablePattern::parse("*"));
