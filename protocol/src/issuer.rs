@@ -87,7 +87,8 @@ impl RequiredClaim {
         match self {
             Self::Bool(required) => values.contains(&required.to_string()),
             Self::Integer(required) => values.contains(&required.to_string()),
-            Self::Text(required) => required == "*" || values.contains(required),
+            Self::Text(required) if required == "*" => !values.is_empty(),
+            Self::Text(required) => values.contains(required),
             Self::AnyOf(allowed) => allowed.iter().any(|required| values.contains(required)),
         }
     }
@@ -109,4 +110,16 @@ pub trait IdentityProviders: Send + Sync + 'static {
 
     /// Looks up an active account in the directory. GL2013 if the directory cannot be asked.
     async fn find_person(&self, name: &str) -> Result<Option<Principal>>;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_requires_some_value() {
+        let any = RequiredClaim::Text("*".into());
+        assert!(any.is_met_by(&["staff".into()]));
+        assert!(!any.is_met_by(&[]));
+    }
 }

@@ -55,13 +55,18 @@ def test_two_entries_with_one_id_are_nobody(mesh, directory):
         ("disabled", "modify\nreplace: userAccountControl\nuserAccountControl: 514"),
         ("expired", "modify\nreplace: accountExpires\naccountExpires: 132000000000000000"),
         ("ended", "modify\nreplace: pwdEndTime\npwdEndTime: 20200101000000Z"),
+        ("early", "modify\nreplace: pwdStartTime\npwdStartTime: 29990101000000Z"),
+        ("ticketed", "modify\nreplace: krbPrincipalExpiration\nkrbPrincipalExpiration: 202001010000+0100"),
         ("shadowed", "modify\nreplace: shadowExpire\nshadowExpire: 1"),
     ],
 )
 def test_an_account_that_ends_loses_its_connections_and_sessions(mesh, directory, name, change):
-    person = directory.add_person(
-        name, userAccountControl=512, accountExpires=2**63 - 1, pwdEndTime="29990101000000Z", shadowExpire=-1
-    )
+    times = {
+        "pwdStartTime": "20200101000000Z",
+        "pwdEndTime": "29990101000000Z",
+        "krbPrincipalExpiration": "299901010000+0100",
+    }
+    person = directory.add_person(name, userAccountControl=512, accountExpires=2**63 - 1, shadowExpire=-1, **times)
     cookies = mesh.sign_in(person)
     assert mesh.send("GET", "/v1/session", headers=cookies).status == 200
     with mesh.connect(person) as connection:
@@ -96,6 +101,25 @@ def test_the_next_holder_of_a_name_gets_no_former_session(mesh, directory):
     wait_for("the session's end", lambda: mesh.send("GET", "/v1/session", headers=cookies).status == 401)
     own = mesh.sign_in(directory.add_person("heir", userPassword="another"))
     assert [mesh.send("GET", "/v1/session", headers=sent).status for sent in (cookies, own)] == [401, 200]
+
+
+@pytest.mark.parametrize("has_token", [False, True])
+def test_the_next_holder_of_a_declared_name_revives_no_shared_view(mesh, directory, has_token):
+    name = f"bequeathed_{int(has_token)}"
+    owner = directory.add_person(name)
+    directory.change(
+        f"dn: {locate_group(name)}\nobjectClass: posixGroup\ncn: {name}\ncn: operators\ngidNumber: 5\nmemberUid: {name}"
+    )
+    mesh.apply({"kind": "User", "name": name, "issuer": "ldap"})
+    if has_token:
+        owner = mesh.issue_token(name, "--issuer", "ldap", "--role", "admin")
+    mesh.rows(f"CREATE VIEW {name} WITH (security_invoker = false) AS {COUNT}", owner)
+    assert mesh.rows(f"SELECT * FROM {name}") == [(3,)]
+    directory.change(f"dn: {locate_person(name)}\nchangetype: delete")
+    mesh.await_error(f"SELECT * FROM {name}", "GL2014")
+    directory.add_person(name)
+    assert "GL2014" in mesh.answer(f"SELECT * FROM {name}")
+    mesh.run("drop", "view", name)
 
 
 def test_a_posix_account_has_its_primary_group_and_the_id_in_its_name(mesh, directory):

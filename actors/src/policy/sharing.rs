@@ -8,7 +8,7 @@ use greylag_protocol::{
     ids::RESERVED_NAMES,
     messages::control::TableName,
     owner::Owner,
-    principal::Principal,
+    principal::{Principal, attribute},
     state::{BearerToken, ControlState, CredentialStatus, Sharing, View},
 };
 use serde_json::json;
@@ -31,13 +31,15 @@ pub async fn share_view(ctx: &NodeCtx, state: &ControlState, view: &View, caller
             return refuse(format!("`{table}` is not of your organisation"));
         }
     }
-    let owner = caller.without_credential();
-    if describe_now(ctx, state, &owner).await?.is_none() {
+    let mut owner = caller.without_credential();
+    let Some(mut described) = describe_now(ctx, state, &owner).await? else {
         return refuse(format!(
             "the mesh would not learn when `{}` loses rights; declare them with `kind: User`, or use an API key",
             owner.id
         ));
-    }
+    };
+    // A key of a person in the directory does not say which entry has their name now.
+    owner.attributes.extend(described.attributes.remove_entry(attribute::DIRECTORY_ENTRY));
     let mut sharing = Sharing::default();
     sharing.owner = Some(owner);
     sharing.delegated_views = digest_delegated(state, view);
@@ -73,7 +75,8 @@ async fn describe_now(ctx: &NodeCtx, state: &ControlState, owner: &Principal) ->
     let governance = &state.governance;
     let identity = Owner::from(owner);
     if let Some(declared) = governance.users.values().find(|user| identity.is(&user.value.principal)) {
-        return describe_user(ctx, state, &declared.value).await;
+        let person = describe_user(ctx, state, &declared.value).await?;
+        return Ok(person.filter(|person| person.has_account_of(owner)));
     }
     if is_of_directory(ctx, owner) {
         return find_in_directory(ctx, owner).await;

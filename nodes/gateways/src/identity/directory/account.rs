@@ -6,6 +6,7 @@ use chrono::DateTime;
 use greylag_protocol::{
     MeshError, Result,
     directory::DirectoryConfig,
+    duration::DAY_MILLIS,
     principal::{Principal, PrincipalKind, attribute},
 };
 use ldap3::SearchEntry;
@@ -28,13 +29,12 @@ const LOCKED_TIME: &str = "pwdAccountLockedTime";
 const ACCOUNT_LOCK: &str = "nsAccountLock";
 const START_TIME: &str = "pwdStartTime";
 const END_TIME: &str = "pwdEndTime";
+/// `shadowExpire` counts days from 1970, and is 0 or -1 for never.
 const SHADOW_EXPIRE: &str = "shadowExpire";
 const KERBEROS_EXPIRATION: &str = "krbPrincipalExpiration";
 /// The attributes in which Active Directory, the 389 Directory Server and others keep an entry's unique id.
 pub(super) const UNIQUE_IDS: [&str; 3] = ["objectGUID", "nsUniqueId", "entryUUID"];
 pub(super) const PRIMARY_GROUP: &str = "gidNumber";
-/// `shadowExpire` counts days from 1970, and is 0 or -1 for never.
-const MS_PER_DAY: i64 = 86_400_000;
 /// The flag `ACCOUNTDISABLE` of `userAccountControl`.
 const DISABLED: i64 = 2;
 /// The `pwdAccountLockedTime` of a lock by an administrator. Other locks end by themselves.
@@ -78,7 +78,7 @@ impl Account {
             && values(ACCOUNT_LOCK).all(|flag| flag.eq_ignore_ascii_case("false"))
             && values(START_TIME).all(|time| parse_time(time).is_some_and(|start| start <= now))
             && values(END_TIME).chain(values(KERBEROS_EXPIRATION)).all(|time| parse_time(time) > Some(now))
-            && values(SHADOW_EXPIRE).all(|day| day.parse().is_ok_and(|day: i64| day <= 0 || day > now / MS_PER_DAY))
+            && values(SHADOW_EXPIRE).all(|day| day.parse().is_ok_and(|day: i64| day <= 0 || day > now / DAY_MILLIS))
     }
 
     pub(super) fn find_primary_group(&self) -> Option<u32> {

@@ -53,6 +53,12 @@ struct Failures {
     last: Instant,
 }
 
+impl Failures {
+    fn count_recent(&self, config: &DirectoryConfig) -> u32 {
+        if self.last.elapsed().as_secs() < config.lockout_secs { self.count } else { 0 }
+    }
+}
+
 impl Directory {
     /// GL6001 for an invalid configuration. No server is asked yet.
     pub fn new(config: DirectoryConfig, bind_password: String) -> Result<Self> {
@@ -136,26 +142,20 @@ impl Directory {
     }
 
     fn is_locked(&self, dn: &str) -> bool {
-        let DirectoryConfig { failures_max, lockout_secs, .. } = self.servers.config;
-        let locks =
-            |failures: &Failures| failures.count >= failures_max && failures.last.elapsed().as_secs() < lockout_secs;
-        self.failures.lock().peek(dn).is_some_and(locks)
+        let config = &self.servers.config;
+        self.failures.lock().peek(dn).is_some_and(|failures| failures.count_recent(config) >= config.failures_max)
     }
 
     /// Counts an attempt as failed before it is made, so that parallel ones are limited too. Returns false for a locked
     /// account.
     fn count_attempt(&self, dn: &str) -> bool {
         let config = &self.servers.config;
-        let now = Instant::now();
         let mut all = self.failures.lock();
-        let failures = all.get_or_insert_mut(dn.to_owned(), || Failures { count: 0, last: now });
-        if now.duration_since(failures.last) >= Duration::from_secs(config.lockout_secs) {
-            failures.count = 0;
-        }
-        if failures.count >= config.failures_max {
+        let count = all.get(dn).map_or(0, |failures| failures.count_recent(config));
+        if count >= config.failures_max {
             return false;
         }
-        *failures = Failures { count: failures.count + 1, last: now };
+        all.put(dn.to_owned(), Failures { count: count + 1, last: Instant::now() });
         true
     }
 }
