@@ -72,7 +72,9 @@ def test_set_role_behaves_as_in_postgresql(mesh, tool):
 
 
 @pytest.mark.parametrize("prepare", [False, True])
-@pytest.mark.parametrize("refused", ["SELECT set_config('role', 'sam', false)", "SET ROLE guest", "SET ROLE a@b.org"])
+@pytest.mark.parametrize(
+    "refused", ["SELECT set_config('role', 'sam', false)", "SET ROLE guest", "SET ROLE a@b.org", "SET ROLE 'sam"]
+)
 def test_statements_fail_after_a_refused_role(mesh, tool, refused, prepare):
     with mesh.connect(tool) as connection:
         for sql in (refused, WHO, WHO):
@@ -83,7 +85,7 @@ def test_statements_fail_after_a_refused_role(mesh, tool, refused, prepare):
 
 
 def draw_commands(chance):
-    """Returns a transaction with savepoints, roles and errors, and then a message that fails."""
+    """Returns a transaction with savepoints, roles and errors, and then messages with two statements."""
     roles = [f"SET {scope} ROLE {name}" for scope in ("", "LOCAL") for name in (*ACTED, "NONE")]
     commands = [chance.choice(roles), "BEGIN"]
     savepoints = []
@@ -99,7 +101,8 @@ def draw_commands(chance):
                 commands += [chance.choice(["SELECT 1 / 0", "SELECT 1"]), f"ROLLBACK TO SAVEPOINT {name}"]
     ending = chance.choice(["AND CHAIN", "AND NO CHAIN"])
     commands += [f"{chance.choice(['COMMIT', 'ROLLBACK'])} {ending}", chance.choice(roles)]
-    return [*commands, chance.choice(["COMMIT", "ROLLBACK"]), f"{chance.choice(roles)}; SELECT 1 / 0"]
+    commands.append(chance.choice(["COMMIT", "ROLLBACK"]))
+    return commands + [f"{chance.choice(roles)}; {last}" for last in ("SELECT 1 / 0", "COMMIT", "ROLLBACK")]
 
 
 @pytest.mark.parametrize("is_extended", [False, True])

@@ -7,12 +7,14 @@
 use super::{
     admin::{self, AdminCommand, Listing},
     copy::{self, CopyFormat},
-    cursor, prepared,
+    cursor,
+    lexemes::split_lexemes,
+    prepared,
     setting::{self, Isolation},
     tokens::Token,
     words::{Words, report_unsupported},
 };
-use crate::error::Result;
+use crate::error::{MeshError, Result};
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Command {
@@ -110,12 +112,25 @@ impl Command {
     pub fn parse(sql: &str, handler: Handler) -> Result<Option<Self>> {
         let mut words = Words::new(sql);
         let Some((Token::Word(first), ..)) = words.next() else { return Ok(None) };
-        match handler {
+        let command = match handler {
             Handler::Session => parse_for_session(&first, words),
             Handler::Connection => parse_for_connection(&first, words),
             Handler::Coordinator => parse_for_coordinator(&first, words),
+        }?;
+        if command.as_ref().is_some_and(|command| !command.has_query()) && is_cut_off(sql) {
+            return Err(MeshError::syntax("a string, quoted name or comment is not closed"));
         }
+        Ok(command)
     }
+
+    /// Whether the command has a query in the session's dialect, whose strings may end by other rules.
+    fn has_query(&self) -> bool {
+        matches!(self, Self::Query(_) | Self::Prepare { .. } | Self::Declare { .. } | Self::Copy { .. })
+    }
+}
+
+fn is_cut_off(sql: &str) -> bool {
+    split_lexemes(sql).any(|lexeme| !lexeme.is_closed)
 }
 
 fn parse_for_session(first: &str, words: Words<'_>) -> Result<Option<Command>> {

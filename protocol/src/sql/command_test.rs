@@ -173,6 +173,19 @@ fn refuses_invalid_and_unsupported_commands() {
 }
 
 #[test]
+fn refuses_a_command_that_is_cut_off() {
+    for (handler, sql, end) in [
+        (Handler::Connection, "SET ROLE 'bob", "'"),
+        (Handler::Connection, "SAVEPOINT \"a", "\""),
+        (Handler::Connection, "COMMIT /* and chain", "*/"),
+        (Handler::Coordinator, "DROP VIEW \"sales", "\""),
+    ] {
+        assert!(Command::parse(sql, handler).is_err(), "{sql}");
+        assert!(Command::parse(&format!("{sql}{end}"), handler).unwrap().is_some());
+    }
+}
+
+#[test]
 fn declare_keeps_the_text_of_its_query() {
     for (sql, hold, binary) in [
         ("DECLARE c CURSOR FOR SELECT 'A'", false, false),

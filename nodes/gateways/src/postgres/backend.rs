@@ -438,7 +438,7 @@ impl Backend {
                 self.portals.retain(|_, portal| portal.hold);
                 self.repeatable = (ending.chains && self.repeatable.is_some()).then(Arc::default);
                 let is_committed = *command == Command::Commit && self.transaction != Transaction::Failed;
-                self.state.lock().end_transaction(is_committed || self.transaction == Transaction::None);
+                self.state.lock().end_transaction(is_committed);
             }
             _ => {}
         }
