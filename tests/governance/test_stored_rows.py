@@ -5,6 +5,8 @@ import pytest
 from mesh import Refusal, mask, permit, source, tag, view
 from processes import wait_for
 
+DATABASE = "rekeyed"
+ROLES = "^rekeyed$"
 RENAME_COLUMN = "ALTER TABLE t RENAME ssn TO tax_id"
 RENAME_TABLE = "ALTER TABLE t RENAME TO former"
 STORED = {"source": "marts"}
@@ -18,6 +20,8 @@ STORED = {"source": "marts"}
         ("dropped", "ALTER TABLE t DROP ssn", "t", "note", False),
         ("readded", "ALTER TABLE t DROP ssn, ADD ssn text", "t", "note", False),
         ("redefined", "CREATE OR REPLACE VIEW t AS SELECT 'n' AS note, '' AS ssn", "t", "note", False),
+        ("undermined", "CREATE OR REPLACE VIEW lowest AS SELECT 'n' AS note, '' AS ssn", "t", "note", False),
+        ("neighboured", "CREATE VIEW beside AS TABLE lowest", "t", "note", True),
         ("moved", RENAME_TABLE, "former", "ssn", False),
         ("replaced", f"{RENAME_TABLE}; CREATE TABLE t (LIKE former)", "former", "ssn", False),
         ("widened", "ALTER TABLE t ADD more text; DELETE FROM t", "t", "note", True),
@@ -28,6 +32,8 @@ def test_a_mask_that_follows_its_column(mesh, database, analyst, name, change, t
     connection.execute(f"DROP SCHEMA IF EXISTS {name} CASCADE; CREATE SCHEMA {name}; SET search_path = {name}")
     kind = "VIEW" if "VIEW" in change else "TABLE"
     connection.execute(f"CREATE {kind} t AS SELECT 'n' AS note, '111' AS ssn")
+    if "lowest" in change:
+        connection.execute("ALTER VIEW t RENAME TO lowest; CREATE VIEW low AS TABLE lowest; CREATE VIEW t AS TABLE low")
     mesh.apply(
         source(name, "postgres", url=url, schemas=name),
         permit(name, f"{name}.*.*"),
@@ -93,3 +99,22 @@ def test_a_source_that_points_elsewhere_opens_no_former_rows(mesh, people, analy
     assert rows == [("public",)]
     mesh.rows("REFRESH MATERIALIZED VIEW v_pointed")
     mesh.await_rows("SELECT ssn FROM marts.v_pointed", [("public",)], analyst)
+
+
+def test_a_url_that_is_sealed_again_counts_as_another_place(mesh, own_database):
+    own_database.execute("CREATE TABLE t AS SELECT generate_series(1, 2) AS id")
+    reader = mesh.issue_token("reseal")
+    mesh.apply(source("rekeyed", "postgres", url="sealed"))
+    try:
+        mesh.run("seal", "rekeyed", "url", stdin=own_database.admin_url)
+        wait_for("the source", lambda: mesh.run("sql", "-c", "TABLE rekeyed.t"), tolerated=(Refusal,))
+        mesh.apply(view("v_rekeyed", "SELECT id FROM rekeyed.t", materialized=STORED))
+        mesh.rows("REFRESH MATERIALIZED VIEW v_rekeyed")
+        own_database.execute("DELETE FROM t")
+        mesh.apply(permit("rekeyed", "rekeyed.*.*"))
+        mesh.await_rows("SELECT count(*) FROM views.v_rekeyed", [(2,)], reader)
+        mesh.run("seal", "rekeyed", "url", stdin=own_database.admin_url)
+        mesh.await_rows("SELECT count(*) FROM rekeyed.t", [(0,)], reader)
+        assert mesh.rows("SELECT count(*) FROM views.v_rekeyed", reader) == [(0,)]
+    finally:
+        mesh.run("drop", "source", "rekeyed")

@@ -87,7 +87,10 @@ fn digest_table(state: &ControlState, schema: &SourceSchema, table: &TableSchema
     let place: Vec<_> = spec.options.iter().filter(|(option, _)| !is_tuning(option)).collect();
     // The definition of a PostgreSQL table begins with its oid, which a new table of the same name does not have.
     let oid = if schema.dialect == Dialect::Postgres { table.definition.split('/').next() } else { None };
-    Some(digest_json(&json!([spec.kind, place, oid])))
+    let mut facts = vec![json!(spec.kind), json!(place), json!(oid)];
+    // A sealed URL can be replaced without a change of the options.
+    facts.extend(state.find_sealed(&schema.source, "url").map(|url| json!(url.id)));
+    Some(digest_json(&facts.into()))
 }
 
 /// Whether an option is known to have no part in which rows a source has.

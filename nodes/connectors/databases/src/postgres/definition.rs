@@ -26,10 +26,15 @@ pub(super) const DEFINITION: &str = "pg_catalog.concat_ws('/', c.oid, c.relkind,
     (SELECT coalesce(sum(i.xmin::text::bigint + i.indexrelid::bigint), 0) FROM pg_catalog.pg_index i \
         WHERE i.indrelid = c.oid))";
 
-/// SQL for a number that changes when the view `c` is redefined, or when the table `c` loses a column. It is NULL for a
-/// table that has lost none.
-pub(super) const GENERATION: &str = "CASE c.relkind \
-    WHEN 'v' THEN (SELECT max(w.xmin::text::bigint) FROM pg_catalog.pg_rewrite w WHERE w.ev_class = c.oid) \
+/// SQL for a number that changes when the view `c` or one below it is redefined, or when the table `c` loses a column.
+/// It is NULL for a table that has lost none.
+pub(super) const GENERATION: &str = "CASE WHEN c.relkind IN ('v', 'm') THEN (WITH RECURSIVE below(oid, changed) AS ( \
+        SELECT w.oid, w.xmin::text::bigint FROM pg_catalog.pg_rewrite w WHERE w.ev_class = c.oid AND w.ev_type = '1' \
+        UNION SELECT used.* FROM below CROSS JOIN LATERAL (SELECT w.oid, w.xmin::text::bigint \
+            FROM pg_catalog.pg_depend d JOIN pg_catalog.pg_rewrite w ON w.ev_class = d.refobjid AND w.ev_type = '1' \
+            WHERE d.classid = 'pg_catalog.pg_rewrite'::regclass AND d.objid = below.oid \
+                AND d.refclassid = 'pg_catalog.pg_class'::regclass OFFSET 0) used) \
+        SELECT sum(changed) FROM below) \
     ELSE (SELECT sum(1) FROM pg_catalog.pg_attribute a WHERE a.attrelid = c.oid AND a.attisdropped) END";
 
 /// SQL for the oids of the relation `c` and its descendants, as an array. `pg_partition_tree` would lock them.
