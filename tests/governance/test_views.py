@@ -138,17 +138,65 @@ def test_the_owners_restrictions_are_reported_and_outlast_an_export(mesh, analys
         ("grouped", "SELECT 'x' AS region, count(*) FROM payroll.salaries GROUP BY region", True),
         ("whole", "SELECT region FROM payroll.salaries region", True),
         ("distinct", "SELECT count(*) FROM (SELECT DISTINCT * FROM payroll.salaries) t", True),
+        ("layered", "SELECT id FROM shop.orders WHERE region IN (SELECT region FROM all_salaries)", True),
+        ("covered", "SELECT id FROM shop.orders WHERE region IN (SELECT region FROM tagged_salaries)", True),
+        ("bracketed", "SELECT y FROM (SELECT * FROM (payroll.salaries CROSS JOIN (SELECT 1) s) j) t (x, y)", True),
+        ("twice", "WITH t AS (SELECT * FROM payroll.salaries) SELECT count(*) FROM t NATURAL JOIN t u", True),
+        ("first", "SELECT x FROM payroll.salaries t (x) ORDER BY 1", False),
+        ("apart", "SELECT count(*) FROM payroll.salaries, shop.orders a NATURAL JOIN shop.orders b", False),
+        ("beside", "WITH t AS (SELECT * FROM payroll.salaries) SELECT sum(n) FROM t, (VALUES (1)) v (n)", False),
+        ("left", "SELECT id AS region FROM (SELECT id FROM payroll.salaries) t GROUP BY region ORDER BY 1", False),
         ("spared", "SELECT region FROM shop.orders o WHERE id IN (SELECT id FROM payroll.salaries) ORDER BY 1", False),
         ("spelled", "SELECT x FROM (SELECT id FROM payroll.salaries) t (x) ORDER BY 1", False),
     ],
 )
-def test_a_column_that_the_owner_loses_changes_no_meaning(mesh, analyst, name, sql, ends):
-    share(mesh, f"v_{name}", sql, token=mesh.issue_token(name, "--role", "admin"))
+@pytest.mark.usefixtures("lower_views")
+def test_a_hidden_column_changes_the_meaning_of_no_view(mesh, analyst, name, sql, ends):
+    owner = mesh.issue_token(name, "--role", "admin")
+    share(mesh, f"v_{name}", sql, view(f"p_{name}", sql), token=owner)
     before = mesh.rows(f"SELECT * FROM v_{name}", analyst)
     column = 'Column::"payroll.main.salaries.region"'
-    mesh.apply(policy(f"hide-{name}", f'forbid (principal == User::"{name}", action, resource == {column});'))
+    mesh.apply(policy("hide", f'forbid (principal == User::"{name}", action, resource == {column});'))
     after = mesh.answer(f"SELECT * FROM v_{name}", analyst)
     assert "GL2014" in after if ends else after == before
+    for reader in (owner, mesh.issue_token(name, "--role", "clerk")):
+        plain = mesh.answer(f"SELECT * FROM p_{name}", reader)
+        if ends and name not in ("united", "distinct"):
+            assert ("GL1003" if name == "aliased" else "GL2003") in plain
+        else:
+            assert sorted(plain) == sorted(before)
+
+
+@pytest.fixture(scope="module")
+def lower_views(mesh):
+    """Clerks may select salaries, but not describe them."""
+    clerks = 'permit (principal in Role::"clerk", action == Action::"select", resource in Source::"payroll");'
+    views = [view(name, "SELECT * FROM payroll.salaries") for name in ("all_salaries", "tagged_salaries")]
+    mesh.apply(*views, tag("tagged", "greylag.views.tagged_salaries", "id"), policy("clerks", clerks))
+
+
+@pytest.mark.usefixtures("lower_views")
+def test_the_readers_own_text_reveals_no_hidden_column(mesh):
+    captured = "SELECT count(*) FROM shop.orders WHERE region IN (SELECT region FROM {})"
+    hidden = 'forbid (principal in Role::"clerk", action, resource == Column::"payroll.main.salaries.region");'
+    mesh.apply(policy("hide", hidden), view("p_why", captured.format("payroll.salaries")))
+    clerk = mesh.issue_token("clerk", "--role", "clerk")
+    for table in ("payroll.salaries", "all_salaries", "tagged_salaries"):
+        assert mesh.rows(captured.format(table), clerk) == [(3,)]
+    assert "denied: in a view" in mesh.run("policy", "why", "--as", "x", "--role", "clerk", "SELECT * FROM p_why")
+
+
+def test_a_column_that_is_hidden_from_the_scheduler_changes_no_stored_rows(mesh):
+    sql = "SELECT count(*) AS n FROM shop.orders WHERE region IN (SELECT region FROM payroll.salaries WHERE id = 1)"
+    mesh.apply(view("kept_right", sql, materialized=STORED))
+    mesh.rows("REFRESH MATERIALIZED VIEW kept_right")
+    column = 'Column::"payroll.main.salaries.region"'
+    mesh.apply(policy("hide", f'forbid (principal == Machine::"scheduler", action, resource == {column});'))
+    try:
+        assert "may not read" in mesh.answer("REFRESH MATERIALIZED VIEW kept_right")
+        mesh.await_rows("SELECT n FROM marts.kept_right", [(1,)])
+    finally:
+        mesh.run("drop", "policy", "hide")
 
 
 def test_a_view_cannot_take_its_column_from_a_mask(mesh, analyst):

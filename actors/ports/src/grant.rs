@@ -40,6 +40,7 @@ pub struct Grant {
     /// This list has the entries of `tables` that only shared views may read.
     behind_views: Vec<TableName>,
     table_roles: Vec<(TableName, TableRole)>,
+    is_for_scheduler: bool,
 }
 
 /// Why a statement is permitted, for `EXPLAIN` and the audit.
@@ -82,7 +83,17 @@ impl Grant {
             shared: Vec::new(),
             behind_views: Vec::new(),
             table_roles: Vec::new(),
+            is_for_scheduler: false,
         }
+    }
+
+    pub fn for_scheduler(self, is_for_scheduler: bool) -> Self {
+        Self { is_for_scheduler, ..self }
+    }
+
+    /// Whether the statement is a stored text that the scheduler runs, such as the query of a materialized view.
+    pub fn is_for_scheduler(&self) -> bool {
+        self.is_for_scheduler
     }
 
     /// Adds the row filters and masks of the statement's tables.

@@ -50,8 +50,8 @@ pub struct Catalog {
 
 pub type NestedViews = BTreeMap<String, Arc<NestedView>>;
 
-/// A view that is decided on like a table, because it is shared or policies name it. Its query is a statement of its
-/// own, so no text of a reader can be mistaken for a part of it.
+/// A view that is decided on like a table, because it is shared, or policies name it or hide a column that it may need.
+/// Its query is a statement of its own, so no text of a reader can be mistaken for a part of it.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct NestedView {

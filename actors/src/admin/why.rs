@@ -26,7 +26,7 @@ use crate::{
         Manager, check_principal,
         policy_validator::{Asked, PolicyValidator, show_obligation},
     },
-    policy::port::{Decided, Rehearsal, decide_in},
+    policy::port::{Decided, Rehearsal, ask, decide_in},
     ports::planner::{Grant, References},
     task::computed,
 };
@@ -88,7 +88,7 @@ pub(super) async fn explain(
                     show_owners(&mut explanation, &grant);
                 }
                 match find_forbidden_column(&coordinator, &reader, &references, &grant).await {
-                    None if rehearsal.is_none() => find_unknown_name(&coordinator, &reader, &written).await?,
+                    None if rehearsal.is_none() => find_refused_view(&coordinator, &reader, &written).await?,
                     found => found,
                 }
             }
@@ -144,9 +144,19 @@ async fn find_forbidden_column(
     Some(format!("policy `{}` forbids column `{}` of `{table}`", hidden.policies.join("`, `"), hidden.column))
 }
 
-/// A reader who may read the tables of another organisation's view still cannot name that view.
-async fn find_unknown_name(coordinator: &Coordinator, reader: &Session, sql: &str) -> Result<Option<String>> {
+/// A reader who may read a view's tables still cannot name it if it is another organisation's, or read it if a hidden
+/// column would change its meaning.
+async fn find_refused_view(coordinator: &Arc<Coordinator>, reader: &Session, sql: &str) -> Result<Option<String>> {
     let statement = coordinator.catalog.parse_with_views(reader, &coordinator.translate(reader, sql)?).await?;
-    let error = coordinator.catalog.references(&statement, reader).await.err();
-    Ok(error.filter(|error| error.code == ErrorCode::UnknownTable).map(|error| error.cause().to_owned()))
+    let trying = async {
+        let references = coordinator.catalog.references(&statement, reader).await?;
+        if !references.catalog.views.is_empty() {
+            let grant = ask(&coordinator.ctx, &decision::request(QueryId(Uuid::nil()), reader, &references)?).await?;
+            coordinator.ctx.engine.plan(&planning::request(coordinator, reader, &references, &grant)).await?;
+        }
+        Result::<()>::Ok(())
+    };
+    let refusals = [ErrorCode::UnknownTable, ErrorCode::Denied, ErrorCode::SharingEnded];
+    let error = trying.await.err().filter(|error| refusals.contains(&error.code));
+    Ok(error.map(|error| error.cause().to_owned()))
 }

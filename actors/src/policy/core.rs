@@ -133,8 +133,9 @@ impl Evaluation {
         let described = self.rule(principal, Action::Describe, &referenced);
         let permitted = |decision: &PolicyDecision| decision.verdict == Verdict::Permit;
         let readable = permitted(&selected);
+        let unreadable = selected.obligations.iter().flat_map(|obligation| &obligation.hidden).map(|of| &of.column);
         if !permitted(&described) {
-            return Visibility { readable, ..Visibility::default() };
+            return Visibility { readable, hidden: unreadable.cloned().collect(), ..Visibility::default() };
         }
         let hidden: Vec<String> =
             described.obligations.iter().flat_map(|o| &o.hidden).map(|h| h.column.clone()).collect();
@@ -154,7 +155,6 @@ impl Evaluation {
         let masks = rules.collect();
         let filtered = selected.obligations.iter().filter(|obligation| obligation.filter.is_some());
         let filtered_by = filtered.flat_map(|obligation| obligation.policies.clone()).collect();
-        let unreadable = selected.obligations.iter().flat_map(|obligation| &obligation.hidden).map(|of| &of.column);
         let forbidden = unreadable.filter(|column| hidden.binary_search(column).is_err()).cloned().collect();
         Visibility { described: true, hidden, whole, readable, plain, masked, masks, filtered_by, forbidden }
     }

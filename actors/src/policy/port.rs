@@ -19,7 +19,7 @@ use greylag_protocol::{
     owner::Owner,
     principal::Principal,
     source_role::TableRole,
-    state::{ControlState, Role, SCHEDULER_CREDENTIAL, View},
+    state::{ControlState, Role, View},
     statement::Session,
     wire,
 };
@@ -191,7 +191,8 @@ fn decided(
         }
         // The oldest of the epochs holds for all.
         let epoch = grant.as_ref().map_or(decision.epoch, |p: &Grant| p.epoch().min(decision.epoch));
-        grant = Some(Grant::new(decision.query, epoch, decision.tables));
+        let is_run = requested.principal.is_scheduler_at(&requested.origin);
+        grant = Some(Grant::new(decision.query, epoch, decision.tables).for_scheduler(is_run));
         asker = Some(requested.principal);
         obligations.extend(decision.obligations);
     }
@@ -274,7 +275,7 @@ async fn decide_tables(
         return conclude(ctx, &state, answers, rehearsal).await;
     }
     // A refresh and a contract need a view's true rows. The policies on a shared view are applied to its reader.
-    let is_run = requesting.origin == SCHEDULER_CREDENTIAL && requesting.principal.is_named_scheduler();
+    let is_run = requesting.principal.is_scheduler_at(&requesting.origin);
     let is_governed = |view: &View| {
         let is_own_run = is_run && state.shows_unpublished(&view.name, &requesting.principal);
         !is_own_run && requesting.within.as_ref().is_none_or(|(name, _)| *name != view.name)

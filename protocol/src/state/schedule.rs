@@ -24,6 +24,11 @@ impl Principal {
             && self.issuer().is_none()
             && self.id.rsplit('/').next() == Some(SCHEDULER_CREDENTIAL)
     }
+
+    /// Whether a statement of this principal that comes from this gateway is one of the scheduler's runs.
+    pub fn is_scheduler_at(&self, origin: &str) -> bool {
+        origin == SCHEDULER_CREDENTIAL && self.is_named_scheduler()
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

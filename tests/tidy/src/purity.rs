@@ -112,6 +112,8 @@ fn only_the_policy_role_makes_grants() {
         ".with_obligations(",
         ".with_reasons(",
         ".with_shared_view(",
+        ".with_table_roles(",
+        ".for_scheduler(",
         ".with_versions(",
         ".with_visible_metrics(",
     ];

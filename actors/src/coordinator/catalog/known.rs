@@ -11,7 +11,7 @@ use arrow::datatypes::Schema;
 use greylag_protocol::{
     ErrorClass, ErrorCode, MeshError, Result, SourceName,
     ids::RESERVED_NAMES,
-    messages::control::{RequestedTable, TableName},
+    messages::control::{RequestedTable, TableName, Visibility},
     schema::{SourceSchema, WireSchema},
     statement::Session,
 };
@@ -83,20 +83,31 @@ pub(super) fn is_own(table: &TableName) -> bool {
 }
 
 /// Returns those of the tables that the principal may know of.
-pub(super) async fn known(
+async fn known(
     ctx: &Arc<NodeCtx>,
     session: &Session,
     tables: &[TableName],
     catalog: &Catalog,
 ) -> Result<BTreeSet<TableName>> {
+    let answers = survey(ctx, session, tables, catalog).await?;
+    Ok(answers.into_iter().filter(|(_, answer)| answer.known()).map(|(table, _)| table).collect())
+}
+
+/// Returns each of the tables with what the principal may know of it.
+pub(super) async fn survey(
+    ctx: &Arc<NodeCtx>,
+    session: &Session,
+    tables: &[TableName],
+    catalog: &Catalog,
+) -> Result<Vec<(TableName, Visibility)>> {
     let (own, of_sources): (Vec<_>, Vec<_>) = tables.iter().partition(|table| is_own(table));
     let mut questions = of_sources.iter().map(|table| requested(table, catalog)).collect::<Result<Vec<_>>>()?;
     if questions.is_empty() {
         questions.push(nothing());
     }
     let answers = visibility_of(ctx, session, &questions).await?;
-    let known = of_sources.into_iter().zip(answers).filter(|(_, answer)| answer.known()).map(|(table, _)| table);
-    Ok(own.into_iter().chain(known).cloned().collect())
+    let own = own.into_iter().map(|table| (table.clone(), Visibility { described: true, ..Visibility::default() }));
+    Ok(of_sources.into_iter().cloned().zip(answers).chain(own).collect())
 }
 
 /// The catalog reduced to these tables.

@@ -10,6 +10,7 @@ mod nested;
 #[cfg(test)]
 mod renew_test;
 mod requested;
+mod unreadable;
 mod views;
 
 use std::{

@@ -1,4 +1,5 @@
-//! Resolves the views that a statement reads as tables: shared ones, and those that policies name.
+//! Resolves the views that a statement reads as tables: shared ones, those that policies name, and those that
+//! `unreadable` finds.
 //!
 //! INVARIANT: a view that the reader may not know of is not nested, so its name fails like that of no view.
 

@@ -13,6 +13,7 @@ use std::{
 use greylag_governance::policy::{describe_view, may_be_named};
 use greylag_protocol::{
     Epoch, Result,
+    level::Level,
     messages::control::TableName,
     state::{ControlState, Versioned, View, Views},
     statement::Session,
@@ -23,8 +24,9 @@ use parking_lot::Mutex;
 
 use super::{
     CatalogHandle,
-    known::{is_own, known},
+    known::{is_own, survey},
     requested,
+    unreadable::Unreadable,
 };
 use crate::{
     policy::port::{may_read_stored, visibility_of},
@@ -116,19 +118,29 @@ impl CatalogHandle {
                 query.text.clear();
             }
         }
-        let known = self.keep_known(state, session, inputs.values().flatten().cloned().collect()).await?;
+        let (known, unreadable) =
+            self.survey_inputs(state, session, inputs.values().flatten().cloned().collect()).await?;
         views.retain(|name, _| inputs.get(name).is_none_or(|needed| needed.is_subset(&known)));
+        // The binder checks all of the scheduler's text like that of a view.
+        if state.level >= Level::GOVERNANCE && !session.principal.is_scheduler_at(&session.gateway) {
+            let unstored = views.values_mut().filter(|view| inputs.contains_key(&view.value.name));
+            let queries = unstored.filter_map(|view| view.value.query.as_mut());
+            queries.filter(|query| unreadable.may_change(&query.text)).for_each(|query| query.text.clear());
+        }
         Ok(views)
     }
 
     /// Whether the principal may name a view with its schema. That way, a shared view is also open to other
     /// organisations.
     pub(super) async fn shows_nested(&self, state: &ControlState, session: &Session, view: &View) -> Result<bool> {
-        if view.sharing.is_none() && !(state.shows_view(&view.name, &session.principal) && may_be_named(state, view)) {
+        if state.level < Level::GOVERNANCE
+            || (view.sharing.is_none() && !state.shows_view(&view.name, &session.principal))
+        {
             return Ok(false);
         }
         let needed = list_needed(state, view);
-        Ok(self.keep_known(state, session, needed.clone()).await? == needed)
+        let (known, _) = self.survey_inputs(state, session, needed.clone()).await?;
+        Ok(known == needed)
     }
 
     /// Points a materialized view at its table if the principal may read that, and says whether it has.
@@ -149,31 +161,39 @@ impl CatalogHandle {
         Ok(may_read)
     }
 
-    /// Returns those of the tables and views that the principal may know of.
-    async fn keep_known(
+    /// Returns those of the tables and views that the principal may know of, and the columns that it may not read.
+    async fn survey_inputs(
         &self,
         state: &ControlState,
         session: &Session,
         names: BTreeSet<TableName>,
-    ) -> Result<BTreeSet<TableName>> {
-        if names.is_empty() || session.principal.is_admin() {
-            return Ok(names);
+    ) -> Result<(BTreeSet<TableName>, Unreadable)> {
+        let mut unreadable = Unreadable::default();
+        let is_admin = session.principal.is_admin();
+        let has_forbid = || state.governance.policies.values().any(|policy| policy.text.contains("forbid"));
+        if names.is_empty() || (is_admin && !has_forbid()) {
+            return Ok((names, unreadable));
         }
         let catalog = &self.view().catalog_with_types;
-        let (views, mut tables): (Vec<TableName>, Vec<TableName>) = names.into_iter().partition(TableName::is_view);
-        tables.retain(|table| is_own(table) || requested(table, catalog).is_ok());
-        let mut known = known(&self.ctx, session, &tables, catalog).await?;
-        let views: Vec<_> =
-            views.iter().filter_map(|name| Some(describe_view(&state.views.get(&name.table)?.value))).collect();
-        let visibilities = visibility_of(&self.ctx, session, &views).await?;
-        known.extend(
-            views
-                .into_iter()
-                .zip(visibilities)
-                .filter(|(_, visibility)| visibility.known())
-                .map(|(view, _)| view.table),
-        );
-        Ok(known)
+        let mut views = Vec::new();
+        let mut tables = Vec::new();
+        for name in &names {
+            if name.is_view() {
+                views.extend(state.views.get(&name.table).map(|view| describe_view(&view.value)));
+            } else if is_own(name) {
+                tables.push(name.clone());
+            } else if let Ok(described) = requested(name, catalog) {
+                unreadable.is_incomplete |= described.columns.0.fields().is_empty() && has_forbid();
+                tables.push(described.table);
+            }
+        }
+        let mut answers = survey(&self.ctx, session, &tables, catalog).await?;
+        let of_views = visibility_of(&self.ctx, session, &views).await?;
+        answers.extend(views.into_iter().map(|view| view.table).zip(of_views));
+        answers.retain(|(_, visibility)| visibility.known());
+        answers.iter().for_each(|(_, visibility)| unreadable.add(visibility));
+        let known = if is_admin { names } else { answers.into_iter().map(|(name, _)| name).collect() };
+        Ok((known, unreadable))
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 
 use arrow::{
     array::RecordBatch,
-    datatypes::{DataType, FieldRef, SchemaRef},
+    datatypes::{DataType, FieldRef, Fields, SchemaRef},
 };
 use datafusion::{
     catalog::TableFunctionArgs,
@@ -59,6 +59,8 @@ pub(crate) struct VisibleTable {
     pub(crate) primary_key: Vec<String>,
     /// Pairs of a column and another spelling that it has in the table's files.
     pub(crate) spellings: Vec<[String; 2]>,
+    /// The columns of a source's table, the hidden ones too.
+    pub(crate) all_columns: Fields,
 }
 
 /// A column of a table or of a composite type, as a member of the type of its rows.
@@ -151,8 +153,13 @@ impl<'a> StatementContext<'a> {
     pub(crate) fn find_table(&self, name: &TableReference) -> Result<VisibleTable> {
         let resolved = resolve(self.catalog, name).map_err(external)?;
         let source = self.open_table(&resolved).map_err(external)?;
-        let mut visible =
-            VisibleTable { name: resolved.name(), source, primary_key: Vec::new(), spellings: Vec::new() };
+        let mut visible = VisibleTable {
+            name: resolved.name(),
+            source,
+            primary_key: Vec::new(),
+            spellings: Vec::new(),
+            all_columns: Fields::empty(),
+        };
         if let Resolved::Source { source, index } = &resolved {
             let table = &source.tables[*index];
             if table.columns.is_composite_type() {
@@ -163,6 +170,7 @@ impl<'a> StatementContext<'a> {
                 visible.primary_key.clone_from(&table.primary_key);
             }
             visible.spellings.extend(table.columns.list_spellings());
+            visible.all_columns = table.columns.0.fields().clone();
         }
         Ok(visible)
     }

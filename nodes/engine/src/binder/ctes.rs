@@ -61,12 +61,14 @@ impl Binder<'_> {
             return unsupported("FROM after a common table");
         };
         let references_before = self.outer_references;
+        let start = self.withheld.mark();
         let mut result = if reads_itself { self.bind_recursion(alias, query)? } else { self.bind_inner_query(query)? };
-        self.withheld.check_alias(alias, std::iter::empty())?;
+        self.withheld.check_alias(start, alias)?;
+        let withheld = self.withheld.take_since(start);
         rename_columns(result.names.iter_mut(), alias)?;
         let name = folded(&alias.name);
         let is_correlated = self.outer_references > references_before;
-        self.ctes.push(Cte { result: Some(result.qualify(&name)?), name, uses: 0, is_correlated });
+        self.ctes.push(Cte { result: Some(result.qualify(&name)?), name, uses: 0, is_correlated, withheld });
         Ok(())
     }
 
@@ -75,6 +77,7 @@ impl Binder<'_> {
         let exact = folded(name);
         let Some(cte) = self.ctes.iter_mut().rfind(|cte| cte.name == exact) else { return Ok(None) };
         cte.uses += 1;
+        self.withheld.restore(&cte.withheld);
         self.outer_references += usize::from(cte.is_correlated);
         if cte.result.is_none() {
             let message = format_args!("`{}` can read itself only in the part after its UNION", name.value);
@@ -85,7 +88,13 @@ impl Binder<'_> {
 
     fn bind_recursion(&mut self, alias: &TableAlias, mut query: &Query) -> Result<QueryResult> {
         let own = self.ctes.len();
-        self.ctes.push(Cte { name: folded(&alias.name), result: None, uses: 0, is_correlated: false });
+        self.ctes.push(Cte {
+            name: folded(&alias.name),
+            result: None,
+            uses: 0,
+            is_correlated: false,
+            withheld: Vec::new(),
+        });
         loop {
             if !ends_with_body(query) {
                 return unsupported("ORDER BY, LIMIT or OFFSET in a recursive query");

@@ -21,6 +21,7 @@ use super::{
     result::QueryResult,
     scope::{Clause, Input, NamedColumn, Namespace, Relation},
     state::Binder,
+    withheld::Mark,
 };
 use crate::{
     functions::{call::unsupported, zones::relabel_type},
@@ -32,6 +33,7 @@ impl Binder<'_> {
     /// `preceding` has the names of the items before this one, which LATERAL and functions can read.
     pub(super) fn bind_factor(&mut self, factor: &TableFactor, preceding: &[&Namespace]) -> Result<Input> {
         check()?;
+        let start = self.withheld.mark();
         // `sql::refusals` has refused the fields that are not read here.
         let (result, alias) = match factor {
             TableFactor::Table {
@@ -66,7 +68,7 @@ impl Binder<'_> {
             }
             TableFactor::NestedJoin { table_with_joins, alias } => {
                 let joined = self.bind_joins(table_with_joins, preceding)?;
-                return self.apply_alias(joined, factor, alias.as_ref());
+                return self.apply_alias(joined, factor, alias.as_ref(), start);
             }
             TableFactor::TableFunction { .. } => return unsupported("TABLE FUNCTION"),
             TableFactor::JsonTable { .. } => return unsupported("JSON_TABLE"),
@@ -79,7 +81,7 @@ impl Binder<'_> {
         };
         let Some(alias) = alias else { return self.bind_unnamed(result) };
         let qualifier = self.reserve_qualifier(&folded(&alias.name));
-        self.apply_alias(result.qualify(&qualifier)?.into_input(), factor, Some(alias))
+        self.apply_alias(result.qualify(&qualifier)?.into_input(), factor, Some(alias), start)
     }
 
     /// PostgreSQL gives a sub-query without an alias no name. Here its unchanged columns keep those of their tables.
@@ -111,6 +113,7 @@ impl Binder<'_> {
     }
 
     fn bind_table(&mut self, factor: &TableFactor, name: &ObjectName, alias: Option<&TableAlias>) -> Result<Input> {
+        let start = self.withheld.mark();
         let parts = list_name_parts(name)?;
         let reference = object_name_to_table_reference(name.clone(), true)?;
         let own_name = alias.map_or_else(|| reference.table().to_owned(), |alias| folded(&alias.name));
@@ -124,7 +127,7 @@ impl Binder<'_> {
             Some(result) => result.qualify(&qualifier)?.into_input(),
             None => {
                 let table = self.context.find_table(&reference)?;
-                self.withheld.note_table(factor, &table.name, self.context.grant);
+                self.withheld.note_table(factor, &table.name, &table.all_columns, self.context.grant);
                 self.spellings.extend(table.spellings);
                 prefixes.extend(reference.catalog().into_iter().chain(reference.schema()).map(str::to_owned));
                 prefixes.extend([table.name.source, table.name.schema]);
@@ -141,7 +144,7 @@ impl Binder<'_> {
             }
         };
         if alias.is_some() {
-            let mut aliased = self.apply_alias(input, factor, alias)?;
+            let mut aliased = self.apply_alias(input, factor, alias, start)?;
             aliased.namespace.relations[0].member_names = member_names;
             return Ok(aliased);
         }
@@ -187,10 +190,16 @@ impl Binder<'_> {
     }
 
     /// An alias hides the names of all relations within its item.
-    fn apply_alias(&mut self, input: Input, factor: &TableFactor, alias: Option<&TableAlias>) -> Result<Input> {
+    fn apply_alias(
+        &mut self,
+        input: Input,
+        factor: &TableFactor,
+        alias: Option<&TableAlias>,
+        start: Mark,
+    ) -> Result<Input> {
         let Some(alias) = alias else { return Ok(input) };
-        let within = input.namespace.relations.iter().map(|relation| relation.id);
-        self.withheld.check_alias(alias, within.chain([std::ptr::from_ref(factor)]))?;
+        self.withheld.check_alias(start, alias)?;
+        self.withheld.note_alias(start, factor);
         let columns = match &input.namespace.column_runs[..] {
             [unchanged] if alias.columns.is_empty() => Rc::clone(unchanged),
             _ => {

@@ -16,7 +16,12 @@ use datafusion::{
 use greylag_ports::planner::{Catalog, NestedView};
 use greylag_protocol::{ErrorCode, MeshError, obligation::TableObligation, step::StepTimes};
 
-use super::{result::QueryResult, scope::RelationId, state::Binder};
+use super::{
+    result::QueryResult,
+    scope::RelationId,
+    state::Binder,
+    withheld::{Mark, Text},
+};
 use crate::{
     analyzer::governed::{GovernedTable, seal},
     catalog::find_view_name,
@@ -38,7 +43,7 @@ impl Binder<'_> {
         if !self.context.grant.covers(name) {
             return internal_err!("the decision about this statement does not cover `{name}`");
         }
-        self.withheld.note_table(relation, name, self.context.grant);
+        self.withheld.note_table(relation, name, view.described.columns.0.fields(), self.context.grant);
         let obligation = self.context.grant.obligation(name);
         let mut result =
             self.bind_view_query(view, obligation).map_err(|error| external(conceal_error(mesh_error(error), view)))?;
@@ -51,7 +56,7 @@ impl Binder<'_> {
         }
     }
 
-    fn bind_view_query(&self, view: &NestedView, obligation: Option<&TableObligation>) -> Result<QueryResult> {
+    fn bind_view_query(&mut self, view: &NestedView, obligation: Option<&TableObligation>) -> Result<QueryResult> {
         let mut shared = self.context.grant.shared_views().iter();
         let grant =
             shared.find(|(name, _)| *name == view.described.table.table).map_or(self.context.grant, |(_, grant)| grant);
@@ -59,8 +64,11 @@ impl Binder<'_> {
         let context = self.context.enter_view(&catalog, grant);
         let Some(query) = find_query(&*view.query.statement) else { return internal_err!("a view has no query") };
         let mut binder = Binder::new(&context);
-        binder.withheld.is_in_shared_view = self.withheld.is_in_shared_view || view.owner.is_some();
+        binder.withheld.text = self.withheld.text.max(if view.owner.is_some() { Text::SharedView } else { Text::View });
         let bound = binder.bind_outermost(query)?;
+        if self.withheld.text != Text::Statement {
+            self.withheld.restore(&binder.withheld.take_since(Mark::default()));
+        }
         let mut outputs = bound.list_outputs();
         if view.owner.is_some() || obligation.is_some() {
             // `*` may stand for further columns by now, which nobody has shared or decided on.

@@ -125,8 +125,10 @@ impl Binder<'_> {
         };
         let outer_qualifiers = self.qualifiers.len();
         let references_before = self.outer_references;
+        let start = self.withheld.mark();
         let input = self.bind_from(from)?;
         let result = self.bind_clauses_since(input, clauses, references_before);
+        self.withheld.leave_select(start);
         self.qualifiers.truncate(outer_qualifiers);
         result
     }

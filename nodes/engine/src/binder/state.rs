@@ -22,7 +22,7 @@ use super::{
     integer_sums::IntegerSums,
     result::QueryResult,
     scope::{Clause, Namespace, RelationId, Scope},
-    withheld::Withheld,
+    withheld::{Withheld, WithheldColumn},
 };
 use crate::{
     analyzer::{context::StatementContext, decorrelate::find_subquery},
@@ -44,6 +44,7 @@ pub(super) struct Cte {
     pub(super) uses: usize,
     /// Whether it reads columns of an outer query.
     pub(super) is_correlated: bool,
+    pub(super) withheld: Vec<WithheldColumn>,
 }
 
 pub(super) struct Binder<'a> {
@@ -96,7 +97,7 @@ impl<'a> Binder<'a> {
             written_names: HashMap::new(),
             shared_count: 0,
             integer_sums: IntegerSums::default(),
-            withheld: Withheld::default(),
+            withheld: Withheld::new(context.grant),
             copied: 0,
         }
     }
