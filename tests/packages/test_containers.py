@@ -90,7 +90,9 @@ def test_the_dockerfile_and_the_workflow_pass_their_linters():
 
 
 def test_the_chart_fits_the_schemas_of_kubernetes():
-    scaling = render_chart("--set=workers.maxReplicas=8")
+    scaling = render_chart("--set=workers.maxReplicas=8,serviceAccount=reader,podLabels.identity=true")
+    pod = scaling["StatefulSet", "mesh-voter"]["spec"]["template"]
+    assert (pod["spec"]["serviceAccountName"], pod["metadata"]["labels"]["identity"]) == ("reader", "true")
     assert ("HorizontalPodAutoscaler", "mesh-worker") in scaling
     assert "replicas" not in scaling["StatefulSet", "mesh-worker"]["spec"]
     own = render_chart("--set=voters.replicas=1,voters.storageClass=fast,tlsSecret=a,joinSecret=b,workers.keySecret=")

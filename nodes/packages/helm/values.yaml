@@ -41,3 +41,5 @@ envFrom: []  # for the references `env:NAME` of sources
 volumes: []
 volumeMounts: []
 podAnnotations: {}
+podLabels: {}  # Azure's workload identity needs `azure.workload.identity/use: "true"`
+serviceAccount: ""  # an existing one, whose identity in the cloud sources use with `credentials: instance`

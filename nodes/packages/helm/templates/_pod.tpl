@@ -30,9 +30,15 @@ template:
     labels:
       {{- include "greylag.labels" . | nindent 6 }}
       app.kubernetes.io/component: {{ $kind }}
+      {{- range $name, $value := .Values.podLabels }}
+      {{ quote $name }}: {{ quote $value }}
+      {{- end }}
     annotations: {{ merge (dict "checksum/config" (sha256sum .Values.config)) .Values.podAnnotations | toJson }}
   spec:
     terminationGracePeriodSeconds: {{ add .Values.drainSeconds 30 }}
+    {{- with .Values.serviceAccount }}
+    serviceAccountName: {{ quote . }}
+    {{- end }}
     automountServiceAccountToken: false
     # Their variables would begin with GREYLAG_.
     enableServiceLinks: false
