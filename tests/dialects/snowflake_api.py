@@ -47,7 +47,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.wfile.write(data)
 
     def do_POST(self):
+        if self.path == f"/api/v2/statements/{HANDLE}/cancel":
+            self.server.cancellations += 1
+            return self.reply(200, {})
         request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if self.server.faults:
+            return self.reply(self.server.faults.pop(), {})
         self.server.requests.append(request)
         if self.path == "/api/v2/statements" and request["statement"] == STATEMENT:
             self.reply(202, {"statementHandle": HANDLE, "message": "Asynchronous execution in progress."})
@@ -55,6 +60,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.reply(422, {"code": "001003", "message": "SQL compilation error"})
 
     def do_GET(self):
+        if self.server.is_busy:
+            return self.reply(429, {})
         if self.path == f"/api/v2/statements/{HANDLE}?partition=1":
             return self.reply(200, {"data": PARTITIONS[1]}, is_packed=True)
         metadata = {
@@ -73,6 +80,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
 def serve():
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.requests = []
+        # The statuses with which the next statements are refused, and whether all polls are.
+        server.faults = []
+        server.is_busy = False
+        server.cancellations = 0
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
             yield server

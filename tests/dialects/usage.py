@@ -252,6 +252,7 @@ def check_shadow_finds_differences(node):
 def check_shadow_at_a_mock_of_snowflake(node):
     with snowflake_api.serve() as server:
         other = ("--other", f"http://127.0.0.1:{server.server_port}?warehouse=W", "--other-token")
+        server.faults += [429, 503]
         found, done = shadow(
             node, f"{snowflake_api.STATEMENT}; SELECT 1; DELETE FROM orders", *other, snowflake_api.TOKEN
         )
@@ -261,6 +262,10 @@ def check_shadow_at_a_mock_of_snowflake(node):
             "different"
         ]
         assert "not valid" in shadow(node, snowflake_api.STATEMENT, *other, "another")[1].stdout
+        assert server.cancellations == 0
+        server.is_busy = True
+        _, done = shadow(node, snowflake_api.STATEMENT, *other, snowflake_api.TOKEN, "--timeout", "3")
+        assert "longer than --timeout" in done.stdout and server.cancellations == 1, done
 
 
 def check_the_manual(node):

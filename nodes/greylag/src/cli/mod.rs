@@ -30,10 +30,12 @@ mod push;
 mod recover;
 mod register;
 mod render;
+mod results;
 mod seal;
 mod shadow;
 mod simulate;
 mod snapshot;
+mod source;
 mod sql;
 mod sql_local;
 mod status;
@@ -86,6 +88,8 @@ enum Command {
     Translate(translate::TranslateArgs),
     /// Run a workload here and at another server, and compare the rows
     Shadow(shadow::ShadowArgs),
+    /// Check that a source computes what it is sent as the mesh would
+    Source(source::SourceArgs),
     /// Open the console in the browser, signed in
     Console(console::ConsoleArgs),
     /// Run SQL in the background: submit, poll, fetch, cancel
@@ -170,6 +174,7 @@ impl Cli {
             Command::Mcp(args) => runtime.block_on(mcp::run(args)),
             Command::Translate(args) => translate::run(&args),
             Command::Shadow(args) => runtime.block_on(shadow::run(args)),
+            Command::Source(args) => runtime.block_on(source::run(args)),
             Command::Console(args) => runtime.block_on(console::run(args)),
             Command::Job(args) => runtime.block_on(job::run(args)),
             Command::Status(args) => runtime.block_on(status::run(args)),

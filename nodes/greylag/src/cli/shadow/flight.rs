@@ -7,10 +7,8 @@ use async_trait::async_trait;
 use greylag_client::GatewayAddress;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 
-use super::{
-    Other, Server,
-    rows::{RESULT_BYTES_MAX, Rows},
-};
+use super::{Other, Server};
+use crate::cli::results::rows::{RESULT_BYTES_MAX, Rows};
 
 pub async fn connect(other: &Other) -> anyhow::Result<FlightSqlServiceClient<Channel>> {
     let (scheme, authority) = other.url.split_once("://").unwrap_or_default();

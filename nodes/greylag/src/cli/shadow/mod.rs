@@ -3,10 +3,8 @@
 //! INVARIANT: the other server gets only queries that the mesh has answered, so nothing is changed there. Its address
 //! may hold a password, and is in no message.
 
-mod compare;
 mod flight;
 mod postgres;
-mod rows;
 mod snowflake;
 
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duration};
@@ -22,10 +20,13 @@ use greylag_protocol::{
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
-use self::{compare::Difference, rows::Rows};
 use super::{
     connect::Target,
     progress::Progress,
+    results::{
+        compare::{self, Difference},
+        rows::Rows,
+    },
     sql::write_choice,
     terminal::print_line,
     translate::{Report, Statement, Workload},
@@ -81,6 +82,9 @@ fn split_header(text: &str) -> Result<(String, String), &'static str> {
 #[async_trait]
 trait Server: Send {
     async fn fetch(&mut self, sql: &str, rows: &mut Rows) -> anyhow::Result<()>;
+
+    /// Stops the statement of an unfinished [`Self::fetch`], if the server would otherwise go on with it.
+    async fn cancel(&mut self) {}
 }
 
 #[async_trait]
@@ -110,7 +114,9 @@ impl ShadowArgs {
     async fn fetch(&self, server: &mut dyn Server, sql: &str, label: &'static str) -> anyhow::Result<(Rows, u64)> {
         let (mut rows, started) = (Rows::new(self.max_rows), Instant::now());
         let fetching = timeout(Duration::from_secs(self.timeout.into()), server.fetch(sql, &mut rows));
-        Progress::start(label).show_during(fetching).await.context("it takes longer than --timeout")??;
+        let fetched = Progress::start(label).show_during(fetching).await;
+        server.cancel().await;
+        fetched.context("it takes longer than --timeout")??;
         Ok((rows, started.elapsed().as_millis() as u64))
     }
 

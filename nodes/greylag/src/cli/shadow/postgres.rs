@@ -19,10 +19,8 @@ use tokio_postgres::{
 };
 use tokio_rustls::TlsConnector;
 
-use super::{
-    Other, Server,
-    rows::{Cell, Rows},
-};
+use super::{Other, Server};
+use crate::cli::results::rows::{Cell, Rows};
 
 const PORT: u16 = 5432;
 /// The message `SSLRequest`: its length and its code.

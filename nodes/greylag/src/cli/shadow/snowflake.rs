@@ -8,6 +8,7 @@ use arrow::datatypes::{DataType, TimeUnit};
 use async_trait::async_trait;
 use flate2::read::MultiGzDecoder;
 use greylag_protocol::{
+    backoff::Backoff,
     host::is_loopback,
     text::{
         self,
@@ -15,20 +16,21 @@ use greylag_protocol::{
     },
 };
 use reqwest::{
-    Client, RequestBuilder, StatusCode, Url,
+    Client, RequestBuilder, Response, StatusCode, Url,
     header::{self, HeaderMap, HeaderName, HeaderValue},
     redirect::Policy,
 };
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::{
-    Other, Server,
-    rows::{Cell, RESULT_BYTES_MAX, Rows},
-};
+use super::{Other, Server};
+use crate::cli::results::rows::{Cell, RESULT_BYTES_MAX, Rows};
 
 /// The pause before asking again for a statement that still runs.
 const POLL_EVERY: Duration = Duration::from_millis(500);
+/// The pause before a request is repeated for a busy server. The caller's timeout ends the repetitions.
+const BACKOFF: Backoff = Backoff { min: Duration::from_millis(200), max: Duration::from_secs(5) };
+const CANCEL_MAX: Duration = Duration::from_secs(10);
 /// Parameters of the URL, which become fields of each request.
 const CONTEXT: [&str; 4] = ["database", "role", "schema", "warehouse"];
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -37,6 +39,8 @@ pub struct Snowflake {
     client: Client,
     statements: Url,
     request: Map<String, Value>,
+    /// The URL of the statement that the server is still running.
+    running: Option<Url>,
 }
 
 #[derive(Deserialize, Default)]
@@ -91,7 +95,8 @@ pub fn connect(other: &Other, timeout_seconds: u32) -> anyhow::Result<Snowflake>
     let builder = Client::builder().tls_backend_preconfigured(greylag_gateways::tls::outbound(other.ca.as_deref())?);
     let builder = builder.default_headers(headers).redirect(Policy::none());
     let builder = builder.user_agent(concat!("greylag/", env!("CARGO_PKG_VERSION")));
-    Ok(Snowflake { client: if is_near { builder.no_proxy() } else { builder }.build()?, statements, request })
+    let client = if is_near { builder.no_proxy() } else { builder }.build()?;
+    Ok(Snowflake { client, statements, request, running: None })
 }
 
 #[async_trait]
@@ -104,9 +109,11 @@ impl Server for Snowflake {
         handle.path_segments_mut().ok().context("its URL has no path")?.push(&reply.statement_handle);
         // The caller's timeout ends this loop.
         while status == StatusCode::ACCEPTED {
+            self.running = Some(handle.clone());
             tokio::time::sleep(POLL_EVERY).await;
             (status, reply) = send(self.client.get(handle.clone())).await?;
         }
+        self.running = None;
         let Metadata { num_rows, row_type, partition_info } = reply.result_set_meta_data;
         add_partition(rows, &row_type, reply.data)?;
         for partition in 1..partition_info.len() {
@@ -116,10 +123,31 @@ impl Server for Snowflake {
         ensure!(num_rows == Some(rows.rows.len()), "the server has sent another number of rows than it announced");
         Ok(())
     }
+
+    /// If this request fails, the statement still ends at the `timeout` that it was sent with.
+    async fn cancel(&mut self) {
+        if let Some(handle) = self.running.take() {
+            drop(self.client.post(format!("{handle}/cancel")).timeout(CANCEL_MAX).send().await);
+        }
+    }
+}
+
+/// Every statement is a query, so it does no harm if the server runs one twice.
+async fn send_until_served(request: RequestBuilder) -> anyhow::Result<Response> {
+    let mut attempts = 0;
+    loop {
+        let response = request.try_clone().context("a request cannot be repeated")?.send().await?;
+        if !matches!(response.status().as_u16(), 429 | 503 | 504) {
+            return Ok(response);
+        }
+        attempts += 1;
+        tokio::time::sleep(BACKOFF.delay(attempts)).await;
+    }
 }
 
 async fn send(request: RequestBuilder) -> anyhow::Result<(StatusCode, Reply)> {
-    let (mut response, mut body) = (request.send().await?, Vec::new());
+    let mut response = send_until_served(request).await?;
+    let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         ensure!(body.len() + chunk.len() <= RESULT_BYTES_MAX, "a reply has more than {RESULT_BYTES_MAX} bytes");
         body.extend_from_slice(&chunk);
