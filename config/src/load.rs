@@ -226,6 +226,8 @@ pub(crate) fn known_keys() -> BTreeMap<String, Value> {
         (Some(String::new()), Some(String::new()), path());
     (whole.model.url, whole.model.key, whole.model.ca) = (Some(String::new()), Some(String::new()), path());
     whole.cache.key = Some(String::new());
+    whole.egress.limit_stores = Some(false);
+    whole.egress.proxy = Some(String::new());
     let Vault { url, ca, namespace, role, credential, mount, .. } = &mut whole.vault;
     *ca = path();
     for text in [url, namespace, role, credential, mount] {

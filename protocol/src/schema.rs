@@ -26,6 +26,8 @@ const WITHHELD: &str = "greylag.withheld";
 const COMPOSITE_TYPE: &str = "greylag.composite_type";
 /// Key of the metadata that has the generation of a table's columns.
 const GENERATION: &str = "greylag.generation";
+/// Key of the metadata that names the encoding in which a source stores a table's strings.
+const ENCODING: &str = "greylag.encoding";
 
 impl WireSchema {
     /// Marks the columns as those of a partition. `ancestors` are schemas and tables, the root last. They are kept with
@@ -48,6 +50,17 @@ impl WireSchema {
     /// See [`Self::with_generation`].
     pub fn find_generation(&self) -> Option<&str> {
         self.0.metadata().get(GENERATION).map(String::as_str)
+    }
+
+    /// Adds PostgreSQL's name for the encoding in which the source stores strings, such as `UTF8` or `WIN1252`.
+    pub fn with_encoding(mut self, encoding: &str) -> Self {
+        Arc::make_mut(&mut self.0).metadata.insert(ENCODING.to_owned(), encoding.to_owned());
+        self
+    }
+
+    /// See [`Self::with_encoding`].
+    pub fn find_encoding(&self) -> Option<&str> {
+        self.0.metadata().get(ENCODING).map(String::as_str)
     }
 
     /// Adds pairs of a column and another name that it has in one of the table's files: in another case, or with blanks
@@ -305,6 +318,12 @@ impl TableSchema {
         Arc::new(Schema::new_with_metadata(fields, self.columns.0.metadata().clone()))
     }
 }
+
+/// With [`Dialect::Standard`], this [`NativeColumn::type_name`] says that the source's `=` finds at least all texts with
+/// equal bytes.
+pub const VARYING_TEXT: &str = "character varying";
+/// With [`Dialect::Standard`], this [`NativeColumn::type_name`] is that of a UUID whose order in the source is unknown.
+pub const FOREIGN_UUID: &str = "arrow.uuid";
 
 /// Facts from the source about a column that are needed to generate correct SQL.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,23 +5,21 @@ The expected rows are always those that `deltalake` reads.
 """
 
 import json
-import struct
 import uuid
-import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import deltalake
 import polars
 import pyarrow
-from pyroaring import BitMap
 
+from lake_tables import VECTOR_FILE, encode_vector
 from places import Place
 from samples import NESTED, ODD, TYPES, add_notes, generate_sales
 from writers import to_parquet
 
-DELETION_VECTOR_MAGIC = 1681511377
 COLUMN_MAPPING = "delta.columnMapping.mode"
+WITH_VECTORS = {"delta.enableDeletionVectors": "true"}
 
 
 class Delta:
@@ -40,8 +38,8 @@ class Delta:
     def write(self, rows: pyarrow.Table, mode: Any = "append", **options: Any) -> None:
         deltalake.write_deltalake(self.url, rows, mode=mode, storage_options=self.place.delta_options, **options)
 
-    def find_first_action(self, kind: str) -> Any:
-        lines = self.place.get(f"{self.folder}/_delta_log/{0:020}.json").splitlines()
+    def find_first_action(self, kind: str, version: int = 0) -> Any:
+        lines = self.place.get(f"{self.folder}/_delta_log/{version:020}.json").splitlines()
         return next(action[kind] for action in map(json.loads, lines) if kind in action)
 
     def commit(self, *actions: dict[str, Any]) -> None:
@@ -164,22 +162,30 @@ def write_renamed(table: Delta) -> None:
     table.commit({"metaData": metadata | {"schemaString": json.dumps(schema)}})
 
 
+def delete_positions(table: Delta, added: dict[str, Any], positions: Iterable[int], prefix: str = "") -> dict[str, Any]:
+    """Gives the file of an action a new deletion vector, and returns the file's new action."""
+    folder = f"v{table.open().version()}"
+    content, actions = encode_vector(added, positions, prefix or folder)
+    table.place.put(table.folder, {f"{folder}/{VECTOR_FILE}": content})
+    table.commit(*actions)
+    return dict(actions[-1]["add"])
+
+
+def commit_file(table: Delta, name: str, content: bytes, rows: int) -> dict[str, Any]:
+    """Adds a Parquet file of another writer, and returns its action."""
+    table.place.put(table.folder, {name: content})
+    added = {"path": name, "partitionValues": {}, "size": len(content), "modificationTime": 0, "dataChange": True}
+    added["stats"] = json.dumps({"numRecords": rows})
+    table.commit({"add": added})
+    return added
+
+
 def write_deletion_vector(table: Delta, prefix: str = "") -> None:
     """Deletes rows of several row groups and batches of one file. A second file has no vector."""
     properties = deltalake.WriterProperties(max_row_group_size=4000)
-    configuration = {"delta.enableDeletionVectors": "true"}
-    table.write(generate_sales(0, 10_000), configuration=configuration, writer_properties=properties)
-    positions = BitMap([0, 3, 3999, 4000, 8192, 9998])
-    vector = struct.pack("<iqi", DELETION_VECTOR_MAGIC, 1, 0) + positions.serialize()
-    content = b"\x01" + struct.pack(">i", len(vector)) + vector + struct.pack(">I", zlib.crc32(vector))
-    # In Z85, twenty zeros are the UUID of sixteen zero bytes.
-    table.place.put(table.folder, {f"deletion_vector_{uuid.UUID(int=0)}.bin": content})
-    where = {"storageType": "u", "pathOrInlineDv": prefix + "0" * 20, "offset": 1}
-    added = table.find_first_action("add")
-    table.commit(
-        {"remove": {"path": added["path"], "dataChange": True, "deletionTimestamp": added["modificationTime"]}},
-        {"add": added | {"deletionVector": where | {"sizeInBytes": len(vector), "cardinality": len(positions)}}},
-    )
+    table.write(generate_sales(0, 10_000), configuration=WITH_VECTORS, writer_properties=properties)
+    positions = [0, 3, 3999, 4000, 8192, 9998]
+    delete_positions(table, table.find_first_action("add"), positions, prefix)
     if not prefix:
         table.write(generate_sales(10_000, 10_003))
         assert table.read().num_rows == 10_003 - len(positions)

@@ -5,7 +5,7 @@ import csv
 import gzip
 import json
 from collections.abc import Sequence
-from datetime import date, datetime, time
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 
 import polars
@@ -223,4 +223,53 @@ WORKBOOKS = [
     Case("xlsx_1904", {".xlsx": to_xlsx({"Sheet1": [["id", "day"], *NEW_YEAR]}, epoch_1904=True)}, rows=NEW_YEAR),
 ]
 
-EXPORTS = DIALECTS + VALUES + OPTIONS + JSON + WORKBOOKS
+MISSING = [
+    *(
+        Case(f"missing_{number}", amounts(["9.5", mark, "100.25"]), GREATEST, [(100.25,)])
+        for number, mark in enumerate(["NA", "N/A", "#N/A", "NULL", "\\N"])
+    ),
+    Case("missing_day", days("2023-12-31", "NA"), rows=numbered(date(2023, 12, 31), None)),
+    Case("namibia", amounts(["NA", "DE"]), rows=numbered("NA", "DE")),
+    Case("doubtful_dash", amounts(["9", "-", "100"]), GREATEST, None, "`null`"),
+    Case("declared_dash", amounts(["9", "-", "100"]), GREATEST, [(100,)], options={"null": "-"}),
+    Case("plus_signs", amounts(["+5", "-3", "+12"]), GREATEST, [(12,)]),
+    Case("points_between_semicolons", amounts(["126.329", "77.130", "950"], ";"), GREATEST, None, "`decimal_mark`"),
+    Case(
+        "nanoseconds",
+        days("2024-01-01T10:00:00.123456789Z", "2024-01-01T11:00:00.1234567+02:00"),
+        "SELECT id FROM {t} ORDER BY day",
+        [(2,), (1,)],
+    ),
+    Case("xlsx_number_as_text", {".xlsx": to_xlsx({"Sheet1": [["amount"], [9], ["10"], [100]]})}, GREATEST, [(100,)]),
+    Case(
+        "xlsx_durations",
+        {".xlsx": to_xlsx({"Sheet1": [["amount"], *([timedelta(hours=hours)] for hours in (9, 36, 100))]})},
+        "SELECT extract(epoch FROM max(amount)), extract(epoch FROM sum(amount)) FROM {t}",
+        [(100 * 3600, 145 * 3600)],
+    ),
+]
+
+FORMS = [
+    Case("pandas_series", {".csv": b",score\nAda,NA\nBo,3\nCy,4\n"}, "SELECT count(*), sum(score) FROM {t}", [(3, 7)]),
+    Case(
+        "two_tables",
+        {".csv": b"name,town\nAda,Ulm\nBo,Pau\n\nitem,n,price\ntea,1,2\n"},
+        "SELECT * FROM {t}",
+        None,
+        "GL3003",
+    ),
+    Case("comma_ends_rows", {".csv": b"id,name\n1,x,\n2,y,\n"}, rows=numbered("x", "y")),
+    Case("blank_before_quote", {".csv": b'id, name, n\n6, "Soap, mild", 2\n'}, rows=[(6, "Soap, mild", 2)]),
+    Case("backslash_escapes", {".csv": b'id,note\n1,"a \\"b\\", c"\n'}, rows=numbered('a "b", c')),
+    Case("backslash_as_text", {".csv": b'id,path\n1,"C:\\"\n2,"D:\\x"\n'}, rows=numbered("C:\\", "D:\\x")),
+    Case("comments_above", {".csv": b"# Sales, all regions\n# of 2024\n" + CSV}),
+    Case("comments_between", {".csv": CSV + b"% more, later\r\n"}, options={"comment": "%"}),
+    Case(
+        "xlsx_years_as_names",
+        {".xlsx": to_xlsx({"Sheet1": [["People"], ["town", 2022, 2023], ["Ulm", 126, 128], ["Pau", 75, 77]]})},
+        'SELECT sum("2023") FROM {t}',
+        [(205,)],
+    ),
+]
+
+EXPORTS = DIALECTS + VALUES + MISSING + FORMS + OPTIONS + JSON + WORKBOOKS

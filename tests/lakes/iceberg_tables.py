@@ -16,28 +16,18 @@ import pyarrow
 from pyiceberg import transforms
 from pyiceberg.catalog import Catalog
 from pyiceberg.catalog.memory import InMemoryCatalog
-from pyiceberg.io.pyarrow import schema_to_pyarrow
-from pyiceberg.manifest import DataFile, DataFileContent, FileFormat, ManifestContent, ManifestWriter, ManifestWriterV2
-from pyiceberg.partitioning import PartitionSpec
+from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
 from pyiceberg.table import Table
-from pyiceberg.table.snapshots import Operation
 from pyiceberg.table.update.schema import UpdateSchema
-from pyiceberg.table.update.snapshot import _FastAppendFiles
 from pyiceberg.typedef import Record
 from pyiceberg.types import DecimalType, DoubleType, IntegerType, LongType, StringType
 
+from lake_tables import DELETES_SCHEMA, commit_deletes
 from places import Place
 from samples import NESTED, ODD, TYPES, add_notes, generate_sales
 from writers import to_parquet
 
 NAMESPACE = "shop"
-# The field ids that Iceberg reserves for files of position deletes.
-DELETES_SCHEMA = pyarrow.schema(
-    [
-        pyarrow.field("file_path", "string", False, {"PARQUET:field_id": "2147483546"}),
-        pyarrow.field("pos", "int64", False, {"PARQUET:field_id": "2147483545"}),
-    ]
-)
 VISITS = pyarrow.table(
     {
         "id": range(6),
@@ -156,31 +146,6 @@ HISTORY = (
 )
 
 
-class DeleteManifestWriter(ManifestWriterV2):
-    def content(self) -> ManifestContent:
-        return ManifestContent.DELETES
-
-    @property
-    def _meta(self) -> dict[str, str]:
-        return super()._meta | {"content": "deletes"}
-
-
-class AppendDeletes(_FastAppendFiles):
-    def new_manifest_writer(self, spec: PartitionSpec) -> ManifestWriter:
-        return DeleteManifestWriter(spec, self.schema(), self.new_manifest_output(), self.snapshot_id, "deflate")
-
-
-def commit_deletes(table: Table, kind: DataFileContent, rows: pyarrow.Table, *partition: Any, **facts: Any) -> None:
-    content, path = to_parquet(rows), f"{table.location()}/data/deletes-{uuid.uuid4()}.parquet"
-    with table.io.new_output(path).create() as file:
-        file.write(content)
-    facts |= {"record_count": rows.num_rows, "file_size_in_bytes": len(content), "partition": Record(*partition)}
-    deletes = DataFile.from_args(content=kind, file_path=path, file_format=FileFormat.PARQUET, **facts)
-    deletes.spec_id = table.spec().spec_id
-    with table.transaction() as transaction, AppendDeletes(Operation.DELETE, transaction, table.io) as snapshot:
-        snapshot.append_data_file(deletes)
-
-
 def write_position_deletes(iceberg: Iceberg) -> None:
     """Deletes rows of several batches of one file. A second file has no deletes."""
     table, positions = iceberg.create(generate_sales(0, 10_000)), [0, 3, 3999, 4000, 8192, 9998]
@@ -202,14 +167,6 @@ def commit_file(table: Table, name: str, content: bytes, rows: int, *partition: 
     with table.transaction() as transaction, transaction.update_snapshot().fast_append() as snapshot:
         transaction.set_properties({"schema.name-mapping.default": table.schema().name_mapping.model_dump_json()})
         snapshot.append_data_file(data)
-
-
-def delete_equal(table: Table, *partition: Any, **values: list[Any]) -> None:
-    """Commits equality deletes, as Flink does. `pyiceberg` cannot read the table afterwards."""
-    columns = table.schema().select(*values)
-    rows = pyarrow.table(values).select(columns.column_names).cast(schema_to_pyarrow(columns))
-    ids = [field.field_id for field in columns.fields]
-    commit_deletes(table, DataFileContent.EQUALITY_DELETES, rows, *partition, equality_ids=ids)
 
 
 def write_deleted(iceberg: Iceberg, version: int = 2) -> None:
@@ -281,6 +238,13 @@ def write_migrated(iceberg: Iceberg) -> None:
     commit_file(table, "region=west/0.parquet", to_parquet(generate_sales(0, 6).drop("region")), 6, "west")
 
 
+def write_dropped_partition(iceberg: Iceberg, transform: str) -> None:
+    """The first files are partitioned by a column that no longer exists."""
+    table = iceberg.create(generate_sales(0, 6), amount=transform)
+    table.update_spec().remove_field(table.spec().fields[0].name).commit()
+    table.update_schema().delete_column("amount").commit()
+
+
 def write_branch(iceberg: Iceberg) -> None:
     """The newest snapshot is not the current one."""
     table = iceberg.create(generate_sales(0, 6))
@@ -333,6 +297,8 @@ TABLES: dict[str, Callable[[Iceberg], object]] = {
     "widened_prefix": lambda table: write_widened(table, amount="truncate[20]"),
     "widened_fractions": write_widened_fractions,
     "migrated": write_migrated,
+    "dropped_partition": lambda table: write_dropped_partition(table, "identity"),
+    "dropped_bucket": lambda table: write_dropped_partition(table, "bucket[4]"),
     "branch": write_branch,
     "position_deletes": write_position_deletes,
     **{f"nested_{name}": partial(write_nested_changes, change=change) for name, change in NESTED_CHANGES.items()},
@@ -346,6 +312,8 @@ OTHER_TABLES: dict[str, Callable[[Iceberg], object]] = {
     "parted_equal": lambda table: table.create(generate_sales(0, 9), region="identity"),
     "migrated_equal": write_migrated,
     "widened_equal": write_widened,
+    "uuids_equal": lambda table: table.create(UUIDS),
+    "dropped_equal": lambda table: table.create(generate_sales(0, 6)),
     "nanoseconds": lambda table: write_imported_times(table, "ns"),
     "without_ids": lambda table: commit_file(table.create(NESTED.slice(0, 0)), "a.parquet", to_parquet(NESTED), 3),
 }

@@ -14,6 +14,7 @@ TOTAL, ALL_FOUR = "SELECT count(*), sum(amount) FROM {t}", [(4, 100)]
 DUCKDB_SALES = f"SELECT * FROM (VALUES {', '.join(map(str, SALES_ROWS))}) AS sales (id, region, amount)"
 REGION_LAST = [(number, amount, region) for number, region, amount in SALES_ROWS]
 MOMENT = datetime(2024, 1, 5, 12, 30, 15, 123456)
+LATE_IN_MARCH = datetime(2024, 3, 31, 23, 30, tzinfo=UTC)
 UUID = "00000000-0000-4000-8000-000000000001"
 HIVE = to_hive(SALES, "region")
 
@@ -226,6 +227,21 @@ PARQUET_TYPES = [
         {".parquet": to_parquet({"seen": [datetime(9999, 12, 31)]}, use_deprecated_int96_timestamps=True)},
         "SELECT extract(year FROM seen) FROM {t}",
         [(9999,)],
+    ),
+    Case(
+        "int96_beside_instants",
+        {
+            "/a.parquet": to_parquet({"seen": [MOMENT]}, use_deprecated_int96_timestamps=True, store_schema=False),
+            "/b.parquet": to_parquet({"seen": [MOMENT.replace(tzinfo=UTC)]}),
+        },
+        "SELECT DISTINCT seen FROM {t}",
+        [(MOMENT.replace(tzinfo=UTC),)],
+    ),
+    Case(
+        "zone_of_the_writer",
+        {".parquet": to_parquet({"seen": pyarrow.array([LATE_IN_MARCH], pyarrow.timestamp("us", "Europe/Rome"))})},
+        "SELECT seen::date::text, extract(hour FROM seen), seen >= date '2024-04-01' FROM {t}",
+        [("2024-03-31", 23, False)],
     ),
     *(Case(codec, {".parquet": to_parquet(SALES, compression=codec)}) for codec in ("gzip", "brotli", "zstd", "lz4")),
 ]

@@ -22,6 +22,7 @@ from store import KEY_VARIABLE, SECRET, SECRET_VARIABLE
 
 Row = tuple[Any, ...]
 
+DRIVERS = os.environ["GREYLAG_TEST_ADBC_DRIVERS"]
 # Only edges may use `http://` endpoints, write, call APIs on this machine and load drivers.
 EDGE_SETTINGS = f"""outbound_only = true
 sources.allow_http = true
@@ -29,6 +30,9 @@ sources.allow_writes = true
 egress.allow = ["{HOST}"]
 adbc.duckdb.library = "{os.environ["GREYLAG_TEST_DUCKDB"]}"
 adbc.duckdb.source_options = ["threads", "access_mode"]
+adbc.postgres.library = "{DRIVERS}/adbc_driver_postgresql/libadbc_driver_postgresql.so"
+adbc.odbc.library = "{DRIVERS}/adbcbridge/libadbc_driver_odbc.so"
+adbc.odbc.options.uri = "Driver=PostgreSQL Unicode;UseDeclareFetch=1;Fetch=10000"
 adbc.sqlite.library = "{Path(adbc_driver_sqlite.__file__).with_name("libadbc_driver_sqlite.so")}"
 """
 # A busy machine must not look like a lost node.
@@ -88,17 +92,21 @@ class Mesh:
     def await_ready(self) -> None:
         self.nodes["node-1"].wait_for("the mesh", lambda: self._send("GET", "/health/ready", "", None)[0] == 200)
 
-    def start_edges(self, site: str, *names: str) -> None:
+    def start_edges(
+        self, site: str, *names: str, settings: str = EDGE_SETTINGS, variables: Mapping[str, str] | None = None
+    ) -> None:
         for name in names:
             token = self.run("token", "create", "--role", "edge").split()[0]
-            self._start_node(name, site, find_ports(), write_joining(self._seed_ports, token) + EDGE_SETTINGS)
+            self._start_node(name, site, find_ports(), write_joining(self._seed_ports, token) + settings, variables)
         for name in names:
             self.nodes[name].wait_for(name, lambda: set(names) <= set(self.column("SELECT name FROM system.nodes")))
 
-    def _start_node(self, name: str, site: str, ports: Mapping[str, int], settings: str) -> None:
+    def _start_node(
+        self, name: str, site: str, ports: Mapping[str, int], settings: str, variables: Mapping[str, str] | None = None
+    ) -> None:
         timing = TIMING + (f"transaction_age_ms = {SHORT_AGE_SECONDS * 1000}\n" if name == "node-3" else "")
         settings += f'{timing}[labels]\nsite = "{site}"\n'
-        keys = {KEY_VARIABLE: name, SECRET_VARIABLE: SECRET}
+        keys = {KEY_VARIABLE: name, SECRET_VARIABLE: SECRET, **(variables or {})}
         self.nodes[name] = Member(self._binary, self._folder, name, ports, settings, keys)
 
     def restart(self, name: str) -> None:
@@ -122,7 +130,7 @@ class Mesh:
         """Runs a `greylag` command, by default as the administrator."""
         done = run_command(self._binary, self._flight_port, token or self._token, arguments)
         if done.returncode != 0:
-            raise Refusal(done.stderr)
+            raise Refusal(done.stderr or done.stdout)
         return done.stdout
 
     def apply(self, name: str, text: str, token: str | None = None) -> None:
@@ -155,6 +163,12 @@ class Mesh:
 
     def column(self, sql: str) -> list[Any]:
         return [value for (value,) in self.rows(sql)]
+
+    def count_sent_rows(self, source: str) -> int:
+        """Returns the number of rows of the latest sub-query of a source."""
+        return int(
+            self.column(f"SELECT rows FROM system.subqueries WHERE source = '{source}' ORDER BY started DESC")[0]
+        )
 
     def rows_or_error(self, sql: str, errors: Sequence[str], token: str | None = None) -> list[Row] | None:
         """The rows, or `None` after an error that contains one of `errors`."""

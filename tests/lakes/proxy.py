@@ -122,7 +122,7 @@ class Forwarder(BaseHTTPRequestHandler):
         """Asks the store, passes on the head of its response, and returns the body."""
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         if self.server.is_anonymous:
-            del self.headers["Authorization"]
+            del self.headers["Authorization"], self.headers["X-Amz-Security-Token"]
         with closing(http.client.HTTPConnection(HOST, self.server.target_port, timeout=PATIENCE_SECONDS)) as store:
             store.request(self.command, self.path, body or None, dict(self.headers))
             response = store.getresponse()

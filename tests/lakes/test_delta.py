@@ -1,6 +1,7 @@
 """Delta tables on disk and in the store, compared with what `deltalake` reads."""
 
-from datetime import date, datetime
+import shutil
+from datetime import UTC, date, datetime
 from decimal import Decimal
 
 import pyarrow.compute
@@ -11,8 +12,11 @@ from delta_tables import (
     CONDITIONS,
     HISTORY,
     TABLES,
+    WITH_VECTORS,
     Delta,
     append,
+    commit_file,
+    delete_positions,
     write_deletion_vector,
     write_sidecar,
     write_unknown_feature,
@@ -20,6 +24,8 @@ from delta_tables import (
 )
 from interruption import PARTS, TOTALS, compute_totals, generate_events, interrupt
 from proxy import Proxy
+from samples import generate_sales
+from writers import to_parquet
 
 
 @pytest.fixture(scope="module")
@@ -95,6 +101,54 @@ class TestRequests:
         rows = interrupt(mesh, proxy, "delta_events.committed", held, lambda _: table.write(later, "overwrite"))
         assert rows in (compute_totals(self.EVENTS), compute_totals(later))
         assert mesh.rows(TOTALS.format("delta_events.committed")) == compute_totals(later)
+
+
+def test_a_key_fetches_one_file_and_a_count_none(mesh, bucket, proxy):
+    table = Delta(bucket, "keyed/t")
+    rows = generate_sales(0, 3000)
+    table.write(
+        rows.append_column("part", pyarrow.compute.divide(rows["id"], 100)),
+        partition_by="part",
+        configuration=WITH_VECTORS,
+    )
+    added = table.find_first_action("add")
+    first = 100 * int(added["partitionValues"]["part"])
+    delete_positions(table, added, [7])
+    with mesh.declare(bucket.source("keyed", "delta", "keyed")):
+        with proxy.record("/keyed/t/part=") as paths:
+            assert mesh.column("SELECT count(*) FROM keyed.t") == [2999]
+        assert not paths
+        for number, amounts in [(first + 7, []), (first + 8, [10 * (first + 8)])]:
+            with proxy.record("/keyed/t/part=") as paths:
+                assert mesh.column(f"SELECT amount FROM keyed.t WHERE id = {number}") == amounts
+            assert set(paths) <= {f"/lake/keyed/t/{added['path']}"}
+
+
+def test_a_deletion_vector_changes_neither_int96_nor_the_case_of_names(mesh, disk):
+    moments = [datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC), datetime(1, 1, 1, tzinfo=UTC), None]
+    rows = pyarrow.table({"id": [1, 2, 3], "until": moments, "Amount": [10, 20, 40]})
+    table = Delta(disk, "spark/t")
+    table.write(rows.slice(0, 0), configuration=WITH_VECTORS)
+    options = {"use_deprecated_int96_timestamps": True, "store_schema": False}
+    added = commit_file(table, "a.parquet", to_parquet(rows.rename_columns(["id", "until", "amount"]), **options), 3)
+    with mesh.declare(disk.source("spark", "delta", "spark")):
+        assert_same_table(mesh, "spark.t", rows)
+        delete_positions(table, added, [2])
+        assert_same_table(mesh, "spark.t", rows.slice(0, 2))
+        assert mesh.column("SELECT id FROM spark.t WHERE until > now()") == [1]
+
+
+def test_a_restored_table_gets_no_result_of_its_former_content(mesh, disk, tmp_path):
+    table = Delta(disk, "restored/t")
+    table.write(pyarrow.table({"n": [1]}))
+    shutil.copytree(table.url, tmp_path / "saved")
+    table.write(pyarrow.table({"n": [10]}))
+    with mesh.declare(disk.source("restored", "delta", "restored")):
+        assert [mesh.column("SELECT sum(n) FROM restored.t") for _ in range(2)] == [[11], [11]]
+        shutil.rmtree(table.url)
+        shutil.copytree(tmp_path / "saved", table.url)
+        table.write(pyarrow.table({"n": [500]}))
+        assert mesh.column("SELECT sum(n) FROM restored.t") == [501]
 
 
 def test_files_are_read_in_the_types_that_their_columns_were_widened_to(mesh, disk):

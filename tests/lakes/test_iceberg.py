@@ -17,12 +17,13 @@ from iceberg_tables import (
     TABLES,
     UUID,
     UUIDS,
+    VISITS,
     Iceberg,
     create_catalog,
-    delete_equal,
     write_deleted,
 )
 from interruption import PARTS, TOTALS, compute_totals, generate_events, interrupt
+from lake_tables import delete_equal
 from places import Disk
 from processes import wait_for
 from proxy import Proxy
@@ -80,30 +81,33 @@ class TestTables:
         delete_equal(table, region=[None])
         assert_ids([0, 1, 4, 7])
 
-    def test_equality_deletes_by_a_column_that_files_may_lack_are_refused(self, mesh, tables):
+    def test_equality_deletes_by_a_column_that_only_the_manifest_has(self, mesh, tables):
         delete_equal(tables["migrated_equal"].open(), "west", id=[3], region=["west"])
-        assert "equality deletes, and a former type or no values for their column `region`" in mesh.error(
-            "SELECT id FROM iceberg.migrated_equal"
-        )
+        assert mesh.column("SELECT id FROM iceberg.migrated_equal ORDER BY 1") == [0, 1, 2, 4, 5]
 
-    def test_equality_deletes_by_a_widened_column_are_refused(self, mesh, tables):
-        delete_equal(tables["widened_equal"].open(), amount=[2**40])
-        assert "column `amount`" in mesh.error("SELECT id FROM iceberg.widened_equal")
+    def test_equality_deletes_by_a_widened_column(self, mesh, tables):
+        delete_equal(tables["widened_equal"].open(), amount=[10, 2**40])
+        assert mesh.column("SELECT id FROM iceberg.widened_equal ORDER BY 1") == [0, 2, 3, 4, 5, 22, 23, 24]
+
+    def test_equality_deletes_by_a_uuid(self, mesh, tables):
+        delete_equal(tables["uuids_equal"].open(), u=UUIDS["u"].slice(0, 1))
+        assert mesh.column("SELECT id FROM iceberg.uuids_equal") == [2]
+
+    def test_equality_deletes_outlast_their_column(self, mesh, tables):
+        table = tables["dropped_equal"].open()
+        delete_equal(table, amount=[10, 40])
+        table.update_schema().delete_column("amount").commit()
+        assert mesh.column("SELECT id FROM iceberg.dropped_equal ORDER BY 1") == [0, 2, 3, 5]
 
     def test_equality_deletes_by_a_partition_that_files_store(self, mesh, tables):
         delete_equal(tables["parted_equal"].open(), "north", id=[3], region=["north"])
         assert mesh.column("SELECT id FROM iceberg.parted_equal WHERE region = 'north' ORDER BY 1") == [0, 6]
 
     def test_nanoseconds_of_an_imported_file_are_not_taken_for_microseconds(self, mesh, tables):
-        assert "nanoseconds instead of microseconds in column `seen`" in mesh.error("SELECT * FROM iceberg.nanoseconds")
-        assert mesh.column("SELECT sum(id) FROM iceberg.nanoseconds") == [15]
+        assert_same_table(mesh, "iceberg.nanoseconds", VISITS)
 
-    @pytest.mark.parametrize("column", NESTED.column_names[1:])
-    def test_a_nested_column_of_an_imported_file_is_not_taken_for_null(self, mesh, tables, column):
-        assert f"no field ids for the nested column `{column}`" in mesh.error(
-            f"SELECT {column} FROM iceberg.without_ids"
-        )
-        assert mesh.column("SELECT count(*) FROM iceberg.without_ids") == [3]
+    def test_nested_columns_of_an_imported_file_are_found_by_their_names(self, mesh, tables):
+        assert_same_table(mesh, "iceberg.without_ids", NESTED)
 
     def test_a_uuid_keeps_its_meaning(self, mesh, tables):
         assert mesh.rows(f"SELECT id, u::text FROM iceberg.uuids WHERE u = '{UUID}'") == [(1, str(UUID))]

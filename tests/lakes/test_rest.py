@@ -86,7 +86,9 @@ def test_a_failed_page_fails_the_statement(mesh):
         for reply, words in [
             (Reply({"secret": 4242}, 404), "404"),
             (Reply({}, 503), "after 6 attempts"),
-            (Reply({"error": 4242}), "`rows`"),
+            (Reply({"error": 4242}), "reports an error"),
+            (Reply({"ok": False, "data": []}), "reports an error"),
+            (Reply({"other": 4242}), "`rows`"),
             (Reply(b'{"data": [{"id": 4242}'), "not JSON"),
             (Reply({"data": [4242]}), "JSON object"),
             (Reply({"data": [{"id": 4242.5}]}), "items.id=text"),

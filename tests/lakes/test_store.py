@@ -15,6 +15,7 @@ from interruption import PART_ROWS, PARTS, TOTALS, compute_totals, generate_even
 from layouts import LAYOUTS
 from mesh import Refusal
 from processes import wait_for
+from proxy import Proxy
 from store import BUCKET, SECRET, WRITER
 from writers import to_csv, to_parquet
 
@@ -93,6 +94,33 @@ class TestReading:
         assert mesh.column("SELECT sum(n) FROM objects.growing") == [2]
 
 
+def test_a_sample_of_files_gives_the_columns_and_no_file_is_misread(mesh, bucket, proxy):
+    others = [{"n": [1]}, {"N": pyarrow.array([None], "int8")}, {"n": [0.5]}, {"n": [1], "late": [1]}, {"n": [1]}]
+    files = {f"part={part}/a.parquet": to_parquet(rows) for part, rows in enumerate([{"n": [1, 2]}, *others])}
+    bucket.put("sampled/t", files)
+    start = len(proxy.requests)
+    with mesh.declare(bucket.source("sampled", "files", "sampled", sample_files="2")):
+        assert mesh.rows("SELECT * FROM sampled.t WHERE part IN (1, 2) ORDER BY part") == [(1, 1), (None, 2)]
+        opened = {found[1] for one in proxy.requests[start:] if (found := re.search(r"part(?:=|%3D)(\d)/a", one.path))}
+        assert opened == {"0", "1", "2", "5"}
+        for rest, column in [("WHERE part = 3", "n"), ("WHERE part = 3 AND n = 0", "n"), ("WHERE part = 4", "late")]:
+            assert f"column `{column}` that the sampled files lack" in mesh.error(f"SELECT n FROM sampled.t {rest}")
+        assert "`sample_files`" in mesh.error("SELECT count(*) FROM sampled.t")
+    with mesh.declare(bucket.source("sampled", "files", "sampled")):
+        assert mesh.rows("SELECT count(*), sum(n), sum(late) FROM sampled.t") == [(7, 6.5, 1)]
+
+
+def test_an_odd_key_fails_only_its_own_table(mesh, store, bucket):
+    """SeaweedFS joins two slashes into one, so the proxy writes them into its listings."""
+    bucket.put("[odd]", {"good/a.csv": b"n\n1\n", "other/a.csv": b"n\n2\n", "other/SLASHx.csv": b"n\n3\n"})
+    with (
+        Proxy(store.port, lambda content: content.replace(b"SLASH", b"/")) as own,
+        mesh.declare(bucket.source("odd", "files", "[odd]", endpoint=own.endpoint)),
+    ):
+        assert mesh.column("SELECT n FROM odd.good") == [1]
+        assert "GL3003" in mesh.error("SELECT n FROM odd.other")
+
+
 class TestKeys:
     @pytest.fixture(scope="class", autouse=True)
     @staticmethod
@@ -139,11 +167,12 @@ class TestKeys:
 
 @pytest.mark.long
 def test_the_benchmark_of_first_runs_gets_right_answers_and_leaves_nothing(pytestconfig, store):
-    command = [pytestconfig.getoption("binary"), "bench", "peers", "--only", "csv,many-files,s3", "--scale", "0.0001"]
-    command += ["--rounds", "1", "--s3", f"{store.endpoint}/{BUCKET}", "--python", sys.executable]
+    command = [pytestconfig.getoption("binary"), "bench", "peers", "--only", "csv,many-files,s3,lakes", "--rounds", "1"]
+    command += ["--scale", "0.0001", "--s3", f"{store.endpoint}/{BUCKET}", "--python", sys.executable]
     keys = {"AWS_ACCESS_KEY_ID": WRITER, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_EC2_METADATA_DISABLED": "true"}
     done = subprocess.run(command, env=keys, capture_output=True, text=True, check=False)
-    assert "| right answers | 4 of 4 |" in done.stdout, done.stderr
+    assert "| right answers | 13 of 13 |" in done.stdout, done.stderr
+    assert done.stdout.count(" vectors | 1 | 1 |") == 2
     assert re.search(r"MB of CSV, against DuckDB \| [\d.]+x", done.stdout)
     left = store.files.get_file_info(pyarrow.fs.FileSelector(BUCKET, recursive=True))
     assert not [file for file in left if file.is_file and "greylag-bench" in file.path]

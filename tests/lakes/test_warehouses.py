@@ -5,10 +5,12 @@ import sqlite3
 from contextlib import closing
 
 import duckdb
+import pyarrow.flight
 import pytest
 
 from manual import list_examples
 from mesh import Mesh, Refusal, Source
+from processes import HOST
 
 VALUES = {
     "n BIGINT": ["0", "-1", "7", "9223372036854775807", "-9223372036854775807"],
@@ -178,11 +180,49 @@ def test_an_unknown_driver_gets_no_comparisons(mesh, tmp_path):
         assert mesh.rows("SELECT count(*) FROM other.t") == [(2,)]
 
 
+def test_the_check_of_a_source_finds_a_system_that_compares_otherwise(mesh, tmp_path):
+    """A backslash is doubled in a literal for Snowflake, and SQLite takes that for two."""
+    with closing(sqlite3.connect(tmp_path / "d.db")) as connection:
+        connection.executescript(r"CREATE TABLE t (n TEXT); INSERT INTO t VALUES ('a\b')")
+    (tmp_path / "url").write_text(f"file:{tmp_path}/d.db?mode=ro")
+    options = {"driver": "sqlite", "url": f"file:{tmp_path}/url"}
+    mistaken = Source("mistaken", "adbc", options | {"system": "snowflake"}, "cloud")
+    with mesh.declare(Source("careful", "adbc", options, "cloud"), mistaken):
+        assert '"different":0' in mesh.run("source", "check", "careful", "--table", "main.t", "--format", "json")
+        with pytest.raises(Refusal, match='different: SELECT .* WHERE "n" = '):
+            mesh.run("source", "check", "mistaken")
+        with pytest.raises(Refusal, match="has no table `u`"):
+            mesh.run("source", "check", "careful", "--table", "u")
+
+
 def test_a_mesh_needs_a_credential_and_a_catalog_and_cannot_read_itself(mesh, far, folder):
     options = {"endpoint": far.locate_flight(), "token": f"file:{folder}/token"}
     assert "GL2001" in read_error(mesh, Source("far", "flight_sql", {"endpoint": options["endpoint"]}, "cloud"))
     assert "one of `duck`" in read_error(mesh, Source("far", "flight_sql", options | {"catalog": "goose"}, "cloud"))
     assert "its own source" in read_error(far, Source("far", "flight_sql", options | {"catalog": "duck"}, "cloud"))
+
+
+class Dispatcher(pyarrow.flight.FlightServerBase):
+    """A server that has no rows itself. Its tickets are valid at another."""
+
+    def __init__(self, location, token):
+        super().__init__(f"grpc://{HOST}:0")
+        self.location = location
+        self.options = pyarrow.flight.FlightCallOptions(headers=[(b"authorization", f"Bearer {token}".encode())])
+
+    def get_flight_info(self, context, descriptor):
+        with pyarrow.flight.connect(self.location) as client:
+            info = client.get_flight_info(descriptor, self.options)
+        parts = [pyarrow.flight.FlightEndpoint(part.ticket, [self.location]) for part in info.endpoints]
+        return pyarrow.flight.FlightInfo(info.schema, descriptor, parts)
+
+
+def test_a_ticket_is_redeemed_only_at_a_listed_location(mesh, far, folder):
+    with Dispatcher(far.locate_flight(), (folder / "token").read_text()) as server:
+        options = {"endpoint": f"grpc://{HOST}:{server.port}", "token": f"file:{folder}/token", "catalog": "duck"}
+        assert "option `locations`" in read_error(mesh, Source("far", "flight_sql", options, "cloud"))
+        with mesh.declare(Source("far", "flight_sql", options | {"locations": far.locate_flight()}, "cloud")):
+            assert mesh.column("SELECT city FROM far.trips") == ["Oslo"]
 
 
 def test_the_examples_of_the_manual_and_the_policies_of_both_meshes(mesh, far, folder, tmp_path):

@@ -68,6 +68,13 @@ pub fn candidates(ctx: &NodeCtx, circuits: &Circuits, source: &SourceName) -> Ve
     reachable(ctx, source).into_iter().map(candidate).collect()
 }
 
+/// Returns whether the live edges of a source run different releases, as they do during a rolling upgrade.
+pub fn mixes_releases(ctx: &NodeCtx, source: &SourceName) -> bool {
+    let state = ctx.mesh.state();
+    let holders = state.live_holders(&Role::Edge(source.clone()));
+    holders.windows(2).any(|pair| state.releases.get(&pair[0]) != state.releases.get(&pair[1]))
+}
+
 /// Live holders of the edge role, and whether each is connected.
 fn reachable(ctx: &NodeCtx, source: &SourceName) -> Vec<(NodeId, bool)> {
     let state = ctx.mesh.state();

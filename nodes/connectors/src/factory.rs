@@ -21,6 +21,7 @@ use greylag_connectors_files::{
     FilesConnector,
     rest::{self, RestConnector},
 };
+use greylag_egress::{Route, Server};
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
 use greylag_ports::{
@@ -35,7 +36,7 @@ use greylag_protocol::{
 
 use crate::{
     metered::Metered,
-    vault::{Renewing, read_once},
+    vault::{Renewing, VaultAccess, read_once},
     webhook::Webhook,
 };
 
@@ -111,7 +112,7 @@ impl ConnectorFactory for Connectors {
 
     async fn open_webhook(&self, trigger: &Trigger, secrets: &dyn Secrets) -> Result<Box<dyn Receiver>> {
         let secret = if trigger.secret.starts_with(VAULT_PREFIX) {
-            read_once(&self.vault, &trigger.secret).await?
+            read_once(&self.reach_vault(), &trigger.secret).await?
         } else {
             secrets.resolve(&trigger.secret)?
         };
@@ -138,24 +139,31 @@ impl ConnectorFactory for Connectors {
             let spec = declared.clone();
             async move { factory.open_resolved(&spec, reread_files(&spec, options)?).await }.boxed()
         };
-        Ok(Arc::new(Renewing::open(spec.name.clone(), self.vault.clone(), in_vault, Box::new(open)).await?))
+        Ok(Arc::new(Renewing::open(spec.name.clone(), self.reach_vault(), in_vault, Box::new(open)).await?))
     }
 }
 
 impl Connectors {
+    fn reach_vault(&self) -> VaultAccess {
+        VaultAccess { config: self.vault.clone(), route: Route::new(&self.egress, Server::Configured) }
+    }
+
     async fn open_resolved(&self, spec: &SourceSpec, options: Options) -> Result<Arc<dyn Connector>> {
+        let route = Route::new(&self.egress, Server::Store);
         let connector = match spec.kind.as_str() {
             "sqlite" => SqliteConnector::open(spec, options).await?,
             // These connectors charge their own reads.
             "files" | "delta" | "iceberg" => {
-                return FilesConnector::open(spec, options, self.memory.clone(), self.permissions).await;
+                return FilesConnector::open_on(route, spec, options, self.memory.clone(), self.permissions).await;
             }
             "rest" => {
                 let opened = RestConnector::open(spec, options, self.memory.clone(), self.permissions, &self.egress);
                 return Ok(Arc::new(opened.await?));
             }
             "adbc" => Arc::new(AdbcConnector::open(spec, options, &self.drivers).await?),
-            "flight_sql" => Arc::new(FlightSqlConnector::open(spec, options, self.permissions, self.mesh).await?),
+            "flight_sql" => {
+                Arc::new(FlightSqlConnector::open_on(route, spec, options, self.permissions, self.mesh).await?)
+            }
             "postgres" => PostgresConnector::open(spec, options).await?,
             "mysql" => MySqlConnector::open(spec, options).await?,
             _ => return Err(unknown_kind(spec)),

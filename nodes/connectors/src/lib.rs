@@ -23,4 +23,4 @@ mod webhook;
 
 pub use factory::{Connectors, KINDS};
 pub use greylag_connectors_base::secrets::NodeSecrets;
-pub use greylag_connectors_files::{open_history_store, open_node_store};
+pub use greylag_connectors_files::{open_history_store, open_node_store, open_node_store_on};

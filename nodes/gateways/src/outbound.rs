@@ -1,13 +1,15 @@
 //! Requests to servers that the node's configuration names: a model's endpoint, a collector of traces. No redirect is
-//! followed, so credentials and text reach only that server; proxy settings of the environment are ignored.
+//! followed, so credentials and text reach only that server. They go through the proxy of `[egress]`,
+//! and not through one of the environment.
 
 use std::{path::Path, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use greylag_client::with_causes;
+use greylag_egress::Route;
 use greylag_protocol::{MeshError, Result, host::is_loopback};
 use hyper::{HeaderMap, Response};
-use reqwest::{Client, Url, redirect::Policy};
+use reqwest::{Client, Url};
 
 use crate::tls;
 
@@ -24,7 +26,18 @@ pub struct Endpoint {
 impl Endpoint {
     /// `path` is added to `base` unless it ends with it. Trusts the CAs in `ca`, or the public ones. GL6001 naming the
     /// key of this `section` of the configuration.
-    pub fn new(section: &str, [base, path]: [&str; 2], ca: Option<&Path>, allow_http: bool) -> Result<Self> {
+    pub fn new(section: &str, address: [&str; 2], ca: Option<&Path>, allow_http: bool) -> Result<Self> {
+        Self::on_route(&Route::default(), section, address, ca, allow_http)
+    }
+
+    /// Like [`Self::new`], along a route that may lead through the node's proxy.
+    pub fn on_route(
+        route: &Route,
+        section: &str,
+        [base, path]: [&str; 2],
+        ca: Option<&Path>,
+        allow_http: bool,
+    ) -> Result<Self> {
         let wrong = |why: &str| MeshError::invalid_config(format!("`{section}.url` {why}"));
         let mut url = Url::parse(base).map_err(|_| wrong("is not a URL"))?;
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
@@ -39,13 +52,7 @@ impl Endpoint {
         }
         let own = url.path().trim_end_matches('/').to_owned();
         url.set_path(&format!("{}{path}", own.strip_suffix(path).unwrap_or(&own)));
-        let client = Client::builder()
-            .tls_backend_preconfigured(tls::outbound(ca)?)
-            .redirect(Policy::none())
-            .no_proxy()
-            .connect_timeout(CONNECT_TIMEOUT)
-            .user_agent(concat!("greylag/", env!("CARGO_PKG_VERSION")))
-            .build();
+        let client = route.start_client(tls::outbound(ca)?).connect_timeout(CONNECT_TIMEOUT).build();
         Ok(Self { client: client.map_err(|error| MeshError::internal(format!("no HTTP client: {error}")))?, url })
     }
 

@@ -19,8 +19,9 @@ use greylag_actors::{
     result_cache::{CacheParts, ResultCache},
 };
 use greylag_cluster::{Environment, Mesh, MeshStart};
-use greylag_config::{Limits, NodeConfig};
-use greylag_connectors::{Connectors, NodeSecrets, open_history_store, open_node_store};
+use greylag_config::{Egress, Limits, NodeConfig};
+use greylag_connectors::{Connectors, NodeSecrets, open_node_store_on};
+use greylag_egress::{Route, Server};
 use greylag_engine::{Engine, EngineConfig, NodeMemory};
 use greylag_gateways::bearer;
 use greylag_macros::compile_once;
@@ -106,10 +107,12 @@ impl Greylag {
         let records = config.metrics.is_some() || config.http.listen.is_some();
         let limits = config.limits.clone();
         let timing = config.timing.clone();
-        let (model, collector) = (open_model(&config.model, &*secrets)?, Collector::find(&config, &*secrets)?);
-        let (embedder, gateways) =
-            (open_embedder(&config.embeddings, &*secrets)?, Gateways::of(&config, model.clone()));
-        let identity = GatewayIdentity::open(&config.gateway, &config.identity)?;
+        let route = Route::new(&config.egress, Server::Configured);
+        let model = open_model(&config.model, &*secrets, &route)?;
+        let collector = Collector::find(&config, &*secrets)?;
+        let embedder = open_embedder(&config.embeddings, &*secrets, &route)?;
+        let gateways = Gateways::of(&config, model.clone());
+        let identity = GatewayIdentity::open(&config.gateway, &config.identity, &route)?;
         let audit = AuditParts { config: config.audit.clone(), place: audit };
         let history = if is_durable { open_history(&config, &secrets)? } else { HistoryParts::off() };
         let history = replacements.history.unwrap_or(history);
@@ -215,11 +218,22 @@ fn open_engine(limits: &Limits, spill_dir: Option<PathBuf>, cores: Option<usize>
     })
 }
 
+/// The stores of the history and the cache are named by the node's configuration, so `egress.allow` does not limit them.
+fn find_store_route(config: &NodeConfig) -> Route {
+    Route::new(&Egress { limit_stores: Some(false), ..config.egress.clone() }, Server::Store)
+}
+
 fn open_history(config: &NodeConfig, secrets: &Arc<dyn Secrets>) -> Result<HistoryParts> {
     Ok(HistoryParts {
         config: config.history.clone(),
         place: Arc::new(FolderPlace(config.data_dir.join("history"))),
-        store: open_history_store(&config.history.store, secrets.clone(), config.sources)?,
+        store: open_node_store_on(
+            &find_store_route(config),
+            "history",
+            &config.history.store,
+            secrets.clone(),
+            config.sources,
+        )?,
         measure_process,
     })
 }
@@ -229,7 +243,13 @@ fn gather_cache_parts(config: &NodeConfig, secrets: &Arc<dyn Secrets>) -> Result
     Ok(CacheParts {
         config: config.cache.clone(),
         folder: config.data_dir.join("cache"),
-        store: open_node_store("cache", &config.cache.store, secrets.clone(), config.sources)?,
+        store: open_node_store_on(
+            &find_store_route(config),
+            "cache",
+            &config.cache.store,
+            secrets.clone(),
+            config.sources,
+        )?,
         key: key.map_err(|error| MeshError::invalid_config(format!("`cache.key`: {}", error.message)))?,
     })
 }

@@ -10,6 +10,7 @@ use greylag_actors::ports::edge::Secrets;
 use greylag_cluster::Mesh;
 use greylag_config::identity::{Gateway, Identity, IssuerConfig};
 use greylag_connectors::NodeSecrets;
+use greylag_egress::Route;
 use greylag_gateways::{
     bearer::Verifier,
     identity::{Authenticator, AuthenticatorParts, Directory, HttpsKeys, KnownCredentials, Provider, ProviderParts},
@@ -83,9 +84,9 @@ pub struct GatewayIdentity {
 }
 
 impl GatewayIdentity {
-    pub fn open(gateway: &Gateway, identity: &Identity) -> Result<Self> {
-        let issuers = identity.issuers.iter().map(issuer).collect::<Result<_>>()?;
-        let providers = identity.issuers.iter().filter_map(provider).collect::<Result<_>>()?;
+    pub fn open(gateway: &Gateway, identity: &Identity, route: &Route) -> Result<Self> {
+        let issuers = identity.issuers.iter().map(|config| issuer(config, route)).collect::<Result<_>>()?;
+        let providers = identity.issuers.iter().filter_map(|config| provider(config, route)).collect::<Result<_>>()?;
         let certificates = identity.certificates.clone();
         let certificates =
             certificates.map(|c| CertificateTrust { trust_domain: c.trust_domain, roles: c.roles, may: c.may });
@@ -120,7 +121,7 @@ impl GatewayIdentity {
     }
 }
 
-fn issuer(config: &IssuerConfig) -> Result<IssuerKeys> {
+fn issuer(config: &IssuerConfig, route: &Route) -> Result<IssuerKeys> {
     let algorithms = config.algorithms.iter().copied();
     let mut trusted = TrustedIssuer::new(&config.issuer, config.audience.iter().cloned(), algorithms)?;
     trusted.leeway_secs = config.leeway_secs;
@@ -138,7 +139,7 @@ fn issuer(config: &IssuerConfig) -> Result<IssuerKeys> {
     trusted.validate()?;
     let source: Arc<dyn KeySource> = match FileKeys::from_url(&config.jwks) {
         Some(file) => Arc::new(file),
-        None => Arc::new(HttpsKeys::new(&config.jwks, config.jwks_ca.as_deref())?),
+        None => Arc::new(HttpsKeys::on_route(route, &config.jwks, config.jwks_ca.as_deref())?),
     };
     Ok(IssuerKeys::new(trusted, source, KeyCacheLimits::default()))
 }
@@ -150,19 +151,23 @@ fn open_directory(config: &DirectoryConfig) -> Result<Directory> {
 }
 
 /// `None` for an issuer at which nobody can sign in.
-fn provider(config: &IssuerConfig) -> Option<Result<Arc<Provider>>> {
+fn provider(config: &IssuerConfig, route: &Route) -> Option<Result<Arc<Provider>>> {
     let sign_in = config.sign_in.as_ref()?;
     let opened = || {
         let secret = sign_in.client_secret.as_deref().map(|reference| NodeSecrets.resolve(reference)).transpose();
-        Provider::new(ProviderParts {
-            issuer: config.issuer.clone(),
-            client_id: sign_in.client_id.clone(),
-            client_secret: secret
-                .map_err(|error| MeshError::invalid_config(format!("`sign_in.client_secret`: {}", error.message)))?,
-            scopes: sign_in.scopes.clone(),
-            ca: config.jwks_ca.as_deref(),
-            session: Duration::from_secs(u64::from(sign_in.session_hours) * 3_600),
-        })
+        Provider::on_route(
+            route,
+            ProviderParts {
+                issuer: config.issuer.clone(),
+                client_id: sign_in.client_id.clone(),
+                client_secret: secret.map_err(|error| {
+                    MeshError::invalid_config(format!("`sign_in.client_secret`: {}", error.message))
+                })?,
+                scopes: sign_in.scopes.clone(),
+                ca: config.jwks_ca.as_deref(),
+                session: Duration::from_secs(u64::from(sign_in.session_hours) * 3_600),
+            },
+        )
     };
     Some(opened().map(Arc::new))
 }
@@ -199,7 +204,7 @@ mod tests {
                     leeway_secs = 7\nscopes_limit = true\nrole_map = { dba = 'admin' }\n\
                     claims = { roles = 'realm.roles', attributes = ['ward'] }\n";
         let config: NodeConfig = toml::from_str(text).unwrap();
-        let keys = issuer(&config.identity.issuers[0]).unwrap();
+        let keys = issuer(&config.identity.issuers[0], &Route::default()).unwrap();
         let trusted = keys.issuer();
         assert_eq!((trusted.algorithms.len(), trusted.leeway_secs), (9, 7));
         assert_eq!((trusted.claims.roles.as_str(), trusted.claims.subject.as_str()), ("realm.roles", "sub"));
@@ -210,7 +215,7 @@ mod tests {
     #[test]
     fn configuration_and_verification_have_the_same_defaults() {
         let text = "issuer = 'i'\naudience = ['a']\nalgorithms = ['ES256']\njwks = 'file:///k'\n";
-        let keys = issuer(&toml::from_str(text).unwrap()).unwrap();
+        let keys = issuer(&toml::from_str(text).unwrap(), &Route::default()).unwrap();
         assert_eq!(keys.issuer().claims, ClaimNames::default());
     }
 }

@@ -15,6 +15,7 @@ use greylag_actors::{
     trace::{SpanExporter, SpanKind, SpanRecord, SpanValue},
 };
 use greylag_config::NodeConfig;
+use greylag_egress::{Route, Server};
 use greylag_gateways::outbound::Endpoint;
 use greylag_protocol::{MeshError, NodeId, Result};
 use opentelemetry::{
@@ -60,7 +61,9 @@ impl Collector {
     pub fn find(config: &NodeConfig, secrets: &dyn Secrets) -> Result<Option<Self>> {
         let traces = &config.traces;
         let Some(url) = &traces.url else { return Ok(None) };
-        let endpoint = Endpoint::new("traces", [url, "/v1/traces"], traces.ca.as_deref(), traces.allow_http)?;
+        let route = Route::new(&config.egress, Server::Configured);
+        let endpoint =
+            Endpoint::on_route(&route, "traces", [url, "/v1/traces"], traces.ca.as_deref(), traces.allow_http)?;
         let mut headers = Vec::new();
         for (name, reference) in &traces.headers {
             let wrong = |why: &str| MeshError::invalid_config(format!("`traces.headers.{name}`: {why}"));

@@ -103,7 +103,10 @@ impl Organisation {
                     let port = spec.options.get("port").map(|port| format!(":{port}")).unwrap_or_default();
                     (self.hosts.contains(&format!("{value}{port}")), "hosts")
                 }
-                "endpoint" => (self.grants_url(value), "hosts"),
+                "endpoint" | "oauth2_server_uri" => (self.grants_url(value), "hosts"),
+                "locations" => {
+                    (value.split(',').map(str::trim).all(|url| url == "ignore" || self.grants_url(url)), "hosts")
+                }
                 "catalog" if spec.kind == "iceberg" => (self.grants_url(value), "hosts"),
                 "driver" => (self.drivers.contains(value), "drivers"),
                 "credentials" if value != "keys" => return refuse("it cannot use the machine's identity".into()),

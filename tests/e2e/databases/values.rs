@@ -246,6 +246,20 @@ async fn an_option_keeps_decimals_at_38_digits() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_literal_may_have_characters_that_the_database_lacks() -> anyhow::Result<()> {
+    let admin = connect(&url("GREYLAG_TEST_POSTGRES_ADMIN_URL")?).await?;
+    admin.batch_execute("DROP DATABASE IF EXISTS greylag_test_1252 WITH (FORCE)").await?;
+    admin.batch_execute("CREATE DATABASE greylag_test_1252 OWNER greylag ENCODING WIN1252 TEMPLATE template0").await?;
+    let url = format!("{}_1252", url("GREYLAG_TEST_POSTGRES_URL")?);
+    connect(&url).await?.batch_execute("CREATE TABLE e (id, name) AS VALUES (1, 'Zoë'), (2, '€')").await?;
+    let node = Node::start("postgres", url, "").await?;
+    let cases = "SELECT id FROM e WHERE name IN ('Zoë', '東') -- gives 1
+        SELECT id FROM e WHERE name NOT LIKE '%東%' -- gives 1; 2
+        SELECT id FROM e WHERE name = '€' -- gives 2 -- sends = '€'";
+    check_cases(&node.sign_in(None).await?, None, cases).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn values_of_mysql_keep_their_meaning() -> anyhow::Result<()> {
     let url = url("GREYLAG_TEST_MYSQL_URL")?;
     run_mariadb(&url, &read_file("mysql_tables.sql")?)?;

@@ -247,7 +247,9 @@ impl Pins {
             described.extend(pin.described.take());
             self.keep_pin(query, table, pin);
         }
-        let shared = SharedSnapshot { name: name_snapshot(&named), one_by_one: self.doubted.contains(name) };
+        // Two releases may divide a table into different parts, so their edges must not share one statement.
+        let one_by_one = self.doubted.contains(name) || edges::mixes_releases(ctx, name);
+        let shared = SharedSnapshot { name: name_snapshot(&named), one_by_one };
         self.snapshots.insert(name.clone(), Snapshot { shared, edge, names_versions: true });
         Ok(described)
     }

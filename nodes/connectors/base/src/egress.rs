@@ -1,87 +1,52 @@
 //! An HTTP client for one origin that a declared resource has named.
 //!
-//! INVARIANT: it connects only to addresses that `[egress]` allows. They are checked where the connection resolves the
-//! name, so a name cannot change its address in between. It follows no redirect and uses no proxy.
+//! INVARIANT: it connects only along its route, and follows no redirect.
 
-use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
+use std::path::Path;
 
 use greylag_config::{Egress, Sources};
+use greylag_egress::{Route, Server};
 use greylag_protocol::{MeshError, Result};
-use reqwest::{
-    Client,
-    dns::{Addrs, Name, Resolve, Resolving},
-    redirect::Policy,
-};
-use tokio::{net::TcpStream, time::timeout};
+use reqwest::Client;
 use url::{Host, Url};
 
 use crate::{
     errors::{find_cause, list_causes},
-    tls::{TlsMode, build_client},
+    tls::{TlsMode, build_client, build_system_client},
 };
 
-pub const CONNECT_MAX: Duration = Duration::from_secs(10);
+pub use greylag_egress::CONNECT_MAX;
 
 #[derive(Debug, Clone)]
 pub struct Origin {
     /// The client's requests must go to [`Self::url`]'s origin, on the runtime of `await_io`.
     pub client: Client,
     pub url: Url,
-    egress: Arc<Egress>,
+    route: Route,
 }
 
 impl Origin {
-    /// GL6002 if the node does not allow the address.
+    /// Opens the origin of an API or a webhook. GL6002 if the node does not allow the address.
     pub async fn open(url: Url, ca: Option<&Path>, egress: &Egress) -> Result<Self> {
-        let egress = Arc::new(egress.clone());
-        let client = Client::builder()
-            .tls_backend_preconfigured(build_client(TlsMode::Verify, ca, None, rustls::DEFAULT_VERSIONS)?)
-            .dns_resolver(Arc::new(CheckedResolver(egress.clone())))
-            .redirect(Policy::none())
-            .no_proxy()
-            .connect_timeout(CONNECT_MAX)
-            .user_agent(concat!("greylag/", env!("CARGO_PKG_VERSION")))
-            .build()
-            .map_err(|error| MeshError::internal(format!("no HTTP client: {error}")))?;
-        let origin = Self { client, url, egress };
-        // The client asks no resolver about an address.
-        origin.list_addresses().await?;
-        Ok(origin)
+        Self::open_on(url, ca, &Route::new(egress, Server::Api)).await
+    }
+
+    /// Opens an origin along any route. Without `ca`, a store's route also trusts the authorities of the system.
+    pub async fn open_on(url: Url, ca: Option<&Path>, route: &Route) -> Result<Self> {
+        let tls = match ca {
+            None if route.get_server() == Server::Store => build_system_client()?,
+            _ => build_client(TlsMode::Verify, ca, None, rustls::DEFAULT_VERSIONS)?,
+        };
+        let client = route.start_client(tls).build();
+        let client = client.map_err(|error| MeshError::internal(format!("no HTTP client: {error}")))?;
+        route.check(&url).await?;
+        Ok(Self { client, url, route: route.clone() })
     }
 
     /// Only connects: a request would count against the server's rate limit.
     pub async fn ping(&self) -> Result<()> {
-        match timeout(CONNECT_MAX, TcpStream::connect(&*self.list_addresses().await?)).await {
-            Ok(connected) => connected.map(drop).map_err(|error| MeshError::source_unreachable(error.to_string())),
-            Err(_) => Err(MeshError::source_unreachable(format!("no connection within {} s", CONNECT_MAX.as_secs()))),
-        }
+        self.route.ping(&self.url).await
     }
-
-    async fn list_addresses(&self) -> Result<Vec<SocketAddr>> {
-        let host = self.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        resolve_allowed(&self.egress, host, self.url.port_or_known_default().unwrap_or_default()).await
-    }
-}
-
-struct CheckedResolver(Arc<Egress>);
-
-impl Resolve for CheckedResolver {
-    fn resolve(&self, name: Name) -> Resolving {
-        let egress = self.0.clone();
-        Box::pin(async move { Ok(Box::new(resolve_allowed(&egress, name.as_str(), 0).await?.into_iter()) as Addrs) })
-    }
-}
-
-async fn resolve_allowed(egress: &Egress, host: &str, port: u16) -> Result<Vec<SocketAddr>> {
-    let found = tokio::net::lookup_host((host, port)).await;
-    let found =
-        found.map_err(|error| MeshError::source_unreachable(format!("`{host}` cannot be resolved: {error}")))?;
-    let allowed: Vec<SocketAddr> = found.filter(|address| egress.allows(host, address.ip())).collect();
-    if allowed.is_empty() {
-        let message = format!("the node may not call `{host}`; add it to `egress.allow` in the node's configuration");
-        return Err(MeshError::invalid_resource(message));
-    }
-    Ok(allowed)
 }
 
 /// GL6002 for a URL without TLS beyond loopback, unless the node allows that.

@@ -13,6 +13,10 @@ use greylag_connectors_base::{
     names::{fold_case, match_names},
 };
 
+/// The time zone of `INT96` while files are united. Writers use that type both for instants and for local times, so it
+/// takes the kind of the other files.
+pub(crate) const ANY_ZONE: &str = "any";
+
 /// The names of all files, in the order in which they first occur. Names that differ only in case are one column,
 /// unless a file has both.
 pub(crate) fn unite_names<'a>(files: impl Iterator<Item = &'a [String]>) -> Vec<String> {
@@ -56,11 +60,12 @@ pub(crate) fn unite_types(a: &DataType, b: &DataType) -> Option<DataType> {
         _ if is_bytes(a) && is_bytes(b) => DataType::Binary,
         _ if a.is_numeric() && b.is_numeric() => unite_numbers(a, b)?,
         (Date32 | Date64, Date32 | Date64) => Date32,
-        (Date32 | Date64, wider @ Timestamp(_, None)) | (wider @ Timestamp(_, None), Date32 | Date64) => wider.clone(),
-        (Timestamp(a, None), Timestamp(b, None)) => Timestamp(*a.max(b), None),
-        (Timestamp(a, Some(one)), Timestamp(b, Some(other))) => {
-            Timestamp(*a.max(b), Some(if one == other { one.clone() } else { "UTC".into() }))
+        (Timestamp(a, zone), Timestamp(b, other)) if zone == other => Timestamp(*a.max(b), zone.clone()),
+        (Timestamp(unit, Some(zone)), other) | (other, Timestamp(unit, Some(zone))) if **zone == *ANY_ZONE => {
+            let zone = if let Timestamp(_, zone) = other { zone.clone() } else { None };
+            unite_types(&Timestamp(*unit, zone), other)?
         }
+        (Date32 | Date64, wider @ Timestamp(_, None)) | (wider @ Timestamp(_, None), Date32 | Date64) => wider.clone(),
         (Time32(one) | Time64(one), Time32(other) | Time64(other)) => if one > other { a } else { b }.clone(),
         (DataType::Duration(a), DataType::Duration(b)) => DataType::Duration(*a.max(b)),
         (List(a) | LargeList(a) | FixedSizeList(a, _), List(b) | LargeList(b) | FixedSizeList(b, _)) => {

@@ -62,16 +62,13 @@ impl Folder {
     pub(crate) async fn connect_to(&self, below: &str, options: &[(&str, &str)]) -> Result<Arc<FilesConnector>> {
         let path = format!("{}/{below}", self.dir.path().display());
         let spec = spec(&[&[("path", path.trim_end_matches('/'))], options].concat());
-        Ok(Arc::new(
-            FilesConnector::connect(
-                &spec,
-                spec.options.clone(),
-                NodeMemory::new(1 << 30, 1 << 30).with_cache(64 << 20),
-                Default::default(),
-            )
-            .await?,
-        ))
+        Ok(Arc::new(connect(&spec, NodeMemory::new(1 << 30, 1 << 30).with_cache(64 << 20)).await?))
     }
+}
+
+pub(crate) async fn connect(spec: &SourceSpec, memory: NodeMemory) -> Result<FilesConnector> {
+    let source = crate::source::Source::new(spec, spec.options.clone(), memory, Default::default(), Default::default());
+    FilesConnector::connect(source?).await
 }
 
 pub(crate) fn spec(options: &[(&str, &str)]) -> SourceSpec {

@@ -67,17 +67,11 @@ fn other(error: &DataFusionError) -> MeshError {
     }
 }
 
-/// A library's error about a table, unless it only wraps one of the store or of the network.
+/// A library's error about a table, unless it only wraps one of the store.
 pub(crate) fn translate_lake_error(table: &str, error: &(dyn Error + 'static)) -> MeshError {
     let of_store =
         || list_causes(error).find_map(|cause| cause.downcast_ref()).map(|cause| translate_store_error(table, cause));
-    let of_network = || {
-        list_causes(error)
-            .find_map(|cause| cause.downcast_ref::<iceberg_reqwest::Error>())
-            .filter(|cause| !cause.is_decode())?;
-        Some(MeshError::source_unreachable(format!("`{table}`: the catalog does not answer")))
-    };
-    find_cause(error).or_else(of_store).or_else(of_network).unwrap_or_else(|| {
+    find_cause(error).or_else(of_store).unwrap_or_else(|| {
         MeshError::source_refused(shortened(&format!("`{table}` cannot be read: {error}").replace("\n- ", " ")))
     })
 }

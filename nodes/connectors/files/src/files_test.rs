@@ -505,8 +505,7 @@ async fn a_source_does_only_what_its_node_allows() {
         let keys = [("access_key_id", "id"), ("secret_access_key", "secret")];
         let spec = spec(&[&[("path", "s3://b/x"), ("endpoint", "http://127.0.0.1:9"), option], &keys[..]].concat());
         let memory = greylag_engine::NodeMemory::new(1 << 30, 1 << 30);
-        let error =
-            FilesConnector::connect(&spec, spec.options.clone(), memory, Default::default()).await.err().unwrap();
+        let error = crate::conformance_test::connect(&spec, memory).await.err().unwrap();
         assert!(error.message.contains(key), "{error}");
     }
 }

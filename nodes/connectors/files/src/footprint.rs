@@ -8,6 +8,18 @@ use parquet::file::metadata::ParquetMetaData;
 /// Maximum bytes that one column holds while it is decoded: its dictionary and a page.
 const DECODING_BYTES_MAX: u64 = 2 << 20;
 
+/// Maximum bytes of a batch, estimated from the mean row size.
+const BATCH_BYTES_MAX: usize = 8 << 20;
+/// Batches of one partition that may exist at a time: between operators, in its channel, and being returned.
+const BATCHES_ALIVE: usize = 8;
+
+/// Returns how many rows of this size a batch may have, so that the batches of all partitions fit in memory.
+pub(crate) fn count_batch_rows(row_bytes: u64, memory_max: Option<usize>, partitions: usize) -> usize {
+    let share = memory_max.map_or(BATCH_BYTES_MAX, |bytes| bytes / (BATCHES_ALIVE * partitions.max(1)));
+    let rows = share.min(BATCH_BYTES_MAX) as u64 / row_bytes.max(1);
+    (rows as usize).max(1)
+}
+
 /// Memory for a set of columns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Bytes {
@@ -37,11 +49,13 @@ pub(crate) struct Footprint(BTreeMap<String, Bytes>);
 
 impl Footprint {
     pub(crate) fn add(&mut self, file: &ParquetMetaData) {
+        // The chunks keep the names that the file states, which a lake may have changed.
+        let leaves = file.file_metadata().schema_descr().columns();
         for group in file.row_groups() {
             let rows = u64::try_from(group.num_rows()).unwrap_or(0).max(1);
             let mut columns: BTreeMap<&str, Bytes> = BTreeMap::new();
-            for chunk in group.columns() {
-                let Some(name) = chunk.column_path().parts().first() else { continue };
+            for (chunk, leaf) in group.columns().iter().zip(leaves) {
+                let Some(name) = leaf.path().parts().first() else { continue };
                 let size = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
                 let encoded = size(chunk.uncompressed_size());
                 // The encoded size may be too small: a dictionary stores a repeated text only once.

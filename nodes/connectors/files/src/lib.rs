@@ -11,6 +11,7 @@
 //! | `session`, `run`, `views` | plan and run a sub-query |
 //! | `delta_log` | reads the log of a Delta table |
 //! | `writing` | writes the Delta tables of materialized views |
+//! | `web` | calls a REST API or a catalog |
 //! | `rest` | is the connector for REST APIs, whose replies are scanned like JSON files |
 //!
 //! A sub-query has the memory limit of a query (`limits.query_memory_bytes_max`), and fails (GL5004) if it needs more.
@@ -20,7 +21,7 @@
 //! INVARIANT: each file of a table is read as it was listed, or the statement fails and names it. The order of a
 //! sub-query's rows depends only on the files and the statement.
 
-#![allow(unexpected_cfgs, reason = "the macro of `typetag` names a system that this compiler does not know")]
+mod catalog_settings;
 mod conform;
 mod delta_log;
 mod fault;
@@ -43,9 +44,10 @@ mod store;
 mod table;
 mod text;
 mod views;
+mod web;
 mod writing;
 
-pub use store::{open_history_store, open_node_store};
+pub use store::{open_history_store, open_node_store, open_node_store_on};
 
 #[cfg(test)]
 mod conformance_test;
@@ -63,6 +65,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
 use greylag_config::Sources;
+use greylag_egress::{Route, Server};
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
 use greylag_ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options, refuse_writing};
@@ -108,13 +111,25 @@ impl FilesConnector {
         memory: NodeMemory,
         permissions: Sources,
     ) -> Result<Arc<dyn Connector>> {
-        Ok(Arc::new(Self::connect(spec, options, memory, permissions).await?))
+        Self::open_on(Route::default().lead_to(Server::Store), spec, options, memory, permissions).await
     }
 
-    async fn connect(spec: &SourceSpec, options: Options, memory: NodeMemory, permissions: Sources) -> Result<Self> {
-        let mut connector = Self { source: Arc::new(Source::new(spec, options, memory, permissions)?), memories: None };
+    /// Like [`Self::open`], with the route that the node's `[egress]` gives to stores and catalogs.
+    pub async fn open_on(
+        route: Route,
+        spec: &SourceSpec,
+        options: Options,
+        memory: NodeMemory,
+        permissions: Sources,
+    ) -> Result<Arc<dyn Connector>> {
+        Ok(Arc::new(Self::connect(Source::new(spec, options, memory, permissions, route)?).await?))
+    }
+
+    async fn connect(source: Source) -> Result<Self> {
+        let has_memories = source.spec.has_memories();
+        let mut connector = Self { source: Arc::new(source), memories: None };
         connector.ping().await?;
-        if spec.has_memories() {
+        if has_memories {
             connector.memories = Some(MemoryTable::open(&connector.source.context).await?);
         }
         Ok(connector)

@@ -73,9 +73,7 @@ async fn open(path: &Path) -> FilesConnector {
         labels: Default::default(),
         replicas: 1,
     };
-    FilesConnector::connect(&spec, spec.options.clone(), NodeMemory::new(LIMIT_BYTES, LIMIT_BYTES), Default::default())
-        .await
-        .unwrap()
+    crate::conformance_test::connect(&spec, NodeMemory::new(LIMIT_BYTES, LIMIT_BYTES)).await.unwrap()
 }
 
 /// Reads all rows more slowly than the files can be read. Returns the number of rows and the peak memory.

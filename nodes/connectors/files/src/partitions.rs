@@ -10,11 +10,11 @@ use std::{
 
 use arrow::{
     array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringArray},
-    datatypes::{Field, SchemaRef},
+    datatypes::{Field, Schema, SchemaRef},
 };
 use datafusion::{
     catalog::Session,
-    common::{DFSchema, ScalarValue},
+    common::{DFSchema, ScalarValue, Statistics, stats::Precision},
     logical_expr::Expr,
     physical_expr::create_physical_expr,
 };
@@ -33,6 +33,27 @@ pub(crate) fn parse_path(path: &str) -> Vec<(String, Option<String>)> {
     let folders = path.rsplit_once('/').unwrap_or_default().0.split('/');
     let pairs = folders.filter_map(|folder| folder.split_once('=')).filter(|(key, _)| !key.is_empty());
     pairs.map(|(key, value)| (decode(key), (value != NULL_VALUE).then(|| decode(value)))).collect()
+}
+
+/// Describes columns that have one value in a whole file, given by their positions, as exact statistics. DataFusion puts
+/// such values in the place of their columns. Its own partition columns would have to come last, and be missing in all
+/// files.
+pub(crate) fn describe_constants<'a>(
+    schema: &Schema,
+    constants: impl Iterator<Item = (usize, &'a ScalarValue)>,
+) -> Arc<Statistics> {
+    let mut statistics = Statistics::new_unknown(schema);
+    for (column, value) in constants {
+        if let Ok(value) = value.cast_to(schema.field(column).data_type())
+            && !value.is_null()
+        {
+            let known = &mut statistics.column_statistics[column];
+            known.min_value = Precision::Exact(value.clone());
+            known.max_value = Precision::Exact(value);
+            known.null_count = Precision::Exact(0);
+        }
+    }
+    Arc::new(statistics)
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +133,21 @@ impl Partitions {
     /// The value of a table's column in all rows of a file, if it is known.
     pub(crate) fn get_constant(&self, file: usize, column: usize) -> Option<&ScalarValue> {
         self.constants[self.of_file[file]][self.columns.iter().position(|key| *key == column)?].as_ref()
+    }
+
+    /// Pairs each of these files with the constants of its partition. The files of one partition share them.
+    pub(crate) fn describe_files<'a>(
+        &'a self,
+        schema: &'a Schema,
+        files: Vec<usize>,
+    ) -> impl Iterator<Item = (usize, Arc<Statistics>)> + 'a {
+        let mut described: BTreeMap<usize, Arc<Statistics>> = BTreeMap::new();
+        files.into_iter().map(move |file| {
+            let partition = self.of_file[file];
+            let values = self.columns.iter().zip(&self.constants[partition]);
+            let known = values.filter_map(|(column, value)| Some((*column, value.as_ref()?)));
+            (file, described.entry(partition).or_insert_with(|| describe_constants(schema, known)).clone())
+        })
     }
 
     /// The files that may have rows that meet all conditions.

@@ -1,5 +1,5 @@
-//! A DataFusion table whose rows come from readers other than DataFusion's: text files, and lakes through their
-//! libraries. A scan is a list of pieces, which partitions read one after the other.
+//! A DataFusion table whose rows come from readers other than DataFusion's: text files and the pages of an API.
+//! A scan is a list of pieces, which partitions read one after the other.
 
 use std::{fmt, sync::Arc};
 

@@ -32,18 +32,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     fault::{DAMAGED_PAGE, fault},
-    parquet_files::{KeyedScanExec, LastRead},
+    footprint::count_batch_rows,
+    parquet_files::{LastRead, SelectiveScanExec},
     session::{Sessions, TableSession, TableSet, plan_subquery},
     views::{compact_type, compact_views},
 };
 
 /// Batches buffered between the task of a partition and the reader.
 const CHANNEL_BATCHES: usize = 2;
-
-/// Maximum bytes of a batch, estimated from the mean row size.
-const BATCH_BYTES_MAX: usize = 8 << 20;
-/// Batches of one partition that may exist at a time: between operators, in its channel, and being returned.
-const BATCHES_ALIVE: usize = 8;
 
 /// Starts a sub-query.
 pub(crate) async fn run(source: Arc<dyn TableSet>, query: ConnectorQuery, basis: Basis) -> Result<BatchStream> {
@@ -73,7 +69,7 @@ async fn start(
         .with_extension(last_read.clone());
     let plan = session.operators(&planned.plan).await.map_err(fault)?;
     let casts = casts(&plan, &query.schema)?;
-    let is_uneven = planned.keeps_order && plan.exists(|node| Ok(node.is::<KeyedScanExec>())).map_err(fault)?;
+    let is_uneven = planned.keeps_order && plan.exists(|node| Ok(node.is::<SelectiveScanExec>())).map_err(fault)?;
     let plan = stoppable(plan, &stop).map_err(fault)?;
     let context = session.task_ctx();
     let mut tasks = JoinSet::new();
@@ -131,10 +127,7 @@ fn batch_rows(plan: &LogicalPlan, tables: &TableSession, memory: &QueryMemory) -
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
-    let partitions = tables.state.config().target_partitions().max(1);
-    let part = memory.operators_limit().map_or(BATCH_BYTES_MAX, |bytes| bytes / (BATCHES_ALIVE * partitions));
-    let rows = part.min(BATCH_BYTES_MAX) as u64 / row_bytes.max(1);
-    Ok(usize::try_from(rows).unwrap_or(usize::MAX).max(1))
+    Ok(count_batch_rows(row_bytes, memory.operators_limit(), tables.state.config().target_partitions()))
 }
 
 /// Reads one partition. `is_uneven` if the sizes of its batches may differ from run to run.

@@ -13,27 +13,31 @@ use greylag_protocol::{
 };
 
 use crate::{
+    catalog_settings::{self, CatalogSettings},
     format::Format,
     store::{self, StoreOptions},
+    web,
 };
 
 const COMMON_OPTIONS: [&str; 4] = ["path", "table", "ignore", "files_max"];
-const FILE_OPTIONS: [&str; 13] = [
+const FILE_OPTIONS: [&str; 16] = [
     "format",
     "types",
     "header",
     "delimiter",
     "null",
     "sample_rows",
+    "sample_files",
     "encoding",
     "skip_rows",
     "empty_rows",
     "quote",
+    "escape",
+    "comment",
     "decimal_mark",
     "date_order",
     "unpack_ratio_max",
 ];
-const CATALOG_OPTIONS: [&str; 6] = ["catalog", "warehouse", "prefix", "token", "credential", "scope"];
 const FORMATS: [&str; 9] = ["auto", "parquet", "csv", "ndjson", "json", "tsv", "xlsx", "delta", "iceberg"];
 
 const FILES_MAX: usize = 1_000_000;
@@ -50,10 +54,11 @@ pub(crate) struct Settings {
     pub table: Option<String>,
     pub ignored: Vec<Pattern>,
     pub files_max: usize,
+    /// The number of files that give a Parquet table its columns. Without it, all do.
+    pub sample_files: Option<usize>,
     pub types: DeclaredTypes,
     pub text: TextOptions,
-    /// The URL of an Iceberg REST catalog.
-    pub catalog: Option<String>,
+    pub catalog: Option<CatalogSettings>,
     /// Set if the source is writable: how long replaced versions stay readable.
     pub retention: Option<Duration>,
     pub has_memories: bool,
@@ -65,6 +70,8 @@ pub(crate) struct TextOptions {
     pub header: bool,
     pub delimiter: Option<u8>,
     pub has_quotes: Option<bool>,
+    pub escape: Option<u8>,
+    pub comment: Option<u8>,
     /// The text for NULL, and whether it is that in quotes too.
     pub null: Vec<u8>,
     pub is_quoted_null: bool,
@@ -85,9 +92,10 @@ pub(crate) enum DateOrder {
 
 impl Settings {
     pub(crate) fn parse(spec: &SourceSpec, options: &Options) -> Result<Self> {
+        let of_catalog = [&catalog_settings::OPTIONS[..], &web::OPTIONS].concat();
         let own: &[&str] = match spec.kind.as_str() {
             "delta" => &[WRITABLE, MEMORIES, "retention"],
-            "iceberg" => &CATALOG_OPTIONS,
+            "iceberg" => &of_catalog,
             _ => &FILE_OPTIONS,
         };
         let reader = OptionReader::new(spec, options, &[&COMMON_OPTIONS, own, &store::OPTIONS].concat())?;
@@ -95,18 +103,20 @@ impl Settings {
         let ignored = reader.text("ignore").into_iter().flat_map(|list| list.split(',')).map(|pattern| {
             Pattern::new(pattern.trim()).map_err(|error| reader.invalid(format!("option `ignore`: {}", error.msg)))
         });
+        let sample_files = reader.text("sample_files").map(|_| reader.number("sample_files", 2, 2..=FILES_MAX));
         Ok(Self {
             store: StoreOptions::parse(&reader)?,
             format: Format::parse(format),
             table: reader.text("table").map(str::to_owned),
             ignored: ignored.collect::<Result<_>>()?,
             files_max: reader.number("files_max", FILES_MAX, 1..=100 * FILES_MAX)?,
+            sample_files: sample_files.transpose()?,
             types: DeclaredTypes::parse(reader.raw("types").unwrap_or_default())
                 .map_err(|error| reader.invalid(format!("option `types`: {error}")))?,
             text: parse_text_options(&reader, format == "tsv")?,
             retention: parse_retention(&reader)?,
             has_memories: reader.flag(MEMORIES, false)?,
-            catalog: store::parse_address(&reader, "catalog")?,
+            catalog: CatalogSettings::parse(&reader)?,
         })
     }
 }
@@ -130,6 +140,15 @@ fn parse_text_options(reader: &OptionReader<'_>, is_tsv: bool) -> Result<TextOpt
         Some([byte]) if !matches!(byte, b'"' | b'\n' | b'\r') => Some(*byte),
         _ => return Err(reader.invalid("option `delimiter` must be one ASCII character or `tab`, and not a quote")),
     };
+    let comment = match reader.text("comment").map(str::as_bytes) {
+        None => None,
+        Some([mark]) if mark.is_ascii_punctuation() && *mark != b'"' && Some(*mark) != delimiter => Some(*mark),
+        _ => {
+            return Err(
+                reader.invalid("option `comment` must be one punctuation mark, and not a quote or the delimiter")
+            );
+        }
+    };
     let encoding = reader.text("encoding").map(|label| {
         let label = label.replace("latin-1", "latin1");
         let unknown = || reader.invalid("option `encoding` must be a name such as `utf-16le` or `windows-1252`");
@@ -142,6 +161,8 @@ fn parse_text_options(reader: &OptionReader<'_>, is_tsv: bool) -> Result<TextOpt
         header: reader.flag("header", true)?,
         delimiter,
         has_quotes: chosen("quote", &["\"", "none"])?.map(|quote| quote != "none"),
+        escape: chosen("escape", &["\"", "\\"])?.and_then(|escape| escape.bytes().next()),
+        comment,
         null: if null == "\"\"" { Vec::new() } else { null.into() },
         is_quoted_null: null == "\"\"",
         encoding: encoding.transpose()?,

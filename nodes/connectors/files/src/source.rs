@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use futures::{StreamExt, stream};
 use greylag_config::Sources;
 use greylag_connectors_base::secrets::reread_files;
+use greylag_egress::Route;
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
 use greylag_ports::edge::Options;
@@ -29,6 +30,7 @@ use crate::{
     settings::Settings,
     store::{Place, Store},
     table::{Table, Version, Wanted, describe_table},
+    web::Account,
 };
 
 /// Tables that are described at a time.
@@ -59,15 +61,22 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) fn new(spec: &SourceSpec, options: Options, memory: NodeMemory, permissions: Sources) -> Result<Self> {
+    pub(crate) fn new(
+        spec: &SourceSpec,
+        options: Options,
+        memory: NodeMemory,
+        permissions: Sources,
+        route: Route,
+    ) -> Result<Self> {
         let settings = Settings::parse(spec, &options)?;
         if settings.retention.is_some() && !permissions.allow_writes {
             let message = "`writable: true` needs `sources.allow_writes` on the edge's node";
             return Err(MeshError::invalid_resource(message));
         }
-        let store = Store::new(&settings.store, permissions)?;
+        let store = Store::new(&settings.store, permissions, &route)?;
         let context = Arc::new(Context { settings, store, memory, footers: Default::default() });
-        let catalog = Catalog::connect(&context, &options, permissions)?;
+        let account = Account { spec: spec.clone(), options: options.clone(), permissions, route, signer: None };
+        let catalog = Catalog::connect(&context, account)?;
         let units = Default::default();
         let readable = Default::default();
         let sessions = Sessions::new(context.memory.clone());
@@ -80,9 +89,10 @@ impl Source {
         if self.context.store.is_remote() {
             self.context.store.update_keys(&Settings::parse(&self.spec, &options)?.store)?;
         }
-        let Some(catalog) = &self.catalog else { return self.context.store.ping().await };
-        catalog.update_keys(&options).await;
-        catalog.ping().await
+        match &self.catalog {
+            Some(catalog) => catalog.ping().await,
+            None => self.context.store.ping().await,
+        }
     }
 
     /// Lists everything again. Also returns what is skipped.
@@ -93,9 +103,11 @@ impl Source {
             known.get(key).filter(|unit| matches!(unit, Unit::Lake(_, _, known) if known == location)).cloned()
         };
         let mut found = Vec::<Found>::new();
-        let mut skipped = Vec::new();
+        let skipped;
         if let Some(catalog) = &self.catalog {
-            for (key, lake) in catalog.list_tables().await? {
+            let contents = catalog.list_tables().await?;
+            skipped = contents.skipped;
+            for (key, lake) in contents.tables {
                 let name = format!("{}.{}", key.0, key.1);
                 found.push((
                     key.clone(),

@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
-use greylag_config::{Egress, Sources, Vault};
+use greylag_config::{Sources, Vault};
 use greylag_connectors_base::{
     egress::{Origin, check_encryption, translate_request_error},
     threads::await_io,
 };
+use greylag_egress::Route;
 use greylag_protocol::{MeshError, Result};
 use reqwest::{RequestBuilder, StatusCode};
 use serde_json::Value;
@@ -19,6 +20,13 @@ const REPLY_BYTES_MAX: usize = 1 << 20;
 /// Most characters of Vault's own explanation that an error repeats.
 const EXPLANATION_CHARS_MAX: usize = 300;
 
+/// Says which Vault a node uses, and how it reaches it.
+#[derive(Clone)]
+pub(crate) struct VaultAccess {
+    pub config: Vault,
+    pub route: Route,
+}
+
 #[derive(Clone)]
 pub(super) struct Client {
     origin: Origin,
@@ -28,7 +36,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) async fn open(config: &Vault) -> Result<Self> {
+    pub(super) async fn open(VaultAccess { config, route }: &VaultAccess) -> Result<Self> {
         let Some(url) = &config.url else {
             return Err(MeshError::invalid_resource(
                 "a `vault:` reference needs `[vault]` in this node's configuration",
@@ -43,9 +51,7 @@ impl Client {
                 "`vault.url` has no TLS: use `https://`, or set `vault.allow_http`",
             ));
         }
-        // `[egress]` limits declared resources. This address comes from the node's own configuration.
-        let egress = Egress { allow: vec![url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned()] };
-        let origin = Origin::open(url, config.ca.as_deref(), &egress).await;
+        let origin = Origin::open_on(url, config.ca.as_deref(), route).await;
         let origin = origin.map_err(|error| error.reword(|cause| format!("Vault: {cause}")))?;
         Ok(Self { origin, namespace: config.namespace.clone(), token: None })
     }

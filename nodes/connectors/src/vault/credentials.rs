@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::client::Client;
+use super::client::{Client, VaultAccess};
 
 /// No server cuts the name of a user shorter than this.
 const KEPT_NAME_BYTES_MIN: usize = 16;
@@ -49,18 +49,18 @@ pub(super) enum Standing {
 }
 
 /// Reads one value that is not kept.
-pub(crate) async fn read_once(config: &Vault, reference: &str) -> Result<String> {
-    let credentials = Credentials::obtain(config, &[(String::new(), reference.to_owned())].into()).await?;
+pub(crate) async fn read_once(access: &VaultAccess, reference: &str) -> Result<String> {
+    let credentials = Credentials::obtain(access, &[(String::new(), reference.to_owned())].into()).await?;
     Ok(credentials.values.values().cloned().collect())
 }
 
 impl Credentials {
     /// Signs in, and reads the reference of each option.
-    pub(super) async fn obtain(config: &Vault, references: &Options) -> Result<Self> {
-        let client = Client::open(config).await?;
+    pub(super) async fn obtain(access: &VaultAccess, references: &Options) -> Result<Self> {
+        let client = Client::open(access).await?;
         let mut credentials = Self {
             client,
-            config: config.clone(),
+            config: access.config.clone(),
             values: Options::new(),
             unleased: Options::new(),
             leases: Vec::new(),

@@ -10,5 +10,6 @@ mod client;
 mod credentials;
 mod renewing;
 
+pub(crate) use client::VaultAccess;
 pub(crate) use credentials::read_once;
 pub(crate) use renewing::Renewing;

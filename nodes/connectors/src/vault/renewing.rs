@@ -11,7 +11,6 @@ use std::{
 
 use async_trait::async_trait;
 use futures::{StreamExt, future::BoxFuture};
-use greylag_config::Vault;
 use greylag_connectors_base::threads::get_io_runtime;
 use greylag_macros::outline_futures;
 use greylag_ports::{
@@ -37,7 +36,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::credentials::{Credentials, Standing};
+use super::{
+    client::VaultAccess,
+    credentials::{Credentials, Standing},
+};
 
 /// Shortest time between two checks of one source.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -65,7 +67,7 @@ struct Opening {
 
 struct Keeper {
     source: SourceName,
-    config: Vault,
+    access: VaultAccess,
     references: Options,
     open: Opener,
     current: Mutex<Result<Arc<Opening>>>,
@@ -77,11 +79,16 @@ struct Keeper {
 
 impl Renewing {
     /// A failure of Vault is returned by the connector's calls, while its task tries again with a back-off.
-    pub(crate) async fn open(source: SourceName, config: Vault, references: Options, open: Opener) -> Result<Self> {
+    pub(crate) async fn open(
+        source: SourceName,
+        access: VaultAccess,
+        references: Options,
+        open: Opener,
+    ) -> Result<Self> {
         let current = Mutex::new(Err(MeshError::source_unreachable("Vault has not been asked yet")));
         let keeper = Arc::new(Keeper {
             source,
-            config,
+            access,
             references,
             open,
             current,
@@ -164,7 +171,7 @@ impl Keeper {
     }
 
     async fn replace(&self, present: Option<&Opening>) -> Result<Arc<Opening>> {
-        let credentials = Credentials::obtain(&self.config, &self.references).await?;
+        let credentials = Credentials::obtain(&self.access, &self.references).await?;
         let connector = match present {
             Some(present) if present.credentials.values == credentials.values => present.connector.clone(),
             _ => {

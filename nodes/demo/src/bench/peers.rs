@@ -83,6 +83,8 @@ enum Workload {
     ManyFiles,
     /// First runs over a partitioned table in S3
     S3,
+    /// First runs over Delta and Iceberg tables with deleted rows, and the files that one key fetches
+    Lakes,
 }
 
 impl Workload {
@@ -91,6 +93,7 @@ impl Workload {
             Self::Csv => Some(Layout::Csv),
             Self::ManyFiles => Some(Layout::ManyFiles),
             Self::S3 => Some(Layout::Partitioned),
+            Self::Lakes => Some(Layout::Lakes),
             _ => None,
         }
     }

@@ -23,7 +23,10 @@ use super::{
     scope::{Clause, NamedColumn},
     state::Binder,
 };
-use crate::{analyzer::floats::normalize_key, functions::call::unsupported};
+use crate::{
+    analyzer::{floats::normalize_key, semantics::truth::convert_flag},
+    functions::call::unsupported,
+};
 
 /// Aggregates whose results show the order of their rows. Without ORDER BY, they take the order of their input.
 pub(super) const ORDER_SENSITIVE: [&str; 12] = [
@@ -164,9 +167,9 @@ impl Binder<'_> {
             self.integer_sums.note_sum(&value_type);
         }
         if let ("bool_and" | "bool_or", [flag]) = (func.name(), &mut args[..])
-            && self.derive_type(flag)? == DataType::Int8
+            && let Some(condition) = convert_flag(flag, &self.derive_type(flag)?)
         {
-            *flag = std::mem::take(flag).not_eq(lit(0_i8));
+            *flag = condition;
         }
         if call.is_distinct {
             args.iter_mut()

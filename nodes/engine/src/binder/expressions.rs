@@ -17,6 +17,7 @@ use super::{
     state::Binder,
 };
 use crate::{
+    analyzer::semantics::truth::convert_flag,
     functions::{call::unsupported, name_type},
     limits::spend_steps,
     sql::{ast::strip_brackets, row_types::is_typed_row},
@@ -56,8 +57,10 @@ impl Binder<'_> {
         }
         match self.derive_type(&bound)? {
             DataType::Boolean | DataType::Null => Ok(bound),
-            DataType::Int8 => Ok(bound.not_eq(lit(0_i8))),
             other => {
+                if let Some(condition) = convert_flag(&bound, &other) {
+                    return Ok(condition);
+                }
                 let message = format_args!("a condition must be of the type boolean, not {}", name_type(&other));
                 reject(Condition::DatatypeMismatch, written.span(), message)
             }

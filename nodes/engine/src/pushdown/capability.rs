@@ -2,10 +2,11 @@
 //! source.
 
 use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
 use greylag_protocol::schema::{Dialect, NativeColumn};
 use serde::{Deserialize, Serialize};
 
-use super::{find_capabilities, storage::Storage};
+use super::{charset::Charset, find_capabilities, storage::Storage};
 use crate::catalog::logical_type::{LogicalType, Rules};
 
 /// Type families. Sources compare values within one family by value.
@@ -46,14 +47,25 @@ pub(crate) struct Traits {
     /// Whether a value is NULL in the source exactly if it is NULL in Arrow.
     pub(crate) null_agrees: bool,
     pub(crate) storage: Storage,
+    pub(crate) charset: Charset,
 }
 
 impl Traits {
-    pub(crate) const NOTHING: Self =
-        Self { kind: Kind::Other, agreement: Agreement::Unknown, null_agrees: false, storage: Storage::Any };
+    pub(crate) const NOTHING: Self = Self {
+        kind: Kind::Other,
+        agreement: Agreement::Unknown,
+        null_agrees: false,
+        storage: Storage::Any,
+        charset: Charset::Unstated,
+    };
 
     pub(crate) fn native(kind: Kind) -> Self {
-        Self { kind, agreement: Agreement::Native, null_agrees: true, storage: Storage::Any }
+        Self { kind, agreement: Agreement::Native, null_agrees: true, ..Self::NOTHING }
+    }
+
+    /// Returns whether the source can read the literal as a value of this column, and does not change it.
+    pub(crate) fn holds(self, value: &ScalarValue) -> bool {
+        !self.storage.cuts(value) && value.try_as_str().flatten().is_none_or(|text| self.charset.can_encode(text))
     }
 
     /// The properties of a text column that has this logical type.
@@ -91,8 +103,10 @@ pub(crate) fn column(dialect: Dialect, data_type: &DataType, native: Option<&Nat
     if dialect == Dialect::DataFusion {
         return Traits::native(kind);
     }
-    let Some(native) = native else { return Traits::NOTHING };
     let source = find_capabilities(dialect);
+    let Some(native) = native.filter(|native| !source.is_foreign_type(&native.type_name)) else {
+        return Traits::NOTHING;
+    };
     let trusted = native.order_is_binary && source.compares_type(data_type);
     let agreement = match (kind, trusted) {
         (Kind::Other, _) => Agreement::Unknown,
@@ -102,7 +116,8 @@ pub(crate) fn column(dialect: Dialect, data_type: &DataType, native: Option<&Nat
         _ => Agreement::Unknown,
     };
     let null_agrees = source.agrees_on_null(&native.type_name, agreement);
-    Traits { kind, agreement, null_agrees, storage: Storage::of(dialect, data_type, &native.type_name) }
+    let storage = Storage::of(dialect, data_type, &native.type_name);
+    Traits { kind, agreement, null_agrees, storage, ..Traits::NOTHING }
 }
 
 /// Whether the two values may be compared with each other.

@@ -14,6 +14,7 @@
 mod aggregate;
 mod capability;
 mod casts;
+mod charset;
 mod convert;
 mod dialects;
 mod estimate;

@@ -24,8 +24,9 @@ use greylag_protocol::{
 };
 
 use super::{
-    capability,
+    capability::{self, Traits},
     casts::push_casts,
+    charset::Charset,
     convert::{self, BaseColumn, PARTS_MAX, Pushable, Scope},
     dialects::{ROW_MARK, list_dates},
     estimate::{HAVING_SELECTIVITY, width},
@@ -92,6 +93,7 @@ impl RemotePlan {
         let columns = table.columns();
         let every: Vec<usize> = (0..columns.fields().len()).collect();
         let rows = described.rows.map(|rows| rows as f64);
+        let charset = Charset::parse(described.columns.find_encoding());
         let base: Vec<BaseColumn> = scan
             .projection
             .as_ref()
@@ -100,12 +102,12 @@ impl RemotePlan {
             .map(|at| {
                 let (field, native) = (&columns.fields()[*at], described.native.get(*at));
                 let logical_type = table.logical_types().get(*at).cloned().flatten();
+                let traits = capability::column(table.source().dialect, field.data_type(), native);
                 BaseColumn {
                     column: Column::new(Some(relation.clone()), field.name()),
                     field: Arc::clone(field),
                     scalar: Scalar::Column { table: id, name: field.name().clone() },
-                    traits: capability::column(table.source().dialect, field.data_type(), native)
-                        .adjust_to_type(logical_type.as_deref()),
+                    traits: Traits { charset, ..traits.adjust_to_type(logical_type.as_deref()) },
                     logical_type,
                     distinct: native.and_then(|native| native.distinct),
                     range: native.and_then(|native| native.range),

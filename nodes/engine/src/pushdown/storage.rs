@@ -28,6 +28,14 @@ impl Storage {
         find_capabilities(dialect).find_storage(data_type, &base, length)
     }
 
+    /// Returns the latest time before this one that the column can hold, unless it can hold this one.
+    pub(crate) fn round_time_down(self, value: &ScalarValue) -> Option<ScalarValue> {
+        let Self::Digits(digits) = self else { return None };
+        let ScalarValue::TimestampMicrosecond(Some(micros), None) = value else { return None };
+        let surplus = micros.rem_euclid(10_i64.pow(6_u32.saturating_sub(digits)));
+        (surplus != 0).then_some(ScalarValue::TimestampMicrosecond(Some(micros.checked_sub(surplus)?), None))
+    }
+
     /// Whether a literal exceeds the column's capacity. No value of the column equals it then, but the source may
     /// report a match.
     pub(crate) fn cuts(self, value: &ScalarValue) -> bool {

@@ -380,7 +380,8 @@ fn equal(column: &str, value: FilterValue) -> RowFilter {
 
 #[tokio::test]
 async fn a_source_never_picks_among_hidden_rows_by_what_the_statement_asks() {
-    // SQLite has no boolean type: the filter is checked here, for all rows.
+    // SQLite has no boolean type, so it only narrows the rows by the filter, which is then checked here.
+    let own = r#" WHERE ("b" COLLATE BINARY) = 1 OR unlikely(("b" COLLATE BINARY) < 0) OR unlikely(("b" COLLATE BINARY) > 1)"#;
     let world = governed(Sqlite, obligation(Sqlite, Some(equal("b", FilterValue::Bool(true))), vec![]));
     for sql in [
         "select t from odd where n = 7",
@@ -392,14 +393,16 @@ async fn a_source_never_picks_among_hidden_rows_by_what_the_statement_asks() {
         "select a.id from odd a join odd b on a.id = b.n where a.id = 1 and 10 / a.id > b.s",
         "select a.id from odd a join odd b on a.id = b.id where a.id = 1 and 10 / a.id > b.s",
     ] {
+        let asks = |sent: &String| {
+            let rest = sent.strip_suffix(own).unwrap_or(sent);
+            [" WHERE ", " GROUP ", " LIMIT ", " JOIN ", "COUNT", "MAX"].iter().any(|word| rest.contains(word))
+        };
         for pushed in world.pushed(sql).await {
-            let asks =
-                [" WHERE ", " GROUP ", " LIMIT ", " JOIN ", "COUNT", "MAX"].iter().any(|word| pushed.contains(word));
-            assert!(!asks, "{sql}\n{pushed}");
+            assert!(!asks(&pushed), "{sql}\n{pushed}");
         }
         same_rows(&world, sql).await;
         // Nor by the keys of a join.
-        assert!(world.take_opened().iter().all(|opened| !opened.contains(" WHERE ")), "{sql}");
+        assert!(!world.take_opened().iter().any(asks), "{sql}");
     }
     // The collation of this column matches more than the filter allows, so the source checks the exact filter before
     // any condition of the statement.

@@ -63,7 +63,10 @@ async fn to_sqlite() {
             r#"SELECT "id" FROM "main"."odd" WHERE "s" > 1 OR ("t" IS NULL)"#,
         ),
         ("select id from odd where s > 1 and upper(t) = 'A'", r#"SELECT "id", "t" FROM "main"."odd" WHERE "s" > 1"#),
-        ("select id from odd where b", r#"SELECT "id", "b" FROM "main"."odd""#),
+        (
+            "select id from odd where b",
+            r#"SELECT "id", "b" FROM "main"."odd" WHERE ("b" COLLATE BINARY) = 1 OR unlikely(("b" COLLATE BINARY) < 0) OR unlikely(("b" COLLATE BINARY) > 1)"#,
+        ),
         ("select * from odd limit 3", r#"SELECT "id", "t", "n", "s", "f", "m", "d", "b" FROM "main"."odd" LIMIT 3"#),
         ("select id from odd where s = 1 limit 3 offset 2", r#"SELECT "id" FROM "main"."odd" WHERE "s" = 1 LIMIT 5"#),
         ("select id from odd where upper(t) = 'A' limit 3", r#"SELECT "id", "t" FROM "main"."odd""#),

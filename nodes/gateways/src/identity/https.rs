@@ -1,10 +1,11 @@
-//! HTTPS requests to issuers of tokens. Plain HTTP is never used, not even after a redirect; proxy settings of the
-//! environment are ignored; size and duration are limited.
+//! HTTPS requests to issuers of tokens. Plain HTTP is never used, not even after a redirect; the only proxy is that
+//! of `[egress]`; size and duration are limited.
 
 use std::{path::Path, time::Duration};
 
 use async_trait::async_trait;
 use greylag_client::with_causes;
+use greylag_egress::Route;
 use greylag_governance::identity::{KeySource, SET_BYTES_MAX};
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use hyper::{Response, StatusCode};
@@ -24,17 +25,15 @@ pub(super) struct Https(Client);
 
 impl Https {
     /// Trusts the CAs in `ca` for the server's certificate, or the public ones. GL6001 for an invalid file.
-    pub(super) fn new(ca: Option<&Path>, redirects: Policy) -> Result<Self> {
-        let client = Client::builder()
-            .tls_backend_preconfigured(tls::outbound(ca)?)
+    pub(super) fn new(route: &Route, ca: Option<&Path>, redirects: Policy) -> Result<Self> {
+        let client = route
+            .start_client(tls::outbound(ca)?)
             .https_only(true)
             .redirect(redirects)
-            .no_proxy()
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(FETCH_TIMEOUT)
             // Requests are minutes apart.
             .pool_max_idle_per_host(0)
-            .user_agent(concat!("greylag/", env!("CARGO_PKG_VERSION")))
             .build();
         client.map(Self).map_err(|error| MeshError::internal(format!("an HTTPS client could not be created: {error}")))
     }
@@ -88,7 +87,12 @@ pub struct HttpsKeys {
 impl HttpsKeys {
     /// Trusts the CAs in `ca` for the server's certificate, or the public ones. GL6001 for an invalid URL or file.
     pub fn new(url: &str, ca: Option<&Path>) -> Result<Self> {
-        Ok(Self { url: self::url("key set", url)?, client: Https::new(ca, Policy::limited(REDIRECTS_MAX))? })
+        Self::on_route(&Route::default(), url, ca)
+    }
+
+    /// Like [`Self::new`], along a route that may lead through the node's proxy.
+    pub fn on_route(route: &Route, url: &str, ca: Option<&Path>) -> Result<Self> {
+        Ok(Self { url: self::url("key set", url)?, client: Https::new(route, ca, Policy::limited(REDIRECTS_MAX))? })
     }
 
     async fn get(self) -> Result<Vec<u8>> {

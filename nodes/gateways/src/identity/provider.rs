@@ -4,6 +4,7 @@
 use std::{io, path::Path, time::Duration};
 
 use futures::future::BoxFuture;
+use greylag_egress::Route;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use oauth2::{
@@ -126,10 +127,15 @@ enum Audiences {
 impl Provider {
     /// GL6001 for an issuer that is no `https://` URL.
     pub fn new(parts: ProviderParts<'_>) -> Result<Self> {
+        Self::on_route(&Route::default(), parts)
+    }
+
+    /// Like [`Self::new`], along a route that may lead through the node's proxy.
+    pub fn on_route(route: &Route, parts: ProviderParts<'_>) -> Result<Self> {
         https::url("issuer", &parts.issuer)?;
         Ok(Self {
             // A secret does not follow a redirect.
-            https: Https::new(parts.ca, Policy::none())?,
+            https: Https::new(route, parts.ca, Policy::none())?,
             issuer: parts.issuer,
             session: parts.session,
             client_id: parts.client_id,

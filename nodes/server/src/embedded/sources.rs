@@ -137,7 +137,10 @@ impl LocalSources {
     ) -> anyhow::Result<(SourceSpec, &'static [StoreOption])> {
         let declare = |named: &str, kind: &str, option: &str, value: &str, store: &'static [StoreOption]| {
             let (name, options) = (choose_name(named, kind, taken)?, [(option.to_owned(), value.to_owned())].into());
-            Ok((SourceSpec { name, kind: kind.to_owned(), options, labels: BTreeMap::new(), replicas: 1 }, store))
+            anyhow::Ok((
+                SourceSpec { name, kind: kind.to_owned(), options, labels: BTreeMap::new(), replicas: 1 },
+                store,
+            ))
         };
         // Named after its kind: in a URL with unescaped characters, any part may be the password.
         let declare_database = |kind| declare(kind, kind, "url", &self.hide_url(argument), &[]);
@@ -145,8 +148,11 @@ impl LocalSources {
             ensure!(!argument.is_empty(), "the path is empty");
             let path: PathBuf = folder.join(argument).components().collect();
             let (kind, named) = classify_path(&path)?;
-            let path = path.to_str().context("the path is not UTF-8")?;
-            return declare(&named.file_name().unwrap_or_default().to_string_lossy(), kind, "path", path, &[]);
+            let text = path.to_str().context("the path is not UTF-8")?;
+            let named = named.file_name().unwrap_or_default().to_string_lossy();
+            let (mut spec, store) = declare(&named, kind, "path", text, &[])?;
+            spec.options.extend(name_parted_file(&path).map(|table| ("table".to_owned(), table)));
+            return Ok((spec, store));
         };
         let store = match scheme {
             "s3" => S3,
@@ -202,6 +208,20 @@ fn classify_path(path: &Path) -> anyhow::Result<(&'static str, PathBuf)> {
             if root.is_dir() { Ok(("files", root)) } else { Err(error.into()) }
         }
     }
+}
+
+/// Returns the name of the one table in a folder that stands for a file, such as the `out.parquet` that Spark or Dask
+/// writes.
+fn name_parted_file(folder: &Path) -> Option<String> {
+    let names: Vec<String> =
+        folder.read_dir().ok()?.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    let is_part = |name: &String| name.starts_with("part-") || name.starts_with("part.");
+    let has_only_parts =
+        names.iter().any(is_part) && names.iter().all(|name| is_part(name) || name.starts_with(['.', '_']));
+    if !has_only_parts || folder.extension().is_none() || folder.join("_delta_log").exists() {
+        return None;
+    }
+    Some(folder.file_stem()?.to_str()?.to_owned())
 }
 
 fn is_sqlite(path: &Path) -> io::Result<bool> {

@@ -11,7 +11,9 @@ use super::{configure_node, plan_sources};
 fn plan(arguments: &[&str], options: &[&str], variables: &[(&str, &str)]) -> Result<Vec<String>, String> {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("lake")).unwrap();
-    for name in ["orders.csv", "lake/orders.csv", "2024 Q1.csv", "system.db"] {
+    fs::create_dir(dir.path().join("out.parquet")).unwrap();
+    let parts = ["out.parquet/part-0.snappy.parquet", "out.parquet/_SUCCESS"];
+    for name in ["orders.csv", "lake/orders.csv", "2024 Q1.csv", "system.db"].into_iter().chain(parts) {
         fs::write(dir.path().join(name), "n\n").unwrap();
     }
     fs::write(dir.path().join("shop.bin"), b"SQLite format 3\0...").unwrap();
@@ -39,6 +41,7 @@ fn paths_become_sources_with_distinct_names() {
         "shop sqlite path=./shop.bin",
     ];
     assert_eq!(plan(&paths, &[], &[]).unwrap(), expected);
+    assert_eq!(plan(&["out.parquet"], &[], &[]).unwrap(), ["out files path=./out.parquet table=out"]);
     for (wrong, message) in
         [("gone.csv", "`gone.csv`: No such"), ("gone/*", "No such"), ("/dev/null", "pipes"), ("", "empty")]
     {

@@ -12,11 +12,17 @@ SELECT sum(fine * 2), max(fine)::text FROM e WHERE fine > 0.5 AND fine < 1000000
 SELECT id FROM e WHERE score = 0.1 -- gives 1 -- sends WHERE
 SELECT clock FROM e -- fails cast it to text
 SELECT clock::text FROM e ORDER BY id -- gives 838:00:00; 10:00:00.5; -00:00:10
+SELECT id FROM visits WHERE NOT ok -- gives 2
+SELECT id FROM visits WHERE ok AND true = ok -- gives 1
+SELECT id FROM visits WHERE seen > now() - interval '1 hour' -- gives 2 -- sends `seen` > TIMESTAMP
+SELECT id FROM visits WHERE seen >= '2024-01-01 10:00:00.5' -- gives 2; 3 -- sends WHERE
+SELECT id FROM visits WHERE seen < timestamptz '2024-01-01 11:00:00.5+01' -- gives 1 -- sends WHERE
 -- Collations do not apply.
 SELECT count(*) FROM e WHERE name = 'Penelope' -- gives 1
 SELECT count(*) FROM e WHERE lower(name) = lower('Penelope') -- gives 2
 
 -- MySQL
+SELECT encode(v, 'hex') FROM vectors -- gives 0000803f00000040
 SELECT count(DISTINCT j) FROM e -- gives 2
 SELECT id FROM e ORDER BY j -- fails ORDER BY is not supported for the type `json`
 SELECT id FROM e WHERE j ->> 'a' = '1' -- gives 1

@@ -61,6 +61,9 @@ SELECT users.n FROM orders JOIN users ON written::uuid = id
 SELECT n FROM users WHERE id > 'F0000000-0000-0000-0000-000000000000' ORDER BY id LIMIT 3 -- sends LIMIT 3
 SELECT max(u) FROM e -- gives a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11
 SELECT id FROM o WHERE 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11' = ANY (us)
+SELECT id, 'high' = ANY (ps), 'high' <> ALL (ps) FROM o
+SELECT e.id, o.id FROM e JOIN o ON p = ANY (ps)
+SELECT id FROM o WHERE 'medium' < ANY (ps) -- fails not supported
 SELECT n FROM users WHERE score < 0.75 -- sends WHERE
 
 -- Intervals, networks, ranges, jsonb

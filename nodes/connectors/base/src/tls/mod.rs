@@ -3,7 +3,10 @@
 
 mod verifier;
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::Path,
+    sync::{Arc, LazyLock},
+};
 
 use greylag_protocol::{MeshError, Result};
 use rustls::{
@@ -71,6 +74,20 @@ pub fn build_client(
         None => builder.with_no_client_auth(),
         Some(files) => builder.with_client_cert_resolver(Arc::new(read_identity(files, &provider)?)),
     })
+}
+
+/// Builds a client that trusts the public authorities and those of the operating system, as the tools of object stores
+/// do. The system's are read once, and `SSL_CERT_FILE` names others.
+pub fn build_system_client() -> Result<ClientConfig> {
+    static ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
+        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        Arc::new(roots)
+    });
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| MeshError::internal(format!("TLS cannot be set up: {error}")))?;
+    Ok(builder.with_root_certificates(ROOTS.clone()).with_no_client_auth())
 }
 
 fn read_identity((certificate, key): (&Path, &Path), provider: &CryptoProvider) -> Result<SingleCertAndKey> {

@@ -1,23 +1,29 @@
 //! Reads tables and columns through the calls that every ADBC driver has.
 
+use std::collections::BTreeMap;
+
 use adbc_core::{Connection, options::ObjectDepth};
-use arrow::array::{AsArray, StructArray};
+use arrow::{
+    array::{AsArray, StructArray},
+    datatypes::{DataType, Field},
+};
 use greylag_protocol::{
     Result,
-    schema::{SourceSchema, TableSchema},
+    schema::{NativeColumn, SourceSchema, TableSchema, VARYING_TEXT},
 };
 
-use super::{driver::Session, duckdb_catalog};
-use crate::standard::catalog::{
-    TablePlace, assemble_source, assemble_table, describe_column, find_info, read_texts, report_odd_listing,
+use super::{driver::Session, duckdb_catalog, postgres_catalog};
+use crate::standard::{
+    catalog::{TablePlace, assemble_source, assemble_table, read_texts, report_odd_listing},
+    marks::describe_marked_column,
+    system::System,
 };
 
-/// Codes of `GetInfo`: the system's name and version.
-const VENDOR: [u32; 2] = [0, 1];
+/// The system's own name for the type of each column of a table, by the column's name.
+type TypeNames = BTreeMap<String, String>;
 
 pub(super) fn describe_source(session: &mut Session) -> Result<SourceSchema> {
-    let info: Vec<_> = session.connection.get_info(None).into_iter().flatten().map_while(Result::ok).collect();
-    let version = VENDOR.map(|code| find_info(&info, code).unwrap_or_else(|| "unknown".to_owned())).join(" ");
+    let version = session.identify_vendor().join(" ");
     let tables = if session.driver.file.is_some() {
         duckdb_catalog::describe_tables(session)?
     } else {
@@ -29,35 +35,85 @@ pub(super) fn describe_source(session: &mut Session) -> Result<SourceSchema> {
 /// Tables that the account cannot describe are left out.
 fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>> {
     let driver = session.driver.clone();
+    let system = driver.get_system();
     let all = list_tables(session)?;
-    let mut tables = Vec::new();
     driver.settings.choose_naming(&all)?;
-    for place in all.iter().filter(|place| driver.settings.includes(place)) {
+    let included: Vec<&TablePlace> = all.iter().filter(|place| driver.settings.includes(place)).collect();
+    let postgres = (system == System::Postgres).then(|| postgres_catalog::Catalog::read(session, &included));
+    let postgres = postgres.transpose().map_err(|error| {
+        error.reword(|cause| format!("{cause}; if this is not PostgreSQL itself, set option `system: other`"))
+    })?;
+    let mut type_names = match system {
+        System::Postgres | System::Other => BTreeMap::new(),
+        _ => list_type_names(session, &included)?,
+    };
+    let mut tables = Vec::new();
+    for place in included {
         let catalog = (!place.catalog.is_empty()).then_some(place.catalog.as_str());
         let schema = (!place.schema.is_empty()).then_some(place.schema.as_str());
-        match session.connection.get_table_schema(catalog, schema, &place.name) {
-            Ok(columns) => {
-                tables.push(assemble_table(place, columns.fields().iter().map(|field| describe_column(field))))
+        match (session.connection.get_table_schema(catalog, schema, &place.name), &postgres) {
+            (Ok(columns), Some(postgres)) => tables.extend(postgres.describe_table(place, &columns)),
+            (Ok(columns), None) => {
+                let names = type_names.remove(&[place.schema.clone(), place.name.clone()]).unwrap_or_default();
+                let columns = columns.fields().iter().map(|field| describe_column(system, field, &names));
+                tables.push(assemble_table(place, columns));
             }
-            Err(_) => session.ping()?,
+            (Err(_), _) => session.ping()?,
         }
     }
     Ok(tables)
 }
 
-pub(super) fn list_tables(Session { connection, driver, .. }: &Session) -> Result<Vec<TablePlace>> {
-    let batches =
-        connection.get_objects(ObjectDepth::Tables, driver.settings.catalog.as_deref(), None, None, None, None);
-    let mut places = Vec::new();
+fn describe_column(system: System, given: &Field, type_names: &TypeNames) -> (Field, NativeColumn) {
+    let (field, mut native) = describe_marked_column(given);
+    if given.extension_type_name().is_none() {
+        let finds_equal = type_names.get(given.name()).is_some_and(|name| system.finds_equal_texts(name));
+        if finds_equal && *field.data_type() == DataType::Utf8 {
+            VARYING_TEXT.clone_into(&mut native.type_name);
+        }
+        native.order_is_binary = system.compares_alike(field.data_type());
+    }
+    (field, native)
+}
+
+pub(super) fn list_tables(session: &Session) -> Result<Vec<TablePlace>> {
+    Ok(list_objects(session, ObjectDepth::Tables, None)?.into_iter().map(|(place, _)| place).collect())
+}
+
+/// Returns the names by the schema and the name of their table.
+fn list_type_names(session: &Session, tables: &[&TablePlace]) -> Result<BTreeMap<[String; 2], TypeNames>> {
+    let mut schemas: Vec<&str> = tables.iter().map(|place| place.schema.as_str()).collect();
+    schemas.dedup();
+    let mut all = BTreeMap::new();
+    for schema in schemas {
+        let objects = list_objects(session, ObjectDepth::Columns, Some(schema))?;
+        all.extend(objects.into_iter().map(|(place, names)| ([place.schema, place.name], names)));
+    }
+    Ok(all)
+}
+
+fn list_objects(session: &Session, depth: ObjectDepth, schema: Option<&str>) -> Result<Vec<(TablePlace, TypeNames)>> {
+    let Session { connection, driver, .. } = session;
+    let batches = connection.get_objects(depth, driver.settings.catalog.as_deref(), schema, None, None, None);
+    let mut objects = Vec::new();
     for batch in batches.map_err(|error| driver.translate(error))? {
         for (catalog, schemas) in list_children(&batch.map_err(|error| driver.translate(error))?.into())? {
             for (schema, tables) in list_children(&schemas)? {
-                let names = read_texts(tables.columns().first())?.into_iter();
-                places.extend(names.map(|name| TablePlace { catalog: catalog.clone(), schema: schema.clone(), name }));
+                for (row, name) in read_texts(tables.columns().first())?.into_iter().enumerate() {
+                    let place = TablePlace { catalog: catalog.clone(), schema: schema.clone(), name };
+                    objects.push((place, read_type_names(&tables, row).unwrap_or_default()));
+                }
             }
         }
     }
-    Ok(places)
+    Ok(objects)
+}
+
+/// Returns `None` if the listing does not go down to columns, or the driver names no types.
+fn read_type_names(tables: &StructArray, row: usize) -> Option<TypeNames> {
+    let columns = tables.column_by_name("table_columns")?.as_list_opt::<i32>()?.value(row);
+    let read = |name: &str| read_texts(columns.as_struct_opt()?.column_by_name(name)).ok();
+    Some(read("column_name")?.into_iter().zip(read("xdbc_type_name")?).collect())
 }
 
 /// Each level of `GetObjects` has a name, and a list of the next level.

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use adbc_core::{
@@ -19,10 +19,20 @@ use greylag_ports::edge::Options;
 use greylag_protocol::{ErrorCode, MeshError, Result, state::SourceSpec};
 use parking_lot::Mutex;
 
-use super::duckdb::{self, FileIdentity};
-use crate::standard::{self, Settings, redact_message};
+use super::{
+    duckdb::{self, FileIdentity},
+    odbc,
+};
+use crate::standard::{
+    self, Settings,
+    catalog::{find_info, read_texts},
+    redact_message,
+    system::System,
+};
 
-const OPTIONS: [&str; 4] = ["driver", "path", "url", "token_option"];
+const OPTIONS: [&str; 5] = ["driver", "path", "url", "token_option", "system"];
+/// These codes of `GetInfo` ask for the name and the version of the system.
+const VENDOR: [u32; 2] = [0, 1];
 /// Begins the options that go to the driver as they are.
 const PASSED: &str = "driver.";
 
@@ -30,6 +40,7 @@ pub(super) fn read_options<'a>(spec: &'a SourceSpec, options: &'a Options) -> Re
     let passed = options.keys().map(String::as_str).filter(|key| key.starts_with(PASSED));
     let reader = OptionReader::new(spec, options, &passed.chain(OPTIONS).chain(standard::OPTIONS).collect::<Vec<_>>())?;
     reader.required("driver")?;
+    System::parse(&reader)?;
     reader.text("token").map(|_| reader.required("token_option")).transpose()?;
     // Also keeps DuckDB from reading `md:` or `s3:` as the name of an extension.
     if reader.text("path").is_some_and(|path| !path.starts_with('/')) {
@@ -43,6 +54,8 @@ pub(super) struct Driver {
     pub settings: Settings,
     /// Set for DuckDB.
     pub file: Option<PathBuf>,
+    /// The system is declared, or else the first connection recognises it.
+    system: OnceLock<System>,
     options: Options,
     config: AdbcDriver,
     library: ManagedDriver,
@@ -84,6 +97,7 @@ impl Driver {
             .map_err(|error| reader.invalid(format!("`adbc.{name}.library` cannot be loaded: {}", error.message)))?;
         Ok(Self {
             settings: Settings::parse(&reader)?,
+            system: System::parse(&reader)?.map(OnceLock::from).unwrap_or_default(),
             spec,
             file,
             options,
@@ -91,6 +105,10 @@ impl Driver {
             library,
             database: Mutex::default(),
         })
+    }
+
+    pub(super) fn get_system(&self) -> System {
+        self.system.get().copied().unwrap_or(System::Other)
     }
 
     /// A session in which `work` has failed is closed. So is each of DuckDB, whose open file cannot be written.
@@ -123,11 +141,15 @@ impl Driver {
         *known = OpenDatabase { identity, options, database: Arc::downgrade(&database) };
         drop(known);
         let connection = database.new_connection().map_err(|error| self.translate_connecting(error))?;
-        Ok(Session { connection, driver: self.clone(), _database: database })
+        let session = Session { connection, driver: self.clone(), _database: database };
+        self.system.get_or_init(|| System::recognize(&session.identify_vendor()[0]));
+        Ok(session)
     }
 
     fn open_database(&self, options: &Options) -> Result<ManagedDatabase> {
         let mut all: BTreeMap<&str, &str> = self.file.iter().flat_map(|_| duckdb::DEFAULTS).collect();
+        let is_odbc = odbc::is_driver(&self.config);
+        all.extend(odbc::DEFAULTS.into_iter().filter(|_| is_odbc));
         all.extend(self.config.options.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         for (key, value) in options {
             let own = match key.as_str() {
@@ -139,6 +161,10 @@ impl Driver {
             };
             all.extend(own.map(|own| (own, value.as_str())));
         }
+        let url = self.spec.options.get("url").zip(options.get("url")).filter(|_| is_odbc);
+        let joined =
+            url.map(|(reference, url)| odbc::join_connection_string(&self.config, reference, url)).transpose()?;
+        all.extend(joined.as_deref().map(|joined| ("uri", joined)));
         all.extend(self.file.iter().flat_map(|_| duckdb::FORCED));
         let mut all = Vec::from_iter(all);
         all.sort_by_key(|(key, _)| duckdb::SET_LAST.iter().position(|last| last == key));
@@ -206,7 +232,26 @@ impl Session {
         batches.collect::<Result<_, _>>().map_err(|error| self.driver.translate(error))
     }
 
+    /// Runs a statement and returns the first columns of its result, as texts.
+    pub(super) fn read_rows<const N: usize>(&mut self, sql: &str) -> Result<Vec<[String; N]>> {
+        let mut rows = Vec::new();
+        for batch in self.read_all(sql)? {
+            let mut columns = (0..N).map(|at| read_texts(batch.columns().get(at))).collect::<Result<Vec<_>>>()?;
+            let take_row = |row: usize| std::array::from_fn(|at| std::mem::take(&mut columns[at][row]));
+            rows.extend((0..batch.num_rows()).map(take_row));
+        }
+        Ok(rows)
+    }
+
+    /// Returns the name and the version of the system.
+    pub(super) fn identify_vendor(&self) -> [String; 2] {
+        let info: Vec<_> = self.connection.get_info(None).into_iter().flatten().map_while(Result::ok).collect();
+        VENDOR.map(|code| find_info(&info, code).unwrap_or_else(|| "unknown".to_owned()))
+    }
+
     pub(super) fn ping(&mut self) -> Result<()> {
-        self.read_all("SELECT 1").map(drop).map_err(|_| MeshError::source_unreachable("the connection was lost"))
+        self.read_all(self.driver.get_system().choose_ping())
+            .map(drop)
+            .map_err(|_| MeshError::source_unreachable("the connection was lost"))
     }
 }

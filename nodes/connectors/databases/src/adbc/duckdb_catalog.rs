@@ -16,7 +16,7 @@ use super::driver::Session;
 use crate::{
     definition,
     server::comment,
-    standard::catalog::{TablePlace, assemble_table, describe_column, read_texts},
+    standard::catalog::{TablePlace, assemble_table, describe_column},
 };
 
 const COMPARED_ALIKE: [&str; 14] = [
@@ -60,7 +60,7 @@ pub(super) fn check_definitions(session: &mut Session, planned: &[String]) -> Re
     if planned.is_empty() {
         return Ok(());
     }
-    let tables = if session.driver.file.is_some() { read_rows(session, TABLES)? } else { Vec::new() };
+    let tables = if session.driver.file.is_some() { session.read_rows(TABLES)? } else { Vec::new() };
     let current: Vec<_> = tables.iter().map(|[schema, name, text]| definition::named(schema, name, text)).collect();
     if planned.iter().all(|one| current.contains(one)) {
         return Ok(());
@@ -71,11 +71,11 @@ pub(super) fn check_definitions(session: &mut Session, planned: &[String]) -> Re
 /// A view that cannot be read, such as one over other files, is left out.
 pub(super) fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>> {
     let settings = session.driver.settings.clone();
-    let keys = read_rows(session, KEYS)?;
+    let keys = session.read_rows(KEYS)?;
     let mut tables = Vec::new();
-    let comments = read_rows(session, COLUMNS)?.into_iter().map(|[table, column, text]| ((table, column), text));
+    let comments = session.read_rows(COLUMNS)?.into_iter().map(|[table, column, text]| ((table, column), text));
     let comments: BTreeMap<_, _> = comments.collect();
-    for [schema, name, text, rows, remark, compares_texts, id] in read_rows(session, TABLES)? {
+    for [schema, name, text, rows, remark, compares_texts, id] in session.read_rows(TABLES)? {
         let place = TablePlace { catalog: settings.catalog.clone().unwrap_or_default(), schema, name };
         let Some(Ok((fields, types))) = settings.includes(&place).then(|| read_columns(session, &place)) else {
             continue;
@@ -102,7 +102,7 @@ pub(super) fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>>
 fn read_columns(session: &mut Session, place: &TablePlace) -> Result<(SchemaRef, Vec<[String; 3]>)> {
     let table = format!("{}.{}", quote_identifier(&place.schema), quote_identifier(&place.name));
     let fields = session.prepare(&format!("SELECT * FROM {table} LIMIT 0"))?.execute().map(|rows| rows.schema());
-    Ok((fields.map_err(|error| session.driver.translate(error))?, read_rows(session, &format!("DESCRIBE {table}"))?))
+    Ok((fields.map_err(|error| session.driver.translate(error))?, session.read_rows(&format!("DESCRIBE {table}"))?))
 }
 
 fn type_column(field: &Field, type_name: &str, compares_texts: bool) -> (Field, NativeColumn) {
@@ -127,14 +127,4 @@ fn type_column(field: &Field, type_name: &str, compares_texts: bool) -> (Field, 
 fn list_labels(type_name: &str) -> Vec<String> {
     let labels = split_lexemes(type_name).filter(|lexeme| lexeme.kind == LexemeKind::Text);
     labels.map(|label| label.unquote()).collect()
-}
-
-/// The first columns of a result, as texts.
-fn read_rows<const N: usize>(session: &mut Session, sql: &str) -> Result<Vec<[String; N]>> {
-    let mut rows = Vec::new();
-    for batch in session.read_all(sql)? {
-        let mut columns = (0..N).map(|at| read_texts(batch.columns().get(at))).collect::<Result<Vec<_>>>()?;
-        rows.extend((0..batch.num_rows()).map(|row| std::array::from_fn(|at| std::mem::take(&mut columns[at][row]))));
-    }
-    Ok(rows)
 }

@@ -1,7 +1,7 @@
 //! Connector for the ADBC drivers that the node's configuration names. docs/warehouses.md has its options.
 //!
-//! `driver` opens connections, `statement` runs one, `catalog` lists tables, and `duckdb` and `duckdb_catalog` have
-//! what is known of that system. A driver's calls block, so each runs on a thread.
+//! `driver` opens connections, `statement` runs one, and `catalog` lists tables. The other modules have what is known
+//! of DuckDB, PostgreSQL and ODBC. A driver's calls block, so each runs on a thread.
 //!
 //! INVARIANT: a declared source chooses neither a library nor an option of its driver that the node has not listed.
 
@@ -11,6 +11,10 @@ mod duckdb;
 mod duckdb_catalog;
 #[cfg(test)]
 mod live_test;
+mod odbc;
+mod postgres_catalog;
+#[cfg(test)]
+mod postgres_live_test;
 mod statement;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -30,7 +34,7 @@ use greylag_ports::{
 use greylag_protocol::{MeshError, Result, schema::SourceSchema, state::SourceSpec, statement::BatchStream};
 
 use self::driver::{Driver, Session, read_options};
-use crate::standard::{Settings, rows::deliver_rows, sql::Naming};
+use crate::standard::{Settings, dialect::rewrite_sql, rows::deliver_rows, sql::Naming};
 
 /// Checks the options without the driver, which only edges have.
 pub fn validate(spec: &SourceSpec) -> Result<()> {
@@ -97,6 +101,7 @@ impl Connector for AdbcConnector {
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {
         basis.check_no_snapshot()?;
         let sql = self.naming.adapt_sql(&query.sql).map_err(|error| self.add_source(error))?;
+        let sql = rewrite_sql(self.driver.get_system(), &sql, &query.schema);
         let driver = self.driver.clone();
         let pool = self.pool.clone();
         let started =

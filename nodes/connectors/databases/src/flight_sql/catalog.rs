@@ -24,6 +24,7 @@ use crate::standard::{
     catalog::{
         TablePlace, assemble_source, assemble_table, describe_column, find_info, read_texts, report_odd_listing,
     },
+    marks::describe_marked_column,
     sql::{Naming, enquote},
 };
 
@@ -56,7 +57,7 @@ pub(super) async fn describe_source(client: &Arc<Client>, settings: &Settings) -
             let name = [&place.catalog, &place.schema, &place.name, field.name()].map(String::clone);
             describe_mesh_column(field, marks.get(&name))
         }
-        None => describe_column(field),
+        None => describe_marked_column(field),
     };
     let command = CommandGetTables { catalog: settings.catalog.clone(), include_schema: true, ..Default::default() };
     for batch in read_listing(client, command).await? {

@@ -1,8 +1,8 @@
 //! Calls a Flight SQL server: signs in, runs a command, reads its endpoints in order, and cancels what is left.
 //!
-//! INVARIANT: every ticket is redeemed at the declared endpoint, so the source's credentials go nowhere else.
+//! INVARIANT: a ticket is redeemed only at a server that the source declares, so the source's credentials go nowhere else.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use arrow_flight::{
     Action, CancelFlightInfoRequest, FlightDescriptor, FlightInfo, HandshakeRequest, Ticket,
@@ -18,6 +18,7 @@ use greylag_connectors_base::{
     secrets::reread_files,
     threads::get_io_runtime,
 };
+use greylag_egress::{Connector, Route};
 use greylag_ports::edge::Options;
 use greylag_protocol::{
     ErrorCode, MeshError, MeshId, Result,
@@ -35,31 +36,20 @@ use tonic::{
 };
 use url::Url;
 
+use super::locations::Locations;
 use crate::standard::redact_message;
 
 const AUTHORIZATION: &str = "authorization";
 /// What a server may send ahead of a reader. The connection has room for all streams, so none holds up another.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
-/// The interval of TCP keep-alive. gRPC's own pings are not used: servers close a connection that sends them this
-/// often.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
-
-/// The option `endpoint`, with the scheme `http` or `https`.
-pub(super) fn parse_endpoint(reader: &OptionReader<'_>) -> Result<Url> {
-    let url = match reader.required("endpoint")?.split_once("://") {
-        Some(("grpc" | "grpc+tcp" | "http", rest)) => Url::parse(&format!("http://{rest}")).ok(),
-        Some(("grpc+tls" | "https", rest)) => Url::parse(&format!("https://{rest}")).ok(),
-        _ => None,
-    };
-    url.filter(|url| url.as_str() == url.origin().ascii_serialization() + "/")
-        .ok_or_else(|| reader.invalid("option `endpoint` must be `grpc+tls://host:port` or `grpc://host:port`"))
-}
 
 pub(super) struct Client {
     pub spec: SourceSpec,
     options: Options,
-    service: FlightServiceClient<Channel>,
+    locations: Locations,
+    /// There is a service for each server of `locations`. The first is that of `endpoint`.
+    services: Vec<FlightServiceClient<Channel>>,
     headers: MetadataMap,
     /// The headers with what the server has given for user and password.
     session: Mutex<Option<MetadataMap>>,
@@ -71,28 +61,23 @@ impl Client {
         spec: &SourceSpec,
         options: &Options,
         reader: &OptionReader<'_>,
+        locations: Locations,
+        route: &Route,
         mesh: Option<MeshId>,
     ) -> Result<Self> {
-        let url = parse_endpoint(reader)?;
-        let unusable =
-            |error| reader.invalid(format!("`endpoint` or a file for TLS cannot be used: {}", write_root(&error)));
-        let mut endpoint = Endpoint::from_shared(url.to_string())
-            .map_err(unusable)?
-            .connect_timeout(CONNECT_MAX)
-            .tcp_keepalive(Some(KEEP_ALIVE))
-            .tcp_keepalive_interval(Some(KEEP_ALIVE / 5))
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        if url.scheme() == "https" {
-            endpoint = endpoint.tls_config(read_tls(reader)?).map_err(unusable)?;
-        }
         let mut headers = MetadataMap::from_headers(reader.headers()?);
         if let Some(Ok(mesh)) = mesh.map(|mesh| mesh.to_string().parse()) {
             headers.insert(MESH_HEADER, mesh);
         }
-        let _runtime = get_io_runtime()?.enter();
-        let service = FlightServiceClient::new(endpoint.connect_lazy()).max_decoding_message_size(BATCH_BYTES_MAX);
-        Ok(Self { spec: spec.clone(), options: options.clone(), service, headers, session: Mutex::default() })
+        let services = locations.servers.iter().map(|url| open_service(url, reader, route)).collect::<Result<_>>()?;
+        Ok(Self {
+            spec: spec.clone(),
+            options: options.clone(),
+            locations,
+            services,
+            headers,
+            session: Mutex::default(),
+        })
     }
 
     /// GL1005 if the server does not have the command.
@@ -101,24 +86,27 @@ impl Client {
         let mut had_session = self.session.lock().is_some();
         let (headers, info) = loop {
             let headers = self.sign_in().await?;
-            match self.service.clone().get_flight_info(build_request(&headers, descriptor.clone())).await {
+            match self.services[0].clone().get_flight_info(build_request(&headers, descriptor.clone())).await {
                 Err(status) if status.code() == Code::Unauthenticated && std::mem::take(&mut had_session) => {
                     self.session.lock().take();
                 }
                 reply => break (headers, reply.map_err(|status| self.translate(&status))?.into_inner()),
             }
         };
-        let tickets: Vec<Ticket> =
-            info.endpoint.iter().map(|endpoint| endpoint.ticket.clone().unwrap_or_default()).collect();
-        let unfinished = Unfinished(Some((self.service.clone(), headers.clone(), info)));
-        let parts = stream::iter(tickets).then(move |ticket| self.clone().redeem(build_request(&headers, ticket)));
+        let unfinished = Unfinished(Some((self.services[0].clone(), headers.clone(), info.clone())));
+        let tickets = info.endpoint.into_iter().map(|endpoint| {
+            Ok((self.locations.choose_server(&endpoint.location)?, endpoint.ticket.unwrap_or_default()))
+        });
+        let tickets: Vec<(usize, Ticket)> = tickets.collect::<Result<_>>()?;
+        let parts = stream::iter(tickets)
+            .then(move |(server, ticket)| self.clone().redeem(server, build_request(&headers, ticket)));
         let end = stream::once(async move { unfinished.finish() }).flat_map(|()| stream::empty());
         Ok(parts.try_flatten().chain(end).boxed())
     }
 
-    async fn redeem(self: Arc<Self>, ticket: Request<Ticket>) -> Result<BatchStream> {
+    async fn redeem(self: Arc<Self>, server: usize, ticket: Request<Ticket>) -> Result<BatchStream> {
         let messages =
-            self.service.clone().do_get(ticket).await.map_err(|status| self.translate(&status))?.into_inner();
+            self.services[server].clone().do_get(ticket).await.map_err(|status| self.translate(&status))?.into_inner();
         let messages = messages.try_filter(|data| std::future::ready(!data.data_header.is_empty())).map(|data| {
             let data = data?;
             check_inflated_size(&data.data_header, &data.data_body)
@@ -166,7 +154,7 @@ impl Client {
     /// Servers put the token into headers or trailers.
     async fn shake_hands(&self, headers: &MetadataMap) -> Result<MetadataMap, Status> {
         let request = build_request(headers, stream::iter([HandshakeRequest::default()]));
-        let (first, mut messages, _) = self.service.clone().handshake(request).await?.into_parts();
+        let (first, mut messages, _) = self.services[0].clone().handshake(request).await?.into_parts();
         Ok(messages.trailers().await?.filter(|last| last.contains_key(AUTHORIZATION)).unwrap_or(first))
     }
 
@@ -196,6 +184,23 @@ impl Client {
         };
         MeshError::new(code, message)
     }
+}
+
+/// The service connects with its first call.
+fn open_service(url: &Url, reader: &OptionReader<'_>, route: &Route) -> Result<FlightServiceClient<Channel>> {
+    let unusable =
+        |error| reader.invalid(format!("`endpoint` or a file for TLS cannot be used: {}", write_root(&error)));
+    let mut endpoint = Endpoint::from_shared(url.to_string())
+        .map_err(unusable)?
+        .connect_timeout(CONNECT_MAX)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+    if url.scheme() == "https" {
+        endpoint = endpoint.tls_config(read_tls(reader)?).map_err(unusable)?;
+    }
+    let _runtime = get_io_runtime()?.enter();
+    let channel = endpoint.connect_with_connector_lazy(Connector::new(route.clone()));
+    Ok(FlightServiceClient::new(channel).max_decoding_message_size(BATCH_BYTES_MAX))
 }
 
 /// Cancels a command when it is dropped. Some servers go on computing without a reader.

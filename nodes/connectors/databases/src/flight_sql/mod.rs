@@ -2,6 +2,7 @@
 
 mod catalog;
 mod client;
+mod locations;
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use greylag_connectors_base::{
     options::OptionReader,
     pool::{LEASE_WAIT_MAX, Pool},
 };
+use greylag_egress::{Route, Server};
 use greylag_macros::outline_futures;
 use greylag_ports::{
     bounds::Bound,
@@ -21,15 +23,15 @@ use greylag_ports::{
 };
 use greylag_protocol::{MeshError, MeshId, Result, schema::SourceSchema, state::SourceSpec, statement::BatchStream};
 
-use self::client::{Client, parse_endpoint};
+use self::{client::Client, locations::Locations};
 use crate::standard::{self, Settings, rows::deliver_rows, sql::Naming};
 
-const OPTIONS: [&str; 5] = ["endpoint", "headers", "tls_ca", "tls_cert", "tls_key"];
+const OPTIONS: [&str; 6] = ["endpoint", "locations", "headers", "tls_ca", "tls_cert", "tls_key"];
 
 /// Checks the options without a call.
 pub fn validate(spec: &SourceSpec) -> Result<()> {
     let reader = read_options(spec, &spec.options)?;
-    parse_endpoint(&reader).and(reader.headers()).and(Settings::parse(&reader)).map(drop)
+    Locations::parse(&reader).and(reader.headers()).and(Settings::parse(&reader)).map(drop)
 }
 
 fn read_options<'a>(spec: &'a SourceSpec, options: &'a Options) -> Result<OptionReader<'a>> {
@@ -46,10 +48,25 @@ pub struct FlightSqlConnector {
 
 impl FlightSqlConnector {
     pub async fn open(spec: &SourceSpec, options: Options, permissions: Sources, mesh: Option<MeshId>) -> Result<Self> {
+        Self::open_on(Route::default().lead_to(Server::Store), spec, options, permissions, mesh).await
+    }
+
+    /// Like [`Self::open`], with the route that the node's `[egress]` gives to Flight SQL servers.
+    pub async fn open_on(
+        route: Route,
+        spec: &SourceSpec,
+        options: Options,
+        permissions: Sources,
+        mesh: Option<MeshId>,
+    ) -> Result<Self> {
         let reader = read_options(spec, &options)?;
-        check_encryption("endpoint", &parse_endpoint(&reader)?, permissions)?;
+        let locations = Locations::parse(&reader)?;
+        for (at, url) in locations.servers.iter().enumerate() {
+            check_encryption(if at == 0 { "endpoint" } else { "locations" }, url, permissions)?;
+            route.check(url).await?;
+        }
         let settings = Settings::parse(&reader)?;
-        let client = Arc::new(Client::new(spec, &options, &reader, mesh)?);
+        let client = Arc::new(Client::new(spec, &options, &reader, locations, &route, mesh)?);
         let naming =
             catalog::find_naming(&client, &settings).await.map_err(|error| error.of_source(spec.name.clone()))?;
         Ok(Self { pool: Pool::new(&spec.name, settings.connections_max), client, settings, naming })

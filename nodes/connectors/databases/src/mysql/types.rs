@@ -59,7 +59,7 @@ impl Wire {
             T::MYSQL_TYPE_TIMESTAMP | T::MYSQL_TYPE_TIMESTAMP2 => Self::Timestamp,
             T::MYSQL_TYPE_TIME | T::MYSQL_TYPE_TIME2 => Self::Time,
             T::MYSQL_TYPE_BIT => Self::Bit,
-            T::MYSQL_TYPE_GEOMETRY => Self::Bytes,
+            T::MYSQL_TYPE_GEOMETRY | T::MYSQL_TYPE_VECTOR => Self::Bytes,
             T::MYSQL_TYPE_JSON | T::MYSQL_TYPE_ENUM | T::MYSQL_TYPE_SET => Self::Text,
             T::MYSQL_TYPE_STRING
             | T::MYSQL_TYPE_VAR_STRING

@@ -104,7 +104,7 @@ pub(super) async fn read(
         }
     }
     let database = DatabaseFacts {
-        order_survives_encoding: matches!(text(facts, 1), "UTF8" | "SQL_ASCII"),
+        other_encoding: Some(text(facts, 1).to_owned()).filter(|name| !matches!(name.as_str(), "UTF8" | "SQL_ASCII")),
         collation_is_binary: collation_is_binary(text(facts, 2), text(facts, 3)),
     };
     let mut tables = BTreeMap::new();
@@ -137,7 +137,7 @@ pub(super) async fn read(
         }
     }
     session.end_transaction().await?;
-    let mut tables: Vec<TableSchema> = tables.into_values().map(Building::finish).collect();
+    let mut tables: Vec<TableSchema> = tables.into_values().map(|table| table.finish(&database)).collect();
     tables.sort_by(|a, b| (&a.schema, &a.name).cmp(&(&b.schema, &b.name)));
     tables.sort_by_key(|table| table.columns.is_composite_type());
     Ok(SourceSchema {
@@ -174,8 +174,8 @@ fn is_utf8(name: &str) -> bool {
 }
 
 struct DatabaseFacts {
-    /// Whether text sorts in the server's encoding as in UTF-8, in which it is returned.
-    order_survives_encoding: bool,
+    /// The server's encoding, unless it stores the very bytes of UTF-8, in which text is sent and returned.
+    other_encoding: Option<String>,
     /// Whether the database's default collation compares bytes.
     collation_is_binary: bool,
 }
@@ -356,7 +356,7 @@ impl Building {
         };
         let modifier = text(row, 5).parse().unwrap_or(NO_MODIFIER);
         let not_null = text(row, 6) == "t" && self.kind == Kind::Enforced;
-        let collation_is_binary = database.order_survives_encoding
+        let collation_is_binary = database.other_encoding.is_none()
             && match text(row, 7) {
                 DEFAULT_COLLATION => database.collation_is_binary,
                 _ => collation_is_binary(text(row, 8), text(row, 9)),
@@ -393,7 +393,7 @@ impl Building {
         }
     }
 
-    fn finish(self) -> TableSchema {
+    fn finish(self, database: &DatabaseFacts) -> TableSchema {
         let not_null = |column: &String| self.fields.iter().any(|field| field.name() == column && !field.is_nullable());
         let mut primary_key = Vec::new();
         let mut unique = Vec::new();
@@ -413,6 +413,9 @@ impl Building {
         let mut columns = WireSchema::from(Schema::new(self.fields)).with_ancestors(&self.ancestors);
         if !self.generation.is_empty() {
             columns = columns.with_generation(&self.generation);
+        }
+        if let Some(encoding) = &database.other_encoding {
+            columns = columns.with_encoding(encoding);
         }
         TableSchema {
             schema: self.schema,

@@ -15,7 +15,7 @@ const CANONICAL: &str = "{bool,int2,int4,int8,oid,text,varchar,name,bytea,uuid,d
     tsmultirange,tstzmultirange,hstore,ltree,geometry,geography}";
 
 /// SQL for the facts about the column `a`, whose type without domains is `b`: see [`find_type`].
-pub(super) fn select_facts() -> String {
+pub(crate) fn select_facts() -> String {
     // `definition` notices new labels through one domain. PostgreSQL has no operators for a domain over an enum.
     format!(
         "b.typname, b.typtype, \
@@ -33,7 +33,7 @@ pub(super) fn select_facts() -> String {
 }
 
 /// `None` if the values compare as Arrow's type does.
-pub(super) fn find_type(pg_type: PgType, type_name: &str, facts: [&str; 6]) -> Option<LogicalType> {
+pub(crate) fn find_type(pg_type: PgType, type_name: &str, facts: [&str; 6]) -> Option<LogicalType> {
     let [own_name, kind, labels, operator_schema, is_canonical, only_ascii] = facts;
     let known = match pg_type {
         PgType::Array(Scalar::Uuid) => return Some(LogicalType::new("uuid", Rules::Uuid)),

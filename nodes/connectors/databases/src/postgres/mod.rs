@@ -27,10 +27,10 @@ mod failover;
 mod foreign_keys;
 mod held;
 mod host;
-mod logical_types;
+pub(crate) mod logical_types;
 mod passfile;
 mod qualify;
-mod quoting;
+pub(crate) mod quoting;
 mod roles;
 mod route;
 mod session;
@@ -41,12 +41,12 @@ mod snapshot;
 mod socket;
 mod statement;
 mod target;
-mod types;
+pub(crate) mod types;
 mod url;
 mod wire;
 
 #[cfg(test)]
-mod live_test;
+pub(crate) mod live_test;
 #[cfg(test)]
 mod parsing_test;
 

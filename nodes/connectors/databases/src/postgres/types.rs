@@ -19,22 +19,22 @@ use greylag_protocol::decimal::{UNCONSTRAINED, mark_wide};
 pub(super) const TEXT_FORMAT: i16 = 0;
 pub(super) const BINARY_FORMAT: i16 = 1;
 /// Digits of the largest `money`, and its scale in most places.
-pub(super) const MONEY_DIGITS: u8 = 19;
+pub(crate) const MONEY_DIGITS: u8 = 19;
 const MONEY_SCALE: i8 = 2;
 /// Scale of a `numeric` without one, if it has to fit 38 digits.
 const FREE_NUMERIC_SCALE: i8 = 10;
 /// The modifier of a type that has none.
-pub(super) const NO_MODIFIER: i32 = -1;
+pub(crate) const NO_MODIFIER: i32 = -1;
 
 /// A supported type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum PgType {
+pub(crate) enum PgType {
     Scalar(Scalar),
     Array(Scalar),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scalar {
+pub(crate) enum Scalar {
     Bool,
     Int2,
     Int4,
@@ -140,7 +140,7 @@ pub(super) fn wire_format(data_type: &DataType) -> i16 {
 
 impl PgType {
     /// A type by its oid; 0 is none.
-    pub(super) fn of_oid(oid: u32) -> Option<Self> {
+    pub(crate) fn of_oid(oid: u32) -> Option<Self> {
         let basic = BASIC.iter().find_map(|(scalar_oid, array_oid, scalar, _)| match oid {
             _ if oid == *scalar_oid => Some(Self::Scalar(*scalar)),
             _ if oid == *array_oid => Some(Self::Array(*scalar)),
@@ -163,7 +163,7 @@ impl PgType {
     /// `numeric`, `date` and the timestamps agree on every value that can be returned at all. Floats do not: 0.0 and
     /// -0.0 are one value in PostgreSQL. `character(n)` ignores trailing blanks, intervals compare 30 days as a month,
     /// and a literal compared with most of the types that are returned as text is first converted to that type.
-    pub(super) fn order_is_binary(self, collation_is_binary: bool) -> bool {
+    pub(crate) fn order_is_binary(self, collation_is_binary: bool) -> bool {
         match self {
             Self::Scalar(scalar) => match scalar {
                 Scalar::Bool | Scalar::Int2 | Scalar::Int4 | Scalar::Int8 | Scalar::Numeric => true,
@@ -208,7 +208,7 @@ fn decimal(modifier: i32) -> DataType {
 }
 
 /// A field of a table's schema.
-pub(super) fn field(name: &str, pg_type: PgType, modifier: i32, nullable: bool) -> Field {
+pub(crate) fn field(name: &str, pg_type: PgType, modifier: i32, nullable: bool) -> Field {
     let field = Field::new(name, pg_type.arrow(modifier), nullable);
     let (PgType::Scalar(scalar) | PgType::Array(scalar)) = pg_type;
     match scalar.arrow(modifier) {

@@ -11,13 +11,14 @@
 //! of a view, has the narrowest type that fits its rows when the schema is read (`infer`). A value that does not fit is
 //! GL3011.
 //!
-//! **Order.** A filter, sort or join may run inside SQLite only on columns where SQLite's comparisons agree with
+//! **Order.** SQLite alone decides a filter, sort or join only on columns where its comparisons agree with
 //! Arrow's (`order_is_binary`). A file guarantees that for its rowids (`INTEGER PRIMARY KEY`) and for the columns of
 //! `STRICT` tables; elsewhere a `DATE` column could hold the text `yesterday`, and a filter would silently drop the
 //! row. `verify` closes that gap: the columns that a sub-query reads are scanned once for each state of the file, and
 //! one value that is not in canonical form fails the sub-query with GL3011. It costs a scan of those columns after each
 //! change of the file, so it is meant for files that seldom change. Timestamps, decimals of more than 15 digits, and
-//! text under a collation other than `BINARY` never qualify.
+//! text under a collation other than `BINARY` never qualify. On all other columns, the engine sends filters that let
+//! such values pass.
 //!
 //! **Reading** uses threads of this process, one connection each, under SQLite's own locks. A sub-query sees one state
 //! of the file. While it runs it holds a read lock: without WAL, writers of the file wait for it.
@@ -31,6 +32,7 @@ mod estimate;
 mod fault;
 mod infer;
 mod keys;
+mod math;
 mod pool;
 mod run;
 mod schema;

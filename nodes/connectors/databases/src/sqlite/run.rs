@@ -22,7 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{
     Source,
     fault::fault,
-    schema::definition,
+    schema::{definition, infers_other_types},
     session::{Read, Session},
     stop::{Reason, Stop},
     value::Column,
@@ -127,7 +127,7 @@ impl Work {
     fn run(&self, started: oneshot::Sender<()>) -> Result<()> {
         let session = self.source.pool.checkout()?;
         session.arm(&self.stop);
-        let ended = self.query(&session, started);
+        let ended = self.query(&session, started).map_err(|error| self.explain_misfit(&session, error));
         self.source.pool.checkin(session);
         // An interrupted statement can fail with many errors; the reason for the stop replaces them.
         match (ended, self.stop.wish()) {
@@ -160,6 +160,18 @@ impl Work {
         let ended = self.deliver(statement, &reads, started);
         session.guard(false);
         ended
+    }
+
+    /// Has the statement planned again if a value did not fit only because it is newer than its column's inferred type.
+    fn explain_misfit(&self, session: &Session, error: MeshError) -> MeshError {
+        if error.code == ErrorCode::ValueOutOfRange
+            && let [only] = self.definitions.as_slice()
+            && let Some((_, table)) = table_of(only)
+            && infers_other_types(session, &self.source.settings, table, &self.schema)
+        {
+            return MeshError::new(ErrorCode::TablesChanged, error.message);
+        }
+        error
     }
 
     /// GL3015 if a table has changed.

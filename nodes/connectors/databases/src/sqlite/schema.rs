@@ -34,6 +34,16 @@ pub(super) fn describe(session: &Session, settings: &Settings) -> Result<Vec<Tab
     Ok(described)
 }
 
+/// Returns whether the rows of a table now give one of these columns another type than it was planned with.
+pub(super) fn infers_other_types(session: &Session, settings: &Settings, name: &str, planned: &Schema) -> bool {
+    let mut tables = survey(session.connection(), settings).into_iter().flatten();
+    let Some((table, mut columns)) = tables.find(|(table, _)| table.name == name) else { return false };
+    infer::complete(session, &table, &mut columns);
+    columns.iter().filter(|column| column.inferred).any(|column| {
+        planned.field_with_name(&column.name).is_ok_and(|field| Some(field.data_type()) != column.data_type.as_ref())
+    })
+}
+
 /// Columns whose `order_is_binary` holds only because their values are checked, with their types.
 pub(super) fn promised(session: &Session, settings: &Settings) -> Result<BTreeMap<Read, DataType>> {
     let mut promised = BTreeMap::new();
@@ -101,10 +111,15 @@ fn describe_table(
             comment: None,
         });
     }
+    let mut marked =
+        WireSchema::from(Schema::new(fields)).with_generation(&read_generation(connection).map_err(fault)?);
+    if text_is_utf8(connection).map_err(fault)? {
+        marked = marked.with_encoding("UTF8");
+    }
     Ok(TableSchema {
         schema: SCHEMA.to_owned(),
         name: table.name.clone(),
-        columns: WireSchema::from(Schema::new(fields)).with_generation(&read_generation(connection).map_err(fault)?),
+        columns: marked,
         native,
         primary_key: keys::primary(columns),
         unique: keys::unique(columns, &indexes),

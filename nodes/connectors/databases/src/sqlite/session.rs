@@ -22,7 +22,7 @@ use rusqlite::{
     hooks::{AuthAction, AuthContext, Authorization},
 };
 
-use super::{fault::fault, stop::Stop};
+use super::{fault::fault, math, stop::Stop};
 
 /// How long a statement waits for a writer's lock before the source counts as busy.
 const BUSY_WAIT: Duration = Duration::from_millis(500);
@@ -101,6 +101,7 @@ impl Session {
         };
         let session = Self { connection, watched: Arc::new(watched), identity };
         session.harden().map_err(fault)?;
+        math::register_functions(&session.connection).map_err(fault)?;
         session.watch();
         Ok(session)
     }

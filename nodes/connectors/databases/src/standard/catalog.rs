@@ -67,6 +67,7 @@ pub(crate) fn describe_column(field: &Field) -> (Field, NativeColumn) {
     let plain = simplify_field(field, &mut |leaf| match leaf {
         DataType::LargeUtf8 => Some(DataType::Utf8),
         DataType::LargeBinary => Some(DataType::Binary),
+        DataType::Date64 => Some(DataType::Date32),
         DataType::Decimal32(digits, scale) | DataType::Decimal64(digits, scale) => {
             Some(DataType::Decimal128(*digits, *scale))
         }

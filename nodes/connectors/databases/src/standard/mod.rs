@@ -1,8 +1,12 @@
 //! What the connectors share whose sources take standard SQL and return Arrow: ADBC drivers and Flight SQL servers.
 
 pub(crate) mod catalog;
+pub(crate) mod dialect;
+pub(crate) mod marks;
 pub(crate) mod rows;
 pub(crate) mod sql;
+pub(crate) mod system;
+mod texts;
 
 use greylag_connectors_base::{errors::shortened, options::OptionReader};
 use greylag_ports::edge::{Options, SECRET_OPTIONS};

@@ -11,7 +11,7 @@ use greylag_connectors_base::conversion::convert;
 use greylag_ports::edge::ConnectorQuery;
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName, statement::BatchStream};
 
-use super::catalog::describe_column;
+use super::{catalog::describe_column, dialect::is_read_as_text, texts::parse_texts};
 use crate::server::{Expiry, Producer, pump};
 
 /// `batches` is dropped as soon as the sub-query is cancelled or late, also if nobody reads.
@@ -63,10 +63,17 @@ fn conform_column(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
     let name = field.name();
     let to = field.data_type();
     let plain = describe_column(&Field::new("", column.data_type().clone(), true)).0;
+    let report_misfit = || {
+        let message = format!("column `{name}` holds a value that does not fit its type `{to}`");
+        MeshError::new(ErrorCode::ValueOutOfRange, message)
+    };
     // A driver that infers types from values may give any to a column of NULLs.
     let column = match column.logical_null_count() == column.len() {
         true => &arrow::array::new_null_array(to, column.len()),
         false if keeps_values(plain.data_type(), to) => column,
+        false if plain.data_type().is_string() && is_read_as_text(to) => {
+            &parse_texts(column, to).ok_or_else(report_misfit)?
+        }
         false => {
             let message = format!("column `{name}` is `{}` and cannot be converted to `{to}`", plain.data_type());
             return Err(MeshError::new(ErrorCode::UnsupportedType, message));
@@ -77,12 +84,7 @@ fn conform_column(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
         decimals.is_none_or(|decimals| decimals.validate_decimal_precision(decimals.precision()).is_ok())
             && (field.is_nullable() || values.null_count() == 0)
     };
-    convert(column, to).ok().filter(fits).ok_or_else(|| {
-        MeshError::new(
-            ErrorCode::ValueOutOfRange,
-            format!("column `{name}` holds a value that does not fit its type `{to}`"),
-        )
-    })
+    convert(column, to).ok().filter(fits).ok_or_else(report_misfit)
 }
 
 fn keeps_values(from: &DataType, to: &DataType) -> bool {
@@ -92,6 +94,7 @@ fn keeps_values(from: &DataType, to: &DataType) -> bool {
     };
     from.equals_datatype(to)
         || (from.is_string() && to.is_string())
+        || matches!((from, to), (DataType::FixedSizeBinary(16), DataType::Utf8) | (DataType::Int8, DataType::Boolean))
         || (from.is_integer() && *to == DataType::Float64)
         || find_scale(from).zip(find_scale(to)).is_some_and(|(from, to)| from <= to)
 }

@@ -4,12 +4,21 @@ pub(crate) mod engine;
 
 use std::sync::Arc;
 
+use arrow::{
+    array::{Array, ArrayRef, AsArray, RecordBatch, StructArray, UInt64Array},
+    compute::{concat, filter, is_not_null, take},
+};
 use delta_kernel::{
     Engine, KernelError, Snapshot, SnapshotRef,
+    engine::arrow_data::ArrowEngineData,
     history_manager::{HistoryCommitType, error::LogHistoryError, latest_version_as_of},
-    scan::{Scan as KernelScan, state::ScanFile},
+    scan::{
+        ScanMetadata, StatsOptions,
+        state::{DvInfo, ScanFile},
+    },
 };
-use greylag_protocol::{MeshError, Result, versions::AsOf};
+use greylag_protocol::{ErrorCode, MeshError, Result, versions::AsOf};
+use url::Url;
 
 use self::engine::ROOT;
 use crate::{
@@ -65,18 +74,61 @@ impl Log {
         })
     }
 
-    /// The files of a scan, by path.
-    pub(crate) fn list_files(&self, scan: &KernelScan, most: usize) -> Result<Vec<ScanFile>> {
+    /// Returns the files of a snapshot, sorted by path.
+    pub(crate) fn list_files(&self, snapshot: &SnapshotRef, most: usize) -> Result<Vec<ScanFile>> {
+        Ok(self.replay(snapshot, StatsOptions::json_only(), most)?.0)
+    }
+
+    /// Also returns the statistics of the files in their columns' types, with a row for each file. Statistics that the
+    /// kernel cannot parse are left out.
+    pub(crate) fn list_files_with_statistics(&self, snapshot: &SnapshotRef, most: usize) -> Result<Replayed> {
+        match self.replay(snapshot, StatsOptions::all(), most) {
+            Err(error) if error.code == ErrorCode::SourceRefused => Ok((self.list_files(snapshot, most)?, None)),
+            replayed => replayed,
+        }
+    }
+
+    fn replay(&self, snapshot: &SnapshotRef, wanted: StatsOptions, most: usize) -> Result<Replayed> {
+        let scan = snapshot.clone().scan_builder().with_stats(wanted).build().map_err(|error| self.translate(error))?;
         let mut files = Vec::new();
+        let mut statistics = Vec::new();
         for batch in scan.scan_metadata(self.engine.as_ref()).map_err(|error| self.translate(error))? {
-            files = batch
-                .and_then(|batch| batch.visit_scan_files(files, Vec::push))
-                .map_err(|error| self.translate(error))?;
+            let batch = batch.map_err(|error| self.translate(error))?;
+            files = batch.visit_scan_files(files, Vec::push).map_err(|error| self.translate(error))?;
             if files.len() > most {
                 return Err(refuse_count(most));
             }
+            statistics.extend(read_statistics(batch));
         }
-        files.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok(files)
+        let mut files: Vec<(ScanFile, u64)> = files.into_iter().zip(0..).collect();
+        files.sort_by(|(one, _), (other, _)| one.path.cmp(&other.path));
+        let (files, order): (Vec<ScanFile>, Vec<u64>) = files.into_iter().unzip();
+        Ok((files, arrange_statistics(&statistics, order)))
     }
+
+    /// Returns the positions that a deletion vector has, in ascending order.
+    pub(crate) fn read_deleted_rows(&self, vector: &DvInfo) -> Result<Vec<u64>> {
+        let root = Url::parse(ROOT).map_err(|error| MeshError::internal(error.to_string()))?;
+        let positions = vector.get_row_indexes(self.engine.as_ref(), &root).map_err(|error| self.translate(error))?;
+        Ok(positions.unwrap_or_default())
+    }
+}
+
+/// The files of a snapshot, and their statistics if all are known.
+pub(crate) type Replayed = (Vec<ScanFile>, Option<StructArray>);
+
+/// Returns the statistics of the files that the kernel's visitor finds in a batch.
+fn read_statistics(batch: ScanMetadata) -> Option<ArrayRef> {
+    let selected = batch.scan_files.apply_selection_vector().and_then(ArrowEngineData::try_from_engine_data).ok()?;
+    let rows = RecordBatch::from(*selected);
+    filter(rows.column_by_name("stats_parsed")?, &is_not_null(rows.column_by_name("path")?).ok()?).ok()
+}
+
+/// Joins the statistics of all batches, and takes their rows in this order.
+fn arrange_statistics(batches: &[ArrayRef], order: Vec<u64>) -> Option<StructArray> {
+    let all = concat(&batches.iter().map(AsRef::as_ref).collect::<Vec<&dyn Array>>()).ok()?;
+    if all.len() != order.len() {
+        return None;
+    }
+    take(&all, &UInt64Array::from(order), None).ok()?.as_struct_opt().cloned()
 }

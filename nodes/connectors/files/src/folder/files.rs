@@ -49,6 +49,8 @@ impl Summary {
 
 pub(super) enum Outcome {
     Read(Summary),
+    /// The file is in Parquet, and option `sample_files` has left it out of the sample.
+    Assumed,
     Skipped(String),
     Failed(MeshError),
 }
@@ -80,6 +82,14 @@ pub(super) fn choose_format(context: &Context, members: &[Member]) -> Result<Opt
         return Ok(None);
     };
     Ok((context.store.open(&part.facts)?.read_blocking(0..4)? == b"PAR1"[..]).then_some(Format::Parquet))
+}
+
+/// Returns whether the file at a position is not looked into before a scan reads it.
+pub(super) fn is_assumed(context: &Context, members: &[Member], at: usize, format: Format) -> bool {
+    let is_left_out = |wanted: usize| !parquet_files::is_in_sample(at, members.len(), wanted);
+    format == Format::Parquet
+        && [Hint::Known(format), Hint::Part].contains(&members[at].hint)
+        && context.settings.sample_files.is_some_and(is_left_out)
 }
 
 /// Looks into the file at a position among those of a table, which have so many bytes together.
@@ -144,7 +154,8 @@ pub(super) fn build_tables(
     for (file, outcome) in files.iter() {
         match outcome {
             Outcome::Failed(error) => return Err(error.clone()),
-            Outcome::Read(Summary::Parquet(summary)) => footers.push((file.clone(), summary.clone())),
+            Outcome::Read(Summary::Parquet(summary)) => footers.push((file.clone(), Some(summary.clone()))),
+            Outcome::Assumed => footers.push((file.clone(), None)),
             _ => {}
         }
     }

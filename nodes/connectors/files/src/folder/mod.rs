@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
-use self::files::{Outcome, Summary, Tables, build_tables, choose_format, summarise};
+use self::files::{Outcome, Summary, Tables, build_tables, choose_format, is_assumed, summarise};
 use crate::{
     Context,
     format::Format,
@@ -215,8 +215,9 @@ impl Folder {
     ) -> Result<Vec<(Member, Outcome)>> {
         let stamps: std::collections::BTreeSet<u128> = members.iter().map(|member| member.facts.stamp).collect();
         state.summaries.retain(|stamp, summary| stamps.contains(stamp) && summary.has_format(format));
-        let unknown: Vec<usize> =
-            (0..members.len()).filter(|at| !state.summaries.contains_key(&members[*at].facts.stamp)).collect();
+        let is_assumed = |at: usize| is_assumed(&self.context, members, at, format);
+        let is_unknown = |at: &usize| !is_assumed(*at) && !state.summaries.contains_key(&members[*at].facts.stamp);
+        let unknown: Vec<usize> = (0..members.len()).filter(is_unknown).collect();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let (share, at_once) = if self.context.store.is_remote() { (1, OBJECTS_MAX) } else { (SHARE_FILES, cores) };
         let bytes = members.iter().map(|member| member.facts.bytes).sum();
@@ -250,6 +251,9 @@ impl Folder {
             }
         }
         let outcomes = members.iter().enumerate().filter_map(|(at, member)| {
+            if is_assumed(at) {
+                return Some((member.clone(), Outcome::Assumed));
+            }
             let read = state.summaries.get(&member.facts.stamp).cloned().map(Outcome::Read);
             Some((member.clone(), read.or_else(|| failures.remove(&at).map(Outcome::Failed))?))
         });
@@ -290,8 +294,8 @@ impl Folder {
             let (status, reason) = match (outcome, &listed.tables) {
                 (Outcome::Failed(error), _) => (FileStatus::Failed, Some(error.message.clone())),
                 (Outcome::Skipped(reason), _) => (FileStatus::Skipped, Some(reason.clone())),
-                (Outcome::Read(_), Err(error)) if !has_failure => (FileStatus::Failed, Some(error.message.clone())),
-                (Outcome::Read(_), _) => (FileStatus::Read, None),
+                (_, Err(error)) if !has_failure => (FileStatus::Failed, Some(error.message.clone())),
+                (Outcome::Read(_) | Outcome::Assumed, _) => (FileStatus::Read, None),
             };
             let of_columns = listed.tables.iter().flatten().flat_map(|(_, (_, guesses))| guesses.iter().cloned());
             let guessed = outcome.list_guesses().into_iter().chain(of_columns).collect::<Vec<_>>().join("; ");

@@ -1,16 +1,12 @@
-//! Tables whose log says which files they have: Delta and Iceberg. Their libraries read the logs, through the source's
-//! own store.
+//! Tables whose log says which files they have: Delta and Iceberg. The log gives the files of a version, their
+//! deletes and the mapping of their columns, and `parquet_files` scans them.
 //!
 //! INVARIANT: a version never changes, and a feature that cannot be read is refused by its name.
 
 mod catalog;
 mod delta;
 mod iceberg;
-mod iceberg_filter;
-mod iceberg_metadata;
-mod iceberg_nested;
-mod iceberg_storage;
-mod iceberg_task;
+mod positions;
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -64,21 +60,32 @@ pub(crate) async fn check_ancestors(store: &Store, place: &Place) -> Result<()> 
     Ok(())
 }
 
-/// The versions that were last asked for.
-#[derive(Default)]
-struct Recent(Mutex<VecDeque<Version>>);
+/// The versions that were last asked for, each with what its lake has noted about it.
+struct Recent<Note>(Mutex<VecDeque<(Version, Note)>>);
 
-impl Recent {
-    fn find(&self, name: &str) -> Option<Version> {
-        self.0.lock().iter().find(|version| version.name == name).cloned()
+impl<Note> Default for Recent<Note> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<Note: Clone> Recent<Note> {
+    fn find(&self, name: &str) -> Option<(Version, Note)> {
+        self.0.lock().iter().find(|(version, _)| version.name == name).cloned()
     }
 
-    fn keep(&self, version: &Version) {
+    fn keep(&self, version: &Version, note: Note) {
         let mut recent = self.0.lock();
-        recent.retain(|known| known.name != version.name);
+        recent.retain(|(known, _)| known.name != version.name);
         recent.truncate(VERSIONS_MAX - 1);
-        recent.push_front(version.clone());
+        recent.push_front((version.clone(), note));
     }
+}
+
+/// Returns a string that is greater than all strings with this prefix, unless there is none.
+fn follow_prefix(prefix: &str) -> Option<String> {
+    let (at, next) = prefix.char_indices().rev().find_map(|(at, last)| Some((at, (last..=char::MAX).nth(1)?)))?;
+    Some(format!("{}{next}", &prefix[..at]))
 }
 
 fn report_replaced(table: &str) -> MeshError {

@@ -20,24 +20,28 @@ use datafusion::{
 use greylag_connectors_base::{conversion::convert, names::match_names};
 use greylag_protocol::{ErrorCode, MeshError};
 
+use super::{
+    defaults::add_defaults,
+    mapping::{MappedField, Mapping},
+};
 use crate::{
     conform::{is_plain_cast, list_names},
     fault::external,
 };
 
 #[derive(Debug)]
-pub(super) struct ConformingFactory;
+pub(super) struct ConformingFactory(pub Option<Arc<Mapping>>);
 
 impl PhysicalExprAdapterFactory for ConformingFactory {
     fn create(&self, table: SchemaRef, file: SchemaRef) -> Result<Arc<dyn PhysicalExprAdapter>> {
         let is_same = |(wanted, own): (&FieldRef, &FieldRef)| {
             wanted.name() == own.name() && wanted.data_type() == own.data_type()
         };
-        if table.fields().len() >= file.fields().len() && table.fields().iter().zip(file.fields()).all(is_same) {
+        if table.fields().len() == file.fields().len() && table.fields().iter().zip(file.fields()).all(is_same) {
             return DefaultPhysicalExprAdapterFactory.create(table, file);
         }
         let places = match_names(&list_names(table.fields()), &list_names(file.fields()));
-        Ok(Arc::new(Conforming { table, file, places }))
+        Ok(Arc::new(Conforming { table, file, places, mapping: self.0.clone() }))
     }
 }
 
@@ -47,6 +51,8 @@ struct Conforming {
     file: SchemaRef,
     /// For each column of the table, its position in the file.
     places: Vec<Option<usize>>,
+    /// The mapping has the columns of the table, in their order.
+    mapping: Option<Arc<Mapping>>,
 }
 
 impl PhysicalExprAdapter for Conforming {
@@ -64,7 +70,12 @@ impl Conforming {
         let index = self.table.index_of(name)?;
         let wanted = &self.table.fields()[index];
         let Some(at) = self.places[index] else {
-            return Ok(Arc::new(Literal::new(ScalarValue::try_new_null(wanted.data_type())?)));
+            let default = find_mapped(self.mapping.as_deref(), index).and_then(|column| column.default.as_ref());
+            let value = match default {
+                Some(value) => value.cast_to(wanted.data_type())?,
+                None => ScalarValue::try_new_null(wanted.data_type())?,
+            };
+            return Ok(Arc::new(Literal::new(value)));
         };
         let own = self.file.field(at);
         let to = wanted.data_type();
@@ -73,27 +84,32 @@ impl Conforming {
             from if from == to => column,
             // DataFusion can skip row groups through a cast.
             from if is_plain_cast(from, to) => Arc::new(CastExpr::new(column, to.clone(), None)),
-            from => Arc::new(call_conversion(column, from, wanted)),
+            from => Arc::new(self.call_conversion(column, from, index)),
         })
+    }
+
+    /// Converts a column of the file to the type of the table's column at `index`.
+    fn call_conversion(&self, column: Arc<dyn PhysicalExpr>, from: &DataType, index: usize) -> ScalarFunctionExpr {
+        let wanted = &self.table.fields()[index];
+        let field = wanted.clone();
+        let mapping = self.mapping.clone();
+        let function = move |arguments: &[ColumnarValue]| {
+            let mut values = ColumnarValue::values_to_arrays(arguments)?.remove(0);
+            if let Some(mapped) = find_mapped(mapping.as_deref(), index) {
+                values = add_defaults(&values, &mapped.shape)?;
+            }
+            convert(&values, field.data_type()).map(ColumnarValue::Array).map_err(|_| {
+                let message =
+                    format!("a file has a value in column `{}` that `{}` cannot hold", field.name(), field.data_type());
+                external(MeshError::new(ErrorCode::ValueOutOfRange, message))
+            })
+        };
+        let to = wanted.data_type().clone();
+        let function = create_udf("conform", vec![from.clone()], to, Volatility::Immutable, Arc::new(function));
+        ScalarFunctionExpr::new("conform", Arc::new(function), vec![column], wanted.clone(), Arc::default())
     }
 }
 
-fn call_conversion(column: Arc<dyn PhysicalExpr>, from: &DataType, wanted: &FieldRef) -> ScalarFunctionExpr {
-    let field = wanted.clone();
-    let function = move |arguments: &[ColumnarValue]| {
-        let converted = convert(&ColumnarValue::values_to_arrays(arguments)?[0], field.data_type()).map_err(|_| {
-            let message =
-                format!("a file has a value in column `{}` that `{}` cannot hold", field.name(), field.data_type());
-            external(MeshError::new(ErrorCode::ValueOutOfRange, message))
-        });
-        converted.map(ColumnarValue::Array)
-    };
-    let function = create_udf(
-        "conform",
-        vec![from.clone()],
-        wanted.data_type().clone(),
-        Volatility::Immutable,
-        Arc::new(function),
-    );
-    ScalarFunctionExpr::new("conform", Arc::new(function), vec![column], wanted.clone(), Arc::default())
+fn find_mapped(mapping: Option<&Mapping>, index: usize) -> Option<&MappedField> {
+    mapping?.columns.get(index)
 }

@@ -42,7 +42,8 @@ impl ChainedScan {
     }
 
     fn open(&self, files: &[PartitionedFile], context: &Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let config = self.readers.clone().configure_scan(&self.table, self.filters_first, Some(self.condition.clone()));
+        let condition = Some(self.condition.clone());
+        let config = self.readers.clone().configure_scan(self.table.clone().into(), self.filters_first, condition);
         let config = config.with_file_group(FileGroup::new(files.to_vec()));
         config.with_projection_indices(Some(self.columns.clone()))?.build().open(0, context.clone())
     }

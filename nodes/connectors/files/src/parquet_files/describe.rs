@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::{DataType, Field, IntervalUnit, Schema, SchemaRef, TimeUnit};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::{
     common::{ColumnStatistics, ScalarValue, Statistics, stats::Precision},
-    datasource::physical_plan::parquet::{Int96Coercer, metadata::DFParquetMetadata},
+    datasource::physical_plan::parquet::metadata::DFParquetMetadata,
 };
 use greylag_connectors_base::{conversion::simplify_field, names::match_names};
 use greylag_engine::number;
 use greylag_protocol::{MeshError, Result, schema::RowGroups};
-use parquet::{
-    arrow::{arrow_reader::statistics::StatisticsConverter, parquet_to_arrow_schema},
-    basic::{ConvertedType, LogicalType},
-    file::metadata::ParquetMetaData,
-    schema::types::SchemaDescriptor,
-};
+use parquet::{arrow::arrow_reader::statistics::StatisticsConverter, file::metadata::ParquetMetaData};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{ParquetTable, dictionary::distinct, footer::report_damage};
+use super::{
+    ListedFiles, ParquetTable,
+    columns::{FileColumns, read_columns},
+    dictionary::distinct,
+    sample::Sample,
+};
 use crate::{
     Context,
-    conform::{list_names, list_spellings, unite_names, unite_types},
+    conform::{ANY_ZONE, list_spellings, unite_names, unite_types},
     footprint::{Bytes, Footprint},
     layout::Member,
     partitions::{Partitions, parse_path},
@@ -29,18 +29,10 @@ use crate::{
     text::type_texts,
 };
 
-/// The columns of a file. Equal files share them.
-#[derive(Debug, PartialEq)]
-pub(crate) struct Columns {
-    schema: SchemaRef,
-    names: Vec<String>,
-    meanings: Vec<Meaning>,
-}
-
 /// What is kept of a footer.
 #[derive(Debug)]
 pub(crate) struct Summary {
-    pub columns: Arc<Columns>,
+    pub columns: Arc<FileColumns>,
     rows: u64,
     groups: u64,
     /// A digest of positions, sizes and statistics. Copies of the file have the same digest.
@@ -53,20 +45,20 @@ pub(crate) struct Summary {
     estimates: Option<Vec<(ColumnStatistics, Option<u64>)>>,
 }
 
+impl Summary {
+    /// Returns whether the file has values of its own for the key of a partition.
+    fn stores_key(&self, key: &str) -> bool {
+        self.columns.names.iter().any(|name| name.eq_ignore_ascii_case(key))
+            && !self.repeated.iter().any(|name| name == key)
+    }
+}
+
 /// Blocks.
 pub(crate) fn summarise(context: &Context, file: &Member, keeps_estimates: bool) -> Result<Summary> {
     let open = context.store.open(&file.facts)?;
     let name = &file.facts.name;
-    let (footer, stated) = open.block_on(context.footers.load(&open, false))?;
-    let leaves = footer.file_metadata().schema_descr();
-    let pairs = footer.file_metadata().key_value_metadata();
-    let read = parquet_to_arrow_schema(leaves, pairs).map_err(|error| report_damage(name, &error))?;
-    let read = Int96Coercer::new(leaves, &read, &TimeUnit::Microsecond).coerce().unwrap_or(read);
-    let columns = describe_columns(&read, &stated);
-    // Readers look columns up by name, and would read the first column for both.
-    if let Some((_, twice)) = columns.names.iter().enumerate().find(|(at, name)| columns.names[..*at].contains(name)) {
-        return Err(MeshError::source_refused(format!("`{name}` has the column `{twice}` twice")));
-    }
+    let (footer, stated) = open.block_on(context.footers.load(&open, None, false))?;
+    let (read, columns) = read_columns(name, &footer, &stated)?;
     let mut footprint = Footprint::default();
     let mut hasher = Xxh3::new();
     footprint.add(&footer);
@@ -100,28 +92,6 @@ pub(crate) fn summarise(context: &Context, file: &Member, keeps_estimates: bool)
     })
 }
 
-/// The leaves of both schemas are in the same order.
-fn describe_columns(read: &Schema, stated: &SchemaDescriptor) -> Columns {
-    let mut leaves = stated.columns().iter();
-    let columns = read.fields().iter().map(|field| {
-        let mut meaning = Meaning::Plain;
-        let field = simplify_field(field, &mut |_| {
-            let leaf = leaves.next()?;
-            match (leaf.converted_type(), leaf.logical_type_ref()) {
-                (ConvertedType::INTERVAL, _) => return Some(DataType::Interval(IntervalUnit::MonthDayNano)),
-                (ConvertedType::JSON, _) => meaning = Meaning::Json,
-                (_, Some(LogicalType::Uuid)) => meaning = Meaning::Uuid,
-                _ => return None,
-            }
-            Some(DataType::Utf8)
-        });
-        let meaning = if field.data_type().is_nested() { Meaning::Plain } else { meaning };
-        (field, meaning)
-    });
-    let (fields, meanings): (Vec<_>, _) = columns.unzip();
-    Columns { schema: Arc::new(Schema::new(fields)), names: list_names(read.fields()), meanings }
-}
-
 /// Whether the statistics show that all rows have this value in a column.
 fn has_only(footer: &ParquetMetaData, schema: &Schema, column: &str, value: Option<&str>) -> Option<bool> {
     let converter = StatisticsConverter::try_new(column, schema, footer.file_metadata().schema_descr()).ok()?;
@@ -140,10 +110,11 @@ fn has_only(footer: &ParquetMetaData, schema: &Schema, column: &str, value: Opti
     Some(nulls.iter().all(|nulls| nulls == Some(0)) && is_value(least) && is_value(greatest))
 }
 
-type Files = [(Member, Arc<Summary>)];
+/// The files whose footers have been read.
+type Files<'a> = [(&'a Member, &'a Summary)];
 
 /// The columns of all files by name. A column that a file lacks is NULL there.
-fn unite_columns(files: &Files, names: &[String]) -> Result<(Vec<Field>, Vec<Meaning>)> {
+fn unite_columns(files: &Files<'_>, names: &[String]) -> Result<(Vec<Field>, Vec<Meaning>)> {
     let mut columns: Vec<_> = names.iter().map(|name| (Field::new(name, DataType::Null, false), None)).collect();
     for (file, summary) in files.chunk_by(|a, b| Arc::ptr_eq(&a.1.columns, &b.1.columns)).map(|alike| &alike[0]) {
         for ((field, meaning), place) in columns.iter_mut().zip(match_names(names, &summary.columns.names[..])) {
@@ -172,19 +143,36 @@ fn unite_columns(files: &Files, names: &[String]) -> Result<(Vec<Field>, Vec<Mea
             *field = Field::new(field.name(), united, field.is_nullable() || own.is_nullable());
         }
     }
-    Ok(columns.into_iter().map(|(field, meaning)| (field, meaning.unwrap_or_default())).unzip())
+    Ok(columns.into_iter().map(|(field, meaning)| (settle_zones(&field), meaning.unwrap_or_default())).unzip())
 }
 
-pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> Result<Table> {
+/// Makes local times of the `INT96` values that no other file has shown to be instants.
+fn settle_zones(field: &Field) -> Field {
+    simplify_field(field, &mut |data_type| match data_type {
+        DataType::Timestamp(unit, Some(zone)) if **zone == *ANY_ZONE => Some(DataType::Timestamp(*unit, None)),
+        _ => None,
+    })
+}
+
+/// A file of `all` has no summary if it is not in the sample. It is then assumed to be like those that are.
+pub(crate) fn build_table(context: &Arc<Context>, name: &str, all: &[(Member, Option<Arc<Summary>>)]) -> Result<Table> {
+    let files: Vec<_> = all.iter().filter_map(|(file, summary)| Some((file, summary.as_deref()?))).collect();
+    let files = files.as_slice();
     let types = &context.settings.types;
     let names = unite_names(files.iter().map(|(_, summary)| &summary.columns.names[..]));
     let (mut fields, meanings) = unite_columns(files, &names)?;
-    let stores = |summary: &Arc<Summary>, key: &str| {
-        summary.columns.names.iter().any(|name| name.eq_ignore_ascii_case(key))
-            && !summary.repeated.iter().any(|name| name == key)
+    let mut sample = None;
+    if files.len() < all.len() {
+        fields.iter_mut().for_each(|field| field.set_nullable(true));
+        let stamps = files.iter().map(|(file, _)| file.facts.stamp).collect();
+        sample = Some(Arc::new(Sample::new(&fields, &meanings, stamps)));
+    }
+    let stores = |summary: &Option<Arc<Summary>>, key: &str| match summary {
+        Some(summary) => summary.stores_key(key),
+        None => files.iter().any(|(_, sampled)| sampled.stores_key(key)),
     };
     let partitions =
-        Partitions::of_paths(name, files, &mut fields, stores, |key, texts| type_texts(texts, types.get(name, key)))?;
+        Partitions::of_paths(name, all, &mut fields, stores, |key, texts| type_texts(texts, types.get(name, key)))?;
     if let Some(stray) =
         types.stray(name, &fields[names.len()..].iter().map(|key| key.name().as_str()).collect::<Vec<_>>())
     {
@@ -192,19 +180,22 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> 
         return Err(MeshError::invalid_resource(message));
     }
     let schema = Arc::new(Schema::new(fields));
-    let rows = files.iter().map(|(_, summary)| summary.rows).sum::<u64>();
+    let bytes: u64 = all.iter().map(|(file, _)| file.facts.bytes).sum();
+    let sampled_bytes: u64 = files.iter().map(|(file, _)| file.facts.bytes).sum();
+    let extrapolate = |count: u64| (u128::from(count) * u128::from(bytes) / u128::from(sampled_bytes.max(1))) as u64;
     let mut footprint = Footprint::default();
     let mut hasher = Xxh3::new();
     for (_, summary) in files {
         hasher.update(&summary.digest.to_le_bytes());
         summary.columns.names.iter().zip(&summary.footprint).for_each(|(name, bytes)| footprint.widen(name, *bytes));
     }
-    let (statistics, distinct) = merge_estimates(files, &schema, rows);
-    let facts = files.iter().map(|(file, summary)| (file.facts.clone(), Some(summary.rows)));
+    let (statistics, distinct) = merge_estimates(files, &schema);
+    let facts = all.iter().map(|(file, summary)| (file.facts.clone(), summary.as_ref().map(|summary| summary.rows)));
     let mut spellings = list_spellings(&names, files.iter().map(|(_, summary)| &summary.columns.names[..]));
     spellings.extend_from_slice(&partitions.spellings);
-    let provider =
-        ParquetTable::new(context, &schema, facts.collect(), partitions, statistics.clone(), footprint.clone());
+    let listed = ListedFiles { files: facts.collect(), partitions };
+    let provider = ParquetTable::of_folder(context, &schema, listed, statistics.clone(), footprint.clone());
+    let provider = ParquetTable { sample, ..provider };
     let mut table = Table::new(Arc::new(provider), &schema, &meanings).with_spellings(spellings);
     for ((native, column), distinct) in table.native.iter_mut().zip(&statistics.column_statistics).zip(distinct) {
         native.range = column.min_value.get_value().and_then(number).zip(column.max_value.get_value().and_then(number));
@@ -212,10 +203,10 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> 
         native.nulls = column.null_count.get_value().map(|nulls| *nulls as u64);
     }
     Ok(Table {
-        rows: Some(rows),
-        bytes: files.iter().map(|(file, _)| file.facts.bytes).sum(),
+        rows: Some(extrapolate(files.iter().map(|(_, summary)| summary.rows).sum())),
+        bytes,
         row_groups: Some(RowGroups {
-            count: files.iter().map(|(_, summary)| summary.groups).sum(),
+            count: extrapolate(files.iter().map(|(_, summary)| summary.groups).sum()),
             digest: hasher.digest128(),
         }),
         footprint: Some(footprint),
@@ -223,9 +214,9 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, files: &Files) -> 
     })
 }
 
-/// Estimates for the choice between plans: no result is taken from them, except the number of rows. And for each column
+/// Estimates for the choice between plans: no result is taken from them. And for each column
 /// the number of different texts, which the files of one table mostly share.
-fn merge_estimates(files: &Files, schema: &SchemaRef, rows: u64) -> (Statistics, Vec<Option<u64>>) {
+fn merge_estimates(files: &Files<'_>, schema: &SchemaRef) -> (Statistics, Vec<Option<u64>>) {
     let mut distinct = vec![Some(0); schema.fields().len()];
     let of_files = files.iter().filter_map(|(_, summary)| {
         let estimates = summary.estimates.as_ref()?;
@@ -243,5 +234,5 @@ fn merge_estimates(files: &Files, schema: &SchemaRef, rows: u64) -> (Statistics,
     let merged = Statistics::try_merge_iter(&of_files.collect::<Vec<_>>(), schema)
         .unwrap_or_else(|_| Statistics::new_unknown(schema));
     distinct.iter_mut().for_each(|texts| *texts = texts.filter(|texts| *texts > 0));
-    (merged.with_num_rows(Precision::Exact(rows as usize)), distinct)
+    (merged, distinct)
 }

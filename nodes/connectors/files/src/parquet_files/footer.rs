@@ -13,7 +13,11 @@ use parquet::{
     schema::types::{SchemaDescriptor, Type, TypePtr},
 };
 
-use super::{statistics::without_misleading, thrift::drop_column_hints};
+use super::{
+    mapping::{Mapping, read_id},
+    statistics::without_misleading,
+    thrift::drop_column_hints,
+};
 use crate::store::OpenFile;
 
 /// Bytes of the first read from the end of a file.
@@ -31,7 +35,7 @@ pub(crate) struct Footers(Mutex<Cache>);
 
 #[derive(Debug, Default)]
 struct Cache {
-    /// The footers, by the stamps of their files.
+    /// The footers, by [`compute_key`].
     footers: ByteLru<u128, Arc<ParquetMetaData>>,
     /// The number of footers that were offered to a full cache.
     surplus: usize,
@@ -42,12 +46,12 @@ pub(super) fn report_damage(name: &str, error: &ParquetError) -> MeshError {
 }
 
 impl Footers {
-    /// The repaired footer, with its page index.
-    pub(crate) async fn fetch(&self, file: &OpenFile) -> Result<Arc<ParquetMetaData>> {
-        let known = self.0.lock().footers.get(&file.facts.stamp).cloned();
+    /// Returns the repaired footer with its page index. Its columns have the names that `mapping` gives them.
+    pub(crate) async fn fetch(&self, file: &OpenFile, mapping: Option<&Mapping>) -> Result<Arc<ParquetMetaData>> {
+        let known = self.0.lock().footers.get(&compute_key(file, mapping)).cloned();
         match known {
             Some(footer) => Ok(footer),
-            None => Ok(self.load(file, true).await?.0),
+            None => Ok(self.load(file, mapping, true).await?.0),
         }
     }
 
@@ -56,6 +60,7 @@ impl Footers {
     pub(super) async fn load(
         &self,
         file: &OpenFile,
+        mapping: Option<&Mapping>,
         needs_index: bool,
     ) -> Result<(Arc<ParquetMetaData>, Arc<SchemaDescriptor>)> {
         let name = &file.facts.name;
@@ -81,16 +86,16 @@ impl Footers {
             }
         };
         let columns = stated.file_metadata().schema_descr_ptr();
-        let footer = repair_footer(stated)
+        let footer = repair_footer(stated, mapping)
             .and_then(|footer| without_misleading(Arc::new(footer)))
             .map_err(|error| report_damage(name, &error))?;
         if is_complete {
-            self.keep(file.facts.stamp, &footer);
+            self.keep(compute_key(file, mapping), &footer);
         }
         Ok((footer, columns))
     }
 
-    fn keep(&self, stamp: u128, footer: &Arc<ParquetMetaData>) {
+    fn keep(&self, key: u128, footer: &Arc<ParquetMetaData>) {
         let size = footer.memory_size();
         let Cache { footers, surplus } = &mut *self.0.lock();
         if footers.bytes() + size > CACHE_BYTES_MAX {
@@ -99,9 +104,13 @@ impl Footers {
                 return;
             }
         }
-        footers.put(stamp, footer.clone(), size);
+        footers.put(key, footer.clone(), size);
         footers.shrink_to(CACHE_BYTES_MAX);
     }
+}
+
+fn compute_key(file: &OpenFile, mapping: Option<&Mapping>) -> u128 {
+    file.facts.stamp ^ mapping.map_or(0, |mapping| mapping.digest)
 }
 
 fn parse_without_hints(tail: &[u8]) -> Option<ParquetMetaData> {
@@ -110,8 +119,9 @@ fn parse_without_hints(tail: &[u8]) -> Option<ParquetMetaData> {
     ParquetMetaDataReader::decode_metadata(&drop_column_hints(footer)?).ok()
 }
 
-/// Counts the rows by the row groups, ignores a dictionary at offset 0, and changes the types of [`repair_type`].
-fn repair_footer(footer: ParquetMetaData) -> ParquetResult<ParquetMetaData> {
+/// Counts the rows by the row groups, numbers the groups in their order, ignores a dictionary at offset 0, and changes
+/// the types of [`repair_type`] and the names of `mapping`.
+fn repair_footer(footer: ParquetMetaData, mapping: Option<&Mapping>) -> ParquetResult<ParquetMetaData> {
     let file = footer.file_metadata().clone();
     let groups = footer.row_groups();
     let rows = groups
@@ -122,13 +132,21 @@ fn repair_footer(footer: ParquetMetaData) -> ParquetResult<ParquetMetaData> {
         groups.iter().flat_map(|group| group.columns()).any(|chunk| chunk.dictionary_page_offset() == Some(0));
     let is_misread = |converted| matches!(converted, ConvertedType::INTERVAL | ConvertedType::ENUM);
     let has_misread = file.schema_descr().columns().iter().any(|column| is_misread(column.converted_type()));
-    if rows == file.num_rows() && !has_zero && !has_misread {
+    // Arrow's reader finds the position of a row by these numbers.
+    let is_numbered = groups.iter().zip(0..=i16::MAX).all(|(group, number)| group.ordinal() == Some(number));
+    let stated = file.schema_descr().root_schema_ptr();
+    let mut root = if has_misread { repair_type(&stated)? } else { stated.clone() };
+    if let Some(mapping) = mapping {
+        root = mapping.rename_columns(&root)?;
+    }
+    let keeps_columns = Arc::ptr_eq(&root, &stated);
+    if rows == file.num_rows() && !has_zero && is_numbered && keeps_columns {
         return Ok(footer);
     }
     let mut pairs = file.key_value_metadata().cloned();
-    // Arrow's own description would not fit the changed types.
-    pairs.iter_mut().for_each(|pairs| pairs.retain(|pair| !has_misread || pair.key != ARROW_SCHEMA_META_KEY));
-    let columns = Arc::new(SchemaDescriptor::new(repair_type(&file.schema_descr().root_schema_ptr())?));
+    // Arrow's own description would not fit the changed columns.
+    pairs.iter_mut().for_each(|pairs| pairs.retain(|pair| keeps_columns || pair.key != ARROW_SCHEMA_META_KEY));
+    let columns = Arc::new(SchemaDescriptor::new(root));
     let file = FileMetaData::new(
         file.version(),
         rows,
@@ -146,6 +164,11 @@ fn repair_footer(footer: ParquetMetaData) -> ParquetResult<ParquetMetaData> {
     {
         *chunk = chunk.clone().into_builder().set_dictionary_page_offset(None).build()?;
     }
+    if !is_numbered {
+        for (group, number) in groups.iter_mut().zip(0..=i16::MAX) {
+            *group = group.clone().into_builder().set_ordinal(number).build()?;
+        }
+    }
     let new = ParquetMetaData::new(file, groups).into_builder();
     Ok(new.set_column_index(old.take_column_index()).set_offset_index(old.take_offset_index()).build())
 }
@@ -153,7 +176,9 @@ fn repair_footer(footer: ParquetMetaData) -> ParquetResult<ParquetMetaData> {
 /// Arrow would drop the months of an interval, so it gets the bytes. And it would take the labels of an enum for bytes.
 fn repair_type(node: &TypePtr) -> ParquetResult<TypePtr> {
     let info = node.get_basic_info();
-    let leaf = |physical| Type::primitive_type_builder(info.name(), physical).with_repetition(info.repetition());
+    let leaf = |physical| {
+        Type::primitive_type_builder(info.name(), physical).with_repetition(info.repetition()).with_id(read_id(node))
+    };
     Ok(Arc::new(match (node.as_ref(), info.converted_type()) {
         (Type::GroupType { basic_info, fields }, _) => Type::GroupType {
             basic_info: basic_info.clone(),

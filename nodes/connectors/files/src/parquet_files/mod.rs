@@ -1,28 +1,44 @@
-//! A DataFusion table over exactly the Parquet files of one version. (DataFusion's own listing tables list the files at
-//! each scan, and treat a missing file as an empty folder.)
+//! A DataFusion table over exactly the Parquet files of one version, whether a folder, Delta or Iceberg lists them.
+//! (DataFusion's own listing tables list the files at each scan, and treat a missing file as an empty folder.)
+//!
+//! | module | does |
+//! |---|---|
+//! | `file`, `skipping` | say which files a scan reads |
+//! | `describe`, `columns`, `dictionary`, `sample` | find the columns and estimates of a folder's files |
+//! | `footer`, `thrift`, `statistics`, `mapping` | read a footer, repair it, and give its columns the table's names |
+//! | `reader`, `adapter`, `defaults` | read the columns of a file in the table's types |
+//! | `selective`, `chained` | scan for keys or around deleted rows, and scan very many files |
 
 mod adapter;
 mod chained;
+mod columns;
+mod defaults;
 mod describe;
 mod dictionary;
+mod file;
 mod footer;
-mod keyed;
+mod mapping;
 mod reader;
+mod sample;
+mod selective;
+mod skipping;
 mod statistics;
 mod thrift;
 
 use std::sync::Arc;
 
-use arrow::datatypes::{DataType, Schema, SchemaRef};
+use arrow::{
+    array::{RecordBatch, RecordBatchOptions},
+    datatypes::{DataType, Schema, SchemaRef},
+};
 use async_trait::async_trait;
 use datafusion::{
     catalog::{Session, TableProvider},
-    common::{DFSchema, Statistics, stats::Precision},
-    datasource::{listing::PartitionedFile, physical_plan::FileGroup, source::DataSourceExec},
+    common::{Statistics, stats::Precision},
+    datasource::{memory::MemorySourceConfig, physical_plan::FileGroup, source::DataSourceExec},
     error::Result,
     execution::memory_pool::MemoryLimit,
     logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown, TableType},
-    physical_expr::{PhysicalExpr, conjunction, create_physical_expr},
     physical_plan::{ExecutionPlan, empty::EmptyExec},
 };
 use greylag_engine::session::files::is_join_key;
@@ -31,22 +47,27 @@ use greylag_protocol::messages::edge::TablePart;
 
 use self::{
     chained::{ChainedScan, SCAN_FILES_MAX},
-    keyed::{KeyedScan, TableCache},
-    reader::{ChargedReaders, FileNumber},
+    reader::ChargedReaders,
+    sample::Sample,
+    selective::{SelectiveScan, TableCache},
+    skipping::{join_conditions, list_keys},
 };
 use crate::{
     Context,
-    footprint::{Bytes, Footprint},
-    partitions::Partitions,
+    fault::external,
+    footprint::{Bytes, Footprint, count_batch_rows},
     parts,
-    store::FileFacts,
 };
 
 pub(crate) use self::{
     describe::{Summary, build_table, summarise},
+    file::{Batches, ColumnReader, Columns, Deletes, FileList, ListedFiles, ParquetFile, RowGroup},
     footer::Footers,
-    keyed::KeyedScanExec,
+    mapping::{Fallback, MappedField, Mapping, Shape},
     reader::LastRead,
+    sample::is_in_sample,
+    selective::SelectiveScanExec,
+    skipping::{ColumnBounds, FileFilter},
 };
 
 /// Longest rows whose texts are read as views. A view keeps the whole page in memory, also if few of its rows remain.
@@ -68,39 +89,51 @@ fn as_read(schema: &SchemaRef) -> SchemaRef {
 #[derive(Debug)]
 pub(crate) struct ParquetTable {
     context: Arc<Context>,
-    pub schema: SchemaRef,
-    files: Arc<[Arc<FileFacts>]>,
-    /// The number of rows in each file.
-    rows: Vec<Option<u64>>,
-    partitions: Partitions,
-    pub statistics: Statistics,
-    footprint: Footprint,
-    pub cache: Arc<TableCache>,
+    schema: SchemaRef,
+    files: Arc<dyn FileList>,
+    mapping: Option<Arc<Mapping>>,
+    /// This is set if the columns come from only some of the files.
+    sample: Option<Arc<Sample>>,
+    statistics: Statistics,
+    /// The footprint is `None` if no footers have been read in advance.
+    footprint: Option<Footprint>,
+    cache: Arc<TableCache>,
 }
 
 impl ParquetTable {
-    /// Each file comes with its number of rows.
-    pub(crate) fn new(
+    /// Makes the table of a lake, whose log describes the files. Without a `mapping`, columns are found by name.
+    pub(crate) fn of_lake(
         context: &Arc<Context>,
         schema: &SchemaRef,
-        files: Vec<(Arc<FileFacts>, Option<u64>)>,
-        partitions: Partitions,
+        files: Arc<dyn FileList>,
+        mapping: Option<Mapping>,
+    ) -> Self {
+        Self {
+            context: context.clone(),
+            schema: as_read(schema),
+            files,
+            mapping: mapping.map(Arc::new),
+            sample: None,
+            statistics: Statistics::new_unknown(schema),
+            footprint: None,
+            cache: Arc::new(TableCache::new(context.memory.clone())),
+        }
+    }
+
+    /// Makes the table of a folder, whose footers describe the files.
+    fn of_folder(
+        context: &Arc<Context>,
+        schema: &SchemaRef,
+        files: ListedFiles,
         statistics: Statistics,
         footprint: Footprint,
     ) -> Self {
-        let is_wide =
-            footprint.of(schema.fields().iter().map(|field| field.name().as_str())).row > VIEWED_ROW_BYTES_MAX;
-        let (files, rows): (Vec<_>, _) = files.into_iter().unzip();
-        let schema = if is_wide { schema.clone() } else { as_read(schema) };
-        let cache = Arc::new(TableCache::new(context.memory.clone()));
-        Self { context: context.clone(), schema, files: files.into(), rows, partitions, statistics, footprint, cache }
-    }
-
-    /// Conditions with sub-queries cannot be converted here, and are left to the filter above.
-    pub(crate) fn join_conditions(&self, state: &dyn Session, conditions: &[Expr]) -> Result<Arc<dyn PhysicalExpr>> {
-        let all = DFSchema::try_from(self.schema.clone())?;
-        let physical = |condition| create_physical_expr(condition, &all, state.execution_props(), &Default::default());
-        Ok(conjunction(conditions.iter().filter_map(|condition| physical(condition).ok())))
+        let row_bytes = footprint.of(schema.fields().iter().map(|field| field.name().as_str())).row;
+        let mut table = Self::of_lake(context, schema, Arc::new(files), None);
+        if row_bytes > VIEWED_ROW_BYTES_MAX {
+            table.schema = schema.clone();
+        }
+        Self { statistics, footprint: Some(footprint), ..table }
     }
 
     /// A condition on floating-point numbers is checked only above the scan, where the engine has normalized their NaNs.
@@ -111,30 +144,24 @@ impl ParquetTable {
         conditions.iter().filter(|condition| !reads_float(condition)).cloned().collect()
     }
 
-    /// The values of a partition are given as exact statistics, and DataFusion puts them in the place of their columns.
-    /// DataFusion's own partition columns would have to come last, and be missing in all files.
-    fn list_files(&self, selected: &[usize]) -> Vec<PartitionedFile> {
-        let mut described: Vec<Option<Arc<Statistics>>> = vec![None; self.partitions.constants.len()];
-        let files = selected.iter().map(|number| {
-            let partition = self.partitions.of_file[*number];
-            let statistics = described[partition].get_or_insert_with(|| {
-                let mut statistics = Statistics::new_unknown(&self.schema);
-                for (column, value) in self.partitions.columns.iter().zip(&self.partitions.constants[partition]) {
-                    let value =
-                        value.as_ref().and_then(|value| value.cast_to(self.schema.field(*column).data_type()).ok());
-                    if let Some(value) = value.filter(|value| !value.is_null()).map(Precision::Exact) {
-                        let known = &mut statistics.column_statistics[*column];
-                        known.min_value = value.clone();
-                        known.max_value = value;
-                        known.null_count = Precision::Exact(0);
-                    }
-                }
-                Arc::new(statistics)
-            });
-            let file = PartitionedFile::new(number.to_string(), self.files[*number].bytes);
-            file.with_statistics(statistics.clone()).with_extension(FileNumber(*number))
-        });
-        files.collect()
+    /// Estimates the memory that reading these columns takes. The largest file stands for the others of a lake.
+    async fn estimate_memory(&self, files: &[ParquetFile], columns: &Schema) -> greylag_protocol::Result<Bytes> {
+        let names = columns.fields().iter().map(|field| field.name().as_str());
+        if let Some(footprint) = &self.footprint {
+            return Ok(footprint.of(names));
+        }
+        let mut footprint = Footprint::default();
+        if let Some(largest) = files.iter().max_by_key(|file| file.facts.bytes) {
+            let file = self.context.store.open(&largest.facts)?;
+            footprint.add(&*self.context.footers.fetch(&file, self.mapping.as_deref()).await?);
+        }
+        Ok(footprint.of(names))
+    }
+
+    /// The numbers are only estimates: DataFusion would take exact ones for the result.
+    fn estimate_rows(&self, files: &[ParquetFile]) -> Statistics {
+        let rows = files.iter().map(|file| file.rows.map(|rows| rows as usize)).sum::<Option<usize>>();
+        self.statistics.clone().to_inexact().with_num_rows(rows.map_or(Precision::Absent, Precision::Inexact))
     }
 }
 
@@ -161,50 +188,66 @@ impl TableProvider for ParquetTable {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let selected = self.partitions.select_files(state, &self.schema, filters);
-        let filters = &self.drop_float_conditions(filters);
-        let mut files = self.list_files(&selected);
-        let mut statistics = self.statistics.clone();
-        // DataFusion would take exact numbers for those of the files that remain.
-        if selected.len() < self.files.len() {
-            let rows = selected.iter().map(|file| self.rows[*file].map(|rows| rows as usize)).sum::<Option<usize>>();
-            statistics = statistics.to_inexact().with_num_rows(rows.map_or(Precision::Absent, Precision::Inexact));
+        let columns = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+        let output = Arc::new(self.schema.project(&columns)?);
+        let part = state.config().get_extension::<TablePart>();
+        let is_count = columns.is_empty() && filters.is_empty() && part.is_none();
+        if is_count && let Some(rows) = self.files.count_rows().await.map_err(external)? {
+            return plan_empty_rows(output, rows);
         }
-        if let Some(part) = state.config().get_extension::<TablePart>() {
+        let selected = self.files.select_files(state, &self.schema, filters).await.map_err(external)?;
+        let statistics = self.estimate_rows(&selected);
+        let held = self.estimate_memory(&selected, &output).await.map_err(external)?;
+        let has_deletes = selected.iter().any(|file| file.deletes.is_some());
+        let mut files: Vec<_> = selected.into_iter().map(ParquetFile::wrap).collect();
+        if let Some(part) = part {
             files = parts::part(&files, part.index.into(), part.count.into());
-            statistics = statistics.to_inexact();
         }
-        let desired = projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
-        let held = self.footprint.of(desired.iter().map(|at| self.schema.field(*at).name().as_str()));
         if files.is_empty() {
-            return Ok(Arc::new(EmptyExec::new(Arc::new(self.schema.project(&desired)?))));
+            return Ok(Arc::new(EmptyExec::new(output)));
         }
+        let memory = state.runtime_env().memory_pool.clone();
+        let memory_max = if let MemoryLimit::Finite(bytes) = memory.memory_limit() { Some(bytes) } else { None };
         let least = if self.context.store.is_remote() { OBJECT_READERS_MIN.min(files.len()) } else { 1 };
-        let partitions = partitions(state, held, least);
+        let partitions = count_partitions(held, memory_max).min(state.config().target_partitions().max(least));
+        let batch_rows = count_batch_rows(held.row, memory_max, state.config().target_partitions());
         let readers = ChargedReaders {
             context: self.context.clone(),
-            files: self.files.clone(),
+            mapping: self.mapping.clone(),
+            sample: self.sample.clone(),
             footer: None,
             last_read: state.config().get_extension().unwrap_or_default(),
-            memory: state.runtime_env().memory_pool.clone(),
+            memory,
             decoding: usize::try_from(held.decoding).unwrap_or(usize::MAX),
+            batch_rows: batch_rows.min(state.config().batch_size()),
         };
-        if let Some(scan) = KeyedScan::of(state, self, desired.clone(), filters, &readers)? {
-            return Ok(Arc::new(KeyedScanExec::new(state, scan, &files, partitions, statistics)));
+        let filters = &self.drop_float_conditions(filters);
+        let keys = list_keys(&output, filters);
+        let filters_first = !keys.is_empty() || filters.iter().any(leaves_few_rows);
+        let table = self.schema.clone();
+        if has_deletes || !keys.is_empty() {
+            let scan = SelectiveScan {
+                caches_columns: !keys.is_empty() && self.cache.has_room(&output, &statistics),
+                schema: output,
+                columns,
+                condition: join_conditions(state, &table, filters)?,
+                table,
+                keys,
+                filters_first,
+                readers,
+                cache: self.cache.clone(),
+            };
+            return Ok(Arc::new(SelectiveScanExec::new(state, scan, &files, partitions, statistics)));
         }
-        let filters_first = filters.iter().any(leaves_few_rows);
-        // A count of all rows is answered from the statistics.
-        let is_count = desired.is_empty() && matches!(statistics.num_rows, Precision::Exact(_));
-        if files.len() > SCAN_FILES_MAX && !is_count {
-            let table = self.schema.clone();
-            let condition = self.join_conditions(state, filters)?;
-            return ChainedScan { readers, table, columns: desired, condition, filters_first }.plan(&files, partitions);
+        if files.len() > SCAN_FILES_MAX {
+            let condition = join_conditions(state, &table, filters)?;
+            return ChainedScan { readers, table, columns, condition, filters_first }.plan(&files, partitions);
         }
-        if state.config().options().execution.enable_file_stream_work_stealing && !is_count {
+        if state.config().options().execution.enable_file_stream_work_stealing {
             files = parts::cut_morsels(files, partitions);
         }
         let config = readers
-            .configure_scan(&self.schema, filters_first, None)
+            .configure_scan(table.into(), filters_first, None)
             .with_file_groups(FileGroup::new(files).split_files(partitions))
             .with_statistics(statistics)
             .with_projection_indices(projection.cloned())?
@@ -212,6 +255,13 @@ impl TableProvider for ParquetTable {
             .build();
         Ok(DataSourceExec::from_data_source(config))
     }
+}
+
+/// Plans so many rows without columns. The plan states their number, from which DataFusion answers `count(*)`.
+fn plan_empty_rows(schema: SchemaRef, rows: u64) -> Result<Arc<dyn ExecutionPlan>> {
+    let options = RecordBatchOptions::new().with_row_count(Some(rows as usize));
+    let batch = RecordBatch::try_new_with_options(schema.clone(), Vec::new(), &options)?;
+    Ok(MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?)
 }
 
 /// Whether a condition is one that most rows of a table do not meet: a number, a day or the key of a join.
@@ -231,11 +281,7 @@ fn leaves_few_rows(condition: &Expr) -> bool {
 
 /// Number of partitions that can each hold a row group within half of the memory. The other half is for processing
 /// rows.
-fn partitions(state: &dyn Session, held: Bytes, least: usize) -> usize {
+fn count_partitions(held: Bytes, memory_max: Option<usize>) -> usize {
     let each = held.stored.saturating_add(held.decoding).max(1);
-    let fitting = match state.runtime_env().memory_pool.memory_limit() {
-        MemoryLimit::Finite(bytes) => usize::try_from(bytes as u64 / 2 / each).unwrap_or(usize::MAX),
-        _ => usize::MAX,
-    };
-    fitting.clamp(1, state.config().target_partitions().max(least))
+    memory_max.map_or(usize::MAX, |bytes| (bytes as u64 / 2 / each) as usize).max(1)
 }

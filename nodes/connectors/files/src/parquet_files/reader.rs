@@ -5,25 +5,26 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use arrow::datatypes::SchemaRef;
+use async_trait::async_trait;
 use bytes::Bytes;
 use datafusion::{
-    common::internal_datafusion_err,
     datasource::{
         file_format::parquet::ParquetFormat,
         listing::PartitionedFile,
-        physical_plan::{FileScanConfigBuilder, ParquetFileReaderFactory, ParquetSource},
+        physical_plan::{FileScanConfigBuilder, ParquetFileReaderFactory, ParquetSource, parquet::ParquetAccessPlan},
+        source::DataSource,
         table_schema::TableSchema,
     },
     error::Result,
     execution::{
+        TaskContext,
         memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation},
         object_store::ObjectStoreUrl,
     },
     physical_expr::PhysicalExpr,
     physical_plan::metrics::ExecutionPlanMetricsSet,
 };
-use futures::{FutureExt, future::BoxFuture};
+use futures::{FutureExt, StreamExt, future::BoxFuture};
 use parking_lot::Mutex;
 use parquet::{
     arrow::{arrow_reader::ArrowReaderOptions, async_reader::AsyncFileReader},
@@ -31,7 +32,12 @@ use parquet::{
     file::metadata::ParquetMetaData,
 };
 
-use super::adapter::ConformingFactory;
+use super::{
+    adapter::ConformingFactory,
+    file::{Batches, ColumnReader, Columns, ParquetFile, RowGroup},
+    mapping::{Mapping, is_unmapped},
+    sample::Sample,
+};
 use crate::{
     Context,
     fault::external,
@@ -41,10 +47,6 @@ use crate::{
 /// Unit of `INT96` timestamps, as in [`describe`](super::describe). Nanoseconds, DataFusion's default, overflow before
 /// 1677 and after 2262.
 const INT96_UNIT: &str = "us";
-
-/// Position of a file among those of its table.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct FileNumber(pub(crate) usize);
 
 /// The file that each thread of a sub-query has last read from, for the message about a damaged page.
 #[derive(Debug, Default)]
@@ -61,11 +63,12 @@ impl LastRead {
 #[derive(Debug, Clone)]
 pub(crate) struct ChargedReaders {
     pub context: Arc<Context>,
-    /// By [`FileNumber`].
-    pub files: Arc<[Arc<FileFacts>]>,
+    pub mapping: Option<Arc<Mapping>>,
+    pub(super) sample: Option<Arc<Sample>>,
     pub memory: Arc<dyn MemoryPool>,
     /// Bytes that decoding takes in addition to those read.
     pub decoding: usize,
+    pub batch_rows: usize,
     /// Set if only one file is read, and its footer has been read already. It may be too large to be cached.
     pub footer: Option<Arc<ParquetMetaData>>,
     pub last_read: Arc<LastRead>,
@@ -75,7 +78,7 @@ impl ChargedReaders {
     /// DataFusion's scan with these readers. With `filters_first`, other columns are read only for rows that match.
     pub(crate) fn configure_scan(
         self,
-        schema: &SchemaRef,
+        schema: TableSchema,
         filters_first: bool,
         condition: Option<Arc<dyn PhysicalExpr>>,
     ) -> FileScanConfigBuilder {
@@ -83,7 +86,9 @@ impl ChargedReaders {
         options.global.coerce_int96 = Some(INT96_UNIT.to_owned());
         options.global.pushdown_filters = filters_first;
         options.global.reorder_filters = true;
-        let mut source = ParquetSource::new(TableSchema::from(schema.clone()))
+        let adapters = Arc::new(ConformingFactory(self.mapping.clone()));
+        let batch_rows = self.batch_rows;
+        let mut source = ParquetSource::new(schema)
             .with_table_parquet_options(options)
             .with_parquet_file_reader_factory(Arc::new(self));
         if let Some(condition) = condition {
@@ -91,7 +96,41 @@ impl ChargedReaders {
         }
         // DataFusion wants a store, although these readers use none of its own.
         FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), Arc::new(source))
-            .with_expr_adapter(Some(Arc::new(ConformingFactory)))
+            .with_expr_adapter(Some(adapters))
+            .with_batch_size(Some(batch_rows))
+    }
+}
+
+/// The readers of a running scan.
+pub(super) struct ScanReaders {
+    pub readers: ChargedReaders,
+    pub task: Arc<TaskContext>,
+}
+
+#[async_trait]
+impl ColumnReader for ScanReaders {
+    fn reserve(&self, purpose: &str) -> MemoryReservation {
+        MemoryConsumer::new(purpose).register(&self.readers.memory)
+    }
+
+    fn read(&self, file: ParquetFile, columns: &Columns, group: Option<&RowGroup>) -> Result<Batches> {
+        let mut file = file.wrap();
+        if let Some(group) = group {
+            let mut access = ParquetAccessPlan::new_none(group.count);
+            access.scan(group.index);
+            file = file.with_extension(access);
+        }
+        let readers = ChargedReaders { mapping: Some(columns.mapping.clone()), ..self.readers.clone() };
+        let config = readers.configure_scan(columns.schema.clone().into(), false, None).with_file(file).build();
+        Ok(config.open(0, self.task.clone())?.boxed())
+    }
+
+    async fn count_leaves(&self, file: &ParquetFile, columns: &Columns) -> Result<usize> {
+        let context = &self.readers.context;
+        let file = context.store.open(&file.facts).map_err(external)?;
+        let footer = context.footers.fetch(&file, Some(&columns.mapping)).await.map_err(external)?;
+        let leaves = footer.file_metadata().schema_descr().columns().iter();
+        Ok(leaves.filter(|leaf| !leaf.path().parts().iter().any(|name| is_unmapped(name))).count())
     }
 }
 
@@ -105,9 +144,7 @@ impl ParquetFileReaderFactory for ChargedReaders {
     ) -> Result<Box<dyn AsyncFileReader + Send>> {
         let decoding = MemoryConsumer::new("decoding of Parquet").register(&self.memory);
         decoding.try_grow(self.decoding)?;
-        let facts = file.extensions.get::<FileNumber>().and_then(|number| self.files.get(number.0));
-        let facts = facts.ok_or_else(|| internal_datafusion_err!("a file has no number"))?;
-        let file = self.context.store.open(facts).map_err(external)?;
+        let file = self.context.store.open(&ParquetFile::find_in(&file)?.facts).map_err(external)?;
         Ok(Box::new(ChargedReader { file, partition, shared: self.clone(), _decoding: decoding }))
     }
 }
@@ -153,10 +190,14 @@ impl AsyncFileReader for ChargedReader {
         _: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, parquet::errors::Result<Arc<ParquetMetaData>>> {
         async move {
-            match &self.shared.footer {
-                Some(footer) => Ok(footer.clone()),
-                None => self.shared.context.footers.fetch(&self.file).await.map_err(wrap),
+            let ChargedReaders { context, mapping, sample, footer, .. } = &self.shared;
+            if let Some(footer) = footer {
+                return Ok(footer.clone());
             }
+            if let Some(sample) = sample {
+                sample.check_file(context, &self.file).await.map_err(wrap)?;
+            }
+            context.footers.fetch(&self.file, mapping.as_deref()).await.map_err(wrap)
         }
         .boxed()
     }

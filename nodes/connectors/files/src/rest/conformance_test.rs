@@ -98,7 +98,7 @@ impl Subject for Server {
         let spec = declare_source("rest", &[]);
         let options = self.options.lock().clone();
         let memory = NodeMemory::new(1 << 30, 1 << 30);
-        let egress = Egress { allow: vec!["127.0.0.1".into()] };
+        let egress = Egress { allow: vec!["127.0.0.1".into()], ..Egress::default() };
         let connector =
             Arc::new(RestConnector::open(&spec, options, memory, Sources::default(), &egress).await.unwrap());
         connector.schema().await.unwrap();

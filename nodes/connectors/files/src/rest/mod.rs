@@ -2,23 +2,28 @@
 //!
 //! | module | does |
 //! |---|---|
-//! | `settings` | parses the options |
-//! | `api` | makes one request, with its retries |
-//! | `json_path`, `paging` | find the rows of a page, and the next page |
-//! | `filters` | turns conditions into parameters |
-//! | `table` | infers columns, and scans |
+//! | `settings`, `path` | parse the options |
+//! | `table`, `sample` | infer the columns of a table |
+//! | `filters`, `listings` | turn conditions into requests |
+//! | `json_path`, `page`, `signs`, `paging` | find the rows of a page, and the next page |
+//! | `scan` | reads the rows of a table, or those below each row of its parent |
 //!
 //! An API has no versions, so a table's pin names only its columns. Every edge then reads it with the same types.
 //!
 //! INVARIANT: a scan returns all pages or fails, and holds one at a time.
 
-mod api;
 #[cfg(test)]
 mod conformance_test;
 mod filters;
 mod json_path;
+mod listings;
+mod page;
 mod paging;
+mod path;
+mod sample;
+mod scan;
 mod settings;
+mod signs;
 mod table;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -26,7 +31,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, future::join_all};
 use greylag_config::{Egress, Sources};
-use greylag_connectors_base::egress::{Origin, check_encryption};
+use greylag_egress::{Route, Server};
 use greylag_engine::NodeMemory;
 use greylag_macros::outline_futures;
 use greylag_ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, Options};
@@ -38,12 +43,13 @@ use greylag_protocol::{
     versions::{AsOf, Pin, PinRequest},
 };
 
-use self::{api::Api, settings::Settings, table::RestTable};
+use self::{settings::Settings, table::RestTable};
 use crate::{
     layout::{SCHEMA, TableKey},
     run::run,
     session::{Sessions, TableSet},
     table::{Version, describe_table},
+    web::{Account, Api},
 };
 
 /// Checks the options without a request.
@@ -58,7 +64,7 @@ pub struct RestConnector {
 }
 
 struct Tables {
-    by_name: BTreeMap<String, RestTable>,
+    by_name: BTreeMap<String, Arc<RestTable>>,
     sessions: Sessions,
 }
 
@@ -71,10 +77,14 @@ impl RestConnector {
         egress: &Egress,
     ) -> Result<Self> {
         let Settings { requests, tables } = Settings::parse(spec, &options)?;
-        check_encryption("endpoint", &requests.endpoint, permissions)?;
-        let origin = Origin::open(requests.endpoint.clone(), requests.ca.as_deref(), egress).await?;
-        let api = Arc::new(Api::new(origin, requests, spec.clone(), options));
-        let by_name = tables.into_iter().map(|table| (table.name.clone(), RestTable::new(&api, table))).collect();
+        let route = Route::new(egress, Server::Api);
+        let account = Account { spec: spec.clone(), options, permissions, route, signer: None };
+        let api = Arc::new(Api::open(requests, account).await?);
+        let mut by_name: BTreeMap<String, Arc<RestTable>> = BTreeMap::new();
+        for table in tables {
+            let parent = table.parent.as_ref().and_then(|name| by_name.get(name)).cloned();
+            by_name.insert(table.name.clone(), Arc::new(RestTable::new(&api, table, parent)));
+        }
         let tables = Arc::new(Tables { by_name, sessions: Sessions::for_pages(memory) });
         let connector = Self { name: spec.name.clone(), api, tables };
         connector.ping().await?;
@@ -115,7 +125,7 @@ impl TableSet for Tables {
 #[outline_futures]
 impl Connector for RestConnector {
     async fn schema(&self) -> Result<SourceSchema> {
-        let described = join_all(self.tables.by_name.values().map(RestTable::describe)).await;
+        let described = join_all(self.tables.by_name.values().map(|table| table.describe())).await;
         if let Some(Err(error)) = described.first()
             && described.iter().all(Result::is_err)
         {

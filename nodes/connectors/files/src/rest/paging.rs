@@ -1,122 +1,204 @@
 //! Goes through the pages of one listing.
 //!
-//! INVARIANT: it ends only where the server says so. A short page is no end, since servers cap the size.
+//! INVARIANT: it ends only where the server says so. A short page is no end, since servers cap the size, and
+//! neither is one whose items have no rows.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use greylag_protocol::{MeshError, Result};
 use reqwest::header::LINK;
-use url::Url;
+use serde_json::Value;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::{
-    api::{Api, Reply},
-    filters::set_parameter,
-    json_path::Document,
-    settings::{Paging, TableSettings},
+    json_path::Selector,
+    page::{Page, join_lines},
+    settings::{Next, PageSettings, Paging, TableSettings},
+    signs::{find_continuation, find_greater_total},
 };
+use crate::web::{ATTEMPTS_MAX, Api, Call, Reply, read_header, write_text};
 
 pub(super) struct Pager {
     api: Arc<Api>,
     table: Arc<TableSettings>,
-    next: Option<Url>,
+    next: Option<Call>,
+    /// The last page has said that another follows.
+    is_promised: bool,
     pages: usize,
-    rows: usize,
-    /// Digests of the URLs so far, and of the last page's rows.
+    items: usize,
+    /// Digests of the calls so far, and of the last page's items.
     visited: BTreeSet<u128>,
-    last_rows: u128,
+    last_items: u128,
+}
+
+fn refuse<T>(message: impl Into<String>) -> Result<T> {
+    Err(MeshError::source_refused(message))
 }
 
 impl Pager {
-    pub(super) fn new(api: Arc<Api>, table: Arc<TableSettings>, url: Url) -> Self {
-        let url = match &table.paging {
-            Paging::Offset { parameter } => set_parameter(url, parameter, "0"),
-            Paging::Page { parameter, first } => set_parameter(url, parameter, &first.to_string()),
-            _ => url,
+    pub(super) fn new(api: Arc<Api>, table: Arc<TableSettings>, call: Call) -> Self {
+        let call = match &table.pages.paging {
+            Paging::Offset { parameter } => call.with_parameter(parameter, 0.into()),
+            Paging::Page { parameter, first } => call.with_parameter(parameter, (*first).into()),
+            _ => call,
         };
-        Self { api, table, next: Some(url), pages: 0, rows: 0, visited: BTreeSet::new(), last_rows: 0 }
+        let visited = BTreeSet::new();
+        Self { api, table, next: Some(call), is_promised: false, pages: 0, items: 0, visited, last_items: 0 }
     }
 
     /// Passes the objects of the next page to `read`. `None` after the last.
     pub(super) async fn read_page<T>(&mut self, read: impl FnOnce(&[&str]) -> Result<T>) -> Result<Option<T>> {
-        let Some(url) = self.next.take() else { return Ok(None) };
+        let Some(call) = self.next.take() else { return Ok(None) };
         self.pages += 1;
-        let outcome = self.fetch_page(url).await.and_then(|reply| self.open_page(&reply, read));
+        let outcome = self.fetch_page(call).await.and_then(|reply| self.open_page(&reply, read));
         outcome.map(Some).map_err(|error| MeshError {
             message: format!("page {} of `{}`: {}", self.pages, self.table.name, error.message),
             ..error
         })
     }
 
-    async fn fetch_page(&mut self, url: Url) -> Result<Reply> {
-        if self.pages > self.table.pages_max {
-            return Err(MeshError::source_refused(
-                "there are more pages than `pages_max`; raise it, or request larger pages",
-            ));
+    async fn fetch_page(&mut self, call: Call) -> Result<Reply> {
+        if self.pages > self.table.pages.pages_max {
+            return refuse("there are more pages than `pages_max`; raise it, or request larger pages");
         }
-        if !self.visited.insert(xxh3_128(url.as_str().as_bytes())) {
-            return Err(MeshError::source_refused(
-                "the server leads back to an earlier page; check `next` and `page_parameter`",
-            ));
+        if !self.visited.insert(xxh3_128(format!("{} {:?}", call.url, call.body).as_bytes())) {
+            return refuse("the server leads back to an earlier page; check `next` and `page_parameter`");
         }
-        self.api.clone().fetch(url).await
+        self.api.clone().fetch(call).await
+    }
+
+    /// Returns whether a reply has a page. A refusal is GL3003: a sub-query that began again would only be refused again.
+    fn check_status(&self, reply: &Reply) -> Result<bool> {
+        let status = reply.status;
+        match status.as_u16() {
+            200 | 201 | 203 | 206 => Ok(true),
+            _ if reply.is_transient => refuse(format!("the server answers {status}, after {ATTEMPTS_MAX} attempts")),
+            code if code == 204 || Some(code) == self.table.pages.empty_status => match self.is_promised {
+                true => refuse(format!("the server answers {status}, although it has announced this page")),
+                false => Ok(false),
+            },
+            401 | 403 => refuse(format!("the server answers {status}; check the source's credentials")),
+            404 => refuse(format!("the server answers {status}; check the table's `path`, or set `empty_status: 404`")),
+            _ => refuse(format!("the server answers {status}; check the table's `path` and `filters`")),
+        }
     }
 
     fn open_page<T>(&mut self, reply: &Reply, read: impl FnOnce(&[&str]) -> Result<T>) -> Result<T> {
-        let Some(body) = &reply.body else { return read(&[]) };
-        let page = Document::parse(body)?;
-        let rows = page.list_rows(&self.table.rows).or_else(|| self.table.are_rows_optional.then(Vec::new));
-        let rows = rows.ok_or_else(|| {
-            MeshError::source_refused("it has nothing at the path `rows`; if that means no rows, set `rows_optional`")
-        })?;
-        let mut digest = Xxh3::new();
-        rows.iter().for_each(|row| digest.update(row.as_bytes()));
-        let is_repeated = std::mem::replace(&mut self.last_rows, digest.digest128()) == self.last_rows;
-        if is_repeated && matches!(self.table.paging, Paging::Offset { .. } | Paging::Page { .. }) && !rows.is_empty() {
-            return Err(MeshError::source_refused("it equals the page before, so the server ignores `page_parameter`"));
+        if !self.check_status(reply)? {
+            return read(&[]);
         }
-        self.rows += rows.len();
-        self.next = match self.table.has_more.as_ref().map(|path| page.find_text(path)).as_ref().map(Option::as_deref) {
-            None => self.find_next(reply, &page, !rows.is_empty())?,
-            Some(Some("false")) => None,
-            Some(Some("true")) => {
-                let next = self.find_next(reply, &page, true)?;
-                Some(next.ok_or_else(|| {
-                    MeshError::source_refused("it says that there are more pages, but names none; check `next`")
-                })?)
-            }
-            Some(_) => {
-                return Err(MeshError::source_refused("it has neither `true` nor `false` at the path `has_more`"));
-            }
+        let json = join_lines(&reply.body, &self.table.pages);
+        let page = Page::parse(&json, &self.table.pages)?;
+        self.count_items(&page.items)?;
+        let says_more = self.read_more(&page)?;
+        self.is_promised = says_more == Some(true);
+        self.next = match says_more {
+            Some(false) => None,
+            Some(true) => match self.find_next(reply, &page, true)? {
+                None => return refuse("it says that there are more pages, but names none; check `paging` and `next`"),
+                next => next,
+            },
+            None => self.find_next(reply, &page, !page.items.is_empty())?,
         };
-        read(&rows)
+        if says_more.is_none() && self.next.is_none() {
+            self.check_end(reply, &page)?;
+        }
+        read(&page.rows.iter().map(AsRef::as_ref).collect::<Vec<&str>>())
     }
 
-    fn find_next(&self, reply: &Reply, page: &Document<'_>, may_continue: bool) -> Result<Option<Url>> {
-        let set = |parameter: &str, value: String| set_parameter(reply.url.clone(), parameter, &value);
-        let link = match &self.table.paging {
+    fn count_items(&mut self, items: &[&str]) -> Result<()> {
+        let mut digest = Xxh3::new();
+        items.iter().for_each(|item| digest.update(item.as_bytes()));
+        let is_repeated = std::mem::replace(&mut self.last_items, digest.digest128()) == self.last_items;
+        if is_repeated
+            && matches!(self.table.pages.paging, Paging::Offset { .. } | Paging::Page { .. })
+            && !items.is_empty()
+        {
+            return refuse(
+                "it equals the page before, so the server ignores `page_parameter`; if it repeats only its last page, \
+                 set `total_pages`, `total` or `has_more`",
+            );
+        }
+        self.items += items.len();
+        Ok(())
+    }
+
+    /// Returns whether more pages follow, if the table has an option that finds this in a page.
+    fn read_more(&self, page: &Page<'_>) -> Result<Option<bool>> {
+        let PageSettings { has_more, total, total_pages, .. } = &self.table.pages;
+        let read_text = |path: &Selector| page.document.find_text(path).unwrap_or_default();
+        let read_count = |path: &Selector, key: &str| {
+            read_text(path).parse::<usize>().or_else(|_| refuse(format!("it has no whole number at the path `{key}`")))
+        };
+        Ok(Some(match (has_more, total_pages, total) {
+            (Some(path), ..) => read_text(path)
+                .parse()
+                .or_else(|_| refuse("it has neither `true` nor `false` at the path `has_more`"))?,
+            (_, Some(path), _) => self.pages < read_count(path, "total_pages")?,
+            (.., Some(path)) => match self.items < read_count(path, "total")? {
+                true if page.items.is_empty() => return refuse("it is empty, although `total` announces more items"),
+                has_more => has_more,
+            },
+            _ => return Ok(None),
+        }))
+    }
+
+    /// Fails if a page that would be the last shows a usual sign of another.
+    fn check_end(&self, reply: &Reply, page: &Page<'_>) -> Result<()> {
+        let PageSettings { paging, is_paging_declared, rows, .. } = &self.table.pages;
+        if matches!(paging, Paging::None) || page.items.is_empty() {
+            return Ok(());
+        }
+        // The keys of a page that is itself the row are data.
+        let body = if rows.is_root() { &Value::Null } else { &page.document.value };
+        let total = if *is_paging_declared || self.pages > 1 { None } else { find_greater_total(body, self.items) };
+        match find_continuation(body).or(total).or(read_link_header(reply).map(|_| "Link")) {
+            None => Ok(()),
+            Some(key) => refuse(format!(
+                "it announces more rows in `{key}`, but the options name no further page; set `paging` and `next`, or \
+                 `paging: none` for one page alone"
+            )),
+        }
+    }
+
+    fn find_next(&self, reply: &Reply, page: &Page<'_>, may_continue: bool) -> Result<Option<Call>> {
+        let set = |parameter: &str, value: Value| reply.call.clone().with_parameter(parameter, value);
+        let link = match &self.table.pages.paging {
             Paging::None => None,
-            Paging::Offset { parameter } => return Ok(may_continue.then(|| set(parameter, self.rows.to_string()))),
+            Paging::Offset { parameter } => return Ok(may_continue.then(|| set(parameter, self.items.into()))),
             Paging::Page { parameter, first } => {
-                return Ok(may_continue.then(|| set(parameter, (first + self.pages).to_string())));
+                return Ok(may_continue.then(|| set(parameter, (first + self.pages).into())));
             }
             Paging::Cursor { parameter, next } => {
                 // Some servers end with an empty page that repeats its cursor.
-                let next = page.find_text(next).map(|cursor| set(parameter, cursor));
-                return Ok(next.filter(|next| may_continue || *next != reply.url));
+                let next = read_next(next, reply, page).map(|cursor| set(parameter, cursor));
+                return Ok(next.filter(|next| may_continue || *next != reply.call));
             }
-            Paging::Link(Some(next)) => page.find_text(next),
-            Paging::Link(None) => {
-                let mut headers = reply.headers.get_all(LINK).iter();
-                headers
-                    .find_map(|header| find_next_link(&String::from_utf8_lossy(header.as_bytes())).map(str::to_owned))
-            }
+            Paging::Link(Some(next)) => read_next(next, reply, page).as_ref().map(write_text),
+            Paging::Link(None) => read_link_header(reply),
         };
-        link.map(|link| {
-            reply.url.join(&link).map_err(|_| MeshError::source_refused("its link to the next page is not a URL"))
-        })
-        .transpose()
+        let Some(link) = link else { return Ok(None) };
+        let url = reply.call.url.join(&link).or_else(|_| refuse("its link to the next page is not a URL"))?;
+        Ok(Some(Call { url, ..reply.call.clone() }))
     }
+}
+
+/// Returns the link or cursor of a reply. A whole number stays one; any other value keeps its digits as a string.
+fn read_next(place: &Next, reply: &Reply, page: &Page<'_>) -> Option<Value> {
+    match place {
+        Next::Header(name) => {
+            read_header(&reply.headers, name.as_str()).filter(|text| !text.is_empty()).map(Value::from)
+        }
+        Next::Body(path) => match page.document.find_value(path)? {
+            number if number.is_i64() || number.is_u64() => Some(number.clone()),
+            _ => page.document.find_text(path).map(Value::from),
+        },
+    }
+}
+
+fn read_link_header(reply: &Reply) -> Option<String> {
+    let mut headers = reply.headers.get_all(LINK).iter();
+    headers.find_map(|header| find_next_link(&String::from_utf8_lossy(header.as_bytes())).map(str::to_owned))
 }
 
 /// The target with the relation `next` in a header `Link` (RFC 8288).

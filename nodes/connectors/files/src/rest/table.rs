@@ -1,41 +1,36 @@
-//! One table of an API: its columns, from its first pages and option `types`, and its scan.
+//! One table of an API: its columns, from its first pages and its options.
 
 use std::{sync::Arc, time::Duration};
 
-use arrow::{
-    array::RecordBatch,
-    compute::{filter_record_batch, kernels::cmp::eq},
-    datatypes::{DataType, Field, Schema, SchemaRef},
-};
+use arrow::datatypes::{DataType, Field, Schema};
 use async_trait::async_trait;
-use datafusion::common::ScalarValue;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, future::BoxFuture};
 use greylag_macros::outline_futures;
-use greylag_protocol::{ErrorCode, MeshError, Result, statement::BatchStream};
+use greylag_protocol::{ErrorCode, MeshError, Result};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{
-    api::Api,
-    filters::{Listing, plan_listings},
-    paging::Pager,
+    sample::extend_sample,
+    scan::{Reading, Resource},
     settings::TableSettings,
 };
 use crate::{
-    pieces::{Divisible, Piece, PieceTable, Scan, assemble_batch},
+    pieces::{Divisible, Piece, PieceTable, Scan},
     table::Table,
-    text::objects::{ObjectColumn, ObjectSample, convert_objects},
+    text::objects::{ObjectColumn, ObjectSample},
+    web::Api,
 };
 
 const COLUMNS_MAX: usize = 1_000;
-/// Values of a page, with the NULLs of missing keys, which its bytes do not limit.
-const CELLS_MAX: usize = 16 << 20;
+/// The planner is told that a column which can be sent has so many values, so that the keys of a join are worth sending.
+const SENT_VALUES: u64 = 1 << 32;
 /// Every coordinator asks for the schema each minute, which rate limits do not allow.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(900);
 
 pub(super) struct RestTable {
-    api: Arc<Api>,
-    settings: Arc<TableSettings>,
+    resource: Arc<Resource>,
+    parent: Option<Arc<RestTable>>,
     /// Samples add up, so a column stays when the first page no longer has its key.
     sample: tokio::sync::Mutex<Option<(Instant, ObjectSample)>>,
     /// Plans are kept with it.
@@ -43,60 +38,80 @@ pub(super) struct RestTable {
 }
 
 impl RestTable {
-    pub(super) fn new(api: &Arc<Api>, settings: TableSettings) -> Self {
-        Self {
-            api: api.clone(),
-            settings: Arc::new(settings),
-            sample: Default::default(),
-            last_built: Mutex::default(),
-        }
+    pub(super) fn new(api: &Arc<Api>, settings: TableSettings, parent: Option<Arc<Self>>) -> Self {
+        let above = parent.as_ref().map(|parent| parent.resource.clone());
+        let resource = Arc::new(Resource { api: api.clone(), settings: Arc::new(settings), parent: above });
+        Self { resource, parent, sample: Default::default(), last_built: Mutex::default() }
     }
 
     pub(super) async fn describe(&self) -> Result<Arc<Table>> {
-        let mut known = self.sample.lock().await;
-        let sample = match &mut *known {
-            Some((taken, sample)) if taken.elapsed() > SAMPLE_AGE_MAX => {
-                *taken = Instant::now();
-                // Policies keep fitting the columns while the server fails.
-                *sample = self.extend_sample(sample.clone()).await.unwrap_or_else(|_| sample.clone());
-                sample
-            }
-            Some((_, sample)) => sample,
-            none => &mut none.insert((Instant::now(), self.extend_sample(ObjectSample::default()).await?)).1,
-        };
-        self.build_table(&write_definition(&self.list_columns(sample)))
+        self.build_table(&write_definition(&self.find_columns().await?))
     }
 
-    async fn extend_sample(&self, mut sample: ObjectSample) -> Result<ObjectSample> {
-        let mut pager = Pager::new(self.api.clone(), self.settings.clone(), self.settings.url.clone());
-        for _ in 0..self.settings.sample_pages {
-            pager.read_page(|objects| sample.add_objects(objects)).await?;
+    fn find_columns(&self) -> BoxFuture<'_, Result<Vec<ObjectColumn>>> {
+        async move {
+            let inherited = match &self.parent {
+                Some(parent) => self.inherit_columns(&parent.find_columns().await?)?,
+                None => Vec::new(),
+            };
+            let mut known = self.sample.lock().await;
+            let sample = match &mut *known {
+                Some((taken, sample)) if taken.elapsed() > SAMPLE_AGE_MAX => {
+                    *taken = Instant::now();
+                    // Policies keep fitting the columns while the server fails.
+                    *sample = self.take_sample(sample.clone()).await.unwrap_or_else(|_| sample.clone());
+                    sample
+                }
+                Some((_, sample)) => sample,
+                none => &mut none.insert((Instant::now(), self.take_sample(ObjectSample::default()).await?)).1,
+            };
+            Ok(self.list_columns(sample, inherited))
         }
-        let name = &self.settings.name;
-        match self.list_columns(&sample).len() {
+        .boxed()
+    }
+
+    /// Returns the columns of the placeholders, with the types that they have in the parent.
+    fn inherit_columns(&self, of_parent: &[ObjectColumn]) -> Result<Vec<ObjectColumn>> {
+        let TableSettings { name, path, .. } = self.resource.settings.as_ref();
+        let columns = path.placeholders.iter().map(|placeholder| {
+            let wanted = &placeholder.parent_column;
+            let missing = || MeshError::source_refused(format!("the parent of `{name}` has no column `{wanted}`"));
+            let found = of_parent.iter().find(|column| column.name == *wanted).ok_or_else(missing)?;
+            Ok(ObjectColumn::declare(&placeholder.column, found.data_type.clone()))
+        });
+        columns.collect()
+    }
+
+    async fn take_sample(&self, sample: ObjectSample) -> Result<ObjectSample> {
+        let sample = extend_sample(&self.resource, sample).await?;
+        let TableSettings { name, types, .. } = self.resource.settings.as_ref();
+        let is_supplied = |column: &str| self.resource.settings.list_supplied().any(|own| own == column);
+        match sample.list_columns().len() + types.iter().filter(|(column, _)| !is_supplied(column)).count() {
             0 => Err(MeshError::source_refused(format!(
-                "`{name}` has no row that shows its columns; declare them in option `types`"
+                "`{name}` has no row that shows its columns; declare them in option `types`, or see `sample_values`"
             ))),
-            1..=COLUMNS_MAX => Ok(sample),
-            _ => Err(MeshError::source_refused(format!(
+            _ if self.list_columns(&sample, Vec::new()).len() > COLUMNS_MAX => Err(MeshError::source_refused(format!(
                 "`{name}` has more than {COLUMNS_MAX} columns; check option `rows`"
             ))),
+            _ => Ok(sample),
         }
     }
 
-    fn list_columns(&self, sample: &ObjectSample) -> Vec<ObjectColumn> {
+    /// A declared type wins over that in the parent, and that over the sample's. Other supplied columns are text.
+    fn list_columns(&self, sample: &ObjectSample, inherited: Vec<ObjectColumn>) -> Vec<ObjectColumn> {
+        let settings = &self.resource.settings;
         let mut columns = sample.list_columns();
-        for (name, data_type) in &self.settings.types {
-            let declare = |name: &str| ObjectColumn {
-                name: name.to_owned(),
-                data_type: data_type.clone(),
-                is_json: false,
-                is_inferred: false,
-            };
-            let alike = || columns.iter().position(|column| column.name.eq_ignore_ascii_case(name));
-            match columns.iter().position(|column| column.name == *name).or_else(alike) {
-                Some(at) => columns[at] = declare(&columns[at].name),
-                None => columns.push(declare(name)),
+        for name in settings.list_supplied() {
+            if columns.iter().all(|column| column.name != name) {
+                columns.push(ObjectColumn::declare(name, DataType::Utf8));
+            }
+        }
+        let inherited = inherited.into_iter().map(|column| (column.name, column.data_type));
+        for (name, data_type) in inherited.chain(settings.types.iter().cloned()) {
+            let alike = || columns.iter().position(|column| column.name.eq_ignore_ascii_case(&name));
+            match columns.iter().position(|column| column.name == name).or_else(alike) {
+                Some(at) => columns[at] = ObjectColumn::declare(&columns[at].name, data_type),
+                None => columns.push(ObjectColumn::declare(&name, data_type)),
             }
         }
         columns
@@ -113,8 +128,14 @@ impl RestTable {
             columns.iter().map(|column| Field::new(&column.name, column.data_type.clone(), true)).collect();
         let meanings: Vec<_> = columns.iter().map(ObjectColumn::find_meaning).collect();
         let schema = Arc::new(Schema::new(fields));
-        let content = Arc::new(Pages { api: self.api.clone(), settings: self.settings.clone(), columns });
-        let table = Table::new(Arc::new(PieceTable { schema: schema.clone(), content }), &schema, &meanings);
+        let content = Arc::new(Pages { resource: self.resource.clone(), columns });
+        let mut table = Table::new(Arc::new(PieceTable { schema: schema.clone(), content }), &schema, &meanings);
+        let settings = &self.resource.settings;
+        let filtered =
+            settings.filters.iter().filter(|filter| filter.is_equality()).map(|filter| filter.column.as_str());
+        for at in filtered.chain(settings.list_supplied()).filter_map(|column| schema.index_of(column).ok()) {
+            table.native[at].distinct = Some(SENT_VALUES);
+        }
         Ok(last.insert(Arc::new(Table { definition: definition.to_owned(), ..table })).clone())
     }
 }
@@ -136,8 +157,7 @@ fn parse_definition(text: &str) -> Option<Vec<ObjectColumn>> {
 
 #[derive(Debug)]
 struct Pages {
-    api: Arc<Api>,
-    settings: Arc<TableSettings>,
+    resource: Arc<Resource>,
     columns: Vec<ObjectColumn>,
 }
 
@@ -146,53 +166,10 @@ struct Pages {
 impl Divisible for Pages {
     async fn list_pieces(self: Arc<Self>, scan: Scan<'_>) -> Result<Vec<Piece>> {
         let columns = scan.columns.iter().map(|at| self.columns[*at].clone()).collect();
-        let wanted = Arc::new(Self { api: self.api.clone(), settings: self.settings.clone(), columns });
-        let make_piece = |listing: Listing| -> Piece {
-            let wanted = wanted.clone();
-            let output = scan.output.clone();
-            Arc::new(move |batch_rows| wanted.clone().read_listing(listing.clone(), output.clone(), batch_rows))
-        };
-        Ok(plan_listings(self.settings.url.clone(), &self.settings.filters, scan.conditions)
-            .into_iter()
-            .map(make_piece)
-            .collect())
+        // A table without a sample has exactly the columns that its source declares.
+        let is_sampled = self.columns.iter().any(|column| column.is_inferred);
+        let is_complete = is_sampled && scan.columns.len() == self.columns.len();
+        Arc::new(Reading::new(&self.resource, columns, scan.conditions.to_vec()).require_all_keys(is_complete))
+            .list_pieces()
     }
-}
-
-impl Pages {
-    fn read_listing(
-        self: Arc<Self>,
-        Listing { url, only }: Listing,
-        output: SchemaRef,
-        batch_rows: usize,
-    ) -> BatchStream {
-        let pager = Pager::new(self.api.clone(), self.settings.clone(), url);
-        let pages = stream::try_unfold((pager, self, output), move |(mut pager, pages, output)| async move {
-            let batches = pager.read_page(|objects| pages.convert_page(objects, &output, batch_rows)).await?;
-            Ok::<_, MeshError>(batches.map(|batches| (stream::iter(batches).map(Ok), (pager, pages, output))))
-        });
-        let keep = move |batch: Result<RecordBatch>| match &only {
-            Some((column, value)) => {
-                keep_equal(&batch?, column, value).ok_or_else(|| MeshError::internal("a filter lacks its column"))
-            }
-            None => batch,
-        };
-        pages.try_flatten().map(keep).boxed()
-    }
-
-    fn convert_page(&self, objects: &[&str], output: &SchemaRef, batch_rows: usize) -> Result<Vec<RecordBatch>> {
-        if objects.len() * self.columns.len() > CELLS_MAX {
-            return Err(MeshError::source_refused(format!(
-                "it has more than {CELLS_MAX} values; request smaller pages"
-            )));
-        }
-        let name = &self.settings.name;
-        let convert =
-            |rows: &[&str]| assemble_batch(output, &convert_objects(name, rows, &self.columns)?, rows.len(), name);
-        objects.chunks(batch_rows.max(1)).map(convert).collect()
-    }
-}
-
-fn keep_equal(batch: &RecordBatch, column: &str, value: &ScalarValue) -> Option<RecordBatch> {
-    filter_record_batch(batch, &eq(batch.column_by_name(column)?, &value.to_scalar().ok()?).ok()?).ok()
 }

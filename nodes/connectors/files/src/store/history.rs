@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use greylag_config::Sources;
 use greylag_connectors_base::{options::OptionReader, secrets::resolve_options};
+use greylag_egress::Route;
 use greylag_ports::{edge::Secrets, history::HistoryStore};
 use greylag_protocol::{ErrorCode, MeshError, Result, SourceName, state::SourceSpec};
 use object_store::ObjectStoreExt;
@@ -39,6 +40,17 @@ pub fn open_node_store(
     secrets: Arc<dyn Secrets>,
     permissions: Sources,
 ) -> Result<Option<Arc<dyn HistoryStore>>> {
+    open_node_store_on(&Route::default(), section, options, secrets, permissions)
+}
+
+/// The same along a route, which may lead through the node's proxy.
+pub fn open_node_store_on(
+    route: &Route,
+    section: &str,
+    options: &BTreeMap<String, String>,
+    secrets: Arc<dyn Secrets>,
+    permissions: Sources,
+) -> Result<Option<Arc<dyn HistoryStore>>> {
     if options.is_empty() {
         return Ok(None);
     }
@@ -49,7 +61,7 @@ pub fn open_node_store(
     let invalid = |why: &str| MeshError::invalid_config(format!("`{section}.store`: {why}"));
     let parsed = parse_options(&spec, secrets.as_ref()).map_err(|error| invalid(&error.message))?;
     let bucket = parsed.bucket.as_ref().ok_or_else(|| invalid("`path` must be a URL such as `s3://bucket/prefix`"))?;
-    let remote = Remote::new(bucket, &parsed, permissions).map_err(|error| invalid(&error.message))?;
+    let remote = Remote::new(bucket, &parsed, permissions, route).map_err(|error| invalid(&error.message))?;
     Ok(Some(Arc::new(Bucket { spec, secrets, path: parsed.path, remote })))
 }
 

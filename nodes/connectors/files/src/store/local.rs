@@ -34,7 +34,7 @@ fn identify(file: &Metadata) -> Identity {
 fn make_facts(name: String, real: PathBuf, file: &Metadata) -> FileFacts {
     let identity = identify(file);
     let stamp = xxh3_128(&[name.as_bytes(), identity.map(i64::to_le_bytes).as_flattened()].concat());
-    FileFacts { name, bytes: file.len(), stamp, location: Location::Local(real, identity) }
+    FileFacts { name, bytes: file.len(), stamp, location: Location::Local(real, identity), vendor: None }
 }
 
 /// Transient, since the file may be readable later or at another edge, unless a permission is missing.
@@ -190,6 +190,12 @@ pub(super) fn list_folder(folder: &str) -> Result<Vec<(String, u128)>> {
         files.push((name.clone(), make_facts(name, PathBuf::new(), &found).stamp));
     }
     Ok(files)
+}
+
+/// Returns the stamp that [`list_folder`] gives a file, unless it cannot be looked at.
+pub(super) fn read_stamp(folder: &str, name: &str) -> Option<u128> {
+    let found = fs::symlink_metadata(join_path(folder, name)).ok()?;
+    Some(make_facts(name.to_owned(), PathBuf::new(), &found).stamp)
 }
 
 pub(super) fn locate(folder: &str, location: &str) -> Result<FileFacts> {

@@ -5,25 +5,30 @@
 
 mod client;
 mod history;
+mod identity;
+mod listing_guard;
 mod local;
+mod odd_keys;
 mod options;
 mod place;
 mod reader;
 mod remote;
-mod xml_guard;
+mod transport;
 
-use std::{ops::Range, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, fmt::Debug, ops::Range, path::PathBuf, sync::Arc};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use greylag_config::Sources;
 use greylag_connectors_base::threads::{await_io, blocking, get_io_runtime};
+use greylag_egress::Route;
 use greylag_protocol::{ErrorCode, MeshError, Result};
-use object_store::{ObjectStore, path::Path as ObjectPath};
+use object_store::{ObjectStore, aws::AwsCredential, path::Path as ObjectPath};
 
 use self::remote::Remote;
 use crate::format::Format;
 
-pub use self::history::{open_history_store, open_node_store};
+pub use self::history::{open_history_store, open_node_store, open_node_store_on};
 pub(crate) use self::{
     client::translate_store_error,
     options::{OPTIONS, StoreOptions, parse_address},
@@ -43,6 +48,24 @@ pub(crate) struct FileFacts {
     /// Digest of its name and of all that changes with its content.
     pub stamp: u128,
     location: Location,
+    /// This is set for an object that is not read with its source's own client.
+    vendor: Option<Arc<dyn KeyVendor>>,
+}
+
+/// Has the client for the objects of one table, and renews its keys.
+#[async_trait]
+pub(crate) trait KeyVendor: Debug + Send + Sync {
+    async fn get_client(&self) -> Result<Arc<dyn ObjectStore>>;
+}
+
+/// Like [`Store::locate`], for an object that is read with the client of `vendor`.
+pub(crate) fn locate_vended(
+    place: &Place,
+    url: &str,
+    bytes: u64,
+    vendor: &Arc<dyn KeyVendor>,
+) -> Result<Arc<FileFacts>> {
+    Ok(Arc::new(FileFacts { vendor: Some(vendor.clone()), ..remote::locate(&place.folder, url, bytes)? }))
 }
 
 #[derive(Debug)]
@@ -53,6 +76,13 @@ enum Location {
 }
 
 impl FileFacts {
+    fn check_size(&self, bytes: u64, bytes_max: u64) -> Result<()> {
+        if bytes > bytes_max {
+            return Err(MeshError::source_refused(format!("`{}` has more than {bytes_max} bytes", self.name)));
+        }
+        Ok(())
+    }
+
     fn report_change(&self) -> MeshError {
         MeshError::new(ErrorCode::SnapshotLost, format!("`{}` has changed while it was being read", self.name))
     }
@@ -113,7 +143,7 @@ pub(crate) struct Store {
 }
 
 /// Clients would show their keys.
-impl std::fmt::Debug for Store {
+impl Debug for Store {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.path)
     }
@@ -131,8 +161,9 @@ enum Handle {
 }
 
 impl Store {
-    pub(crate) fn new(options: &StoreOptions, permissions: Sources) -> Result<Self> {
-        let remote = options.bucket.as_ref().map(|bucket| Remote::new(bucket, options, permissions)).transpose()?;
+    pub(crate) fn new(options: &StoreOptions, permissions: Sources, route: &Route) -> Result<Self> {
+        let remote =
+            options.bucket.as_ref().map(|bucket| Remote::new(bucket, options, permissions, route)).transpose()?;
         Ok(Self { path: options.path.clone(), remote })
     }
 
@@ -143,6 +174,26 @@ impl Store {
 
     pub(crate) fn is_remote(&self) -> bool {
         self.remote.is_some()
+    }
+
+    /// Returns whether `path` leaves the bucket of each table to its catalog.
+    pub(crate) fn has_any_bucket(&self) -> bool {
+        self.remote.as_ref().is_some_and(Remote::has_any_bucket)
+    }
+
+    /// Builds a client for the table at `location`, with the options that its catalog has vended.
+    pub(crate) fn build_table_client(
+        &self,
+        location: &str,
+        vended: BTreeMap<&'static str, String>,
+    ) -> Result<Arc<dyn ObjectStore>> {
+        let local = || MeshError::invalid_resource("option `vended_credentials` needs a `path` in an object store");
+        self.remote.as_ref().ok_or_else(local)?.build_table_client(location, vended)
+    }
+
+    /// Returns the current keys for AWS, and their region.
+    pub(crate) async fn fetch_aws_keys(&self) -> Result<(Arc<AwsCredential>, String)> {
+        self.remote.as_ref().ok_or_else(remote::refuse_signing)?.fetch_aws_keys().await
     }
 
     pub(crate) fn get_path(&self) -> &str {
@@ -195,18 +246,17 @@ impl Store {
     /// object must be given. Blocks briefly.
     pub(crate) fn locate(&self, place: &Place, location: &str, bytes: u64) -> Result<Arc<FileFacts>> {
         let facts = match &self.remote {
-            Some(remote) => remote.locate(&place.folder, location, bytes),
+            Some(_) => remote::locate(&place.folder, location, bytes),
             None => local::locate(&place.folder, location),
         };
         facts.map(Arc::new)
     }
 
-    /// The same if the size is not known.
-    pub(crate) async fn look_up(&self, place: &Place, location: &str) -> Result<Arc<FileFacts>> {
-        let facts = self.locate(place, location, 0)?;
+    /// Returns the stamp that [`Self::list_folder`] gives a file, or `None` if it is missing. Blocks briefly.
+    pub(crate) async fn read_stamp(&self, folder: &str, name: &str) -> Result<Option<u128>> {
         match &self.remote {
-            Some(remote) => self.locate(place, location, remote.measure(&facts).await?),
-            None => Ok(facts),
+            Some(remote) => remote.read_stamp(folder, name).await,
+            None => Ok(local::read_stamp(folder, name)),
         }
     }
 
@@ -238,7 +288,25 @@ impl OpenFile {
         }
         match &self.handle {
             Handle::Local(file) => local::read_ranges(file, &self.facts, &ranges),
-            Handle::Remote(client) => await_io(remote::read_ranges(client.clone(), self.facts.clone(), ranges)).await,
+            Handle::Remote(own) => {
+                await_io(remote::read_ranges(self.choose_client(own).await?, self.facts.clone(), ranges)).await
+            }
+        }
+    }
+
+    /// Reads the whole file. The size of an object need not be known.
+    pub(crate) async fn read_whole(&self, bytes_max: u64) -> Result<Bytes> {
+        if let Handle::Remote(own) = &self.handle {
+            return await_io(remote::read_whole(self.choose_client(own).await?, self.facts.clone(), bytes_max)).await;
+        }
+        self.facts.check_size(self.facts.bytes, bytes_max)?;
+        self.read_range(0..self.facts.bytes).await
+    }
+
+    async fn choose_client(&self, own: &Arc<dyn ObjectStore>) -> Result<Arc<dyn ObjectStore>> {
+        match &self.facts.vendor {
+            Some(vendor) => vendor.get_client().await,
+            None => Ok(own.clone()),
         }
     }
 

@@ -3,8 +3,13 @@
 use std::{collections::BTreeMap, fmt};
 
 use greylag_connectors_base::options::OptionReader;
-use greylag_protocol::Result;
+use greylag_protocol::{MeshError, Result};
 use url::Url;
+
+/// With a catalog, this name stands for the bucket that each table is in.
+const ANY_BUCKET: &str = "*";
+const USUAL_REGION: &str = "us-east-1";
+const USUAL_AZURE: &str = "core.windows.net";
 
 pub(crate) const OPTIONS: [&str; 10] = [
     "endpoint",
@@ -42,6 +47,8 @@ pub(super) struct Bucket {
     pub name: String,
     /// Azure's, if the URL names it: `abfss://container@account.dfs.core.windows.net`.
     pub account: Option<String>,
+    /// The server of that account, if it is not in Azure's public cloud.
+    pub endpoint: Option<String>,
 }
 
 impl Bucket {
@@ -55,12 +62,21 @@ impl Bucket {
             _ => return None,
         };
         let (authority, key) = rest.split_once('/').unwrap_or((rest, ""));
-        let (name, account) = match authority.split_once('@') {
-            Some((name, host)) if cloud == Cloud::Azure => (name, host.split('.').next().map(str::to_owned)),
+        let (name, host) = match authority.split_once('@') {
+            Some((name, host)) if cloud == Cloud::Azure => (name, Some(host)),
             _ => (authority, None),
         };
-        let is_valid = is_host_part(name) && account.as_deref().is_none_or(is_host_part);
-        is_valid.then(|| (Self { cloud, name: name.to_owned(), account }, key.trim_matches('/')))
+        let account = host.and_then(|host| host.split('.').next()).map(str::to_owned);
+        let endpoint = host.and_then(|host| match host.splitn(3, '.').collect::<Vec<_>>()[..] {
+            [account, "dfs" | "blob", cloud] if cloud != USUAL_AZURE => Some(format!("https://{account}.blob.{cloud}")),
+            _ => None,
+        });
+        let is_valid = (is_host_part(name) || name == ANY_BUCKET) && host.is_none_or(is_host_part);
+        is_valid.then(|| (Self { cloud, name: name.to_owned(), account, endpoint }, key.trim_matches('/')))
+    }
+
+    pub(super) fn is_any(&self) -> bool {
+        self.name == ANY_BUCKET
     }
 }
 
@@ -106,12 +122,33 @@ impl StoreOptions {
         if values.contains_key("access_key_id") != values.contains_key("secret_access_key") {
             return Err(reader.invalid("options `access_key_id` and `secret_access_key` belong together"));
         }
-        if bucket.as_ref().is_some_and(|bucket| bucket.cloud == Cloud::Azure && bucket.account.is_none()) {
+        let is_any = bucket.as_ref().is_some_and(Bucket::is_any);
+        if is_any && (reader.text("catalog").is_none() || !path.ends_with("://*")) {
+            return Err(reader.invalid("a `path` such as `s3://*` needs option `catalog`, and can have no folder"));
+        }
+        if bucket.as_ref().is_some_and(|bucket| bucket.cloud == Cloud::Azure && bucket.account.is_none() && !is_any) {
             reader.required("account")?;
         }
         reader.choice("credentials", &["keys", "instance"])?;
         parse_address(reader, "endpoint")?;
         Ok(Self { path: path.to_owned(), bucket, values })
+    }
+
+    /// Returns the options with those that a catalog has vended. If these have any key, they replace all others.
+    pub(super) fn with_vended(&self, vended: BTreeMap<&'static str, String>) -> Result<Self> {
+        let mut options = self.clone();
+        if vended.keys().any(|key| *key != "region") {
+            options.values.retain(|key, _| ["endpoint", "region", "account"].contains(key));
+        }
+        if vended.get("region").is_some_and(|region| !is_host_part(region)) {
+            return Err(MeshError::source_refused("the catalog names an invalid region"));
+        }
+        options.values.extend(vended);
+        Ok(options)
+    }
+
+    pub(super) fn get_region(&self) -> &str {
+        self.get("region").unwrap_or(USUAL_REGION)
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&str> {

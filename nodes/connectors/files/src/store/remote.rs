@@ -6,10 +6,14 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use greylag_config::Sources;
 use greylag_connectors_base::threads::await_io;
-use greylag_protocol::{MeshError, Result};
+use greylag_egress::Route;
+use greylag_protocol::{ErrorCode, MeshError, Result};
 use object_store::{
     Error::{NotFound, PermissionDenied, Precondition},
-    GetOptions, ListResult, OBJECT_STORE_COALESCE_DEFAULT, ObjectMeta, ObjectStore, ObjectStoreExt, coalesce_ranges,
+    GetOptions, ListResult, OBJECT_STORE_COALESCE_DEFAULT, ObjectMeta, ObjectStore, ObjectStoreExt,
+    aws::AwsCredential,
+    coalesce_ranges,
+    list::PaginatedListOptions,
     path::Path as ObjectPath,
     prefix::PrefixStore,
 };
@@ -18,8 +22,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
     Entry, EntryKind, FileFacts, Listing, Location, Place,
-    client::{build_client, translate_store_error},
+    client::{Client, ClientBuilder, translate_store_error},
     is_hidden, is_iceberg_metadata, join_path,
+    odd_keys::{is_marked, remove_marks},
     options::{Bucket, StoreOptions},
     place::is_pattern,
     refuse_count,
@@ -33,32 +38,88 @@ const LAKE_DEPTH_MAX: usize = 2;
 
 pub(super) struct Remote {
     bucket: Bucket,
-    permissions: Sources,
-    client: Mutex<(StoreOptions, Arc<dyn ObjectStore>)>,
+    builder: ClientBuilder,
+    client: Mutex<(StoreOptions, Client)>,
+}
+
+/// Returns the key of a URL. GL3003 if it is in another bucket.
+fn parse_key(bucket: &Bucket, url: &str) -> Result<ObjectPath> {
+    let is_own = |(other, _): &(Bucket, &str)| other.cloud == bucket.cloud && other.name == bucket.name;
+    let key = Bucket::split_url(url).filter(is_own).and_then(|(_, key)| ObjectPath::parse(key).ok());
+    key.ok_or_else(|| refuse_outside(url))
+}
+
+pub(super) fn refuse_signing() -> MeshError {
+    MeshError::invalid_resource("option `signing_name` needs a `path` in S3, and keys or `credentials: instance`")
+}
+
+fn refuse_outside(url: &str) -> MeshError {
+    MeshError::source_refused(format!("`{url}` lies outside of `path`, or is not a valid key"))
+}
+
+/// Returns the object of a lake table below a folder. A lake never changes its files, so they need no ETag.
+pub(super) fn locate(folder: &str, url: &str, bytes: u64) -> Result<FileFacts> {
+    let (bucket, _) = Bucket::split_url(folder).ok_or_else(|| refuse_outside(url))?;
+    let key = parse_key(&bucket, url)?;
+    if !key.prefix_matches(&parse_key(&bucket, folder)?) {
+        return Err(refuse_outside(url));
+    }
+    let stamp = xxh3_128(format!("{url} {bytes}").as_bytes());
+    Ok(FileFacts { name: url.to_owned(), bytes, stamp, location: Location::Remote(key, None), vendor: None })
 }
 
 impl Remote {
-    pub(super) fn new(bucket: &Bucket, options: &StoreOptions, permissions: Sources) -> Result<Self> {
-        let client = Mutex::new((options.clone(), build_client(bucket, options, permissions)?));
-        Ok(Self { bucket: bucket.clone(), permissions, client })
+    pub(super) fn new(bucket: &Bucket, options: &StoreOptions, permissions: Sources, route: &Route) -> Result<Self> {
+        let builder = ClientBuilder::new(bucket.cloud, options, permissions, route)?;
+        let client = Mutex::new((options.clone(), builder.build(bucket, options)?));
+        Ok(Self { bucket: bucket.clone(), builder, client })
     }
 
     pub(super) fn update_keys(&self, options: &StoreOptions) -> Result<()> {
         if self.client.lock().0 != *options {
-            *self.client.lock() = (options.clone(), build_client(&self.bucket, options, self.permissions)?);
+            *self.client.lock() = (options.clone(), self.builder.build(&self.bucket, options)?);
         }
         Ok(())
     }
 
     pub(super) fn get_client(&self) -> Arc<dyn ObjectStore> {
-        self.client.lock().1.clone()
+        self.client.lock().1.store.clone()
     }
 
-    /// GL3003 for a URL of another bucket.
+    pub(super) fn has_any_bucket(&self) -> bool {
+        self.bucket.is_any()
+    }
+
+    /// Builds a client for the table at `location`, with the options that its catalog has vended.
+    pub(super) fn build_table_client(
+        &self,
+        location: &str,
+        vended: BTreeMap<&'static str, String>,
+    ) -> Result<Arc<dyn ObjectStore>> {
+        let (options, own) = self.client.lock().clone();
+        let bucket = match Bucket::split_url(location) {
+            _ if !self.bucket.is_any() => self.bucket.clone(),
+            // A catalog may name a bucket, but no server.
+            Some((bucket, _)) if bucket.cloud == self.bucket.cloud && !bucket.is_any() => {
+                Bucket { endpoint: None, ..bucket }
+            }
+            _ => return Err(refuse_outside(location)),
+        };
+        let shared_keys = if vended.contains_key("access_key_id") { None } else { own.aws_keys };
+        Ok(self.builder.build_with(&bucket, &options.with_vended(vended)?, shared_keys)?.store)
+    }
+
+    /// Returns the current keys for AWS, and their region.
+    pub(super) async fn fetch_aws_keys(&self) -> Result<(Arc<AwsCredential>, String)> {
+        let (options, client) = self.client.lock().clone();
+        let provider = client.aws_keys.ok_or_else(refuse_signing)?;
+        let keys =
+            provider.get_credential().await.map_err(|error| translate_store_error("the node's identity", &error))?;
+        Ok((keys, options.get_region().to_owned()))
+    }
+
     fn parse_key(&self, url: &str) -> Result<ObjectPath> {
-        let is_own = |(other, _): &(Bucket, &str)| other.cloud == self.bucket.cloud && other.name == self.bucket.name;
-        let key = Bucket::split_url(url).filter(is_own).and_then(|(_, key)| ObjectPath::parse(key).ok());
-        key.ok_or_else(|| MeshError::source_refused(format!("`{url}` lies outside of `path`, or is not a valid key")))
+        parse_key(&self.bucket, url)
     }
 
     /// Makes one request about a URL.
@@ -99,23 +160,46 @@ impl Remote {
 
     pub(super) async fn find_place(&self, path: &str) -> Result<Place> {
         match path {
-            _ if is_pattern(path) => Place::of_pattern(path),
-            _ if !path.ends_with('/') && self.head(path).await?.is_some() => Ok(Place::of_file(path)),
+            _ if !path.ends_with('/') && !is_pattern(path) && self.head(path).await?.is_some() => {
+                Ok(Place::of_file(path))
+            }
+            _ if is_pattern(path) => self.find_pattern(path).await,
             _ => Ok(Place::of_folder(path)),
         }
     }
 
+    /// Keys may contain brackets, so a path with them is a pattern only if nothing has that very name.
+    async fn find_pattern(&self, path: &str) -> Result<Place> {
+        if !path.contains(['*', '?']) {
+            if !self.list_below(path, 1).await?.is_empty() {
+                return Ok(Place::of_folder(path));
+            }
+            if self.head(path).await?.is_some() {
+                return Ok(Place::of_file(path));
+            }
+        }
+        Place::of_pattern(path)
+    }
+
+    /// Asks for a single name, since an ordinary page would have up to a thousand.
     pub(super) async fn ping(&self, path: &str) -> Result<()> {
         let place = self.find_place(path).await?;
-        if place.get_file().is_none() {
-            self.list_below(&place.folder, 1).await?;
+        if place.get_file().is_some() {
+            return Ok(());
         }
-        Ok(())
+        let pages = self.client.lock().1.pages.clone();
+        self.request(&place.folder, |_, key| async move {
+            let prefix = (!key.as_ref().is_empty()).then(|| format!("{key}/"));
+            let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
+            pages.list_paginated(prefix.as_deref(), options).await.map(drop)
+        })
+        .await
     }
 
     pub(super) async fn list(&self, place: &Place, only: Option<&str>, most: usize) -> Result<Listing> {
         let mut objects = Vec::new();
         let mut lakes = BTreeMap::new();
+        let mut denied = Vec::new();
         if let Some(url) = only.map(|name| join_path(&place.folder, name)) {
             if place.get_file().is_none() {
                 objects = self.list_below(&url, most + 1).await?;
@@ -133,6 +217,9 @@ impl Remote {
             {
                 match level {
                     Level::Lake(folder, format) => _ = lakes.insert(folder, format),
+                    Level::Denied(folder, error) => {
+                        denied.push(Entry { path: folder, kind: EntryKind::BadFolder(error) })
+                    }
                     Level::Content(more, below) => {
                         objects.extend(more);
                         folders.extend(below);
@@ -143,10 +230,22 @@ impl Remote {
         if objects.len() > most {
             return Err(refuse_count(most));
         }
-        Ok(Listing { entries: make_entries(place, &self.parse_key(&place.folder)?, objects, lakes), changed_ms: None })
+        let mut entries = make_entries(place, &self.parse_key(&place.folder)?, objects, lakes);
+        entries.extend(denied);
+        Ok(Listing { entries, changed_ms: None })
     }
 
+    /// A folder that the store refuses to list fails only its own table.
     async fn visit(&self, place: &Place, folder: String, most: usize) -> Result<Level> {
+        match self.list_content(place, folder.clone(), most).await {
+            Err(error) if error.code == ErrorCode::SourceRefused && !folder.is_empty() => {
+                Ok(Level::Denied(folder, error))
+            }
+            level => level,
+        }
+    }
+
+    async fn list_content(&self, place: &Place, folder: String, most: usize) -> Result<Level> {
         let url = join_path(&place.folder, &folder);
         let ListResult { common_prefixes, objects } = self.list_level(&url).await?;
         let names: Vec<&str> = common_prefixes.iter().filter_map(ObjectPath::filename).collect();
@@ -161,7 +260,9 @@ impl Remote {
         }
         let below = names.iter().filter(|name| !is_hidden(name)).map(|name| join_path(&folder, name));
         let below: Vec<String> = below.filter(|path| place.may_enter(path)).collect();
-        let is_deep = folder.split('/').count() >= LAKE_DEPTH_MAX || names.iter().any(|name| name.contains('='));
+        // A marked folder cannot be listed by its name.
+        let is_flat = |name: &&str| name.contains('=') || is_marked(name);
+        let is_deep = folder.split('/').count() >= LAKE_DEPTH_MAX || names.iter().any(is_flat);
         Ok(match is_deep && !below.is_empty() {
             true => Level::Content(self.list_below(&url, most + 1).await?, Vec::new()),
             false => Level::Content(objects, below),
@@ -176,18 +277,8 @@ impl Remote {
         Ok(self.list_level(url).await?.objects.into_iter().map(describe).collect())
     }
 
-    /// A lake never changes its files, so they need no ETag.
-    pub(super) fn locate(&self, folder: &str, url: &str, bytes: u64) -> Result<FileFacts> {
-        let key = self.parse_key(url)?;
-        if !key.prefix_matches(&self.parse_key(folder)?) {
-            return Err(MeshError::source_refused(format!("`{url}` lies outside of `path`")));
-        }
-        let stamp = xxh3_128(format!("{url} {bytes}").as_bytes());
-        Ok(FileFacts { name: url.to_owned(), bytes, stamp, location: Location::Remote(key, None) })
-    }
-
-    pub(super) async fn measure(&self, file: &FileFacts) -> Result<u64> {
-        self.request(&file.name, |client, key| async move { Ok(client.head(&key).await?.size) }).await
+    pub(super) async fn read_stamp(&self, folder: &str, name: &str) -> Result<Option<u128>> {
+        Ok(self.head(&join_path(folder, name)).await?.map(|object| make_facts(name.to_owned(), object).stamp))
     }
 
     pub(super) fn confine_to(&self, url: &str) -> Result<Arc<dyn ObjectStore>> {
@@ -198,6 +289,7 @@ impl Remote {
 /// What one folder has.
 enum Level {
     Lake(String, Format),
+    Denied(String, MeshError),
     /// Objects, and folders that are still to be listed.
     Content(Vec<ObjectMeta>, Vec<String>),
 }
@@ -236,6 +328,10 @@ fn make_entries(
             Some(depth) if place.get_file().is_none() => {
                 (path.split('/').take(depth + 1).collect::<Vec<_>>().join("/"), EntryKind::Hidden)
             }
+            _ if is_marked(&path) && object.size == 0 => continue,
+            _ if is_marked(&path) => {
+                (path.clone(), EntryKind::BadFile(refuse_odd_key(&join_path(&place.folder, &path))))
+            }
             _ => (path.clone(), EntryKind::File(Arc::new(make_facts(join_path(&place.folder, &path), object)))),
         };
         entries.extend(place.has_file(&path).then_some((path, kind)));
@@ -244,11 +340,34 @@ fn make_entries(
     entries.into_iter().map(|(path, kind)| Entry { path, kind }).collect()
 }
 
+fn refuse_odd_key(url: &str) -> MeshError {
+    MeshError::source_refused(format!(
+        "`{}` cannot be read, because its key has an empty segment, `.`, `..` or a control character; rename it, or \
+         leave it out with option `ignore`",
+        remove_marks(url)
+    ))
+}
+
 fn make_facts(name: String, object: ObjectMeta) -> FileFacts {
     // Some stores put it in quotes only in some answers.
     let version = object.e_tag.as_ref().map_or_else(|| object.last_modified.to_string(), |tag| tag.replace('"', ""));
     let stamp = xxh3_128(format!("{name} {} {version}", object.size).as_bytes());
-    FileFacts { name, bytes: object.size, stamp, location: Location::Remote(object.location, object.e_tag) }
+    FileFacts {
+        name,
+        bytes: object.size,
+        stamp,
+        location: Location::Remote(object.location, object.e_tag),
+        vendor: None,
+    }
+}
+
+/// Reads an object whose size is not known.
+pub(super) async fn read_whole(client: Arc<dyn ObjectStore>, facts: Arc<FileFacts>, bytes_max: u64) -> Result<Bytes> {
+    let Location::Remote(key, _) = &facts.location else { return Err(MeshError::internal("a file is no object")) };
+    let translate = |error| translate_store_error(&facts.name, &error);
+    let object = client.get(key).await.map_err(translate)?;
+    facts.check_size(object.meta.size, bytes_max)?;
+    object.bytes().await.map_err(translate)
 }
 
 pub(super) async fn read_ranges(

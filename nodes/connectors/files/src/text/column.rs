@@ -5,15 +5,16 @@ use std::sync::Arc;
 use arrow::{
     array::{ArrayRef, BinaryBuilder, BooleanBuilder, Decimal128Builder, PrimitiveBuilder, StringBuilder},
     datatypes::{
-        DataType, Date32Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, Time64MicrosecondType,
-        TimeUnit, TimestampMicrosecondType,
+        DataType, Date32Type, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, IntervalMonthDayNano,
+        IntervalMonthDayNanoType, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType, TimestampNanosecondType,
     },
 };
 use greylag_connectors_base::exact;
 
 use super::{
     Kind, NO_RESULT, Value,
-    number::{comes_back, decimal, double, exact_double, parsed, single},
+    missing::is_missing,
+    number::{comes_back, decimal, double, exact_double, parsed, single, strip_plus},
     spelling::{Marks, Spelling, respell_clock, respell_moment, respell_number},
 };
 use crate::table::Meaning;
@@ -56,6 +57,8 @@ enum Values {
     Date(PrimitiveBuilder<Date32Type>),
     Time(PrimitiveBuilder<Time64MicrosecondType>),
     Timestamp { builder: PrimitiveBuilder<TimestampMicrosecondType>, has_zone: bool },
+    FineTimestamp { builder: PrimitiveBuilder<TimestampNanosecondType>, has_zone: bool },
+    Interval(PrimitiveBuilder<IntervalMonthDayNanoType>),
     Decimal { builder: Decimal128Builder, precision: u8, scale: i8 },
 }
 
@@ -79,6 +82,11 @@ impl TextColumn {
                 builder: PrimitiveBuilder::new().with_data_type(reading.data_type.clone()),
                 has_zone: zone.is_some(),
             },
+            DataType::Timestamp(TimeUnit::Nanosecond, zone) => Values::FineTimestamp {
+                builder: PrimitiveBuilder::new().with_data_type(reading.data_type.clone()),
+                has_zone: zone.is_some(),
+            },
+            DataType::Interval(_) => Values::Interval(PrimitiveBuilder::new()),
             DataType::Decimal128(precision, scale) => Values::Decimal {
                 builder: Decimal128Builder::new().with_data_type(reading.data_type.clone()),
                 precision: *precision,
@@ -108,7 +116,7 @@ impl TextColumn {
         let whole = (kind != Kind::Null).then_some(whole);
         let text = whole.map(<[u8]>::trim_ascii).filter(|text| !text.is_empty());
         let marks = if kind == Kind::Scalar { Marks::Point } else { spelling.marks };
-        let number = NumberReader { marks, is_inferred };
+        let number = NumberReader { marks, is_inferred, has_signs: spelling.has_signs };
         let moment = |text| respell_moment(text, spelling).map(|(text, _)| text);
         match &mut self.values {
             Values::Boolean(b) => {
@@ -127,8 +135,14 @@ impl TextColumn {
             }
             Values::Time(b) => b.append_option(read(text, parse_time)?),
             Values::Timestamp { builder, has_zone } => {
-                builder.append_option(read(text, |text| timestamp(&moment(text)?, *has_zone, is_inferred))?);
+                let parse = |text| timestamp(&moment(text)?, TimeUnit::Microsecond, *has_zone, is_inferred);
+                builder.append_option(read(text, parse)?);
             }
+            Values::FineTimestamp { builder, has_zone } => {
+                let parse = |text| timestamp(&moment(text)?, TimeUnit::Nanosecond, *has_zone, is_inferred);
+                builder.append_option(read(text, parse)?);
+            }
+            Values::Interval(b) => b.append_option(read(text, parse_duration)?),
             Values::Decimal { builder, precision, scale } => {
                 builder.append_option(number.read(text, |text| decimal(text, *precision, *scale))?);
             }
@@ -150,6 +164,8 @@ impl TextColumn {
             Values::Date(b) => Arc::new(b.finish()),
             Values::Time(b) => Arc::new(b.finish()),
             Values::Timestamp { builder, .. } => Arc::new(builder.finish()),
+            Values::FineTimestamp { builder, .. } => Arc::new(builder.finish()),
+            Values::Interval(b) => Arc::new(b.finish()),
             Values::Decimal { builder, .. } => Arc::new(builder.finish()),
         }
     }
@@ -159,10 +175,12 @@ impl TextColumn {
 struct NumberReader {
     marks: Marks,
     is_inferred: bool,
+    has_signs: bool,
 }
 
 impl NumberReader {
     fn read<T>(self, text: Option<&[u8]>, parse: impl Fn(&[u8]) -> Option<T>) -> Result<Option<T>, Misfit> {
+        let text = if self.has_signs { text.map(strip_plus) } else { text };
         let parse = |text: &[u8]| (!self.is_inferred || comes_back(text)).then(|| parse(text))?;
         // Most numbers need no other spelling.
         let parse_plain = |text| (self.marks != Marks::Comma).then(|| parse(text))?;
@@ -170,8 +188,13 @@ impl NumberReader {
     }
 }
 
+/// A mark for a missing value is NULL, unless `parse` accepts it.
 fn read<'a, T>(value: Option<&'a [u8]>, parse: impl Fn(&'a [u8]) -> Option<T>) -> Result<Option<T>, Misfit> {
-    value.map(|text| parse(text).ok_or(Misfit)).transpose()
+    let Some(text) = value else { return Ok(None) };
+    match parse(text) {
+        None if !is_missing(text) => Err(Misfit),
+        parsed => Ok(parsed),
+    }
 }
 
 pub(super) fn parse_boolean(text: &[u8]) -> Option<bool> {
@@ -193,12 +216,12 @@ fn declared_boolean(text: &[u8]) -> Option<bool> {
 
 /// In a column with a time zone, the text must name one. In a column without one, only UTC is accepted, and only if the
 /// type is declared: any other offset would be lost.
-fn timestamp(text: &[u8], has_zone: bool, is_sampled: bool) -> Option<i64> {
+fn timestamp(text: &[u8], unit: TimeUnit, has_zone: bool, is_sampled: bool) -> Option<i64> {
     let fits = match offset(text) {
         None => !has_zone,
         Some(offset) => has_zone || (!is_sampled && offset.iter().all(|byte| !matches!(byte, b'1'..=b'9'))),
     };
-    fits.then(|| exact::timestamp(text, TimeUnit::Microsecond))?
+    fits.then(|| exact::timestamp(text, unit))?
 }
 
 /// The time zone of a timestamp: the text from its sign or `Z` on.
@@ -214,7 +237,35 @@ pub(super) fn has_offset(text: &[u8]) -> bool {
 /// Microseconds of a time of day. It needs seconds: `12:12` may be a score.
 pub(super) fn parse_time(text: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(text).ok().filter(|text| text.matches(':').count() == 2)?;
-    timestamp(format!("1970-01-01 {}", respell_clock(text)?).as_bytes(), false, true)
+    timestamp(format!("1970-01-01 {}", respell_clock(text)?).as_bytes(), TimeUnit::Microsecond, false, true)
+}
+
+/// Parses elapsed time with any number of hours, such as `-36:30:00`. A workbook shows a time of day that has passed
+/// midnight as a date in the first month of its calendar, so these count too.
+pub(super) fn parse_duration(text: &[u8]) -> Option<IntervalMonthDayNano> {
+    const HOUR_MICROS: i64 = 3_600_000_000;
+    let micros = if let Some(day_zero) = find_day_zero(text) {
+        exact::timestamp(text, TimeUnit::Microsecond)? - exact::timestamp(day_zero, TimeUnit::Microsecond)?
+    } else {
+        let unsigned = text.strip_prefix(b"-").unwrap_or(text);
+        let (hours, rest) = unsigned.split_at(unsigned.iter().position(|byte| !byte.is_ascii_digit())?);
+        if rest.iter().any(u8::is_ascii_alphabetic) {
+            return None;
+        }
+        let below_hour = parse_time(&[b"00", rest].concat())?;
+        let micros = parsed::<i64>(hours)?.checked_mul(HOUR_MICROS)?.checked_add(below_hour)?;
+        if unsigned == text { micros } else { -micros }
+    };
+    Some(IntervalMonthDayNano::new(0, 0, micros.checked_mul(1_000)?))
+}
+
+/// Returns the day from which a workbook counts, if a date is in the first month of one of its two calendars.
+pub(super) fn find_day_zero(text: &[u8]) -> Option<&'static [u8]> {
+    match text.get(..8)? {
+        b"1900-01-" => Some(b"1899-12-31"),
+        b"1904-01-" => Some(b"1904-01-01"),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -240,6 +291,8 @@ mod tests {
             (Int64, "+7", true, false),
             (Int64, "1.0", false, false),
             (Int64, "", true, true),
+            (Int64, "NA", true, true),
+            (Int64, "-", false, false),
             (Int64, " 1", true, true),
             (Int16, "40000", false, false),
             (Float64, "1e400", false, false),

@@ -20,11 +20,35 @@ pub(super) struct Dialect {
     pub has_quotes: bool,
     /// `\n`, which may follow a `\r`, or `\r` alone.
     pub line_end: u8,
+    /// The character before a quote inside of quotes: another quote, or a backslash.
+    pub escape: u8,
+    /// A field may have blanks before its opening quote.
+    pub skips_blanks: bool,
+    /// Lines that begin with this character are skipped.
+    pub comment: Option<u8>,
+    /// Each row has a delimiter after its last field, which the header lacks.
+    pub has_trailing_delimiter: bool,
 }
 
 impl Dialect {
+    /// Returns the dialect of RFC 4180 with these marks.
+    pub(super) const fn new(delimiter: u8, line_end: u8) -> Self {
+        Self {
+            delimiter,
+            has_quotes: true,
+            line_end,
+            escape: b'"',
+            skips_blanks: false,
+            comment: None,
+            has_trailing_delimiter: false,
+        }
+    }
+
     /// The position after the last whole record. Only quotes are looked at, which is much faster than parsing.
     pub(super) fn find_last_end(self, bytes: &[u8]) -> Option<usize> {
+        if self.escape != b'"' || self.skips_blanks || self.comment.is_some() {
+            return self.parse_last_end(bytes);
+        }
         let mut end = None;
         let mut at = 0;
         loop {
@@ -40,6 +64,19 @@ impl Dialect {
             }
         }
     }
+
+    /// Finds the same position by parsing, for the dialects in which quotes alone do not show it.
+    fn parse_last_end(self, bytes: &[u8]) -> Option<usize> {
+        let whole_lines = &bytes[..=memchr::memrchr(self.line_end, bytes)?];
+        let options = TextOptions::default();
+        let mut records = Records::new(whole_lines, self, &options, 1);
+        let mut fields = Vec::new();
+        records.skip_comments();
+        while records.read(&mut fields) == Ok(true) {
+            records.skip_comments();
+        }
+        (records.at > 0).then_some(records.at)
+    }
 }
 
 /// Returns the position of the closing quote, and whether doubled quotes come before it.
@@ -54,6 +91,31 @@ fn find_closing_quote(bytes: &[u8], opening: usize) -> Option<(usize, bool)> {
         at += 2;
         has_pairs = true;
     }
+}
+
+/// Returns the position of the closing quote, and whether a backslash comes before it.
+fn find_unescaped_quote(bytes: &[u8], opening: usize) -> Option<(usize, bool)> {
+    let mut at = opening + 1;
+    let mut has_escapes = false;
+    loop {
+        at += memchr::memchr2(b'"', b'\\', bytes.get(at..)?)?;
+        if bytes[at] == b'"' {
+            return Some((at, has_escapes));
+        }
+        at += 2;
+        has_escapes = true;
+    }
+}
+
+/// Removes each escape character that stands before a quote or before itself.
+fn remove_escapes(text: &[u8], escape: u8) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(text.len());
+    let mut bytes = text.iter().copied().peekable();
+    while let Some(byte) = bytes.next() {
+        let escaped = if byte == escape { bytes.next_if(|next| [b'"', escape].contains(next)) } else { None };
+        plain.push(escaped.unwrap_or(byte));
+    }
+    plain
 }
 
 /// The first delimiter or line end from a position on. Fields are too short for `memchr`, so this compares eight bytes
@@ -84,29 +146,43 @@ pub(super) struct Records<'a> {
     /// Where the next record begins, and on which line.
     pub at: usize,
     pub line: u64,
+    /// A field has gone on after its closing quote.
+    pub has_stray_quotes: bool,
 }
 
 impl<'a> Records<'a> {
     pub(super) fn new(bytes: &'a [u8], dialect: Dialect, options: &'a TextOptions, line: u64) -> Self {
-        Self { bytes, dialect, options, at: 0, line }
+        Self { bytes, dialect, options, at: 0, line, has_stray_quotes: false }
+    }
+
+    /// Goes past the comment lines that come next.
+    pub(super) fn skip_comments(&mut self) {
+        while self.dialect.comment.is_some() && self.bytes.get(self.at).copied() == self.dialect.comment {
+            let rest = &self.bytes[self.at..];
+            self.at += memchr::memchr(self.dialect.line_end, rest).map_or(rest.len(), |end| end + 1);
+            self.line += 1;
+        }
     }
 
     /// Reads the next record; false after the last. An empty line has no fields. The error completes "line 7".
     pub(super) fn read(&mut self, fields: &mut Vec<Value<'a>>) -> Result<bool, &'static str> {
         fields.clear();
         let bytes = self.bytes;
-        let Dialect { delimiter, has_quotes, line_end } = self.dialect;
+        let Dialect { delimiter, has_quotes, line_end, escape, skips_blanks, .. } = self.dialect;
         let begin = self.at;
         if begin == bytes.len() {
             return Ok(false);
         }
         let mut at = begin;
         let end = loop {
-            let end = if has_quotes && bytes.get(at) == Some(&b'"') {
-                let (closing, has_pairs) =
-                    find_closing_quote(bytes, at).ok_or("begins a row with a quote that is not closed")?;
+            let blanks = if skips_blanks { bytes[at..].iter().take_while(|byte| **byte == b' ').count() } else { 0 };
+            let opening = at + blanks;
+            let end = if has_quotes && bytes.get(opening) == Some(&b'"') {
+                let find_closing = if escape == b'"' { find_closing_quote } else { find_unescaped_quote };
+                let (closing, has_escapes) =
+                    find_closing(bytes, opening).ok_or("begins a row with a quote that is not closed")?;
                 let end = find_field_end(bytes, closing + 1, delimiter);
-                fields.push(self.read_quoted(&bytes[at..end], closing - at, has_pairs)?);
+                fields.push(self.read_quoted(&bytes[opening..end], closing - opening, has_escapes)?);
                 end
             } else {
                 let end = find_field_end(bytes, at, delimiter);
@@ -135,25 +211,20 @@ impl<'a> Records<'a> {
         Ok(true)
     }
 
-    fn read_quoted(&mut self, field: &'a [u8], closing: usize, has_pairs: bool) -> Result<Value<'a>, &'static str> {
+    fn read_quoted(&mut self, field: &'a [u8], closing: usize, has_escapes: bool) -> Result<Value<'a>, &'static str> {
         let inner = &field[1..closing];
         let after = &field[closing + 1..];
         let lines = inner.iter().filter(|byte| **byte == self.dialect.line_end).count() as u64;
         if !after.trim_ascii().is_empty() {
+            self.has_stray_quotes = true;
             return match lines > 0 || inner.contains(&self.dialect.delimiter) {
-                true => Err("has text after a closing quote; if quotes are ordinary text, set option `quote: none`"),
+                true => Err("has text after a closing quote; see the options `escape` and `quote: none`"),
                 false => Ok(Value::new(Kind::Bare, field)),
             };
         }
         self.line += lines;
-        let mut text = Cow::Borrowed(inner);
-        if has_pairs {
-            let mut is_first = false;
-            text.to_mut().retain(|byte| {
-                is_first = *byte == b'"' && !is_first;
-                *byte != b'"' || is_first
-            });
-        }
+        let mut text: Cow<'a, [u8]> =
+            if has_escapes { remove_escapes(inner, self.dialect.escape).into() } else { inner.into() };
         if !after.is_empty() {
             text.to_mut().extend(after);
         }
@@ -165,6 +236,10 @@ impl<'a> Records<'a> {
 pub(super) fn is_gap(fields: &[Value<'_>], options: &TextOptions) -> bool {
     let is_empty = |field: &Value<'_>| field.kind == Kind::Null && field.bytes.is_empty();
     fields.iter().all(is_empty) && fields.len() > 1 && options.skips_empty_rows.unwrap_or(fields.len() >= 3)
+}
+
+pub(super) fn ends_with_delimiter(fields: &[Value<'_>]) -> bool {
+    fields.len() > 1 && fields.last().is_some_and(Value::is_blank)
 }
 
 /// Whether a line has nothing but blanks.
@@ -183,12 +258,16 @@ pub(super) fn read_rows(
     let mut records = Records::new(&chunk.bytes, dialect, options, chunk.line);
     let mut fields = Vec::new();
     loop {
+        records.skip_comments();
         let line = records.line;
         if !records
             .read(&mut fields)
             .map_err(|what| MeshError::source_refused(format!("`{name}` line {line} {what}")))?
         {
             return Ok(true);
+        }
+        if dialect.has_trailing_delimiter && ends_with_delimiter(&fields) {
+            fields.pop();
         }
         match fields.len() {
             _ if width != 1 && (is_blank_line(&fields) || is_gap(&fields, options)) => continue,
@@ -214,7 +293,7 @@ mod tests {
 
     use super::*;
 
-    const COMMAS: Dialect = Dialect { delimiter: b',', has_quotes: true, line_end: b'\n' };
+    const COMMAS: Dialect = Dialect::new(b',', b'\n');
 
     /// Line and fields of each record, NULL as `-`, and where each ends.
     fn read_all(text: &[u8]) -> Result<(Vec<String>, Vec<usize>), &'static str> {
@@ -270,6 +349,36 @@ mod tests {
                 let expected = ends.iter().copied().rfind(|end| *end <= length && text[end - 1] == b'\n');
                 assert_eq!(COMMAS.find_last_end(&text[..length]), expected, "{:?}", &text[..length]);
             }
+        }
+    }
+
+    #[test]
+    fn parsing_finds_the_same_cuts_as_looking_at_quotes() {
+        let mut random = StdRng::seed_from_u64(57);
+        for _ in 0..5_000 {
+            let text: Vec<u8> = (0..20).map(|_| b"aa,,\"\"\n "[random.random_range(0..8)]).collect();
+            if read_all(&text).is_ok() {
+                let part = &text[..random.random_range(0..=text.len())];
+                assert_eq!(COMMAS.parse_last_end(part), COMMAS.find_last_end(part), "{part:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_a_library_escapes_is_read_back() {
+        let mut random = StdRng::seed_from_u64(57);
+        let letters = ['a', ',', '"', '\\', '\n', ' ', '#'];
+        let options = TextOptions::default();
+        for _ in 0..1_000 {
+            let written = [0; 3].map(|_| (0..4).map(|_| letters[random.random_range(0..7)]).collect::<String>());
+            let mut builder = csv::WriterBuilder::new();
+            let mut writer = builder.double_quote(false).quote_style(csv::QuoteStyle::Always).from_writer(Vec::new());
+            // The library escapes only quotes.
+            writer.write_record(written.iter().map(|field| field.replace('\\', "\\\\"))).unwrap();
+            let text = writer.into_inner().unwrap();
+            let mut fields = Vec::new();
+            Records::new(&text, Dialect { escape: b'\\', ..COMMAS }, &options, 1).read(&mut fields).unwrap();
+            assert!(fields.iter().map(|field| &*field.bytes).eq(written.iter().map(String::as_bytes)), "{written:?}");
         }
     }
 

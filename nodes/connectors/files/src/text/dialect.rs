@@ -4,8 +4,8 @@
 use super::{
     COLUMNS_MAX, Value,
     chunks::CHUNK_BYTES,
-    csv::{Dialect, Records, is_blank_line, is_gap},
-    header::find_header,
+    csv::{Dialect, Records, ends_with_delimiter, is_blank_line, is_gap},
+    header::{find_header, has_number},
 };
 use crate::settings::TextOptions;
 
@@ -27,6 +27,7 @@ pub(super) struct Beginning<'a> {
     /// Whether all rows have as many fields as `first`, and more than one.
     fits: bool,
     has_title: bool,
+    has_stray_quotes: bool,
 }
 
 /// `head` ends with a whole line, and `usual` is the delimiter that the file's name suggests. `None` without a record.
@@ -36,18 +37,65 @@ pub(super) fn guess_dialect<'a>(head: &'a [u8], usual: u8, options: &'a TextOpti
     let announced =
         if let [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] = head { Some(*delimiter) } else { None };
     let skipped = options.skip_rows.unwrap_or(usize::from(announced.is_some()));
-    let start =
-        (head.split_inclusive(|byte| *byte == line_end).take(skipped).map(<[u8]>::len).sum(), skipped as u64 + 1);
-    let read =
-        |delimiter, has_quotes| read_beginning(head, start, Dialect { delimiter, has_quotes, line_end }, options);
-    let delimiters = options.delimiter.or(announced).map_or(DELIMITERS.to_vec(), |delimiter| vec![delimiter]);
-    let tried = delimiters.into_iter().filter_map(|delimiter| {
-        let quoted = read(delimiter, options.has_quotes.unwrap_or(true));
-        // Tab-separated files often have no quoting, and so stray quotes.
-        let may_lack_quotes =
-            delimiter == b'\t' && options.has_quotes.is_none() && quoted.as_ref().is_none_or(|read| !read.fits);
-        may_lack_quotes.then(|| read(delimiter, false)).flatten().filter(|read| read.fits).or(quoted)
-    });
+    let read_from = |lines: usize| {
+        let delimiters = options.delimiter.or(announced).map_or(DELIMITERS.to_vec(), |delimiter| vec![delimiter]);
+        let offset = head.split_inclusive(|byte| *byte == line_end).take(lines).map(<[u8]>::len).sum();
+        let tried = delimiters.into_iter().map(|delimiter| declare_dialect(delimiter, line_end, options));
+        choose_best(
+            head,
+            usual,
+            tried.filter_map(|dialect| guess_quoting(head, (offset, lines as u64 + 1), dialect, options)),
+        )
+    };
+    let plain = read_from(skipped);
+    // Lines that begin with `#` are comments if the file has another shape after them, and names in its next line.
+    let comments = head.split(|byte| *byte == line_end).take_while(|line| line.starts_with(b"#")).count();
+    let may_skip = comments > 0 && options.header && options.skip_rows.is_none() && options.comment.is_none();
+    if may_skip
+        && plain.as_ref().is_none_or(|read| !read.fits)
+        && let Some(after) = read_from(comments).filter(|read| read.fits && !has_number(&read.first))
+    {
+        return Some(after);
+    }
+    plain
+}
+
+fn declare_dialect(delimiter: u8, line_end: u8, options: &TextOptions) -> Dialect {
+    Dialect {
+        has_quotes: options.has_quotes.unwrap_or(true),
+        escape: options.escape.unwrap_or(b'"'),
+        comment: options.comment,
+        ..Dialect::new(delimiter, line_end)
+    }
+}
+
+/// Reads the beginning with one delimiter. Another kind of quoting than `declared` has to fit all rows.
+fn guess_quoting<'a>(
+    head: &'a [u8],
+    start: (usize, u64),
+    declared: Dialect,
+    options: &'a TextOptions,
+) -> Option<Beginning<'a>> {
+    let read = |dialect| read_beginning(head, start, dialect, options);
+    let has = |text: &[u8]| declared.has_quotes && memchr::memmem::find(head, text).is_some();
+    let is_clean = |read: &Beginning<'_>| read.fits && !read.has_stray_quotes;
+    let escapes = if options.escape.is_none() && has(b"\\\"") { vec![b'"', b'\\'] } else { vec![declared.escape] };
+    let has_blanks = declared.delimiter != b' ' && has(&[declared.delimiter, b' ', b'"']);
+    let blanks: &[bool] = if has_blanks { &[true, false] } else { &[false] };
+    for (escape, skips_blanks) in escapes.iter().flat_map(|escape| blanks.iter().map(move |skips| (*escape, *skips))) {
+        if let Some(clean) = read(Dialect { escape, skips_blanks, ..declared }).filter(is_clean) {
+            return Some(clean);
+        }
+    }
+    let quoted = read(declared);
+    // Tab-separated files often have no quoting, and so stray quotes.
+    if declared.delimiter == b'\t' && options.has_quotes.is_none() && quoted.as_ref().is_none_or(|read| !read.fits) {
+        return read(Dialect { has_quotes: false, ..declared }).filter(|read| read.fits).or(quoted);
+    }
+    quoted
+}
+
+fn choose_best<'a>(head: &[u8], usual: u8, tried: impl Iterator<Item = Beginning<'a>>) -> Option<Beginning<'a>> {
     let is_decimal = |bytes: &[u8]| bytes[1] != b',' || (bytes[0].is_ascii_digit() && bytes[2].is_ascii_digit());
     let has_decimal_commas = head.windows(3).take(1 << 12).all(is_decimal);
     tried.max_by_key(|Beginning { dialect, first, fits, has_title, .. }| {
@@ -61,8 +109,7 @@ pub(super) fn guess_dialect<'a>(head: &'a [u8], usual: u8, options: &'a TextOpti
 pub(super) fn is_too_wide(head: &[u8], options: &TextOptions) -> bool {
     let delimiters = options.delimiter.map_or(DELIMITERS.to_vec(), |delimiter| vec![delimiter]);
     delimiters.into_iter().any(|delimiter| {
-        let dialect =
-            Dialect { delimiter, has_quotes: options.has_quotes.unwrap_or(true), line_end: find_line_end(head) };
+        let dialect = declare_dialect(delimiter, find_line_end(head), options);
         let mut fields = Vec::new();
         Records::new(head, dialect, options, 1).read(&mut fields).is_err() && fields.len() >= COLUMNS_MAX
     })
@@ -89,7 +136,8 @@ fn read_beginning<'a>(
 ) -> Option<Beginning<'a>> {
     let mut records = Records::new(&head[offset..], dialect, options, line);
     let mut rows = Vec::new();
-    let mut starts = vec![(offset, line)];
+    records.skip_comments();
+    let mut starts = vec![(offset + records.at, records.line)];
     let mut is_valid = true;
     while rows.len() < RECORDS_MAX {
         let mut fields = Vec::new();
@@ -101,18 +149,38 @@ fn read_beginning<'a>(
                 break;
             }
         }
+        records.skip_comments();
         starts.push((offset + records.at, records.line));
     }
     let plain = rows.iter().position(|row| !row.is_empty())?;
-    let at = if options.header && options.skip_rows.is_none() { find_header(&rows).max(plain) } else { plain };
+    let finds_header = options.header && options.skip_rows.is_none();
+    let locate_header = |rows: &[Vec<Value<'_>>]| if finds_header { find_header(rows).max(plain) } else { plain };
+    let trimmed = if options.header { trim_delimiters(&rows) } else { None };
+    let has_trailing_delimiter = trimmed.is_some();
+    let mut rows = trimmed.unwrap_or(rows);
+    let at = locate_header(&rows);
     let width = rows[at].len();
     Some(Beginning {
-        dialect,
+        dialect: Dialect { has_trailing_delimiter, ..dialect },
         title_lines: starts[at].1 - 1,
         start: starts[at + usize::from(options.header)],
         fits: is_valid && width > 1 && rows[at..].iter().all(|row| is_blank_line(row) || row.len() == width),
+        has_stray_quotes: records.has_stray_quotes,
         has_gaps: rows[at..].iter().any(|row| is_gap(row, options)),
         has_title: at > plain,
         first: rows.swap_remove(at),
     })
+}
+
+/// Removes the last field of each row below the first, if all of them have one field more and it is empty. If only some
+/// had it, a delimiter inside of a value could be the cause.
+fn trim_delimiters<'a>(rows: &[Vec<Value<'a>>]) -> Option<Vec<Vec<Value<'a>>>> {
+    let mut filled = rows.iter().filter(|row| !is_blank_line(row));
+    let width = filled.next().filter(|first| first.len() > 1)?.len();
+    let mut below = filled.peekable();
+    below.peek()?;
+    if !below.all(|row| row.len() == width + 1 && ends_with_delimiter(row)) {
+        return None;
+    }
+    Some(rows.iter().map(|row| row[..row.len().min(width)].to_vec()).collect())
 }

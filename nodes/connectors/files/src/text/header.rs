@@ -1,20 +1,55 @@
 //! Finds the row that names the columns below the title of a spreadsheet, and makes names of its cells.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
 
-use super::Value;
+use super::{Value, missing::is_missing, number::parsed};
 
 /// Rows that a title may take.
 const TITLE_ROWS_MAX: usize = 20;
+/// The numbers that can name a column.
+const YEARS: RangeInclusive<i32> = 1800..=2200;
 
 fn count_filled(row: &[Value<'_>]) -> usize {
     row.iter().filter(|cell| !cell.is_blank()).count()
 }
 
-fn has_number(row: &[Value<'_>]) -> bool {
-    let is_number =
-        |text: &[u8]| text.iter().any(u8::is_ascii_digit) && text.iter().all(|b| b"0123456789.,-/: ".contains(b));
-    row.iter().any(|cell| is_number(&cell.bytes))
+fn find_filled(row: &[Value<'_>]) -> Option<usize> {
+    row.iter().position(|cell| !cell.is_blank())
+}
+
+fn is_number(cell: &Value<'_>) -> bool {
+    cell.bytes.iter().any(u8::is_ascii_digit) && cell.bytes.iter().all(|byte| b"0123456789.,-/: ".contains(byte))
+}
+
+pub(super) fn has_number(row: &[Value<'_>]) -> bool {
+    row.iter().any(is_number)
+}
+
+/// Returns whether the numbers of a row are at least two years in succession.
+fn has_only_years(row: &[Value<'_>]) -> bool {
+    let read_year = |cell: &Value<'_>| parsed::<i32>(cell.bytes.trim_ascii()).filter(|year| YEARS.contains(year));
+    let years: Option<Vec<i32>> = row.iter().filter(|cell| is_number(cell)).map(read_year).collect();
+    let steps: BTreeSet<i32> = years.unwrap_or_default().windows(2).map(|pair| pair[1] - pair[0]).collect();
+    matches!(Vec::from_iter(steps)[..], [1 | -1])
+}
+
+/// Returns whether the cells of a row can be the names of the columns below it. A mark for a missing value is data,
+/// and so is a text that comes again in its column.
+fn has_names(row: &[Value<'_>], below: &[Vec<Value<'_>>]) -> bool {
+    let comes_again = |at: usize| below.iter().any(|other| other != row && other.get(at) == row.get(at));
+    let is_data = |(at, cell): (usize, &Value<'_>)| {
+        is_missing(cell.bytes.trim_ascii()) || (!cell.is_blank() && !is_number(cell) && comes_again(at))
+    };
+    (!has_number(row) || has_only_years(row)) && !row.iter().enumerate().any(is_data)
+}
+
+/// Returns whether these rows contain a table of their own. Labels such as `Date:` belong to a title.
+fn has_table(rows: &[Vec<Value<'_>>]) -> bool {
+    let is_label = |row: &[Value<'_>]| find_filled(row).is_some_and(|at| row[at].bytes.trim_ascii().ends_with(b":"));
+    rows.windows(2).any(|pair| pair.iter().all(|row| count_filled(row) >= 2 && !is_label(row)))
 }
 
 /// The position of the header: the first row that is not empty, unless there is good evidence that it is a title. A
@@ -27,14 +62,22 @@ pub(super) fn find_header(rows: &[Vec<Value<'_>>]) -> usize {
         |row: &Vec<Value<'_>>| row.len() == width && count_filled(row) >= 2 && 2 * count_filled(row) > fullest;
     let header = rows.iter().take(first + TITLE_ROWS_MAX).position(is_full);
     let Some(header) = header.filter(|at| *at > first) else { return first };
-    let has_names = !has_number(&rows[header]);
-    let is_set_off = count_filled(&rows[header - 1]) == 0 && (has_names || header + 1 < rows.len());
-    let has_single_cells = rows[first..header].iter().all(|row| count_filled(row) <= 1);
+    let title = &rows[first..header];
+    if has_table(title) {
+        return first;
+    }
+    let below = &rows[header + 1..];
+    let has_names = has_names(&rows[header], below);
+    let is_set_off = count_filled(&rows[header - 1]) == 0 && (has_names || !below.is_empty());
+    // A header whose first cells are empty, as pandas writes it for an index, is no title.
+    let begins_at_left = find_filled(&rows[first]) <= find_filled(&rows[header]);
+    let has_single_cells = title.iter().all(|row| count_filled(row) <= 1);
     let is_padded = width >= 3 && rows[first].len() == width;
-    let heads_numbers = has_names && rows[header + 1..].iter().any(|row| has_number(row));
-    let is_title = has_single_cells && (heads_numbers || (is_padded && has_names));
-    // Cells that are merged above groups of columns.
-    let is_banner = is_padded && heads_numbers && count_filled(&rows[header]) == width;
+    let heads_numbers = has_names && below.iter().any(|row| has_number(row));
+    let is_title = begins_at_left && has_single_cells && (heads_numbers || (is_padded && has_names));
+    // Cells that are merged above groups of columns leave gaps after them.
+    let has_gap = rows[first].last().is_some_and(Value::is_blank);
+    let is_banner = is_padded && has_gap && heads_numbers && count_filled(&rows[header]) == width;
     if is_set_off || is_title || is_banner { header } else { first }
 }
 

@@ -5,7 +5,7 @@
 //! | `decode`, `chunks` | from bytes to UTF-8, in chunks of whole rows that threads parse side by side |
 //! | `csv`, `json`, `xlsx` | from there to rows of [`Value`]s |
 //! | `dialect`, `header` | guess the delimiter, and the row that names the columns |
-//! | `sheet`, `sample`, `number`, `spelling` | infer the types of one file from a sample |
+//! | `sheet`, `sample`, `number`, `spelling`, `missing` | infer the types of one file from a sample |
 //! | `table`, `scan`, `column` | unite files to a table, and build its batches |
 //! | `objects` | the same rules for JSON objects that come from no file |
 //!
@@ -18,6 +18,7 @@ mod decode;
 mod dialect;
 mod header;
 mod json;
+mod missing;
 mod number;
 pub(crate) mod objects;
 mod sample;
@@ -52,6 +53,8 @@ enum Kind {
     JsonText,
     /// A number with a decimal point, or a boolean.
     Scalar,
+    /// A cell that is formatted as elapsed time, with its hours, minutes and seconds.
+    Duration,
     /// An object or a list.
     Json,
     /// A cell without a result, such as `#DIV/0!`.

@@ -1,7 +1,8 @@
 //! Numbers in text files, and the type for a column of them: the narrowest that preserves every digit.
 //!
 //! A text that would change when converted to a number and back (`007`, `+49`, `12e4`) is not a number here: it
-//! may be a telephone number, a postcode or a part number.
+//! may be a telephone number, a postcode or a part number. A plus counts as a sign only in a column that also has a minus
+//! or a fraction.
 //!
 //! | numbers | type |
 //! |---|---|
@@ -20,6 +21,8 @@ const DECIMAL_DIGITS: usize = DECIMAL128_MAX_PRECISION as usize;
 /// and not as an amount. A decimal type would have the scale of the sample, and a later, smaller double has more
 /// digits.
 const PRINTED_FRACTION_DIGITS: usize = 10;
+/// Whole numbers with a plus and so many digits are telephone numbers.
+const TELEPHONE_DIGITS_MIN: usize = 7;
 
 /// A number by its notation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +68,8 @@ pub(super) struct Numbers {
     /// Each flag is true if it applies to at least one number.
     has_digits: bool,
     has_point: bool,
+    pub has_plus: bool,
+    has_minus: bool,
     /// Does not fit an `Int64`.
     is_long: bool,
     /// Has an exponent, or is `NaN` or an infinity.
@@ -81,6 +86,9 @@ impl Numbers {
     /// False if the text is not a number, or would change when converted to one and back.
     #[must_use]
     pub(super) fn add(&mut self, text: &[u8]) -> bool {
+        self.has_plus |= strip_plus(text) != text;
+        self.has_minus |= text.starts_with(b"-");
+        let text = strip_plus(text);
         let Some(number) = Number::read(text) else { return false };
         let Some(value) = double(text) else {
             // Too large or too small for a double, but a decimal may hold it.
@@ -100,6 +108,7 @@ impl Numbers {
     pub(super) fn has_room_for(&self, text: &[u8]) -> bool {
         let Some(Number::Plain(_, fraction)) = Number::read(text) else { return false };
         self.has_digits
+            && !self.has_bare_plus()
             && text.len() <= usize::from(DOUBLE_DIGITS)
             && fraction.is_none_or(|digits| self.has_point && digits.len() <= self.fraction)
     }
@@ -123,11 +132,23 @@ impl Numbers {
         self.fraction = self.fraction.max(other.fraction);
         self.has_digits |= other.has_digits;
         self.has_point |= other.has_point;
+        self.has_plus |= other.has_plus;
+        self.has_minus |= other.has_minus;
         self.is_long |= other.is_long;
         self.needs_double |= other.needs_double;
         self.breaks_double |= other.breaks_double;
         self.is_padded |= other.is_padded;
         self.is_printed |= other.is_printed;
+    }
+
+    /// Returns whether a plus occurs, and nothing shows that it is a sign.
+    fn has_bare_plus(&self) -> bool {
+        self.has_plus && !self.has_minus && !self.has_point && !self.needs_double
+    }
+
+    /// Returns whether the values may as well be signed numbers as calling codes.
+    pub(super) fn has_doubtful_plus(&self) -> bool {
+        self.has_bare_plus() && self.whole < TELEPHONE_DIGITS_MIN
     }
 
     /// `None` if only text preserves all of them.
@@ -136,6 +157,9 @@ impl Numbers {
         let fits_decimal = self.whole + self.fraction <= DECIMAL_DIGITS;
         if !self.has_digits {
             // `NaN` and infinities alone may be ordinary words.
+            return None;
+        }
+        if self.has_bare_plus() {
             return None;
         }
         if !self.needs_double && !self.has_point && !self.is_long {
@@ -147,6 +171,11 @@ impl Numbers {
         }
         ((self.needs_double || self.has_point) && !self.breaks_double).then_some(DataType::Float64)
     }
+}
+
+/// Removes a plus that stands before a digit.
+pub(super) fn strip_plus(text: &[u8]) -> &[u8] {
+    if let [b'+', b'0'..=b'9', ..] = text { &text[1..] } else { text }
 }
 
 /// Whether this text stays the same as an integer or decimal, apart from zeros at its end.

@@ -11,10 +11,10 @@ use greylag_connectors_base::declared::write_declaration;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 
 use super::{
-    Value,
+    Kind, Value,
     column::{Reading, TextColumn},
     json::{Keys, read_object},
-    sample::Sampled,
+    sample::{DecimalMark, Sampled},
     spelling::Spelling,
 };
 use crate::{settings::TextOptions, table::Meaning};
@@ -28,6 +28,10 @@ pub(crate) struct ObjectColumn {
 }
 
 impl ObjectColumn {
+    pub(crate) fn declare(name: &str, data_type: DataType) -> Self {
+        Self { name: name.to_owned(), data_type, is_json: false, is_inferred: false }
+    }
+
     pub(crate) fn find_meaning(&self) -> Meaning {
         if self.is_json { Meaning::Json } else { Meaning::Plain }
     }
@@ -53,15 +57,22 @@ impl ObjectSample {
 
     pub(crate) fn list_columns(&self) -> Vec<ObjectColumn> {
         let describe = |(name, sampled): (&String, &Sampled)| {
-            let Reading { data_type, meaning, .. } = sampled.choose_reading(name, None, &TextOptions::default());
+            let Reading { data_type, meaning, .. } =
+                sampled.choose_reading(name, DecimalMark::Unknown, &TextOptions::default());
             ObjectColumn { name: name.clone(), data_type, is_json: meaning == Meaning::Json, is_inferred: true }
         };
         self.keys.names.iter().zip(self.columns.values()).map(describe).collect()
     }
 }
 
-/// An array for each column. Other keys are left out, and missing ones are NULL. `table` is for messages.
-pub(crate) fn convert_objects(table: &str, objects: &[&str], columns: &[ObjectColumn]) -> Result<Vec<ArrayRef>> {
+/// An array for each column. Missing keys are NULL. Other keys are left out, unless the result `is_complete`: then a
+/// value of such a key is an error. `table` is for messages.
+pub(crate) fn convert_objects(
+    table: &str,
+    objects: &[&str],
+    columns: &[ObjectColumn],
+    is_complete: bool,
+) -> Result<Vec<ArrayRef>> {
     let mut keys = Keys::default();
     let mut row = Vec::new();
     let mut builders = Vec::new();
@@ -72,8 +83,15 @@ pub(crate) fn convert_objects(table: &str, objects: &[&str], columns: &[ObjectCo
         let builder = TextColumn::new(&Reading { data_type, spelling: Spelling::default(), meaning, is_inferred });
         builders.push((keys.find_or_add(column.name.as_bytes(), 0).map_err(refuse_row)?, builder, column));
     }
+    let known = keys.names.len();
     for object in objects {
         read_object(object, &mut keys, &mut row).map_err(refuse_row)?;
+        if is_complete && row.iter().skip(known).any(|value| value.kind != Kind::Null) {
+            return Err(refuse_row(
+                "has a key that the sampled rows lack, so it is not a column: raise `sample_pages`, declare it in \
+                 `types`, or select only the columns that you need",
+            ));
+        }
         for (place, builder, column) in &mut builders {
             builder.append(row.get(*place).unwrap_or(&Value::default())).map_err(|_| refuse_value(table, column))?;
         }

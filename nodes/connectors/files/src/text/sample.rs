@@ -1,14 +1,15 @@
 //! Infers the type of a column from a sample: the narrowest that preserves every value, else text. Blanks around a value
-//! do not count, and neither does an empty text.
+//! do not count, and neither do an empty text and the marks for a missing value.
 
-use arrow::datatypes::{DataType, TimeUnit};
+use arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
 use greylag_connectors_base::exact;
 
 use super::{
     Kind, Value,
-    column::{Reading, has_offset, parse_boolean, parse_time},
+    column::{Reading, find_day_zero, has_offset, parse_boolean, parse_duration, parse_time},
+    missing::{is_missing, may_be_missing},
     number::Numbers,
-    spelling::{Marks, Spelling, is_iso, respell_moment, respell_number},
+    spelling::{Marks, Spelling, has_report_format, is_iso, respell_moment, respell_number},
 };
 use crate::{
     settings::{DateOrder, TextOptions},
@@ -22,13 +23,36 @@ const ORDERS: [DateOrder; 2] = [DateOrder::DayFirst, DateOrder::MonthFirst];
 const UNCLEAR_NUMBER: &str =
     "a mark before three digits may be a decimal mark or separate thousands; set option `decimal_mark` to `.` or `,`";
 const UNCLEAR_DATE: &str = "its dates do not show which part is the day; set option `date_order` to `dmy` or `mdy`";
+const UNCLEAR_MARK: &str =
+    "a mark such as `-` or `?` among its values may stand for a missing one; name that mark in option `null`";
+const UNCLEAR_PLUS: &str = "a plus may be a sign or belong to a code; declare `bigint` or `text` in option `types`";
+const UNCLEAR_FORMAT: &str = "its amounts have a format such as `$5`, `5%` or `(5)`; remove that with `replace` and cast \
+    the rest, or declare `text` in option `types`";
+const UNCLEAR_TIME: &str = "no type holds all its times, since only some have a time zone or nanoseconds; declare \
+    `text` in option `types`, and cast it";
+
+/// What a table says about the decimal mark of a column that leaves it open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DecimalMark {
+    Unknown,
+    /// No column shows it, but fields are separated by semicolons, as they are where the mark is a comma.
+    PerhapsComma,
+    Comma,
+    Point,
+}
 
 /// The readings that fit every value of a sample.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sampled {
-    pub is_seen: bool,
+    /// A value other than a mark has been seen.
+    is_seen: bool,
+    pub has_missing: bool,
+    has_doubtful_mark: bool,
+    /// A value is not marked as text by its file. Strings that look like numbers are numbers only beside such a value.
+    has_unquoted: bool,
     is_boolean: bool,
     is_time: bool,
+    is_duration: bool,
     has_json: bool,
     /// By [`MARKS`].
     numbers: [Option<Numbers>; 3],
@@ -36,6 +60,8 @@ pub(super) struct Sampled {
     moments: [Option<Moments>; 2],
     /// Each value is a date with slashes in one of the orders, if its year may have two digits.
     is_like_dates: bool,
+    /// This says whether any amount has the format of a report. It is `None` if a value is no amount.
+    has_report_format: Option<bool>,
 }
 
 /// Each flag is true if it applies to at least one value.
@@ -45,63 +71,100 @@ struct Moments {
     has_offset: bool,
     lacks_offset: bool,
     needs_order: bool,
+    needs_nanoseconds: bool,
+    /// The value lies before 1677 or after 2262.
+    exceeds_nanoseconds: bool,
 }
 
 impl Moments {
     fn read(text: &[u8], order: DateOrder, is_order_declared: bool) -> Option<Self> {
-        let (text, needs_order) =
-            respell_moment(text, Spelling { order: Some(order), is_order_declared, marks: Marks::Point })?;
-        exact::timestamp(&text, TimeUnit::Microsecond)?;
+        let spelling = Spelling { order: Some(order), is_order_declared, ..Spelling::default() };
+        let (text, needs_order) = respell_moment(text, spelling)?;
+        let needs_nanoseconds = exact::timestamp(&text, TimeUnit::Microsecond).is_none();
+        let exceeds_nanoseconds = exact::timestamp(&text, TimeUnit::Nanosecond).is_none();
+        if needs_nanoseconds && exceeds_nanoseconds {
+            return None;
+        }
         Some(Self {
             has_time: text.len() > 10,
             has_offset: has_offset(&text),
             lacks_offset: !has_offset(&text),
             needs_order,
+            needs_nanoseconds,
+            exceeds_nanoseconds,
         })
     }
 
-    fn merge(self, other: Self) -> Option<Self> {
-        let has_offset = self.has_offset | other.has_offset;
-        let lacks_offset = self.lacks_offset | other.lacks_offset;
-        let has_time = self.has_time | other.has_time;
-        let needs_order = self.needs_order | other.needs_order;
-        (!(has_offset && lacks_offset)).then_some(Self { has_time, has_offset, lacks_offset, needs_order })
+    fn merge(self, other: Self) -> Self {
+        Self {
+            has_time: self.has_time | other.has_time,
+            has_offset: self.has_offset | other.has_offset,
+            lacks_offset: self.lacks_offset | other.lacks_offset,
+            needs_order: self.needs_order | other.needs_order,
+            needs_nanoseconds: self.needs_nanoseconds | other.needs_nanoseconds,
+            exceeds_nanoseconds: self.exceeds_nanoseconds | other.exceeds_nanoseconds,
+        }
     }
 
-    fn choose_type(self) -> DataType {
-        match self.has_time {
-            true => DataType::Timestamp(TimeUnit::Microsecond, self.has_offset.then(|| ZONE.into())),
-            false => DataType::Date32,
+    /// Returns `None` if no type holds all values.
+    fn choose_type(self) -> Option<DataType> {
+        if (self.has_offset && self.lacks_offset) || (self.needs_nanoseconds && self.exceeds_nanoseconds) {
+            return None;
         }
+        let unit = if self.needs_nanoseconds { TimeUnit::Nanosecond } else { TimeUnit::Microsecond };
+        let zone = self.has_offset.then(|| ZONE.into());
+        Some(if self.has_time { DataType::Timestamp(unit, zone) } else { DataType::Date32 })
     }
 }
 
 impl Default for Sampled {
     fn default() -> Self {
-        let numbers = [Some(Numbers::default()); 3];
-        let moments = [Some(Moments::default()); 2];
-        Self { is_seen: false, is_boolean: true, is_time: true, has_json: false, numbers, moments, is_like_dates: true }
+        Self {
+            is_seen: false,
+            has_missing: false,
+            has_doubtful_mark: false,
+            has_unquoted: false,
+            is_boolean: true,
+            is_time: true,
+            is_duration: true,
+            has_json: false,
+            numbers: [Some(Numbers::default()); 3],
+            moments: [Some(Moments::default()); 2],
+            is_like_dates: true,
+            has_report_format: Some(false),
+        }
     }
 }
 
 impl Sampled {
     pub(super) fn add(&mut self, value: &Value<'_>, options: &TextOptions) {
         self.has_json |= value.kind == Kind::Json;
-        if matches!(value.kind, Kind::Null | Kind::Error) || !(self.is_typed() || self.is_like_dates) {
+        if matches!(value.kind, Kind::Null | Kind::Error) || self.is_text() {
             return;
         }
         let text = value.decode().unwrap_or(value.bytes.as_ref().into());
         let text = text.trim_ascii();
-        if text.is_empty() {
-            return;
+        match text {
+            [] => {}
+            _ if is_missing(text) => self.has_missing = true,
+            _ if may_be_missing(text) => self.has_doubtful_mark = true,
+            _ => self.add_text(value.kind, text, options),
         }
-        let is_bare = value.kind == Kind::Bare;
-        let is_scalar = value.kind == Kind::Scalar;
+    }
+
+    fn add_text(&mut self, kind: Kind, text: &[u8], options: &TextOptions) {
+        let is_bare = kind == Kind::Bare;
+        let is_scalar = kind == Kind::Scalar;
+        let is_clock = is_bare || kind == Kind::Duration;
         self.is_seen = true;
+        self.has_unquoted |= is_clock || is_scalar;
         self.is_boolean = self.is_boolean && (is_bare || is_scalar) && parse_boolean(text).is_some();
+        self.has_report_format = self.has_report_format.and_then(|known| Some(known | has_report_format(text)?));
         self.is_time = self.is_time && is_bare && parse_time(text).is_some();
+        self.is_duration =
+            self.is_duration && (is_clock || find_day_zero(text).is_some()) && parse_duration(text).is_some();
         for (numbers, marks) in self.numbers.iter_mut().zip(MARKS) {
-            let is_allowed = is_bare && options.has_decimal_comma.is_none_or(|comma| comma == (marks == Marks::Comma));
+            let is_allowed = options.has_decimal_comma.is_none_or(|comma| comma == (marks == Marks::Comma));
             let respell = || {
                 if is_scalar {
                     Some(text.into())
@@ -115,7 +178,8 @@ impl Sampled {
         }
         for (moments, order) in self.moments.iter_mut().zip(ORDERS) {
             let read = || Moments::read(text, options.date_order.unwrap_or(order), options.date_order.is_some());
-            *moments = moments.and_then(|known| if is_bare || is_iso(text) { known.merge(read()?) } else { None });
+            *moments =
+                moments.and_then(|known| if is_bare || is_iso(text) { Some(known.merge(read()?)) } else { None });
         }
         // Without slashes, such values may as well be versions or part numbers.
         self.is_like_dates = self.is_like_dates
@@ -141,7 +205,7 @@ impl Sampled {
     fn has_room_for(&self, text: &[u8]) -> bool {
         match (&self.numbers[0], &self.moments[0]) {
             _ if !self.is_seen => false,
-            (Some(numbers), _) => numbers.has_room_for(text),
+            (Some(numbers), _) => self.has_unquoted && numbers.has_room_for(text),
             (_, Some(moments)) => is_iso(text) && (moments.has_time || text.len() == 10),
             _ => false,
         }
@@ -149,6 +213,11 @@ impl Sampled {
 
     pub(super) fn merge(&mut self, other: &Self) {
         self.is_seen |= other.is_seen;
+        self.has_missing |= other.has_missing;
+        self.has_doubtful_mark |= other.has_doubtful_mark;
+        self.has_unquoted |= other.has_unquoted;
+        self.has_report_format = self.has_report_format.zip(other.has_report_format).map(|(own, more)| own | more);
+        self.is_duration &= other.is_duration;
         self.is_boolean &= other.is_boolean;
         self.is_time &= other.is_time;
         self.has_json |= other.has_json;
@@ -157,19 +226,31 @@ impl Sampled {
             numbers.take_if(|numbers| more.map(|more| numbers.merge(&more)).is_none());
         }
         for (moments, more) in self.moments.iter_mut().zip(other.moments) {
-            *moments = moments.zip(more).and_then(|(moments, more)| moments.merge(more));
+            *moments = moments.zip(more).map(|(moments, more)| moments.merge(more));
         }
+    }
+
+    /// Returns whether any field was neither NULL nor blank.
+    pub(super) fn has_values(&self) -> bool {
+        self.is_seen || self.has_missing || self.has_doubtful_mark
     }
 
     fn is_typed(&self) -> bool {
         self.is_boolean
+            || self.is_duration
             || self.is_time
-            || self.numbers.iter().any(Option::is_some)
+            || (self.has_unquoted && self.numbers.iter().any(Option::is_some))
             || self.moments.iter().any(Option::is_some)
     }
 
+    /// Returns whether no further value can give the column another type than text.
+    fn is_text(&self) -> bool {
+        let is_like_numbers = self.has_report_format.is_some() || self.numbers.iter().any(Option::is_some);
+        !self.is_typed() && !self.is_like_dates && !is_like_numbers
+    }
+
     fn list_number_types(&self) -> [Option<DataType>; 3] {
-        self.numbers.map(|numbers| numbers?.data_type())
+        self.numbers.map(|numbers| if self.has_unquoted { numbers?.data_type() } else { None })
     }
 
     /// Whether its numbers have a decimal comma, if they leave no doubt.
@@ -178,35 +259,66 @@ impl Sampled {
         (grouped.is_some() != comma.is_some()).then_some(comma.is_some())
     }
 
-    /// `has_comma` is what the other columns say about the decimal mark.
-    pub(super) fn choose_reading(&self, name: &str, has_comma: Option<bool>, options: &TextOptions) -> Reading {
-        let is_order_declared = options.date_order.is_some();
+    pub(super) fn choose_reading(&self, name: &str, mark: DecimalMark, options: &TextOptions) -> Reading {
         let marks =
             options.has_decimal_comma.map_or(Marks::Point, |comma| if comma { Marks::Comma } else { Marks::Grouped });
-        let usual = Spelling { marks, order: options.date_order, is_order_declared };
-        let typed = |data_type, spelling| Reading { data_type, spelling, meaning: Meaning::Plain, is_inferred: true };
-        let text = |meaning| Reading { meaning, ..typed(DataType::Utf8, usual) };
-        let unclear = |cause: &str| text(Meaning::Ambiguous(format!("column `{name}` is ambiguous: {cause}")));
+        let usual = Spelling {
+            marks,
+            order: options.date_order,
+            is_order_declared: options.date_order.is_some(),
+            has_signs: self.numbers.iter().flatten().any(|numbers| numbers.has_plus),
+        };
+        let unclear = |cause: &str| Meaning::Ambiguous(format!("column `{name}` is ambiguous: {cause}"));
+        let (data_type, spelling, meaning) = match self.choose_type(mark, usual) {
+            _ if self.has_json => (DataType::Utf8, usual, Meaning::Json),
+            Choice::Text => (DataType::Utf8, usual, Meaning::Plain),
+            Choice::Unclear(cause) => (DataType::Utf8, usual, unclear(cause)),
+            Choice::Typed(_, spelling) if self.has_doubtful_mark => (DataType::Utf8, spelling, unclear(UNCLEAR_MARK)),
+            Choice::Typed(data_type, spelling) => (data_type, spelling, Meaning::Plain),
+        };
+        Reading { data_type, spelling, meaning, is_inferred: true }
+    }
+
+    fn choose_type(&self, mark: DecimalMark, usual: Spelling) -> Choice {
+        use Choice::{Text, Typed, Unclear};
+        use DecimalMark::{Comma, PerhapsComma, Point, Unknown};
+        let of_moments = |moments: Moments, order: Option<DateOrder>| match moments.choose_type() {
+            Some(data_type) => Typed(data_type, Spelling { order, ..usual }),
+            None => Unclear(UNCLEAR_TIME),
+        };
         match (self.list_number_types(), self.moments) {
-            _ if self.has_json => text(Meaning::Json),
-            _ if !self.is_seen => text(Meaning::Plain),
-            _ if self.is_boolean => typed(DataType::Boolean, usual),
-            _ if self.is_time => typed(DataType::Time64(TimeUnit::Microsecond), usual),
-            ([Some(point), _, Some(comma)], _) if point != comma && has_comma == Some(true) => unclear(UNCLEAR_NUMBER),
-            ([Some(point), ..], _) => typed(point, usual),
-            ([_, Some(_), Some(_)], _) if has_comma.is_none() => unclear(UNCLEAR_NUMBER),
-            ([_, Some(grouped), comma], _) if comma.is_none() || has_comma == Some(false) => {
-                typed(grouped, Spelling { marks: Marks::Grouped, ..usual })
+            _ if !self.is_seen => Text,
+            _ if self.is_boolean => Typed(DataType::Boolean, usual),
+            _ if self.is_time => Typed(DataType::Time64(TimeUnit::Microsecond), usual),
+            ([Some(point), _, Some(comma)], _) if point != comma && matches!(mark, Comma | PerhapsComma) => {
+                Unclear(UNCLEAR_NUMBER)
             }
-            ([_, _, Some(comma)], _) => typed(comma, Spelling { marks: Marks::Comma, ..usual }),
-            (_, [Some(both), Some(_)]) if both.needs_order && !is_order_declared => unclear(UNCLEAR_DATE),
-            (_, [Some(both), Some(_)]) => typed(both.choose_type(), usual),
-            (_, [Some(only), None]) => typed(only.choose_type(), Spelling { order: Some(ORDERS[0]), ..usual }),
-            (_, [None, Some(only)]) => typed(only.choose_type(), Spelling { order: Some(ORDERS[1]), ..usual }),
-            _ if self.is_like_dates => unclear(UNCLEAR_DATE),
-            _ => text(Meaning::Plain),
+            ([Some(point), ..], _) => Typed(point, usual),
+            ([_, Some(_), Some(_)], _) if matches!(mark, Unknown | PerhapsComma) => Unclear(UNCLEAR_NUMBER),
+            ([_, Some(grouped), comma], _) if comma.is_none() || mark == Point => {
+                Typed(grouped, Spelling { marks: Marks::Grouped, ..usual })
+            }
+            ([_, _, Some(comma)], _) => Typed(comma, Spelling { marks: Marks::Comma, ..usual }),
+            (_, [Some(both), Some(_)]) if both.needs_order && !usual.is_order_declared => Unclear(UNCLEAR_DATE),
+            (_, [Some(both), Some(_)]) => of_moments(both, usual.order),
+            (_, [Some(only), None]) => of_moments(only, Some(ORDERS[0])),
+            (_, [None, Some(only)]) => of_moments(only, Some(ORDERS[1])),
+            _ if self.is_duration => Typed(DataType::Interval(IntervalUnit::MonthDayNano), usual),
+            _ if self.is_like_dates => Unclear(UNCLEAR_DATE),
+            _ if self.has_unquoted && self.numbers.iter().flatten().any(Numbers::has_doubtful_plus) => {
+                Unclear(UNCLEAR_PLUS)
+            }
+            _ if self.has_unquoted && self.has_report_format == Some(true) => Unclear(UNCLEAR_FORMAT),
+            _ => Text,
         }
     }
+}
+
+enum Choice {
+    Text,
+    /// The values have a type, but it is in doubt for this cause.
+    Unclear(&'static str),
+    Typed(DataType, Spelling),
 }
 
 #[cfg(test)]
@@ -251,9 +363,26 @@ mod tests {
             (&["12:12"], Some(Utf8)),
             (&["1995-03-15", "1995-03-15 10:00:00.123456"], timestamps(None)),
             (&["1995-03-15 24:00:00"], Some(Utf8)),
-            (&["1995-03-15 10:00:00.1234567"], Some(Utf8)),
+            (&["1995-03-15 10:00:00.1234567"], Some(DataType::Timestamp(TimeUnit::Nanosecond, None))),
+            (&["1995-03-15 10:00:00.1234567", "0001-01-01"], None),
+            (&["9.5", "NA", "#N/A", "null"], Some(Decimal128(38, 1))),
+            (&["2024-02-29", "NULL"], Some(Date32)),
+            (&["NA", "EU"], Some(Utf8)),
+            (&["NA"], Some(Utf8)),
+            (&["9", "-"], None),
+            (&["9", "#DIV/0!"], None),
+            (&["$9.50", "1,200 €"], None),
+            (&["9", "(100)", "3-", "5%"], None),
+            (&["$9", "a"], Some(Utf8)),
+            (&["(030) 1234"], Some(Utf8)),
+            (&["2024-02-29", "Unknown"], None),
+            (&["a", "-"], Some(Utf8)),
+            (&["+5", "-3"], Some(Int64)),
+            (&["+0.5"], Some(Decimal128(38, 1))),
+            (&["+49", "1"], None),
+            (&["09:00:00", "100:00:00"], Some(DataType::Interval(IntervalUnit::MonthDayNano))),
             (&["1995-03-15T10:00:00Z", "1995-03-15 12:00:00+02:00"], timestamps(Some("UTC"))),
-            (&["1995-03-15 10:00:00", "1995-03-15 10:00:00Z"], Some(Utf8)),
+            (&["1995-03-15 10:00:00", "1995-03-15 10:00:00Z"], None),
             (&["1", "x"], Some(Utf8)),
             (&[], Some(Utf8)),
         ] {
@@ -261,7 +390,7 @@ mod tests {
             let mut merged = Sampled::default();
             texts.iter().for_each(|text| merged.merge(&sample(&[*text])));
             for sampled in [sample(texts), merged] {
-                let reading = sampled.choose_reading("c", None, &TextOptions::default());
+                let reading = sampled.choose_reading("c", DecimalMark::Unknown, &TextOptions::default());
                 assert_eq!((reading.meaning == Meaning::Plain).then_some(reading.data_type), expected, "{texts:?}");
             }
         }

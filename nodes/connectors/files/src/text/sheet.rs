@@ -86,7 +86,8 @@ impl Sampler {
     /// `is_named` says for each column whether it stays even without values.
     fn finish(mut self, names: &[String], is_named: impl Fn(usize) -> bool, origin: Origin) -> Sheet {
         self.samples.resize(names.len(), Sampled::default());
-        let places: Vec<usize> = (0..names.len()).filter(|at| is_named(*at) || self.samples[*at].is_seen).collect();
+        let places: Vec<usize> =
+            (0..names.len()).filter(|at| is_named(*at) || self.samples[*at].has_values()).collect();
         let (columns, samples) = places.iter().map(|at| (names[*at].clone(), self.samples[*at])).unzip();
         Sheet {
             name: String::new(),
@@ -206,6 +207,10 @@ impl TextFile<'_> {
         let dialect = beginning.dialect;
         guesses.extend(options.delimiter.is_none().then(|| format!("delimiter {:?}", char::from(dialect.delimiter))));
         guesses.extend((options.has_quotes.is_none() && !dialect.has_quotes).then(|| "no quoting".to_owned()));
+        if options.escape.is_none() && dialect.escape != b'"' {
+            guesses.push("backslashes escape quotes".to_owned());
+        }
+        guesses.extend(dialect.has_trailing_delimiter.then(|| "rows end with a delimiter".to_owned()));
         if options.skip_rows.is_none() && beginning.title_lines > 0 {
             guesses.push(format!("header in line {}", beginning.title_lines + 1));
         }

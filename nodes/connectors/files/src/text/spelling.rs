@@ -23,6 +23,20 @@ pub(super) struct Spelling {
     pub order: Option<DateOrder>,
     /// Only a declared order applies to dates with dots or with years of two digits.
     pub is_order_declared: bool,
+    /// A plus before a number is its sign.
+    pub has_signs: bool,
+}
+
+/// Returns whether an amount has the format of a report: a currency, a percent sign, brackets, or a minus that is
+/// typographic or comes last. It is `None` if the text is no amount.
+pub(super) fn has_report_format(text: &[u8]) -> Option<bool> {
+    const SYMBOLS: &str = "$€£¥₹%\u{2212}";
+    let text = std::str::from_utf8(text).ok()?;
+    let digits = text.trim_matches(|c: char| SYMBOLS.contains(c) || "()+-".contains(c) || c.is_whitespace());
+    let is_amount = digits.starts_with(|c: char| c.is_ascii_digit())
+        && digits.chars().all(|c| c.is_ascii_digit() || c == '.' || c == ',');
+    let is_bracketed = text.starts_with('(') && text.ends_with(')');
+    is_amount.then(|| is_bracketed || text.ends_with('-') || text.contains(|c| SYMBOLS.contains(c)))
 }
 
 /// The number with a decimal point and without groups. `None` if its marks are not where they belong.
@@ -36,7 +50,8 @@ pub(super) fn respell_number(text: &[u8], marks: Marks) -> Option<Cow<'_, [u8]>>
         _ => return Some(text.into()),
     };
     let (whole, fraction) = text.split_at(text.iter().position(|byte| *byte == point).unwrap_or(text.len()));
-    let mut groups = whole.strip_prefix(b"-").unwrap_or(whole).split(|byte| *byte == group);
+    let unsigned = whole.strip_prefix(b"-").or_else(|| whole.strip_prefix(b"+")).unwrap_or(whole);
+    let mut groups = unsigned.split(|byte| *byte == group);
     let is_grouped =
         matches!(groups.next()?, [b'1'..=b'9', rest @ ..] if rest.len() < 3) && groups.all(|digits| digits.len() == 3);
     let is_valid = (is_grouped || !whole.contains(&group)) && !fraction.contains(&group) && fraction != b",";

@@ -13,7 +13,7 @@ use super::{
     Kind, Value,
     chunks::Syntax,
     column::{Reading, TextColumn},
-    sample::Sampled,
+    sample::{DecimalMark, Sampled},
     scan::TextTable,
     sheet::{Origin, Sheet},
     spelling::Marks,
@@ -58,10 +58,9 @@ pub(crate) fn build_table(
         names.push(key.to_owned());
         samples.push(Sampled::default());
     }
-    let marks: Vec<bool> = samples.iter().filter_map(Sampled::find_decimal_comma).collect();
-    let has_comma = marks.first().copied().filter(|first| marks.iter().all(|mark| mark == first));
+    let mark = guess_decimal_mark(&samples, &files);
     let readings = names.iter().zip(&samples).map(|(column, sample)| {
-        sample.choose_reading(column, has_comma, &settings.text).declare(find_declared(
+        sample.choose_reading(column, mark, &settings.text).declare(find_declared(
             &settings.types,
             name,
             column,
@@ -82,7 +81,8 @@ pub(crate) fn build_table(
     let guesses = names
         .iter()
         .zip(&readings)
-        .filter_map(|(name, reading)| describe_guess(name, reading, &settings.text))
+        .zip(&samples)
+        .filter_map(|((name, reading), sample)| describe_guess(name, reading, sample, &settings.text))
         .collect();
     let meanings: Vec<Meaning> = readings.iter().map(|reading| reading.meaning.clone()).collect();
     let rows = Some(files.iter().map(|(_, sheet)| sheet.rows).sum());
@@ -99,6 +99,17 @@ pub(crate) fn build_table(
         },
         guesses,
     ))
+}
+
+fn guess_decimal_mark(samples: &[Sampled], files: &[(Member, Arc<Sheet>)]) -> DecimalMark {
+    let has_comma: BTreeSet<bool> = samples.iter().filter_map(Sampled::find_decimal_comma).collect();
+    let has_semicolons = |sheet: &Sheet| matches!(sheet.origin, Origin::Text { syntax: Syntax::Csv(dialect), .. } if dialect.delimiter == b';');
+    match Vec::from_iter(has_comma)[..] {
+        [true] => DecimalMark::Comma,
+        [false] => DecimalMark::Point,
+        _ if files.iter().any(|(_, sheet)| has_semicolons(sheet)) => DecimalMark::PerhapsComma,
+        _ => DecimalMark::Unknown,
+    }
 }
 
 /// The names that the table's columns have in its files, also with their blanks.
@@ -143,14 +154,14 @@ fn find_declared<'a>(types: &'a DeclaredTypes, table: &str, column: &str, column
     types.get(table, column)
 }
 
-fn describe_guess(name: &str, reading: &Reading, options: &TextOptions) -> Option<String> {
+fn describe_guess(name: &str, reading: &Reading, sample: &Sampled, options: &TextOptions) -> Option<String> {
     let guess = match (&reading.meaning, reading.spelling.marks, reading.spelling.order) {
         (Meaning::Ambiguous(advice), ..) => return Some(advice.clone()),
         (_, Marks::Comma, _) if options.has_decimal_comma.is_none() => "a decimal comma",
         (_, Marks::Grouped, _) if options.has_decimal_comma.is_none() => "commas between thousands",
-        _ if options.date_order.is_some() => return None,
-        (.., Some(DateOrder::DayFirst)) => "the day before the month",
-        (.., Some(DateOrder::MonthFirst)) => "the month before the day",
+        (.., Some(DateOrder::DayFirst)) if options.date_order.is_none() => "the day before the month",
+        (.., Some(DateOrder::MonthFirst)) if options.date_order.is_none() => "the month before the day",
+        _ if sample.has_missing && !reading.data_type.is_string() => "marks for missing values",
         _ => return None,
     };
     Some(format!("column `{name}` has {guess}"))
@@ -163,7 +174,7 @@ pub(crate) fn type_texts(texts: &[Option<&str>], declared: Option<&DataType>) ->
     let mut sampled = Sampled::default();
     let options = TextOptions { has_decimal_comma: Some(false), ..Default::default() };
     values().for_each(|value| sampled.add(&value, &options));
-    let mut column = TextColumn::new(&sampled.choose_reading("", None, &options).declare(declared));
+    let mut column = TextColumn::new(&sampled.choose_reading("", DecimalMark::Unknown, &options).declare(declared));
     values().try_for_each(|value| column.append(&value)).ok()?;
     Some(column.finish())
 }

@@ -112,7 +112,7 @@ fn convert_cell(cell: DataRef<'_>, is_formula: bool) -> Option<Value<'static>> {
             let ms = (time.as_f64().abs() * DAY_MILLIS as f64).round() as u64;
             let clock =
                 format!("{sign}{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60, ms % 1_000);
-            (Kind::Bare, clock.trim_end_matches(".000").to_owned())
+            (if time.is_duration() { Kind::Duration } else { Kind::Bare }, clock.trim_end_matches(".000").to_owned())
         }
         DataRef::DateTime(moment) => match moment.as_datetime() {
             Some(moment) => (Kind::Text, moment.to_string().trim_end_matches(" 00:00:00").to_owned()),

@@ -163,8 +163,7 @@ impl TableLog {
     }
 
     fn list_data_files(&self, kernel_log: &Log, snapshot: &SnapshotRef) -> Result<Vec<DataFile>> {
-        let scan = snapshot.clone().scan_builder().build().map_err(|error| kernel_log.translate(error))?;
-        let listed = kernel_log.list_files(&scan, self.folder.context.settings.files_max)?;
+        let listed = kernel_log.list_files(snapshot, self.folder.context.settings.files_max)?;
         // Only other programs write deletion vectors, and rewriting such a file would bring its deleted rows back.
         if listed.iter().any(|file| file.dv_info.has_vector()) {
             return Err(self.refuse_foreign());

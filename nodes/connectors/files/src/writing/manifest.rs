@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use datafusion::common::Statistics;
 use greylag_protocol::{MeshError, Result, schema::WireSchema};
 use serde::{Deserialize, Serialize};
 
@@ -12,8 +11,7 @@ use super::{
 };
 use crate::{
     Context,
-    footprint::Footprint,
-    parquet_files::ParquetTable,
+    parquet_files::{ListedFiles, ParquetTable},
     partitions::Partitions,
     store::{Place, join_path},
     table::{Table, Version},
@@ -59,9 +57,8 @@ pub(crate) async fn open_staged(context: &Arc<Context>, place: &Place, path: &st
     }
     // A written table is not partitioned, so all files belong to one partition without values.
     let partitions = Partitions { constants: vec![Vec::new()], of_file: vec![0; files.len()], ..Partitions::default() };
-    let statistics = Statistics::new_unknown(&columns);
-    let provider =
-        Arc::new(ParquetTable::new(context, &columns, located, partitions, statistics, Footprint::default()));
+    let listed = Arc::new(ListedFiles { files: located, partitions });
+    let provider = Arc::new(ParquetTable::of_lake(context, &columns, listed, None));
     let table = Arc::new(Table {
         rows: Some(files.iter().map(|file| file.rows).sum()),
         bytes: files.iter().map(|file| file.bytes).sum(),

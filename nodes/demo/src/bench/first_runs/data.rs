@@ -16,8 +16,8 @@ use object_store::{
 
 use crate::tpch::write_parquet;
 
-pub(super) const KEY_VARIABLE: &str = "AWS_ACCESS_KEY_ID";
-pub(super) const SECRET_VARIABLE: &str = "AWS_SECRET_ACCESS_KEY";
+const KEY_VARIABLE: &str = "AWS_ACCESS_KEY_ID";
+const SECRET_VARIABLE: &str = "AWS_SECRET_ACCESS_KEY";
 const MANY_FILES: usize = 10_000;
 
 /// Cuts the rows into [`MANY_FILES`] files, or as many as they fill.
@@ -76,11 +76,39 @@ impl Bucket {
         let batches: Vec<&RecordBatch> = batches.iter().collect();
         for (month, rows) in months {
             write_parquet(scratch, "month", &[interleave_record_batch(&batches, &rows)?])?;
-            let path = object_store::path::Path::parse(format!("{}/lineitem/month={month}/data.parquet", self.folder))?;
-            self.store.put(&path, std::fs::read(scratch.join("month.parquet"))?.into()).await?;
-            self.written.push(path);
+            self.upload(&scratch.join("month.parquet"), &format!("lineitem/month={month}/data.parquet")).await?;
         }
         Ok(())
+    }
+
+    pub(super) async fn copy_folder(&mut self, folder: &Path) -> anyhow::Result<()> {
+        let mut paths = vec![folder.to_owned()];
+        while let Some(path) = paths.pop() {
+            if path.is_dir() {
+                path.read_dir()?.try_for_each(|entry| entry.map(|entry| paths.push(entry.path())))?;
+            } else {
+                self.upload(&path, &path.strip_prefix(folder)?.to_string_lossy()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn upload(&mut self, file: &Path, name: &str) -> anyhow::Result<()> {
+        let path = object_store::path::Path::parse(format!("{}/{name}", self.folder))?;
+        self.store.put(&path, std::fs::read(file)?.into()).await?;
+        self.written.push(path);
+        Ok(())
+    }
+
+    /// Returns the options of a source that reads the folder through this endpoint.
+    pub(super) fn list_options(&self, endpoint: &str) -> BTreeMap<String, String> {
+        let options = [
+            ("path", self.locate()),
+            ("endpoint", endpoint.to_owned()),
+            ("access_key_id", format!("env:{KEY_VARIABLE}")),
+            ("secret_access_key", format!("env:{SECRET_VARIABLE}")),
+        ];
+        options.map(|(name, value)| (name.to_owned(), value)).into()
     }
 
     pub(super) async fn delete_written(&mut self) -> anyhow::Result<()> {

@@ -2,6 +2,8 @@
 //! it includes what DuckDB does within a statement: listing the files, guessing their types, reading their footers.
 
 mod data;
+mod lakes;
+mod recorder;
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +22,7 @@ use greylag_protocol::{
 };
 
 pub(super) use self::data::Bucket;
-use self::data::{KEY_VARIABLE, SECRET_VARIABLE, write_many_files};
+use self::data::write_many_files;
 use super::{
     contestant::Contestant,
     peers::{Row, Tally, median, times},
@@ -47,6 +49,7 @@ pub(super) enum Layout {
     Csv,
     ManyFiles,
     Partitioned,
+    Lakes,
 }
 
 /// The table `lineitem` in one layout.
@@ -66,6 +69,7 @@ struct Run {
 
 pub(super) struct FirstRuns {
     dir: PathBuf,
+    python: PathBuf,
     rounds: usize,
     batches: Vec<RecordBatch>,
     bucket: Option<Bucket>,
@@ -88,7 +92,7 @@ impl FirstRuns {
         let batches = tpch::table("lineitem").context("no lineitem")?.batches(scale * SCALE_FACTOR)?;
         let endpoint: Vec<_> = bucket.iter().map(|bucket| bucket.endpoint.as_ref()).collect();
         let duckdb = Contestant::start("DuckDB", python, include_str!("duckdb_files.py"), &endpoint);
-        Ok(Self { dir: dir.to_owned(), rounds: rounds.max(1), batches, bucket, duckdb })
+        Ok(Self { dir: dir.to_owned(), python: python.to_owned(), rounds: rounds.max(1), batches, bucket, duckdb })
     }
 
     pub(super) async fn measure(&mut self, layout: Layout, tally: &mut Tally) -> anyhow::Result<Vec<Row>> {
@@ -107,6 +111,7 @@ impl FirstRuns {
                 let name = format!("{} Parquet files", table.read_dir()?.count());
                 (name, on_disk(format!("read_parquet('{path}/lineitem/*.parquet')")), "<= 1x")
             }
+            Layout::Lakes => return self.measure_lakes(folder.path(), tally).await,
             Layout::Partitioned => return self.measure_store(folder.path(), tally).await,
         };
         Ok(vec![self.compare(&name, &placed, ["", ""], reach, tally).await?])
@@ -118,22 +123,19 @@ impl FirstRuns {
             return Ok(vec![(format!("first run, {name}"), "not measured without `--s3`".to_owned(), "<= 1x")]);
         };
         bucket.write_partitions(scratch, &self.batches).await?;
-        let options = [
-            ("path", bucket.locate()),
-            ("endpoint", bucket.endpoint.clone()),
-            ("access_key_id", format!("env:{KEY_VARIABLE}")),
-            ("secret_access_key", format!("env:{SECRET_VARIABLE}")),
-        ];
-        let placed = Placed {
-            options: options.map(|(name, value)| (name.to_owned(), value)).into(),
+        let mut placed = Placed {
+            options: bucket.list_options(&bucket.endpoint),
             reader: format!("read_parquet('{}/lineitem/**/*.parquet')", bucket.locate()),
         };
         let whole = self.compare(name, &placed, ["", ""], "<= 1x", tally).await;
-        let part = self.compare("one of its partitions", &placed, ONE_MONTH, "", tally).await;
+        let part = self.compare("one of its partitions", &placed, ONE_MONTH, "<= 1.3x", tally).await;
+        // DuckDB takes the columns from one file.
+        placed.options.insert("sample_files".to_owned(), "2".to_owned());
+        let sampled = self.compare("the same with `sample_files: 2`", &placed, ONE_MONTH, "<= 1.3x", tally).await;
         if let Some(bucket) = &mut self.bucket {
             bucket.delete_written().await?;
         }
-        Ok(vec![whole?, part?])
+        Ok(vec![whole?, part?, sampled?])
     }
 
     async fn compare(
@@ -149,7 +151,7 @@ impl FirstRuns {
         let expected = self.answer(&write_summary("lineitem", same_rows)).await?;
         let (mut runs, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..self.rounds {
-            let run = self.run_on_new_node(placed, &sql).await?;
+            let run = self.run_on_new_node(placed.options.clone(), &sql).await?;
             tally.check_rows(&sql, &expected, &run.rows)?;
             let their_time = self.duckdb.as_mut().map(|duckdb| duckdb.run(&their_sql).map(|timed| timed.took));
             let their_time = their_time.and_then(|time| time.inspect_err(|error| eprintln!("{error:#}")).ok());
@@ -174,13 +176,13 @@ impl FirstRuns {
         Ok(session.sql(sql).await?.collect().await?)
     }
 
-    async fn run_on_new_node(&self, placed: &Placed, sql: &str) -> anyhow::Result<Run> {
+    async fn run_on_new_node(&self, options: BTreeMap<String, String>, sql: &str) -> anyhow::Result<Run> {
         let (dir, binary) = (tempfile::tempdir_in(&self.dir)?, std::env::current_exe()?);
         let (mesh, _) = DemoMesh::start_configured(dir.path(), 1, &Databases::default(), &binary, |config| {
             config.sources.allow_http = true;
         })
         .await?;
-        let (name, options) = (SourceName::new("lake")?, placed.options.clone());
+        let name = SourceName::new("lake")?;
         let source = SourceSpec { name, kind: "files".to_owned(), options, labels: Default::default(), replicas: 1 };
         let (connection, started) = (mesh.connection(0).await?, Instant::now());
         connection.admin(&AdminCall::put(Resource::Source(source))).await?;

@@ -98,6 +98,9 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         "compare_elements" => {
             let is_equality =
                 operands.get(2).is_some_and(|(operator, _)| matches!(find_text(operator), Some("=" | "<>")));
+            if is_equality && children.first().and_then(Meaning::logical_type).is_some_and(|of| is_enum_array(of)) {
+                return Ok(Meaning::Plain);
+            }
             let relation = if is_equality { Relation::Equality } else { Relation::Order };
             return make_comparable(&mut operands[..two], relation, &"ANY or ALL", schema).map(|()| Meaning::Plain);
         }
@@ -140,6 +143,16 @@ pub(super) fn rewrite_scalar(expr: &mut Expr, children: &[Meaning], schema: &DFS
         _ => return check_text_function(func, &operands),
     };
     Ok(finish_call(expr, (of, finish)))
+}
+
+/// An array of enums arrives as one text, whose elements are equal if their labels are. Among the types that have a schema
+/// and one text for each value, only those of four extensions are no enums.
+fn is_enum_array(of: &LogicalType) -> bool {
+    let element = of.name.strip_suffix("[]").and_then(|name| name.rsplit_once('.'));
+    of.rules == Rules::Opaque { is_canonical: true }
+        && element.is_some_and(|(_, name)| {
+            !["geography", "geometry", "hstore", "ltree"].iter().any(|own| name.starts_with(own))
+        })
 }
 
 /// Marks the arguments that are JSON, which a function that writes JSON would otherwise put in quotes. DataFusion drops

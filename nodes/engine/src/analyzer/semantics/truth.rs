@@ -11,35 +11,39 @@ use datafusion::{
     sql::sqlparser::ast::BinaryOperator,
 };
 
-/// Converts one-byte numbers to booleans next to booleans.
+/// Returns the condition that a number stands for, if it may be a boolean of MySQL: a number of one byte, or a column of
+/// the type that `BIT(1)` is read as.
+pub(crate) fn convert_flag(number: &Expr, data_type: &DataType) -> Option<Expr> {
+    let zero = match data_type {
+        DataType::Int8 => lit(0_i8),
+        DataType::UInt8 => lit(0_u8),
+        DataType::UInt64 if matches!(number, Expr::Column(_)) => lit(0_u64),
+        _ => return None,
+    };
+    Some(number.clone().not_eq(zero))
+}
+
+/// Converts such numbers to booleans next to booleans.
 #[derive(Debug)]
 pub(crate) struct SmallNumbers;
 
 impl ExprPlanner for SmallNumbers {
-    fn plan_binary_op(&self, expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
-        let RawBinaryExpr { op, left, right } = expr;
-        let is_column = |expr: &Expr, desired: &DataType| match expr {
-            Expr::Column(column) => schema.field_from_column(column).is_ok_and(|field| field.data_type() == desired),
-            _ => false,
-        };
-        let is_number = |expr: &Expr| match expr {
-            Expr::ScalarFunction(_) | Expr::ScalarSubquery(_) => {
-                expr.get_type(schema).is_ok_and(|found| found == DataType::Int8)
-            }
-            expr => is_column(expr, &DataType::Int8),
-        };
+    fn plan_binary_op(&self, mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
         let is_boolean = |expr: &Expr| match expr {
             Expr::Literal(value, _) => matches!(value, ScalarValue::Boolean(_)),
-            other => is_column(other, &DataType::Boolean),
+            Expr::Column(column) => schema.data_type(column).is_ok_and(|found| *found == DataType::Boolean),
+            _ => false,
         };
-        let (of_left, of_right) = match op {
-            BinaryOperator::Eq | BinaryOperator::NotEq => {
-                (is_boolean(&right) && is_number(&left), is_boolean(&left) && is_number(&right))
-            }
-            _ => (false, false),
+        let other = match expr.op {
+            BinaryOperator::Eq | BinaryOperator::NotEq if is_boolean(&expr.right) => &mut expr.left,
+            BinaryOperator::Eq | BinaryOperator::NotEq if is_boolean(&expr.left) => &mut expr.right,
+            _ => return Ok(PlannerResult::Original(expr)),
         };
-        let truth = |expr: Expr, desired: bool| if desired { expr.not_eq(lit(0_i8)) } else { expr };
-        let (left, right) = (truth(left, of_left), truth(right, of_right));
-        Ok(PlannerResult::Original(RawBinaryExpr { op, left, right }))
+        if matches!(other, Expr::Column(_) | Expr::ScalarFunction(_) | Expr::ScalarSubquery(_))
+            && let Some(condition) = other.get_type(schema).ok().and_then(|found| convert_flag(other, &found))
+        {
+            *other = condition;
+        }
+        Ok(PlannerResult::Original(expr))
     }
 }

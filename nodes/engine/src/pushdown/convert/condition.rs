@@ -2,6 +2,7 @@
 //! IN lists, LIKE, NULL tests, and AND, OR, NOT over them. No arithmetic, no functions, and only casts that change no
 //! value.
 
+use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::{
     common::ScalarValue,
     logical_expr::{
@@ -11,10 +12,10 @@ use datafusion::{
 };
 use greylag_protocol::schema::Dialect;
 
-use super::{BaseColumn, DEPTH_MAX, Operand, PARTS_MAX, Pushable, Scope, like, logical, operand};
+use super::{BaseColumn, DEPTH_MAX, Operand, PARTS_MAX, Pushable, Scope, affinity, like, logical, operand};
 use crate::pushdown::{
     capability::{Agreement, Kind, comparable, kind},
-    dialects::literal,
+    dialects::{is_utc, literal},
     find_capabilities,
     ir::{BinaryOp, IsTest, Scalar},
 };
@@ -31,6 +32,7 @@ pub(super) fn condition(scope: Scope<'_>, expr: &Expr, depth: usize) -> Option<P
         Expr::BinaryExpr(BinaryExpr { op: Operator::And, .. }) => conjunction(scope, expr, depth),
         Expr::BinaryExpr(BinaryExpr { op: Operator::Or, .. }) => disjunction(scope, expr, depth),
         Expr::BinaryExpr(BinaryExpr { left, op, right }) => comparison(scope, left, comparison_op(*op)?, right),
+        Expr::Not(inner) if matches!(**inner, Expr::Column(_)) => test_flag(scope, inner, false),
         Expr::Not(inner) => {
             let inner = condition(scope, inner, depth + 1)?;
             Some(Pushable::exact(Scalar::Not(Box::new(inner.exact?))))
@@ -43,14 +45,22 @@ pub(super) fn condition(scope: Scope<'_>, expr: &Expr, depth: usize) -> Option<P
             in_list(scope, column, &list.list, list.negated)
         }
         Expr::Like(like) => like::like(scope, like),
-        Expr::Column(_) => {
-            let Operand::Column(column) = operand(scope, expr)? else { return None };
-            let traits = column.traits;
-            (traits.kind == Kind::Boolean && traits.agreement == Agreement::Native)
-                .then(|| Pushable::exact(column.scalar.clone()))
-        }
+        Expr::Column(_) => test_flag(scope, expr, true),
         _ => None,
     }
+}
+
+/// Asks for the rows in which a boolean column has this value.
+fn test_flag(scope: Scope<'_>, flag: &Expr, value: bool) -> Option<Pushable> {
+    let Operand::Column(column) = operand(scope, flag)? else { return None };
+    if affinity::applies_to(scope.dialect, column) {
+        return affinity::compare(column, BinaryOp::Eq, &value.into());
+    }
+    if column.traits.kind != Kind::Boolean || column.traits.agreement != Agreement::Native {
+        return None;
+    }
+    let flag = column.scalar.clone();
+    Some(Pushable::exact(if value { flag } else { Scalar::Not(Box::new(flag)) }))
 }
 
 fn conjunction(scope: Scope<'_>, expr: &Expr, depth: usize) -> Option<Pushable> {
@@ -90,12 +100,27 @@ pub(super) fn comparison_op(op: Operator) -> Option<BinaryOp> {
 }
 
 fn comparison(scope: Scope<'_>, left: &Expr, op: BinaryOp, right: &Expr) -> Option<Pushable> {
-    match (operand(scope, left)?, operand(scope, right)?) {
-        (Operand::Column(column), Operand::Literal(value)) => compare(scope.dialect, column, op, value),
-        (Operand::Literal(value), Operand::Column(column)) => compare(scope.dialect, column, op.mirrored(), value),
-        (Operand::Column(left), Operand::Column(right)) => columns(left, op, right),
-        (Operand::Literal(_), Operand::Literal(_)) => None,
+    match (operand(scope, left), operand(scope, right)) {
+        (Some(Operand::Column(left)), Some(Operand::Column(right))) => columns(left, op, right),
+        (_, Some(Operand::Literal(value))) => compare_with_literal(scope, left, op, value),
+        (Some(Operand::Literal(value)), _) => compare_with_literal(scope, right, op.mirrored(), value),
+        _ => None,
     }
+}
+
+fn compare_with_literal(scope: Scope<'_>, expr: &Expr, op: BinaryOp, value: &ScalarValue) -> Option<Pushable> {
+    if let Some(Operand::Column(column)) = operand(scope, expr) {
+        return compare(scope.dialect, column, op, value);
+    }
+    // A session in UTC casts a local time to the instant with the same digits. Other zones call a function.
+    let Expr::Cast(cast) = expr else { return None };
+    let ScalarValue::TimestampMicrosecond(micros, Some(zone)) = value else { return None };
+    let Operand::Column(column) = operand(scope, &cast.expr)? else { return None };
+    let is_local = *column.field.data_type() == DataType::Timestamp(TimeUnit::Microsecond, None);
+    if !is_local || !is_utc(zone) || *cast.field.data_type() != value.data_type() {
+        return None;
+    }
+    compare(scope.dialect, column, op, &ScalarValue::TimestampMicrosecond(*micros, None))
 }
 
 /// Compares two columns of one source.
@@ -123,8 +148,19 @@ pub(crate) fn columns(left: &BaseColumn, op: BinaryOp, right: &BaseColumn) -> Op
 /// Compares a column with a value.
 pub(super) fn compare(dialect: Dialect, column: &BaseColumn, op: BinaryOp, value: &ScalarValue) -> Option<Pushable> {
     let traits = column.traits;
-    let is_comparable = traits.kind == kind(&value.data_type()) && traits.agreement != Agreement::Unknown;
-    if !is_comparable || !is_ordinary(value) || traits.storage.cuts(value) {
+    if affinity::applies_to(dialect, column) {
+        return affinity::compare(column, op, value);
+    }
+    // No value of the column lies between the two times.
+    match (traits.storage.round_time_down(value), op) {
+        (Some(earlier), BinaryOp::Gt | BinaryOp::GtEq) => return compare(dialect, column, BinaryOp::Gt, &earlier),
+        (Some(earlier), BinaryOp::Lt | BinaryOp::LtEq) => return compare(dialect, column, BinaryOp::LtEq, &earlier),
+        _ => {}
+    }
+    let is_narrowed = op == BinaryOp::Eq && find_capabilities(dialect).finds_equal_texts(traits);
+    let is_known = traits.agreement != Agreement::Unknown || is_narrowed;
+    let is_comparable = traits.kind == kind(&value.data_type()) && is_known;
+    if !is_comparable || !is_ordinary(value) || !traits.holds(value) {
         return None;
     }
     literal(dialect, value)?;
@@ -146,6 +182,7 @@ pub(super) fn compare(dialect: Dialect, column: &BaseColumn, op: BinaryOp, value
                 Some(Pushable::exact(bytes))
             }
         }
+        (_, Agreement::Unknown) => Some(Pushable { loose: native, exact: None }),
         _ => None,
     }
 }
@@ -181,6 +218,9 @@ fn in_list(scope: Scope<'_>, column: &BaseColumn, list: &[Expr], negated: bool) 
         compare(scope.dialect, column, BinaryOp::Eq, value)?;
         values.push(value);
     }
+    if affinity::applies_to(scope.dialect, column) {
+        return if negated { None } else { affinity::find_among(column, &values) };
+    }
     let membership = |bytewise: bool, negated: bool| {
         let form = |scalar: Scalar| if bytewise { scalar.bytewise() } else { scalar };
         Scalar::InList {
@@ -192,6 +232,9 @@ fn in_list(scope: Scope<'_>, column: &BaseColumn, list: &[Expr], negated: bool) 
     if traits.agreement == Agreement::Native {
         return Some(Pushable::exact(membership(false, negated)));
     }
+    if traits.agreement == Agreement::Unknown {
+        return (!negated).then(|| Pushable { loose: membership(false, false), exact: None });
+    }
     let bytes = membership(true, negated);
     if negated || !values.iter().all(|value| find_capabilities(scope.dialect).matches_equal_bytes(value)) {
         return Some(Pushable::exact(bytes));
@@ -202,7 +245,7 @@ fn in_list(scope: Scope<'_>, column: &BaseColumn, list: &[Expr], negated: bool) 
 
 fn null_test(scope: Scope<'_>, inner: &Expr, test: IsTest) -> Option<Pushable> {
     let Operand::Column(column) = operand(scope, inner)? else { return None };
-    if !column.traits.null_agrees {
+    if !column.traits.null_agrees && !affinity::applies_to(scope.dialect, column) {
         return None;
     }
     Some(Pushable::exact(column.scalar.clone().is(test)))

@@ -5,7 +5,7 @@
 use datafusion::logical_expr::Like;
 use greylag_protocol::schema::Dialect;
 
-use super::{BaseColumn, Operand, Pushable, Scope, condition::compare, operand};
+use super::{BaseColumn, Operand, Pushable, Scope, affinity, condition::compare, operand};
 use crate::pushdown::{
     capability::Kind,
     dialects::{capabilities::LikeForm, literal, text_of},
@@ -23,7 +23,13 @@ pub(super) fn like(scope: Scope<'_>, like: &Like) -> Option<Pushable> {
     if like.case_insensitive || pattern.contains(['\\', '\0']) || column.traits.kind != Kind::Text {
         return None;
     }
+    if !column.traits.charset.can_encode(pattern) {
+        return None;
+    }
     literal(scope.dialect, value)?;
+    if affinity::applies_to(scope.dialect, column) && !like.negated {
+        return affinity::contain(column, pattern.split(['%', '_']));
+    }
     let scalar = column.scalar.clone();
     let text = match find_capabilities(scope.dialect).choose_like(column.traits.agreement)? {
         LikeForm::AsItIs => scalar,

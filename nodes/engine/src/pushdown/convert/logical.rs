@@ -1,7 +1,7 @@
 //! Converts conditions on columns of logical types. The source reads a literal as a value of the column's type, so it
 //! gets only those for which that means the same as the condition in the plan.
 
-use datafusion::logical_expr::Expr;
+use datafusion::{common::ScalarValue, logical_expr::Expr};
 use greylag_protocol::schema::Dialect;
 
 use super::{BaseColumn, Operand, Pushable, Scope, condition::comparison_op, operand};
@@ -9,6 +9,7 @@ use crate::{
     analyzer::logical_types::{TypeValues, unwrap_comparison},
     catalog::logical_type::{Rules, TypeOperations},
     pushdown::{
+        capability::Kind,
         dialects::{literal, text_of},
         find_capabilities,
         ir::{BinaryOp, Scalar},
@@ -52,9 +53,8 @@ impl<'a> Comparison<'a> {
         let Operand::Column(column @ BaseColumn { logical_type: Some(_), .. }) = operand(scope, value)? else {
             return None;
         };
-        let texts = constants
-            .iter()
-            .map(|constant| text_of(constant.as_literal().filter(|value| literal(scope.dialect, value).is_some())?));
+        let is_sendable = |value: &&ScalarValue| column.traits.holds(value) && literal(scope.dialect, value).is_some();
+        let texts = constants.iter().map(|constant| text_of(constant.as_literal().filter(is_sendable)?));
         Some(Self { column, op, texts: texts.collect::<Option<_>>()? })
     }
 
@@ -66,7 +66,7 @@ impl<'a> Comparison<'a> {
     fn compare_texts(mut self, dialect: Dialect) -> Option<Pushable> {
         let of = self.column.logical_type.as_ref()?;
         let agrees = match of.rules {
-            Rules::Uuid => true,
+            Rules::Uuid => self.column.traits.kind != Kind::Other,
             Rules::Enum(_) => self.is_equality() && of.operator_schema.is_some(),
             Rules::MariaDbUuid => self.op == BinaryOp::Eq,
             _ => false,

@@ -5,6 +5,7 @@
 //! one is true at least for every row for which DataFusion's is. It is used where the exact form is expensive at the
 //! source and DataFusion checks the condition again.
 
+mod affinity;
 mod condition;
 mod like;
 mod logical;

@@ -54,6 +54,16 @@ pub(crate) trait Capabilities: Sync {
         false
     }
 
+    /// Whether its `=` on a text of unknown agreement finds at least all equal values.
+    fn finds_equal_texts(&self, _traits: Traits) -> bool {
+        false
+    }
+
+    /// Whether nothing at all is known of its type of this name, not even by the column's logical type.
+    fn is_foreign_type(&self, _type_name: &str) -> bool {
+        false
+    }
+
     /// Whether it reads the label of an enum or a UUID as that value, and never as NULL.
     fn reads_every_label(&self) -> bool {
         false

@@ -18,6 +18,7 @@ use arrow::datatypes::DataType;
 use greylag_protocol::{MeshError, Result, schema::Dialect};
 
 use self::capabilities::Capabilities;
+pub(crate) use self::values::is_utc;
 use super::{
     convert::BaseColumn,
     ir::{DateColumn, OrderKey, Select},

@@ -84,6 +84,14 @@ impl Grammar for Sqlite {
         }
     }
 
+    fn bytewise(&self, text: &str) -> Option<String> {
+        Some(format!("({text} COLLATE BINARY)"))
+    }
+
+    fn writes_functions(&self) -> bool {
+        true
+    }
+
     fn like_text(&self, _: &str) -> Option<String> {
         None
     }

@@ -1,10 +1,12 @@
 //! Standard SQL, for ADBC drivers and Flight SQL servers. A connector sets `order_is_binary` only for the columns of a
 //! system that it knows, so any other system gets nothing but columns, `count(*)` and `LIMIT`.
 //!
-//! All these systems share one dialect, so a further system needs no protocol level.
+//! All these systems share one dialect, so a further system needs no protocol level. The connector rewrites the few
+//! forms that a system writes in its own way.
 
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
+use greylag_protocol::schema::{FOREIGN_UUID, VARYING_TEXT};
 
 use super::{
     Grammar,
@@ -12,7 +14,7 @@ use super::{
     values,
 };
 use crate::pushdown::{
-    capability::{Agreement, Kind},
+    capability::{Agreement, Kind, Traits},
     ir::Select,
 };
 
@@ -25,6 +27,19 @@ impl Capabilities for Standard {
             DataType::Float32 | DataType::Decimal256(..) | DataType::Binary => false,
             _ => true,
         }
+    }
+
+    /// Of the texts that are not compared alike, only those of the type [`VARYING_TEXT`] agree on NULL.
+    fn finds_equal_texts(&self, traits: Traits) -> bool {
+        traits.kind == Kind::Text && traits.null_agrees
+    }
+
+    fn agrees_on_null(&self, type_name: &str, agreement: Agreement) -> bool {
+        agreement != Agreement::Unknown || type_name == VARYING_TEXT
+    }
+
+    fn is_foreign_type(&self, type_name: &str) -> bool {
+        type_name == FOREIGN_UUID
     }
 
     fn reads_every_label(&self) -> bool {

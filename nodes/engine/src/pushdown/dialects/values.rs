@@ -114,7 +114,7 @@ pub(super) fn timestamp(value: &ScalarValue) -> Option<(String, Option<&str>)> {
 }
 
 /// Whether a zone is UTC, so that a time needs no conversion.
-pub(super) fn is_utc(zone: &str) -> bool {
+pub(crate) fn is_utc(zone: &str) -> bool {
     matches!(zone, "UTC" | "+00:00" | "Z" | "Etc/UTC")
 }
 

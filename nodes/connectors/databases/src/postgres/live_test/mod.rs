@@ -14,7 +14,7 @@ mod server;
 mod sessions;
 mod shared;
 mod snapshot;
-mod suite;
+pub(crate) mod suite;
 mod types;
 mod urls;
 

@@ -20,13 +20,13 @@ use super::{admin, connector, url};
 const SHARED: &str = "conformance";
 
 /// A schema of its own, named after the test.
-struct Server {
-    url: String,
-    schema: String,
+pub(crate) struct Server {
+    pub url: String,
+    pub schema: String,
     admin: tokio_postgres::Client,
 }
 
-async fn fixture() -> Server {
+pub(crate) async fn fixture() -> Server {
     let url = url();
     let name = std::thread::current().name().unwrap().rsplit("::").next().unwrap().to_owned();
     let schema = format!("t_{name}");
