@@ -1,6 +1,7 @@
 //! TLS for connections to sources: rustls with ring, authorities from a PEM file or the public ones, and the
-//! client's own certificate. `verifier` checks the server's.
+//! client's own certificate. `verifier` checks that of a database or an API, and `system` that of an object store.
 
+mod system;
 mod verifier;
 
 use std::{
@@ -16,7 +17,7 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use crate::tls::verifier::Verifier;
+use crate::tls::{system::SystemVerifier, verifier::Verifier};
 
 /// How a connection is protected, weakest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,15 +80,11 @@ pub fn build_client(
 /// Builds a client that trusts the public authorities and those of the operating system, as the tools of object stores
 /// do. The system's are read once, and `SSL_CERT_FILE` names others.
 pub fn build_system_client() -> Result<ClientConfig> {
-    static ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
-        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        Arc::new(roots)
-    });
+    static VERIFIER: LazyLock<Arc<SystemVerifier>> = LazyLock::new(Arc::default);
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| MeshError::internal(format!("TLS cannot be set up: {error}")))?;
-    Ok(builder.with_root_certificates(ROOTS.clone()).with_no_client_auth())
+    Ok(builder.dangerous().with_custom_certificate_verifier(VERIFIER.clone()).with_no_client_auth())
 }
 
 fn read_identity((certificate, key): (&Path, &Path), provider: &CryptoProvider) -> Result<SingleCertAndKey> {
