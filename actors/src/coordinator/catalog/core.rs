@@ -110,6 +110,13 @@ impl CatalogView {
         }
     }
 
+    /// Whether the source is being read for the first time. A new source has no edge until one has been assigned, and
+    /// that failure is no read.
+    pub(super) fn is_first_read(&self, source: &SourceName) -> bool {
+        let had_no_edge = self.catalog.unavailable.get(source).is_some_and(|error| error.code == ErrorCode::NoEdge);
+        self.pending.contains(source) || (had_no_edge && self.reading.contains(source))
+    }
+
     /// Whether the schema of every source is known.
     pub fn is_complete(&self) -> bool {
         self.pending.is_empty() && self.catalog.unavailable.is_empty()

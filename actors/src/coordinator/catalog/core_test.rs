@@ -129,6 +129,21 @@ fn no_edge_is_said_at_once_and_healed_by_the_next_state() {
 }
 
 #[test]
+fn the_read_that_follows_the_first_edge_is_the_first() {
+    let mut core = CatalogCore::new(TTL);
+    core.on(0, Event::State(Epoch(1), vec![declared("a", 1, &[])]));
+    assert!(!core.view().is_first_read(&name("a")), "nothing is read without an edge");
+    core.on(1, Event::State(Epoch(2), vec![declared("a", 1, &[4])]));
+    assert!(core.view().is_first_read(&name("a")));
+    core.on(2, failed("a", 1));
+    assert_eq!(core.on(3, Event::Renew(name("a"))), [fetch("a", 4, 2)]);
+    assert!(!core.view().is_first_read(&name("a")), "the source itself has failed");
+    core.on(4, got("a", 2));
+    assert_eq!(core.on(5, Event::Renew(name("a"))), [fetch("a", 4, 3)]);
+    assert!(!core.view().is_first_read(&name("a")), "an older schema is known");
+}
+
+#[test]
 fn what_has_changed_is_read_again_at_once_and_not_taken_from_an_older_reading() {
     let mut core = CatalogCore::new(TTL);
     core.on(0, Event::State(Epoch(1), vec![declared("a", 1, &[1])]));

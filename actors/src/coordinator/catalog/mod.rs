@@ -120,7 +120,7 @@ impl CatalogHandle {
         let state = self.ctx.mesh.state();
         let is_wanted = |name: &SourceName| may_help(name) && has_files(&state, name);
         let look = async |source: &SourceName| {
-            let is_first = self.view().pending.contains(source);
+            let is_first = self.view().is_first_read(source);
             let mut views = self.views.clone();
             // A read that is under way is not interrupted: with many files and many typos, none would end.
             let idle = views.wait_for(|view| !view.reading.contains(source));
