@@ -149,7 +149,9 @@ impl Driver {
     fn open_database(&self, options: &Options) -> Result<ManagedDatabase> {
         let mut all: BTreeMap<&str, &str> = self.file.iter().flat_map(|_| duckdb::DEFAULTS).collect();
         let is_odbc = odbc::is_driver(&self.config);
-        all.extend(odbc::DEFAULTS.into_iter().filter(|_| is_odbc));
+        if is_odbc {
+            all.extend(odbc::DEFAULTS);
+        }
         all.extend(self.config.options.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         for (key, value) in options {
             let own = match key.as_str() {
@@ -161,9 +163,12 @@ impl Driver {
             };
             all.extend(own.map(|own| (own, value.as_str())));
         }
-        let url = self.spec.options.get("url").zip(options.get("url")).filter(|_| is_odbc);
-        let joined =
-            url.map(|(reference, url)| odbc::join_connection_string(&self.config, reference, url)).transpose()?;
+        let joined = match (self.spec.options.get("url"), options.get("url")) {
+            (Some(reference), Some(url)) if is_odbc => {
+                Some(odbc::join_connection_string(&self.config, reference, url)?)
+            }
+            _ => None,
+        };
         all.extend(joined.as_deref().map(|joined| ("uri", joined)));
         all.extend(self.file.iter().flat_map(|_| duckdb::FORCED));
         let mut all = Vec::from_iter(all);

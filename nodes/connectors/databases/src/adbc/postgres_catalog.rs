@@ -107,8 +107,10 @@ impl Catalog {
 impl Column {
     fn parse(row: &[String; FACTS]) -> Self {
         let has_dimensions = row[5].parse::<u32>().is_ok_and(|dimensions| dimensions > 1);
-        let pg_type = row[4].parse().ok().and_then(PgType::of_oid).filter(|_| !has_dimensions);
-        let pg_type = pg_type.unwrap_or(PgType::Scalar(Scalar::Printed));
+        let pg_type = match row[4].parse().ok().and_then(PgType::of_oid) {
+            Some(known) if !has_dimensions => known,
+            _ => PgType::Scalar(Scalar::Printed),
+        };
         let logical_type = find_type(pg_type, &row[3], std::array::from_fn(|at| row[13 + at].as_str()));
         Self {
             name: row[2].clone(),

@@ -32,7 +32,9 @@ impl Locations {
         let endpoint = parse_server(reader.required("endpoint")?);
         let mut servers = vec![endpoint.ok_or_else(|| reader.invalid(format!("option `endpoint` must be {FORM}")))?];
         let are_ignored = reader.text("locations") == Some("ignore");
-        if let Some(list) = reader.text("locations").filter(|_| !are_ignored) {
+        if let Some(list) = reader.text("locations")
+            && !are_ignored
+        {
             let others: Option<Vec<Url>> = list.split(',').map(str::trim).map(parse_server).collect();
             let invalid =
                 format!("option `locations` must be `ignore`, or list up to {SERVERS_MAX} servers like {FORM}");

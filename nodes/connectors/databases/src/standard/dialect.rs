@@ -240,7 +240,10 @@ fn split_long_lists(pieces: &mut Vec<Piece>) {
 
 /// Returns the place and the new text of the condition whose `IN` is at `at`, if its list is too long.
 fn split_long_list(pieces: &[Piece], at: usize) -> Option<(Range<usize>, String)> {
-    let list = pieces.get(at + 1).filter(|_| pieces[at].text == "IN")?;
+    let list = pieces.get(at + 1)?;
+    if pieces[at].text != "IN" {
+        return None;
+    }
     let values: Vec<String> = split_list(&list.inner).map(join).collect();
     if values.len() <= ORACLE_LIST_MAX {
         return None;

@@ -50,5 +50,8 @@ fn parse_wide_decimal(text: &str, digits: u8, scale: i8) -> Option<i256> {
     let is_number = !whole.is_empty() && whole.bytes().chain(places.bytes()).all(|byte| byte.is_ascii_digit());
     let fits = places.trim_end_matches('0').len() <= scale_digits
         && whole.trim_start_matches('0').len() + scale_digits <= usize::from(digits);
-    parse_decimal::<Decimal256Type>(text, digits, scale).ok().filter(|_| is_number && fits)
+    if !is_number || !fits {
+        return None;
+    }
+    parse_decimal::<Decimal256Type>(text, digits, scale).ok()
 }

@@ -49,7 +49,9 @@ fn list_samples(resource: &Arc<Resource>) -> BoxFuture<'_, Result<Vec<Listing>>>
             .map(|(name, value)| Expr::Column(Column::from_name(name)).eq(lit(ScalarValue::from(value.as_str()))));
         let reading = Reading::new(resource, columns.collect(), conditions.collect());
         let mut paths = reading.get_planner().list_paths().unwrap_or_default();
-        if let Some(parent) = resource.parent.as_ref().filter(|_| paths.is_empty()) {
+        if let Some(parent) = &resource.parent
+            && paths.is_empty()
+        {
             let parents = Arc::new(reading.plan_parent(parent));
             for listing in list_samples(parent).await? {
                 if let Some(rows) = parents.clone().read_listing(listing, PARENT_ROWS_MAX).try_next().await? {

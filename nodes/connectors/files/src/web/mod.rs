@@ -166,7 +166,10 @@ impl Api {
         let response = self.origin.client.execute(request).await.map_err(translate_request_error)?;
         let status = response.status();
         let headers = response.headers().clone();
-        if let Some((tokens, token)) = self.tokens.as_ref().zip(token).filter(|_| refuses_token(status)) {
+        if refuses_token(status)
+            && let Some(tokens) = &self.tokens
+            && let Some(token) = token
+        {
             tokens.forget(&token).await;
         }
         let is_transient = self.note_pause(status, &headers) || is_transient(status);

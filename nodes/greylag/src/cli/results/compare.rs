@@ -95,9 +95,10 @@ pub fn find_difference(
         Some(format!("; {} only {side}, such as ({})", rows.len(), cells.join(", ")))
     });
     match examples.collect::<String>() {
+        none if none.is_empty() && !is_ordered => None,
         none if none.is_empty() => {
             let first = ours.iter().zip(theirs).position(|(one, other)| !rules.are_equal(one, other));
-            first.filter(|_| is_ordered).map(|at| Difference::Order(at + 1))
+            first.map(|at| Difference::Order(at + 1))
         }
         examples => Some(Difference::Rows(format!("rows: {} here, {} there{examples}", ours.len(), theirs.len()))),
     }
