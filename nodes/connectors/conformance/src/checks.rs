@@ -201,8 +201,11 @@ pub async fn the_deadline_stops_the_source(subject: &dyn Subject) {
     // The deadline also applies if the reader stalls.
     let query = ConnectorQuery { timeout: Duration::from_secs(2), ..unordered(subject, Fixture::Many) };
     let mut stream = connector.query(query).await.unwrap();
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(2);
     assert!(within(PATIENCE, stream.next()).await.unwrap().is_ok());
     reach(Duration::from_secs(2) + STOP_TIME, || async { subject.running().await == 0 }).await;
+    // A source that is read through a cursor is idle between fetches, also before the deadline.
+    tokio::time::sleep_until(deadline).await;
     let error = loop {
         match within(STOP_TIME, stream.next()).await {
             Some(Ok(_)) => {}
