@@ -191,7 +191,15 @@ SCHEMAS = [
 # A processor sets the sign bit of the NaN that it computes, and NumPy and pyarrow store that bit.
 SIGNED_NANS = {".parquet": to_parquet({"id": [1, 2, 3, 4], "x": [-float("nan"), float("nan"), 1.0, float("inf")]})}
 
+REQUIRED_FIELD = pyarrow.struct([pyarrow.field("b", pyarrow.int64(), nullable=False)])
+
 PARQUET_TYPES = [
+    Case(
+        "field_of_null",
+        {".parquet": to_parquet({"id": [1, 2, 3], "s": pyarrow.array([{"b": 5}, None, {"b": 9}], REQUIRED_FIELD)})},
+        "SELECT id, s.b, (CASE WHEN id <> 3 THEN s END)['b'] FROM {t} WHERE s.b IS NULL OR s.b > 5 ORDER BY id",
+        [(2, None, None), (3, 9, None)],
+    ),
     Case("nan_compared", SIGNED_NANS, "SELECT id FROM {t} WHERE x < 2", [(3,)]),
     Case("nan_looked_up", SIGNED_NANS, "SELECT id FROM {t} WHERE id = 1 AND x > 2", [(1,)]),
     Case("nan_computed", SIGNED_NANS, "SELECT id FROM {t} WHERE x - x < 2", [(3,)]),

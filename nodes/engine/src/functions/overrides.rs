@@ -7,15 +7,16 @@ use std::{
 };
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, Int64Array, StringArray},
+    array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, StringArray},
+    buffer::NullBuffer,
     compute::{cast, kernels::cmp::eq, nullif},
     datatypes::{DataType, FieldRef, Float32Type, Float64Type, Int64Type},
 };
 use datafusion::{
     common::{Result, ScalarValue},
-    functions::math,
+    functions::{core, math},
     logical_expr::{
-        ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
+        ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
         interval_arithmetic::Interval,
         sort_properties::{ExprProperties, SortProperties},
     },
@@ -34,7 +35,7 @@ type Call = fn(&ScalarUDF, ScalarFunctionArgs) -> Result<ColumnarValue>;
 const LINE: usize = 76;
 
 /// Names of functions, and their replacements.
-const CALLS: [(&str, Call); 25] = [
+const CALLS: [(&str, Call); 26] = [
     ("acos", defined),
     ("acosh", defined),
     ("array_length", counted_elements),
@@ -47,6 +48,7 @@ const CALLS: [(&str, Call); 25] = [
     ("degrees", defined),
     ("encode", encoded),
     ("exp", defined),
+    ("get_field", take_field),
     ("ln", defined),
     ("log", logarithm),
     ("log10", defined),
@@ -69,6 +71,11 @@ pub(super) fn functions(known: &[Arc<ScalarUDF>]) -> Vec<Arc<ScalarUDF>> {
         Some(Arc::new(function(inner, *call)))
     });
     overrides.collect()
+}
+
+/// Returns the replacement of `get_field`. DataFusion's planner would call its own.
+pub(crate) fn make_get_field() -> ScalarUDF {
+    function(&core::get_field(), take_field)
 }
 
 fn function(inner: &Arc<ScalarUDF>, call: Call) -> ScalarUDF {
@@ -104,6 +111,10 @@ impl ScalarUDFImpl for Override {
         self.inner.name()
     }
 
+    fn schema_name(&self, args: &[Expr]) -> Result<String> {
+        self.inner.schema_name(args)
+    }
+
     fn aliases(&self) -> &[String] {
         self.inner.aliases()
     }
@@ -134,6 +145,25 @@ impl ScalarUDFImpl for Override {
 
     fn output_ordering(&self, inputs: &[ExprProperties]) -> Result<SortProperties> {
         self.inner.output_ordering(inputs)
+    }
+}
+
+/// A field is NULL wherever a struct above it is. Arrow may keep any value there, even that of another row.
+fn take_field(inner: &ScalarUDF, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
+    let Some((root, names)) = args.args.split_first() else { return inner.invoke_with_args(args) };
+    let mut parent = ColumnarValue::values_to_arrays(std::slice::from_ref(root))?.pop();
+    let mut nulls: Option<NullBuffer> = None;
+    for name in names {
+        let Some(row) = parent.as_ref().and_then(|values| values.as_struct_opt()) else { break };
+        let ColumnarValue::Scalar(name) = name else { break };
+        nulls = NullBuffer::union(nulls.as_ref(), row.nulls());
+        parent = name.try_as_str().flatten().and_then(|name| row.column_by_name(name)).cloned();
+    }
+    match (inner.invoke_with_args(args)?, nulls) {
+        (ColumnarValue::Array(field), Some(nulls)) => {
+            Ok(ColumnarValue::Array(nullif(&field, &BooleanArray::new(!nulls.inner(), None))?))
+        }
+        (field, _) => Ok(field),
     }
 }
 

@@ -18,8 +18,9 @@ use datafusion::{
 use greylag_protocol::text::zone::Zone;
 
 use crate::functions::{
-    call::unsupported, fields::choose_extract, overloads::add_overloads, parse_time::is_relative, readable,
-    regex::translate_for_operator, scalar_function, time_casts::read_moment, zones::LOCAL,
+    call::unsupported, fields::choose_extract, overloads::add_overloads, overrides::make_get_field,
+    parse_time::is_relative, readable, regex::translate_for_operator, scalar_function, time_casts::read_moment,
+    zones::LOCAL,
 };
 
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
@@ -77,6 +78,9 @@ impl ExprPlanner for PostgresOperators {
                 let is_number = name.try_as_str().flatten().is_some_and(|key| key.parse::<i64>().is_ok());
                 let function = if is_number { "json_extract_path" } else { "json_get" };
                 return call(function, vec![access.expr, lit(name.clone())]);
+            }
+            GetFieldAccess::NamedStructField { name } if matches!(data_type, DataType::Struct(_)) => {
+                return Ok(PlannerResult::Planned(make_get_field().call(vec![access.expr, lit(name.clone())])));
             }
             GetFieldAccess::ListIndex { key } if data_type.is_string() => {
                 return call("json_get", vec![access.expr, std::mem::take(key)]);
