@@ -26,6 +26,8 @@ const WITHHELD: &str = "greylag.withheld";
 const COMPOSITE_TYPE: &str = "greylag.composite_type";
 /// Key of the metadata that has the generation of a table's columns.
 const GENERATION: &str = "greylag.generation";
+/// Key of the metadata that says what identifies each column in all versions of a lake table.
+const IDENTITIES: &str = "greylag.identities";
 /// Key of the metadata that names the encoding in which a source stores a table's strings.
 const ENCODING: &str = "greylag.encoding";
 
@@ -50,6 +52,20 @@ impl WireSchema {
     /// See [`Self::with_generation`].
     pub fn find_generation(&self) -> Option<&str> {
         self.0.metadata().get(GENERATION).map(String::as_str)
+    }
+
+    /// Adds each column with what identifies it in all versions of its table, whatever it is called there.
+    pub fn with_identities(self, identities: &[[String; 2]]) -> Self {
+        self.with_pairs(IDENTITIES, identities)
+    }
+
+    /// Returns each column with its identity. That is its name, unless [`Self::with_identities`] was called.
+    pub fn list_identities(&self) -> Vec<[String; 2]> {
+        let stated = self.read_pairs(IDENTITIES);
+        if !stated.is_empty() {
+            return stated;
+        }
+        self.0.fields().iter().map(|field| [field.name().clone(), field.name().clone()]).collect()
     }
 
     /// Adds PostgreSQL's name for the encoding in which the source stores strings, such as `UTF8` or `WIN1252`.

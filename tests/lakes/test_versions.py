@@ -4,6 +4,7 @@ import time
 from datetime import UTC, datetime
 
 import psycopg
+import pyarrow
 import pytest
 
 from comparison import assert_same_table
@@ -20,6 +21,11 @@ when { resource has region && resource.region == "north" };
 
 @id("auditors-see-no-totals") @mask("null")
 forbid (principal in Role::"auditor", action == Action::"select", resource == Column::"past.main.renamed.total");
+"""
+SWAP_POLICIES = """
+@id("swappers") @tables("swap.*.*") permit (principal in Role::"swapper", action, resource);
+@id("swappers-see-no-secrets") @tables("swap.*.*") @mask("null") @columns("secret")
+forbid (principal in Role::"swapper", action == Action::"select", resource is Row);
 """
 
 
@@ -116,6 +122,29 @@ class TestRules:
         assert "GL2003" in mesh.error("SELECT * FROM past.renamed FOR VERSION AS OF 0", token)
         assert mesh.column("SELECT sum(amount) FROM past.renamed FOR VERSION AS OF 0") == [150]
         assert "GL1002" in mesh.error(f"SELECT * FROM past.{NAMESPACE}.iceberg FOR VERSION AS OF 'audit'", token)
+
+
+def test_a_past_version_is_governed_by_the_identity_of_its_columns(mesh, disk):
+    catalog = create_catalog(disk, "swap")
+    rows = pyarrow.table({"note": ["hidden"], "secret": ["harmless"]})
+    swapped = Iceberg(catalog, "swapped").create(rows)
+    for old, new in (("note", "former"), ("secret", "note"), ("former", "secret")):
+        swapped.update_schema().rename_column(old, new).commit()
+    swapped.update_schema().move_first("note").commit()
+    added = Iceberg(catalog, "added").create(rows.select(["note"]))
+    added.update_schema().union_by_name(rows.schema).commit()
+    kept = Iceberg(catalog, "kept").create(rows)
+
+    def select_past(name, table):
+        return f"SELECT * FROM swap.{NAMESPACE}.{name} FOR VERSION AS OF {table.current_snapshot().snapshot_id}"
+
+    with mesh.declare(disk.source("swap", "files", "swap")):
+        mesh.apply("swappers.cedar", SWAP_POLICIES)
+        token = mesh.run("token", "bearer", "sam", "--role", "swapper").strip()
+        assert mesh.rows(f"SELECT * FROM swap.{NAMESPACE}.swapped", token) == [("harmless", None)]
+        assert "GL2003" in mesh.error(select_past("swapped", swapped), token)
+        assert "GL2003" in mesh.error(select_past("added", added), token)
+        assert mesh.rows(select_past("kept", kept), token) == [("hidden", None)]
 
 
 def count_rows(connection, table):

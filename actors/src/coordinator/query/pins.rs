@@ -289,16 +289,15 @@ fn replace_tables(source: &SourceSchema, described: Vec<TableSchema>) -> SourceS
 }
 
 /// Masks and row filters go by the names of columns, so they would miss one that has been renamed or dropped since. A
-/// past version is governed safely only if its columns are the first ones of today.
+/// past version is governed safely only if its columns are the first ones of today, by name and by identity.
 pub fn check_past_columns(references: &References, grant: &Grant) -> Result<()> {
     for past in references.statement.past_tables(&references.catalog) {
         let table = TableName { table: AsOf::split_name(&past.table).0.to_owned(), ..past.clone() };
         let source = list_sources(references).find(|source| source.source.as_str() == table.source);
         let both = source.and_then(|source| find_table(source, &past).zip(find_table(source, &table)));
         let Some((then, now)) = both else { continue };
-        let names =
-            |table: &TableSchema| table.columns.0.fields().iter().map(|field| field.name().clone()).collect::<Vec<_>>();
-        if grant.obligation(&table).is_some() && !names(now).starts_with(&names(then)) {
+        let keeps_columns = || now.columns.list_identities().starts_with(&then.columns.list_identities());
+        if grant.obligation(&table).is_some() && !keeps_columns() {
             let message =
                 format!("`{table}` has masks or a row filter, and its columns have changed since this version");
             return Err(MeshError::new(ErrorCode::Denied, message));

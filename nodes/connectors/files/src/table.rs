@@ -85,9 +85,10 @@ impl Table {
         self
     }
 
-    /// Adds the id that a lake has given to the table. See [`WireSchema::with_generation`].
-    pub(crate) fn with_lake_id(self, id: &str) -> Self {
-        Self { columns: WireSchema(self.columns).with_generation(id).0, ..self }
+    /// Adds the ids that a lake has given to the table and to its columns. See [`WireSchema::with_generation`] and
+    /// [`WireSchema::with_identities`].
+    pub(crate) fn with_lake_ids(self, id: &str, columns: &[[String; 2]]) -> Self {
+        Self { columns: WireSchema(self.columns).with_generation(id).with_identities(columns).0, ..self }
     }
 
     /// Estimated bytes of a row with these columns.

@@ -213,11 +213,21 @@ impl<'a> StatementContext<'a> {
             Some(obligation) => {
                 let mut times = self.times.lock();
                 let governed = GovernedTable::new(&full, table, obligation, self.grant.salt(), &mut times);
-                Ok(Arc::new(governed.map_err(mesh_error)?))
+                Ok(Arc::new(governed.map_err(|error| explain_past_version(resolved, mesh_error(error)))?))
             }
             None => Ok(table),
         }
     }
+}
+
+/// A decision is made for today's columns, so it is no fault if a past version lacks one that it names.
+fn explain_past_version(resolved: &Resolved, error: MeshError) -> MeshError {
+    let Resolved::Source { source, index } = resolved else { return error };
+    let name = resolved.name();
+    if error.code != ErrorCode::NoDecision || source.tables[*index].name == name.table {
+        return error;
+    }
+    MeshError::new(ErrorCode::Denied, format!("the policies of `{name}` name a column that this version lacks"))
 }
 
 impl ContextProvider for StatementContext<'_> {

@@ -17,6 +17,15 @@ pub(super) fn map_columns(snapshot: &Snapshot) -> Option<Mapping> {
     Some(Mapping::new(map_fields(&snapshot.schema(), mode), Fallback::NamesInAnyCase))
 }
 
+/// Returns each column with its physical name, which a rename does not change. Without a mapping there are none.
+pub(super) fn list_identities(snapshot: &Snapshot) -> Vec<[String; 2]> {
+    let mode = snapshot.table_configuration().column_mapping_mode();
+    if mode == ColumnMappingMode::None {
+        return Vec::new();
+    }
+    snapshot.schema().fields().map(|field| [field.name().clone(), field.physical_name(mode).to_owned()]).collect()
+}
+
 fn map_fields(fields: &StructType, mode: ColumnMappingMode) -> Vec<MappedField> {
     let mapped = fields.fields().map(|field| {
         let id = if mode == ColumnMappingMode::Id { field.column_mapping_id() } else { None };

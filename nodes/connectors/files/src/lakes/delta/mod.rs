@@ -18,7 +18,10 @@ use greylag_macros::outline_futures;
 use greylag_protocol::{Result, schema::RowGroups, versions::AsOf};
 use tokio::time::Instant;
 
-use self::{files::DeltaFiles, mapping::map_columns};
+use self::{
+    files::DeltaFiles,
+    mapping::{list_identities, map_columns},
+};
 use super::{Lake, Recent, refuse_feature, report_replaced};
 use crate::{
     Context,
@@ -151,11 +154,12 @@ fn build_version(context: &Arc<Context>, place: &Arc<Place>, log: Log, snapshot:
     let (schema, meanings) = restore_columns(&stated);
     let files = Arc::new(DeltaFiles::list(context, place, log, &snapshot, &schema)?);
     let provider = Arc::new(ParquetTable::of_lake(context, &schema, files.clone(), map_columns(&snapshot)));
+    let id = snapshot.table_configuration().metadata().id();
     let table = Table {
         rows: files.count_live_rows(),
         bytes: files.count_bytes(),
         row_groups: Some(RowGroups { count: files.count_files(), digest: snapshot.version().into() }),
-        ..Table::new(provider, &schema, &meanings).with_lake_id(snapshot.table_configuration().metadata().id())
+        ..Table::new(provider, &schema, &meanings).with_lake_ids(id, &list_identities(&snapshot))
     };
     let name = name_version(&snapshot);
     let content = Some(format!("{name}/{}/{:x}", table.definition, files.digest));

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `metadata`, `schema`, `manifest`, `values` | decode what the table says about itself |
 //! | `snapshot`, `skipping`, `partitions` | choose the data files of a scan |
-//! | `deletes`, `position_deletes`, `equality_deletes`, `delete_file` | find the deleted rows of a data file |
+//! | `deletes`, `position_deletes`, `equality_deletes`, `key_table`, `delete_file` | find the deleted rows of a data file |
 //! | `storage` | finds a file by the path that the table gives it |
 //!
 //! A version is a snapshot and a schema: columns can change without a new snapshot.
@@ -13,6 +13,7 @@
 mod delete_file;
 mod deletes;
 mod equality_deletes;
+mod key_table;
 mod manifest;
 mod metadata;
 mod partitions;
@@ -163,6 +164,8 @@ impl Iceberg {
         let converter = Converter::new(&self.name, metadata)?;
         let (schema, meanings, mapping) = converter.describe_table(stated.as_struct().fields())?;
         let schema = Arc::new(schema);
+        let columns = stated.as_struct().fields().iter();
+        let identities: Vec<[String; 2]> = columns.map(|column| [column.name.clone(), column.id.to_string()]).collect();
         let context = storage.context.clone();
         let list = snapshot.map(|snapshot| snapshot.manifest_list().to_owned());
         let files = Snapshot::new(storage, metadata.clone(), stated.clone(), converter, list, self.manifests.clone());
@@ -175,7 +178,7 @@ impl Iceberg {
             row_groups: count("total-data-files")
                 .zip(snapshot_id)
                 .map(|(count, id)| RowGroups { count, digest: id.unsigned_abs().into() }),
-            ..Table::new(provider, &schema, &meanings).with_lake_id(&metadata.uuid().to_string())
+            ..Table::new(provider, &schema, &meanings).with_lake_ids(&metadata.uuid().to_string(), &identities)
         })
     }
 }
