@@ -58,6 +58,18 @@ def test_names_are_escaped_and_a_denied_namespace_affects_no_other(mesh, bucket,
         assert "403" in reason
 
 
+def test_a_list_that_never_ends_affects_no_other(mesh, bucket, serve):
+    def answer(request):
+        if request.path.endswith("/hr/tables"):
+            return Reply({"identifiers": [], "next-page-token": "again"})
+        return serve(request, ("hr", "shop"))
+
+    with Api(answer) as catalog, declare(mesh, bucket, catalog):
+        assert mesh.column(TOTAL) == [15]
+        (reason,) = mesh.column("SELECT reason FROM system.files WHERE source = 'ice' AND status = 'skipped'")
+        assert "an earlier page" in reason
+
+
 def test_a_busy_catalog_is_asked_again(mesh, bucket, serve):
     faults = []
     with Api(lambda request: faults.pop() if faults else serve(request)) as catalog, declare(mesh, bucket, catalog):

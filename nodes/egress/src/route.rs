@@ -92,7 +92,8 @@ impl Route {
 
     /// Returns the configured proxy, unless the URL is called directly.
     pub(crate) fn find_proxy(&self, url: &Url) -> Option<&Url> {
-        self.0.proxy.as_ref().filter(|_| !self.0.egress.bypasses_proxy(read_host(url)))
+        let proxy = self.0.proxy.as_ref()?;
+        if self.0.egress.bypasses_proxy(read_host(url)) { None } else { Some(proxy) }
     }
 
     /// Fails with GL6002 if the node may not call the URL's host.

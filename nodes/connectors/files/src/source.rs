@@ -117,8 +117,9 @@ impl Source {
             }
         } else {
             let place = Arc::new(context.store.find_place().await?);
-            lakes::check_ancestors(&context.store, &place).await?;
-            let layout = arrange(&place, &context.settings, Folder::list(context, &place, None).await?.entries);
+            let ancestors = lakes::check_ancestors(&context.store, &place);
+            let ((), listing) = futures::try_join!(ancestors, Folder::list(context, &place, None))?;
+            let layout = arrange(&place, &context.settings, listing.entries);
             skipped = layout.skipped;
             found.extend(layout.groups.into_iter().map(|(key, group)| {
                 let unit = self.open_unit(&place, &key, &group, known.get(&key));

@@ -46,18 +46,17 @@ pub(crate) fn open(context: &Arc<Context>, place: &Arc<Place>, format: Format, f
 /// GL3003 if the source's folder lies inside of a lake table. Folders that may not be listed count as ordinary ones.
 pub(crate) async fn check_ancestors(store: &Store, place: &Place) -> Result<()> {
     let steps = std::iter::successors(place.folder.rsplit_once('/'), |(above, _)| above.rsplit_once('/'));
-    let steps: Vec<_> = steps
-        .take_while(|(above, _)| place.heeds_lakes() && !above.ends_with('/') && !above.is_empty())
-        .take(ANCESTORS_MAX)
-        .collect();
-    for (above, name) in steps {
+    let steps = steps.take_while(|(above, _)| place.heeds_lakes() && !above.ends_with('/') && !above.is_empty());
+    let check = async |above: &str, name: &str| {
         let (log, format) = if name == "data" { ("metadata", Format::Iceberg) } else { ("_delta_log", Format::Delta) };
         let files = store.list_folder(&join_path(above, log)).await.unwrap_or_default();
         if files.iter().any(|(name, _)| format == Format::Delta || is_iceberg_metadata(name)) {
             return Err(refuse_part_of_lake(format, above));
         }
-    }
-    Ok(())
+        Ok(())
+    };
+    let checks: Vec<_> = steps.take(ANCESTORS_MAX).map(|(above, name)| check(above, name)).collect();
+    futures::future::try_join_all(checks).await.map(drop)
 }
 
 /// The versions that were last asked for, each with what its lake has noted about it.

@@ -3,7 +3,10 @@
 //! INVARIANT: every name is escaped, so that a URL can only mean the namespace or table that has it. No message quotes
 //! a reply, which may contain keys.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use greylag_connectors_base::egress::check_transport;
 use greylag_protocol::{MeshError, Result};
@@ -12,6 +15,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, value::RawValue};
 use tokio::sync::OnceCell;
 use url::Url;
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::signing::AwsSigner;
 use crate::{
@@ -131,6 +135,10 @@ impl Client {
         let joined = session.join_levels(parent)?;
         let query = if parent.is_empty() { None } else { Some(("parent", joined.as_str())) };
         let pages = session.list_pages(&format!("{}/namespaces", session.base), query).await?;
+        if pages.is_empty() && parent.is_empty() {
+            let message = "the catalog has no list of namespaces; check the options `warehouse` and `prefix`";
+            return Err(MeshError::source_refused(message));
+        }
         Ok(pages.into_iter().flat_map(|page| page.namespaces).flatten().collect())
     }
 
@@ -163,14 +171,16 @@ impl Session {
     async fn list_pages(&self, route: &str, parameter: Option<(&str, &str)>) -> Result<Vec<Page>> {
         let mut pages: Vec<Page> = Vec::new();
         let mut token: Option<String> = None;
+        let mut seen = BTreeSet::new();
         while pages.len() < PAGES_MAX {
             let query: Vec<_> =
                 parameter.into_iter().chain(token.as_deref().map(|token| ("pageToken", token))).collect();
             let Some(mut page) = fetch::<Page>(&self.api, route, &query).await? else { return Ok(Vec::new()) };
             token = page.next_page_token.take().filter(|token| !token.is_empty());
             pages.push(page);
-            if token.is_none() {
-                return Ok(pages);
+            let Some(next) = &token else { return Ok(pages) };
+            if !seen.insert(xxh3_128(next.as_bytes())) {
+                return Err(MeshError::source_refused("a list of the catalog leads back to an earlier page"));
             }
         }
         Err(MeshError::source_refused(format!("a list of the catalog has more than {PAGES_MAX} pages")))

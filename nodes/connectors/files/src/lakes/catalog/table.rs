@@ -68,7 +68,7 @@ impl Shared {
         if self.has_own_store() {
             let location = metadata.location();
             let is_vended = self.client.settings.takes_vended_keys;
-            let keys = if is_vended { read_keys(&loaded, location) } else { VendedKeys::default() };
+            let keys = if is_vended { read_keys(&loaded, location)? } else { VendedKeys::default() };
             let store = self.client.context.store.build_table_client(location, keys.options)?;
             *self.store.lock() = Some((store, asked + keys.kept_for));
         }

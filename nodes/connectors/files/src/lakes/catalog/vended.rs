@@ -3,6 +3,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use greylag_protocol::{MeshError, Result};
+
 use super::client::{LoadedTable, Properties};
 use crate::web::write_text;
 
@@ -30,7 +32,7 @@ pub(super) struct VendedKeys {
 }
 
 /// Of the credentials that cover the table's location, those with the longest prefix count. They win over its `config`.
-pub(super) fn read_keys(table: &LoadedTable, location: &str) -> VendedKeys {
+pub(super) fn read_keys(table: &LoadedTable, location: &str) -> Result<VendedKeys> {
     let folder = format!("{}/", location.trim_end_matches('/'));
     let covering = table.storage_credentials.iter().flatten().filter(|keys| folder.starts_with(&keys.prefix));
     let closest = covering.max_by_key(|keys| keys.prefix.len()).map(|keys| &keys.config);
@@ -45,7 +47,12 @@ pub(super) fn read_keys(table: &LoadedTable, location: &str) -> VendedKeys {
             keys.kept_for = KEPT_MAX.min(Duration::from_millis(expiry).saturating_sub(now) / 2);
         }
     }
-    keys
+    let has_parts = table.storage_credentials.iter().flatten().any(|keys| keys.prefix.starts_with(&folder));
+    if has_parts && keys.options.keys().all(|option| *option == "region") {
+        let message = format!("the catalog vends keys only for parts of `{location}`, which is not supported");
+        return Err(MeshError::source_refused(message));
+    }
+    Ok(keys)
 }
 
 /// Finds a property by its name alone, or followed by the account of Azure that `location` is in.

@@ -2,8 +2,8 @@
 //!
 //! | type | what writers do | the bound |
 //! |---|---|---|
-//! | timestamp | cut it to milliseconds | is a millisecond wider |
-//! | string | cut it to a prefix | includes all strings with that prefix |
+//! | timestamp | cut it to milliseconds, and its offset to minutes | is a minute wider |
+//! | string | cut it to a prefix, and may add U+FFFD, which is less than an emoji | includes all strings with that prefix |
 //! | decimal | pass it through a double | is wider by what a double loses |
 //! | floating point | leave out `NaN` | is not used |
 
@@ -19,7 +19,7 @@ use crate::{lakes::follow_prefix, parquet_files::ColumnBounds};
 
 /// A double keeps a decimal to within this fraction of its value, with a digit to spare.
 const DOUBLE_PRECISION: i128 = 10_i128.pow(14);
-const MILLISECOND_MICROS: i64 = 1_000;
+const MINUTE_MICROS: i64 = 60_000_000;
 
 /// `statistics` has a row for each file, and `column` is the physical name of a column of a primitive type.
 pub(super) fn read_bounds(statistics: &StructArray, column: &str) -> ColumnBounds {
@@ -41,7 +41,7 @@ fn widen(values: ArrayRef, direction: i8) -> Option<ArrayRef> {
     let data_type = values.data_type().clone();
     Some(match data_type {
         DataType::Timestamp(TimeUnit::Microsecond, _) => {
-            let step = MILLISECOND_MICROS * i64::from(direction);
+            let step = MINUTE_MICROS * i64::from(direction);
             let moments = values.as_primitive::<TimestampMicrosecondType>();
             let wider = moments.unary::<_, TimestampMicrosecondType>(|moment| moment.saturating_add(step));
             Arc::new(wider.with_data_type(data_type))
@@ -55,10 +55,28 @@ fn widen(values: ArrayRef, direction: i8) -> Option<ArrayRef> {
             Arc::new(wider.with_data_type(data_type))
         }
         DataType::Utf8 if direction > 0 => {
-            Arc::new(values.as_string::<i32>().iter().map(|prefix| follow_prefix(prefix?)).collect::<StringArray>())
+            let follow = |stated: &str| follow_prefix(stated.trim_end_matches(char::REPLACEMENT_CHARACTER));
+            Arc::new(values.as_string::<i32>().iter().map(|stated| follow(stated?)).collect::<StringArray>())
         }
         DataType::Utf8 | DataType::Date32 => values,
         _ if data_type.is_integer() => values,
         _ => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use arrow::array::TimestampMicrosecondArray;
+
+    use super::*;
+
+    #[test]
+    fn a_bound_covers_what_its_writer_has_cut_off() {
+        let greatest = widen(Arc::new(StringArray::from(vec!["goose\u{fffd}"])), 1).unwrap();
+        assert!(greatest.as_string::<i32>().value(0) > "goose\u{1fabf}");
+        // Berlin was 53 minutes and 28 seconds ahead of UTC until 1893.
+        let least = widen(Arc::new(TimestampMicrosecondArray::from(vec![28_000_000])), -1).unwrap();
+        assert!(least.as_primitive::<TimestampMicrosecondType>().value(0) <= 0);
+    }
 }

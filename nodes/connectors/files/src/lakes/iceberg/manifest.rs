@@ -6,9 +6,9 @@
 
 use std::{borrow::Cow, collections::BTreeMap, ops::Range};
 
-use apache_avro::{Reader, types::Value};
+use apache_avro::{Reader, Schema, types::Value};
 use greylag_protocol::{MeshError, Result};
-use iceberg::spec::ManifestFile;
+use iceberg::spec::{FormatVersion, ManifestFile, ManifestList};
 
 use crate::{fault::translate_lake_error, lakes::refuse_feature};
 
@@ -70,6 +70,18 @@ impl Entry {
             other => Err(refuse_feature(&self.path, &format!("the format `{other}`"))),
         }
     }
+}
+
+/// A table that has been upgraded keeps its lists of version 1, which may lack counts. They have no field `content`.
+pub(super) fn parse_manifest_list(path: &str, content: &[u8], version: FormatVersion) -> Result<Vec<ManifestFile>> {
+    let lacks_content = |reader: Reader<'_, &[u8]>| matches!(reader.writer_schema(), Schema::Record(record) if !record.lookup.contains_key("content"));
+    let list = match ManifestList::parse_with_version(content, version) {
+        Err(_) if Reader::new(content).is_ok_and(lacks_content) => {
+            ManifestList::parse_with_version(content, FormatVersion::V1)
+        }
+        list => list,
+    };
+    Ok(list.map_err(|error| translate_lake_error(path, &error))?.consume_entries().into_iter().collect())
 }
 
 pub(super) fn parse_manifest(listed: &ManifestFile, content: &[u8]) -> Result<Vec<Entry>> {

@@ -61,6 +61,9 @@ fn find_unknown_feature(metadata: &Value) -> Option<String> {
     if let Some(version) = metadata["format-version"].as_u64().filter(|version| *version > FORMAT_VERSION_MAX) {
         return Some(format!("version {version} of the format"));
     }
+    if list_items(&metadata["snapshots"]).any(|snapshot| snapshot["manifests"].is_array()) {
+        return Some("a snapshot without a manifest list".to_owned());
+    }
     let schemas = list_items(&metadata["schemas"]).chain([&metadata["schema"]]);
     let of_columns = schemas.flat_map(|schema| list_items(&schema["fields"])).find_map(|column| {
         Some(format!("the type `{}` in column `{}`", find_unknown_type(&column["type"])?, column["name"].as_str()?))

@@ -15,22 +15,20 @@ use greylag_connectors_base::threads::blocking;
 use greylag_macros::outline_futures;
 use greylag_protocol::{MeshError, Result};
 use iceberg::spec::{
-    ManifestContentType, ManifestFile, ManifestList, NestedFieldRef, PartitionField, SchemaRef as IcebergSchema,
-    TableMetadata,
+    ManifestContentType, ManifestFile, NestedFieldRef, PartitionField, SchemaRef as IcebergSchema, TableMetadata,
 };
 use parking_lot::Mutex;
 use tokio::{sync::OnceCell, task::coop::consume_budget};
 
 use super::{
     deletes::{DeleteIndex, DeletePlanner},
-    manifest::{Content, Entry, parse_manifest},
+    manifest::{Content, Entry, parse_manifest, parse_manifest_list},
     partitions::{describe_partitions, find_decimals, widen_decimals},
     schema::Converter,
     skipping::Skipper,
     storage::Storage,
 };
 use crate::{
-    fault::translate_lake_error,
     lakes::refuse_feature,
     parquet_files::{FileFilter, FileList, ParquetFile},
     store::refuse_count,
@@ -97,8 +95,7 @@ impl Snapshot {
         let Some(path) = &self.manifest_list else { return Ok(&[]) };
         let manifests = self.manifests.get_or_try_init(|| async {
             let content = self.storage.read_whole(path).await?;
-            let list = ManifestList::parse_with_version(&content, self.metadata.format_version());
-            let listed = list.map_err(|error| translate_lake_error(path, &error))?.consume_entries().into_iter();
+            let listed = parse_manifest_list(path, &content, self.metadata.format_version())?.into_iter();
             let live = listed.filter(|listed| listed.has_added_files() || listed.has_existing_files());
             Result::<Vec<Arc<Manifest>>>::Ok(self.share_manifests(live))
         });
