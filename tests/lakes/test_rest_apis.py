@@ -39,7 +39,14 @@ def test_paging_counts_the_items_of_the_reply(mesh, paging, rows, count):
     ("options", "more", "words"),
     [
         ({}, {"next": "?page=2"}, "announces more rows in `next`"),
-        ({}, {"meta": {"total": 25}}, "announces more rows in `total`"),
+        ({}, {"meta": {"total": 25}}, "announces a total of 25"),
+        ({}, {"orders": [], "has_more": True}, "announces more rows in `has_more`"),
+        ({}, {"offset": "itr/rec"}, "announces more rows in `offset`"),
+        ({}, {"links": [{"rel": "next", "href": "?page=2"}]}, "announces more rows in `links`"),
+        ({}, {"additional_data": {"pagination": {"next_page": 2}}}, "announces more rows in `next_page`"),
+        ({"paging": "page"}, {"total": 25}, "announces a total of 25"),
+        ({"paging": "page", "total": "$.total"}, {"total": 9}, "pages may overlap"),
+        ({"paging": "page", "total_pages": "$.pages"}, {"pages": 1, "total": 25}, "`first_page`"),
         ({"next": "$.nxet"}, {"next_url": "?page=2"}, "announces more rows in `next_url`"),
         ({"paging": "page", "has_more": "$.more"}, {"more": True}, "it has announced this page"),
     ],
@@ -50,6 +57,46 @@ def test_an_announced_page_is_never_the_end(mesh, options, more, words):
 
     with Api(answer) as api, mesh.declare(api.source({"rows": "$.orders"} | options)):
         assert words in mesh.error(COUNT)
+
+
+@pytest.mark.parametrize("header", [{"X-Total-Count": "25"}, {"Content-Range": "0-9/25"}, {"X-Next-Page": "2"}])
+def test_a_header_announces_pages_too(mesh, header):
+    with Api(lambda _: Reply(ORDERS[:10], headers=header)) as api, mesh.declare(api.source({})):
+        assert "announces" in mesh.error(COUNT)
+
+
+@pytest.mark.parametrize(("options", "stated"), [({}, 25), ({"total": "$.total"}, 25), ({"total": "none"}, 1000)])
+def test_offsets_may_begin_at_one_and_only_the_first_page_may_be_counted(mesh, options, stated):
+    def answer(request):
+        start = int(request.query["offset"]) - 1
+        return Reply({"orders": ORDERS[start : start + 10], "total": 0 if start else stated})
+
+    paging = {"rows": "$.orders", "paging": "offset", "first_offset": "1"}
+    with Api(answer) as api, mesh.declare(api.source(paging | options)):
+        assert mesh.rows("SELECT count(*), count(DISTINCT id) FROM api.items") == [(25, 25)]
+
+
+@pytest.mark.parametrize(
+    ("options", "last"), [({}, {"message": "quota exceeded"}), ({"format": "ndjson"}, {"error": "timed out"})]
+)
+def test_an_error_after_some_rows_is_no_row(mesh, options, last):
+    def answer(request):
+        rows = {"id": 1} if options else [{"id": 1}]
+        return Reply(rows if request.query["page"] == "1" else last)
+
+    with Api(answer) as api, mesh.declare(api.source({"paging": "page"} | options)):
+        assert "error" in mesh.error(COUNT)
+
+
+def test_a_cursor_may_be_an_object_and_follow_an_empty_page(mesh):
+    pages = [{"rows": [], "key": {"at": 1}}, {"rows": [{"n": None}], "key": {"at": 2}}, {"rows": [{"n": 9}, {"n": 10}]}]
+    options = {"rows": "$.rows", "paging": "cursor", "next": "$.key", "body": '{"cursor": {"at": 0}}'}
+    with Api(lambda request: Reply(pages[json.loads(request.body)["cursor"]["at"]])) as api:
+        with mesh.declare(api.source(options)):
+            assert mesh.column(COUNT) == [3]
+            assert "its sampled values are all null" in mesh.error("SELECT max(n) FROM api.items")
+        with mesh.declare(api.source(options | {"sample_pages": "3"})):
+            assert mesh.column("SELECT max(n) FROM api.items") == [10]
 
 
 def test_other_ends_of_a_listing_can_be_declared(mesh):

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use super::{
     json_path::Document,
     settings::{ErrorSigns, PageSettings},
-    signs::{find_error, is_set},
+    signs::{find_error, find_final_error, is_set},
 };
 
 pub(super) struct Page<'a> {
@@ -32,7 +32,7 @@ pub(super) fn join_lines<'a>(body: &'a [u8], settings: &PageSettings) -> Cow<'a,
 impl<'a> Page<'a> {
     pub(super) fn parse(json: &'a [u8], settings: &PageSettings) -> Result<Self> {
         let document = Document::parse(json)?;
-        check_success(&document, &settings.errors)?;
+        check_success(&document, settings)?;
         let rows = document.list_rows(&settings.rows).or_else(|| settings.are_rows_optional.then(Vec::new));
         let rows = rows.ok_or_else(|| {
             MeshError::source_refused("it has nothing at the path `rows`; if that means no rows, set `rows_optional`")
@@ -47,9 +47,10 @@ impl<'a> Page<'a> {
 }
 
 /// The error's own text is not repeated, since it may quote a credential or a row.
-fn check_success(document: &Document<'_>, signs: &ErrorSigns) -> Result<()> {
-    let message = match signs {
-        ErrorSigns::Usual => find_error(&document.value)
+fn check_success(document: &Document<'_>, settings: &PageSettings) -> Result<()> {
+    let find_usual = if settings.is_ndjson { find_final_error } else { find_error };
+    let message = match &settings.errors {
+        ErrorSigns::Usual => find_usual(&document.value)
             .map(|key| format!("it reports an error in `{key}`; if that key is no error, set option `error: none`")),
         ErrorSigns::At(path) => {
             document.find_value(path).filter(|value| is_set(value)).map(|_| "it has a value at the path `error`".into())

@@ -3,7 +3,7 @@
 //! INVARIANT: it ends only where the server says so. A short page is no end, since servers cap the size, and
 //! neither is one whose items have no rows.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{cmp::Ordering, collections::BTreeSet, sync::Arc};
 
 use greylag_protocol::{MeshError, Result};
 use reqwest::header::LINK;
@@ -14,7 +14,7 @@ use super::{
     json_path::Selector,
     page::{Page, join_lines},
     settings::{Next, PageSettings, Paging, TableSettings},
-    signs::{find_continuation, find_greater_total},
+    signs::{find_continuation, find_total, find_undeclared_paging, is_set},
 };
 use crate::web::{ATTEMPTS_MAX, Api, Call, Reply, read_header, write_text};
 
@@ -29,6 +29,10 @@ pub(super) struct Pager {
     /// Digests of the calls so far, and of the last page's items.
     visited: BTreeSet<u128>,
     last_items: u128,
+    /// The first page was a list.
+    began_with_list: bool,
+    /// The number of all items as the first page has stated it. Later pages may count rows that were added meanwhile.
+    first_total: Option<usize>,
 }
 
 fn refuse<T>(message: impl Into<String>) -> Result<T> {
@@ -38,12 +42,23 @@ fn refuse<T>(message: impl Into<String>) -> Result<T> {
 impl Pager {
     pub(super) fn new(api: Arc<Api>, table: Arc<TableSettings>, call: Call) -> Self {
         let call = match &table.pages.paging {
-            Paging::Offset { parameter } => call.with_parameter(parameter, 0.into()),
-            Paging::Page { parameter, first } => call.with_parameter(parameter, (*first).into()),
+            Paging::Offset { parameter, first } | Paging::Page { parameter, first } => {
+                call.with_parameter(parameter, (*first).into())
+            }
             _ => call,
         };
-        let visited = BTreeSet::new();
-        Self { api, table, next: Some(call), is_promised: false, pages: 0, items: 0, visited, last_items: 0 }
+        Self {
+            api,
+            table,
+            next: Some(call),
+            is_promised: false,
+            pages: 0,
+            items: 0,
+            visited: BTreeSet::new(),
+            last_items: 0,
+            began_with_list: false,
+            first_total: None,
+        }
     }
 
     /// Passes the objects of the next page to `read`. `None` after the last.
@@ -85,10 +100,17 @@ impl Pager {
 
     fn open_page<T>(&mut self, reply: &Reply, read: impl FnOnce(&[&str]) -> Result<T>) -> Result<T> {
         if !self.check_status(reply)? {
+            self.check_total(None)?;
             return read(&[]);
         }
         let json = join_lines(&reply.body, &self.table.pages);
         let page = Page::parse(&json, &self.table.pages)?;
+        if self.pages == 1 {
+            self.began_with_list = page.document.value.is_array();
+            self.first_total = self.read_total(reply, &page);
+        } else if self.began_with_list && !page.document.value.is_array() && is_set(&page.document.value) {
+            return refuse("it is no list, unlike the first page; the server may be reporting an error");
+        }
         self.count_items(&page.items)?;
         let says_more = self.read_more(&page)?;
         self.is_promised = says_more == Some(true);
@@ -102,6 +124,9 @@ impl Pager {
         };
         if says_more.is_none() && self.next.is_none() {
             self.check_end(reply, &page)?;
+        } else if self.next.is_none() && self.table.pages.total_pages.is_some() {
+            // The number of pages does not show that the first one has been missed.
+            self.check_total(self.read_total(reply, &page))?;
         }
         read(&page.rows.iter().map(AsRef::as_ref).collect::<Vec<&str>>())
     }
@@ -135,25 +160,70 @@ impl Pager {
                 .parse()
                 .or_else(|_| refuse("it has neither `true` nor `false` at the path `has_more`"))?,
             (_, Some(path), _) => self.pages < read_count(path, "total_pages")?,
-            (.., Some(path)) => match self.items < read_count(path, "total")? {
-                true if page.items.is_empty() => return refuse("it is empty, although `total` announces more items"),
-                has_more => has_more,
-            },
+            (.., Some(path)) => return self.compare_with_total(read_count(path, "total")?, page),
             _ => return Ok(None),
         }))
     }
 
-    /// Fails if a page that would be the last shows a usual sign of another.
-    fn check_end(&self, reply: &Reply, page: &Page<'_>) -> Result<()> {
-        let PageSettings { paging, is_paging_declared, rows, .. } = &self.table.pages;
-        if matches!(paging, Paging::None) || page.items.is_empty() {
+    /// Returns whether more pages follow. That is left to the paging if the server counts only for its first page.
+    fn compare_with_total(&self, total: usize, page: &Page<'_>) -> Result<Option<bool>> {
+        match self.items.cmp(&total) {
+            Ordering::Less if page.items.is_empty() => refuse("it is empty, although `total` announces more items"),
+            Ordering::Less => Ok(Some(true)),
+            Ordering::Equal => Ok(Some(false)),
+            Ordering::Greater if Some(self.items) <= self.first_total => Ok(None),
+            Ordering::Greater => {
+                refuse("more items have come than `total` states, so pages may overlap; check it and `first_offset`")
+            }
+        }
+    }
+
+    /// Returns the part of a page that may be about paging. The keys of a page that is itself the row are data.
+    fn find_envelope<'a>(&self, page: &'a Page<'_>) -> &'a Value {
+        if self.table.pages.rows.is_root() { &Value::Null } else { &page.document.value }
+    }
+
+    /// Returns the number of all items, if a page states it.
+    fn read_total(&self, reply: &Reply, page: &Page<'_>) -> Option<usize> {
+        match &self.table.pages {
+            PageSettings { total: Some(path), .. } => page.document.find_text(path)?.parse().ok(),
+            PageSettings { heeds_usual_totals: false, .. } | PageSettings { paging: Paging::None, .. } => None,
+            _ => find_total(self.find_envelope(page), &reply.headers),
+        }
+    }
+
+    /// Fails at the end of the pages if they have had fewer items than both the first and the last one state.
+    fn check_total(&self, last_total: Option<usize>) -> Result<()> {
+        let Some(first_total) = self.first_total else { return Ok(()) };
+        let total = last_total.filter(|total| *total > 0).map_or(first_total, |total| total.min(first_total));
+        if self.items >= total {
             return Ok(());
         }
-        // The keys of a page that is itself the row are data.
-        let body = if rows.is_root() { &Value::Null } else { &page.document.value };
-        let total = if *is_paging_declared || self.pages > 1 { None } else { find_greater_total(body, self.items) };
-        match find_continuation(body).or(total).or(read_link_header(reply).map(|_| "Link")) {
-            None => Ok(()),
+        refuse(format!(
+            "the pages end after {} items, but the server announces a total of {total}; check `paging`, `next` and \
+             `first_page`, or set `total: none` if that is an estimate",
+            self.items
+        ))
+    }
+
+    /// Fails if a page that would be the last shows a usual sign of another.
+    fn check_end(&self, reply: &Reply, page: &Page<'_>) -> Result<()> {
+        let PageSettings { paging, is_paging_declared, .. } = &self.table.pages;
+        if matches!(paging, Paging::None) {
+            return Ok(());
+        }
+        let envelope = self.find_envelope(page);
+        let link = read_link_header(reply).map(|_| "Link");
+        let sign = match (is_paging_declared, page.items.is_empty()) {
+            // A declared paging ends with an empty page, which some servers give a link or a cursor all the same.
+            (true, true) => None,
+            (false, _) if self.pages == 1 => {
+                find_continuation(envelope, &reply.headers).or(find_undeclared_paging(envelope))
+            }
+            _ => find_continuation(envelope, &reply.headers).or(link),
+        };
+        match sign {
+            None => self.check_total(self.read_total(reply, page)),
             Some(key) => refuse(format!(
                 "it announces more rows in `{key}`, but the options name no further page; set `paging` and `next`, or \
                  `paging: none` for one page alone"
@@ -165,7 +235,9 @@ impl Pager {
         let set = |parameter: &str, value: Value| reply.call.clone().with_parameter(parameter, value);
         let link = match &self.table.pages.paging {
             Paging::None => None,
-            Paging::Offset { parameter } => return Ok(may_continue.then(|| set(parameter, self.items.into()))),
+            Paging::Offset { parameter, first } => {
+                return Ok(may_continue.then(|| set(parameter, (first + self.items).into())));
+            }
             Paging::Page { parameter, first } => {
                 return Ok(may_continue.then(|| set(parameter, (first + self.pages).into())));
             }
@@ -183,7 +255,8 @@ impl Pager {
     }
 }
 
-/// Returns the link or cursor of a reply. A whole number stays one; any other value keeps its digits as a string.
+/// Returns the link or cursor of a reply. A whole number stays one, and so does a list or an object for a body. Any other
+/// value keeps its digits as a string.
 fn read_next(place: &Next, reply: &Reply, page: &Page<'_>) -> Option<Value> {
     match place {
         Next::Header(name) => {
@@ -191,6 +264,9 @@ fn read_next(place: &Next, reply: &Reply, page: &Page<'_>) -> Option<Value> {
         }
         Next::Body(path) => match page.document.find_value(path)? {
             number if number.is_i64() || number.is_u64() => Some(number.clone()),
+            nested if reply.call.has_body_parameters && (nested.is_array() || nested.is_object()) => {
+                is_set(nested).then(|| nested.clone())
+            }
             _ => page.document.find_text(path).map(Value::from),
         },
     }

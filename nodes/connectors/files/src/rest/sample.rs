@@ -20,6 +20,8 @@ use crate::text::objects::{ObjectColumn, ObjectSample};
 
 /// The most rows of a parent whose children are tried.
 const PARENT_ROWS_MAX: usize = 10;
+/// So many pages are tried until one has a row.
+const EMPTY_PAGES_MAX: usize = 10;
 
 pub(super) async fn extend_sample(resource: &Arc<Resource>, mut sample: ObjectSample) -> Result<ObjectSample> {
     let Resource { api, settings, .. } = resource.as_ref();
@@ -29,8 +31,12 @@ pub(super) async fn extend_sample(resource: &Arc<Resource>, mut sample: ObjectSa
     for listing in list_samples(resource).await? {
         let mut pager = Pager::new(api.clone(), settings.clone(), listing.call);
         let mut rows = 0;
-        for _ in 0..settings.sample_pages {
-            rows += pager.read_page(|objects| sample.add_objects(objects).map(|()| objects.len())).await?.unwrap_or(0);
+        let mut pages = 0;
+        while pages < settings.sample_pages || (rows == 0 && pages < EMPTY_PAGES_MAX) {
+            let read = pager.read_page(|objects| sample.add_objects(objects).map(|()| objects.len()));
+            let Some(more) = read.await? else { break };
+            rows += more;
+            pages += 1;
         }
         if rows > 0 {
             break;

@@ -23,7 +23,7 @@ const SOURCE_OPTIONS: [&str; 10] = [
     "timeout_ms",
     "page_bytes_max",
 ];
-const TABLE_OPTIONS: [&str; 25] = [
+const TABLE_OPTIONS: [&str; 26] = [
     "body",
     "parameters_in",
     "defaults",
@@ -43,6 +43,7 @@ const TABLE_OPTIONS: [&str; 25] = [
     "total_pages",
     "page_parameter",
     "first_page",
+    "first_offset",
     "pages_max",
     "sample_pages",
     "sample_values",
@@ -99,6 +100,8 @@ pub(super) struct PageSettings {
     pub items: Option<Selector>,
     pub has_more: Option<Selector>,
     pub total: Option<Selector>,
+    /// This is false with `total: none`, for a server whose totals are estimates.
+    pub heeds_usual_totals: bool,
     pub total_pages: Option<Selector>,
     pub pages_max: usize,
 }
@@ -117,6 +120,7 @@ pub(super) enum Paging {
     Link(Option<Next>),
     Offset {
         parameter: String,
+        first: usize,
     },
     Page {
         parameter: String,
@@ -256,6 +260,7 @@ impl TableReader<'_> {
             Some("none") => ErrorSigns::None,
             _ => self.parse_selector("error")?.map_or(ErrorSigns::Usual, ErrorSigns::At),
         };
+        let ignores_totals = self.text("total") == Some("none");
         let columns = self.text("columns").into_iter().flat_map(|list| list.split(','));
         Ok(PageSettings {
             is_ndjson: reader.choice(&self.choose_key("format"), &["json", "ndjson"])? == "ndjson",
@@ -268,7 +273,8 @@ impl TableReader<'_> {
             is_paging_declared: ["paging", "next", "next_header"].iter().any(|key| self.text(key).is_some()),
             items: self.parse_selector("items")?,
             has_more: self.parse_selector("has_more")?,
-            total: self.parse_selector("total")?,
+            total: if ignores_totals { None } else { self.parse_selector("total")? },
+            heeds_usual_totals: !ignores_totals,
             total_pages: self.parse_selector("total_pages")?,
             pages_max: reader.number(&self.choose_key("pages_max"), 10_000, 1..=1_000_000)?,
         })
@@ -310,7 +316,9 @@ impl TableReader<'_> {
         };
         Ok(match (kind, next) {
             ("link", next) => Paging::Link(next),
-            ("offset", _) => Paging::Offset { parameter },
+            ("offset", _) => {
+                Paging::Offset { parameter, first: self.reader.number(&self.choose_key("first_offset"), 0, 0..=1)? }
+            }
             ("page", _) => {
                 Paging::Page { parameter, first: self.reader.number(&self.choose_key("first_page"), 1, 0..=1)? }
             }

@@ -142,15 +142,23 @@ impl RestTable {
 
 fn write_definition(columns: &[ObjectColumn]) -> String {
     let columns = columns.iter().map(|column| {
-        serde_json::json!([column.name, column.data_type.to_string(), column.is_json, column.is_inferred])
+        let ObjectColumn { name, data_type, is_json, is_inferred, is_unseen } = column;
+        // Earlier releases know no fifth value.
+        match is_unseen {
+            true => serde_json::json!([name, data_type.to_string(), is_json, is_inferred, is_unseen]),
+            false => serde_json::json!([name, data_type.to_string(), is_json, is_inferred]),
+        }
     });
     columns.collect::<serde_json::Value>().to_string()
 }
 
 fn parse_definition(text: &str) -> Option<Vec<ObjectColumn>> {
-    let columns: Vec<(String, String, bool, bool)> = serde_json::from_str(text).ok()?;
-    let parse = |(name, data_type, is_json, is_inferred): (_, String, _, _)| {
-        Some(ObjectColumn { name, data_type: data_type.parse::<DataType>().ok()?, is_json, is_inferred })
+    #[derive(serde::Deserialize)]
+    struct Written(String, String, bool, bool, #[serde(default)] bool);
+
+    let columns: Vec<Written> = serde_json::from_str(text).ok()?;
+    let parse = |Written(name, data_type, is_json, is_inferred, is_unseen): Written| {
+        Some(ObjectColumn { name, data_type: data_type.parse::<DataType>().ok()?, is_json, is_inferred, is_unseen })
     };
     columns.into_iter().map(parse).collect()
 }

@@ -25,14 +25,20 @@ pub(crate) struct ObjectColumn {
     pub data_type: DataType,
     pub is_json: bool,
     pub is_inferred: bool,
+    /// The sample has only nulls, so the column may have numbers, which would have the wrong order as text.
+    pub is_unseen: bool,
 }
 
 impl ObjectColumn {
     pub(crate) fn declare(name: &str, data_type: DataType) -> Self {
-        Self { name: name.to_owned(), data_type, is_json: false, is_inferred: false }
+        Self { name: name.to_owned(), data_type, is_json: false, is_inferred: false, is_unseen: false }
     }
 
     pub(crate) fn find_meaning(&self) -> Meaning {
+        if self.is_unseen {
+            let cause = "its sampled values are all null; declare its type in option `types`, or raise `sample_pages`";
+            return Meaning::Ambiguous(format!("column `{}` is ambiguous: {cause}", self.name));
+        }
         if self.is_json { Meaning::Json } else { Meaning::Plain }
     }
 }
@@ -59,7 +65,9 @@ impl ObjectSample {
         let describe = |(name, sampled): (&String, &Sampled)| {
             let Reading { data_type, meaning, .. } =
                 sampled.choose_reading(name, DecimalMark::Unknown, &TextOptions::default());
-            ObjectColumn { name: name.clone(), data_type, is_json: meaning == Meaning::Json, is_inferred: true }
+            let is_json = meaning == Meaning::Json;
+            let is_unseen = !is_json && !sampled.has_values();
+            ObjectColumn { name: name.clone(), data_type, is_json, is_inferred: true, is_unseen }
         };
         self.keys.names.iter().zip(self.columns.values()).map(describe).collect()
     }
