@@ -20,11 +20,22 @@ INSERT INTO typed VALUES
     (3, 20, -3, NULL, 'ok', NULL, NULL, NULL, '2024-02-29', NULL, '', NULL, NULL);
 CREATE TABLE many AS SELECT n AS id, 'name ' || n AS name FROM generate_series(1, 20000) n;
 ANALYZE many;
+CREATE TABLE pay (region text, amount int) PARTITION BY LIST (region);
+CREATE TABLE pay_north PARTITION OF pay FOR VALUES IN ('north');
+CREATE TABLE pay_south PARTITION OF pay FOR VALUES IN ('south');
+INSERT INTO pay VALUES ('north', 1), ('south', 2);
+"""
+POLICIES = """
+@id("payers") @tables("driven.*.*") permit (principal in Role::"payer", action, resource);
+@id("payers-in-the-north") @tables("driven.driven.pay")
+forbid (principal in Role::"payer", action == Action::"select", resource is Row)
+unless { resource has region && resource.region == "north" };
 """
 STATEMENTS = [
     "SELECT max(price), sum(price), sum(id), count(code), min(day), sum(free) FROM typed",
     "SELECT id FROM typed WHERE price > '50'",
     "SELECT id FROM typed WHERE code = 'a'",
+    "SELECT id FROM typed WHERE code = 'a   '",
     "SELECT id FROM typed WHERE m > 'sad' AND u = 'FFFFFFFF-0000-0000-0000-000000000000'",
     r"SELECT id FROM typed WHERE words IN ('it''s \ ? {fn now()}', '雁 🪿') ORDER BY 1",
     "SELECT id FROM typed WHERE NOT flag AND seen = '2024-03-31 21:30Z'",
@@ -71,6 +82,13 @@ def test_types_keep_their_meaning(mesh, judge, sql):
 def test_only_the_wanted_row_leaves_the_source(mesh, rest):
     assert len(mesh.rows(f"SELECT {rest}")) == 1
     assert mesh.count_sent_rows("driven") == 1
+
+
+def test_a_partition_shows_no_more_than_its_table(mesh):
+    mesh.apply("payers.cedar", POLICIES)
+    token = mesh.run("token", "bearer", "pia", "--role", "payer").strip()
+    assert mesh.rows("SELECT amount FROM driven.pay_north", token) == [(1,)]
+    assert mesh.rows("SELECT amount FROM driven.pay_south", token) == []
 
 
 def test_the_check_of_the_source_finds_no_difference(mesh):

@@ -15,7 +15,7 @@ use greylag_protocol::{
 use super::{driver::Session, duckdb_catalog, postgres_catalog};
 use crate::standard::{
     catalog::{TablePlace, assemble_source, assemble_table, read_texts, report_odd_listing},
-    marks::describe_marked_column,
+    marks::{describe_marked_column, describe_text_decimal},
     system::System,
 };
 
@@ -44,7 +44,8 @@ fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>> {
         error.reword(|cause| format!("{cause}; if this is not PostgreSQL itself, set option `system: other`"))
     })?;
     let mut type_names = match system {
-        System::Postgres | System::Other => BTreeMap::new(),
+        System::Postgres => BTreeMap::new(),
+        System::Other if !driver.is_odbc() => BTreeMap::new(),
         _ => list_type_names(session, &included)?,
     };
     let mut tables = Vec::new();
@@ -67,6 +68,10 @@ fn describe_tables(session: &mut Session) -> Result<Vec<TableSchema>> {
 fn describe_column(system: System, given: &Field, type_names: &TypeNames) -> (Field, NativeColumn) {
     let (field, mut native) = describe_marked_column(given);
     if given.extension_type_name().is_none() {
+        // A decimal with more digits than Arrow's usual type comes as an unmarked text.
+        if *field.data_type() == DataType::Utf8 && type_names.get(given.name()).is_some_and(|name| is_decimal(name)) {
+            return describe_text_decimal(field, native);
+        }
         let finds_equal = type_names.get(given.name()).is_some_and(|name| system.finds_equal_texts(name));
         if finds_equal && *field.data_type() == DataType::Utf8 {
             VARYING_TEXT.clone_into(&mut native.type_name);
@@ -74,6 +79,11 @@ fn describe_column(system: System, given: &Field, type_names: &TypeNames) -> (Fi
         native.order_is_binary = system.compares_alike(field.data_type());
     }
     (field, native)
+}
+
+fn is_decimal(type_name: &str) -> bool {
+    let base = type_name.split(['(', ' ']).next().unwrap_or_default();
+    ["bignumeric", "decimal", "number", "numeric"].iter().any(|name| name.eq_ignore_ascii_case(base))
 }
 
 pub(super) fn list_tables(session: &Session) -> Result<Vec<TablePlace>> {
@@ -86,7 +96,9 @@ fn list_type_names(session: &Session, tables: &[&TablePlace]) -> Result<BTreeMap
     schemas.dedup();
     let mut all = BTreeMap::new();
     for schema in schemas {
-        let objects = list_objects(session, ObjectDepth::Columns, Some(schema))?;
+        // A driver without schemas finds nothing for the empty name.
+        let wanted = if schema.is_empty() { None } else { Some(schema) };
+        let objects = list_objects(session, ObjectDepth::Columns, wanted)?;
         all.extend(objects.into_iter().map(|(place, names)| ([place.schema, place.name], names)));
     }
     Ok(all)
@@ -121,4 +133,18 @@ fn list_children(level: &StructArray) -> Result<Vec<(String, StructArray)>> {
     let lists = level.columns().get(1).and_then(|column| column.as_list_opt::<i32>()).ok_or_else(report_odd_listing)?;
     let named = read_texts(level.columns().first())?.into_iter().zip(lists.iter());
     Ok(named.filter_map(|(name, children)| Some((name, children?.as_struct_opt()?.clone()))).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decimal_that_comes_as_text_is_a_number() {
+        for (type_name, is_number) in [("DECIMAL", true), ("decimal(65,30) unsigned", true), ("VARCHAR", false)] {
+            let names = [("v".to_owned(), type_name.to_owned())].into();
+            let (field, _) = describe_column(System::Other, &Field::new("v", DataType::Utf8, true), &names);
+            assert_eq!(field.data_type().is_decimal(), is_number, "{type_name}");
+        }
+    }
 }

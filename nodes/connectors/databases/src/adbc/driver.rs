@@ -111,6 +111,10 @@ impl Driver {
         self.system.get().copied().unwrap_or(System::Other)
     }
 
+    pub(super) fn is_odbc(&self) -> bool {
+        odbc::is_driver(&self.config)
+    }
+
     /// A session in which `work` has failed is closed. So is each of DuckDB, whose open file cannot be written.
     pub(super) fn use_session<T>(
         self: &Arc<Self>,
@@ -141,14 +145,18 @@ impl Driver {
         *known = OpenDatabase { identity, options, database: Arc::downgrade(&database) };
         drop(known);
         let connection = database.new_connection().map_err(|error| self.translate_connecting(error))?;
-        let session = Session { connection, driver: self.clone(), _database: database };
-        self.system.get_or_init(|| System::recognize(&session.identify_vendor()[0]));
+        let mut session = Session { connection, driver: self.clone(), _database: database };
+        let system = self.system.get_or_init(|| System::recognize(&session.identify_vendor()[0]));
+        // Apache's driver would pass on the bytes of the database's encoding as UTF-8.
+        if *system == System::Postgres && !self.is_odbc() {
+            session.read_all("SELECT set_config('client_encoding', 'UTF8', false)")?;
+        }
         Ok(session)
     }
 
     fn open_database(&self, options: &Options) -> Result<ManagedDatabase> {
         let mut all: BTreeMap<&str, &str> = self.file.iter().flat_map(|_| duckdb::DEFAULTS).collect();
-        let is_odbc = odbc::is_driver(&self.config);
+        let is_odbc = self.is_odbc();
         if is_odbc {
             all.extend(odbc::DEFAULTS);
         }

@@ -25,8 +25,14 @@ use crate::{
 /// The number of columns of [`write_columns_sql`].
 const FACTS: usize = 19;
 
-/// The facts about each column of a table, by the table's schema and name.
-pub(super) struct Catalog(BTreeMap<[String; 2], Vec<Column>>);
+/// The schema and the name of a table.
+type TableKey = [String; 2];
+
+pub(super) struct Catalog {
+    columns: BTreeMap<TableKey, Vec<Column>>,
+    /// The tables above each partition, the root last. Their policies govern it.
+    ancestors: BTreeMap<TableKey, Vec<TableKey>>,
+}
 
 struct Column {
     name: String,
@@ -78,28 +84,43 @@ fn write_columns_sql() -> String {
     )
 }
 
+/// Lists each partition with the tables above it, whether or not the source has those.
+const ANCESTORS_SQL: &str = "WITH RECURSIVE above(start, oid, depth) AS ( \
+        SELECT oid, oid, 0 FROM pg_class WHERE relispartition AND relkind IN ('r', 'p', 'f') \
+        UNION ALL SELECT a.start, h.inhparent, a.depth + 1 FROM above a JOIN pg_inherits h ON h.inhrelid = a.oid) \
+    SELECT pn.nspname::text, p.relname::text, n.nspname::text, c.relname::text FROM above a \
+    JOIN pg_class p ON p.oid = a.start JOIN pg_namespace pn ON pn.oid = p.relnamespace \
+    JOIN pg_class c ON c.oid = a.oid JOIN pg_namespace n ON n.oid = c.relnamespace WHERE a.depth > 0 ORDER BY a.depth";
+
 impl Catalog {
     pub(super) fn read(session: &mut Session, tables: &[&TablePlace]) -> Result<Self> {
         let mut schemas: Vec<String> =
             tables.iter().map(|place| crate::postgres::quoting::literal(&place.schema)).collect();
         schemas.dedup();
         let sql = write_columns_sql().replace("@schemas", &format!("ARRAY[{}]::text[]", schemas.join(", ")));
-        let mut columns: BTreeMap<[String; 2], Vec<Column>> = BTreeMap::new();
+        let mut columns: BTreeMap<TableKey, Vec<Column>> = BTreeMap::new();
         for row in session.read_rows::<FACTS>(&sql)? {
             columns.entry([row[0].clone(), row[1].clone()]).or_default().push(Column::parse(&row));
         }
-        Ok(Self(columns))
+        let mut ancestors: BTreeMap<TableKey, Vec<TableKey>> = BTreeMap::new();
+        for [schema, name, above @ ..] in session.read_rows::<4>(ANCESTORS_SQL)? {
+            ancestors.entry([schema, name]).or_default().push(above);
+        }
+        Ok(Self { columns, ancestors })
     }
 
     /// `given` has the columns as the driver returns them. The result is `None` if the table is new.
     pub(super) fn describe_table(&self, place: &TablePlace, given: &arrow::datatypes::Schema) -> Option<TableSchema> {
-        let columns = self.0.get(&[place.schema.clone(), place.name.clone()])?;
+        let table_key = [place.schema.clone(), place.name.clone()];
+        let columns = self.columns.get(&table_key)?;
         let described = columns.iter().map(|column| column.describe(given.field_with_name(&column.name).ok()));
         let key = columns.iter().filter(|column| column.is_key).map(|column| column.name.clone());
+        let table = assemble_table(place, described);
         Some(TableSchema {
+            columns: table.columns.with_ancestors(self.ancestors.get(&table_key).map_or(&[], Vec::as_slice)),
             primary_key: key.collect(),
             rows: columns.first()?.table_rows,
-            ..assemble_table(place, described)
+            ..table
         })
     }
 }

@@ -50,6 +50,12 @@ fn has_opaque_part(data_type: &DataType) -> bool {
     }
 }
 
+/// Describes a decimal that its source sends as text.
+pub(crate) fn describe_text_decimal(field: Field, native: NativeColumn) -> (Field, NativeColumn) {
+    let field = mark_wide(field.with_data_type(UNCONSTRAINED), NARROW_SCALE);
+    (field, NativeColumn { type_name: "numeric".to_owned(), ..native })
+}
+
 /// Describes a column of a system that is known only by what its driver or server says. The type `Null` stands for one
 /// that cannot be read.
 pub(crate) fn describe_marked_column(given: &Field) -> (Field, NativeColumn) {
@@ -65,9 +71,7 @@ pub(crate) fn describe_marked_column(given: &Field) -> (Field, NativeColumn) {
             (LogicalType::new("uuid", Rules::Uuid).mark_field(field.with_data_type(DataType::Utf8)), FOREIGN_UUID)
         }
         ("arrow.bool8", DataType::Int8) => (field.with_data_type(DataType::Boolean), "boolean"),
-        ("numeric" | "decimal", DataType::Utf8) => {
-            (mark_wide(field.with_data_type(UNCONSTRAINED), NARROW_SCALE), "numeric")
-        }
+        ("numeric" | "decimal", DataType::Utf8) => return describe_text_decimal(field, native),
         (name, DataType::Utf8) => {
             (LogicalType::new(name, Rules::Opaque { is_canonical: false }).mark_field(field), "opaque")
         }

@@ -19,6 +19,10 @@ pub(crate) const BITS: &str = "bit varying";
 pub(super) fn describe_text(table: &SourceTable, column: usize) -> Meaning {
     match table.table().native.get(column) {
         Some(native) if table.source().dialect == Dialect::Postgres => describe_type(&native.type_name),
+        // PostgreSQL has this name for `char(n)` behind a driver too.
+        Some(native) if table.source().dialect == Dialect::Standard && native.type_name.starts_with("character(") => {
+            Meaning::Padded
+        }
         _ => Meaning::Plain,
     }
 }
