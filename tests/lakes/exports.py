@@ -120,6 +120,10 @@ VALUES = [
     Case(
         "date_ambiguous_filter", days("03/04/2024"), "SELECT * FROM {t} WHERE day >= '2024-01-01'", None, "date_order"
     ),
+    *(
+        Case(f"date_ambiguous_use_{number}", days("03/04/2024"), f"SELECT {use} FROM {{t}}", None, "date_order")
+        for number, use in enumerate(["day = DATE '2024-03-04'", "extract(month FROM day)", "date_trunc('year', day)"])
+    ),
     Case("date_ambiguous_sort", days("03/04/2024", "05/02/2024"), "SELECT * FROM {t} ORDER BY day", None, "date_order"),
     Case("date_ambiguous_max", days("03/04/2024", "05/02/2024"), "SELECT max(day) FROM {t}", None, "date_order"),
     Case("date_both_orders", days("13/04/2024", "04/13/2024"), rows=numbered("13/04/2024", "04/13/2024")),
@@ -232,6 +236,11 @@ MISSING = [
     Case("namibia", amounts(["NA", "DE"]), rows=numbered("NA", "DE")),
     Case("doubtful_dash", amounts(["9", "-", "100"]), GREATEST, None, "`null`"),
     Case("declared_dash", amounts(["9", "-", "100"]), GREATEST, [(100,)], options={"null": "-"}),
+    Case("rare_mark", amounts(["9", "k.A.", "100"]), GREATEST, None, "`null`"),
+    Case("withheld_counts", amounts(["9", "<=5", "100"]), GREATEST, None, "`null`"),
+    Case("mostly_words", amounts(["9", "few", "many"]), GREATEST, [("many",)]),
+    Case("clock_without_seconds", amounts(["9:30", "14:00"]), GREATEST, None, "`time`"),
+    Case("blanks_between_thousands", amounts(["950", "1 000"]), GREATEST, None, "`replace`"),
     Case("plus_signs", amounts(["+5", "-3", "+12"]), GREATEST, [(12,)]),
     Case("points_between_semicolons", amounts(["126.329", "77.130", "950"], ";"), GREATEST, None, "`decimal_mark`"),
     Case(
@@ -249,6 +258,10 @@ MISSING = [
     ),
 ]
 
+COUNT = "SELECT count(*) FROM {t}"
+ONE_NAME = b"name,,\nAda,,\nBo,left,May\nCy,new,June\n"
+GUESTS = {".xlsx": to_xlsx({"guests": [["name"], ["Ada"], ["Bo", "left", "May"], ["Cy"]], "sales": LINES})}
+
 FORMS = [
     Case("pandas_series", {".csv": b",score\nAda,NA\nBo,3\nCy,4\n"}, "SELECT count(*), sum(score) FROM {t}", [(3, 7)]),
     Case(
@@ -263,6 +276,28 @@ FORMS = [
     Case("backslash_escapes", {".csv": b'id,note\n1,"a \\"b\\", c"\n'}, rows=numbered('a "b", c')),
     Case("backslash_as_text", {".csv": b'id,path\n1,"C:\\"\n2,"D:\\x"\n'}, rows=numbered("C:\\", "D:\\x")),
     Case("comments_above", {".csv": b"# Sales, all regions\n# of 2024\n" + CSV}),
+    Case(
+        "header_among_comments",
+        {".csv": b"# Towns\n#name,town\nAda,Ulm\nBo,Pau\n"},
+        'SELECT "#name" FROM {t} ORDER BY 1',
+        [("Ada",), ("Bo",)],
+    ),
+    Case("comment_of_full_width", {".csv": b"# by Ada, today\nid,n\n1,9\n"}, COUNT, None, "`skip_rows`"),
+    Case("title_above_texts", {".csv": b"Staff of 2024,,\nname,town,team\nAda,Ulm,red\n"}, COUNT, [(1,)]),
+    Case("one_named_column", {".csv": ONE_NAME}, COUNT, None, "`skip_rows`"),
+    Case("one_named_column_declared", {".csv": ONE_NAME}, COUNT, [(3,)], options={"skip_rows": "0"}),
+    Case("xlsx_one_named_column", GUESTS, "SELECT count(*) FROM {t}_guests", None, "`skip_rows`"),
+    Case("xlsx_beside_one_named_column", GUESTS, "SELECT * FROM {t}_sales ORDER BY id"),
+    Case("ditto_marks", {".tsv": b'id\tnote\n1\t"\n2\t"\n'}, rows=numbered('"', '"')),
+    Case("breaks_between_tabs", {".tsv": b'id\tnote\n1\t"a\nb"\n'}, rows=numbered("a\nb")),
+    Case(
+        "late_backslash",
+        {".csv": b"id,note\n" + b'1,"x"\n' * 200 + b'2,"\\"Hi\\" there"\n'},
+        "SELECT note FROM {t} WHERE id = 2",
+        [('"Hi" there',)],
+        "`escape`",
+    ),
+    Case("end_of_file_mark", {".csv": CSV + b"\x1a"}),
     Case("comments_between", {".csv": CSV + b"% more, later\r\n"}, options={"comment": "%"}),
     Case(
         "xlsx_years_as_names",

@@ -217,7 +217,8 @@ impl<'a> Records<'a> {
         let lines = inner.iter().filter(|byte| **byte == self.dialect.line_end).count() as u64;
         if !after.trim_ascii().is_empty() {
             self.has_stray_quotes = true;
-            return match lines > 0 || inner.contains(&self.dialect.delimiter) {
+            let may_be_escaped = self.options.escape.is_none() && inner.ends_with(b"\\");
+            return match may_be_escaped || lines > 0 || inner.contains(&self.dialect.delimiter) {
                 true => Err("has text after a closing quote; see the options `escape` and `quote: none`"),
                 false => Ok(Value::new(Kind::Bare, field)),
             };
@@ -242,9 +243,9 @@ pub(super) fn ends_with_delimiter(fields: &[Value<'_>]) -> bool {
     fields.len() > 1 && fields.last().is_some_and(Value::is_blank)
 }
 
-/// Whether a line has nothing but blanks.
+/// Whether a line has nothing but blanks, or the character with which DOS ends a file.
 pub(super) fn is_blank_line(fields: &[Value<'_>]) -> bool {
-    fields.len() <= 1 && fields.iter().all(Value::is_blank)
+    fields.len() <= 1 && fields.iter().all(|field| field.is_blank() || *field.bytes == *b"\x1a")
 }
 
 /// Passes on the rows of a chunk, each of which must have `width` fields. Returns whether the sink wants more.
@@ -273,7 +274,7 @@ pub(super) fn read_rows(
             _ if width != 1 && (is_blank_line(&fields) || is_gap(&fields, options)) => continue,
             0 => fields.push(Value::new(if options.null.is_empty() { Kind::Null } else { Kind::Bare }, &[][..])),
             count if count != width => {
-                let advice = "check the options `delimiter` and `skip_rows`";
+                let advice = "check the options `delimiter`, `skip_rows` and `comment`";
                 return Err(MeshError::source_refused(format!(
                     "`{name}` line {line} has {count} fields where {width} are expected; {advice}"
                 )));

@@ -5,7 +5,7 @@ use super::{
     COLUMNS_MAX, Value,
     chunks::CHUNK_BYTES,
     csv::{Dialect, Records, ends_with_delimiter, is_blank_line, is_gap},
-    header::{find_header, has_number},
+    header::{HeaderGuess, find_header, has_number, heads_numbers},
 };
 use crate::settings::TextOptions;
 
@@ -24,10 +24,15 @@ pub(super) struct Beginning<'a> {
     pub start: (usize, u64),
     /// Whether an empty row of a spreadsheet is among the first.
     pub has_gaps: bool,
+    /// Another line may as well be the header.
+    pub is_in_doubt: bool,
     /// Whether all rows have as many fields as `first`, and more than one.
     fits: bool,
     has_title: bool,
     has_stray_quotes: bool,
+    /// A field in quotes goes on in the next line.
+    has_breaks: bool,
+    heads_numbers: bool,
 }
 
 /// `head` ends with a whole line, and `usual` is the delimiter that the file's name suggests. `None` without a record.
@@ -48,16 +53,34 @@ pub(super) fn guess_dialect<'a>(head: &'a [u8], usual: u8, options: &'a TextOpti
         )
     };
     let plain = read_from(skipped);
-    // Lines that begin with `#` are comments if the file has another shape after them, and names in its next line.
-    let comments = head.split(|byte| *byte == line_end).take_while(|line| line.starts_with(b"#")).count();
-    let may_skip = comments > 0 && options.header && options.skip_rows.is_none() && options.comment.is_none();
-    if may_skip
-        && plain.as_ref().is_none_or(|read| !read.fits)
-        && let Some(after) = read_from(comments).filter(|read| read.fits && !has_number(&read.first))
-    {
-        return Some(after);
+    let comments: Vec<&[u8]> = head.split(|byte| *byte == line_end).take_while(|line| line.starts_with(b"#")).collect();
+    if comments.is_empty() || !options.header || options.skip_rows.is_some() || options.comment.is_some() {
+        return plain;
     }
-    plain
+    skip_comments(plain, &comments, read_from)
+}
+
+/// Decides whether the `lines` that begin a file with `#` are comments. The last of them may be the header. `plain` has
+/// taken them for rows, and `read_from` reads the file after so many lines.
+fn skip_comments<'a>(
+    plain: Option<Beginning<'a>>,
+    lines: &[&[u8]],
+    read_from: impl Fn(usize) -> Option<Beginning<'a>>,
+) -> Option<Beginning<'a>> {
+    let Some(after) = read_from(lines.len()).filter(|read| read.fits && !has_number(&read.first)) else { return plain };
+    let last = lines.len() - 1;
+    let Some(named) = read_from(last).filter(|read| read.fits && !read.has_title) else {
+        return plain.filter(|read| read.fits).or(Some(after));
+    };
+    // The last line has as many fields as the rows. A comment has a blank after its mark, and a header seldom has.
+    let reads_like_comment = lines[last].starts_with(b"# ");
+    let is_first_header = plain.as_ref().is_some_and(|read| read.fits && !read.has_title);
+    Some(match (is_first_header, after.heads_numbers) {
+        (true, true) => Beginning { is_in_doubt: reads_like_comment, ..plain? },
+        (true, false) => plain?,
+        (false, true) if reads_like_comment => after,
+        (false, _) => Beginning { is_in_doubt: reads_like_comment || after.heads_numbers, ..named },
+    })
 }
 
 fn declare_dialect(delimiter: u8, line_end: u8, options: &TextOptions) -> Dialect {
@@ -78,19 +101,21 @@ fn guess_quoting<'a>(
 ) -> Option<Beginning<'a>> {
     let read = |dialect| read_beginning(head, start, dialect, options);
     let has = |text: &[u8]| declared.has_quotes && memchr::memmem::find(head, text).is_some();
+    // Tab-separated files often have no quoting, and so stray quotes. Two of them may enclose whole rows.
+    let may_lack_quoting = declared.delimiter == b'\t' && options.has_quotes.is_none();
+    let read_unquoted = || read(Dialect { has_quotes: false, ..declared }).filter(|read| read.fits);
     let is_clean = |read: &Beginning<'_>| read.fits && !read.has_stray_quotes;
     let escapes = if options.escape.is_none() && has(b"\\\"") { vec![b'"', b'\\'] } else { vec![declared.escape] };
     let has_blanks = declared.delimiter != b' ' && has(&[declared.delimiter, b' ', b'"']);
     let blanks: &[bool] = if has_blanks { &[true, false] } else { &[false] };
     for (escape, skips_blanks) in escapes.iter().flat_map(|escape| blanks.iter().map(move |skips| (*escape, *skips))) {
         if let Some(clean) = read(Dialect { escape, skips_blanks, ..declared }).filter(is_clean) {
-            return Some(clean);
+            return if may_lack_quoting && clean.has_breaks { read_unquoted().or(Some(clean)) } else { Some(clean) };
         }
     }
     let quoted = read(declared);
-    // Tab-separated files often have no quoting, and so stray quotes.
-    if declared.delimiter == b'\t' && options.has_quotes.is_none() && quoted.as_ref().is_none_or(|read| !read.fits) {
-        return read(Dialect { has_quotes: false, ..declared }).filter(|read| read.fits).or(quoted);
+    if may_lack_quoting && quoted.as_ref().is_none_or(|read| !read.fits) {
+        return read_unquoted().or(quoted);
     }
     quoted
 }
@@ -154,18 +179,21 @@ fn read_beginning<'a>(
     }
     let plain = rows.iter().position(|row| !row.is_empty())?;
     let finds_header = options.header && options.skip_rows.is_none();
-    let locate_header = |rows: &[Vec<Value<'_>>]| if finds_header { find_header(rows).max(plain) } else { plain };
     let trimmed = if options.header { trim_delimiters(&rows) } else { None };
     let has_trailing_delimiter = trimmed.is_some();
     let mut rows = trimmed.unwrap_or(rows);
-    let at = locate_header(&rows);
+    let guess = if finds_header { find_header(&rows) } else { HeaderGuess::default() };
+    let at = guess.at.max(plain);
     let width = rows[at].len();
     Some(Beginning {
         dialect: Dialect { has_trailing_delimiter, ..dialect },
         title_lines: starts[at].1 - 1,
         start: starts[at + usize::from(options.header)],
         fits: is_valid && width > 1 && rows[at..].iter().all(|row| is_blank_line(row) || row.len() == width),
+        is_in_doubt: guess.is_in_doubt,
         has_stray_quotes: records.has_stray_quotes,
+        has_breaks: rows.iter().flatten().any(|field| field.bytes.contains(&dialect.line_end)),
+        heads_numbers: heads_numbers(&rows[at], &rows[at + 1..]),
         has_gaps: rows[at..].iter().any(|row| is_gap(row, options)),
         has_title: at > plain,
         first: rows.swap_remove(at),

@@ -9,6 +9,8 @@ use super::{Value, missing::is_missing, number::parsed};
 
 /// Rows that a title may take.
 const TITLE_ROWS_MAX: usize = 20;
+/// A cell with so many words is rather a title than the name of a column. Two are enough with a digit.
+const TITLE_WORDS_MIN: usize = 3;
 /// The numbers that can name a column.
 const YEARS: RangeInclusive<i32> = 1800..=2200;
 
@@ -46,25 +48,52 @@ fn has_names(row: &[Value<'_>], below: &[Vec<Value<'_>>]) -> bool {
     (!has_number(row) || has_only_years(row)) && !row.iter().enumerate().any(is_data)
 }
 
+/// Returns whether the row has names, and one of them stands above a column of mostly numbers.
+pub(super) fn heads_numbers(row: &[Value<'_>], below: &[Vec<Value<'_>>]) -> bool {
+    let has_mostly_numbers = |at: usize| {
+        let cells = below.iter().filter_map(|other| other.get(at));
+        let filled: Vec<&Value<'_>> = cells.filter(|cell| !cell.is_blank()).collect();
+        2 * filled.iter().filter(|cell| is_number(cell)).count() > filled.len()
+    };
+    has_names(row, below) && (0..row.len()).any(|at| !row[at].is_blank() && has_mostly_numbers(at))
+}
+
+/// Returns whether a row is empty, or begins with more words than the name of a column usually has.
+fn reads_like_title(row: &[Value<'_>]) -> bool {
+    let Some(at) = find_filled(row) else { return true };
+    let text = String::from_utf8_lossy(&row[at].bytes);
+    let words: Vec<&str> = text.split_whitespace().collect();
+    words.len() >= TITLE_WORDS_MIN || (words.len() > 1 && text.contains(|c: char| c.is_ascii_digit()))
+}
+
 /// Returns whether these rows contain a table of their own. Labels such as `Date:` belong to a title.
 fn has_table(rows: &[Vec<Value<'_>>]) -> bool {
     let is_label = |row: &[Value<'_>]| find_filled(row).is_some_and(|at| row[at].bytes.trim_ascii().ends_with(b":"));
     rows.windows(2).any(|pair| pair.iter().all(|row| count_filled(row) >= 2 && !is_label(row)))
 }
 
-/// The position of the header: the first row that is not empty, unless there is good evidence that it is a title. A
-/// wrong guess would lose rows, and a missed title gives an error or columns without names.
-pub(super) fn find_header(rows: &[Vec<Value<'_>>]) -> usize {
-    let Some(first) = rows.iter().position(|row| count_filled(row) > 0) else { return 0 };
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct HeaderGuess {
+    /// The position of the row that names the columns.
+    pub at: usize,
+    /// A later row may as well be the header, so the file is not read.
+    pub is_in_doubt: bool,
+}
+
+/// The header is the first row that is not empty, unless there is good evidence that this is a title. A wrong guess
+/// would lose rows.
+pub(super) fn find_header(rows: &[Vec<Value<'_>>]) -> HeaderGuess {
+    let Some(first) = rows.iter().position(|row| count_filled(row) > 0) else { return HeaderGuess::default() };
+    let without_title = HeaderGuess { at: first, is_in_doubt: false };
     let width = rows.iter().rfind(|row| !row.is_empty()).map_or(0, Vec::len);
     let fullest = rows.iter().map(|row| count_filled(row)).max().unwrap_or(0);
     let is_full =
         |row: &Vec<Value<'_>>| row.len() == width && count_filled(row) >= 2 && 2 * count_filled(row) > fullest;
     let header = rows.iter().take(first + TITLE_ROWS_MAX).position(is_full);
-    let Some(header) = header.filter(|at| *at > first) else { return first };
+    let Some(header) = header.filter(|at| *at > first) else { return without_title };
     let title = &rows[first..header];
     if has_table(title) {
-        return first;
+        return without_title;
     }
     let below = &rows[header + 1..];
     let has_names = has_names(&rows[header], below);
@@ -73,12 +102,18 @@ pub(super) fn find_header(rows: &[Vec<Value<'_>>]) -> usize {
     let begins_at_left = find_filled(&rows[first]) <= find_filled(&rows[header]);
     let has_single_cells = title.iter().all(|row| count_filled(row) <= 1);
     let is_padded = width >= 3 && rows[first].len() == width;
-    let heads_numbers = has_names && below.iter().any(|row| has_number(row));
-    let is_title = begins_at_left && has_single_cells && (heads_numbers || (is_padded && has_names));
+    let heads_numbers = heads_numbers(&rows[header], below);
+    let has_some_number = below.iter().any(|row| has_number(row));
+    let may_be_title = begins_at_left && has_single_cells && has_names && (is_padded || has_some_number);
+    // Without numbers, a header that names only its first column looks like a title, and its rows like further lines.
+    let is_title = may_be_title && (heads_numbers || title.iter().all(|row| reads_like_title(row)));
     // Cells that are merged above groups of columns leave gaps after them.
     let has_gap = rows[first].last().is_some_and(Value::is_blank);
     let is_banner = is_padded && has_gap && heads_numbers && count_filled(&rows[header]) == width;
-    if is_set_off || is_title || is_banner { header } else { first }
+    if is_set_off || is_title || is_banner {
+        return HeaderGuess { at: header, is_in_doubt: false };
+    }
+    HeaderGuess { at: first, is_in_doubt: may_be_title }
 }
 
 /// A name for each of `width` columns: trimmed, `column_3` for an empty cell, and `a_2` for the second `a`. `None` if a

@@ -8,8 +8,8 @@ use super::{
     Kind, Value,
     column::{Reading, find_day_zero, has_offset, parse_boolean, parse_duration, parse_time},
     missing::{is_missing, may_be_missing},
-    number::Numbers,
-    spelling::{Marks, Spelling, has_report_format, is_iso, respell_moment, respell_number},
+    number::{Numbers, double},
+    spelling::{Marks, Spelling, has_report_format, is_iso, misleads_as_clock, respell_moment, respell_number},
 };
 use crate::{
     settings::{DateOrder, TextOptions},
@@ -20,13 +20,19 @@ use crate::{
 const ZONE: &str = "UTC";
 const MARKS: [Marks; 3] = [Marks::Point, Marks::Grouped, Marks::Comma];
 const ORDERS: [DateOrder; 2] = [DateOrder::DayFirst, DateOrder::MonthFirst];
+/// A column is text once it has so many more remarks than other values, and the rest is not looked at.
+const REMARKS_LEAD_MAX: u64 = 100;
 const UNCLEAR_NUMBER: &str =
     "a mark before three digits may be a decimal mark or separate thousands; set option `decimal_mark` to `.` or `,`";
 const UNCLEAR_DATE: &str = "its dates do not show which part is the day; set option `date_order` to `dmy` or `mdy`";
 const UNCLEAR_MARK: &str =
     "a mark such as `-` or `?` among its values may stand for a missing one; name that mark in option `null`";
+const UNCLEAR_WORD: &str = "a few of its values are words or bounds such as `<5`; name the one for a missing value in \
+    option `null`, or declare `text` in option `types`";
+const UNCLEAR_CLOCK: &str =
+    "values such as `9:30` may be times of day or scores; cast them to `time`, or declare `text` in option `types`";
 const UNCLEAR_PLUS: &str = "a plus may be a sign or belong to a code; declare `bigint` or `text` in option `types`";
-const UNCLEAR_FORMAT: &str = "its amounts have a format such as `$5`, `5%` or `(5)`; remove that with `replace` and cast \
+const UNCLEAR_FORMAT: &str = "its amounts have a format such as `$5`, `5%`, `(5)` or `1 000`; remove that with `replace` and cast \
     the rest, or declare `text` in option `types`";
 const UNCLEAR_TIME: &str = "no type holds all its times, since only some have a time zone or nanoseconds; declare \
     `text` in option `types`, and cast it";
@@ -44,8 +50,10 @@ pub(super) enum DecimalMark {
 /// The readings that fit every value of a sample.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sampled {
-    /// A value other than a mark has been seen.
-    is_seen: bool,
+    /// The number of values that are neither marks nor remarks.
+    values: u64,
+    /// The number of values for which [`is_remark`] holds.
+    remarks: u64,
     pub has_missing: bool,
     has_doubtful_mark: bool,
     /// A value is not marked as text by its file. Strings that look like numbers are numbers only beside such a value.
@@ -62,6 +70,8 @@ pub(super) struct Sampled {
     is_like_dates: bool,
     /// This says whether any amount has the format of a report. It is `None` if a value is no amount.
     has_report_format: Option<bool>,
+    /// This says whether any clock sorts wrongly as text. It is `None` if a value is no clock.
+    has_misleading_clock: Option<bool>,
 }
 
 /// Each flag is true if it applies to at least one value.
@@ -120,7 +130,8 @@ impl Moments {
 impl Default for Sampled {
     fn default() -> Self {
         Self {
-            is_seen: false,
+            values: 0,
+            remarks: 0,
             has_missing: false,
             has_doubtful_mark: false,
             has_unquoted: false,
@@ -132,6 +143,7 @@ impl Default for Sampled {
             moments: [Some(Moments::default()); 2],
             is_like_dates: true,
             has_report_format: Some(false),
+            has_misleading_clock: Some(false),
         }
     }
 }
@@ -148,6 +160,7 @@ impl Sampled {
             [] => {}
             _ if is_missing(text) => self.has_missing = true,
             _ if may_be_missing(text) => self.has_doubtful_mark = true,
+            _ if is_remark(text) && self.remarks < self.values + REMARKS_LEAD_MAX => self.remarks += 1,
             _ => self.add_text(value.kind, text, options),
         }
     }
@@ -156,10 +169,11 @@ impl Sampled {
         let is_bare = kind == Kind::Bare;
         let is_scalar = kind == Kind::Scalar;
         let is_clock = is_bare || kind == Kind::Duration;
-        self.is_seen = true;
+        self.values += 1;
         self.has_unquoted |= is_clock || is_scalar;
         self.is_boolean = self.is_boolean && (is_bare || is_scalar) && parse_boolean(text).is_some();
         self.has_report_format = self.has_report_format.and_then(|known| Some(known | has_report_format(text)?));
+        self.has_misleading_clock = self.has_misleading_clock.and_then(|known| Some(known | misleads_as_clock(text)?));
         self.is_time = self.is_time && is_bare && parse_time(text).is_some();
         self.is_duration =
             self.is_duration && (is_clock || find_day_zero(text).is_some()) && parse_duration(text).is_some();
@@ -192,11 +206,12 @@ impl Sampled {
     /// Adds a value from beyond the sample if it only widens the type. Any other is reported when it is read.
     pub(super) fn widen(&mut self, value: &Value<'_>, options: &TextOptions) {
         if self.has_room_for(&value.bytes) {
+            self.values += 1;
             return;
         }
         let mut trial = *self;
         trial.add(value, options);
-        if trial.is_typed() || !self.is_seen || !self.is_typed() {
+        if trial.is_typed() || self.values == 0 || !self.is_typed() {
             *self = trial;
         }
     }
@@ -204,7 +219,7 @@ impl Sampled {
     /// A quick look that settles most values of large files.
     fn has_room_for(&self, text: &[u8]) -> bool {
         match (&self.numbers[0], &self.moments[0]) {
-            _ if !self.is_seen => false,
+            _ if self.values == 0 => false,
             (Some(numbers), _) => self.has_unquoted && numbers.has_room_for(text),
             (_, Some(moments)) => is_iso(text) && (moments.has_time || text.len() == 10),
             _ => false,
@@ -212,11 +227,14 @@ impl Sampled {
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        self.is_seen |= other.is_seen;
+        self.values += other.values;
+        self.remarks += other.remarks;
         self.has_missing |= other.has_missing;
         self.has_doubtful_mark |= other.has_doubtful_mark;
         self.has_unquoted |= other.has_unquoted;
         self.has_report_format = self.has_report_format.zip(other.has_report_format).map(|(own, more)| own | more);
+        self.has_misleading_clock =
+            self.has_misleading_clock.zip(other.has_misleading_clock).map(|(own, more)| own | more);
         self.is_duration &= other.is_duration;
         self.is_boolean &= other.is_boolean;
         self.is_time &= other.is_time;
@@ -232,7 +250,7 @@ impl Sampled {
 
     /// Returns whether any field was neither NULL nor blank.
     pub(super) fn has_values(&self) -> bool {
-        self.is_seen || self.has_missing || self.has_doubtful_mark
+        self.values + self.remarks > 0 || self.has_missing || self.has_doubtful_mark
     }
 
     fn is_typed(&self) -> bool {
@@ -246,7 +264,12 @@ impl Sampled {
     /// Returns whether no further value can give the column another type than text.
     fn is_text(&self) -> bool {
         let is_like_numbers = self.has_report_format.is_some() || self.numbers.iter().any(Option::is_some);
-        !self.is_typed() && !self.is_like_dates && !is_like_numbers
+        !self.is_typed() && !self.is_like_dates && !is_like_numbers && self.has_misleading_clock.is_none()
+    }
+
+    /// Returns whether the column has words that are values, since they are no minority or stand beside booleans.
+    fn has_plain_words(&self) -> bool {
+        self.remarks > 0 && (self.remarks >= self.values || self.is_boolean)
     }
 
     fn list_number_types(&self) -> [Option<DataType>; 3] {
@@ -255,6 +278,9 @@ impl Sampled {
 
     /// Whether its numbers have a decimal comma, if they leave no doubt.
     pub(super) fn find_decimal_comma(&self) -> Option<bool> {
+        if self.has_plain_words() {
+            return None;
+        }
         let [_, grouped, comma] = self.list_number_types();
         (grouped.is_some() != comma.is_some()).then_some(comma.is_some())
     }
@@ -271,9 +297,11 @@ impl Sampled {
         let unclear = |cause: &str| Meaning::Ambiguous(format!("column `{name}` is ambiguous: {cause}"));
         let (data_type, spelling, meaning) = match self.choose_type(mark, usual) {
             _ if self.has_json => (DataType::Utf8, usual, Meaning::Json),
+            _ if self.has_plain_words() => (DataType::Utf8, usual, Meaning::Plain),
             Choice::Text => (DataType::Utf8, usual, Meaning::Plain),
             Choice::Unclear(cause) => (DataType::Utf8, usual, unclear(cause)),
             Choice::Typed(_, spelling) if self.has_doubtful_mark => (DataType::Utf8, spelling, unclear(UNCLEAR_MARK)),
+            Choice::Typed(_, spelling) if self.remarks > 0 => (DataType::Utf8, spelling, unclear(UNCLEAR_WORD)),
             Choice::Typed(data_type, spelling) => (data_type, spelling, Meaning::Plain),
         };
         Reading { data_type, spelling, meaning, is_inferred: true }
@@ -287,7 +315,7 @@ impl Sampled {
             None => Unclear(UNCLEAR_TIME),
         };
         match (self.list_number_types(), self.moments) {
-            _ if !self.is_seen => Text,
+            _ if self.values == 0 => Text,
             _ if self.is_boolean => Typed(DataType::Boolean, usual),
             _ if self.is_time => Typed(DataType::Time64(TimeUnit::Microsecond), usual),
             ([Some(point), _, Some(comma)], _) if point != comma && matches!(mark, Comma | PerhapsComma) => {
@@ -309,8 +337,17 @@ impl Sampled {
                 Unclear(UNCLEAR_PLUS)
             }
             _ if self.has_unquoted && self.has_report_format == Some(true) => Unclear(UNCLEAR_FORMAT),
+            _ if self.has_unquoted && self.has_misleading_clock == Some(true) => Unclear(UNCLEAR_CLOCK),
             _ => Text,
         }
+    }
+}
+
+/// Returns whether a text could be a remark in place of a value: a word such as `TBD`, or a bound such as `<5`.
+fn is_remark(text: &[u8]) -> bool {
+    match text {
+        [b'<' | b'>', bound @ ..] if bound.iter().all(|byte| b"0123456789.,= ".contains(byte)) => true,
+        _ => !text.iter().any(u8::is_ascii_digit) && parse_boolean(text).is_none() && double(text).is_none(),
     }
 }
 
@@ -384,6 +421,17 @@ mod tests {
             (&["1995-03-15T10:00:00Z", "1995-03-15 12:00:00+02:00"], timestamps(Some("UTC"))),
             (&["1995-03-15 10:00:00", "1995-03-15 10:00:00Z"], None),
             (&["1", "x"], Some(Utf8)),
+            (&["9", "TBD", "100"], None),
+            (&["9", "<=5", "100"], None),
+            (&["12/25/2024", "00/00/0000"], None),
+            (&["true", "maybe", "false"], Some(Utf8)),
+            (&["1", "NaN"], Some(Float64)),
+            (&["9:30", "14:00"], None),
+            (&["10:30 AM", "11:00 PM"], None),
+            (&["950", "1 000"], None),
+            (&["950", "1'000.5"], None),
+            (&["1,00,000"], None),
+            (&["030 1234", "12 34"], Some(Utf8)),
             (&[], Some(Utf8)),
         ] {
             // The same result if each value comes from another file.

@@ -20,7 +20,7 @@ use super::{
     chunks::Syntax,
     column::{Reading, TextColumn},
     json::Keys,
-    sheet::{Origin, RowReader, Sheet, TextFile},
+    sheet::{HEADER_IN_DOUBT, Origin, RowReader, Sheet, TextFile},
     xlsx::Workbook,
 };
 use crate::{
@@ -45,6 +45,9 @@ pub(super) struct TextTable {
 impl Divisible for TextTable {
     async fn list_pieces(self: Arc<Self>, scan: Scan<'_>) -> Result<Vec<Piece>> {
         let files = self.partitions.select_files(scan.state, scan.schema, scan.conditions);
+        if let Some((file, _)) = self.files.iter().find(|(_, sheet)| sheet.is_header_in_doubt) {
+            return Err(MeshError::source_refused(format!("`{}`: {HEADER_IN_DOUBT}", file.facts.name)));
+        }
         let threads = scan.state.config().target_partitions();
         let columns = Arc::<[usize]>::from(scan.columns);
         let make_piece = |file| -> Piece {

@@ -19,7 +19,7 @@ use super::{
     csv,
     decode::{Input, advise_encoding, guess_encoding, transcode, unpack},
     dialect::{guess_dialect, is_too_wide},
-    header::{find_header, find_padded, name_columns},
+    header::{HeaderGuess, find_header, find_padded, name_columns},
     json::{self, Keys},
     sample::Sampled,
     xlsx::Workbook,
@@ -41,6 +41,8 @@ const PLACE_ROWS: usize = 100;
 const PLACE_BYTES: u64 = 64 << 10;
 /// Rows of a workbook's sheet among which its header is looked for.
 const HEADER_ROWS_MAX: usize = 100;
+pub(super) const HEADER_IN_DOUBT: &str = "its first lines may be a title or comments, or else its header and rows; set \
+    option `skip_rows` to the number of lines above the header";
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Origin {
@@ -67,6 +69,8 @@ pub(crate) struct Sheet {
     /// Estimated if the sample has not reached the end.
     pub rows: u64,
     pub guesses: Vec<String>,
+    /// A scan fails if this is set. The other sheets of a workbook are read all the same.
+    pub(super) is_header_in_doubt: bool,
 }
 
 #[derive(Default)]
@@ -99,6 +103,7 @@ impl Sampler {
             origin,
             rows: self.rows,
             guesses: Vec::new(),
+            is_header_in_doubt: false,
         }
     }
 }
@@ -111,6 +116,14 @@ struct Header {
     padded: BTreeMap<String, String>,
     /// Positions of the columns whose cell is empty.
     unnamed: Vec<usize>,
+    is_in_doubt: bool,
+}
+
+impl Header {
+    fn of_json(syntax: Syntax) -> Self {
+        let padded = BTreeMap::new();
+        Self { syntax, start: (0, 1), names: Vec::new(), padded, unnamed: Vec::new(), is_in_doubt: false }
+    }
 }
 
 /// A file with what it takes to read it. All its functions block.
@@ -159,9 +172,9 @@ impl TextFile<'_> {
             unpacked.packing.iter().map(|packing| format!("packed with {packing}")).collect();
         guesses.extend(options.encoding.is_none().then(|| format!("encoding {}", encoding.name())));
         let syntax = Syntax::Json { is_array: head[mark..].trim_ascii_start().starts_with(b"[") };
-        let Header { syntax, start, names, padded, unnamed } = match format {
+        let Header { syntax, start, names, padded, unnamed, is_in_doubt } = match format {
             Format::Csv => self.read_header(&head[mark..], head.len() == CHUNK_BYTES, encoding, &mut guesses)?,
-            _ => Header { syntax, start: (0, 1), names: Vec::new(), padded: BTreeMap::new(), unnamed: Vec::new() },
+            _ => Header::of_json(syntax),
         };
         let start = (mark + start.0, start.1);
         let chunks = Chunks::new(Box::new(Cursor::new(head[start.0..].to_vec()).chain(input)), name, syntax, start.1);
@@ -178,6 +191,7 @@ impl TextFile<'_> {
         Ok(Sheet {
             guesses,
             padded,
+            is_header_in_doubt: is_in_doubt,
             ..sampler.finish(&names, |at| !unnamed.contains(&at), Origin::Text { encoding, syntax, start })
         })
     }
@@ -214,6 +228,7 @@ impl TextFile<'_> {
         if options.skip_rows.is_none() && beginning.title_lines > 0 {
             guesses.push(format!("header in line {}", beginning.title_lines + 1));
         }
+        guesses.extend(beginning.is_in_doubt.then(|| HEADER_IN_DOUBT.to_owned()));
         if options.skips_empty_rows.is_none() && beginning.has_gaps {
             guesses.push("rows of only delimiters are skipped".to_owned());
         }
@@ -226,6 +241,7 @@ impl TextFile<'_> {
             padded: find_padded(header, &names),
             names,
             unnamed: (0..header.len()).filter(|at| header[*at].is_blank()).collect(),
+            is_in_doubt: beginning.is_in_doubt,
         })
     }
 
@@ -277,7 +293,8 @@ impl TextFile<'_> {
         })?;
         let Some(width) = rows.iter().map(Vec::len).max() else { return Ok(None) };
         rows.iter_mut().for_each(|row| row.resize(width, Value::default()));
-        let at = if options.header && options.skip_rows.is_none() { find_header(&rows) } else { 0 };
+        let finds_header = options.header && options.skip_rows.is_none();
+        let HeaderGuess { at, is_in_doubt } = if finds_header { find_header(&rows) } else { HeaderGuess::default() };
         let (header, start) = if options.header { (&rows[at][..], lines[at] + 1) } else { (&[][..], lines[at]) };
         let mut sampler = Sampler::default();
         workbook.read_rows(&name, options, &mut |row: &[Value<'_>], line| {
@@ -287,9 +304,11 @@ impl TextFile<'_> {
             Ok(true)
         })?;
         let names = name_columns(header, width.max(sampler.samples.len())).unwrap_or_default();
-        let guesses = Vec::from_iter((at > 0).then(|| format!("header in row {}", lines[at])));
+        let mut guesses = Vec::from_iter((at > 0).then(|| format!("header in row {}", lines[at])));
+        guesses.extend(is_in_doubt.then(|| HEADER_IN_DOUBT.to_owned()));
         let is_named = |at: usize| header.get(at).is_some_and(|cell| !cell.is_blank());
-        Ok(Some(Sheet { name, guesses, ..sampler.finish(&names, is_named, Origin::Workbook { start }) }))
+        let sampled = sampler.finish(&names, is_named, Origin::Workbook { start });
+        Ok(Some(Sheet { name, guesses, is_header_in_doubt: is_in_doubt, ..sampled }))
     }
 
     /// The chunks of a text that has been described.

@@ -1,6 +1,6 @@
 //! Rewrites the usual spellings of numbers and dates into the one that the module `exact` reads.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::RangeInclusive};
 
 use crate::settings::DateOrder;
 
@@ -27,16 +27,47 @@ pub(super) struct Spelling {
     pub has_signs: bool,
 }
 
-/// Returns whether an amount has the format of a report: a currency, a percent sign, brackets, or a minus that is
-/// typographic or comes last. It is `None` if the text is no amount.
+/// Returns whether an amount has the format of a report: a currency, a percent sign, brackets, a minus that is
+/// typographic or comes last, or rare groups of digits. It is `None` if the text is no amount.
 pub(super) fn has_report_format(text: &[u8]) -> Option<bool> {
     const SYMBOLS: &str = "$€£¥₹%\u{2212}";
     let text = std::str::from_utf8(text).ok()?;
     let digits = text.trim_matches(|c: char| SYMBOLS.contains(c) || "()+-".contains(c) || c.is_whitespace());
+    if has_rare_groups(digits) {
+        return Some(true);
+    }
     let is_amount = digits.starts_with(|c: char| c.is_ascii_digit())
         && digits.chars().all(|c| c.is_ascii_digit() || c == '.' || c == ',');
     let is_bracketed = text.starts_with('(') && text.ends_with(')');
     is_amount.then(|| is_bracketed || text.ends_with('-') || text.contains(|c| SYMBOLS.contains(c)))
+}
+
+/// Returns whether thousands are separated by blanks or apostrophes, or by commas as in India: `1,00,000`.
+fn has_rare_groups(number: &str) -> bool {
+    let has_digits = |text: &str, counts: RangeInclusive<usize>| {
+        counts.contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    let is_grouped = |separator: char, inner_digits: usize, points: &[char]| {
+        let (whole, fraction) = number.split_once(points).unwrap_or((number, ""));
+        let groups: Vec<&str> = whole.split(separator).collect();
+        let [first, inner @ .., last] = groups.as_slice() else { return false };
+        has_digits(first, 1..=3)
+            && !first.starts_with('0')
+            && inner.iter().all(|group| has_digits(group, inner_digits..=inner_digits))
+            && has_digits(last, 3..=3)
+            && has_digits(fraction, 0..=usize::MAX)
+    };
+    let is_indian = number.matches(',').count() > 1 && is_grouped(',', 2, &['.']);
+    is_indian || [' ', '\''].into_iter().any(|blank| number.contains(blank) && is_grouped(blank, 3, &['.', ',']))
+}
+
+/// Returns whether hours and minutes have another order as text, as `9:30` and `10:30 PM` do. It is `None` if the text is
+/// no such clock.
+pub(super) fn misleads_as_clock(text: &[u8]) -> Option<bool> {
+    let text = std::str::from_utf8(text).ok()?;
+    let respelled = respell_clock(text)?;
+    let is_clock = matches!(respelled.as_bytes(), [_, _, b':', b'0'..=b'5', b'0'..=b'9']);
+    is_clock.then(|| respelled != text)
 }
 
 /// The number with a decimal point and without groups. `None` if its marks are not where they belong.

@@ -272,6 +272,13 @@ fn check_text_function(function: &ScalarUDF, operands: &[Operand<'_>]) -> Result
     let name = function.name();
     let first = operands.first().and_then(|(_, meaning)| meaning.logical_type());
     let second = operands.get(1).and_then(|(expr, _)| find_text(expr));
+    // These would read a text as a date, with the month first.
+    if (name.starts_with("extract") || matches!(name, "date_part" | "date_trunc" | "date_bin" | "age"))
+        && let mut types = operands.iter().filter_map(|(_, meaning)| meaning.logical_type())
+        && let Some(of) = types.find(|of| matches!(of.rules, Rules::Ambiguous(_)))
+    {
+        return Err(of.refuse_operation("a function of dates"));
+    }
     if let Some(of) = first {
         let differs = match of.rules {
             Rules::CaseInsensitive { .. } => {

@@ -84,9 +84,9 @@ pub(super) fn resolve_operands(
         Meaning::Plain | Meaning::Padded | Meaning::Varying | Meaning::Bits | Meaning::Json => true,
     });
     if let Some((foreign, _)) = foreign {
-        let is_number = foreign.get_type(schema).is_ok_and(|found| found.is_numeric());
+        let foreign_type = foreign.get_type(schema).unwrap_or(DataType::Null);
         let mut types = operands.iter().filter_map(|(_, meaning)| meaning.logical_type());
-        return match types.find(|of| !compares_with_others(of, relation, is_number)) {
+        return match types.find(|of| !compares_with_others(of, relation, &foreign_type)) {
             Some(of) => Err(of.refuse_operation(format_args!("{operation} with a value of another type"))),
             None => Ok(None),
         };
@@ -101,8 +101,10 @@ pub(super) fn resolve_operands(
 }
 
 /// Whether the text of a value may stand for it beside a number or a plain text, such as a key from another source.
-fn compares_with_others(of: &LogicalType, relation: Relation, is_number: bool) -> bool {
+fn compares_with_others(of: &LogicalType, relation: Relation, other: &DataType) -> bool {
+    let is_number = other.is_numeric();
     match of.rules {
+        Rules::Ambiguous(_) if other.is_temporal() => false,
         Rules::Jsonb | Rules::MySqlJson => is_number,
         _ if is_number => false,
         Rules::CaseInsensitive { .. } => true,
