@@ -159,7 +159,7 @@ fn cover_partitions(
             return Some((decode_value(least, primitive)?, ScalarValue::from(after)));
         }
         (Transform::Truncate(width), _) => {
-            (decode_number(least, primitive)?, decode_number(greatest, primitive)?.checked_add(i128::from(width) - 1)?)
+            cover_truncated(decode_number(least, primitive)?, decode_number(greatest, primitive)?, width.into())?
         }
         _ => {
             // Early writers put a time before 1970 into the following period.
@@ -169,6 +169,19 @@ fn cover_partitions(
         }
     };
     make_number(first, primitive).zip(make_number(last, primitive))
+}
+
+/// Returns the least and greatest number in the truncated partitions from `least` to `greatest`.
+///
+/// Truncating the least integers overflows, so writers put them into a partition just below the greatest integer. That
+/// of an `int` stays when its column becomes a `long`.
+fn cover_truncated(least: i128, greatest: i128, width: i128) -> Option<(i128, i128)> {
+    let last = greatest.checked_add(width - 1)?;
+    let may_have_overflowed = |limit: i128| least <= limit && limit < last;
+    if may_have_overflowed(i32::MAX.into()) || may_have_overflowed(i64::MAX.into()) {
+        return None;
+    }
+    Some((least, last))
 }
 
 /// Returns when a year, month, day or hour begins, in the units of the type. Periods are counted from 1970.
@@ -224,6 +237,18 @@ mod tests {
 
     use super::*;
     use crate::lakes::iceberg::values::convert_literal;
+
+    #[test]
+    fn a_truncation_that_has_overflowed_gives_no_bounds() {
+        let cover = |least: i32, greatest: i32| {
+            let [least, greatest] = [least, greatest].map(i32::to_le_bytes);
+            cover_partitions(Transform::Truncate(10), &PrimitiveType::Long, &least, &greatest)
+        };
+        let overflowed = i32::MIN.wrapping_sub(i32::MIN.rem_euclid(10));
+        assert_eq!(cover(overflowed, overflowed), None);
+        assert_eq!(cover(0, overflowed), None);
+        assert_eq!(cover(0, 2_147_483_630), Some((0_i64.into(), 2_147_483_639_i64.into())));
+    }
 
     #[test]
     fn a_partition_covers_each_value_that_the_library_puts_into_it() {
