@@ -24,7 +24,10 @@ use crate::{
     Context,
     delta_log::Log,
     fault::external,
-    lakes::positions::{Vector, mark_all_live, mark_deleted},
+    lakes::{
+        load_once::load_once,
+        positions::{Vector, mark_all_live, mark_deleted},
+    },
     parquet_files::{ColumnBounds, ColumnReader, Deletes, FileFilter, FileList, ParquetFile, RowGroup},
     partitions::Partitions,
     store::{Place, join_path},
@@ -218,7 +221,7 @@ impl DeletionVector {
 #[outline_futures]
 impl Deletes for DeletionVector {
     async fn find_live_rows(&self, group: &RowGroup, reader: &dyn ColumnReader) -> DataFusionResult<BooleanBuffer> {
-        let vector = self.vector.get_or_try_init(|| self.load(reader)).await?;
+        let vector = load_once(&self.vector, self.load(reader)).await?;
         let mut live = mark_all_live(group);
         mark_deleted(&mut live, group, &vector.positions);
         Ok(live.finish())

@@ -16,17 +16,13 @@ use datafusion::error::Result as DataFusionResult;
 use futures::TryStreamExt;
 use greylag_protocol::{MeshError, Result};
 use iceberg::spec::{NestedField, NestedFieldRef, SchemaRef, StructType, Type};
-use parking_lot::RwLock;
 use tokio::sync::OnceCell;
 
-use super::{
-    delete_file::read_delete_file,
-    key_table::{HashedKeys, KeyTable},
-    manifest::Entry,
-    schema::Converter,
-    storage::Storage,
+use super::{delete_file::read_delete_file, key_table::KeyTable, manifest::Entry, schema::Converter, storage::Storage};
+use crate::{
+    lakes::load_once::load_once,
+    parquet_files::{ColumnReader, Columns, ParquetFile, RowGroup},
 };
-use crate::parquet_files::{ColumnReader, Columns, ParquetFile, RowGroup};
 
 /// The columns by which some delete files identify rows.
 #[derive(Debug)]
@@ -90,7 +86,7 @@ pub(super) struct EqualityDeletes {
     next_file: AtomicUsize,
     /// The greatest sequence number among the files.
     pub last_sequence: i64,
-    table: OnceCell<RwLock<KeyTable>>,
+    table: OnceCell<KeyTable>,
 }
 
 impl EqualityDeletes {
@@ -118,7 +114,7 @@ impl EqualityDeletes {
         let mut batches = reader.read(file, &self.key.columns, Some(group))?;
         let mut first_row = 0;
         while let Some(batch) = batches.try_next().await? {
-            for row in table.read().find_deleted(&list_leaves(&batch)?, sequence)? {
+            for row in table.find_deleted(&list_leaves(&batch)?, sequence)? {
                 live.set_bit(first_row + row as usize, false);
             }
             first_row += batch.num_rows();
@@ -128,29 +124,23 @@ impl EqualityDeletes {
 
     /// Reads files that no other reader has taken, and then waits for the rest. It takes over the file of a reader that
     /// has failed or was dropped.
-    async fn load(&self, reader: &dyn ColumnReader) -> DataFusionResult<&RwLock<KeyTable>> {
+    async fn load(&self, reader: &dyn ColumnReader) -> DataFusionResult<&KeyTable> {
         let rows = self.files.iter().map(|(entry, _)| entry.rows as usize).fold(0, usize::saturating_add);
-        let table = self.table.get_or_try_init(|| async { KeyTable::new(rows, reader).map(RwLock::new) }).await?;
+        let table = load_once(&self.table, async { KeyTable::new(rows, reader.reserve("equality deletes")) }).await?;
         while let Some((entry, is_added)) = self.files.get(self.next_file.fetch_add(1, Ordering::Relaxed)) {
-            is_added.get_or_try_init(|| self.add_file(entry, table, reader)).await?;
+            load_once(is_added, self.add_file(entry, table, reader)).await?;
         }
         for (entry, is_added) in &self.files {
-            is_added.get_or_try_init(|| self.add_file(entry, table, reader)).await?;
+            load_once(is_added, self.add_file(entry, table, reader)).await?;
         }
         Ok(table)
     }
 
-    async fn add_file(
-        &self,
-        entry: &Entry,
-        table: &RwLock<KeyTable>,
-        reader: &dyn ColumnReader,
-    ) -> DataFusionResult<()> {
+    async fn add_file(&self, entry: &Entry, table: &KeyTable, reader: &dyn ColumnReader) -> DataFusionResult<()> {
         let Key { columns, leaves, .. } = self.key.as_ref();
         let mut batches = read_delete_file(&self.storage, entry, columns, *leaves, reader).await?;
         while let Some(batch) = batches.try_next().await? {
-            let keys = HashedKeys::new(&list_leaves(&batch)?)?;
-            table.write().add(keys, entry.sequence)?;
+            table.add(&list_leaves(&batch)?, entry.sequence)?;
         }
         Ok(())
     }

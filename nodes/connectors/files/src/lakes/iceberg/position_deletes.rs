@@ -17,6 +17,7 @@ use tokio::sync::OnceCell;
 use super::{delete_file::read_delete_file, manifest::Entry, storage::Storage};
 use crate::{
     fault::external,
+    lakes::load_once::load_once,
     parquet_files::{ColumnReader, Columns, Fallback, MappedField, Mapping, Shape},
 };
 
@@ -65,7 +66,7 @@ impl PositionDeletes {
         path: &str,
         reader: &dyn ColumnReader,
     ) -> DataFusionResult<Option<&RoaringTreemap>> {
-        let loaded = self.loaded.get_or_try_init(|| async {
+        let loaded = load_once(&self.loaded, async {
             let mut loaded = Loaded { positions: BTreeMap::new(), charged: reader.reserve("position deletes") };
             if is_vector(&self.entry) {
                 self.load_vector(&mut loaded).await?;
