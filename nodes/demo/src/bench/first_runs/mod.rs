@@ -123,19 +123,21 @@ impl FirstRuns {
             return Ok(vec![(format!("first run, {name}"), "not measured without `--s3`".to_owned(), "<= 1x")]);
         };
         bucket.write_partitions(scratch, &self.batches).await?;
-        let mut placed = Placed {
-            options: bucket.list_options(&bucket.endpoint),
-            reader: format!("read_parquet('{}/lineitem/**/*.parquet')", bucket.locate()),
-        };
+        let options = bucket.list_options(&bucket.endpoint);
+        let files = format!("'{}/lineitem/**/*.parquet'", bucket.locate());
+        let united =
+            Placed { options: options.clone(), reader: format!("read_parquet({files}, union_by_name = true)") };
+        let mut placed = Placed { options, reader: format!("read_parquet({files})") };
         let whole = self.compare(name, &placed, ["", ""], "<= 1x", tally).await;
         let part = self.compare("one of its partitions", &placed, ONE_MONTH, "<= 1.3x", tally).await;
-        // DuckDB takes the columns from one file.
+        // By default, DuckDB takes the columns from one file, and Greylag from all. In these two, both do the same.
+        let of_all = self.compare("the same with `union_by_name`", &united, ONE_MONTH, "<= 1.3x", tally).await;
         placed.options.insert("sample_files".to_owned(), "2".to_owned());
         let sampled = self.compare("the same with `sample_files: 2`", &placed, ONE_MONTH, "<= 1.3x", tally).await;
         if let Some(bucket) = &mut self.bucket {
             bucket.delete_written().await?;
         }
-        Ok(vec![whole?, part?, sampled?])
+        Ok(vec![whole?, part?, of_all?, sampled?])
     }
 
     async fn compare(
