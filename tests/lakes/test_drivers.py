@@ -18,6 +18,8 @@ INSERT INTO typed VALUES
     (2, 100, 1e30, 'ab', 'sad', -1, '00000000-0000-0000-0000-000000000001', '9.0.0.0/8', '0001-01-01',
         '2024-03-31 23:30+02', '雁 🪿', false, 'NaN'),
     (3, 20, -3, NULL, 'ok', NULL, NULL, NULL, '2024-02-29', NULL, '', NULL, NULL);
+CREATE TABLE lists (id int, l int[]);
+INSERT INTO lists VALUES (1, '{1,NULL}'), (2, '{}'), (3, NULL);
 CREATE TABLE many AS SELECT n AS id, 'name ' || n AS name FROM generate_series(1, 20000) n;
 ANALYZE many;
 CREATE TABLE pay (region text, amount int) PARTITION BY LIST (region);
@@ -40,6 +42,7 @@ STATEMENTS = [
     r"SELECT id FROM typed WHERE words IN ('it''s \ ? {fn now()}', '雁 🪿') ORDER BY 1",
     "SELECT id FROM typed WHERE NOT flag AND seen = '2024-03-31 21:30Z'",
     "SELECT cost::numeric, u::text, day::text, seen, words, flag, ratio::text FROM typed ORDER BY id",
+    "SELECT l::text FROM lists ORDER BY id",
     "SELECT t.id, name FROM typed t JOIN many USING (id) WHERE price < 50 ORDER BY 1",
     *(f"SELECT id FROM typed ORDER BY {name} LIMIT 2" for name in ("price", "free", "m", "u", "address", "day")),
 ]
@@ -82,6 +85,16 @@ def test_types_keep_their_meaning(mesh, judge, sql):
 def test_only_the_wanted_row_leaves_the_source(mesh, rest):
     assert len(mesh.rows(f"SELECT {rest}")) == 1
     assert mesh.count_sent_rows("driven") == 1
+
+
+def test_an_array_keeps_its_shape_or_is_refused(mesh, judge):
+    try:
+        for odd in ("{{1,2},{3,4}}", "[0:1]={7,8}"):
+            judge.execute("UPDATE lists SET l = %s WHERE id = 3", [odd])
+            assert mesh.rows_or_error("SELECT l FROM driven.lists WHERE id = 3", ["GL3011"]) in (None, [(odd,)])
+            assert len(mesh.rows("SELECT l FROM driven.lists WHERE id < 3")) == 2
+    finally:
+        judge.execute("UPDATE lists SET l = NULL WHERE id = 3")
 
 
 def test_a_partition_shows_no_more_than_its_table(mesh):

@@ -26,6 +26,7 @@ use super::{
 use crate::standard::{
     self, Settings,
     catalog::{find_info, read_texts},
+    dialect::ODD_ARRAY,
     redact_message,
     system::System,
 };
@@ -199,6 +200,11 @@ impl Driver {
     /// Only messages about the statement itself are passed on: others may quote a row.
     pub(super) fn translate(&self, error: impl Into<Error>) -> MeshError {
         let Error { status, message, sqlstate, .. } = error.into();
+        // A message that only quotes the statement has no dimensions after the text.
+        if message.contains(&format!("{ODD_ARRAY}[")) {
+            let message = "an array has several dimensions, or its first index is not 1";
+            return MeshError::new(ErrorCode::ValueOutOfRange, message);
+        }
         let is_about_text = match self.file {
             Some(_) => duckdb::is_about_text(&message),
             None => {

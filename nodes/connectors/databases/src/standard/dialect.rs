@@ -14,6 +14,8 @@ const ORACLE_LIST_MAX: usize = 1_000;
 /// BigQuery's `NUMERIC` has so many places. A value with more digits needs `BIGNUMERIC`.
 const BIGQUERY_PLACES: usize = 9;
 const BIGQUERY_WHOLE_DIGITS: usize = 29;
+/// PostgreSQL's error has this text if a result has an array that its drivers would change.
+pub(crate) const ODD_ARRAY: &str = "greylag: an array has the dimensions ";
 
 /// A piece of one level of a statement. Blanks are not kept, but whether one came before the piece is.
 #[derive(Debug, Clone, Default)]
@@ -125,6 +127,11 @@ fn convert_column(system: System, value: &[Piece], wanted: &DataType) -> Option<
     let is_computed = value.iter().any(|piece| piece.text.starts_with('('));
     let value = join(value);
     Some(match (system, wanted) {
+        // Apache's driver would flatten or renumber such an array. Plain SQL can raise an error only by a cast that fails.
+        (System::Postgres, DataType::List(_)) => format!(
+            "CASE WHEN array_ndims({value}) > 1 OR array_lower({value}, 1) <> 1 \
+             THEN ({value})[1:('{ODD_ARRAY}' || array_dims({value}))::int] ELSE {value} END"
+        ),
         (System::Postgres, _) if !is_read_as_text(wanted) => return None,
         (System::Postgres, _) if wanted.is_decimal() => format!("({value})::numeric::text"),
         // JSON has ISO notation, whatever the session's `DateStyle` is.
