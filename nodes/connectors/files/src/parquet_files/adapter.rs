@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::{DataType, FieldRef, SchemaRef};
+use arrow::{
+    array::ArrayRef,
+    datatypes::{DataType, Field, FieldRef, SchemaRef},
+};
 use datafusion::{
     common::{
         ScalarValue,
@@ -22,6 +25,7 @@ use greylag_protocol::{ErrorCode, MeshError};
 
 use super::{
     defaults::add_defaults,
+    julian::JulianColumn,
     mapping::{MappedField, Mapping},
 };
 use crate::{
@@ -35,7 +39,7 @@ pub(super) struct ConformingFactory(pub Option<Arc<Mapping>>);
 impl PhysicalExprAdapterFactory for ConformingFactory {
     fn create(&self, table: SchemaRef, file: SchemaRef) -> Result<Arc<dyn PhysicalExprAdapter>> {
         let is_same = |(wanted, own): (&FieldRef, &FieldRef)| {
-            wanted.name() == own.name() && wanted.data_type() == own.data_type()
+            wanted.name() == own.name() && wanted.data_type() == own.data_type() && JulianColumn::find_in(own).is_none()
         };
         if table.fields().len() == file.fields().len() && table.fields().iter().zip(file.fields()).all(is_same) {
             return DefaultPhysicalExprAdapterFactory.create(table, file);
@@ -79,35 +83,52 @@ impl Conforming {
         };
         let own = self.file.field(at);
         let to = wanted.data_type();
-        let column = Arc::new(Column::new(own.name(), at));
+        let mut column: Arc<dyn PhysicalExpr> = Arc::new(Column::new(own.name(), at));
+        if let Some(julian) = JulianColumn::find_in(own) {
+            let result = Arc::new(Field::new(own.name(), own.data_type().clone(), own.is_nullable()));
+            column = call_function("gregorian", column, own.data_type(), result, move |values| julian.convert(&values));
+        }
         Ok(match own.data_type() {
             from if from == to => column,
             // DataFusion can skip row groups through a cast.
             from if is_plain_cast(from, to) => Arc::new(CastExpr::new(column, to.clone(), None)),
-            from => Arc::new(self.call_conversion(column, from, index)),
+            from => self.call_conversion(column, from, index),
         })
     }
 
     /// Converts a column of the file to the type of the table's column at `index`.
-    fn call_conversion(&self, column: Arc<dyn PhysicalExpr>, from: &DataType, index: usize) -> ScalarFunctionExpr {
+    fn call_conversion(&self, column: Arc<dyn PhysicalExpr>, from: &DataType, index: usize) -> Arc<dyn PhysicalExpr> {
         let wanted = &self.table.fields()[index];
         let field = wanted.clone();
         let mapping = self.mapping.clone();
-        let function = move |arguments: &[ColumnarValue]| {
-            let mut values = ColumnarValue::values_to_arrays(arguments)?.remove(0);
+        let function = move |mut values: ArrayRef| {
             if let Some(mapped) = find_mapped(mapping.as_deref(), index) {
                 values = add_defaults(&values, &mapped.shape)?;
             }
-            convert(&values, field.data_type()).map(ColumnarValue::Array).map_err(|_| {
+            convert(&values, field.data_type()).map_err(|_| {
                 let message =
                     format!("a file has a value in column `{}` that `{}` cannot hold", field.name(), field.data_type());
                 external(MeshError::new(ErrorCode::ValueOutOfRange, message))
             })
         };
-        let to = wanted.data_type().clone();
-        let function = create_udf("conform", vec![from.clone()], to, Volatility::Immutable, Arc::new(function));
-        ScalarFunctionExpr::new("conform", Arc::new(function), vec![column], wanted.clone(), Arc::default())
+        call_function("conform", column, from, wanted.clone(), function)
     }
+}
+
+/// Returns an expression that applies `function` to an argument of the type `from`.
+fn call_function(
+    name: &str,
+    argument: Arc<dyn PhysicalExpr>,
+    from: &DataType,
+    result: FieldRef,
+    function: impl Fn(ArrayRef) -> Result<ArrayRef> + Send + Sync + 'static,
+) -> Arc<dyn PhysicalExpr> {
+    let function = move |arguments: &[ColumnarValue]| {
+        function(ColumnarValue::values_to_arrays(arguments)?.remove(0)).map(ColumnarValue::Array)
+    };
+    let to = result.data_type().clone();
+    let function = create_udf(name, vec![from.clone()], to, Volatility::Immutable, Arc::new(function));
+    Arc::new(ScalarFunctionExpr::new(name, Arc::new(function), vec![argument], result, Arc::default()))
 }
 
 fn find_mapped(mapping: Option<&Mapping>, index: usize) -> Option<&MappedField> {

@@ -9,12 +9,14 @@ use parquet::{
     arrow::ARROW_SCHEMA_META_KEY,
     basic::{ConvertedType, Type as PhysicalType},
     errors::{ParquetError, Result as ParquetResult},
-    file::metadata::{FileMetaData, PageIndexPolicy, ParquetMetaData, ParquetMetaDataReader},
+    file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataReader},
     schema::types::{SchemaDescriptor, Type, TypePtr},
 };
 
 use super::{
+    julian::mark_julian,
     mapping::{Mapping, read_id},
+    rebuild::{describe_file, replace_file_metadata},
     statistics::without_misleading,
     thrift::drop_column_hints,
 };
@@ -88,6 +90,7 @@ impl Footers {
         let columns = stated.file_metadata().schema_descr_ptr();
         let footer = repair_footer(stated, mapping)
             .and_then(|footer| without_misleading(Arc::new(footer)))
+            .and_then(mark_julian)
             .map_err(|error| report_damage(name, &error))?;
         if is_complete {
             self.keep(compute_key(file, mapping), &footer);
@@ -146,17 +149,9 @@ fn repair_footer(footer: ParquetMetaData, mapping: Option<&Mapping>) -> ParquetR
     let mut pairs = file.key_value_metadata().cloned();
     // Arrow's own description would not fit the changed columns.
     pairs.iter_mut().for_each(|pairs| pairs.retain(|pair| keeps_columns || pair.key != ARROW_SCHEMA_META_KEY));
-    let columns = Arc::new(SchemaDescriptor::new(root));
-    let file = FileMetaData::new(
-        file.version(),
-        rows,
-        file.created_by().map(Into::into),
-        pairs,
-        columns,
-        file.column_orders().cloned(),
-    );
-    let mut old = footer.into_builder();
-    let mut groups = old.take_row_groups();
+    let file = describe_file(&file, rows, pairs, Arc::new(SchemaDescriptor::new(root)));
+    let mut repaired = replace_file_metadata(footer, file).into_builder();
+    let mut groups = repaired.take_row_groups();
     for chunk in groups
         .iter_mut()
         .flat_map(|group| group.columns_mut())
@@ -169,8 +164,7 @@ fn repair_footer(footer: ParquetMetaData, mapping: Option<&Mapping>) -> ParquetR
             *group = group.clone().into_builder().set_ordinal(number).build()?;
         }
     }
-    let new = ParquetMetaData::new(file, groups).into_builder();
-    Ok(new.set_column_index(old.take_column_index()).set_offset_index(old.take_offset_index()).build())
+    Ok(repaired.set_row_groups(groups).build())
 }
 
 /// Arrow would drop the months of an interval, so it gets the bytes. And it would take the labels of an enum for bytes.

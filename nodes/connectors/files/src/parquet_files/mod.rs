@@ -5,8 +5,8 @@
 //! |---|---|
 //! | `file`, `skipping` | say which files a scan reads |
 //! | `describe`, `columns`, `dictionary`, `sample` | find the columns and estimates of a folder's files |
-//! | `footer`, `thrift`, `statistics`, `mapping` | read a footer, repair it, and give its columns the table's names |
-//! | `reader`, `adapter`, `defaults` | read the columns of a file in the table's types |
+//! | `footer`, `thrift`, `statistics`, `mapping`, `rebuild` | read a footer, repair it, and give its columns the table's names |
+//! | `reader`, `adapter`, `defaults`, `julian` | read the columns of a file in the table's types |
 //! | `selective`, `chained` | scan for keys or around deleted rows, and scan very many files |
 
 mod adapter;
@@ -17,8 +17,10 @@ mod describe;
 mod dictionary;
 mod file;
 mod footer;
+mod julian;
 mod mapping;
 mod reader;
+mod rebuild;
 mod sample;
 mod selective;
 mod skipping;

@@ -16,43 +16,18 @@ use parquet::{
     errors::Result,
     file::{
         metadata::{ColumnChunkMetaData, ParquetMetaData},
-        page_index::column_index::ColumnIndexMetaData,
         statistics::Statistics,
     },
 };
+
+use super::rebuild::drop_statistics;
 
 /// The footer without statistics that could hide rows; the same one if it has none.
 pub(super) fn without_misleading(footer: Arc<ParquetMetaData>) -> Result<Arc<ParquetMetaData>> {
     if footer.row_groups().iter().flat_map(|group| group.columns()).all(|chunk| !is_misleading(chunk)) {
         return Ok(footer);
     }
-    let mut builder = ParquetMetaData::clone(&footer).into_builder();
-    let mut pages = builder.take_column_index();
-    for (chunks, pages) in footer.row_groups().iter().zip(pages.iter_mut().flatten()) {
-        for (_, pages) in chunks.columns().iter().zip(pages).filter(|(chunk, _)| is_misleading(chunk)) {
-            *pages = ColumnIndexMetaData::NONE;
-        }
-    }
-    let mut groups = Vec::with_capacity(footer.num_row_groups());
-    for group in builder.take_row_groups() {
-        let mut group = group.into_builder();
-        let chunks =
-            group.take_columns().into_iter().map(|chunk| if is_misleading(&chunk) { bare(chunk) } else { Ok(chunk) });
-        let chunks = chunks.collect::<Result<Vec<_>>>()?;
-        groups.push(group.set_column_metadata(chunks).build()?);
-    }
-    Ok(Arc::new(builder.set_row_groups(groups).set_column_index(pages).build()))
-}
-
-fn bare(chunk: ColumnChunkMetaData) -> Result<ColumnChunkMetaData> {
-    chunk
-        .into_builder()
-        .clear_statistics()
-        .set_bloom_filter_offset(None)
-        .set_bloom_filter_length(None)
-        .set_column_index_offset(None)
-        .set_column_index_length(None)
-        .build()
+    drop_statistics(&footer, |_, chunk| is_misleading(chunk)).map(Arc::new)
 }
 
 fn is_misleading(chunk: &ColumnChunkMetaData) -> bool {
@@ -88,7 +63,10 @@ mod tests {
     use arrow::array::{ArrayRef, Float64Array, Int64Array, RecordBatch, StringArray};
     use parquet::{
         data_type::ByteArray,
-        file::metadata::{PageIndexPolicy, ParquetMetaDataReader},
+        file::{
+            metadata::{PageIndexPolicy, ParquetMetaDataReader},
+            page_index::column_index::ColumnIndexMetaData,
+        },
     };
 
     use super::*;
