@@ -238,6 +238,15 @@ def write_migrated(iceberg: Iceberg) -> None:
     commit_file(table, "region=west/0.parquet", to_parquet(generate_sales(0, 6).drop("region")), 6, "west")
 
 
+def write_nested_key(iceberg: Iceberg, *stored: str) -> None:
+    """The table is partitioned by a field of a struct. Its imported file has only the fields that are `stored`."""
+    place = {"town": "Graz", "zip": 8010}
+    rows = pyarrow.table({"id": [1], "place": [place]})
+    table = iceberg.create(rows.slice(0, 0), 2, **{"place.town": "identity"})
+    rows = rows.set_column(1, "place", pyarrow.array([{name: place[name] for name in stored}]))
+    commit_file(table, "0.parquet", to_parquet(rows), 1, "Graz")
+
+
 def write_dropped_partition(iceberg: Iceberg, transform: str) -> None:
     """The first files are partitioned by a column that no longer exists."""
     table = iceberg.create(generate_sales(0, 6), amount=transform)
@@ -315,6 +324,8 @@ OTHER_TABLES: dict[str, Callable[[Iceberg], object]] = {
     "uuids_equal": lambda table: table.create(UUIDS),
     "dropped_equal": lambda table: table.create(generate_sales(0, 6)),
     "nanoseconds": lambda table: write_imported_times(table, "ns"),
+    "stored_key": lambda table: write_nested_key(table, "town", "zip"),
+    "absent_key": lambda table: write_nested_key(table, "zip"),
     "without_ids": lambda table: commit_file(table.create(NESTED.slice(0, 0)), "a.parquet", to_parquet(NESTED), 3),
 }
 

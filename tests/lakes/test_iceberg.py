@@ -109,6 +109,10 @@ class TestTables:
     def test_nested_columns_of_an_imported_file_are_found_by_their_names(self, mesh, tables):
         assert_same_table(mesh, "iceberg.without_ids", NESTED)
 
+    def test_a_file_must_store_the_field_of_a_struct_that_is_its_partition(self, mesh, tables):
+        assert mesh.column("SELECT place FROM iceberg.stored_key") == [{"town": "Graz", "zip": 8010}]
+        assert "lacks the field `place.town`" in mesh.error("SELECT place FROM iceberg.absent_key")
+
     def test_a_uuid_keeps_its_meaning(self, mesh, tables):
         assert mesh.rows(f"SELECT id, u::text FROM iceberg.uuids WHERE u = '{UUID}'") == [(1, str(UUID))]
 

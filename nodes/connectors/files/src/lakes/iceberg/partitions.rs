@@ -38,6 +38,18 @@ pub(super) fn list_identities(
     Ok(identities)
 }
 
+/// Returns the ids of the fields inside of structs whose value only the entry's partition may have: it is not NULL,
+/// and the entry has no metrics to show that the file stores the field.
+pub(super) fn list_doubtful_fields(entry: &Entry, keys: &[PartitionField], columns: &[NestedFieldRef]) -> Vec<i32> {
+    let is_doubtful = |(key, value): &(&PartitionField, &Option<Box<[u8]>>)| {
+        key.transform == Transform::Identity
+            && value.is_some()
+            && entry.find_metric(key.source_id).is_none()
+            && columns.iter().all(|column| column.id != key.source_id)
+    };
+    keys.iter().zip(&entry.partition.values).filter(is_doubtful).map(|(key, _)| key.source_id).collect()
+}
+
 /// Describes the partitions of files that have one spec.
 pub(super) fn describe_partitions(
     entries: &[&Arc<Entry>],

@@ -10,7 +10,7 @@ use std::{
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::{catalog::Session, logical_expr::Expr};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use greylag_connectors_base::threads::blocking;
 use greylag_macros::outline_futures;
 use greylag_protocol::{MeshError, Result};
@@ -23,7 +23,7 @@ use tokio::{sync::OnceCell, task::coop::consume_budget};
 use super::{
     deletes::{DeleteIndex, DeletePlanner},
     manifest::{Content, Entry, parse_manifest, parse_manifest_list},
-    partitions::{describe_partitions, find_decimals, widen_decimals},
+    partitions::{describe_partitions, find_decimals, list_doubtful_fields, widen_decimals},
     schema::Converter,
     skipping::Skipper,
     storage::Storage,
@@ -149,6 +149,23 @@ impl Snapshot {
         Ok(index)
     }
 
+    /// Fails with GL3003 if a file lacks a field of a struct that is a key of its partition. The scan would read NULL.
+    async fn require_nested_keys(&self, entry: &Entry, file: &ParquetFile) -> Result<()> {
+        let doubtful = list_doubtful_fields(entry, self.list_keys(entry.partition.spec)?, self.list_columns());
+        for path in doubtful.into_iter().filter_map(|id| self.schemas[0].name_by_field_id(id)) {
+            let context = &self.storage.context;
+            let (.., mapping) = self.converter.describe_table(self.list_columns())?;
+            let footer = context.footers.fetch(&context.store.open(&file.facts)?, Some(&mapping)).await?;
+            if !footer.file_metadata().schema_descr().columns().iter().any(|leaf| leaf.path().string() == path) {
+                return Err(MeshError::source_refused(format!(
+                    "`{}` lacks the field `{path}`, whose value only its partition has; write the file again with it",
+                    entry.path
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the files of one partition spec that may have matching rows, without their deletes.
     async fn select_of_spec(
         &self,
@@ -223,6 +240,9 @@ impl FileList for Snapshot {
         }
         let Some(oldest) = selected.iter().map(|(entry, _)| entry.sequence).min() else { return Ok(Vec::new()) };
         selected.sort_by(|(one, _), (other, _)| one.path.cmp(&other.path));
+        for some in selected.chunks(READS_MAX) {
+            try_join_all(some.iter().map(|(entry, file)| self.require_nested_keys(entry, file))).await?;
+        }
         let index = self.deletes.get_or_try_init(|| self.index_deletes(manifests)).await?;
         let mut planner = DeletePlanner::new(index, &self.storage, &self.schemas, &self.converter, oldest);
         let files = selected.into_iter().map(|(entry, file)| {
