@@ -26,7 +26,7 @@ def payroll(mesh, tmp_path_factory):
     """Only administrators may read its tables."""
     folder = tmp_path_factory.mktemp("payroll")
     (folder / "salaries.csv").write_text(f"{HEAD}{VISIBLE}3,south,20,secret\n")
-    mesh.apply(source("payroll", "files", path=folder))
+    mesh.apply(source("payroll", "files", path=folder, types="salaries.code=text"))
     mesh.run("sql", "-c", "SELECT * FROM payroll.salaries")
     mesh.await_rows("SELECT count(*) FROM payroll.salaries", [(3,)])
     [example] = re.findall(r"```yaml\n(.*?)```", MANUAL.read_text(), re.DOTALL)
