@@ -166,8 +166,8 @@ async fn hang_in_the_middle(world: &World, session: Session, sql: &'static str) 
         world.source.tell(edge, Act::HangAfter(ROWS / 2));
     }
     let statements = world.statements();
-    let running = tokio::spawn(async move { read(statements.execute(&session, sql, None).await?).await });
-    hangs(world).await;
+    let mut running = tokio::spawn(async move { read(statements.execute(&session, sql, None).await?).await });
+    hangs_before_the_end(world, &mut running).await;
     (world.source.requested()[0], running)
 }
 
@@ -189,7 +189,17 @@ async fn eager_delivery_releases_rows_that_would_fit_into_the_window() {
 }
 
 async fn hangs(world: &World) {
-    tokio::time::timeout(PATIENCE, world.source.hanging.notified()).await.expect("no edge was called");
+    tokio::time::timeout(PATIENCE, world.source.hanging.notified())
+        .await
+        .unwrap_or_else(|_| panic!("no further edge hangs; these were called: {:?}", world.source.requested()));
+}
+
+/// Waits until an edge hangs, and fails with the statement's error if that comes first.
+async fn hangs_before_the_end(world: &World, running: &mut JoinHandle<Outcome>) {
+    tokio::select! {
+        () = hangs(world) => {}
+        ended = running => panic!("the statement has ended early: {:?}", ended.unwrap().map(|batches| batches.len())),
+    }
 }
 
 fn kill_edge(world: &World, which: usize) {
@@ -224,11 +234,11 @@ async fn an_edges_node_goes_in_the_middle(peers: PeersKind) {
     ] {
         let mut world = World::with_edges(2, ROWS, Setup { limits: hold, ..Setup::over(peers) }).await;
         world.source.one_order.store(true, Ordering::SeqCst);
-        let (first, running) = hang_in_the_middle(&world, session, sql).await;
+        let (first, mut running) = hang_in_the_middle(&world, session, sql).await;
         let node = world.nodes[first].take().unwrap();
         let began = Instant::now();
         node.ctx().mesh.shutdown().await;
-        hangs(&world).await;
+        hangs_before_the_end(&world, &mut running).await;
         println!("noticed after {:?}", began.elapsed());
         kill_edge(&world, 3 - first);
         assert_eq!(multiset(&outcome(running).await.unwrap()), whole(ROWS, 1), "{sql}");
