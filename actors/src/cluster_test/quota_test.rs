@@ -2,7 +2,7 @@
 
 use arrow::datatypes::UInt64Type;
 use greylag_governance::quota::{CREDIT, CostModel, Usage};
-use greylag_protocol::state::{Period, QuotaKey};
+use greylag_protocol::state::{GovernanceSettings, Period, Prices, QuotaKey};
 
 use super::*;
 use crate::{fixture::set_quota, quota::Charge};
@@ -75,7 +75,10 @@ async fn rows_that_a_quota_cannot_pay_do_not_leave() {
     let world = World::with_edges(1, ROWS, Limits::default()).await;
     let ctx = world.node(0).ctx();
     let key = QuotaKey { organisation: "clinic".into(), agent: None, period: Period::Month };
-    let model = CostModel(ctx.mesh.state().governance.settings.value.prices);
+    // Time is free here. On a busy machine it could use up the quota before the first row.
+    let prices = Prices { source_ms: 0, cpu_ms: 0, ..Prices::default() };
+    world.put(Resource::Governance(Box::new(GovernanceSettings { prices, ..GovernanceSettings::default() }))).await;
+    let model = CostModel(prices);
     // The estimate fits into the quota, but the whole result does not.
     let all = model.cost(&Usage { statements: 1, rows_returned: ROWS, rows_scanned: ROWS, ..Usage::default() });
     ctx.mesh.propose(set_quota(ctx, key, all / 2)).await.unwrap();
