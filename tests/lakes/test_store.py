@@ -171,7 +171,7 @@ def test_the_benchmark_of_first_runs_gets_right_answers_and_leaves_nothing(pytes
     command += ["--scale", "0.0001", "--s3", f"{store.endpoint}/{BUCKET}", "--python", sys.executable]
     keys = {"AWS_ACCESS_KEY_ID": WRITER, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_EC2_METADATA_DISABLED": "true"}
     done = subprocess.run(command, env=keys, capture_output=True, text=True, check=False)
-    assert "| right answers | 13 of 13 |" in done.stdout, done.stderr
+    assert "| right answers | 14 of 14 |" in done.stdout, done.stderr
     assert done.stdout.count(" vectors | 1 | 1 |") == 2
     assert re.search(r"MB of CSV, against DuckDB \| [\d.]+x", done.stdout)
     left = store.files.get_file_info(pyarrow.fs.FileSelector(BUCKET, recursive=True))
