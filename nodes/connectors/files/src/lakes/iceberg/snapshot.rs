@@ -30,7 +30,7 @@ use super::{
 };
 use crate::{
     lakes::refuse_feature,
-    parquet_files::{FileFilter, FileList, ParquetFile},
+    parquet_files::{FileFilter, FileList, Mapping, ParquetFile},
     store::refuse_count,
 };
 
@@ -150,20 +150,34 @@ impl Snapshot {
     }
 
     /// Fails with GL3003 if a file lacks a field of a struct that is a key of its partition. The scan would read NULL.
-    async fn require_nested_keys(&self, entry: &Entry, file: &ParquetFile) -> Result<()> {
-        let doubtful = list_doubtful_fields(entry, self.list_keys(entry.partition.spec)?, self.list_columns());
-        for path in doubtful.into_iter().filter_map(|id| self.schemas[0].name_by_field_id(id)) {
-            let context = &self.storage.context;
-            let (.., mapping) = self.converter.describe_table(self.list_columns())?;
-            let footer = context.footers.fetch(&context.store.open(&file.facts)?, Some(&mapping)).await?;
-            if !footer.file_metadata().schema_descr().columns().iter().any(|leaf| leaf.path().string() == path) {
-                return Err(MeshError::source_refused(format!(
-                    "`{}` lacks the field `{path}`, whose value only its partition has; write the file again with it",
-                    entry.path
-                )));
-            }
+    async fn require_nested_keys(&self, selected: &[(Arc<Entry>, ParquetFile)]) -> Result<()> {
+        let mut doubts = Vec::new();
+        for (entry, file) in selected {
+            let ids = list_doubtful_fields(entry, self.list_keys(entry.partition.spec)?, self.list_columns());
+            let paths = ids.into_iter().filter_map(|id| self.schemas[0].name_by_field_id(id));
+            doubts.extend(paths.map(|path| (entry, file, path)));
+        }
+        if doubts.is_empty() {
+            return Ok(());
+        }
+        let (.., mapping) = self.converter.describe_table(self.list_columns())?;
+        for some in doubts.chunks(READS_MAX) {
+            try_join_all(some.iter().map(|(entry, file, path)| self.require_field(entry, file, path, &mapping)))
+                .await?;
         }
         Ok(())
+    }
+
+    async fn require_field(&self, entry: &Entry, file: &ParquetFile, path: &str, mapping: &Mapping) -> Result<()> {
+        let context = &self.storage.context;
+        let footer = context.footers.fetch(&context.store.open(&file.facts)?, Some(mapping)).await?;
+        if footer.file_metadata().schema_descr().columns().iter().any(|leaf| leaf.path().string() == path) {
+            return Ok(());
+        }
+        Err(MeshError::source_refused(format!(
+            "`{}` lacks the field `{path}`, whose value only its partition has; write the file again with it",
+            entry.path
+        )))
     }
 
     /// Returns the files of one partition spec that may have matching rows, without their deletes.
@@ -240,9 +254,7 @@ impl FileList for Snapshot {
         }
         let Some(oldest) = selected.iter().map(|(entry, _)| entry.sequence).min() else { return Ok(Vec::new()) };
         selected.sort_by(|(one, _), (other, _)| one.path.cmp(&other.path));
-        for some in selected.chunks(READS_MAX) {
-            try_join_all(some.iter().map(|(entry, file)| self.require_nested_keys(entry, file))).await?;
-        }
+        self.require_nested_keys(&selected).await?;
         let index = self.deletes.get_or_try_init(|| self.index_deletes(manifests)).await?;
         let mut planner = DeletePlanner::new(index, &self.storage, &self.schemas, &self.converter, oldest);
         let files = selected.into_iter().map(|(entry, file)| {
