@@ -10,7 +10,7 @@ use arrow::{
         new_null_array,
     },
     compute::{CastOptions, cast_with_options},
-    datatypes::{DataType, Field, FieldRef, IntervalMonthDayNano},
+    datatypes::{DataType, Field, FieldRef, IntervalMonthDayNano, TimeUnit},
     error::ArrowError,
 };
 
@@ -90,6 +90,16 @@ fn convert_map(map: &MapArray, entry: &FieldRef, sorted: bool) -> Result<ArrayRe
     let columns = map.entries().columns().iter().zip(fields).map(|(column, field)| convert(column, field.data_type()));
     let entries = StructArray::try_new(fields.clone(), columns.collect::<Result<_, _>>()?, None)?;
     Ok(Arc::new(MapArray::try_new(entry.clone(), map.offsets().clone(), entries, map.nulls().cloned(), sorted)?))
+}
+
+/// Returns the nanoseconds of one tick of a unit.
+pub fn count_tick_nanos(unit: TimeUnit) -> i64 {
+    match unit {
+        TimeUnit::Second => 1_000_000_000,
+        TimeUnit::Millisecond => 1_000_000,
+        TimeUnit::Microsecond => 1_000,
+        TimeUnit::Nanosecond => 1,
+    }
 }
 
 fn print_uuid(bytes: &[u8]) -> String {

@@ -5,7 +5,7 @@
 use std::ops::{Range, RangeInclusive};
 
 use arrow::datatypes::TimeUnit;
-use greylag_connectors_base::exact;
+use greylag_connectors_base::{conversion::count_tick_nanos, exact};
 use greylag_protocol::duration::{DAY_MILLIS, DAY_SECONDS};
 use rusqlite::types::ValueRef;
 
@@ -28,12 +28,7 @@ pub(super) fn read_timestamp(value: ValueRef<'_>, unit: TimeUnit) -> Option<i64>
     {
         return Some(ticks);
     }
-    let tick_nanos = match unit {
-        TimeUnit::Second => SECOND_NANOS,
-        TimeUnit::Millisecond => 1_000_000,
-        TimeUnit::Microsecond => 1_000,
-        TimeUnit::Nanosecond => 1,
-    };
+    let tick_nanos = i128::from(count_tick_nanos(unit));
     read_nanos(value)?.div_euclid(tick_nanos).try_into().ok()
 }
 

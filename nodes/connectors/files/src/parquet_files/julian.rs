@@ -14,10 +14,11 @@ use arrow::{
     datatypes::{DataType, Date32Type, Field, Int64Type, Schema, TimeUnit},
 };
 use datafusion::error::{DataFusionError, Result};
+use greylag_connectors_base::conversion::count_tick_nanos;
 use greylag_protocol::{
     MeshError,
     text::{
-        calendar::{Civil, DAY_NANOS, Moment, SECOND_NANOS},
+        calendar::{Civil, DAY_NANOS, Moment},
         zone::Zone,
     },
 };
@@ -77,7 +78,7 @@ impl<'a> Calendars<'a> {
 
     /// Returns the stored number below which a leaf's values have to be converted, or `None` if none has to be.
     fn find_threshold(&self, leaf: &ColumnDescriptor) -> Option<i64> {
-        let count_ticks = |unit: TimeUnit| FIRST_COMMON_DAY * (DAY_NANOS / count_nanos(unit));
+        let count_ticks = |unit: TimeUnit| FIRST_COMMON_DAY * (DAY_NANOS / count_tick_nanos(unit));
         match (leaf.converted_type(), leaf.logical_type_ref()) {
             _ if leaf.physical_type() == PhysicalType::INT96 => self.is_int96_julian.then_some(i64::MAX),
             _ if !self.are_dates_julian => None,
@@ -169,7 +170,7 @@ impl JulianColumn {
     }
 
     fn convert_instants(&self, values: &ArrayRef, unit: TimeUnit) -> Result<ArrayRef> {
-        let tick_nanos = count_nanos(unit);
+        let tick_nanos = count_tick_nanos(unit);
         let day_ticks = DAY_NANOS / tick_nanos;
         let zone = parse_zone(&self.zone).map(|zone| (zone, find_standard_time(zone)));
         let convert = |ticks: i64| {
@@ -193,15 +194,6 @@ impl JulianColumn {
              with Spark's rebase mode `CORRECTED`",
             self.zone.escape_debug()
         )))
-    }
-}
-
-fn count_nanos(unit: TimeUnit) -> i64 {
-    match unit {
-        TimeUnit::Second => SECOND_NANOS,
-        TimeUnit::Millisecond => 1_000_000,
-        TimeUnit::Microsecond => 1_000,
-        TimeUnit::Nanosecond => 1,
     }
 }
 
