@@ -173,7 +173,8 @@ async fn an_edge_comes_with_its_source_changes_with_it_and_goes_with_it() {
         .await
         .unwrap();
     until("no edge runs", || ctx.tree().snapshot().iter().all(|row| row.name != "edge/orders")).await;
-    assert!(ctx.directory.actor(&role).is_none());
+    // The directory's entry goes with the actor's state, which is dropped after the supervisor has heard of the end.
+    until("the directory has no edge", || ctx.directory.actor(&role).is_none()).await;
     node.shutdown().await;
     ctx.mesh.shutdown().await;
 }
@@ -249,7 +250,7 @@ async fn end(node: Node) -> Weak<NodeCtx> {
     let ctx = node.ctx().clone();
     // ractor kills the children of a role's actor, and does not wait for them.
     until("no actor is left", || ctx.tree().snapshot().is_empty()).await;
-    assert!(ctx.directory.roles().is_empty());
+    until("the directory has no role", || ctx.directory.roles().is_empty()).await;
     ctx.mesh.shutdown().await;
     Arc::downgrade(&ctx)
 }
