@@ -30,6 +30,7 @@ use crate::{
     supervision::{ActorHome, tree::ActorTree},
     task::Computing,
     trace::Tracer,
+    vitals::Vitals,
 };
 
 /// Everything a role needs.
@@ -73,6 +74,8 @@ pub struct NodeCtx {
     pub results: OnceLock<Arc<ResultCache>>,
     /// What runs in the roles of this node.
     pub work: Work,
+    /// What the node has lately measured about itself.
+    pub vitals: Arc<Vitals>,
     /// Fires when the node shuts down. Tasks that are no actors end on it.
     pub stopping: CancellationToken,
     /// Permits for the calls that store or delete memories.

@@ -30,6 +30,7 @@ pub mod planner;
 pub mod policy;
 pub mod ports;
 mod probe;
+pub mod problems;
 pub mod quota;
 mod rebatch;
 mod recorder;
@@ -45,6 +46,7 @@ mod system_catalog;
 pub mod system_tables;
 pub mod task;
 pub mod trace;
+pub mod vitals;
 pub mod worker;
 
 pub use context::NodeCtx;

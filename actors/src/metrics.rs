@@ -10,7 +10,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 use greylag_protocol::{
     ErrorCode,
+    level::Level,
     messages::control::BoundRow,
+    problem::Severity,
     state::{ControlState, PromiseKind, PromiseStatus},
 };
 use metrics::{Counter, Label, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
@@ -36,6 +38,22 @@ const CREDITS: &str = "greylag_used_microcredits_total";
 const BOUND_USED: &str = "greylag_bound_used";
 const BOUND_MAX: &str = "greylag_bound_max";
 const BOUND_REFUSED: &str = "greylag_bound_refused";
+const PROBLEMS: &str = "greylag_problems";
+const READY: &str = "greylag_ready";
+const HAS_LEADER: &str = "greylag_has_leader";
+const IS_LEADER: &str = "greylag_is_leader";
+const MAJORITY: &str = "greylag_reaches_majority";
+const VOTERS: &str = "greylag_voters";
+const MEMBERS: &str = "greylag_members";
+const LINKS: &str = "greylag_links";
+const SOURCE_STATUS: &str = "greylag_source_status";
+const CERTIFICATE_END: &str = "greylag_certificate_end_timestamp_seconds";
+const BUILD: &str = "greylag_build_info";
+const LEVEL: &str = "greylag_protocol_level";
+const RESIDENT: &str = "greylag_process_resident_bytes";
+const THREADS: &str = "greylag_process_threads";
+const DESCRIPTORS: &str = "greylag_process_descriptors";
+const DESCRIPTORS_MAX: &str = "greylag_process_descriptors_max";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -60,7 +78,7 @@ const fn metric(name: &'static str, kind: Kind, labels: &'static [&'static str],
 use Kind::{Counter as Sum, Gauge, Histogram};
 
 /// All metrics.
-pub const METRICS: [Metric; 20] = [
+pub const METRICS: [Metric; 36] = [
     metric(STATEMENTS, Sum, &["gateway", "outcome", "code", "door"], "finished statements; `door` is deprecated"),
     metric(LATENCY, Histogram, &["gateway", "outcome"], "time of a whole statement, from its arrival to its last row"),
     metric(AGENT_ERRORS, Sum, &["organisation", "agent", "code"], "failed statements of agents"),
@@ -81,6 +99,27 @@ pub const METRICS: [Metric; 20] = [
     metric(BOUND_USED, Gauge, &["name", "of"], "current use of a limit, as in system.bounds"),
     metric(BOUND_MAX, Gauge, &["name", "of"], "the limit"),
     metric(BOUND_REFUSED, Gauge, &["name", "of"], "requests rejected because of the limit since the node started"),
+    metric(PROBLEMS, Gauge, &["kind", "severity"], "problems that this node sees, as in system.problems"),
+    metric(READY, Gauge, &[], "1 if the node is fit for clients, as /health/ready says"),
+    metric(HAS_LEADER, Gauge, &[], "1 if a majority has lately confirmed a leader to this node"),
+    metric(IS_LEADER, Gauge, &[], "1 if this node is that leader"),
+    metric(MAJORITY, Gauge, &[], "1 if this node has links to a majority of the voters, counting itself"),
+    metric(VOTERS, Gauge, &[], "voters of the mesh"),
+    metric(MEMBERS, Gauge, &["status"], "members of the mesh that are `up`, `down` or `draining`"),
+    metric(LINKS, Gauge, &["state"], "links of this node that are `connected`, `relayed` or `lost`"),
+    metric(SOURCE_STATUS, Gauge, &["source", "status"], "1 for the status that a source has in system.sources"),
+    metric(
+        CERTIFICATE_END,
+        Gauge,
+        &["certificate"],
+        "Unix time at which the `node`, `ca` or `gateway` certificate ends",
+    ),
+    metric(BUILD, Gauge, &["release"], "always 1; the label has the release of this node"),
+    metric(LEVEL, Gauge, &[], "protocol level of the mesh"),
+    metric(RESIDENT, Gauge, &[], "memory of the process; only on Linux"),
+    metric(THREADS, Gauge, &[], "threads of the process; only on Linux"),
+    metric(DESCRIPTORS, Gauge, &[], "open file descriptors of the process; only on Linux"),
+    metric(DESCRIPTORS_MAX, Gauge, &[], "limit of these descriptors"),
 ];
 
 /// Upper bounds of the buckets of histograms, in seconds: a cached decision takes microseconds, a statement up to
@@ -94,6 +133,8 @@ const QUEUE_BOUND: &str = "limits.queue_statements_max";
 const BOUNDS_MAX: usize = 4_096;
 /// Most sources with their own label.
 const SOURCES_MAX: usize = 256;
+/// Most pairs of a source and a status that are exported.
+const SOURCE_STATUSES_MAX: usize = 4_096;
 /// Label value for all further names.
 pub const OTHER: &str = "other";
 
@@ -162,6 +203,82 @@ pub fn report_promises(state: &ControlState, now_unix_ms: u64) {
         for status in PromiseStatus::ALL {
             let count = all.iter().filter(|found| **found == (kind, status)).count();
             gauge!(PROMISES, "kind" => kind.as_str(), "status" => status.as_str()).set(count as f64);
+        }
+    }
+}
+
+pub(crate) fn report_problems(kind: &'static str, severity: Severity, count: usize) {
+    gauge!(PROBLEMS, "kind" => kind, "severity" => severity.as_str()).set(count as f64);
+}
+
+/// How a node stands in its mesh.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Standing {
+    pub is_ready: bool,
+    pub has_leader: bool,
+    pub is_leader: bool,
+    pub reaches_majority: bool,
+    pub voters: usize,
+    pub level: Level,
+}
+
+pub(crate) fn report_standing(standing: Standing) {
+    gauge!(READY).set(u8::from(standing.is_ready));
+    gauge!(HAS_LEADER).set(u8::from(standing.has_leader));
+    gauge!(IS_LEADER).set(u8::from(standing.is_leader));
+    gauge!(MAJORITY).set(u8::from(standing.reaches_majority));
+    gauge!(VOTERS).set(standing.voters as f64);
+    gauge!(LEVEL).set(standing.level.0);
+}
+
+pub(crate) fn report_members(status: &'static str, count: usize) {
+    gauge!(MEMBERS, "status" => status).set(count as f64);
+}
+
+pub(crate) fn report_links(state: &'static str, count: usize) {
+    gauge!(LINKS, "state" => state).set(count as f64);
+}
+
+/// Reports these pairs of a source and its status as 1, and all earlier pairs as 0.
+pub(crate) fn report_sources(statuses: &[(&str, &str)]) {
+    static SHOWN: Known = Known::new(SOURCE_STATUSES_MAX);
+    for (source, status) in SHOWN.without(statuses.iter().copied()) {
+        gauge!(SOURCE_STATUS, "source" => source, "status" => status).set(0);
+    }
+    for &(source, status) in statuses {
+        if SHOWN.admits(&format!("{source}\0{status}")) {
+            gauge!(SOURCE_STATUS, "source" => source.to_owned(), "status" => status.to_owned()).set(1);
+        }
+    }
+}
+
+pub(crate) fn report_certificate_end(certificate: &'static str, unix_ms: u64) {
+    gauge!(CERTIFICATE_END, "certificate" => certificate).set((unix_ms / 1_000) as f64);
+}
+
+pub fn report_release(release: &str) {
+    gauge!(BUILD, "release" => release.to_owned()).set(1);
+}
+
+/// What the process uses of its machine. A value is `None` where the system does not tell it.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct ProcessGauges {
+    pub resident_bytes: Option<u64>,
+    pub threads: Option<u64>,
+    pub descriptors: Option<u64>,
+    pub descriptors_max: Option<u64>,
+}
+
+pub fn report_process(process: ProcessGauges) {
+    for (name, value) in [
+        (RESIDENT, process.resident_bytes),
+        (THREADS, process.threads),
+        (DESCRIPTORS, process.descriptors),
+        (DESCRIPTORS_MAX, process.descriptors_max),
+    ] {
+        if let Some(value) = value {
+            gauge!(name).set(value as f64);
         }
     }
 }
@@ -329,7 +446,8 @@ mod tests {
     fn names_end_with_their_unit_and_counters_with_total() {
         for metric in METRICS {
             assert_eq!(metric.kind == Sum, metric.name.ends_with("_total"), "{}", metric.name);
-            assert_eq!(metric.kind == Histogram, metric.name.ends_with("_seconds"), "{}", metric.name);
+            let is_duration = metric.name.ends_with("_seconds") && !metric.name.ends_with("_timestamp_seconds");
+            assert_eq!(metric.kind == Histogram, is_duration, "{}", metric.name);
         }
         assert!(SECONDS_BUCKETS.is_sorted());
     }
@@ -360,6 +478,16 @@ mod tests {
                 .iter()
                 .for_each(|tell| tell());
             decision(true, false);
+            report_problems("node_down", Severity::Warning, 2);
+            report_standing(Standing { has_leader: true, ..Standing::default() });
+            report_members("up", 3);
+            report_links("lost", 1);
+            report_sources(&[("orders", "ready")]);
+            report_sources(&[("orders", "unreachable")]);
+            report_certificate_end("node", 7_999);
+            report_release("0.2.0 \"x\"");
+            let one = Some(1);
+            report_process(ProcessGauges { resident_bytes: one, threads: one, descriptors: one, descriptors_max: one });
             Credits::of("measured clinic", Some("a")).add(30);
             Credits::of_the_rest().add(4);
             bounds(&[row(QUEUE_BOUND, "", 3), row("limits.measured", "orders", 5)]);
@@ -382,6 +510,13 @@ mod tests {
             r#"greylag_used_microcredits_total{organisation="other",agent="other"} 4"#,
             r#"greylag_agent_errors_total{organisation="clinic",agent="0",code="GL2003"} 1"#,
             "greylag_waiting_statements 4",
+            r#"greylag_problems{kind="node_down",severity="warning"} 2"#,
+            "greylag_has_leader 1",
+            "greylag_ready 0",
+            r#"greylag_source_status{source="orders",status="ready"} 0"#,
+            r#"greylag_source_status{source="orders",status="unreachable"} 1"#,
+            r#"greylag_certificate_end_timestamp_seconds{certificate="node"} 7"#,
+            r#"greylag_build_info{release="0.2.0 \"x\""} 1"#,
             r#"greylag_bound_used{name="limits.queue_statements_max",of=""} 4"#,
             r#"greylag_bound_used{name="limits.measured",of="orders"} 0"#,
         ] {

@@ -12,6 +12,7 @@
 //! ├── roles          coordinator, planner, policy, edge/…, worker: restarts without limit, with back-off
 //! ├── placement      starts and stops the children of `roles`
 //! ├── source-health  reports whether this node reaches the sources of its edges
+//! ├── leader-watch   has a majority confirm the leader, for the list of problems
 //! ├── key-sharing    passes the keys of sealed credentials on to new edges
 //! ├── drain          reports the idle roles of a draining node
 //! ├── quota          obtains this node's share of the mesh's quotas
@@ -44,6 +45,7 @@ use crate::{
         edge::{ConnectorFactory, Secrets},
         planner::QueryEngine,
     },
+    problems,
     quota::{self, MeshLog, Quotas},
     recorder,
     roles::{
@@ -128,9 +130,14 @@ impl Node {
         let roles = Supervisor::child_spec(&ctx.home, ROLES, Strategy::OneForOne, Budget::endless(), Vec::new);
         let reconciler = Reconciler::new(mesh.clone(), ctx.home.clone(), specs);
         let placement = ChildSpec::task(&ctx.home, "placement", move || reconciler.clone().run());
-        let (reported_to, edges) = (mesh.clone(), directory.clone());
+        let pinging = ctx.clone();
         let health = ChildSpec::task(&ctx.home, "source-health", move || {
-            source_health::watch(reported_to.clone(), edges.clone())
+            source_health::watch(pinging.mesh.clone(), pinging.directory.clone(), pinging.vitals.clone())
+        });
+        let asking = ctx.clone();
+        let leader = ChildSpec::task(&ctx.home, "leader-watch", move || {
+            let ctx = asking.clone();
+            async move { ctx.vitals.watch_leader(&ctx.mesh).await }
         });
         let (reported_to, work) = (mesh.clone(), ctx.work.clone());
         let draining = ChildSpec::task(&ctx.home, "drain", move || drain::watch(reported_to.clone(), work.clone()));
@@ -142,7 +149,7 @@ impl Node {
         ctx.audit.open().await;
         let recording = ctx.audit.clone();
         let audit = ChildSpec::task(&ctx.home, "audit", move || audit::drive(recording.clone()));
-        let last = vec![roles, placement, health, sharing, draining, quota, audit, recorder::child_spec(&ctx)];
+        let last = vec![roles, placement, health, leader, sharing, draining, quota, audit, recorder::child_spec(&ctx)];
         let children = [vec![peers_spec], services, last].concat();
         let root =
             Supervisor::spawn(&ctx.home, "node", Strategy::RestForOne, Budget::endless(), children, None).await?;
@@ -159,24 +166,10 @@ impl Node {
         service::statements(&self.ctx)
     }
 
-    /// Why statements cannot start on this node at the moment, for orchestrators and load balancers. Empty if they can.
+    /// Why this node is unfit for clients at the moment, for orchestrators and load balancers. Empty if it is fit.
+    /// Anybody may read the reasons, so they name no node and no resource.
     pub fn obstacles(&self) -> Vec<String> {
-        let (mesh, me) = (&self.ctx.mesh, self.ctx.node);
-        let state = mesh.state();
-        let mut obstacles = Vec::new();
-        if mesh.leader().0.is_none() {
-            obstacles.push("no leader of the mesh is known: too few voters can be reached".to_owned());
-        }
-        if state.draining.contains(&me) {
-            obstacles.push("the node is draining".to_owned());
-        }
-        if !state.holds(me, &Role::Coordinator) {
-            obstacles.push("the node does not hold the role coordinator".to_owned());
-        }
-        let missing = [Role::Policy, Role::Planner].into_iter().filter(|role| state.live_holders(role).is_empty());
-        obstacles.extend(missing.map(|role| format!("no node holds the role {role}")));
-        obstacles.extend(self.ctx.audit.obstacle().map(|error| error.to_string()));
-        obstacles
+        problems::list_obstacles(&self.ctx)
     }
 
     /// Waits without a time limit until the actors of these roles run on this node.
@@ -265,6 +258,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
         repairer: Default::default(),
         embedder: Default::default(),
         work: Work::default(),
+        vitals: Arc::default(),
         stopping: CancellationToken::new(),
         memory_writes: Arc::new(Semaphore::new(memories::WRITES_MAX)),
         chaos: Default::default(),

@@ -4,6 +4,7 @@
 use greylag_protocol::{
     MeshError,
     messages::control::{ActorRow, CONTROL_BYTES_MAX, ControlReply, ControlRequest, OBSERVED_ROWS_MAX},
+    problem::NodeSigns,
     wire,
 };
 use ractor::RpcReplyPort;
@@ -44,8 +45,22 @@ pub fn answer(ctx: &NodeCtx, request: &ControlRequest) -> Option<ControlReply> {
             let (rows, truncated) = fitting(ctx.audit.rows(ctx.node));
             Some(ControlReply::Audit { rows, truncated })
         }
+        ControlRequest::ObserveSigns => Some(ControlReply::Signs(read_signs(ctx))),
         _ => None,
     }
+}
+
+/// Reads the facts about this node that others cannot see.
+pub(crate) fn read_signs(ctx: &NodeCtx) -> NodeSigns {
+    let mut signs = NodeSigns::default();
+    signs.node_certificate = ctx.mesh.find_certificate_lifetime();
+    signs.gateway_certificate = ctx.vitals.get_gateway_certificate();
+    signs.audit_error = ctx.audit.obstacle().map(|error| error.to_string());
+    signs.relayed = ctx.mesh.list_relayed_links();
+    for (node, addresses) in ctx.mesh.list_duplicates() {
+        signs.duplicates.insert(node, addresses.iter().map(ToString::to_string).collect());
+    }
+    signs
 }
 
 /// As [`answer`], and GL1005 with `refusal` for any other request.

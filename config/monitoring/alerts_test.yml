@@ -70,3 +70,26 @@ tests:
       - expr: count by (agent) (ALERTS{alertname="GreylagAgentFails",alertstate="firing"})
         eval_time: 18m
         exp_samples: [{ labels: '{agent="bad"}', value: 1 }]
+  - name: a source that gets no attempts any more
+    interval: 1m
+    input_series:
+      - { series: 'greylag_subquery_attempts_total{source="bad",outcome="done"}', values: '7x20' }
+      - { series: 'greylag_source_status{source="bad",status="unreachable"}', values: '1x20' }
+      - { series: 'greylag_subquery_attempts_total{source="good",outcome="failed"}', values: '7x20' }
+      - { series: 'greylag_source_status{source="good",status="ready"}', values: '1x20' }
+      - { series: 'greylag_source_status{source="good",status="unreachable"}', values: '0x20' }
+    promql_expr_test:
+      - expr: count by (source) (ALERTS{alertname="GreylagSourceFails",alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{ labels: '{source="bad"}', value: 1 }]
+  - name: a problem that lasts, but neither a short one nor a notice
+    interval: 1m
+    input_series:
+      - { series: 'greylag_problems{instance="bad",kind="no_majority"}', values: '1x20' }
+      - { series: 'greylag_problems{instance="good",kind="no_majority"}', values: '0x20' }
+      - { series: 'greylag_problems{instance="good",kind="node_down"}', values: '0x15 1x4' }
+      - { series: 'greylag_problems{instance="good",kind="weak_spread"}', values: '1x20' }
+    promql_expr_test:
+      - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{ labels: '{instance="bad",alertname="GreylagNoMajority"}', value: 1 }]

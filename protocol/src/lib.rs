@@ -38,6 +38,7 @@ pub mod partial;
 pub mod postgres;
 pub mod preview;
 pub mod principal;
+pub mod problem;
 pub mod repair;
 pub mod request;
 pub mod restricted;

@@ -24,6 +24,7 @@ use crate::{
     options::RepairMode,
     preview::Preview,
     principal::Principal,
+    problem::Problem,
     resume::Digests,
     state::{
         Allowed, AllowedRoles, AttributeKind, BearerToken, GovernanceSettings, History, Network, QuotaKey, RegisterOp,
@@ -281,6 +282,8 @@ pub enum AdminCall {
         option: String,
         value: SecretText,
     },
+    /// Lists the problems that the receiving node sees. It needs neither a leader nor a role for that.
+    ListProblems,
     #[deprecated(note = "use `PutResource`")]
     ApplySource {
         spec: SourceSpec,
@@ -436,6 +439,8 @@ pub enum AdminReply {
     Reassigned {
         memories: u64,
     },
+    /// The most urgent problems come first, up to [`PROBLEMS_LISTED_MAX`](crate::problem::PROBLEMS_LISTED_MAX).
+    Problems(Vec<Problem>),
 }
 
 /// The coordinator's service for gateways.

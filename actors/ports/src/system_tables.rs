@@ -43,6 +43,7 @@ pub const NAMES: &[&str] = &[
     "dashboards",
     "relations",
     "access",
+    "problems",
 ];
 
 /// Returns the full name of a system table. A `name` without a schema is one of `system`.

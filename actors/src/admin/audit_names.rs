@@ -25,6 +25,7 @@ pub(super) fn only_reads(call: &AdminCall) -> bool {
         | AdminCall::ListResources
         | AdminCall::ListHistory { .. }
         | AdminCall::DescribeMesh
+        | AdminCall::ListProblems
         | AdminCall::DescribeLevels
         | AdminCall::PlanChaos(_)
         | AdminCall::PollChaos { .. }
@@ -75,6 +76,7 @@ pub(super) fn subject(call: &AdminCall) -> AuditSubject {
         AdminCall::ListResources => AuditSubject::new("list resources", ""),
         AdminCall::ListHistory { .. } => AuditSubject::new("list history", ""),
         AdminCall::DescribeMesh => AuditSubject::new("describe mesh", ""),
+        AdminCall::ListProblems => AuditSubject::new("list problems", ""),
         AdminCall::DescribeLevels => AuditSubject::new("describe levels", ""),
         AdminCall::RaiseLevel { to } => {
             AuditSubject::new("raise level", to.map_or_else(|| "to the newest".into(), |to| format!("to {to}")))

@@ -43,6 +43,7 @@ use crate::{
     NodeCtx, chaos,
     coordinator::Coordinator,
     management::{Manager, policy_validator::away, recorded},
+    problems,
 };
 
 /// Longest time for which the old and the new certificate authority are both trusted.
@@ -117,6 +118,7 @@ async fn carry_out(ctx: &Arc<NodeCtx>, coordinator: Beside, session: &Session, c
             Ok(AdminReply::Roles(roles.iter().map(ToString::to_string).collect()))
         }
         AdminCall::DescribeMesh => Ok(AdminReply::Mesh(ctx.mesh.describe().await)),
+        AdminCall::ListProblems => Ok(AdminReply::Problems(problems::list_for_administrator(ctx).await)),
         AdminCall::PlanChaos(spec) => chaos::plan_experiment(ctx, &spec).await.map(AdminReply::ChaosPlan),
         AdminCall::StartChaos(spec) => {
             let own = ctx.clone();

@@ -98,6 +98,7 @@ fn requests(asker: &Mesh, ca_holder: NodeId) -> Vec<ControlRequest> {
         ControlRequest::ObserveAudit,
         ControlRequest::ObserveUsage,
         ControlRequest::ObserveEvents,
+        ControlRequest::ObserveSigns,
     ]
 }
 

@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures::StreamExt;
-use greylag_protocol::{ErrorCode, NodeId, Result, SourceName};
+use greylag_protocol::{ErrorCode, NodeId, Result, SourceName, state::MemberStatus};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -45,11 +45,13 @@ pub struct SourceHealth {
     catalog: CatalogHandle,
     circuits: Arc<Circuits>,
     outcomes: Mutex<BTreeMap<Route, Result<()>>>,
+    /// The sources that have lost an edge together with its route. They recover when a new route answers.
+    bereft: Mutex<BTreeSet<SourceName>>,
 }
 
 impl SourceHealth {
     pub fn new(ctx: Arc<NodeCtx>, catalog: CatalogHandle, circuits: Arc<Circuits>) -> Arc<Self> {
-        Arc::new(Self { ctx, catalog, circuits, outcomes: Mutex::default() })
+        Arc::new(Self { ctx, catalog, circuits, outcomes: Mutex::default(), bereft: Mutex::default() })
     }
 
     /// Pings all live edges until it is dropped. Each has its own task, so that a silent one delays no other.
@@ -58,7 +60,7 @@ impl SourceHealth {
         loop {
             let routes = self.list_routes();
             tasks.retain(|route, _| routes.contains(route));
-            self.outcomes.lock().retain(|route, _| routes.contains(route));
+            self.forget_other_routes(&routes);
             for route in routes {
                 let watch = |route: &Route| self.clone().watch_route(route.clone());
                 tasks.entry(route).or_insert_with_key(|route| TaskGuard::query(&self.ctx.environment, watch(route)));
@@ -84,6 +86,27 @@ impl SourceHealth {
         let _ = timeout(FIRST_WAIT_MAX, pings).await;
     }
 
+    /// Drops the outcomes of routes that have ended, and remembers the sources whose edges were lost with them.
+    fn forget_other_routes(&self, routes: &BTreeSet<Route>) {
+        let state = self.ctx.mesh.state();
+        let ended: Vec<_> = self.outcomes.lock().extract_if(.., |route, _| !routes.contains(route)).collect();
+        let mut bereft = self.bereft.lock();
+        for (route, outcome) in ended {
+            if is_lost(&outcome) {
+                bereft.insert(route.source);
+            } else if state.member(route.edge).is_some_and(|member| member.status == MemberStatus::Down) {
+                // The leader has noticed the loss before a ping could.
+                self.note_event("source lost", &route.source, format!("at {}: {}", route.edge, ErrorCode::NoEdge));
+                bereft.insert(route.source);
+            }
+        }
+        bereft.retain(|source| state.sources.contains_key(source));
+    }
+
+    fn note_event(&self, event: &str, source: &SourceName, detail: String) {
+        self.ctx.events.note(self.ctx.environment.clock.unix_ms(), event, source, detail);
+    }
+
     fn list_routes(&self) -> BTreeSet<Route> {
         let mut routes = BTreeSet::new();
         for (name, source) in &self.ctx.mesh.state().sources {
@@ -105,21 +128,26 @@ impl SourceHealth {
         let (source, edge) = (&route.source, route.edge);
         let outcome = ping_edge(&self.ctx, source, edge, PING_MAX).await;
         let before = self.outcomes.lock().insert(route.clone(), outcome.clone());
-        let was_lost = before.is_some_and(|before| before.is_err() && !is_starting(&before));
-        let note = |kind, detail| self.ctx.events.note(self.ctx.environment.clock.unix_ms(), kind, source, detail);
+        let was_lost = before.as_ref().is_some_and(is_lost);
+        let is_first_answer = outcome.is_ok() && !matches!(before, Some(Ok(())));
+        let replaces_lost_route = is_first_answer && self.bereft.lock().remove(source);
         match &outcome {
-            Ok(()) if was_lost => {
-                note("source recovered", format!("at {edge}"));
+            Ok(()) if was_lost || replaces_lost_route => {
+                self.note_event("source recovered", source, format!("at {edge}"));
                 self.circuits.answered(source, edge);
                 self.catalog.retry_read(source);
             }
             Ok(()) => self.circuits.close_idle(source, edge, Instant::now()),
             Err(error) if !was_lost && !is_starting(&outcome) => {
-                note("source lost", format!("at {edge}: {}", error.code))
+                self.note_event("source lost", source, format!("at {edge}: {}", error.code));
             }
             Err(_) => {}
         }
     }
+}
+
+fn is_lost(outcome: &Result<()>) -> bool {
+    outcome.is_err() && !is_starting(outcome)
 }
 
 /// Whether the node holds the edge role, but does not run it yet.

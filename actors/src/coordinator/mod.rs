@@ -17,6 +17,7 @@ mod background;
 pub(crate) mod catalog;
 mod circuits;
 pub(crate) mod edges;
+pub(crate) mod gather;
 pub(crate) mod health;
 mod jobs;
 pub mod metering;
@@ -44,7 +45,7 @@ use greylag_protocol::{
     messages::control::{BearerRequest, ControlReply, JobNote},
     owner::Owner,
     principal::Principal,
-    state::{CredentialStatus, Governance, Role},
+    state::{CredentialStatus, Governance, ResourceId, Role},
     statement::Session,
 };
 use parking_lot::Mutex;
@@ -90,6 +91,8 @@ pub(crate) trait Features: Send + Sync + 'static {
     fn open_system_tables(&self, coordinator: Arc<Coordinator>, session: Session) -> Arc<dyn SystemTables>;
     /// Runs the scheduled jobs that this node claims, until the future is dropped.
     fn keep_schedules(&self, ctx: Arc<NodeCtx>) -> BoxFuture<'static, ()>;
+    /// Lists the stored policies and tags that do not fit the catalog, each with a line that says why.
+    fn list_flaws(&self, coordinator: Arc<Coordinator>) -> BoxFuture<'static, Result<Vec<(ResourceId, String)>>>;
     /// Answers a coordinator that needs a bearer token signed, and does not hold the key.
     fn sign_bearer(&self, ctx: &Arc<NodeCtx>, request: &BearerRequest) -> ControlReply;
 }
@@ -126,7 +129,7 @@ pub struct Coordinator {
     described: DescribedQueries,
     translations: Translations,
     rates: Rates,
-    features: Arc<dyn Features>,
+    pub(crate) features: Arc<dyn Features>,
     snapshot_permits: SnapshotPermits,
     running: Mutex<BTreeMap<QueryId, Running>>,
 }

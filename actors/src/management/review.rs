@@ -9,9 +9,9 @@ use greylag_governance::policy::{AbsentTarget, Catalog, Policy, PolicyEngine, Ta
 use greylag_protocol::{
     Epoch, ErrorCode, MeshError, Result, SourceName,
     level::Level,
-    state::{ControlState, Governance, Resource, TagPlace},
+    state::{ControlState, Governance, Resource, ResourceId, TagPlace},
 };
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, oneshot};
 
 use super::policy_validator::{PolicyValidator, away};
 use crate::{
@@ -164,7 +164,11 @@ pub struct StoredProblems {
 
 /// Caches the problems of what is stored. With thousands of tables, Cedar needs seconds to find them.
 #[derive(Default)]
-pub struct ProblemCache(Mutex<Option<CachedProblems>>);
+pub struct ProblemCache {
+    cached: Mutex<Option<CachedProblems>>,
+    /// The one review that may outlive its caller holds this lock.
+    detached_turn: Arc<Mutex<()>>,
+}
 
 struct CachedProblems {
     epoch: Epoch,
@@ -181,7 +185,7 @@ impl ProblemCache {
     ) -> Result<Arc<StoredProblems>> {
         let view = coordinator.catalog.view();
         // The lock is held during the check, so that concurrent readers share its result.
-        let mut cached = self.0.lock().await;
+        let mut cached = self.cached.lock().await;
         if let Some(cached) = &*cached
             && cached.epoch == state.epoch
             && cached.view.catalog.sources == view.catalog.sources
@@ -195,5 +199,30 @@ impl ProblemCache {
         let problems = away(&coordinator.ctx, reviewing).await?;
         *cached = Some(CachedProblems { epoch: state.epoch, view, problems: problems.clone() });
         Ok(problems)
+    }
+
+    /// Lists the policies and tags that have a problem, each with a line that says which. The review goes on if the
+    /// caller stops waiting, so that a later call finds its result.
+    pub async fn list_flaws(self: Arc<Self>, coordinator: Arc<Coordinator>) -> Result<Vec<(ResourceId, String)>> {
+        let turn = self.detached_turn.clone().lock_owned().await;
+        let state = coordinator.ctx.mesh.state();
+        let reviewed_state = state.clone();
+        let spawner = coordinator.ctx.environment.queries.clone();
+        let (send, receive) = oneshot::channel();
+        drop(spawner.spawn(Box::pin(async move {
+            let _turn = turn;
+            drop(send.send(self.find_problems(&coordinator, &reviewed_state).await));
+        })));
+        let problems = receive.await.map_err(|_| MeshError::internal("a policy check ended without a result"))??;
+        let mut flaws = Vec::new();
+        for (id, problem) in &problems.policies {
+            flaws.push((ResourceId::Policy(id.clone()), problem.clone()));
+        }
+        for (tag, places) in &state.governance.tags {
+            for problem in places.value.iter().filter_map(|place| problems.places.get(place)) {
+                flaws.push((ResourceId::Tag(tag.clone()), format!("tag `{tag}`: {problem}")));
+            }
+        }
+        Ok(flaws)
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! It restarts nothing. A busy edge counts as reachable.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use greylag_cluster::Mesh;
 use greylag_protocol::{
@@ -12,7 +12,7 @@ use greylag_protocol::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::{ports::edge::LocalEdge, rpc::RoleDirectory};
+use crate::{ports::edge::LocalEdge, rpc::RoleDirectory, vitals::Vitals};
 
 /// Interval between two pings.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -50,15 +50,21 @@ impl Known {
 }
 
 /// Runs until the node stops.
-pub(crate) async fn watch(mesh: Mesh, directory: RoleDirectory) -> Result<()> {
+pub(crate) async fn watch(mesh: Mesh, directory: RoleDirectory, vitals: Arc<Vitals>) -> Result<()> {
     let (start, mut known) = (Instant::now(), BTreeMap::new());
     loop {
         sleep(PAUSE).await;
-        round(&mesh, &directory, &mut known, start).await;
+        round(&mesh, &directory, &vitals, &mut known, start).await;
     }
 }
 
-async fn round(mesh: &Mesh, directory: &RoleDirectory, known: &mut BTreeMap<SourceName, Known>, start: Instant) {
+async fn round(
+    mesh: &Mesh,
+    directory: &RoleDirectory,
+    vitals: &Vitals,
+    known: &mut BTreeMap<SourceName, Known>,
+    start: Instant,
+) {
     let (node, state) = (mesh.node(), mesh.state());
     let version = |name: &SourceName| state.sources.get(name).map(|source| source.version);
     let held: BTreeMap<SourceName, u64> = state
@@ -69,9 +75,15 @@ async fn round(mesh: &Mesh, directory: &RoleDirectory, known: &mut BTreeMap<Sour
         .collect();
     // Forget edges that were taken away or declared anew, so that they are checked from scratch.
     known.retain(|name, known| held.get(name) == Some(&known.version));
+    vitals.retain_pings(|name| known.contains_key(name));
     for (name, version) in held {
         let Some(edge) = directory.handle::<dyn LocalEdge>(&Role::Edge(name.clone())) else { continue };
-        let reached = edge.ping(PING_MAX).await.map_or_else(|error| is_reached(&error), |_| true);
+        let outcome = match edge.ping(PING_MAX).await {
+            Err(error) if !is_reached(&error) => Err(error),
+            _ => Ok(()),
+        };
+        let reached = outcome.is_ok();
+        vitals.note_ping(&name, outcome);
         let of = known.entry(name.clone()).or_insert_with(|| Known::new(version));
         let Some(reported) = of.on(reached, start.elapsed()) else { continue };
         let excluded = state.unreached.get(&name).is_some_and(|nodes| nodes.contains_key(&node));

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use greylag_protocol::{
+    Result,
     messages::control::{BearerRequest, ControlReply},
+    state::ResourceId,
     statement::Session,
 };
 
@@ -35,6 +37,10 @@ impl Features for Neighbours {
 
     fn keep_schedules(&self, ctx: Arc<NodeCtx>) -> BoxFuture<'static, ()> {
         Box::pin(scheduler::keep_schedules(ctx))
+    }
+
+    fn list_flaws(&self, coordinator: Arc<Coordinator>) -> BoxFuture<'static, Result<Vec<(ResourceId, String)>>> {
+        Box::pin(self.policy_problems.clone().list_flaws(coordinator))
     }
 
     fn sign_bearer(&self, ctx: &Arc<NodeCtx>, request: &BearerRequest) -> ControlReply {

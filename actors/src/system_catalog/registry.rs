@@ -5,7 +5,8 @@ use greylag_ports::postgres_catalog;
 use greylag_protocol::{ids::RESERVED_NAMES, messages::control::TableName, schema::WireSchema};
 
 use super::{
-    audit, catalog, column::Column, declaration::Declaration, governance, mesh, scheduled, sources, statements, usage,
+    audit, catalog, column::Column, declaration::Declaration, governance, mesh, problems, scheduled, sources,
+    statements, usage,
 };
 
 /// Makes the enum of tables, and the lists that must agree with it.
@@ -72,6 +73,7 @@ list_tables! {
     Dashboards => catalog::DASHBOARDS,
     Relations => catalog::RELATIONS,
     Access => governance::ACCESS,
+    Problems => problems::PROBLEMS,
 }
 
 impl SystemTable {

@@ -15,11 +15,11 @@ use greylag_protocol::{
 use tokio::sync::OnceCell;
 
 use super::{
-    access, audit, catalog, dashboards, events, files, gather, governance, history::HistoryScan, known::Known, mesh,
-    postgres, relations, scheduled, sources, statements, usage,
+    access, audit, catalog, dashboards, events, files, governance, history::HistoryScan, known::Known, mesh, postgres,
+    problems, relations, scheduled, sources, statements, usage,
 };
 use crate::{
-    coordinator::Coordinator,
+    coordinator::{Coordinator, gather},
     management::{Manager, review::ProblemCache},
     ports::planner::{ScanConditions, SystemTables},
     system_catalog::{
@@ -57,6 +57,9 @@ impl Tables {
         let reader = &self.session.principal;
         match table {
             SystemTable::Nodes => mesh::list_nodes(ctx, ctx.mesh.health().await),
+            SystemTable::Problems => {
+                problems::list_problems(ctx, reader, self.list_known(), self.identify_manager().await).await
+            }
             SystemTable::Roles => mesh::list_roles(&ctx.mesh.state()),
             SystemTable::Links => mesh::list_links(&ctx.mesh.collect_reports().await),
             SystemTable::Actors => mesh::list_actors(gather::actors(coordinator).await),

@@ -14,8 +14,9 @@ use greylag_protocol::{
 
 use super::lists::{join_items, join_pairs};
 use crate::{
-    coordinator::{Coordinator, edges::nearest, health::Route},
+    coordinator::Coordinator,
     ports::edge::SECRET_OPTIONS,
+    problems::SourceCondition,
     system_catalog::sources::{CIRCUITS, CircuitsRow, SOURCES, SourcesRow},
 };
 
@@ -31,19 +32,7 @@ pub fn list_sources(
     let mut rows = Vec::new();
     for (name, source) in &state.sources {
         let schema = view.catalog.sources.get(name);
-        let read_failure = view.failures.get(name);
-        let edges = nearest(&coordinator.ctx, name);
-        let checks = EdgeChecks::collect(coordinator, name, source.version, &edges, circuits);
-        let status = match (schema, read_failure) {
-            (None, Some(_)) => "unavailable",
-            (None, None) => "pending",
-            _ if checks.working == 0 && checks.errors.is_empty() && !edges.is_empty() => "pending",
-            _ if checks.working == 0 => "unreachable",
-            _ if !checks.errors.is_empty() => "degraded",
-            (Some(_), None) => "ready",
-            (Some(_), Some(_)) => "stale",
-        };
-        let error = checks.errors.into_iter().next().or_else(|| read_failure.map(ToString::to_string));
+        let condition = SourceCondition::check(coordinator, &view, source, circuits);
         let description = state.metadata.descriptions.get(name.as_str()).map(|stored| &stored.value);
         let is_managed = manages(ResourceId::Source(name.clone()));
         let sealed = Some(source.spec.list_sealed_options()).filter(|options| is_managed && !options.is_empty());
@@ -52,12 +41,12 @@ pub fn list_sources(
             kind: source.spec.kind.clone(),
             version: source.version,
             replicas: source.spec.replicas,
-            edges: join_items(edges),
-            status,
+            edges: join_items(condition.edges),
+            status: condition.status.as_str(),
             tables: schema.map(|schema| schema.tables.len() as u32),
             options: is_managed.then(|| write_public_options(&source.spec)),
             labels: join_pairs(&source.spec.labels),
-            error: if is_managed { error } else { None },
+            error: if is_managed { condition.error } else { None },
             comment: description.and_then(|description| description.text.clone()),
             owner: description.and_then(|description| description.owner.clone()),
             organisation: state.find_organisation(name.as_str()).map(|owner| owner.name.clone()),
@@ -79,41 +68,6 @@ pub fn list_circuits(circuits: Vec<CircuitRow>, reader: &Principal) -> Result<Re
         next_try_ms: circuit.next_try_ms,
         error: reader.is_admin().then_some(circuit.error),
     }))
-}
-
-/// What pings and circuits say about the edges of one source. An edge about which neither says anything is not counted.
-#[derive(Default)]
-struct EdgeChecks {
-    /// The number of edges through which the source answers.
-    working: usize,
-    /// The error of each edge that fails.
-    errors: Vec<String>,
-}
-
-impl EdgeChecks {
-    fn collect(
-        coordinator: &Coordinator,
-        source: &SourceName,
-        version: u64,
-        edges: &[NodeId],
-        circuits: &[CircuitRow],
-    ) -> Self {
-        let mut checks = Self::default();
-        for &edge in edges {
-            let ping = coordinator.health.get_outcome(&Route { source: source.clone(), version, edge });
-            let open_circuit = circuits
-                .iter()
-                .find(|circuit| circuit.is_open() && circuit.source == source.as_str() && circuit.edge == edge);
-            if let Some(Err(error)) = &ping {
-                checks.errors.push(error.to_string());
-            } else if let Some(circuit) = open_circuit {
-                checks.errors.push(circuit.error.clone());
-            } else if ping.is_some() {
-                checks.working += 1;
-            }
-        }
-        checks
-    }
 }
 
 fn list_key_holders(state: &ControlState, source: &SourceName, options: &[&str]) -> Vec<NodeId> {

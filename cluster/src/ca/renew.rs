@@ -56,6 +56,7 @@ impl Renewal {
         let (mut failures, mut jitter) = (0, self.jitter());
         let mut states = proposer.raft.watch();
         loop {
+            self.keyring.note_own_validity(validity_of(&membership.certificate).ok());
             let state = states.borrow_and_update().clone();
             let step = match self.follow(&state, &membership).await {
                 Ok(()) => self.step(&state, &mut membership, &proposer).await,

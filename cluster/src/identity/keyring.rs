@@ -9,7 +9,7 @@ use greylag_protocol::{Result, messages::join::Authority};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{Trust, authority::CertificateAuthority};
+use super::{Trust, authority::CertificateAuthority, certificate::Validity};
 
 pub(crate) struct Keyring {
     inner: Mutex<Inner>,
@@ -20,6 +20,8 @@ struct Inner {
     trust: Trust,
     /// Keys of the current CA and of CAs that may take over.
     known: Vec<Arc<Held>>,
+    /// The dates of the certificate that this node uses.
+    own_validity: Option<Validity>,
 }
 
 pub(crate) struct Held {
@@ -32,7 +34,8 @@ pub(crate) const AUTHORITIES_MAX: usize = 4;
 
 impl Keyring {
     pub(crate) fn new(trust: Trust) -> Self {
-        Self { inner: Mutex::new(Inner { trust, known: Vec::new() }), held: watch::Sender::new(None) }
+        let inner = Inner { trust, known: Vec::new(), own_validity: None };
+        Self { inner: Mutex::new(inner), held: watch::Sender::new(None) }
     }
 
     /// Adds the keys of the current CA or of one that may take over. GL4002 if they do not match the certificate.
@@ -71,6 +74,15 @@ impl Keyring {
     /// Certificate of the current CA, DER.
     pub(crate) fn ca_certificate(&self) -> Vec<u8> {
         self.inner.lock().trust.ca_certificate.clone()
+    }
+
+    pub(crate) fn note_own_validity(&self, validity: Option<Validity>) {
+        self.inner.lock().own_validity = validity;
+    }
+
+    /// The dates of the certificate that this node uses, if they can be read.
+    pub(crate) fn get_own_validity(&self) -> Option<Validity> {
+        self.inner.lock().own_validity
     }
 
     pub(crate) fn held(&self) -> Option<Arc<Held>> {

@@ -5,18 +5,20 @@
 
 use std::{net::SocketAddr, sync::Arc, sync::OnceLock, time::Duration};
 
-use greylag_actors::{Node, metrics};
+use greylag_actors::{Node, metrics, problems::Gauges};
 use greylag_gateways::metrics::{Render, serve};
 use greylag_protocol::{MeshError, Result};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
+use crate::process::read_gauges;
+
 /// Interval for moving new samples into their buckets, so that they use no memory if nobody reads the endpoint.
 const UPKEEP: Duration = Duration::from_secs(5);
 
-/// Starts recording. Renders the metrics of this process and the bounds of this node.
-pub fn record(node: Arc<Node>, closing: &CancellationToken) -> Result<Render> {
+/// Starts recording. Renders the metrics of this process, and the bounds and problems of this node.
+pub fn record(node: Arc<Node>, release: &str, closing: &CancellationToken) -> Result<Render> {
     let recorder = recorder()?;
     let upkeep = recorder.clone();
     tokio::spawn(closing.clone().run_until_cancelled_owned(async move {
@@ -25,7 +27,13 @@ pub fn record(node: Arc<Node>, closing: &CancellationToken) -> Result<Render> {
             upkeep.run_upkeep();
         }
     }));
+    metrics::report_release(release);
+    let gauges = Arc::new(Gauges::new(node.ctx().clone()));
+    let surveying = gauges.clone();
+    tokio::spawn(closing.clone().run_until_cancelled_owned(async move { surveying.keep_surveying().await }));
     Ok(Arc::new(move || {
+        gauges.report();
+        metrics::report_process(read_gauges());
         let ctx = node.ctx();
         metrics::bounds(&ctx.bounds.rows(ctx.node));
         metrics::report_promises(&ctx.mesh.state(), ctx.environment.clock.unix_ms());

@@ -1,8 +1,8 @@
-//! What this process uses of its machine, for the history of a node's load.
+//! What this process uses of its machine, for the history of a node's load and for its metrics.
 
-use greylag_actors::ports::history::ProcessUse;
+use greylag_actors::{metrics::ProcessGauges, ports::history::ProcessUse};
 use nix::sys::{
-    resource::{UsageWho, getrusage},
+    resource::{Resource, UsageWho, getrlimit, getrusage},
     time::TimeValLike,
 };
 
@@ -12,9 +12,21 @@ pub fn measure_process() -> ProcessUse {
     ProcessUse { cpu_ms, resident_bytes: read_resident_bytes() }
 }
 
-/// Only on Linux.
+pub(crate) fn read_gauges() -> ProcessGauges {
+    let mut gauges = ProcessGauges::default();
+    gauges.resident_bytes = read_resident_bytes();
+    gauges.threads = read_status_field("Threads:");
+    gauges.descriptors = std::fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as u64);
+    gauges.descriptors_max = getrlimit(Resource::RLIMIT_NOFILE).ok().map(|(limit, _)| limit);
+    gauges
+}
+
 fn read_resident_bytes() -> Option<u64> {
+    read_status_field("VmRSS:").map(|kib| kib * 1024)
+}
+
+/// Reads the number after a label of the process's status. Only Linux has that file.
+fn read_status_field(label: &str) -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?;
-    kib.parse::<u64>().ok().map(|kib| kib * 1024)
+    status.lines().find_map(|line| line.strip_prefix(label))?.split_whitespace().next()?.parse().ok()
 }

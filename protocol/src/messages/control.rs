@@ -16,6 +16,7 @@ use crate::{
     job::Progress,
     obligation::{Notice, TableObligation},
     principal::Principal,
+    problem::NodeSigns,
     schema::WireSchema,
     state::{QuotaKey, Role},
 };
@@ -106,6 +107,8 @@ pub enum ControlRequest {
     /// To the coordinator that counts a quota's rate: reserve turns for this many statements. If it is repeated, the
     /// first ones pass unused. Needs `Level::AGENTS`, like the quota.
     ReserveTurns { key: QuotaKey, count: u32 },
+    /// To any role actor: what only its node knows about its own problems. Needs `Level::RELAYS`.
+    ObserveSigns,
 }
 
 impl ControlRequest {
@@ -175,6 +178,7 @@ pub enum ControlReply {
         cancelled: bool,
     },
     Turns(Turns),
+    Signs(NodeSigns),
 }
 
 /// Consecutive turns in a rate.

@@ -1,21 +1,24 @@
 //! Collects observations from all live nodes: directly from this node, and with one control call from each of the
 //! others.
 
-use std::{cmp::Reverse, sync::Arc, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use greylag_protocol::{
     NodeId,
+    level::Level,
     messages::control::{
         ActorRow, AuditRow, BoundRow, CircuitRow, ControlReply, ControlRequest, EventRow, QueryRow, SubqueryRow,
         UsageRow,
     },
     principal::Principal,
+    problem::NodeSigns,
     state::{MemberStatus, Role},
 };
 use tokio::time::Instant;
 
-use crate::coordinator::Coordinator;
+use super::Coordinator;
+use crate::NodeCtx;
 
 /// The longest wait for other nodes.
 const OBSERVE_MAX: Duration = Duration::from_millis(1_000);
@@ -107,19 +110,45 @@ pub async fn audit(coordinator: &Arc<Coordinator>) -> Vec<AuditRow> {
     all
 }
 
+/// Collects the signs of the other nodes that hold a role and know the request.
+pub async fn signs(ctx: &NodeCtx) -> BTreeMap<NodeId, NodeSigns> {
+    let state = ctx.mesh.state();
+    let choose_role = |node| {
+        if state.find_level_of(node) < Level::RELAYS {
+            return None;
+        }
+        state.roles_of(node).into_iter().next()
+    };
+    let mut all = BTreeMap::new();
+    for (node, reply) in call_each(ctx, ControlRequest::ObserveSigns, choose_role).await {
+        if let ControlReply::Signs(signs) = reply {
+            all.insert(node, signs);
+        }
+    }
+    all
+}
+
 /// Returns a function that chooses any role that a node holds.
 fn choose_any_role(coordinator: &Coordinator) -> impl Fn(NodeId) -> Option<Role> {
     let state = coordinator.ctx.mesh.state();
     move |node| state.roles_of(node).into_iter().next()
 }
 
-/// Calls the role that `choose_role` returns on each other live node, and returns the replies in order of node.
+/// Returns the replies of [`call_each`] in order of node.
 async fn call_others(
     coordinator: &Arc<Coordinator>,
     request: ControlRequest,
     choose_role: impl Fn(NodeId) -> Option<Role>,
 ) -> Vec<ControlReply> {
-    let ctx = &coordinator.ctx;
+    call_each(&coordinator.ctx, request, choose_role).await.into_iter().map(|(_, reply)| reply).collect()
+}
+
+/// Calls the role that `choose_role` returns on each other live node, and returns each reply with its node.
+async fn call_each(
+    ctx: &NodeCtx,
+    request: ControlRequest,
+    choose_role: impl Fn(NodeId) -> Option<Role>,
+) -> Vec<(NodeId, ControlReply)> {
     let Ok(peers) = ctx.peers() else { return Vec::new() };
     let state = ctx.mesh.state();
     let mut calls = Vec::new();
@@ -131,7 +160,7 @@ async fn call_others(
         let Some(role) = choose_role(node).filter(|role| state.holds(node, role)) else { continue };
         let peers = peers.clone();
         let request = request.clone();
-        calls.push(async move { peers.call(node, &role, request, OBSERVE_MAX).await });
+        calls.push(async move { peers.call(node, &role, request, OBSERVE_MAX).await.map(|reply| (node, reply)) });
     }
     join_all(calls).await.into_iter().flatten().collect()
 }
