@@ -170,7 +170,7 @@ async fn psql_joins_a_pooled_postgres_at_a_restricted_edge_with_mysql_and_parque
     at(&mesh, &["node", "drain", third.trim()]);
     edge.kill()?;
     mesh.wait_rows("SELECT 1 FROM system.sources WHERE name = 'orders' AND status = 'unreachable'").await?;
-    assert!(at(&mesh, &["status"]).contains("source orders: unreachable"));
+    assert!(at(&mesh, &["status"]).contains("source orders is unreachable"));
     at(&mesh, &["node", "undrain", third.trim()]);
     edge.start()?;
     join_at_every_node(&mut mesh).await?;

@@ -22,7 +22,6 @@ mod manual;
 mod mcp;
 mod members;
 mod node;
-mod overview;
 mod policy;
 mod principal;
 mod progress;
