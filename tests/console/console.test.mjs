@@ -136,6 +136,14 @@ test("a materialized view is refreshed in the page, which shows breaches and dri
   await see("1 row fails it", page.getByRole("row", { name: "check high breached" }));
   await see("target is new", page.getByRole("row", { name: "columns drifted" }));
   await checkAccessibility(page, "pipelines");
+  const breach = `The contract of ${name} is breached: check high`;
+  await see(/The contract of|\d problems|The last refresh/, page.locator(".health"));
+  await visit(page, "operations");
+  await see(breach, page.getByRole("region", { name: "Health" }));
+  await visit(page, `catalog/table?name=${name}`);
+  await see(breach, page.getByRole("region", { name: "Problems" }));
+  await checkAccessibility(page, "breached table");
+  await page.getByRole("region", { name: "Problems" }).getByRole("link", { name: breach }).click();
   await mesh.admin.call("DELETE", `/v1/resources/contract/${name}`);
   await press("Refresh");
   await press("Refresh", page.getByRole("dialog"));
@@ -260,7 +268,7 @@ test("a query survives a killed edge while its page is open", async (t) => {
   const { query, edge } = await findGatedQuery(mesh);
   await visit(page, "operations");
   // A busy machine is reported too.
-  await see(/Nothing is wrong|stalled|slow-disk/, page.getByRole("region", { name: "Health" }));
+  await see(/Nothing is wrong|stalled|slow disk/, page.getByRole("region", { name: "Health" }));
   await page.getByRole("progressbar", { name: `shop at ${edge}` }).waitFor();
   await checkAccessibility(page, "running");
   await page.getByRole("link", { name: "FROM shop.gated" }).click();

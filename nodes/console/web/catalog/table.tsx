@@ -5,6 +5,7 @@ import { formatBytes, formatCount, splitList } from "../data/format";
 import { useTask } from "../data/hooks";
 import { joinName, matchTable, nameTable, splitTable } from "../data/sql";
 import { useWatch } from "../data/watch";
+import { ProblemLines, useProblems } from "../operations/health";
 import { Card } from "../parts/card";
 import { Grid } from "../parts/grid";
 import { Icon } from "../parts/icon";
@@ -61,6 +62,7 @@ function TableDetails({ table }: { table: TableRow }): JSX.Element {
   const access = [<RowAccess table={table} />, table.filtered_by && [" by ", <PolicyLinks ids={table.filtered_by} />]];
   return (
     <>
+      <TableProblems table={table} />
       <Card title={nameTable(table)} tools={tools}>
         <div class="body stack figures">
           <p class={table.comment ? "prose" : "muted"}>{table.comment ?? "Nobody has described it yet."}</p>
@@ -85,6 +87,21 @@ function TableDetails({ table }: { table: TableRow }): JSX.Element {
       {table.kind !== "system" && <LineageCard focus={nameTable(table)} />}
       {table.readable !== false && <Sample table={table} />}
     </>
+  );
+}
+
+/** The breaches of the table's contract, and the failed refresh of a materialized view. */
+function TableProblems({ table }: { table: TableRow }): JSX.Element | null {
+  const fullName = `${table.source}.${table.schema}.${table.name}`;
+  const faults = useProblems()?.faults.filter(({ subject }) => subject === fullName) ?? [];
+  if (faults.length === 0) return null;
+  return (
+    <section class="banner verdict warn" aria-label="Problems">
+      <Icon name="warning" />
+      <div>
+        <ProblemLines problems={faults} />
+      </div>
+    </section>
   );
 }
 

@@ -1,8 +1,10 @@
 // Is anything wrong now?
 
 import type { JSX } from "preact";
+import { countThings } from "../data/format";
 import { type Rows, connectionError, useWatch } from "../data/watch";
-import { linkTo } from "../shell/route";
+import { Message } from "../parts/notice";
+import { linkTo, linkToSql } from "../shell/route";
 
 export interface NodeRow {
   id: string;
@@ -33,12 +35,22 @@ export interface SourceRow {
 }
 
 export interface Problem {
-  text: string;
+  kind: string;
+  severity: "critical" | "warning" | "notice";
+  subject: string;
+  message: string;
   detail: string | null;
-  link: string;
-  isSevere: boolean;
+  remedy: string;
 }
 
+export interface Problems {
+  /** The critical ones come first. */
+  faults: Problem[];
+  /** These leave the mesh healthy. */
+  notices: Problem[];
+}
+
+const PROBLEMS_SQL = "SELECT kind, severity, subject, message, detail, remedy FROM system.problems";
 export const NODES_SQL = `SELECT id, name, address, status, status_since, voter, leader, labels, allowed, health, detail, release, mesh_level
   FROM system.nodes ORDER BY name`;
 export const SOURCES_SQL =
@@ -53,54 +65,68 @@ export function useNodeNames(): (text: string | null) => string {
   return (text) => (text ?? "").replaceAll(/\bn\d+\b/g, (id) => names.get(id) ?? id);
 }
 
-function findNodeProblems(nodes: NodeRow[]): Problem[] {
-  const problems = nodes.flatMap(({ id, name, status, health, detail }) => {
-    const state = status === "up" ? health : status;
-    const link = linkTo("operations/nodes", { id });
-    return state === "ok" ? [] : [{ text: `Node ${name}: ${state}`, detail, link, isSevere: state !== "draining" }];
-  });
-  const releases = [...new Set(nodes.flatMap(({ release }) => release ?? []))];
-  const upgrade = {
-    text: "Nodes run different releases",
-    detail: releases.join(", "),
-    link: linkTo("operations/nodes"),
-    isSevere: false,
-  };
-  return releases.length > 1 ? [...problems, upgrade] : problems;
+/** The page that shows more about a problem. */
+function linkToProblem({ kind, subject }: Problem): string {
+  if (kind.startsWith("source_")) return linkTo("catalog/sources");
+  if (kind.startsWith("contract_") || kind === "view_failed") return linkTo("catalog/pipelines");
+  if (kind.startsWith("governance_")) return linkTo("governance/policies");
+  if (kind === "trigger_failed") return linkToSql("SELECT * FROM system.triggers");
+  return /^n\d+$/.test(subject) ? linkTo("operations/nodes", { id: subject }) : linkTo("operations/nodes");
 }
 
-/** The severe ones first. Null if the reader may not know, or the mesh has not said yet. */
-export function useProblems(): Problem[] | null {
-  const [nodes, sources] = [useNodes(), useSources()];
-  const failure = connectionError.value ?? (nodes.error?.retry ? nodes.error : null);
-  if (failure)
-    return [
-      { text: "The mesh's state is unknown", detail: failure.message, link: linkTo("operations"), isSevere: true },
-    ];
-  if (!nodes.rows || !(sources.rows ?? sources.error)) return null;
-  const ailing = (sources.rows ?? []).filter(({ status }) => !["ready", "pending"].includes(status));
-  const ofSources = ailing.map(({ name, status, error }) => {
-    return {
-      text: `Source ${name}: ${status}`,
-      detail: error,
-      link: linkTo("catalog/sources"),
-      isSevere: status.startsWith("un"),
+/** The mesh's own list. It is null if the reader may not know, or the mesh has not said yet. */
+export function useProblems(): Problems | null {
+  const { rows, error } = useWatch<Problem>(PROBLEMS_SQL);
+  const failure = connectionError.value ?? (error?.retry ? error : null);
+  if (failure) {
+    const unknown: Problem = {
+      kind: "unknown",
+      severity: "critical",
+      subject: "mesh",
+      message: "the mesh's state is unknown",
+      detail: failure.message,
+      remedy: "Run `greylag status` at this node: it needs neither a leader nor a statement.",
     };
-  });
-  return [...findNodeProblems(nodes.rows), ...ofSources].toSorted((a, b) => Number(b.isSevere) - Number(a.isSevere));
+    return { faults: [unknown], notices: [] };
+  }
+  if (!rows) return null;
+  const select = (severity: Problem["severity"]): Problem[] => rows.filter((row) => row.severity === severity);
+  return { faults: [...select("critical"), ...select("warning")], notices: select("notice") };
+}
+
+export function chooseTone([gravest]: Problem[]): string {
+  if (!gravest) return "good";
+  return gravest.severity === "critical" ? "bad" : "warn";
+}
+
+const writeHeadline = ({ message }: Problem): string => message.charAt(0).toUpperCase() + message.slice(1);
+
+export function ProblemLines({ problems }: { problems: Problem[] }): JSX.Element {
+  return (
+    <>
+      {problems.map((problem) => (
+        <p key={problem.message}>
+          <a href={linkToProblem(problem)}>{writeHeadline(problem)}</a>
+          {problem.detail && <Message text={` · ${problem.detail}`} />}
+          <Message text={` · ${problem.remedy}`} />
+        </p>
+      ))}
+    </>
+  );
+}
+
+function summarize({ faults, notices }: Problems): string {
+  const [first] = faults;
+  if (!first) return notices.length > 0 ? `Healthy, ${countThings(notices.length, "notice")}` : "Healthy";
+  return faults.length > 1 ? `${faults.length} problems` : writeHeadline(first);
 }
 
 export function HealthLink(): JSX.Element | null {
   const problems = useProblems();
   if (!problems) return null;
-  const [first] = problems;
   return (
-    <a
-      class={`badge health ${first ? (first.isSevere ? "bad" : "warn") : "good"}`}
-      href={linkTo("operations")}
-      aria-live="polite"
-    >
-      <span class="clip">{problems.length > 1 ? `${problems.length} problems` : (first?.text ?? "Healthy")}</span>
+    <a class={`badge health ${chooseTone(problems.faults)}`} href={linkTo("operations")} aria-live="polite">
+      <span class="clip">{summarize(problems)}</span>
     </a>
   );
 }

@@ -3,10 +3,10 @@ import { countThings } from "../data/format";
 import { useWatch } from "../data/watch";
 import { Card } from "../parts/card";
 import { Icon } from "../parts/icon";
-import { Empty, Loaded, Message } from "../parts/notice";
+import { Empty, Loaded } from "../parts/notice";
 import { linkTo } from "../shell/route";
 import { type EventRow, EventList } from "./events";
-import { useNodes, useProblems, useSources } from "./health";
+import { ProblemLines, chooseTone, useNodes, useProblems, useSources } from "./health";
 import { NodeTable } from "./nodes";
 import { Running } from "./running";
 
@@ -37,26 +37,27 @@ export function Overview(): JSX.Element {
 }
 
 function Verdict(): JSX.Element | null {
-  const [problems, nodes, sources] = [useProblems(), useNodes().rows ?? [], useSources().rows ?? []];
+  const problems = useProblems();
+  const nodes = useNodes().rows ?? [];
+  const sources = useSources().rows ?? [];
   if (!problems) return null;
-  const [first] = problems;
+  const { faults, notices } = problems;
+  const isHealthy = faults.length === 0;
+  const up = nodes.filter(({ status }) => status === "up").length;
   const ready = sources.filter(({ status }) => status === "ready").length;
   return (
-    <section class={`banner verdict ${first ? (first.isSevere ? "bad" : "warn") : "good"}`} aria-label="Health">
-      <Icon name={first ? "warning" : "check"} />
+    <section class={`banner verdict ${chooseTone(faults)}`} aria-label="Health">
+      <Icon name={isHealthy ? "check" : "warning"} />
       <div>
-        <h2>{first ? `${countThings(problems.length, "problem")} now` : "Nothing is wrong"}</h2>
-        {!first && (
+        <h2>{isHealthy ? "Nothing is wrong" : `${countThings(faults.length, "problem")} now`}</h2>
+        {isHealthy && (
           <p>
-            {countThings(nodes.length, "node")} up, {countThings(ready, "source")} ready.
+            {countThings(up, "node")} up, {countThings(ready, "source")} ready.
           </p>
         )}
-        {problems.map(({ text, detail, link }) => (
-          <p key={text}>
-            <a href={link}>{text}</a>
-            {detail && <Message text={` · ${detail}`} />}
-          </p>
-        ))}
+        <ProblemLines problems={faults} />
+        {notices.length > 0 && <h3>{countThings(notices.length, "notice")}</h3>}
+        <ProblemLines problems={notices} />
       </div>
     </section>
   );
