@@ -48,6 +48,11 @@ def pytest_unconfigure(config):
 
 
 @pytest.fixture(scope="session")
+def programs(pytestconfig):
+    return pytestconfig.getoption("prometheus") or pytest.skip("Debian's package of Prometheus cannot be had")
+
+
+@pytest.fixture(scope="session")
 def model():
     return ScriptedModel()
 

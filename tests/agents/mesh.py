@@ -27,7 +27,7 @@ def wait_for(what, condition):
 class Node(Member):
     def __init__(self, mesh, name, ports, settings):
         self.mesh = mesh
-        settings += f"\n[timing]\n{TIMING}{mesh.shared}"
+        settings += f"\n[timing]\n{mesh.timing}{mesh.shared}"
         super().__init__(mesh.binary, mesh.folder, name, ports, settings, {"SECRET": "sesame"})
 
     def make_url(self, gateway, path=""):
@@ -58,8 +58,9 @@ class Node(Member):
 class Mesh:
     """`shared` is in the configuration of every node, and each of `racks` in that of one node with gateways."""
 
-    def __init__(self, binary, folder, shared, racks):
+    def __init__(self, binary, folder, shared, racks, timing=TIMING):
         self.binary, self.folder, self.shared = binary, folder, shared
+        self.timing = timing
         self.http = httpx2.Client(timeout=600, trust_env=False)
         self.issuer_key = Ed25519PrivateKey.generate()
         key = jwt.algorithms.OKPAlgorithm.to_jwk(self.issuer_key.public_key(), as_dict=True) | {"kid": "1"}

@@ -7,14 +7,7 @@ import subprocess
 import pytest
 
 from mesh import ROOT, wait_for
-from processes import find_free_port
-
-MONITORING = ROOT / "config/monitoring"
-
-
-@pytest.fixture(scope="module")
-def programs(pytestconfig):
-    return pytestconfig.getoption("prometheus") or pytest.skip("Debian's package of Prometheus cannot be had")
+from prometheus import MONITORING, Prometheus
 
 
 @pytest.mark.parametrize("words", [("check", "rules", "alerts.yml"), ("test", "rules", "alerts_test.yml")])
@@ -31,20 +24,12 @@ def test_rules_and_panels_name_only_metrics_that_exist():
 
 
 def test_each_panel_has_data(programs, mesh, shopper, tmp_path):
-    targets = [f"127.0.0.1:{node.ports['metrics']}" for node in mesh.racks]
-    job = {"job_name": "greylag", "scrape_interval": "1s", "static_configs": [{"targets": targets}]}
-    (tmp_path / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
-    address = f"127.0.0.1:{find_free_port()}"
-    command = [programs / "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data"]
-    server = subprocess.Popen([*command, f"--web.listen-address={address}"], cwd=tmp_path, stderr=subprocess.DEVNULL)
+    server = Prometheus(programs, mesh, tmp_path)
 
     def evaluate(expression):
         mesh.racks[2].select("SELECT count(*) FROM orders", shopper)
         mesh.racks[2].refuse("SELECT wrong FROM orders", shopper)
-        expression = expression.replace("$__rate_interval", "1m").replace("$instance", ".*")
-        reply = mesh.http.get(f"http://{address}/api/v1/query", params={"query": expression})
-        assert reply.status_code == 200, reply.text
-        return reply.json()["data"]["result"]
+        return server.evaluate(expression.replace("$__rate_interval", "1m").replace("$instance", ".*"))
 
     try:
         for panel in json.loads((MONITORING / "grafana.json").read_text())["panels"]:
