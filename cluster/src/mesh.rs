@@ -1,7 +1,7 @@
 //! The handle through which all higher layers use the mesh: read and watch its state, propose changes, open and serve
 //! streams. Cheap to clone; dropping the last clone ends the node's membership in this process.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use greylag_macros::compile_once;
 use greylag_protocol::{
@@ -36,6 +36,9 @@ mod start;
 
 /// Time limit for notifying peers during shutdown.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time for the end of relayed links to leave this node, before the links that carry them are closed.
+const RELAYED_GOODBYE: Duration = Duration::from_millis(100);
 
 /// Time limit for handing over leadership during shutdown.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -170,12 +173,22 @@ impl Mesh {
         self.propose(Command::Register { name: name.to_owned(), op, request }).await
     }
 
-    /// This node's links to the other members.
+    /// This node's links to the other members, direct or relayed.
     pub fn links(&self) -> watch::Receiver<BTreeMap<NodeId, LinkState>> {
         self.inner.board.links().watch()
     }
 
-    /// Why there is no link to a member: its last reply, or how the last link ended.
+    /// Lists the members that this node reaches only through others, each with these relays, the nearest first.
+    pub fn list_relayed_links(&self) -> BTreeMap<NodeId, Vec<NodeId>> {
+        self.inner.board.links().list_relayed()
+    }
+
+    /// Lists the members of which two processes have lately replied to this node, each with their addresses.
+    pub fn list_duplicates(&self) -> BTreeMap<NodeId, [SocketAddr; 2]> {
+        self.inner.board.links().list_twins()
+    }
+
+    /// Why there is no direct link to a member: its last reply, or how the last link ended.
     pub fn link_error(&self, peer: NodeId) -> Option<MeshError> {
         self.inner.board.links().error(peer)
     }
@@ -231,7 +244,8 @@ impl Mesh {
         self.inner.allows_chaos
     }
 
-    /// Closes the links to these peers, and refuses new ones until the given times. Replaces the former list.
+    /// Closes the direct links to these peers, and refuses new ones until the given times. Replaces the former list.
+    /// Other members can still relay.
     pub fn block_links(&self, until: BTreeMap<NodeId, tokio::time::Instant>) {
         self.inner.board.links().block_peers(until);
     }
@@ -329,6 +343,9 @@ impl Mesh {
             let _ = tokio::time::timeout(HANDOVER_TIMEOUT, raft.transfer_leadership()).await;
         }
         alive.stop.cancel();
+        if board.links().stop_relayed() {
+            tokio::time::sleep(RELAYED_GOODBYE).await;
+        }
         alive.endpoint.close(GOODBYE_TIMEOUT).await;
         raft.shutdown().await;
     }

@@ -13,9 +13,9 @@ use crate::{
 };
 
 /// ALPN for members at the newest protocol level, which follows the dot. Requires a client certificate.
-pub const ALPN_MESH: &[u8] = b"greylag/2.11";
+pub const ALPN_MESH: &[u8] = b"greylag/2.12";
 /// The same for nodes that are not members yet.
-pub const ALPN_JOIN: &[u8] = b"greylag-join/2.11";
+pub const ALPN_JOIN: &[u8] = b"greylag-join/2.12";
 
 /// With this header an edge names its mesh to a Flight SQL server, which refuses its own.
 pub const MESH_HEADER: &str = "greylag-mesh";
@@ -48,6 +48,8 @@ pub enum StreamTag {
     History = 11,
     /// One request of a chaos experiment.
     Chaos = 12,
+    /// One request to a relay, and then the packets of the link that it carries.
+    Relay = 13,
 }
 
 impl TryFrom<u8> for StreamTag {
@@ -66,6 +68,7 @@ impl TryFrom<u8> for StreamTag {
             10 => Self::Stage,
             11 => Self::History,
             12 => Self::Chaos,
+            13 => Self::Relay,
             _ => return Err(MeshError::new(ErrorCode::MalformedFrame, format!("unknown stream tag {tag}"))),
         })
     }

@@ -35,7 +35,9 @@ impl Level {
     pub const GOVERNANCE: Self = Self(10);
     /// Sources can run statements in their readers' roles, and can have credentials that are sealed or in Vault.
     pub const CREDENTIALS: Self = Self(11);
-    pub const NEWEST: Self = Self::CREDENTIALS;
+    /// Nodes carry the links of others, and report their problems to each other.
+    pub const RELAYS: Self = Self(12);
+    pub const NEWEST: Self = Self::RELAYS;
 }
 
 /// The level of a mesh whose log states none.

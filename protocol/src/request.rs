@@ -14,6 +14,7 @@ use crate::{
         health::{HealthReply, HealthRequest},
         history::{HistoryReply, HistoryRequest},
         join::{JoinReply, JoinRequest},
+        relay::{RelayReply, RelayRequest},
     },
     wire,
 };
@@ -72,6 +73,12 @@ impl Request for ForwardRequest {
 impl Request for HealthRequest {
     type Reply = HealthReply;
     const VERSION: u16 = 2;
+    const FRAME: FrameKind = FrameKind::Control;
+}
+
+impl Request for RelayRequest {
+    type Reply = RelayReply;
+    const VERSION: u16 = 1;
     const FRAME: FrameKind = FrameKind::Control;
 }
 

@@ -94,7 +94,12 @@ fn of_reporting(signs: &Signs<'_>, report: &HealthReport) -> Health {
         return Health::new(HealthProblem::OneWay, detail);
     }
     if let Some(peer) = cut_off(signs, report) {
-        return Health::new(HealthProblem::Unreachable, format!("{node} and {peer} cannot reach each other"));
+        let mut detail = format!("{node} and {peer} cannot reach each other");
+        if let Some(relays) = report.relayed.get(&peer) {
+            let relays: Vec<String> = relays.iter().map(NodeId::to_string).collect();
+            detail.push_str(&format!(", except through {}", relays.join(", ")));
+        }
+        return Health::new(HealthProblem::Unreachable, detail);
     }
     if disk.slow {
         let detail = format!("a durable write took {} ms", disk.slowest_ms);

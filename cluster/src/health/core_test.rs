@@ -28,6 +28,7 @@ impl World {
         let report = |id: u64| HealthReport {
             round_trips_us: Default::default(),
             uptime_ms: None,
+            relayed: BTreeMap::new(),
             node: NodeId(id),
             peers: (1..=3).filter(|peer| *peer != id).map(|peer| (NodeId(peer), Linked)).collect(),
             stall: None,

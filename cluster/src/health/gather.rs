@@ -128,6 +128,7 @@ impl Gatherer {
             disk: self.disk.report(now),
             round_trips_us,
             uptime_ms: Some(now.duration_since(self.started).as_millis() as u64),
+            relayed: self.board.links().list_relayed(),
         }
     }
 

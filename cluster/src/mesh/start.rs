@@ -31,7 +31,7 @@ use crate::{
     migration::migrate_directory,
     raft::{self, RaftNode},
     state::MEMBER_BYTES_MAX,
-    transport::{Endpoint, Links, Proposer, Switchboard, Wiring, accept_all},
+    transport::{Endpoint, Links, Proposer, Switchboard, Wiring, accept_all, attend_relays},
 };
 
 /// A node that has its key and its port, but no membership yet.
@@ -191,6 +191,7 @@ impl Startup {
         let membership = renewal.at_home(membership).await?;
         self.endpoint.serve_member(&credentials(&membership, &keyring.trust(), &self.key))?;
         let board = self.switchboard(&membership, &links, &raft);
+        self.keep(attend_relays(board.clone(), board.serve(StreamTag::Relay)?));
         let _ = self.members.set(board.clone());
         let proposer =
             Proposer { me, raft: raft.clone(), board: board.clone(), limit: call_timeout, seed: self.environment.seed };
@@ -265,6 +266,7 @@ impl Startup {
             me,
             public_key: self.key.public_key().to_vec(),
             outbound_only: self.config.outbound_only,
+            relays: self.config.relay,
             endpoint: self.endpoint.clone(),
             links: links.clone(),
             membership: crate::transport::Membership::new(me, &membership.members, raft.watch()),
@@ -294,6 +296,7 @@ impl Startup {
         let free_min = self.config.limits.disk_free_bytes_min;
         self.keep(health::watch(gatherer.stalls.clone(), gatherer.disk.clone(), disk, blocking, free_min));
         self.keep(gatherer.clone().serve(board.serve(StreamTag::Health)?));
+        self.keep(health::hand_over_when_cut_off(gatherer.clone()));
         Ok(gatherer)
     }
 

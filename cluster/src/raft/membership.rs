@@ -117,8 +117,14 @@ impl RaftNode {
             // The voter with most of the log; among equals, the one with the smallest id.
             others.max_by_key(|(id, matched)| (**matched, std::cmp::Reverse(**id))).map(|(id, _)| *id)
         };
-        let Some(to) = furthest else { return };
-        if self.inner.raft.trigger().transfer_leader(to).await.is_ok() {
+        if let Some(to) = furthest {
+            self.transfer_leadership_to(NodeId(to)).await;
+        }
+    }
+
+    /// If this node leads, hands leadership over to this voter, and waits briefly until another node leads.
+    pub(crate) async fn transfer_leadership_to(&self, to: NodeId) {
+        if self.inner.raft.trigger().transfer_leader(to.0).await.is_ok() {
             let me = self.inner.id.0;
             let gone = |m: &RaftMetrics<TypeConfig>| m.current_leader.is_some_and(|leader| leader != me);
             let _ = self.inner.raft.wait(Some(self.inner.limit)).metrics(gone, "another node leads").await;

@@ -115,7 +115,7 @@ async fn serve_member(board: Arc<Switchboard>, connection: Connection) {
         }
         Ok(peer) => {
             board.endpoint.trust(&connection);
-            if let Err(error) = board.attach(connection, peer, peer).await {
+            if let Err(error) = board.attach(connection, peer, peer, Vec::new()).await {
                 tracing::debug!(%peer, %address, %error, "a member's connection did not become its link");
             }
         }

@@ -3,7 +3,7 @@
 
 use std::{io, time::Duration};
 
-use greylag_protocol::{MeshError, NodeId, Result, frame::StreamTag};
+use greylag_protocol::{MeshError, NodeId, Result, frame::StreamTag, level::Level};
 use quinn::{Connection, RecvStream, SendStream};
 
 use super::{links::Links, refusal};
@@ -16,8 +16,9 @@ const BEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Priority of streams that carry no rows. Streams with rows have 0, so Raft goes first, however many rows wait to be
 /// sent.
 const CONTROL_PRIORITY: i32 = 1;
-/// The reply to a beat.
-pub(super) const BEAT_ANSWER: &[u8] = b"!";
+/// The first byte of the reply to a beat. From [`Level::RELAYS`] on, the number of the process follows.
+const BEAT_ANSWER: u8 = b'!';
+const BEAT_ANSWER_BYTES_MAX: usize = 1 + size_of::<u64>();
 
 /// Opens a stream and writes its tag.
 pub(super) async fn open(connection: &Connection, tag: StreamTag) -> Result<(SendStream, RecvStream)> {
@@ -34,23 +35,39 @@ pub(super) async fn open(connection: &Connection, tag: StreamTag) -> Result<(Sen
 
 /// Sets the priority of what is sent on a stream with this tag.
 pub(super) fn prioritise(send: &SendStream, tag: StreamTag) {
-    if !matches!(tag, StreamTag::Data | StreamTag::Statement | StreamTag::Stage | StreamTag::History) {
+    let carries_rows = matches!(
+        tag,
+        StreamTag::Data | StreamTag::Statement | StreamTag::Stage | StreamTag::History | StreamTag::Relay
+    );
+    if !carries_rows {
         // An error means that the stream has already ended.
         let _ = send.set_priority(CONTROL_PRIORITY);
     }
 }
 
-/// Checks that the peer replies.
-pub(super) async fn beat(connection: &Connection) -> Result<()> {
+/// Returns this process's reply to a beat on a connection of this level.
+pub(super) fn answer_beat(process: u64, level: Level) -> Vec<u8> {
+    let mut answer = vec![BEAT_ANSWER];
+    if level >= Level::RELAYS {
+        answer.extend(process.to_le_bytes());
+    }
+    answer
+}
+
+/// Checks that the peer replies. Returns the number of its process, if its release has one.
+pub(super) async fn beat(connection: &Connection) -> Result<Option<u64>> {
     let requesting = async {
         let (mut send, mut recv) = open(connection, StreamTag::Beat).await?;
         send.finish().map_err(|_| MeshError::internal("a stream was finished twice"))?;
-        match recv.read_to_end(BEAT_ANSWER.len()).await {
-            Ok(answer) if answer == BEAT_ANSWER => Ok(()),
-            Ok(_) | Err(quinn::ReadToEndError::TooLong) => {
-                Err(MeshError::malformed_frame("unexpected reply to a beat"))
+        let unexpected = || MeshError::malformed_frame("unexpected reply to a beat");
+        match recv.read_to_end(BEAT_ANSWER_BYTES_MAX).await.as_deref() {
+            Ok([BEAT_ANSWER]) => Ok(None),
+            Ok([BEAT_ANSWER, process @ ..]) => {
+                let process = process.try_into().map_err(|_| unexpected())?;
+                Ok(Some(u64::from_le_bytes(process)))
             }
-            Err(quinn::ReadToEndError::Read(error)) => Err(refusal::of_read(&error)),
+            Ok(_) | Err(quinn::ReadToEndError::TooLong) => Err(unexpected()),
+            Err(quinn::ReadToEndError::Read(error)) => Err(refusal::of_read(error)),
         }
     };
     tokio::time::timeout(BEAT_TIMEOUT, requesting)

@@ -1,4 +1,4 @@
-//! Keeps a link to one peer: dials while there is none, with growing pauses.
+//! Keeps a direct link to one peer: dials while there is none, with growing pauses.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::{
 const REDIAL: Backoff = Backoff { min: Duration::from_millis(50), max: Duration::from_millis(1000) };
 /// How long the node that is not supposed to dial waits for the other to do so. After that it dials anyway, because the
 /// other may still use an old address.
-const YIELD: Duration = Duration::from_millis(500);
+pub(super) const YIELD: Duration = Duration::from_millis(500);
 /// A link that lasted less counts as a failure, so that a node that is refused after every dial does not dial again at
 /// once.
 const STABLE: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ pub(super) async fn keep_linked(board: Arc<Switchboard>, peer: Peer) {
     if !peer.can_be_dialled() {
         return;
     }
-    let mut states = board.links.watch();
+    let mut states = board.links.watch_direct();
     let (mut failures, mut jitter) = (0, StdRng::seed_from_u64(board.seed ^ peer.id.0));
     let mut last_code = None;
     loop {
@@ -75,14 +75,8 @@ async fn dial(board: &Arc<Switchboard>, peer: &Peer) -> Result<Connection> {
                 continue;
             }
         };
-        let answered = match identified(&connection) {
-            Ok(found) if found.node == peer.id && !board.has_other_key(&found) => {
-                board.clone().attach(connection.clone(), peer.id, board.me).await
-            }
-            Ok(found) => {
-                connection.close(refusal::CODE_BYE.into(), b"this is not the expected node");
-                Err(MeshError::peer_unreachable(format!("its address belongs to another node, {}", found.node)))
-            }
+        let answered = match check_peer(board, &connection, peer.id) {
+            Ok(()) => board.clone().attach(connection.clone(), peer.id, board.me, Vec::new()).await,
             Err(error) => Err(error),
         };
         match answered {
@@ -91,6 +85,17 @@ async fn dial(board: &Arc<Switchboard>, peer: &Peer) -> Result<Connection> {
         }
     }
     Err(last)
+}
+
+/// Checks that this member is at the other end, and closes the connection if not.
+pub(super) fn check_peer(board: &Switchboard, connection: &Connection, expected: NodeId) -> Result<()> {
+    let checked = identified(connection).and_then(|found| {
+        if found.node == expected && !board.has_other_key(&found) {
+            return Ok(());
+        }
+        Err(MeshError::peer_unreachable(format!("its address belongs to another node, {}", found.node)))
+    });
+    checked.inspect_err(|_| connection.close(refusal::CODE_BYE.into(), b"this is not the expected node"))
 }
 
 /// What a certificate of the mesh's CA says about its holder.

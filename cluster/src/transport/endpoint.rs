@@ -13,7 +13,8 @@ use greylag_config::{Limits, Timing};
 use greylag_protocol::{MeshError, Result, level::Level, messages::join::JOIN_BYTES_MAX};
 use parking_lot::RwLock;
 use quinn::{
-    ClientConfig, Connection, EndpointConfig, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
+    AsyncUdpSocket, ClientConfig, Connection, EndpointConfig, MtuDiscoveryConfig, ServerConfig, TransportConfig,
+    VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 
@@ -36,7 +37,7 @@ const UNKNOWN_PEER_STREAMS_MAX: u32 = 1;
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
 /// Largest UDP payload that is tried; each path gets the largest that it carries. Larger packets take less time for each
 /// byte, up to here: more than 16 of them no longer fit into one call to the operating system.
-const PACKET_BYTES_MAX: u16 = 4000;
+pub(super) const PACKET_BYTES_MAX: u16 = 4000;
 /// Handshakes waiting to be accepted.
 const INCOMING_MAX: usize = 256;
 /// Bytes buffered for one waiting handshake, and for all together.
@@ -46,6 +47,9 @@ const ALL_INCOMING_BYTES_MAX: u64 = 4 << 20;
 #[derive(Debug, Clone)]
 pub(crate) struct Endpoint {
     quinn: quinn::Endpoint,
+    config: EndpointConfig,
+    /// What `quinn` accepts connections with.
+    server: Arc<RwLock<Option<ServerConfig>>>,
     /// For members that have shown their certificate.
     member: Arc<TransportConfig>,
     /// For all other peers.
@@ -76,8 +80,7 @@ impl Endpoint {
         config
             .max_udp_payload_size(PACKET_BYTES_MAX)
             .map_err(|error| MeshError::internal(format!("cannot set up QUIC: {error}")))?;
-        let quinn = quinn::Endpoint::new_with_abstract_socket(config, None, socket, environment.sockets.runtime())
-            .map_err(|error| MeshError::internal(format!("cannot start the QUIC endpoint: {error}")))?;
+        let quinn = start_quinn(&config, None, socket, environment)?;
         let peer_streams_max = limits.peer_streams_max;
         let mut member = transport(timing)?;
         member.max_concurrent_bidi_streams(peer_streams_max.into()).receive_window(connection_window(peer_streams_max));
@@ -87,6 +90,8 @@ impl Endpoint {
             .receive_window(UNKNOWN_PEER_WINDOW_BYTES.into());
         Ok(Self {
             quinn,
+            config,
+            server: Arc::default(),
             member: Arc::new(member),
             unknown: Arc::new(unknown),
             peer_streams_max,
@@ -95,6 +100,17 @@ impl Endpoint {
             dial_timeout: Duration::from_millis(timing.idle_timeout_ms.max(1000)),
             level_max: Level::NEWEST,
         })
+    }
+
+    /// Returns another endpoint with the same certificates and limits, on this socket.
+    pub(super) fn copy_onto(&self, socket: Arc<dyn AsyncUdpSocket>) -> Result<Self> {
+        let quinn = start_quinn(&self.config, self.server.read().clone(), socket, &self.environment)?;
+        Ok(Self { quinn, ..self.clone() })
+    }
+
+    /// Accepts no further connections.
+    pub(super) fn stop_serving(&self) {
+        self.quinn.set_server_config(None);
     }
 
     /// Offers no higher protocol level than this.
@@ -205,9 +221,20 @@ impl Endpoint {
             .max_incoming(INCOMING_MAX)
             .incoming_buffer_size(INCOMING_BYTES_MAX)
             .incoming_buffer_size_total(ALL_INCOMING_BYTES_MAX);
+        *self.server.write() = Some(config.clone());
         self.quinn.set_server_config(Some(config));
         Ok(())
     }
+}
+
+fn start_quinn(
+    config: &EndpointConfig,
+    server: Option<ServerConfig>,
+    socket: Arc<dyn AsyncUdpSocket>,
+    environment: &Environment,
+) -> Result<quinn::Endpoint> {
+    quinn::Endpoint::new_with_abstract_socket(config.clone(), server, socket, environment.sockets.runtime())
+        .map_err(|error| MeshError::internal(format!("cannot start the QUIC endpoint: {error}")))
 }
 
 fn client_of(tls: rustls::ClientConfig, transport: &Arc<TransportConfig>) -> Result<ClientConfig> {

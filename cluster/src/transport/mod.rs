@@ -8,6 +8,8 @@
 //! | `alpn` | the protocol and level of a connection |
 //! | `handshakes` | limits on handshakes of unidentified peers |
 //! | `joiners` | connections of nodes without a valid certificate |
+//! | `relay`, `tunnel` | links through other members, where two cannot reach each other |
+//! | `twins` | two processes with one identity |
 //! | `links`, `membership` | which connections exist, and which nodes may connect |
 //! | `streams`, `calls` | streams opened by peers, and streams opened by this node |
 //! | `rpc` | requests with one reply, both sides |
@@ -32,10 +34,13 @@ mod membership;
 mod pace;
 mod propose;
 pub mod refusal;
+mod relay;
 mod rpc;
 mod streams;
 mod switchboard;
 mod tls;
+mod tunnel;
+mod twins;
 
 pub(crate) use accept::{Joins, accept_all};
 pub(crate) use dial::{PeerIdentity, identified};
@@ -44,6 +49,7 @@ pub use framed::{FrameReader, FrameWriter};
 pub(crate) use links::Links;
 pub(crate) use membership::{Membership, PeerStatus};
 pub(crate) use propose::Proposer;
+pub(crate) use relay::attend_relays;
 pub use rpc::{answer, call_once};
 pub use streams::Incoming;
 pub(crate) use switchboard::{Switchboard, Wiring};

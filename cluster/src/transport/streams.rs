@@ -10,19 +10,20 @@ use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
     authorization::{self, Requirement},
     frame::StreamTag,
+    level::Level,
     messages::forward::{ForwardReply, ForwardRequest},
 };
 use parking_lot::Mutex;
 use quinn::{Connection, ReadToEndError, RecvStream, SendStream};
 use tokio::{sync::mpsc, time::Instant};
 
-use super::{REMOVED, Switchboard, calls, membership::PeerStatus, propose, refusal, rpc};
+use super::{REMOVED, Switchboard, alpn, calls, membership::PeerStatus, propose, refusal, rpc};
 use crate::raft::{ProposeError, RAFT_CALL_BYTES_MAX};
 
 /// Queued streams per tag; beyond that, peers wait.
 const STREAMS_WAITING_MAX: usize = 256;
 /// Tags served by other components.
-const SERVED_ABOVE: [StreamTag; 9] = [
+const SERVED_ABOVE: [StreamTag; 10] = [
     StreamTag::Actor,
     StreamTag::Data,
     StreamTag::Control,
@@ -32,6 +33,7 @@ const SERVED_ABOVE: [StreamTag; 9] = [
     StreamTag::Stage,
     StreamTag::History,
     StreamTag::Chaos,
+    StreamTag::Relay,
 ];
 
 /// A stream opened by a peer. Its tag was read and the peer was checked against the membership.
@@ -68,6 +70,7 @@ impl Channels {
 impl Switchboard {
     /// Serves a connection until it closes. QUIC's stream credit limits the number of concurrent streams.
     pub(super) async fn serve_streams(self: std::sync::Arc<Self>, connection: Connection, peer: NodeId) {
+        let Ok((_, level)) = alpn::read_agreement(&connection) else { return };
         while let Ok((send, recv)) = connection.accept_bi().await {
             if self.membership.peer_status(peer) != PeerStatus::Member {
                 connection.close(refusal::code(ErrorCode::NotAMember), REMOVED.as_bytes());
@@ -75,14 +78,14 @@ impl Switchboard {
             }
             let board = self.clone();
             tokio::spawn(async move {
-                if let Err(error) = board.serve_stream(peer, send, recv).await {
+                if let Err(error) = board.serve_stream(peer, level, send, recv).await {
                     tracing::debug!(%peer, %error, "a peer's stream failed");
                 }
             });
         }
     }
 
-    async fn serve_stream(&self, peer: NodeId, mut send: SendStream, mut recv: RecvStream) -> Result<()> {
+    async fn serve_stream(&self, peer: NodeId, level: Level, mut send: SendStream, mut recv: RecvStream) -> Result<()> {
         let mut tag = [0];
         let reading = async { recv.read_exact(&mut tag).await.map_err(|error| refusal::of_read_exact(&error)) };
         let tag = within(self.call_timeout, reading).await.and_then(|()| StreamTag::try_from(tag[0]));
@@ -92,7 +95,7 @@ impl Switchboard {
         }
         let served = match tag {
             Ok(StreamTag::Raft) => self.serve_raft(&mut send, &mut recv).await,
-            Ok(StreamTag::Beat) => answer(&mut send, calls::BEAT_ANSWER).await,
+            Ok(StreamTag::Beat) => answer(&mut send, &calls::answer_beat(self.process, level)).await,
             Ok(StreamTag::Forward) => {
                 let lead = |request| self.lead(peer, request);
                 return rpc::answer(Incoming { peer, send, recv }, self.call_timeout, lead).await;

@@ -10,6 +10,7 @@ use std::{
 
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result, authorization::Requirement, frame::StreamTag, level::Level, request::Request,
+    state::MemberStatus,
 };
 use parking_lot::Mutex;
 use quinn::{Connection, RecvStream, SendStream};
@@ -19,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Endpoint, Incoming, Links, Membership, PeerIdentity, PeerStatus, alpn, calls, dial,
     introductions::seek_introductions,
-    links::BLOCKED,
+    links::{BLOCKED, Link},
     membership::{Peer, dialler},
     pace::Pace,
     refusal, rpc,
@@ -33,7 +34,11 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 pub(crate) struct Switchboard {
     pub(super) me: NodeId,
     public_key: Vec<u8>,
+    /// Tells this process from others with the same identity.
+    pub(super) process: u64,
     pub(super) outbound_only: bool,
+    /// Whether the configuration lets this node carry the links of others.
+    pub(super) relays: bool,
     pub(super) endpoint: Endpoint,
     pub(super) links: Links,
     pub(super) membership: Membership,
@@ -55,6 +60,7 @@ pub(crate) struct Wiring {
     pub me: NodeId,
     pub public_key: Vec<u8>,
     pub outbound_only: bool,
+    pub relays: bool,
     pub endpoint: Endpoint,
     pub links: Links,
     pub membership: Membership,
@@ -66,13 +72,16 @@ pub(crate) struct Wiring {
 impl Switchboard {
     /// Starts keeping links until `stop` is cancelled.
     pub(crate) fn start(wiring: Wiring, stop: &CancellationToken) -> Arc<Self> {
-        let Wiring { me, public_key, outbound_only, endpoint, links, membership, raft, call_timeout, seed } = wiring;
+        let Wiring { me, public_key, outbound_only, relays, endpoint, links, membership, raft, call_timeout, seed } =
+            wiring;
         let channels = Channels::new();
         let (own, pace, warned) = (tokio::sync::Mutex::default(), Pace::default(), Mutex::default());
         let board = Self {
             me,
             public_key,
+            process: uuid::Uuid::new_v4().as_u64_pair().1,
             outbound_only,
+            relays,
             endpoint,
             links,
             membership,
@@ -195,29 +204,34 @@ impl Switchboard {
     }
 
     /// Takes over a connection to an identified peer: serves its streams, and makes it the link once the peer has
-    /// replied on it.
+    /// replied on it. `via` lists the relays that carry it.
     pub(super) async fn attach(
         self: Arc<Self>,
         connection: Connection,
         peer: NodeId,
         dialled_by: NodeId,
+        via: Vec<NodeId>,
     ) -> Result<()> {
+        let is_direct = via.is_empty();
         self.check_level(&connection, peer).inspect_err(|error| {
             connection.close(refusal::code(error.code), error.message.as_bytes());
             self.note_too_old(peer, error.clone());
         })?;
-        if self.links.close_if_blocked(peer, &connection) {
+        if is_direct && self.links.close_if_blocked(peer, &connection) {
             return Err(MeshError::peer_unreachable(BLOCKED));
         }
         tokio::spawn(self.clone().serve_streams(connection.clone(), peer));
-        calls::beat(&connection).await.inspect_err(|_| {
-            connection.close(refusal::CODE_BYE.into(), b"no reply");
-        })?;
-        if !self.links.offer(peer, &connection, dialled_by, self.preferred_dialler(peer)) {
+        self.beat(peer, &connection, is_direct).await?;
+        let link = Link { connection: connection.clone(), dialled_by, via: via.clone(), since: Instant::now() };
+        if !self.links.offer(peer, link, self.preferred_dialler(peer)) {
             self.probe_link(peer).await;
             return Err(MeshError::peer_unreachable("there is another connection"));
         }
-        tracing::info!(%peer, dialled_by = %dialled_by, address = %connection.remote_address(), "link is up");
+        if is_direct {
+            tracing::info!(%peer, dialled_by = %dialled_by, address = %connection.remote_address(), "link is up");
+        } else {
+            tracing::warn!(%peer, ?via, "link is up, but only through other members");
+        }
         // The task holds the table of links, not the switchboard, and ends with the connection.
         let links = self.links.clone();
         tokio::spawn(async move {
@@ -231,11 +245,22 @@ impl Switchboard {
     /// A peer that dials although it has a link may have restarted. QUIC can take a minute to notice that: a stall of
     /// this process counts as a round trip, and the idle timeout is at least three probe timeouts (RFC 9000, 10.1).
     async fn probe_link(&self, peer: NodeId) {
-        if let Some(link) = self.links.connection(peer)
-            && calls::beat(&link).await.is_err()
-        {
-            link.close(refusal::CODE_BYE.into(), b"no reply");
+        if let Some(link) = self.links.connection(peer) {
+            let is_direct = !self.links.list_relayed().contains_key(&peer);
+            // A failure has closed the link.
+            let _ = self.beat(peer, &link, is_direct).await;
         }
+    }
+
+    /// Checks that the peer replies on a connection, and closes it if not. Only a direct connection shows from which
+    /// address a process replies.
+    async fn beat(&self, peer: NodeId, connection: &Connection, is_direct: bool) -> Result<()> {
+        let replied = calls::beat(connection).await;
+        let process = replied.inspect_err(|_| connection.close(refusal::CODE_BYE.into(), b"no reply"))?;
+        if is_direct && let Some(process) = process {
+            self.links.note_process(peer, process, connection.remote_address());
+        }
+        Ok(())
     }
 
     /// GL4009 if the peer is too old for the mesh. Only the newer of two nodes learns the other's newest level.
@@ -274,8 +299,10 @@ impl Switchboard {
 async fn keep_links(board: Arc<Switchboard>) {
     let (mut changes, mut introductions) = (board.membership.watch(), board.membership.watch_introductions());
     let mut dialling: BTreeMap<NodeId, (Peer, Dialling)> = BTreeMap::new();
+    let mut down = BTreeSet::new();
     loop {
         changes.mark_unchanged();
+        down = probe_newly_down(&board, &down);
         let peers = board.membership.peers();
         board.links.set_peers(peers.keys().copied().collect::<BTreeSet<_>>());
         board.links.close_others(|peer| board.membership.peer_status(peer) == PeerStatus::Member);
@@ -297,8 +324,21 @@ async fn keep_links(board: Arc<Switchboard>) {
     }
 }
 
+/// Checks this node's own link to each member that the leader has just lost. If the member is gone, that can end the
+/// link sooner than its idle timeout; if it replies, the link stays. Returns the members that are down.
+fn probe_newly_down(board: &Arc<Switchboard>, former: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    let state = board.raft.state();
+    let down = state.members.values().filter(|member| member.status == MemberStatus::Down);
+    let down: BTreeSet<NodeId> = down.map(|member| member.id).collect();
+    for peer in down.difference(former).copied().filter(|peer| board.links.connection(*peer).is_some()) {
+        let board = board.clone();
+        tokio::spawn(async move { board.probe_link(peer).await });
+    }
+    down
+}
+
 /// A dialling task; dropping the handle aborts it.
-struct Dialling(AbortHandle);
+pub(super) struct Dialling(pub AbortHandle);
 
 impl Drop for Dialling {
     fn drop(&mut self) {

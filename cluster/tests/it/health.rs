@@ -2,24 +2,22 @@
 //! direction, one with a full disk.
 
 use std::{
-    collections::BTreeSet,
     io,
-    net::SocketAddr,
-    pin::Pin,
     sync::{Arc, Mutex},
-    task::{Context, Poll},
     time::Duration,
 };
 
 use greylag_cluster::{
     Environment, LinkState,
-    environment::{Disk, Probe, SocketFactory},
+    environment::{Disk, Probe},
     health::HealthProblem,
 };
 use greylag_protocol::{NodeId, state::MemberStatus};
-use quinn::{AsyncUdpSocket, Runtime, UdpPoller, udp};
 
-use crate::node::{Node, Starting, form, founding_sites, until};
+use crate::{
+    cut::form_with_cuts,
+    node::{Node, form, founding_sites, until},
+};
 
 fn problem(requested: &Node, of: NodeId) -> HealthProblem {
     requested.block_on(requested.mesh.health())[&of].problem
@@ -58,77 +56,15 @@ fn a_node_that_stands_still_is_told_from_one_that_is_gone() {
     assert_eq!(health.detail.as_deref(), Some("nothing listens at its address"));
 }
 
-/// Sockets that drop packets to some addresses.
-#[derive(Debug, Clone, Default)]
-struct Cut(Arc<Mutex<BTreeSet<SocketAddr>>>);
-
-#[derive(Debug)]
-struct CutSockets {
-    real: Arc<dyn SocketFactory>,
-    cut: Cut,
-}
-
-#[derive(Debug)]
-struct CutSocket {
-    real: Arc<dyn AsyncUdpSocket>,
-    cut: Cut,
-}
-
-impl Cut {
-    fn drops(&self, to: SocketAddr) -> bool {
-        self.0.lock().unwrap().contains(&to)
-    }
-}
-
-#[async_trait::async_trait]
-impl SocketFactory for CutSockets {
-    async fn bind(&self, listen: SocketAddr) -> io::Result<Arc<dyn AsyncUdpSocket>> {
-        Ok(Arc::new(CutSocket { real: self.real.bind(listen).await?, cut: self.cut.clone() }))
-    }
-    fn runtime(&self) -> Arc<dyn Runtime> {
-        self.real.runtime()
-    }
-    async fn probe(&self, address: SocketAddr) -> Probe {
-        if self.cut.drops(address) { Probe::Nothing } else { self.real.probe(address).await }
-    }
-}
-
-impl AsyncUdpSocket for CutSocket {
-    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
-        self.real.clone().create_io_poller()
-    }
-    fn try_send(&self, transmit: &udp::Transmit<'_>) -> io::Result<()> {
-        if self.cut.drops(transmit.destination) { Ok(()) } else { self.real.try_send(transmit) }
-    }
-    fn poll_recv(
-        &self,
-        cx: &mut Context<'_>,
-        bufs: &mut [io::IoSliceMut<'_>],
-        meta: &mut [udp::RecvMeta],
-    ) -> Poll<io::Result<usize>> {
-        self.real.poll_recv(cx, bufs, meta)
-    }
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.real.local_addr()
-    }
-}
-
 #[test]
 fn a_partition_in_one_direction_is_seen_by_everybody_and_is_over_when_it_is() {
     let sites = founding_sites(3);
-    let cuts: Vec<Cut> = sites.iter().map(|_| Cut::default()).collect();
-    let starting = sites.iter().zip(&cuts).map(|(site, cut)| {
-        let mut environment = Environment::real(site.dir.path().to_owned()).unwrap();
-        environment.sockets = Arc::new(CutSockets { real: environment.sockets, cut: cut.clone() });
-        site.start_on(environment)
-    });
-    let starting: Vec<Starting> = starting.collect();
-    let nodes: Vec<Node> = starting.into_iter().map(Starting::settled).collect();
+    let (nodes, cuts) = form_with_cuts(&sites);
     let all: Vec<&Node> = nodes.iter().collect();
     all_well(&all);
 
     // Packets from the first node to the last are lost; packets in the other direction arrive.
-    cuts[0].0.lock().unwrap().insert(sites[2].config.listen);
+    cuts[0].drop_to(&sites[2]);
     for requested in &all {
         until("both ends are reported", || {
             [0, 2].iter().all(|end| problem(requested, nodes[*end].id()) == HealthProblem::OneWay)
@@ -142,10 +78,10 @@ fn a_partition_in_one_direction_is_seen_by_everybody_and_is_over_when_it_is() {
         format!("{hears} receives from {heard}, but {heard} does not receive from {hears}")
     );
 
-    cuts[0].0.lock().unwrap().insert(sites[1].config.listen);
+    cuts[0].drop_to(&sites[1]);
     until("the first node reaches no other", || nodes[1].link(nodes[0].id()) == Some(LinkState::Lost));
     until("it still receives from them", || problem(&nodes[0], nodes[1].id()) == HealthProblem::OneWay);
-    cuts[0].0.lock().unwrap().clear();
+    cuts[0].heal();
     all_well(&all);
 }
 

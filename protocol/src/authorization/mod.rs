@@ -65,6 +65,8 @@ pub const fn of_stream(tag: StreamTag) -> Requirement {
         StreamTag::Chaos => Requirement::Coordinator,
         // These reveal which actors run and the health of other members.
         StreamTag::Actor | StreamTag::Health => Requirement::MoreThanEdges,
+        // The two ends of a relayed link check each other as those of any link.
+        StreamTag::Relay => Requirement::Member,
         StreamTag::Control | StreamTag::Forward | StreamTag::Authority | StreamTag::Beat => Requirement::Member,
     }
 }
@@ -89,6 +91,7 @@ pub const fn of_control(request: &ControlRequest) -> Requirement {
         | ControlRequest::ObserveCircuits
         | ControlRequest::ObserveAudit
         | ControlRequest::ObserveUsage
+        | ControlRequest::ObserveSigns
         | ControlRequest::ObserveEvents => Requirement::Coordinator,
     }
 }

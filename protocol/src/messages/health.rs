@@ -23,7 +23,7 @@ pub enum HealthReply {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthReport {
     pub node: NodeId,
-    /// Every other member, as this node sees it.
+    /// Every other member, as this node sees it without the help of a relay.
     pub peers: BTreeMap<NodeId, PeerHealth>,
     /// The last time that the whole process was suspended for longer than a connection's idle timeout, if any.
     pub stall: Option<Stall>,
@@ -34,6 +34,9 @@ pub struct HealthReport {
     /// Older nodes do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uptime_ms: Option<u64>,
+    /// The members that this node reaches only through others, each with these relays.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub relayed: BTreeMap<NodeId, Vec<NodeId>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,4 +9,5 @@ pub mod health;
 pub mod history;
 pub mod join;
 pub mod observed;
+pub mod relay;
 pub mod write;

@@ -7,7 +7,7 @@ macro_rules! for_each_message {
         use greylag_protocol::{
             MeshError,
             frame::FrameKind,
-            messages::{authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*},
+            messages::{authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*, relay::*},
             state::{Command, ControlState, Outcome},
         };
         use $crate::generate::messages::Each;
@@ -30,6 +30,8 @@ macro_rules! for_each_message {
         ForwardReply::each(dice).iter().for_each(|m| $check(FrameKind::Forward, m));
         HealthRequest::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
         HealthReply::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
+        RelayRequest::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
+        RelayReply::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
         ChaosRequest::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
         ChaosReply::each(dice).iter().for_each(|m| $check(FrameKind::Control, m));
         HistoryRequest::each(dice).iter().for_each(|m| $check(FrameKind::Request, m));

@@ -18,10 +18,11 @@ use greylag_protocol::{
     filter::{Comparison, FilterNode, FilterValue, LikePart, RowFilter, Term},
     level::{Level, Release},
     memories::Reassignment,
-    messages::{authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*, write::*},
+    messages::{authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*, relay::*, write::*},
     obligation::{ColumnMask, DateUnit, HiddenColumn, Mask, MaskRule, MaskSalt, Notice, NoticeMode, TableObligation},
     owner::Owner,
     principal::{Principal, PrincipalKind, Priority},
+    problem::{Lifetime, NodeSigns, Problem, Severity},
     repair::RepairMode,
     resume::ResumePoint,
     schema::{Dialect, ForeignKey, NativeColumn, RowGroups, SourceSchema, TableSchema, WireSchema},
@@ -274,6 +275,7 @@ enums! {
     StatementDialect { PostgreSql, Snowflake, Prql }
     RepairMode { Off, Suggest, Run }
     WideDecimals { Keep, Fit, Narrow } + non_exhaustive
+    Severity { Critical, Warning, Notice } + non_exhaustive
     MemberStatus { Up, Down, Draining }
     Role { Coordinator, Planner, Policy, Edge(0), Worker }
     Allowed { Coordinator, Policy, AnyEdge, Edge(0), Voter }
@@ -281,7 +283,7 @@ enums! {
     ControlRequest {
         IssueBearer(0), Decide(0), Visibility(0), Probe, Cancel { query, principal }, JobProgress { job, principal, origin },
         CancelJob { job, principal }, ObserveQueries { reader }, ObserveSubqueries { reader }, ObserveActors, ObserveBounds, ObserveCircuits, ObserveAudit,
-        ObserveUsage, ObserveEvents, NoteJob { job, note }, ReserveTurns { key, count },
+        ObserveUsage, ObserveEvents, NoteJob { job, note }, ReserveTurns { key, count }, ObserveSigns,
     }
     JobNote { Begins, Ended, Cancelled }
     ControlReply {
@@ -289,11 +291,11 @@ enums! {
         Subqueries { rows, truncated },
         Actors { rows, truncated }, Bounds { rows, truncated }, Circuits { rows, truncated },
         Usage { rows, truncated }, Audit { rows, truncated }, Events { rows, truncated }, Error(0),
-        JobNoted { begun, cancelled }, Turns(_),
+        JobNoted { begun, cancelled }, Turns(_), Signs(0),
     }
     JobState { Running, Done, Failed(0) }
-    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request }, Probe { spec, owner }, ListPrivileges { source, epoch, role } }
-    EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0), Privileges(0) }
+    EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request }, Probe { spec, owner }, ListPrivileges { source, epoch, role }, RecallSchema { source, version, epoch } }
+    EdgeReply { Schema(0), Began { snapshot, after_key }, Pong { source_ms }, Snapshot(0), Pins(0), Files(0), Written(0), Privileges(0), Recalled { schema, read_at } }
     WriteStep { Open(0), Stage(0), Commit(0), Discard(0), Clean { published }, Erase { last_run }, Change(0), Reassign(0) }
     WriteReply { Version(0), Staged(0), Done, Changed { deleted }, Reassigned { memories } }
     RunCommand { Request { after, extent }, Claim { after, claims, node, now_unix_ms }, End { claims, run, published }, Fire { run, after, mark, checked_unix_ms, firings }, Deliver { id } }
@@ -309,6 +311,8 @@ enums! {
     AuthorityBody { Renew { csr }, Keys, Keep { keys, ca_certificate }, Rotate { overlap_ms }, MaskSalt }
     AuthorityReply { Certificate(0), Keys(0), Kept, Rotated, NotKept, Refused(0), MaskSalt(0) }
     HealthReply { Report(0), Unknown }
+    RelayRequest { FindPath { to }, Connect { to, via }, Accept { from, via } } + non_exhaustive
+    RelayReply { Path { via }, Connected { via } } + non_exhaustive
     PeerHealth { Linked, Heard { ago_ms }, Silent }
     Outcome { Done { epoch }, Admitted { node, epoch }, Applied { version, changed }, Register { version, value }, Quota(0), Refused(0) }
     Period { Hour, Day, Month, Second }
@@ -348,7 +352,7 @@ enums! {
         Why(0), ListBearers { after }, RevokeBearer { id }, HeldRoles { node }, ListResources, ListHistory { of },
         DescribeMesh, SaveBackup { from }, DescribeLevels, RaiseLevel { to }, TryPolicies(0),
         PlanChaos(0), StartChaos(0), PollChaos { id, seen }, StopChaos { id }, ReassignMemories { issuer, ids }, ApplyResources(0),
-        SealSecret { source, option, value },
+        SealSecret { source, option, value }, ListProblems,
         ApplySource { spec, expect_version }, DropSource { name }, PutPolicy { id, text, expect_version },
         CheckPolicy { id, text, beside }, DropPolicy { id }, PutTag { tag, places, expect_version },
         DeclareAttribute { name, kind }, PutSettings { settings, expect_version }, SetQuota { key, limit },
@@ -356,6 +360,7 @@ enums! {
     AdminReply { Applied { version, changed }, Token { token }, Tokens(0), Snapshot { hex, bytes, digest },
         Register { version, value }, Key { id, key }, Keys { keys, more }, Fits { tables }, Resource(0), Why(0), Done, Bearers { tokens, more }, Roles(0), Resources(0), History(0),
         Mesh(0), Levels(0), Trial(0), ChaosPlan(0), Chaos(0), ChaosStopped(0), AppliedAll(0), Reassigned { memories },
+        Problems(0),
     }
     ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0), User(0) }
     Resource {
@@ -447,7 +452,7 @@ structs! {
     JoinReply { proof, body }
     AuthorityRequest { node, body }
     HealthRequest { of }
-    HealthReport { node, peers, stall, disk, round_trips_us, uptime_ms }
+    HealthReport { node, peers, stall, disk, round_trips_us, uptime_ms, relayed }
     Span { first, last }
     Selection { span, query }
     Cursor { file, offset }
@@ -497,6 +502,9 @@ structs! {
     BearerToken { id, principal, created_by, created_unix_ms, expires_unix_ms, revoked_unix_ms, last_used_unix_ms, is_complete }
     View { name, sql, description, measures, query, materialized, sharing }
     Sharing { owner, delegated_views } = (Sharing::default())
+    Problem { kind, severity, subject, message, detail, remedy } = (Problem::default())
+    Lifetime { issued_unix_ms, ends_unix_ms } = (Lifetime::default())
+    NodeSigns { node_certificate, gateway_certificate, audit_error, relayed, duplicates } = (NodeSigns::default())
     SealedSecret { id, ciphertext, wrapped_keys, awaited_by } = (SealedSecret::default())
     TablePrivilege { columns, has_row_security, row_rules } = (TablePrivilege::default())
     TableRole { name, has_row_security, row_rules } = (TableRole::new(String::new(), false))
