@@ -63,6 +63,11 @@ impl Vitals {
         }
     }
 
+    /// Returns whether the node has had a leader, and has been waiting for one this long.
+    pub(crate) fn has_lost_leader_for(&self, time: Duration) -> bool {
+        matches!(*self.leader.lock(), Confirmation::Awaited(since) if since.elapsed() >= time)
+    }
+
     pub(crate) fn note_ping(&self, source: &SourceName, outcome: Result<()>) {
         self.pings.lock().insert(source.clone(), outcome);
     }

@@ -104,7 +104,10 @@ fn change_faults<T>(ctx: &NodeCtx, change: impl FnOnce(&mut Faults) -> T) -> T {
 
 async fn make_report(ctx: &NodeCtx, is_stopped: bool) -> ChaosReport {
     let probed = join_all(ctx.directory.roles().into_iter().map(|role| probe_role(ctx, role))).await;
-    let links = ctx.mesh.links().borrow().clone();
+    // A link that is dropped is soon relayed, and still counts as missing.
+    let mut links = ctx.mesh.links().borrow().clone();
+    let relayed = ctx.mesh.list_relayed_links();
+    links.retain(|peer, _| !relayed.contains_key(peer));
     let [statements, errors] = ctx.history.live.count_mesh_errors();
     ChaosReport {
         allows_faults: ctx.mesh.allows_chaos(),

@@ -18,6 +18,7 @@ mod lost_test;
 mod moved_test;
 mod partial_test;
 mod quota_test;
+mod reach_test;
 mod restart_test;
 mod snapshot_test;
 mod source;
@@ -91,12 +92,15 @@ struct Setup {
     audit: AuditMode,
     timing: Timing,
     peers: PeersKind,
+    relays: bool,
+    /// The shortest election timeout, if it is not the default.
+    election_ms: Option<u64>,
 }
 
 impl Setup {
     fn over(peers: PeersKind) -> Self {
         let (limits, audit, timing) = Default::default();
-        Self { limits, drain_grace_ms: 2_000, impostor: None, audit, timing, peers }
+        Self { limits, drain_grace_ms: 2_000, impostor: None, audit, timing, peers, relays: true, election_ms: None }
     }
 }
 
@@ -114,7 +118,7 @@ impl From<Limits> for Setup {
 
 impl World {
     async fn start(nodes: usize, rows: u64, setup: impl Into<Setup>) -> Self {
-        let Setup { limits, drain_grace_ms, impostor, audit, timing, peers } = setup.into();
+        let Setup { limits, drain_grace_ms, impostor, audit, timing, peers, relays, election_ms } = setup.into();
         let (dir, ports) = (tempfile::tempdir().unwrap(), free_ports(nodes));
         let disks: Vec<MemoryStorage> = (0..nodes).map(|_| MemoryStorage::default()).collect();
         let source = FakeSource::new(rows);
@@ -122,6 +126,11 @@ impl World {
             let mut config = config(dir.path(), &ports, which);
             config.labels.insert("edge".into(), if which > 0 { "yes" } else { "no" }.into());
             config.timing.drain_grace_ms = drain_grace_ms;
+            config.relay = relays;
+            if let Some(election_ms) = election_ms {
+                config.timing.election_ms_min = election_ms;
+                config.timing.election_ms_max = 2 * election_ms;
+            }
             if nodes == 1 {
                 (config.dev, config.seeds) = (true, Vec::new());
                 config.labels.insert("edge".into(), "yes".into());

@@ -275,7 +275,7 @@ async fn with_no_second_edge_there_is_a_prompt_error(peers: PeersKind) {
 /// A restarted coordinator is in this state until an outbound-only edge has dialled it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_coordinator_without_the_tables_of_a_source_waits_for_its_link_to_the_edge() {
-    let world = World::start(3, ROWS, Setup::default()).await;
+    let world = World::start(3, ROWS, Setup { relays: false, ..Setup::default() }).await;
     // The leader keeps both its links, so that it counts the edge as live.
     let (leader, _) = world.node(0).ctx().mesh.leader();
     let mut followers = (0..3).filter(|which| Some(world.id(*which)) != leader);

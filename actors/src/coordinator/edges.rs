@@ -9,7 +9,7 @@ use greylag_cluster::{
     transport::{FrameReader, FrameWriter},
 };
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, Result, SourceName, TraceId,
+    Epoch, ErrorCode, MeshError, NodeId, Result, SourceName, TraceId,
     frame::{FrameKind, StreamTag},
     ipc::{Compression, Encoder},
     level::Level,
@@ -60,7 +60,7 @@ impl Snapshot {
 }
 
 /// Live holders of a source's edge role, whether each is connected, and the state of its circuit. Draining nodes are
-/// included only if there are no others.
+/// included only if no other edge can be used instead.
 pub fn candidates(ctx: &NodeCtx, circuits: &Circuits, source: &SourceName) -> Vec<Candidate> {
     let now = Instant::now();
     let condition = |node| circuits.condition(source, node, now);
@@ -71,17 +71,45 @@ pub fn candidates(ctx: &NodeCtx, circuits: &Circuits, source: &SourceName) -> Ve
 /// Returns whether the live edges of a source run different releases, as they do during a rolling upgrade.
 pub fn mixes_releases(ctx: &NodeCtx, source: &SourceName) -> bool {
     let state = ctx.mesh.state();
-    let holders = state.live_holders(&Role::Edge(source.clone()));
-    holders.windows(2).any(|pair| state.releases.get(&pair[0]) != state.releases.get(&pair[1]))
+    let edges = list_live(ctx, &state, source);
+    edges.windows(2).any(|pair| state.releases.get(&pair[0].0) != state.releases.get(&pair[1].0))
 }
 
-/// Live holders of the edge role, and whether each is connected.
+/// Live holders of the edge role, and whether each is connected. A holder that this node has a link to is live, whatever
+/// the leader says of it.
+fn list_live(ctx: &NodeCtx, state: &ControlState, source: &SourceName) -> Vec<(NodeId, bool)> {
+    let holders = state.held.get(&Role::Edge(source.clone())).into_iter().flatten();
+    let mut live: Vec<(NodeId, bool)> = holders.map(|node| (*node, is_linked(ctx, *node))).collect();
+    live.retain(|(node, linked)| *linked || !is_down(state, *node));
+    live
+}
+
+/// As [`list_live`], without the draining nodes if another edge can be used instead.
 fn reachable(ctx: &NodeCtx, source: &SourceName) -> Vec<(NodeId, bool)> {
     let state = ctx.mesh.state();
-    let holders = state.live_holders(&Role::Edge(source.clone()));
-    let staying: Vec<NodeId> = holders.iter().copied().filter(|node| !state.draining.contains(node)).collect();
-    let holders = if staying.is_empty() { holders } else { staying };
-    holders.into_iter().map(|node| (node, is_linked(ctx, node))).collect()
+    let mut live = list_live(ctx, &state, source);
+    let stays = |node: &NodeId| !state.draining.contains(node);
+    let has_link = live.iter().any(|(_, linked)| *linked);
+    if live.iter().any(|(node, linked)| stays(node) && (*linked || !has_link)) {
+        live.retain(|(node, _)| stays(node));
+    }
+    live
+}
+
+/// Returns the epoch that an edge must have applied to serve a call that this node makes at `epoch`. An edge that the
+/// leader has lost gets no newer state, so it need only know the last change of policies and sources.
+pub(super) fn require_epoch(state: &ControlState, edge: NodeId, epoch: Epoch) -> Epoch {
+    if is_down(state, edge) && epoch <= state.epoch { epoch.min(state.governance.decided_since) } else { epoch }
+}
+
+/// As [`require_epoch`], for a call at this node's present state.
+fn require_present(ctx: &NodeCtx, edge: NodeId) -> Epoch {
+    let state = ctx.mesh.state();
+    require_epoch(&state, edge, state.epoch)
+}
+
+fn is_down(state: &ControlState, node: NodeId) -> bool {
+    state.member(node).is_none_or(|member| member.status == MemberStatus::Down)
 }
 
 /// Whether this is the node itself, or one that it has a link to.
@@ -163,7 +191,7 @@ pub async fn get_schema(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within
     if edge == ctx.node {
         return local_edge(ctx, source)?.schema(within).await;
     }
-    let request = EdgeRequest::GetSchema { source: source.clone(), epoch: Some(ctx.mesh.state().epoch) };
+    let request = EdgeRequest::GetSchema { source: source.clone(), epoch: Some(require_present(ctx, edge)) };
     match call_edge(ctx, source, edge, request, within).await? {
         EdgeReply::Schema(schema) => Ok(schema),
         _ => Err(reject_reply("GetSchema", source, edge)),
@@ -228,7 +256,7 @@ pub async fn ping_edge(ctx: &NodeCtx, source: &SourceName, edge: NodeId, within:
     if edge == ctx.node {
         return local_edge(ctx, source)?.ping(within).await.map(drop);
     }
-    let request = EdgeRequest::Ping { source: source.clone(), epoch: Some(ctx.mesh.state().epoch) };
+    let request = EdgeRequest::Ping { source: source.clone(), epoch: Some(require_present(ctx, edge)) };
     match call_edge(ctx, source, edge, request, within).await? {
         EdgeReply::Pong { .. } => Ok(()),
         _ => Err(reject_reply("Ping", source, edge)),
@@ -246,7 +274,7 @@ pub async fn pin_tables(
     if edge == ctx.node {
         return local_edge(ctx, source)?.pin(tables, within).await;
     }
-    let epoch = ctx.mesh.state().epoch;
+    let epoch = require_present(ctx, edge);
     match call_edge(ctx, source, edge, EdgeRequest::Pin { source: source.clone(), epoch, tables }, within).await? {
         EdgeReply::Pins(pins) => Ok(pins),
         _ => Err(reject_reply("Pin", source, edge)),
@@ -279,7 +307,11 @@ pub(super) async fn list_privileges(
         let error = MeshError::new(ErrorCode::NoEdge, "the edge's release is too old for `user_role`");
         return Err(error.of_source(source.clone()).at_node(edge));
     }
-    let request = EdgeRequest::ListPrivileges { source: source.clone(), epoch: state.epoch, role: role.to_owned() };
+    let request = EdgeRequest::ListPrivileges {
+        source: source.clone(),
+        epoch: require_present(ctx, edge),
+        role: role.to_owned(),
+    };
     match call_edge(ctx, source, edge, request, within).await? {
         EdgeReply::Privileges(privileges) => Ok(privileges),
         _ => Err(reject_reply("ListPrivileges", source, edge)),
@@ -304,7 +336,7 @@ pub async fn write_table(
         return local_edge(ctx, source)?.write(request, rows, within).await;
     }
     let columns = if let WriteStep::Stage(staging) = &request.step { Some(staging.columns.0.clone()) } else { None };
-    let request = EdgeRequest::Write { source: source.clone(), epoch: state.epoch, request };
+    let request = EdgeRequest::Write { source: source.clone(), epoch: require_present(ctx, edge), request };
     let (mut writer, mut reader) = begin_call(ctx, edge, request, within).await?;
     // If the edge stops reading, its reply says why.
     let sending = async {
@@ -347,7 +379,7 @@ fn reject_reply(request: &str, source: &SourceName, edge: NodeId) -> MeshError {
 }
 
 /// Sends a request that has one reply to the edge of another node.
-async fn call_edge(
+pub(super) async fn call_edge(
     ctx: &NodeCtx,
     source: &SourceName,
     edge: NodeId,

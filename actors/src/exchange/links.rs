@@ -1,9 +1,7 @@
 //! What a stream to another node has to know of the link to it.
 
-use std::time::Duration;
-
 use greylag_cluster::LinkState;
-use greylag_protocol::{MeshError, NodeId, ipc::Compression, state::MemberStatus};
+use greylag_protocol::{MeshError, NodeId, ipc::Compression};
 
 use crate::NodeCtx;
 
@@ -17,27 +15,14 @@ pub fn compression(ctx: &NodeCtx, node: NodeId) -> Compression {
     }
 }
 
-/// Returns when the node has been lost: its link here, or its place among the members that are up. A stream may take
-/// longer to die than either.
+/// Returns when this node has lost its link to the other one. A stream may take longer to die. That the leader has lost
+/// a node counts for nothing here: the transport then checks the link.
 pub async fn node_lost(ctx: &NodeCtx, node: NodeId) -> MeshError {
     let mut links = ctx.mesh.links();
-    let mut states = ctx.mesh.watch();
-    loop {
-        if links.borrow_and_update().get(&node) == Some(&LinkState::Lost) {
-            return MeshError::peer_unreachable(format!("the link to {node} was lost"));
-        }
-        let up = states.borrow_and_update().member(node).is_some_and(|m| m.status != MemberStatus::Down);
-        if !up {
-            return MeshError::peer_unreachable(format!("{node} is down"));
-        }
-        let changed = tokio::select! {
-            biased;
-            changed = links.changed() => changed,
-            changed = states.changed() => changed,
-        };
-        if changed.is_err() {
-            // The mesh is closing; the stream itself will tell.
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
+    let is_lost = links.wait_for(|links| node != ctx.node && links.get(&node) != Some(&LinkState::Connected));
+    if is_lost.await.is_err() {
+        // The mesh is closing; the stream itself will tell.
+        return std::future::pending().await;
     }
+    MeshError::peer_unreachable(format!("the link to {node} was lost"))
 }

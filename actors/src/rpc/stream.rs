@@ -70,7 +70,7 @@ impl StreamPeers {
 #[outline_futures]
 impl Peers for StreamPeers {
     fn members(&self, role: &Role) -> Vec<NodeId> {
-        let holders = self.mesh.state().live_holders(role);
+        let holders = self.mesh.state().held.get(role).cloned().unwrap_or_default();
         let links = self.mesh.links();
         let links = links.borrow();
         let reachable = |node: &NodeId| match *node == self.node {

@@ -79,11 +79,14 @@ declare_table! {
         node: String,
         /// The id of the node at the other end.
         peer: String,
-        /// The state of the connection: `connected`, `lost`, or `heard` if there is no connection but the peer's
+        /// The state of the direct connection: `connected`, `lost`, or `heard` if there is no connection but the peer's
         /// attempts to connect arrive.
         state: &'static str,
         /// The round-trip time of the connection in microseconds. It is NULL if the node has no measurement.
         round_trip_us: Option<u64>,
+        /// The ids of the nodes that carry the link while there is no direct connection, separated by commas. It is
+        /// NULL if the link is not relayed.
+        relayed_by: Option<String>,
     }
 }
 

@@ -123,10 +123,15 @@ pub fn list_links(reports: &BTreeMap<NodeId, HealthReport>) -> Result<RecordBatc
                 peer: peer.to_string(),
                 state,
                 round_trip_us: report.round_trips_us.get(peer).copied(),
+                relayed_by: report.relayed.get(peer).map(|relays| join_ids(relays)),
             });
         }
     }
     LINKS.build_batch(rows)
+}
+
+fn join_ids(nodes: &[NodeId]) -> String {
+    nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
 }
 
 pub fn list_actors(actors: Vec<ActorRow>) -> Result<RecordBatch> {

@@ -28,7 +28,7 @@ use super::{arguments::AttemptArguments, core::Rule};
 use crate::{
     NodeCtx,
     coordinator::{
-        edges::local_edge,
+        edges::{local_edge, require_epoch},
         replay_buffer::{
             check::{StreamCheck, Verified},
             core::{BufferedBatch, KeyPosition, Refusal},
@@ -83,7 +83,7 @@ pub async fn run(arguments: &AttemptArguments, entry: &AttemptEntry, span: Optio
     } else {
         tokio::select! {
             biased;
-            lost = node_lost(&arguments.facts.ctx, arguments.edge) => Err(lost.into()),
+            lost = await_unclean_loss(&facts.ctx, *edge, began) => Err(lost.into()),
             outcome = remote(arguments, entry, span, &handed_over) => outcome,
         }
     };
@@ -104,6 +104,16 @@ pub async fn run(arguments: &AttemptArguments, entry: &AttemptEntry, span: Optio
         }
         Err(other) => other,
     }
+}
+
+/// Returns when the link to an edge is lost, unless the edge has stopped cleanly since `began`. The rest of its rows may
+/// have arrived then, and wait for a slow reader. If they have not, the closed stream itself fails.
+async fn await_unclean_loss(ctx: &NodeCtx, edge: NodeId, began: Instant) -> MeshError {
+    let lost = node_lost(ctx, edge).await;
+    if ctx.mesh.find_clean_stop(edge).is_some_and(|stopped| stopped >= began) {
+        return std::future::pending().await;
+    }
+    lost
 }
 
 async fn local(arguments: &AttemptArguments, entry: &AttemptEntry) -> Result<(), Outcome> {
@@ -184,7 +194,7 @@ fn call(arguments: &AttemptArguments, parent: Option<TraceParent>) -> Result<Edg
         sql: plan.sql.clone(),
         schema: WireSchema(plan.schema.clone()),
         owner: disclose_owner(ctx, *edge, &facts.owner),
-        epoch: facts.epoch,
+        epoch: require_epoch(&ctx.mesh.state(), *edge, facts.epoch),
         expires_unix_ms: ctx.environment.clock.unix_ms() + left_ms + EXPIRY_SLACK_MS,
         batch_rows: facts.batch_rows,
         compression: compression(ctx, *edge),

@@ -13,15 +13,17 @@ interface Link {
   peer: string;
   state: string;
   round_trip_us: number | null;
+  relayed_by: string | null;
 }
 
-const LINKS_SQL = "SELECT node, peer, state, round_trip_us FROM system.links";
+const LINKS_SQL = "SELECT node, peer, state, round_trip_us, relayed_by FROM system.links";
 
 export function Links({ nodes }: { nodes: NodeRow[] }): JSX.Element {
   const showMatrix = (rows: Link[]): JSX.Element => {
     const links = new Map(rows.map((link) => [`${link.node} ${link.peer}`, link]));
     const showLink = (link?: Link): JSX.Element | string => {
       if (!link) return "";
+      if (link.relayed_by !== null) return <Badge word={`through ${link.relayed_by}`} tone="plain" />;
       return link.state === "connected" && link.round_trip_us !== null ? (
         formatMicros(link.round_trip_us)
       ) : (
