@@ -1,8 +1,8 @@
 //! Placement: computes which roles to assign or take away. For each role, in this order:
 //!
 //! 1. Members that are up, match the labels and hold the role keep it, up to the desired count. A member that comes
-//!    back takes no role from them, and better spread alone is no reason to move a role.
-//! 2. Remaining places go to other members that are up and match: first those in failure domains with the fewest
+//!    back takes no role from them. Only `spread` moves a role for the sake of spread.
+//! 2. Remaining places go to other members that are up and match: first those in sites and zones with the fewest
 //!    holders of the role, then those with the fewest roles, then the smallest id.
 //! 3. A node that could not reach an edge's source is considered after all others: it keeps the edge only if no other
 //!    member can take it, and gets it only if there is no other member at all.
@@ -25,15 +25,15 @@ use greylag_protocol::{
     state::{ControlState, DesiredRole, Member, MemberStatus, Role, RoleChange, RoleCount},
 };
 
+use super::domains::count_neighbours;
+
 /// A label that every node has implicitly: its value is the node's name, even if the node sets the label itself.
 pub const NODE_LABEL: &str = "node";
-/// Roles and voters are spread over the values of this label; a node without it is a failure domain of its own.
-pub const DOMAIN_LABEL: &str = "zone";
 
 /// The changes that turn the held roles into the desired ones, by role and node. Empty if nothing has to change.
 pub fn plan(state: &ControlState) -> Vec<RoleChange> {
     let none = BTreeSet::new();
-    let mut load = loads(state);
+    let mut load = count_roles(state);
     let mut assigned: BTreeMap<Role, BTreeSet<NodeId>> = BTreeMap::new();
     // `Role` orders the coordinator before the planner, which follows it.
     let roles: BTreeSet<&Role> = state.desired.keys().chain(state.held.keys()).chain([&Role::Planner]).collect();
@@ -61,7 +61,7 @@ pub fn plan(state: &ControlState) -> Vec<RoleChange> {
 }
 
 /// Number of roles that each node holds.
-fn loads(state: &ControlState) -> BTreeMap<NodeId, usize> {
+pub(super) fn count_roles(state: &ControlState) -> BTreeMap<NodeId, usize> {
     let mut load = BTreeMap::new();
     for node in state.held.values().flatten() {
         *load.entry(*node).or_default() += 1;
@@ -124,7 +124,7 @@ impl Choice<'_> {
             let next = from
                 .iter()
                 .copied()
-                .min_by_key(|node| (self.holders_per_zone(&holders, *node), self.load(*node), *node));
+                .min_by_key(|node| (count_neighbours(self.state, &holders, *node), self.load(*node), *node));
             let Some(next) = next else { break };
             from.remove(&next);
             holders.insert(next);
@@ -138,21 +138,11 @@ impl Choice<'_> {
             let last = holders
                 .iter()
                 .copied()
-                .max_by_key(|node| (self.holders_per_zone(&holders, *node), self.load(*node), *node));
+                .max_by_key(|node| (count_neighbours(self.state, &holders, *node), self.load(*node), *node));
             let Some(last) = last else { break };
             holders.remove(&last);
         }
         holders
-    }
-
-    /// Other holders in the failure domain of `node`. A node without the label is a domain of its own.
-    fn holders_per_zone(&self, holders: &BTreeSet<NodeId>, node: NodeId) -> usize {
-        let Some(domain) = self.domain(node) else { return 0 };
-        holders.iter().filter(|holder| **holder != node && self.domain(**holder) == Some(domain)).count()
-    }
-
-    fn domain(&self, node: NodeId) -> Option<&str> {
-        self.state.member(node)?.labels.get(DOMAIN_LABEL).map(String::as_str)
     }
 
     fn load(&self, node: NodeId) -> usize {

@@ -34,6 +34,8 @@ pub(super) struct ClusterView<'a> {
     pub drain_grace_ms: u64,
     /// This node's disk rejects writes to the log.
     pub disk_refuses: bool,
+    /// The leader has had nothing to do for a while, so its last step has taken effect, and it may take one for spread.
+    pub is_quiet: bool,
 }
 
 pub(super) fn is_up(view: &ClusterView<'_>, node: NodeId) -> bool {

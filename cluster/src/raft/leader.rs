@@ -24,6 +24,9 @@ use crate::environment::Clock;
 
 /// Shortest time between two rounds of leader tasks.
 const ROUND_TIME_MIN: Duration = Duration::from_millis(10);
+/// Time without any task after which the leader looks at the spread of voters and roles, and the time between two
+/// such looks. In it, the role that it has moved last can start, and a new voter gets the mesh's keys.
+const QUIET_TIME: Duration = Duration::from_secs(2);
 /// Pauses after failed rounds.
 const RETRY: Backoff = Backoff { min: Duration::from_millis(50), max: Duration::from_secs(1) };
 
@@ -41,6 +44,7 @@ pub async fn lead(
         drain_grace_ms: timing.drain_grace_ms,
         start: Instant::now(),
         sure_of_term: None,
+        quiet_since: Instant::now(),
         raft: raft.clone(),
         links,
         clock,
@@ -64,6 +68,8 @@ struct Leader {
     start: Instant,
     /// The term in which this node has confirmed its leadership with a majority.
     sure_of_term: Option<u64>,
+    /// When this node last performed a task, or looked at the spread.
+    quiet_since: Instant,
 }
 
 impl Leader {
@@ -131,20 +137,26 @@ impl Leader {
             // until the entry that made this node leader is committed.
             self.meanwhile(async move { raft.ensure_linearizable().await }).await?;
             self.sure_of_term = Some(term);
+            self.quiet_since = Instant::now();
             return Ok(true);
         }
-        let due = self.due();
+        let is_quiet = self.quiet_since.elapsed() >= QUIET_TIME;
+        let due = self.due(is_quiet);
         let any = !due.is_empty();
-        self.meanwhile(async move {
+        let performing = async move {
             for task in due {
                 perform(&raft, task).await?;
             }
             Ok(any)
-        })
-        .await
+        };
+        let performed = self.meanwhile(performing).await;
+        if any || is_quiet {
+            self.quiet_since = Instant::now();
+        }
+        performed
     }
 
-    fn due(&self) -> Vec<LeaderTask> {
+    fn due(&self, is_quiet: bool) -> Vec<LeaderTask> {
         let now = self.start.elapsed();
         let view = ClusterView {
             me: self.raft.id(),
@@ -156,6 +168,7 @@ impl Leader {
             now_unix_ms: self.clock.unix_ms(),
             drain_grace_ms: self.drain_grace_ms,
             disk_refuses: self.raft.disk().is_refusing(),
+            is_quiet,
         };
         leader_tasks(&view)
     }

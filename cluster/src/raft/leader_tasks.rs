@@ -15,7 +15,10 @@ use super::{
     types::Reader,
     voters::desired_voters,
 };
-use crate::{identity::certificate::fingerprint, placement::plan};
+use crate::{
+    identity::certificate::fingerprint,
+    placement::{plan, spread_roles},
+};
 
 /// How long a node that could not reach a source does not get its edge again, if others can take it.
 const UNREACHED: Backoff = Backoff { min: Duration::from_secs(30), max: Duration::from_secs(32 * 60) };
@@ -50,6 +53,9 @@ pub(super) fn leader_tasks(view: &ClusterView<'_>) -> Vec<LeaderTask> {
     // A placement is valid only for the epoch it was computed from, so no other command may raise the epoch first.
     if !leader_tasks.iter().any(|task| matches!(task, LeaderTask::Propose(_))) {
         let mut changes = plan(view.state);
+        if changes.is_empty() && leader_tasks.is_empty() && view.is_quiet {
+            changes = spread_roles(view.state);
+        }
         changes.retain(|change| !has_time(view, change));
         changes.truncate(ASSIGN_CHANGES_MAX);
         if !changes.is_empty() {

@@ -28,6 +28,7 @@ pub(super) struct Scene {
     pub gone: BTreeSet<NodeId>,
     pub lost: BTreeSet<NodeId>,
     pub disk_refuses: bool,
+    pub is_quiet: bool,
     pub now_unix_ms: u64,
 }
 
@@ -57,6 +58,7 @@ impl Scene {
             gone: BTreeSet::new(),
             lost: BTreeSet::new(),
             disk_refuses: false,
+            is_quiet: false,
             now_unix_ms: 9,
         }
     }
@@ -76,7 +78,7 @@ impl Scene {
     }
 
     pub fn leader_tasks(&self) -> Vec<LeaderTask> {
-        let Self { state, log, connected, gone, lost, disk_refuses, now_unix_ms } = self;
+        let Self { state, log, connected, gone, lost, disk_refuses, is_quiet, now_unix_ms } = self;
         leader_tasks(&ClusterView {
             me: NodeId(1),
             state,
@@ -87,6 +89,7 @@ impl Scene {
             now_unix_ms: *now_unix_ms,
             drain_grace_ms: 5,
             disk_refuses: *disk_refuses,
+            is_quiet: *is_quiet,
         })
     }
 }

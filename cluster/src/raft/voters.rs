@@ -5,12 +5,14 @@
 //! - A voter was removed, is draining, or is down for longer than the grace period: a learner that is up and has caught
 //!   up replaces it. The former voter becomes a learner, and may vote again when a voter is needed.
 //! - Members were removed: if no member can replace them as voters, the number of voters is reduced to an odd one.
+//! - One site or zone has so many voters that the others are no majority: a learner elsewhere replaces one of them. If
+//!   only three voters can be spread well enough, there are three.
 //!
 //! INVARIANT: a voter that is down or draining loses its vote only in the change that gives it to another member, so a
 //! loss never reduces the number of voters. That number follows the number of members, not of those that are up: a loss
-//! moves one vote once, and the return moves none.
+//! moves one vote once, and the return moves none, unless the spread needs it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use greylag_protocol::{
     NodeId,
@@ -18,20 +20,41 @@ use greylag_protocol::{
 };
 
 use super::cluster_view::{ClusterView, is_up};
-use crate::placement::DOMAIN_LABEL;
+use crate::placement::domains::{Survivors, can_vote, count_neighbours, find_swap, measure_best_voters};
 
 /// The voters there should be, if they differ from the current ones.
 pub(super) fn desired_voters(view: &ClusterView<'_>) -> Option<BTreeSet<NodeId>> {
-    moved(view).or_else(|| added(view)).or_else(|| given_up(view))
+    moved(view).or_else(|| added(view)).or_else(|| given_up(view)).or_else(|| spread(view))
 }
 
 /// Number of voters for this number of members. An even number tolerates no more losses than one voter less.
-fn size_for(members: usize) -> usize {
+fn size_for(view: &ClusterView<'_>, members: usize) -> usize {
     match members {
-        5.. => 5,
+        5.. if !are_three_safer(view) => 5,
         3.. => 3,
         _ => 1,
     }
+}
+
+/// Returns whether three voters could survive the loss of any site, or of any zone, and five could not. That is so with
+/// three members in one zone, and one in each of two others.
+fn are_three_safer(view: &ClusterView<'_>) -> bool {
+    let members: Vec<NodeId> = view.state.members.values().filter(|m| can_vote(m)).map(|member| member.id).collect();
+    let is_exposed = |size| measure_best_voters(view.state, &members, size).map(|exposure| exposure > 0);
+    members.len() >= 5 && is_exposed(3) < is_exposed(5)
+}
+
+/// Gives one vote to a learner in another site or zone. All voters must be up, so that the change costs no tolerance,
+/// and this node keeps its vote, because it leads.
+fn spread(view: &ClusterView<'_>) -> Option<BTreeSet<NodeId>> {
+    let voters = &view.log.voters;
+    if !view.is_quiet || !voters.iter().all(|voter| is_up(view, *voter)) {
+        return None;
+    }
+    let may_leave: Vec<NodeId> = voters.iter().rev().copied().filter(|voter| *voter != view.me).collect();
+    let may_come: Vec<NodeId> = candidates(view).map(|member| member.id).collect();
+    let swap = find_swap(view.state, voters, Survivors::Majority, &may_leave, &may_come)?;
+    Some(swap.apply_to(voters))
 }
 
 /// Replaces one voter that should not vote by a learner.
@@ -69,7 +92,7 @@ fn added(view: &ClusterView<'_>) -> Option<BTreeSet<NodeId>> {
     let mut voters = view.log.voters.clone();
     let mut left: BTreeSet<NodeId> = candidates(view).map(|member| member.id).collect();
     let able = able(view).count();
-    let size = size_for(able).min(voters.len() + left.len());
+    let size = size_for(view, able).min(voters.len() + left.len());
     let size = if size.is_multiple_of(2) { size.saturating_sub(1) } else { size };
     while voters.len() < size {
         let comes = best(view, &voters, left.clone())?;
@@ -83,24 +106,20 @@ fn added(view: &ClusterView<'_>) -> Option<BTreeSet<NodeId>> {
 fn given_up(view: &ClusterView<'_>) -> Option<BTreeSet<NodeId>> {
     let mut voters = view.log.voters.clone();
     // Every member that could vote, up or not, and every current voter.
-    let eligible = view.state.members.values().filter(|m| is_able(m) || voters.contains(&m.id)).count();
-    let size = size_for(eligible);
+    let eligible = view.state.members.values().filter(|m| can_vote(m) || voters.contains(&m.id)).count();
+    let size = size_for(view, eligible);
     while voters.len() > size {
-        let rank = |node: NodeId| (node != view.me, !is_up(view, node), voters_per_zone(view, &voters, node), node);
+        let rank =
+            |node: NodeId| (node != view.me, !is_up(view, node), count_neighbours(view.state, &voters, node), node);
         let leaves = voters.iter().copied().max_by_key(|node| rank(*node)).filter(|node| *node != view.me)?;
         voters.remove(&leaves);
     }
     (voters.len() < view.log.voters.len()).then_some(voters)
 }
 
-/// Whether others can dial the member and its token allows it to vote.
-fn is_able(member: &Member) -> bool {
-    !member.outbound_only && member.may_vote()
-}
-
 /// Members that can vote now: up, in contact, not leaving, and allowed to.
 fn able<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = &'a Member> {
-    view.state.members.values().filter(|member| is_able(member) && is_up(view, member.id))
+    view.state.members.values().filter(|member| can_vote(member) && is_up(view, member.id))
 }
 
 /// Learners among them that have caught up.
@@ -109,20 +128,7 @@ fn candidates<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = &'a Member>
     able(view).filter(|member| log.learners.contains(&member.id) && log.caught_up.contains(&member.id))
 }
 
-/// The best addition to `voters`: from the failure domain with the fewest of them, then the smallest id.
+/// The best addition to `voters`: from the site and zone with the fewest of them, then the smallest id.
 fn best(view: &ClusterView<'_>, voters: &BTreeSet<NodeId>, from: BTreeSet<NodeId>) -> Option<NodeId> {
-    from.into_iter().min_by_key(|node| (voters_per_zone(view, voters, *node), *node))
-}
-
-/// Number of voters in the failure domain of `node`.
-fn voters_per_zone(view: &ClusterView<'_>, voters: &BTreeSet<NodeId>, node: NodeId) -> usize {
-    let mut domains: BTreeMap<&str, usize> = BTreeMap::new();
-    for zone in voters.iter().filter_map(|voter| domain(view, *voter)) {
-        *domains.entry(zone).or_default() += 1;
-    }
-    domain(view, node).and_then(|zone| domains.get(zone).copied()).unwrap_or(0)
-}
-
-fn domain<'a>(view: &ClusterView<'a>, node: NodeId) -> Option<&'a str> {
-    view.state.member(node)?.labels.get(DOMAIN_LABEL).map(String::as_str)
+    from.into_iter().min_by_key(|node| (count_neighbours(view.state, voters, *node), *node))
 }

@@ -222,3 +222,67 @@ proptest! {
         }
     }
 }
+
+/// Members in these zones, of which the first three vote.
+fn grow_into(zones: &str) -> Scene {
+    let mut scene = Scene::new(zones.len() as u64, 3);
+    let labels: Vec<(u64, &str)> = (0..zones.len()).map(|at| (at as u64 + 1, &zones[at..=at])).collect();
+    in_zones(&mut scene, &labels);
+    scene.is_quiet = true;
+    scene
+}
+
+/// Returns the zones of the voters once nothing changes any more.
+fn settle(scene: &mut Scene) -> String {
+    for _ in 0..10 {
+        if !carry_out(scene) {
+            let mut zones: Vec<&str> =
+                scene.log.voters.iter().map(|voter| scene.state.members[voter].labels[DOMAIN_LABEL].as_str()).collect();
+            zones.sort_unstable();
+            return zones.concat();
+        }
+    }
+    panic!("the voters do not settle");
+}
+
+#[test]
+fn votes_move_until_the_loss_of_any_zone_leaves_a_majority() {
+    for (members, expected) in [
+        ("aaa", "aaa"),
+        ("aaab", "aab"),
+        ("aaabb", "aaabb"),
+        // Five voters would have three in one zone.
+        ("aaabc", "abc"),
+        ("aaaaabc", "abc"),
+        ("aaabcb", "aabbc"),
+        ("aaabcbc", "aabbc"),
+    ] {
+        assert_eq!(settle(&mut grow_into(members)), expected, "{members}");
+    }
+}
+
+#[test]
+fn a_vote_moves_for_spread_only_in_a_quiet_mesh_whose_voters_are_all_up() {
+    assert_eq!(voters(&grow_into("aaab")), Some(vec![1, 2, 4]));
+    let changes: [fn(&mut Scene); 4] = [
+        |scene| scene.is_quiet = false,
+        |scene| scene.down(2),
+        |scene| scene.down(4),
+        |scene| scene.log.caught_up.clear(),
+    ];
+    for change in changes {
+        let mut scene = grow_into("aaab");
+        change(&mut scene);
+        assert_eq!(voters(&scene), None);
+    }
+}
+
+proptest! {
+    #[test]
+    fn three_zones_are_enough_whatever_their_sizes(members in "[a-d]{3,10}") {
+        let voters = settle(&mut grow_into(&members));
+        let zones: BTreeSet<char> = members.chars().collect();
+        let most = zones.iter().map(|zone| voters.matches(*zone).count()).max().unwrap();
+        prop_assert_eq!(2 * most < voters.len(), zones.len() >= 3, "{}", voters);
+    }
+}
