@@ -17,6 +17,9 @@ pub mod coverage {
     pub const STAGES: &str = "stages on workers";
     pub const ACCESS_REVOKED: &str = "access revoked";
     pub const VIEW_REFRESHED: &str = "view refreshed";
+    pub const LINK_RELAYED: &str = "link relayed";
+    pub const JUDGED_IN_FAULT: &str = "availability judged during a fault";
+    pub const AVAILABILITY: [&str; 2] = [LINK_RELAYED, JUDGED_IN_FAULT];
     pub const OTHERS: [&str; 8] =
         [NEW_LEADER, VOTERS_CHANGED, EDGE_MOVED, TORN_WRITE, RESULT_RESUMED, STAGES, ACCESS_REVOKED, VIEW_REFRESHED];
 }
@@ -52,6 +55,15 @@ pub struct Finding {
     /// Whose loss it is about.
     pub nodes: Vec<String>,
     pub source: Option<String>,
+    /// What to change in the topology.
+    #[serde(default)]
+    pub remedy: String,
+}
+
+impl Finding {
+    pub fn new(text: String, remedy: String) -> Self {
+        Self { text, remedy, ..Self::default() }
+    }
 }
 
 /// A fault as it happened.

@@ -36,6 +36,8 @@ pub enum FaultKind {
     RollingUpgrade,
     PolicyChange,
     LogBurst,
+    CutLink,
+    Growth,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -62,7 +64,9 @@ impl FaultKind {
     pub fn is_possible(self, topology: &Topology) -> bool {
         match self {
             Self::Partition | Self::OneWayPartition | Self::FlappingPartition | Self::Delay => topology.nodes.len() > 1,
-            Self::LostSite => topology.sites.len() > 1,
+            Self::CutLink => topology.nodes.len() > 2,
+            Self::LostSite => !topology.list_domains().is_empty(),
+            Self::Growth => topology.plan_growth().is_some(),
             Self::LostDisk => !list_replaceable(topology).is_empty(),
             _ => true,
         }
@@ -78,9 +82,10 @@ impl FaultKind {
         )
     }
 
-    /// A second lost disk could take the majority for good; the others are too long to repeat.
+    /// A second lost disk could take the majority for good; a mesh grows once, and the others are too long to
+    /// repeat.
     fn happens_once(self) -> bool {
-        matches!(self, Self::LostDisk | Self::RollingUpgrade | Self::ExpiredCertificate | Self::LogBurst)
+        matches!(self, Self::LostDisk | Self::RollingUpgrade | Self::ExpiredCertificate | Self::LogBurst | Self::Growth)
     }
 }
 

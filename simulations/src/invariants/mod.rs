@@ -12,6 +12,8 @@ pub mod one_leader;
 pub mod refreshed_once;
 pub mod right_answers;
 pub mod sources_answer;
+pub mod stays_available;
+pub mod stays_spread;
 
 use crate::outcome::Violation;
 

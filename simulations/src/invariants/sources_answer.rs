@@ -16,8 +16,9 @@ const NAME: &str = "sources-answer";
 
 /// All nodes run, follow one leader, have one state and run their roles.
 pub fn check_whole(machines: &[Rc<Machine>]) -> Check {
+    let machines: Vec<&Rc<Machine>> = machines.iter().filter(|machine| !machine.is_latecomer.get()).collect();
     let mut views = BTreeMap::new();
-    for machine in machines {
+    for machine in &machines {
         let (name, is_unrestricted) = (&machine.spec.name, machine.spec.is_unrestricted());
         let Some(obstacle) = machine.inspect(|node| find_obstacle(node, is_unrestricted, machines.len())) else {
             let why = machine.last_error.borrow().as_ref().map(|error| format!(": {error}")).unwrap_or_default();
@@ -62,6 +63,8 @@ fn find_obstacle(node: &Node, is_unrestricted: bool, members: usize) -> Option<S
     } else if let Some(peer) = unlinked.and_then(|id| state.member(id)) {
         let why = ctx.mesh.link_error(peer.id).map(|error| format!(": {error}")).unwrap_or_default();
         Some(format!("has no link to {}{why}", peer.name))
+    } else if let Some(peer) = ctx.mesh.list_relayed_links().keys().find_map(|id| state.member(*id)) {
+        Some(format!("has no direct link to {}", peer.name))
     } else if let Some(member) = state.members.values().find(|member| member.status != MemberStatus::Up) {
         Some(format!("sees {} as {:?}", member.name, member.status))
     } else if state.members.len() != members {

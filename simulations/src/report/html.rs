@@ -22,6 +22,7 @@ pub fn write_page(report: &Report) -> String {
         report.nodes,
         report.sites,
     );
+    page += &report.picture;
     let mut sections = list_sections(report);
     // A terminal shows the end of its text, a page the beginning.
     sections.rotate_right(usize::from(report.failed > 0));

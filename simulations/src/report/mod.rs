@@ -1,6 +1,7 @@
 //! The results of all seeds together. This type is the JSON report; `text` and `html` show it.
 
 mod html;
+mod map;
 mod sections;
 mod text;
 mod timeline;
@@ -25,6 +26,9 @@ pub struct Report {
     topology: String,
     nodes: usize,
     sites: usize,
+    /// The topology as an SVG.
+    #[serde(skip)]
+    picture: String,
     pub interrupted: bool,
     passed: usize,
     pub failed: usize,
@@ -56,6 +60,7 @@ struct Evidence {
     seeds: usize,
     /// A seed in which just that loss happened, and a statement over the source failed.
     seen_in_seed: Option<u64>,
+    remedy: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -75,12 +80,14 @@ struct Impact {
 
 impl Report {
     pub fn new(name: String, topology: &Topology, kinds: &[FaultKind]) -> Self {
+        let situations = coverage::RULES.iter().chain(&coverage::OTHERS).chain(&coverage::AVAILABILITY);
         Self {
             topology: name,
             nodes: topology.nodes.len(),
             sites: topology.sites.len(),
+            picture: map::draw_topology(topology),
             faults: kinds.iter().map(|kind| (*kind, Impact::default())).collect(),
-            coverage: coverage::RULES.iter().chain(&coverage::OTHERS).map(|name| (name.to_string(), 0)).collect(),
+            coverage: situations.map(|name| (name.to_string(), 0)).collect(),
             ..Self::default()
         }
     }
@@ -97,7 +104,9 @@ impl Report {
             impact.recoveries_ms.extend(episode.recovery_ms);
         }
         for finding in &outcome.findings {
-            self.findings.entry(finding.text.clone()).or_default().seeds += 1;
+            let evidence = self.findings.entry(finding.text.clone()).or_default();
+            evidence.seeds += 1;
+            evidence.remedy.clone_from(&finding.remedy);
         }
         outcome.statements.iter().for_each(|call| self.add_call(call, &outcome));
         let (count, max) = match outcome.violation {

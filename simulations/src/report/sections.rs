@@ -44,7 +44,7 @@ fn list_findings(report: &Report) -> Section {
     let lines = report.findings.iter().map(|(text, evidence)| {
         let often = (evidence.seeds < seeds).then(|| format!(" (in {} of {seeds} seeds)", evidence.seeds));
         let seen = evidence.seen_in_seed.map(|seed| format!("; seen in seed {seed}"));
-        format!("{text}{}{}", often.unwrap_or_default(), seen.unwrap_or_default())
+        format!("{text}{}{}\nremedy: {}", often.unwrap_or_default(), seen.unwrap_or_default(), evidence.remedy)
     });
     let mut lines: Vec<String> = lines.collect();
     if lines.is_empty() && report.passed > 0 {

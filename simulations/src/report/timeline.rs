@@ -47,9 +47,12 @@ pub fn draw_timeline(outcome: &Outcome) -> String {
 }
 
 fn draw_label(lane: usize, text: &str) -> String {
-    let shown =
-        text.char_indices().nth(LABEL_CHARS_MAX).map_or(text.to_owned(), |(end, _)| format!("{}…", &text[..end]));
+    let shown = shorten(text, LABEL_CHARS_MAX);
     format!("<text y={}>{}</text>", (lane + 1) * LANE_HEIGHT + 14, escape_html(&shown))
+}
+
+pub fn shorten(text: &str, chars_max: usize) -> String {
+    text.char_indices().nth(chars_max).map_or(text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
 
 /// For the content of an element, not for an attribute.

@@ -20,7 +20,8 @@ use crate::{
     invariants::Check,
     model::{MINUTE_MS, Moment},
     outcome::{Event, Outcome, Violation},
-    schedule::derive_generator,
+    schedule::{FaultKind, derive_generator},
+    topology::Growth,
     world::machine::{Life, Machine, Surroundings},
 };
 
@@ -67,6 +68,8 @@ pub struct Run {
     pub served: RefCell<Vec<Served>>,
     /// Whether clients begin further statements.
     pub has_load: Cell<bool>,
+    /// When a fault last began or ended, a process started or stopped, or a policy changed.
+    pub changed_ms: Cell<u64>,
     random: RefCell<ChaCha8Rng>,
     ending: RefCell<Option<Result<(), Abort>>>,
 }
@@ -74,12 +77,18 @@ pub struct Run {
 impl Run {
     pub fn new(job: Job, world: Rc<Surroundings>, machines: Vec<Rc<Machine>>) -> Self {
         let random = RefCell::new(derive_generator(job.seed, "operator"));
-        let (outcome, declared, revocations, served, has_load, ending) = Default::default();
-        Self { job, world, machines, outcome, declared, revocations, served, has_load, random, ending }
+        let (outcome, declared, revocations, served, has_load, changed_ms, ending) = Default::default();
+        Self { job, world, machines, outcome, declared, revocations, served, has_load, changed_ms, random, ending }
     }
 
     pub fn now(&self) -> u64 {
         self.world.elapsed.get()
+    }
+
+    /// Returns `None` unless this run's mesh begins small.
+    pub fn plan_growth(&self) -> Option<Growth> {
+        let grows = self.job.faults.iter().any(|fault| fault.kind == FaultKind::Growth);
+        if grows { self.job.topology.plan_growth() } else { None }
     }
 
     pub fn note(&self, text: String) {

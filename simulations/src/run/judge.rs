@@ -1,6 +1,6 @@
 //! Runs a statement and holds its reply against the model and the invariants.
 
-use std::{collections::BTreeSet, rc::Rc};
+use std::{cell::RefCell, collections::BTreeSet, rc::Rc};
 
 use futures::future::try_join_all;
 use greylag_protocol::{MeshError, principal::Principal, state::Resource};
@@ -8,9 +8,12 @@ use greylag_protocol::{MeshError, principal::Principal, state::Resource};
 use super::{
     client::{End, Habits, Reply, send_statement},
     context::{Abort, POLL_MS, Run, pause},
+    reach::list_reached_sources,
 };
 use crate::{
-    invariants::{Check, decided_rows, decided_rows::is_denial, no_doubled_rows, right_answers, sources_answer},
+    invariants::{
+        Check, decided_rows, decided_rows::is_denial, no_doubled_rows, right_answers, sources_answer, stays_available,
+    },
     model::{Answer, Model, spell_rows},
     outcome::{Call, Ending, Violation, coverage},
     topology::{Compare, Statement, make_service},
@@ -40,6 +43,8 @@ pub struct Judge<'a> {
     pub model: Model,
     /// One for each source.
     pub probes: Vec<Statement>,
+    /// The names of the statements that fail even without faults.
+    pub always_failing: RefCell<BTreeSet<String>>,
 }
 
 impl Judge<'_> {
@@ -73,11 +78,12 @@ impl Judge<'_> {
         run.cover(coverage::ACCESS_REVOKED, (is_revoked && ending == Ending::Denied).into());
         let (error, nodes) = (error.map(ToString::to_string), reply.nodes.clone());
         tracing::info!(?name, ?nodes, began_ms, rows = rows.len(), ?ending, ?error, "a statement has ended");
+        let sources: Vec<String> = parsed.sources.iter().map(ToString::to_string).collect();
+        let check = check.and_then(|()| self.check_availability(statement, &reply, &sources, began_ms));
         self.check_rows(statement, &reply, &rows, &answers, &aware).and(check).map_err(|violation| Violation {
             message: format!("`{name}` at {}: {}", nodes.join(", "), violation.message),
             ..violation
         })?;
-        let sources = parsed.sources.iter().map(ToString::to_string).collect();
         Ok(Call {
             client: 0,
             name: name.clone(),
@@ -102,6 +108,24 @@ impl Judge<'_> {
             }
         };
         try_join_all(self.probes.iter().map(&await_source)).await.map(drop)
+    }
+
+    /// Judges a statement of the clients that began long enough after the last change, at the node that it ended at.
+    fn check_availability(&self, statement: &Statement, reply: &Reply, sources: &[String], began_ms: u64) -> Check {
+        let run = self.run;
+        let is_noticed = run.has_load.get() && began_ms >= run.changed_ms.get() + stays_available::NOTICE_MS;
+        if !is_noticed || self.always_failing.borrow().contains(&statement.name) {
+            return Ok(());
+        }
+        let coordinator = run.machines.iter().find(|machine| Some(&machine.spec.name) == reply.nodes.last());
+        let Some(reached) = coordinator.and_then(|machine| list_reached_sources(run, machine)) else { return Ok(()) };
+        let has_fault = run.outcome.borrow().faults.iter().any(|episode| episode.ended_ms.is_none());
+        run.cover(coverage::JUDGED_IN_FAULT, has_fault.into());
+        match &reply.end {
+            End::Failed(error) => stays_available::check_failure(error, &sources.iter().cloned().collect(), &reached),
+            End::Complete => stays_available::check_missing(&reply.missing, &reached),
+            End::Abandoned | End::Hung => Ok(()),
+        }
     }
 
     fn check_rows(

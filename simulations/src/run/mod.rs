@@ -9,6 +9,7 @@ mod measure;
 mod monitor;
 mod operator;
 mod phases;
+mod reach;
 mod refresher;
 mod workload;
 

@@ -1,21 +1,36 @@
-//! Watches leaders, voters and edges throughout a run.
+//! Watches leaders, voters, edges, links and faults throughout a run.
 
 use std::{collections::BTreeSet, rc::Rc, sync::Arc};
 
+use greylag_actors::Node;
 use greylag_protocol::{
     NodeId,
     state::{ControlState, Role},
 };
 
-use super::context::{Run, pause};
+use super::{
+    context::{Run, pause},
+    reach::capture_situation,
+};
 use crate::{invariants::one_leader::Leaders, outcome::coverage};
 
 const INTERVAL_MS: u64 = 20;
 
 pub async fn watch_mesh(run: Rc<Run>) {
     let (mut leaders, mut known) = (Leaders::default(), Arc::<ControlState>::default());
+    let mut situation = None;
+    let mut had_relayed_link = false;
     loop {
         pause(INTERVAL_MS).await;
+        let former = std::mem::replace(&mut situation, capture_situation(&run));
+        if situation.is_none() || situation != former {
+            run.changed_ms.set(run.now());
+        }
+        let is_relayed = |node: &Node| !node.ctx().mesh.list_relayed_links().is_empty();
+        if !had_relayed_link && run.machines.iter().any(|machine| machine.inspect(is_relayed) == Some(true)) {
+            had_relayed_link = true;
+            run.cover(coverage::LINK_RELAYED, 1);
+        }
         let views = run.machines.iter().filter_map(|machine| machine.inspect(|node| node.ctx().mesh.leader()));
         for (leader, term) in views.filter_map(|(leader, term)| Some((leader?, term))) {
             if !leaders.knows_term(term) && run.has_load.get() {

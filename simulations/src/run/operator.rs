@@ -66,13 +66,17 @@ pub async fn declare_resource(run: &Run, resource: Resource) -> Result<()> {
 }
 
 pub async fn start_machines(run: &Run) -> Result<()> {
-    let founders = &run.job.topology.founders;
+    let growth = run.plan_growth();
+    let founders = growth.as_ref().map_or(&run.job.topology.founders, |growth| &growth.founders);
+    for latecomer in growth.iter().flat_map(|growth| &growth.latecomers) {
+        run.machines[*latecomer].is_latecomer.set(true);
+    }
     for machine in founders.iter().map(|founder| &run.machines[*founder]) {
         let seeds = founders.iter().filter(|_| founders.len() > 1).map(|founder| make_address(*founder).to_string());
         let config = configure_node(run, machine, FOUNDING_TOKEN.into());
         machine.config.replace(Some(NodeConfig { expect: founders.len() as u32, seeds: seeds.collect(), ..config }));
     }
-    for machine in run.machines.iter().filter(|machine| !founders.contains(&machine.index)) {
+    for machine in run.machines.iter().filter(|m| !founders.contains(&m.index) && !m.is_latecomer.get()) {
         give_token(run, machine).await?;
     }
     Ok(())
@@ -84,7 +88,7 @@ pub async fn replace_member(run: &Run, machine: &Machine, former: NodeId) -> Res
     give_token(run, machine).await
 }
 
-async fn give_token(run: &Run, machine: &Machine) -> Result<()> {
+pub async fn give_token(run: &Run, machine: &Machine) -> Result<()> {
     let call = AdminCall::CreateJoinToken { uses: 1, ttl_secs: TOKEN_SECS, allowed: machine.spec.allowed.clone() };
     if let AdminReply::Token { token } = call_admin(run, call).await? {
         machine.config.replace(Some(configure_node(run, machine, token)));
@@ -93,13 +97,16 @@ async fn give_token(run: &Run, machine: &Machine) -> Result<()> {
 }
 
 fn configure_node(run: &Run, machine: &Machine, token: String) -> NodeConfig {
-    let NodeSpec { name, outbound_only, labels, limits, timing, audit, .. } = machine.spec.clone();
-    let seeds = run.machines.iter().filter(|other| other.index != machine.index && other.spec.may_vote());
+    let NodeSpec { name, outbound_only, relays, labels, limits, timing, audit, .. } = machine.spec.clone();
+    let members = run.machines.iter().filter(|other| other.index != machine.index && !other.is_latecomer.get());
+    let seeds = members.filter(|other| other.spec.may_vote());
     let is_upgraded_later = run.job.faults.iter().any(|fault| fault.kind == FaultKind::RollingUpgrade);
-    let first_level = is_upgraded_later.then_some(Level(Level::NEWEST.0 - 1));
+    // A machine that comes later gets the newer release at once.
+    let first_level = (is_upgraded_later && !machine.is_latecomer.get()).then_some(Level(Level::NEWEST.0 - 1));
     NodeConfig {
         name,
         outbound_only,
+        relay: relays,
         labels,
         limits,
         timing,

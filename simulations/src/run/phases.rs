@@ -22,6 +22,7 @@ use crate::{
     invariants::{
         Check, acknowledged_changes, audit_chain, decided_rows, nothing_left,
         sources_answer::{check_whole, report_unfinished},
+        stays_spread::check_spread,
     },
     model::Model,
     outcome::{Ending, Finding, Violation},
@@ -82,16 +83,29 @@ async fn set_up(run: &Run) -> Result<Judge<'_>, Abort> {
     let (sources, others): (Vec<_>, Vec<_>) = resources.partition(|resource| matches!(resource, Resource::Source(_)));
     declare_rules_early(run).await?;
     declare_all(run, sources).await?;
-    pause(SETTLE_MS).await;
-    run.outcome.borrow_mut().findings.extend(find_weaknesses(&run.job.topology, &run.get_state()));
+    if run.plan_growth().is_none() {
+        assess_layout(run).await?;
+    }
     declare_all(run, others).await?;
 
     let model = finish_in_time(run, PATIENCE_MS, "reading the salt of masks", open_model(run)).await?;
     let probes = run.job.topology.list_first_tables().map(|table| Statement::select_from(table, "count(*)")).collect();
-    let judge = Judge { run, model, probes };
+    let judge = Judge { run, model, probes, always_failing: Default::default() };
     await_all_sources(&judge).await?;
     try_statements(&judge).await?;
     Ok(judge)
+}
+
+/// Records the weaknesses of the whole mesh, once it has spread itself.
+async fn assess_layout(run: &Run) -> Check {
+    pause(SETTLE_MS).await;
+    await_spread(run).await?;
+    run.outcome.borrow_mut().findings.extend(find_weaknesses(&run.job.topology, &run.get_state()));
+    Ok(())
+}
+
+async fn await_spread(run: &Run) -> Check {
+    run.await_check(PATIENCE_MS, || check_spread(&run.get_state())).await
 }
 
 /// A topology may have only some of the tables that its policies and tags name. The mesh accepts those as long as it
@@ -141,10 +155,12 @@ async fn open_model(run: &Run) -> Result<Model, Abort> {
 /// Runs each statement once without faults, so that a mistake in it is not taken for one of the mesh.
 async fn try_statements(judge: &Judge<'_>) -> Result<(), Abort> {
     let (run, now) = (judge.run, judge.run.capture_moment());
-    let add_finding = |text| run.outcome.borrow_mut().findings.push(Finding { text, ..Finding::default() });
+    let add_finding =
+        |text, remedy: &str| run.outcome.borrow_mut().findings.push(Finding::new(text, remedy.to_owned()));
     for probe in &judge.probes {
         if let Some(Err(error)) = judge.model.list_answers(probe, &now, &now, &[]).await?.pop() {
-            add_finding(format!("one source is not checked, because an administrator gets no {}: {error}", probe.name));
+            let text = format!("one source is not checked, because an administrator gets no {}: {error}", probe.name);
+            add_finding(text, "list a table first under `tables` that an administrator may read");
         }
     }
     let try_statement = async |statement: &Statement| {
@@ -156,7 +172,9 @@ async fn try_statements(judge: &Judge<'_>) -> Result<(), Abort> {
         let call = judge.try_statement(statement, Habits::default(), &run.shuffle_gateways()).await;
         let call = call.map_err(|abort| add_context("set `compare: nothing` if this answer may vary", abort))?;
         if let Some(error) = call.error.filter(|_| call.ending == Ending::Failed) {
-            add_finding(format!("`{}` fails even without faults: {error}", call.name));
+            let text = format!("`{}` fails even without faults: {error}", call.name);
+            add_finding(text, "raise the limit that the error names, or give the statement less to do");
+            judge.always_failing.borrow_mut().insert(call.name);
         }
         Ok::<(), Abort>(())
     };
@@ -201,6 +219,10 @@ async fn play_fault(judge: &Judge<'_>, fault: &Fault) -> Result<(), Abort> {
 async fn check_healed(judge: &Judge<'_>) -> Result<(), Abort> {
     let run = judge.run;
     await_whole(run).await?;
+    match run.plan_growth() {
+        Some(_) => assess_layout(run).await?,
+        None => await_spread(run).await?,
+    }
     await_all_sources(judge).await?;
     run.await_check(PATIENCE_MS, || nothing_left::check_idle(&run.machines, &run.world.sources)).await?;
     check_audit(run)?;

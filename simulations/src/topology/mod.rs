@@ -1,6 +1,7 @@
 //! A mesh to simulate, checked and complete: it names no file, so a child process can be given it as JSON.
 
 mod document;
+mod domains;
 mod load;
 #[cfg(test)]
 mod load_test;
@@ -16,7 +17,7 @@ use greylag_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-pub use self::{load::load_topology, table::Table};
+pub use self::{domains::Growth, load::load_topology, table::Table};
 
 pub const NODES_MAX: usize = 50;
 
@@ -41,6 +42,8 @@ pub struct NodeSpec {
     pub site: usize,
     pub allowed: AllowedRoles,
     pub outbound_only: bool,
+    /// The key `relay` of its configuration.
+    pub relays: bool,
     pub labels: BTreeMap<String, String>,
     pub limits: Limits,
     pub timing: Timing,

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
-use greylag_cluster::placement::DOMAIN_LABEL;
+use greylag_cluster::placement::{DOMAIN_LABEL, SITE_LABEL};
 use greylag_config::{History, load, parse_value};
 
 use super::{
@@ -11,7 +11,6 @@ use super::{
     document::{LinkEntry, NodeEntry},
 };
 
-const SITE_LABEL: &str = "site";
 const WITHIN_SITE: Link = Link { latency_ms: 0.2, loss: 0.0, bandwidth_mbit: 10_000.0 };
 const BETWEEN_SITES: Link = Link { latency_ms: 10.0, loss: 0.0, bandwidth_mbit: 1_000.0 };
 
@@ -36,6 +35,7 @@ pub fn read_node(entry: &NodeEntry, folder: &Path, sites: &mut Vec<String>) -> a
         site,
         allowed: entry.roles.as_ref().map(|roles| roles.iter().map(|role| role.parse()).collect()).transpose()?,
         outbound_only: entry.outbound_only.unwrap_or(config.outbound_only),
+        relays: config.relay,
         labels: config.labels,
         limits: config.limits,
         timing: config.timing,

@@ -58,6 +58,8 @@ pub struct Machine {
     pub spec: NodeSpec,
     /// Read at each start. Without it the machine stays off.
     pub config: RefCell<Option<NodeConfig>>,
+    /// The mesh has begun without it, and it has not been told to join yet.
+    pub is_latecomer: Cell<bool>,
     pub disk: SimDisk,
     pub audit: SimFolder,
     pub clock: Arc<MachineClock>,
@@ -130,6 +132,7 @@ impl Machine {
             index,
             spec,
             config: RefCell::default(),
+            is_latecomer: Cell::new(false),
             audit: SimFolder::new(&disk),
             history: SimFolder::new(&disk),
             disk,

@@ -135,16 +135,27 @@ impl Network {
     }
 
     pub fn probe(&self, from: usize, address: SocketAddr) -> Probe {
-        let is_cut = |pair| self.disturbances.values().any(|fault| fault.loss >= 1.0 && fault.pairs.contains(&pair));
         let replies = |to: usize| {
             let Interface { is_powered, is_firewalled, .. } = self.interfaces[to];
-            is_powered && !is_firewalled && !is_cut((from, to)) && !is_cut((to, from))
+            is_powered && !is_firewalled && !self.is_cut(from, to)
         };
         match self.sockets.get(&address) {
             _ if !self.find_machine(address).is_some_and(replies) => Probe::Nothing,
             Some(socket) if !socket.is_closed() => Probe::Answers,
             _ => Probe::Refused,
         }
+    }
+
+    /// Returns whether one of two machines can dial the other, and get its replies.
+    pub fn can_connect(&self, one: usize, other: usize) -> bool {
+        let are_firewalled = self.interfaces[one].is_firewalled && self.interfaces[other].is_firewalled;
+        !are_firewalled && !self.is_cut(one, other)
+    }
+
+    /// Returns whether all datagrams between two machines are lost, in one direction at least.
+    fn is_cut(&self, one: usize, other: usize) -> bool {
+        let mut cuts = self.disturbances.values().filter(|fault| fault.loss >= 1.0);
+        cuts.any(|cut| cut.pairs.contains(&(one, other)) || cut.pairs.contains(&(other, one)))
     }
 
     /// When a datagram arrives, unless it is lost.

@@ -81,6 +81,12 @@ impl SimSource {
         self.changes.lock().len()
     }
 
+    /// Returns whether it is neither stalled nor dead.
+    pub fn is_working(&self) -> bool {
+        let health = self.health.borrow();
+        health.stalls == 0 && health.outages == 0
+    }
+
     pub fn is_in_use(&self) -> bool {
         Arc::strong_count(&self.connection) > 1
     }

@@ -3,11 +3,11 @@
 use futures::{StreamExt, stream};
 use greylag_protocol::{Result, state::Command, statement::AdminCall};
 
-use super::Injection;
+use super::{Injection, name_machines};
 use crate::run::{
-    context::{await_condition, limit_time},
+    context::{await_condition, limit_time, pause},
     judge::{make_reader, write_reader_policy},
-    operator::{call_admin, call_until, declare_resource, upgrade_mesh},
+    operator::{call_admin, call_until, declare_resource, give_token, upgrade_mesh},
 };
 
 /// So many that the log is compacted, and a node that was away needs a snapshot.
@@ -26,6 +26,19 @@ impl Injection<'_> {
         }
         self.await_end().await;
         call_until(run, AdminCall::UndrainNode { node }, is_replaced).await;
+    }
+
+    /// The machines that the mesh has begun without join one after the other.
+    pub(super) async fn grow_mesh(&mut self) -> Result<()> {
+        let mut latecomers = self.shuffle_machines();
+        latecomers.retain(|machine| machine.is_latecomer.get());
+        self.begin_episode(format!("the mesh grows by {}", name_machines(&latecomers)), &[]);
+        for machine in &latecomers {
+            give_token(self.run, machine).await?;
+            machine.is_latecomer.set(false);
+            pause(self.fault.for_ms / latecomers.len() as u64).await;
+        }
+        Ok(())
     }
 
     pub(super) async fn upgrade_nodes(&mut self) {

@@ -3,7 +3,7 @@
 use std::{rc::Rc, sync::atomic::Ordering};
 
 use greylag_protocol::{Result, duration::DAY_MS};
-use rand::Rng;
+use rand::{Rng, seq::IndexedRandom};
 
 use super::{Injection, name_machines};
 use crate::{
@@ -35,10 +35,11 @@ impl Injection<'_> {
     }
 
     pub(super) async fn lose_site(&mut self) {
-        let (run, topology) = (self.run, &self.run.job.topology);
-        let site = self.random.random_range(0..topology.sites.len());
-        let machines: Vec<_> = topology.list_nodes_at(site).iter().map(|node| run.machines[*node].clone()).collect();
-        self.switch_off(format!("site {} is lost", topology.sites[site]), &machines).await;
+        let run = self.run;
+        let domains = run.job.topology.list_domains();
+        let Some(domain) = domains.choose(&mut self.random) else { return };
+        let machines: Vec<_> = domain.nodes.iter().map(|node| run.machines[*node].clone()).collect();
+        self.switch_off(format!("{} is lost", domain.name), &machines).await;
     }
 
     async fn switch_off(&mut self, text: String, machines: &[Rc<Machine>]) {
@@ -51,7 +52,10 @@ impl Injection<'_> {
     }
 
     pub(super) async fn lose_disk(&mut self) -> Result<()> {
-        let replaceable = list_replaceable(&self.run.job.topology);
+        // A mesh that has not grown yet may need each of its voters.
+        let voters = self.run.get_state().members.values().filter(|member| member.voter).count();
+        let mut replaceable = list_replaceable(&self.run.job.topology);
+        replaceable.retain(|node| voters >= 3 || !self.run.machines[*node].spec.may_vote());
         let machine = self.shuffle_machines().into_iter().find(|machine| replaceable.contains(&machine.index));
         let Some((former, machine)) = machine.and_then(|machine| Some((machine.id.get()?, machine))) else {
             return Ok(());

@@ -39,6 +39,8 @@ pub async fn inject_fault(run: &Run, fault: &Fault) -> Result<Option<usize>> {
         FaultKind::ClockJump => injection.shift_clock().await,
         FaultKind::ExpiredCertificate => injection.expire_certificates().await,
         FaultKind::Partition | FaultKind::OneWayPartition | FaultKind::FlappingPartition => injection.cut_links().await,
+        FaultKind::CutLink => injection.cut_one_link().await,
+        FaultKind::Growth => injection.grow_mesh().await?,
         FaultKind::Delay => injection.delay_datagrams().await,
         FaultKind::SourceStall => injection.stall_source().await,
         FaultKind::SourceDeath => injection.kill_source().await,

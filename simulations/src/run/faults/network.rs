@@ -6,6 +6,7 @@ use rand::Rng;
 
 use super::{Injection, name_machines};
 use crate::{
+    invariants::stays_available::NOTICE_MS,
     run::context::pause,
     schedule::FaultKind,
     world::{machine::Machine, network::Disturbance},
@@ -31,6 +32,16 @@ impl Injection<'_> {
             pause(flap_ms).await;
             self.disturb_links(cut.clone(), cut_ms).await;
         }
+    }
+
+    /// It lasts longer than the mesh may take to notice it, so that statements have to succeed meanwhile.
+    pub(super) async fn cut_one_link(&mut self) {
+        let mut ends = self.shuffle_machines();
+        ends.truncate(2);
+        let (first, second) = ends.split_at(1);
+        self.begin_episode(format!("the link between {} and {} is cut", first[0].spec.name, second[0].spec.name), &[]);
+        let cut = Disturbance { pairs: list_pairs(first, second, true), loss: 1.0, ..Disturbance::default() };
+        self.disturb_links(cut, NOTICE_MS + self.fault.for_ms).await;
     }
 
     pub(super) async fn delay_datagrams(&mut self) {
@@ -68,7 +79,7 @@ impl Injection<'_> {
     }
 }
 
-fn list_pairs(from: &Side, to: &Side, has_both_directions: bool) -> BTreeSet<(usize, usize)> {
+fn list_pairs(from: &[Rc<Machine>], to: &[Rc<Machine>], has_both_directions: bool) -> BTreeSet<(usize, usize)> {
     let forth = from.iter().flat_map(|from| to.iter().map(|to| (from.index, to.index)));
     forth.clone().chain(forth.filter(|_| has_both_directions).map(|(from, to)| (to, from))).collect()
 }
