@@ -32,7 +32,9 @@ pub const ALL_SOURCES: &str = "SELECT n_name, count(*) AS n, sum(ps_availqty) AS
 pub async fn whole(stage: &Stage) -> anyhow::Result<Duration> {
     let began = Instant::now();
     let await_gateway = |index| async move {
-        for sql in [everybody(), placed_roles(), ALL_READY.to_owned(), format!("SELECT 1 FROM ({ALL_SOURCES}) t")] {
+        for sql in
+            [everybody(NODES), placed_roles(NODES), ALL_READY.to_owned(), format!("SELECT 1 FROM ({ALL_SOURCES}) t")]
+        {
             let left = HEALED_MAX.saturating_sub(began.elapsed());
             stage.wait_rows(index, &sql, left).await?;
         }

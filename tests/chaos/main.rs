@@ -16,6 +16,7 @@ mod registers;
 mod report;
 mod request;
 mod rolling;
+mod scenario;
 mod schedule;
 mod servers;
 mod stage;
@@ -40,8 +41,9 @@ use nemesis::Nemesis;
 use net::{Network, Place};
 use registers::Recorder;
 use report::{Counts, Ledger, say};
+use scenario::Scenario;
 use schedule::{KINDS, NODES, Schedule};
-use stage::Stage;
+use stage::{Cast, Stage};
 use workload::{Clients, Questions};
 
 /// Exit code that test runners treat as "skipped".
@@ -64,6 +66,9 @@ struct Arguments {
     /// Inject only faults of this kind
     #[arg(long, value_parser = KINDS)]
     only: Option<String>,
+    /// Play this scenario instead of random faults
+    #[arg(long, conflicts_with_all = ["seed", "minutes", "only", "schedule"])]
+    scenario: Option<Scenario>,
     /// Print the schedule and stop
     #[arg(long)]
     schedule: bool,
@@ -144,38 +149,45 @@ fn prepare_and_run(arguments: &Arguments, schedule: &Schedule) -> anyhow::Result
     anyhow::ensure!(binary.is_file(), "{} is not built", binary.display());
     let dir = std::env::temp_dir().join(format!("greylag-chaos.{}", std::process::id()));
     std::fs::create_dir_all(&dir)?;
-    std::fs::write(dir.join("schedule.json"), serde_json::to_string_pretty(schedule)?)?;
-    for event in &schedule.events {
-        say(&format!("plan: {event}"));
-    }
     let network = Network::new()?;
     // Before any thread is started, so that all threads are in the clients' namespace.
     setns(File::open(network.file(Place::Clients))?, CloneFlags::CLONE_NEWNET).context("the clients' namespace")?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(THREADS).enable_all().build()?;
+    let playing = async {
+        match arguments.scenario {
+            Some(scenario) => scenario.play(network, &dir, &binary, arguments.strict).await,
+            None => judge_outcome(arguments, &run(arguments, schedule, network, &dir, &binary).await?),
+        }
+    };
     let ran = runtime.block_on(async {
         tokio::select! {
-            ran = run(arguments, schedule, network, &dir, &binary) => ran.map(Some),
+            ran = playing => ran.map(Some),
             _ = tokio::signal::ctrl_c() => Ok(None),
         }
     });
     // Ends the remaining tasks. The last of them drops the stage.
     runtime.shutdown_timeout(Duration::from_secs(30));
-    let Some(outcome) = ran? else {
+    let Some(held) = ran? else {
         eprintln!("chaos: stopped");
         std::fs::remove_dir_all(&dir)?;
         return Ok(ExitCode::from(130));
     };
-    println!("{}", serde_json::to_string(&outcome)?);
-    let prompt = outcome.counts.is_prompt();
-    let held = outcome.counts.is_safe()
-        && (prompt || !arguments.strict)
-        && outcome.healed_ms.is_some()
-        && outcome.linearizable;
     if held && !arguments.keep {
         std::fs::remove_dir_all(&dir)?;
     } else {
         eprintln!("chaos: the logs of all nodes are in {}", dir.display());
     }
+    Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Prints the outcome, and returns whether all guarantees have held.
+fn judge_outcome(arguments: &Arguments, outcome: &Outcome) -> anyhow::Result<bool> {
+    println!("{}", serde_json::to_string(outcome)?);
+    let prompt = outcome.counts.is_prompt();
+    let held = outcome.counts.is_safe()
+        && (prompt || !arguments.strict)
+        && outcome.healed_ms.is_some()
+        && outcome.linearizable;
     outcome.offences.iter().for_each(|offence| eprintln!("chaos: {offence}"));
     if !held {
         let only = arguments.only.as_ref().map(|kind| format!(" --only {kind}")).unwrap_or_default();
@@ -185,7 +197,7 @@ fn prepare_and_run(arguments: &Arguments, schedule: &Schedule) -> anyhow::Result
             outcome.seed, outcome.minutes
         );
     }
-    Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(held)
 }
 
 async fn run(
@@ -195,9 +207,13 @@ async fn run(
     dir: &Path,
     binary: &Path,
 ) -> anyhow::Result<Outcome> {
+    std::fs::write(dir.join("schedule.json"), serde_json::to_string_pretty(schedule)?)?;
+    for event in &schedule.events {
+        say(&format!("plan: {event}"));
+    }
     let ledger = Arc::new(Ledger::default());
     let questions = Arc::new(Questions::prepare().await?);
-    let stage = Arc::new(Stage::set(network, dir, binary).await?);
+    let stage = Arc::new(Stage::set(network, dir, binary, Cast::WHOLE).await?);
     heal::verify_statements(&stage, &questions, &ledger).await;
     anyhow::ensure!(
         ledger.counts().is_safe() && ledger.counts().is_prompt(),

@@ -44,8 +44,8 @@ pub async fn restart_each(stage: &Stage) -> anyhow::Result<()> {
         stage.wait_rows(other, &up, STEP_MAX).await.with_context(|| format!("{name} did not come back"))?;
         admin(stage, other, &AdminCall::UndrainNode { node }).await?;
         for place in [index, other] {
-            stage.wait_rows(place, &everybody(), STEP_MAX).await?;
-            stage.wait_rows(place, &placed_roles(), STEP_MAX).await?;
+            stage.wait_rows(place, &everybody(NODES), STEP_MAX).await?;
+            stage.wait_rows(place, &placed_roles(NODES), STEP_MAX).await?;
         }
         say(&format!(
             "  {name}: drained in {} ms, exited in {} ms, back after {} ms in all",

@@ -4,7 +4,7 @@
 use std::{
     fs::File,
     net::{Ipv4Addr, SocketAddr},
-    path::Path,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
@@ -17,7 +17,7 @@ use greylag_node::{
 };
 use greylag_protocol::{
     state::Resource,
-    statement::{AdminCall, SessionOptions},
+    statement::{AdminCall, AdminReply, SessionOptions},
 };
 use nix::sched::{CloneFlags, setns};
 use parking_lot::{Mutex, MutexGuard};
@@ -49,10 +49,26 @@ const HOLD_BACK_BYTES: u64 = 64 << 10;
 const GATEWAY_PORT: u16 = 50051;
 const MESH_PORT: u16 = 7400;
 
+/// Which nodes and databases a run begins with.
+#[derive(Debug, Clone, Copy)]
+pub struct Cast {
+    /// So many nodes found the mesh. The others wait for [`Stage::join`].
+    pub founders: usize,
+    /// The label `zone` of each node.
+    pub zones: Option<[&'static str; NODES]>,
+    /// Without databases, files and SQLite have all tables.
+    pub has_databases: bool,
+}
+
+impl Cast {
+    pub const WHOLE: Self = Self { founders: NODES, zones: None, has_databases: true };
+}
+
 pub struct Stage {
     // Dropped in this order: processes before the network that they use.
     nodes: Vec<Mutex<NodeProcess>>,
-    servers: [Mutex<Server>; 2],
+    servers: Vec<Mutex<Server>>,
+    founders: usize,
     pub network: Network,
     pub token: String,
     /// True while the harness waits for the mesh to recover.
@@ -61,18 +77,10 @@ pub struct Stage {
 
 impl Stage {
     /// Sets everything up. The calling process must be in the clients' namespace.
-    pub async fn set(network: Network, dir: &Path, binary: &Path) -> anyhow::Result<Self> {
-        say("creating the databases");
-        let servers = {
-            let (postgres, mariadb) = std::thread::scope(|scope| {
-                let one = scope.spawn(|| Server::make(Source::Postgres, dir, &network));
-                let other = scope.spawn(|| Server::make(Source::Mariadb, dir, &network));
-                (one.join(), other.join())
-            });
-            let gone = |_| anyhow::anyhow!("a thread panicked");
-            [Mutex::new(postgres.map_err(gone)??), Mutex::new(mariadb.map_err(gone)??)]
-        };
-        let databases = Databases { postgres: Some(servers[0].lock().url()), mysql: Some(servers[1].lock().url()) };
+    pub async fn set(network: Network, dir: &Path, binary: &Path, cast: Cast) -> anyhow::Result<Self> {
+        let servers = if cast.has_databases { start_servers(&network, dir)? } else { Vec::new() };
+        let find_url = |index: usize| servers.get(index).map(|server| server.lock().url());
+        let databases = Databases { postgres: find_url(0), mysql: find_url(1) };
         let data = dir.join("data");
         std::fs::create_dir_all(&data)?;
         let mut placed = split(&data, &databases)?;
@@ -85,24 +93,39 @@ impl Stage {
         let environment: Vec<(String, String)> =
             environment.into_iter().filter_map(|(k, v)| Some((k.to_owned(), v?))).collect();
         let mut nodes = Vec::new();
-        for (index, config) in configurations(dir)?.into_iter().enumerate() {
+        for (index, config) in configurations(dir, cast)?.into_iter().enumerate() {
             let mut node = NodeProcess::prepare(config, index, binary, environment.clone())?;
             open_gateway(&network, index)?;
-            node.start(&network)?;
+            if index < cast.founders {
+                node.start(&network)?;
+            }
             nodes.push(Mutex::new(node));
         }
-        say("seven nodes started");
-        let mut stage = Self { nodes, servers, network, token: String::new(), recovering: watch::Sender::new(false) };
+        let founders = cast.founders;
+        say(&format!("{founders} nodes started"));
+        let mut stage =
+            Self { nodes, servers, founders, network, token: String::new(), recovering: watch::Sender::new(false) };
         let formed = stage.form().await?;
         say(&format!("the mesh formed in {} ms", formed.as_millis()));
         let member = stage.node(0).config().clone();
         let mut config = configure_edge(&stage.failover(0).await?, member, &mut placed, "shop").await?;
+        config.labels.clear();
         config.listen = (Place::Node(EDGE).address(), MESH_PORT).into();
         let mut edge = NodeProcess::prepare(config, EDGE, binary, Vec::new())?;
         edge.start(&stage.network)?;
         stage.nodes.push(Mutex::new(edge));
         stage.declare(&placed).await?;
         Ok(stage)
+    }
+
+    /// Starts a node that is no founder, and waits until it answers.
+    pub async fn join(&self, index: usize) -> anyhow::Result<()> {
+        let call = AdminCall::CreateJoinToken { uses: 1, ttl_secs: FORMATION_MAX.as_secs(), allowed: None };
+        let reply = self.failover(0).await?.admin(&call).await?;
+        let AdminReply::Token { token } = reply else { anyhow::bail!("unexpected reply: {reply:?}") };
+        std::fs::write(name_token_file(&self.node(index).config().data_dir), token)?;
+        self.node(index).start(&self.network)?;
+        self.wait_rows(index, "SELECT 1", FORMATION_MAX).await.map(drop)
     }
 
     pub fn node(&self, index: usize) -> MutexGuard<'_, NodeProcess> {
@@ -162,8 +185,8 @@ impl Stage {
             anyhow::ensure!(started.elapsed() < FORMATION_MAX, "no node became a member");
             tokio::time::sleep(LOOK).await;
         }
-        for index in 0..NODES {
-            self.wait_rows(index, &everybody(), FORMATION_MAX).await?;
+        for index in 0..self.founders {
+            self.wait_rows(index, &everybody(self.founders), FORMATION_MAX).await?;
         }
         Ok(started.elapsed())
     }
@@ -179,8 +202,8 @@ impl Stage {
             "SELECT 1 FROM (SELECT count(*) AS n FROM system.tables \
              WHERE error IS NULL AND kind <> 'system') t WHERE n = {tables}"
         );
-        for index in 0..NODES {
-            for sql in [&sql, &placed_roles()] {
+        for index in 0..self.founders {
+            for sql in [&sql, &placed_roles(self.founders)] {
                 if let Err(error) = self.wait_rows(index, sql, FORMATION_MAX).await {
                     for table in ["sources", "tables", "roles"] {
                         let rows = self.ask(index, &format!("SELECT * FROM system.{table}")).await?;
@@ -194,17 +217,27 @@ impl Stage {
     }
 }
 
-/// Returns a row if all nodes are up, and the restricted edge too once it has joined.
-pub fn everybody() -> String {
-    format!("SELECT count(*) FROM system.nodes HAVING count(*) >= {NODES} AND bool_and(status = 'up')")
+fn start_servers(network: &Network, dir: &Path) -> anyhow::Result<Vec<Mutex<Server>>> {
+    say("creating the databases");
+    let made = std::thread::scope(|scope| {
+        let threads = [Source::Postgres, Source::Mariadb].map(|of| scope.spawn(move || Server::make(of, dir, network)));
+        threads.map(|thread| thread.join())
+    });
+    let gone = |_| anyhow::anyhow!("a thread panicked");
+    made.into_iter().map(|server| Ok(Mutex::new(server.map_err(gone)??))).collect()
+}
+
+/// Returns a row if so many nodes are up, and the restricted edge too once it has joined.
+pub fn everybody(nodes: usize) -> String {
+    format!("SELECT count(*) FROM system.nodes HAVING count(*) >= {nodes} AND bool_and(status = 'up')")
 }
 
 /// Returns a row if live nodes hold all roles, and every node is a coordinator.
-pub fn placed_roles() -> String {
+pub fn placed_roles(nodes: usize) -> String {
     format!(
         "SELECT 1 FROM (SELECT count(*) AS n FROM system.roles WHERE NOT held OR NOT live) missing, \
          (SELECT count(*) AS n FROM system.roles WHERE role = 'coordinator' AND held) c \
-         WHERE missing.n = 0 AND c.n = {NODES}"
+         WHERE missing.n = 0 AND c.n = {nodes}"
     )
 }
 
@@ -212,19 +245,31 @@ pub fn gateway(index: usize) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::new(127, 0, 0, 11 + index as u8), GATEWAY_PORT))
 }
 
-fn configurations(dir: &Path) -> anyhow::Result<Vec<NodeConfig>> {
+/// The file from which a node that is no founder reads its join token.
+fn name_token_file(data_dir: &Path) -> PathBuf {
+    data_dir.with_extension("token")
+}
+
+fn configurations(dir: &Path, cast: Cast) -> anyhow::Result<Vec<NodeConfig>> {
     let address = |index: usize| SocketAddr::from((Place::Node(index).address(), MESH_PORT));
     let secret: String = uuid::Uuid::new_v4().simple().to_string();
     let config = |index: usize| {
+        let data_dir = dir.join(Stage::name(index));
+        let join_token = if index < cast.founders {
+            format!("gl1.-.formation.{secret}")
+        } else {
+            format!("file:{}", name_token_file(&data_dir).display())
+        };
         Ok(NodeConfig {
             cache: greylag_config::Cache::off(),
             name: Stage::name(index),
             mesh: "chaos".into(),
-            data_dir: dir.join(Stage::name(index)),
+            data_dir,
+            labels: cast.zones.iter().map(|zones| ("zone".to_owned(), zones[index].to_owned())).collect(),
             listen: address(index),
-            seeds: (0..NODES).map(|i| address(i).to_string()).collect(),
-            expect: u32::try_from(NODES)?,
-            join_token: Some(format!("gl1.-.formation.{secret}")),
+            seeds: (0..cast.founders).map(|i| address(i).to_string()).collect(),
+            expect: u32::try_from(cast.founders)?,
+            join_token: Some(join_token),
             flight: gateway(index).into(),
             limits: Limits { hold_back_bytes_max: HOLD_BACK_BYTES, ..Limits::default() },
             timing: Timing { drain_grace_ms: DRAIN_GRACE_MS, ..Timing::default() },
