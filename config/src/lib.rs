@@ -19,6 +19,7 @@ mod nearest;
 mod node;
 mod organisation;
 mod outbound;
+mod pem_paths;
 mod places;
 mod principal;
 mod resource;

@@ -13,6 +13,7 @@ use crate::{
     identity::{CertificatesConfig, Gateway},
     nearest::nearest,
     node::NodeConfig,
+    pem_paths::find_beside_file,
     places::Places,
     vault::Vault,
 };
@@ -43,6 +44,9 @@ const SHORT: [(&str, &str); 5] = [
     ("grpc_web", "grpc_web.listen"),
     ("mcp", "mcp.listen"),
 ];
+
+const DUPLICATE_ADVICE: &str = "; an earlier line has this key or section already, so change it there. A line such as \
+                                `flight = \"…\"` is short for the section `[flight]`";
 
 /// Where a value came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -119,9 +123,12 @@ pub fn load(
         }
         warnings.push(error.message);
     }
-    let config =
+    let mut config =
         NodeConfig::deserialize(merged).map_err(|error| MeshError::invalid_config(places.explain_mismatch(&error)))?;
     config.validate().map_err(|error| MeshError { message: places.explain_conflict(&error.message), ..error })?;
+    if let Some(file) = file {
+        find_beside_file(&mut config, file, |key| matches!(origins.get(key), Some(Origin::File(_))));
+    }
     Ok(Loaded { config, origins, warnings, deprecations: renamer.warnings })
 }
 
@@ -134,7 +141,8 @@ fn read(path: &Path, places: &mut Places) -> Result<Table> {
         .map_err(|e| MeshError::invalid_config(format!("`{}` cannot be read: {e}", path.display())))?;
     places.index_file(path.display().to_string(), &text);
     text.parse::<Table>().map_err(|e| {
-        MeshError::invalid_config(format!("`{}` is not valid TOML: {}", path.display(), e.to_string().trim()))
+        let advice = if e.message().contains("duplicate key") { DUPLICATE_ADVICE } else { "" };
+        MeshError::invalid_config(format!("`{}` is not valid TOML: {}{advice}", path.display(), e.to_string().trim()))
     })
 }
 
@@ -287,6 +295,37 @@ mod tests {
         let loaded = load(Some(file.path()), [], &flags).unwrap();
         let ports = [loaded.config.flight.listen, loaded.config.postgres.listen].map(|listen| listen.unwrap().port());
         assert_eq!((ports, &loaded.origins["postgres.listen"]), ([1, 3], &Origin::Flag));
+    }
+
+    #[test]
+    fn a_section_that_repeats_a_short_address_says_what_to_do() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "flight = '127.0.0.1:1'\n[flight]\nlisten = '127.0.0.1:2'\n").unwrap();
+        let error = load(Some(file.path()), [], &[]).unwrap_err();
+        assert!(error.message.contains("line 2") && error.message.contains("change it there"), "{error}");
+    }
+
+    #[test]
+    fn a_pem_file_is_found_beside_the_configuration_unless_the_working_directory_has_it() {
+        let dir = tempfile::tempdir().unwrap();
+        // Tests run in the folder of their crate, which has a `Cargo.toml`.
+        for name in ["gateway.pem", "Cargo.toml", "flag.pem"] {
+            std::fs::write(dir.path().join(name), "").unwrap();
+        }
+        let file = dir.path().join("greylag.toml");
+        std::fs::write(
+            &file,
+            "[gateway]\ncertificate = 'gateway.pem'\nkey = 'Cargo.toml'\n[model]\nca = 'absent.pem'\n",
+        )
+        .unwrap();
+        let flags = [("traces.ca".to_owned(), "flag.pem".into())];
+
+        let config = load(Some(&file), [], &flags).unwrap().config;
+
+        assert_eq!(config.gateway.certificate, Some(dir.path().join("gateway.pem")));
+        assert_eq!(config.gateway.key, Some("Cargo.toml".into()));
+        assert_eq!(config.model.ca, Some("absent.pem".into()));
+        assert_eq!(config.traces.ca, Some("flag.pem".into()));
     }
 
     #[test]

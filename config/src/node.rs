@@ -64,6 +64,8 @@ pub struct NodeConfig {
     pub metrics_exposed: bool,
     /// For nodes behind NAT or a firewall: they open all connections themselves.
     pub outbound_only: bool,
+    /// Whether this node carries the link of two members that cannot reach each other. Restricted members never do.
+    pub relay: bool,
     /// A single node on loopback, for development.
     pub dev: bool,
     /// Highest protocol level that the node accepts; the release's newest if absent.
@@ -170,6 +172,8 @@ pub struct Timing {
     pub voter_grace_ms: u64,
     /// How long running queries may take to finish on a draining node before its roles are moved.
     pub drain_grace_ms: u64,
+    /// How long running statements and sub-queries may take to finish after SIGTERM.
+    pub stop_grace_ms: u64,
     /// How long statements wait for the only edge of a source after its node has stopped cleanly.
     pub restart_grace_ms: u64,
     /// Time limit of a statement if the client sets none.
@@ -214,6 +218,7 @@ impl Default for NodeConfig {
             metrics: None,
             metrics_exposed: false,
             outbound_only: false,
+            relay: true,
             dev: false,
             level_max: None,
             commit: None,
@@ -271,6 +276,7 @@ impl Default for Timing {
             idle_timeout_ms: 1500,
             voter_grace_ms: 30_000,
             drain_grace_ms: 10_000,
+            stop_grace_ms: 20_000,
             restart_grace_ms: 15_000,
             statement_timeout_ms: 300_000,
             authentication_ms: 10_000,
