@@ -114,6 +114,17 @@ impl Sites {
         Ok(())
     }
 
+    /// In the end, no coordinator runs that has read the tables of the lost site itself.
+    async fn check_rolling_restart(&mut self) -> anyhow::Result<()> {
+        for index in [1, 2, 0] {
+            self.mesh.processes[index].kill()?;
+            self.mesh.processes[index].start()?;
+            self.mesh.wait_rows_at(index, "SELECT 1 FROM oslo.sales a, lima.sales b").await?;
+            self.mesh.wait_rows_at(index, "SELECT 1 FROM system.tables WHERE source = 'rome'").await?;
+        }
+        self.check_total(Distribution::Auto, 101, &["rome"]).await
+    }
+
     fn check_postgres(&self) -> anyhow::Result<()> {
         let shown = join_output(&self.run_psql(("admin", &self.mesh.token()?), "-Xq", read_example("sql", 1)));
         assert!(shown.trim().lines().map(str::trim_end).eq(read_example("text", 0).lines()), "{shown}");
@@ -202,6 +213,7 @@ async fn a_union_answers_without_a_lost_site_and_every_client_is_told() -> anyho
     sites.check_postgres()?;
     sites.check_http()?;
     sites.check_command_line(dir.path()).await?;
+    sites.check_rolling_restart().await?;
     sites.check_errors();
 
     fs::remove_file(dir.path().join("lima"))?;

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     NodeCtx, RoleMessage, Wire, observation,
     policy::port::{CurrentSchemas, RolePrivileges},
-    ports::coordinator::SubqueryHost,
+    ports::coordinator::{KnownSchemas, SubqueryHost},
     rpc::RoleGuard,
     task::TaskGuard,
 };
@@ -33,7 +33,7 @@ pub struct State {
     _pings: TaskGuard,
     _schedules: TaskGuard,
     /// Dropped with the actor: gateways find no coordinator then.
-    _guards: [RoleGuard; 5],
+    _guards: [RoleGuard; 6],
 }
 
 impl Drop for State {
@@ -52,6 +52,7 @@ impl Actor for CoordinatorActor {
         let coordinator = Arc::new(Coordinator::new(ctx.clone(), myself.get_cell(), catalog, self.features.clone()));
         let schemas =
             ctx.directory.offer::<dyn CurrentSchemas>(Role::Coordinator, Arc::new(coordinator.catalog.clone()));
+        let known = ctx.directory.offer::<dyn KnownSchemas>(Role::Coordinator, Arc::new(coordinator.catalog.clone()));
         let privileges =
             ctx.directory.offer::<dyn RolePrivileges>(Role::Coordinator, Arc::new(PrivilegeCache::new(&coordinator)));
         let offered = ctx.directory.offer(Role::Coordinator, coordinator.clone());
@@ -64,7 +65,7 @@ impl Actor for CoordinatorActor {
             coordinator,
             _pings: pings,
             _revocations: TaskGuard::control(watching),
-            _guards: [offered, hosting, schemas, privileges, entered],
+            _guards: [offered, hosting, schemas, known, privileges, entered],
         })
     }
 

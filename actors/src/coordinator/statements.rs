@@ -38,10 +38,12 @@ impl Statements {
         })
     }
 
-    /// GL5005 on a node that drains, while another coordinates: what has begun here may end, and nothing begins.
+    /// GL5005 on a node that stops, or that drains while another coordinates: what has begun here may end, and nothing
+    /// begins.
     pub fn check_stays(&self) -> Result<()> {
         let state = self.ctx.mesh.state();
         let me = self.ctx.node;
+        self.ctx.work.check_not_stopping().map_err(|error| error.at_node(me))?;
         if state.draining.contains(&me) && state.others_stay(me, &Role::Coordinator) {
             return Err(MeshError::new(ErrorCode::ShuttingDown, "the node drains").at_node(me));
         }

@@ -29,7 +29,10 @@ use super::{
 };
 use crate::{
     NodeCtx,
-    ports::edge::{Basis, LocalEdge, LocalSubquery},
+    ports::{
+        coordinator::KnownSchemas,
+        edge::{Basis, LocalEdge, LocalSubquery},
+    },
     probe::probe_source,
     task::caught,
     trace::SpanKind,
@@ -39,6 +42,8 @@ use crate::{
 const REQUEST_MAX: Duration = Duration::from_secs(5);
 /// Time limit for sending an error reply.
 const ERROR_REPLY_MAX: Duration = Duration::from_secs(2);
+/// Longer than a change of the leader takes.
+const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 /// Time limit for one call, whatever deadline the caller sets.
 const CALL_MAX: Duration = DAY;
 
@@ -78,7 +83,8 @@ impl From<MeshError> for Failure {
 pub async fn serve(server: Arc<EdgeServer>, incoming: Incoming) {
     let ctx = &server.ctx;
     let peer = incoming.peer;
-    let stopped = incoming.send.stopped();
+    let _delivering = ctx.work.begin_delivery();
+    let mut stopped = std::pin::pin!(incoming.send.stopped());
     let mut writer = FrameWriter::new(incoming.send);
     let mut reader = FrameReader::new(incoming.recv);
     let mut under_way = None;
@@ -89,7 +95,7 @@ pub async fn serve(server: Arc<EdgeServer>, incoming: Incoming) {
     };
     let outcome = tokio::select! {
         biased;
-        stopped = stopped => Err(match stopped {
+        stopped = &mut stopped => Err(match stopped {
             Err(quinn::StoppedError::ConnectionLost(_)) => Failure::Lost,
             _ => Failure::Cut(ErrorCode::Cancelled),
         }),
@@ -97,6 +103,8 @@ pub async fn serve(server: Arc<EdgeServer>, incoming: Incoming) {
         answered = answering => answered.unwrap_or_else(|panic| Err(Failure::Told(panic))),
     };
     match outcome {
+        // Closing the connection would discard what the caller has not acknowledged yet.
+        Ok(()) if ctx.work.is_stopping() => drop(ctx.stopping.run_until_cancelled(stopped).await),
         Ok(()) => {}
         Err(Failure::Lost | Failure::Cut(ErrorCode::PeerUnreachable)) => {
             writer.reset(ErrorCode::PeerUnreachable);
@@ -180,12 +188,18 @@ async fn answer(
             let privileges = await_edge(ctx, peer, &source, epoch).await?.list_privileges(&role, time).await?;
             send(writer, FrameKind::Reply, &EdgeReply::Privileges(privileges), deadline).await?;
         }
+        EdgeRequest::RecallSchema { source, version, epoch } => {
+            verify_coordinator(ctx, peer).await?;
+            let reply = recall_schema(ctx, &source, version, epoch).await?;
+            send(writer, FrameKind::Reply, &reply, deadline).await?;
+        }
         EdgeRequest::ListFiles { source } => {
             verify_coordinator(ctx, peer).await?;
             let files = edge(ctx, &source)?.list_files(time).await?;
             send(writer, FrameKind::Reply, &EdgeReply::Files(files), deadline).await?;
         }
         EdgeRequest::Snapshot { source } => {
+            check_stays(ctx, &source)?;
             let held = edge(ctx, &source)?.snapshot(time).await?;
             let shared = held.as_ref().map(|held| held.shared.clone());
             send(writer, FrameKind::Reply, &EdgeReply::Snapshot(shared), deadline).await?;
@@ -196,6 +210,30 @@ async fn answer(
         }
     }
     writer.finish().map_err(Failure::Told)
+}
+
+/// Replies with the schema that this node's coordinator has last read of this version of a source.
+async fn recall_schema(ctx: &NodeCtx, source: &SourceName, version: u64, epoch: Epoch) -> Result<EdgeReply> {
+    let unknown = || MeshError::new(ErrorCode::NoEdge, format!("this node does not know the tables of `{source}`"));
+    let schemas = ctx.directory.handle::<dyn KnownSchemas>(&Role::Coordinator).ok_or_else(unknown)?;
+    let (schema, read_at) = schemas.recall(source, epoch).await.ok_or_else(unknown)?;
+    // The catalog was between the caller's state and this one, so it had the version that both have.
+    if ctx.mesh.state().sources.get(source).is_none_or(|declared| declared.version != version) {
+        return Err(unknown());
+    }
+    let mut schema = Arc::unwrap_or_clone(schema);
+    withhold_largest(&mut schema, TABLES_BYTES_MAX);
+    Ok(EdgeReply::Recalled { schema, read_at })
+}
+
+/// GL5005 on a stopping node, if another edge can serve the source. The last edge serves it until the node is idle.
+fn check_stays(ctx: &NodeCtx, source: &SourceName) -> Result<()> {
+    match ctx.work.check_not_stopping() {
+        Err(error) if ctx.mesh.state().others_stay(ctx.node, &Role::Edge(source.clone())) => {
+            Err(error.of_source(source.clone()))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The edge for a coordinator's call, once this node has applied the caller's epoch.
@@ -238,6 +276,10 @@ async fn query(
 
 /// Runs the sub-query at the source.
 async fn begin(server: &EdgeServer, subquery: &Subquery, deadline: Instant) -> Result<ReplayWindow> {
+    // A sub-query with a snapshot belongs to a statement that has begun, and may have no other edge.
+    if subquery.snapshot.is_none() {
+        check_stays(&server.ctx, &subquery.source)?;
+    }
     let answer = edge(&server.ctx, &subquery.source)?
         .query(LocalSubquery {
             sql: subquery.sql.clone(),
@@ -283,7 +325,7 @@ async fn send_rows(
 
 /// Verifies the signer of a sub-query, waiting briefly if this node's state lags behind.
 async fn verify(ctx: &NodeCtx, signed: &SignedSubquery, subquery: &Subquery) -> Result<()> {
-    let give_up = Instant::now() + Duration::from_millis(EPOCH_WAIT_MS_MAX);
+    let give_up = Instant::now() + limit_state_wait(ctx);
     let mut states = ctx.mesh.watch();
     let mut waited = false;
     loop {
@@ -306,11 +348,21 @@ async fn verify(ctx: &NodeCtx, signed: &SignedSubquery, subquery: &Subquery) -> 
     }
 }
 
+/// Returns how long a call may wait for this node's state to advance. A node that has long been without a leader gets
+/// no newer state, and says so at once.
+fn limit_state_wait(ctx: &NodeCtx) -> Duration {
+    if ctx.vitals.has_lost_leader_for(LEADERLESS_MAX) {
+        Duration::ZERO
+    } else {
+        Duration::from_millis(EPOCH_WAIT_MS_MAX)
+    }
+}
+
 /// Whether this node's state meets a condition, after a brief wait if it lags behind.
 async fn await_state(ctx: &NodeCtx, holds: impl Fn(&ControlState) -> bool) -> bool {
     let mut states = ctx.mesh.watch();
     let reached = states.wait_for(|state| holds(state));
-    matches!(timeout(Duration::from_millis(EPOCH_WAIT_MS_MAX), reached).await, Ok(Ok(_)))
+    matches!(timeout(limit_state_wait(ctx), reached).await, Ok(Ok(_)))
 }
 
 async fn await_epoch(ctx: &NodeCtx, epoch: Epoch) -> Result<()> {

@@ -9,6 +9,7 @@ use greylag_protocol::{
     messages::{edge::SharedSnapshot, join::Authority},
     owner::Owner,
     principal::Principal,
+    schema::SourceSchema,
     source_role::SourceRoles,
     statement::Delivery,
     trace::TraceParent,
@@ -95,4 +96,12 @@ pub trait HostedRun: SubqueryOpener {
 pub trait SubqueryHost: Send + Sync + 'static {
     /// GL5005 if the role is being handed over.
     fn host_run(&self, run: RunId, brief: RunBrief) -> Result<Arc<dyn HostedRun>>;
+}
+
+/// A handle of `Role::Coordinator`, through which other coordinators learn the tables of a source that is away.
+#[async_trait]
+pub(crate) trait KnownSchemas: Send + Sync + 'static {
+    /// Returns the last schema of a source, and the epoch at which its read began. Returns `None` if there is none, or
+    /// if the catalog does not reach `epoch` soon.
+    async fn recall(&self, source: &SourceName, epoch: Epoch) -> Option<(Arc<SourceSchema>, Epoch)>;
 }

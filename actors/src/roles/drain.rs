@@ -1,5 +1,6 @@
 //! Tracks what runs on this node in each of its roles. While the node drains, reports the idle roles to the mesh, so
-//! that the leader can take them away before the time limit. Only the leader reassigns roles.
+//! that the leader can take them away before the time limit. Only the leader reassigns roles. A node that is told to
+//! stop waits here until nothing runs.
 //!
 //! INVARIANT: in a role that was reported as idle, nothing starts while another node that is not draining holds the
 //! role.
@@ -28,7 +29,7 @@ pub struct Work(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     roles: Mutex<Roles>,
-    /// Notified when a role has become idle.
+    /// Notified when a role has become idle, or the last delivery has ended.
     ended: watch::Sender<()>,
 }
 
@@ -36,6 +37,24 @@ struct Shared {
 struct Roles {
     busy: BTreeMap<Role, u64>,
     idle_roles: BTreeSet<Role>,
+    deliveries: u64,
+    is_stopping: bool,
+}
+
+/// Marks a result as on its way to its reader until this is dropped. The work that made it may have ended already.
+#[derive(Debug)]
+pub(crate) struct Delivering(Work);
+
+impl Drop for Delivering {
+    fn drop(&mut self) {
+        let shared = &self.0.0;
+        let mut roles = shared.roles.lock();
+        roles.deliveries -= 1;
+        if roles.deliveries == 0 && roles.is_stopping {
+            drop(roles);
+            shared.ended.send_replace(());
+        }
+    }
 }
 
 /// Marks a role as busy until this is dropped.
@@ -70,6 +89,34 @@ impl Work {
         }
         *roles.busy.entry(role.clone()).or_default() += 1;
         Ok(Busy { work: self.clone(), role })
+    }
+
+    /// Keeps a stopping node waiting for a result's reader.
+    pub(crate) fn begin_delivery(&self) -> Delivering {
+        self.0.roles.lock().deliveries += 1;
+        Delivering(self.clone())
+    }
+
+    /// Whether the node has been told to stop, and only finishes what has begun.
+    pub fn is_stopping(&self) -> bool {
+        self.0.roles.lock().is_stopping
+    }
+
+    /// GL5005 if the node has been told to stop.
+    pub(crate) fn check_not_stopping(&self) -> Result<()> {
+        if self.is_stopping() { Err(MeshError::new(ErrorCode::ShuttingDown, "the node is stopping")) } else { Ok(()) }
+    }
+
+    /// Marks the node as stopping for good, and returns when no role is busy and no result is on its way.
+    pub async fn finish(&self) {
+        let mut ended = self.0.ended.subscribe();
+        self.0.roles.lock().is_stopping = true;
+        while !self.is_idle() && ended.changed().await.is_ok() {}
+    }
+
+    fn is_idle(&self) -> bool {
+        let roles = self.0.roles.lock();
+        roles.busy.is_empty() && roles.deliveries == 0
     }
 
     /// Marks the idle ones among these roles as closed for new work, reopens all others, and returns the closed ones.
@@ -166,6 +213,21 @@ mod tests {
         // Roles that no other node holds any more, or that this node keeps, accept work again.
         assert_eq!(work.rest(set(&[Policy])), set(&[Policy]));
         drop((work.begin(edge()).unwrap(), work.begin(Coordinator).unwrap()));
+    }
+
+    #[tokio::test]
+    async fn a_stopping_node_waits_for_its_roles_and_then_for_their_readers() {
+        let work = Work::default();
+        let subquery = work.begin(edge()).unwrap();
+        let result = work.begin_delivery();
+        work.check_not_stopping().unwrap();
+        let mut finishing = std::pin::pin!(work.finish());
+        assert!(futures::poll!(&mut finishing).is_pending());
+        assert_eq!(work.check_not_stopping().unwrap_err().code, ErrorCode::ShuttingDown);
+        drop(subquery);
+        assert!(futures::poll!(&mut finishing).is_pending());
+        drop(result);
+        assert!(futures::poll!(&mut finishing).is_ready());
     }
 
     #[test]

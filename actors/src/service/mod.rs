@@ -1,6 +1,7 @@
 //! A node as its gateways see it. Each call of [`StatementService`] goes to the coordinator or to the neighbour that
 //! owns it: administration, memories, previews or repair.
 
+mod delivery;
 mod features;
 mod impersonation;
 mod preview;
@@ -24,7 +25,7 @@ use greylag_protocol::{
 };
 
 pub use self::features::coordinator_spec;
-use self::impersonation::Impersonator;
+use self::{delivery::hold_until_read, impersonation::Impersonator};
 use crate::{
     NodeCtx,
     admin::{self, commands},
@@ -41,6 +42,29 @@ pub fn statements(ctx: &Arc<NodeCtx>) -> Arc<dyn StatementService> {
 struct Service {
     statements: Statements,
     impersonator: Impersonator,
+}
+
+impl Service {
+    async fn start(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<RunningStatement> {
+        match Command::parse(sql, Handler::Coordinator)? {
+            Some(Command::Admin(command)) => commands::run(&self.statements, session, command).await,
+            Some(Command::List(listing)) => {
+                self.statements
+                    .run(&session.for_own_statements(), commands::get_listing_query(listing), None, None)
+                    .await
+            }
+            _ => match self.statements.run(session, sql, parameters.clone(), None).await {
+                Err(error) => {
+                    let correction = repair::correct(self, session, sql, error).await?;
+                    match self.statements.run(&correction.session, &correction.sql, parameters, None).await {
+                        Ok(running) => Ok(RunningStatement { correction: Some(correction.sql), ..running }),
+                        Err(failure) => Err(correction.explain_failure(&failure)),
+                    }
+                }
+                running => running,
+            },
+        }
+    }
 }
 
 #[async_trait]
@@ -72,24 +96,9 @@ impl StatementService for Service {
     }
 
     async fn execute(&self, session: &Session, sql: &str, parameters: Option<RecordBatch>) -> Result<RunningStatement> {
-        match Command::parse(sql, Handler::Coordinator)? {
-            Some(Command::Admin(command)) => commands::run(&self.statements, session, command).await,
-            Some(Command::List(listing)) => {
-                self.statements
-                    .run(&session.for_own_statements(), commands::get_listing_query(listing), None, None)
-                    .await
-            }
-            _ => match self.statements.run(session, sql, parameters.clone(), None).await {
-                Err(error) => {
-                    let correction = repair::correct(self, session, sql, error).await?;
-                    match self.statements.run(&correction.session, &correction.sql, parameters, None).await {
-                        Ok(running) => Ok(RunningStatement { correction: Some(correction.sql), ..running }),
-                        Err(failure) => Err(correction.explain_failure(&failure)),
-                    }
-                }
-                running => running,
-            },
-        }
+        let delivering = self.statements.ctx.work.begin_delivery();
+        let running = self.start(session, sql, parameters).await?;
+        Ok(hold_until_read(running, delivering))
     }
 
     async fn cancel(&self, session: &Session, query: QueryId) -> Result<bool> {
@@ -111,7 +120,9 @@ impl StatementService for Service {
     }
 
     async fn results(&self, session: &Session, job: JobId) -> Result<Option<RunningStatement>> {
-        self.statements.results(session, job).await
+        let delivering = self.statements.ctx.work.begin_delivery();
+        let running = self.statements.results(session, job).await?;
+        Ok(running.map(|running| hold_until_read(running, delivering)))
     }
 
     async fn cancel_job(&self, session: &Session, job: JobId) -> Result<bool> {

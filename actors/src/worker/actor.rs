@@ -94,6 +94,7 @@ impl Worker {
 
 impl LocalWorker for Worker {
     fn admit_run(&self, run: RunId, nodes: Vec<NodeId>) -> Result<Admitted> {
+        self.ctx.work.check_not_stopping()?;
         let busy = self.ctx.work.begin(Role::Worker)?;
         let full = || MeshError::new(ErrorCode::QueueFull, "the worker is at `limits.worker_statements_max`");
         let place = self.places.try_taken().ok_or_else(full)?;

@@ -81,6 +81,13 @@ pub enum EdgeRequest {
         epoch: Epoch,
         role: String,
     },
+    /// To a node that coordinates: the schema that it has last read of this version of a source. Only a coordinator may
+    /// ask, as for every edge call. Needs `Level::RELAYS`.
+    RecallSchema {
+        source: SourceName,
+        version: u64,
+        epoch: Epoch,
+    },
 }
 
 /// An encoded [`Subquery`] with the signature of the coordinator's node key over exactly these bytes.
@@ -194,6 +201,11 @@ pub enum EdgeReply {
     Files(Vec<FileRow>),
     Written(WriteReply),
     Privileges(Privileges),
+    Recalled {
+        schema: SourceSchema,
+        /// The epoch at which the read of this schema began.
+        read_at: Epoch,
+    },
 }
 
 /// Last frame of the response to `Query`. It shows that the stream is complete; TLS protects its content.

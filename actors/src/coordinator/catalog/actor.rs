@@ -11,7 +11,10 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::core::{CatalogCore, CatalogView, Declared, Event, Fetch};
+use super::{
+    core::{CatalogCore, CatalogView, Declared, Event, Fetch, Recall, Recalled},
+    recall::recall_schema,
+};
 use crate::{
     NodeCtx,
     coordinator::edges::{await_link, get_schema, local_edge, nearest},
@@ -33,23 +36,24 @@ pub(super) fn has_files(state: &ControlState, source: &SourceName) -> bool {
     state.sources.get(source).is_some_and(|source| ["files", "delta", "iceberg"].contains(&source.spec.kind.as_str()))
 }
 
-pub struct CatalogActor;
+pub(super) struct CatalogActor;
 
 #[derive(RactorMessage)]
-pub enum CatalogMessage {
+pub(super) enum CatalogMessage {
     StateChanged,
     Fetched {
         source: SourceName,
         ticket: u64,
         result: Result<Arc<SourceSchema>>,
     },
+    Recalled(Recall, Option<Recalled>),
     Refresh,
     /// The sender is dropped once the published catalog shows that the source is being read.
     Renew(SourceName, Option<oneshot::Sender<()>>),
     Tick,
 }
 
-pub struct State {
+pub(super) struct State {
     ctx: Arc<NodeCtx>,
     core: CatalogCore,
     /// The state that events were last noted for.
@@ -57,6 +61,7 @@ pub struct State {
     publish: watch::Sender<Arc<CatalogView>>,
     started: Instant,
     reading: BTreeMap<SourceName, TaskGuard>,
+    recalling: BTreeMap<SourceName, TaskGuard>,
     timer: Option<TaskGuard>,
     _watching: TaskGuard,
     _row: TreeEntry,
@@ -85,6 +90,7 @@ impl Actor for CatalogActor {
             publish,
             started: Instant::now(),
             reading: BTreeMap::new(),
+            recalling: BTreeMap::new(),
             timer: None,
             _watching: watching,
             _row: row,
@@ -101,6 +107,10 @@ impl Actor for CatalogActor {
         let events = match message {
             CatalogMessage::StateChanged => vec![state.declared()],
             CatalogMessage::Fetched { source, ticket, result } => vec![Event::Fetched { source, ticket, result }],
+            CatalogMessage::Recalled(recall, recalled) => {
+                state.core.end_recall(state.now_ms(), &recall, recalled);
+                Vec::new()
+            }
             // The state may have changed although the notification has not arrived yet.
             CatalogMessage::Refresh => vec![state.declared(), Event::Refresh],
             CatalogMessage::Renew(source, sender) => {
@@ -113,6 +123,9 @@ impl Actor for CatalogActor {
             for fetch in state.core.on(state.now_ms(), event) {
                 state.read(&myself, fetch);
             }
+        }
+        for recall in state.core.begin_recalls(state.now_ms()) {
+            state.recall(&myself, recall);
         }
         state.wake_when_due(&myself);
         state.publish.send_replace(Arc::new(state.core.view()));
@@ -161,6 +174,19 @@ impl State {
             let _ = me.cast(CatalogMessage::Fetched { source, ticket, result });
         });
         self.reading.insert(name, reading);
+    }
+
+    fn recall(&mut self, myself: &ActorRef<CatalogMessage>, recall: Recall) {
+        let ctx = self.ctx.clone();
+        let me = myself.clone();
+        let source = recall.source.clone();
+        let recalling = TaskGuard::query(&self.ctx.environment, async move {
+            let asking = async { Ok(recall_schema(&ctx, &recall, READ_MAX).await) };
+            let recalled = caught("recalling a schema", asking).await.unwrap_or(None);
+            // The catalog may have stopped meanwhile.
+            let _ = me.cast(CatalogMessage::Recalled(recall, recalled));
+        });
+        self.recalling.insert(source, recalling);
     }
 
     fn wake_when_due(&mut self, myself: &ActorRef<CatalogMessage>) {

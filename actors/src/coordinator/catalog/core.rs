@@ -1,5 +1,5 @@
 //! Decides when to read the schema of each source, and from which edge. Pure: it receives the replicated state, replies
-//! and the time, and returns what to read next.
+//! and the time, and returns what to read next. A schema that has never been read is recalled from other coordinators.
 //!
 //! INVARIANT: at most one read per source is in progress, and a reply counts only for the version it was requested for.
 
@@ -50,6 +50,22 @@ pub struct Fetch {
     pub ticket: u64,
 }
 
+/// A request to ask other coordinators for a schema.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Recall {
+    pub source: SourceName,
+    pub version: u64,
+    /// How many earlier attempts have found none.
+    pub failures: u32,
+}
+
+/// The last schema that another coordinator has read.
+#[derive(Debug, Clone)]
+pub(super) struct Recalled {
+    pub schema: Arc<SourceSchema>,
+    pub read_at: Epoch,
+}
+
 /// The catalog at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct CatalogView {
@@ -64,7 +80,7 @@ pub struct CatalogView {
     pub pending: BTreeSet<SourceName>,
     /// The last error of each source whose last read failed, even if an older schema is still in use.
     pub failures: BTreeMap<SourceName, MeshError>,
-    /// Sources whose schemas are being read.
+    /// Sources whose schemas are being read or recalled.
     pub reading: BTreeSet<SourceName>,
     /// For each schema, the epoch at which its read began.
     pub read_at: BTreeMap<SourceName, Epoch>,
@@ -137,6 +153,19 @@ struct Entry {
     read_at: Epoch,
     /// Time of the next read; `None` until something changes.
     due_ms: Option<u64>,
+    recall: RecallStage,
+    recall_failures: u32,
+}
+
+/// How far the attempts to recall a schema are. It matters only while the source has a failure and no schema.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum RecallStage {
+    #[default]
+    Due,
+    Asking,
+    Paused {
+        until_ms: u64,
+    },
 }
 
 #[derive(Debug)]
@@ -164,6 +193,9 @@ impl CatalogCore {
                 self.refreshes += 1;
                 for entry in self.entries.values_mut().filter(|e| e.schema.is_none()) {
                     entry.due_ms = Some(now_ms);
+                    if entry.recall != RecallStage::Asking {
+                        entry.recall = RecallStage::Due;
+                    }
                 }
             }
             Event::Renew(source) => {
@@ -177,9 +209,49 @@ impl CatalogCore {
         self.sweep(now_ms)
     }
 
-    /// Time of the next read of any source.
+    /// Time of the next read or recall of any source.
     pub fn due_ms(&self) -> Option<u64> {
-        self.entries.values().filter(|e| e.reading.is_none()).filter_map(|e| e.due_ms).min()
+        let reads = self.entries.values().filter(|e| e.reading.is_none()).filter_map(|e| e.due_ms);
+        let recalls = self.entries.values().filter_map(|entry| match entry.recall {
+            RecallStage::Paused { until_ms } if entry.needs_recall() => Some(until_ms),
+            _ => None,
+        });
+        reads.chain(recalls).min()
+    }
+
+    /// Returns the schemas to ask other coordinators for now. Each needs its [`Self::end_recall`].
+    pub(super) fn begin_recalls(&mut self, now_ms: u64) -> Vec<Recall> {
+        let mut recalls = Vec::new();
+        for (name, entry) in &mut self.entries {
+            let is_due = match entry.recall {
+                RecallStage::Due => true,
+                RecallStage::Asking => false,
+                RecallStage::Paused { until_ms } => until_ms <= now_ms,
+            };
+            if is_due && entry.needs_recall() {
+                entry.recall = RecallStage::Asking;
+                recalls.push(Recall { source: name.clone(), version: entry.version, failures: entry.recall_failures });
+            }
+        }
+        recalls
+    }
+
+    /// Takes what the others knew, unless an edge has answered meanwhile. The source keeps its failure, and is read
+    /// again as before.
+    pub(super) fn end_recall(&mut self, now_ms: u64, recall: &Recall, recalled: Option<Recalled>) {
+        let Some(entry) = self.entries.get_mut(&recall.source) else { return };
+        if entry.version != recall.version || entry.schema.is_some() {
+            return;
+        }
+        if let Some(Recalled { schema, read_at }) = recalled {
+            entry.schema = Some(remove_types(schema.clone()));
+            entry.schema_with_types = Some(schema);
+            entry.read_at = read_at;
+        } else {
+            entry.recall_failures = entry.recall_failures.saturating_add(1);
+            let pause = RETRY.delay(entry.recall_failures);
+            entry.recall = RecallStage::Paused { until_ms: now_ms + pause.as_millis() as u64 };
+        }
     }
 
     /// Whether the schema of the source's current version has been read.
@@ -194,7 +266,8 @@ impl CatalogCore {
             if let Some(failure) = &entry.failure {
                 view.failures.insert(name.clone(), failure.clone());
             }
-            if entry.reading.is_some() {
+            let is_recalling = entry.needs_recall() && entry.recall == RecallStage::Asking;
+            if entry.reading.is_some() || is_recalling {
                 view.reading.insert(name.clone());
             }
             match (&entry.schema, &entry.failure) {
@@ -284,6 +357,10 @@ fn remove_types(mut schema: Arc<SourceSchema>) -> Arc<SourceSchema> {
 }
 
 impl Entry {
+    fn needs_recall(&self) -> bool {
+        self.schema.is_none() && self.failure.is_some()
+    }
+
     /// The next edge is tried immediately. After each round of all edges there is a wait.
     fn failed(&mut self, now_ms: u64, error: MeshError) {
         self.failure = Some(error);

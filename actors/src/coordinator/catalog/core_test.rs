@@ -8,7 +8,7 @@ use greylag_protocol::{
     schema::{Dialect, SourceSchema},
 };
 
-use super::core::{CatalogCore, Declared, Event, Fetch};
+use super::core::{CatalogCore, Declared, Event, Fetch, Recall, Recalled};
 
 const TTL: u64 = 60_000;
 
@@ -157,4 +157,51 @@ fn what_has_changed_is_read_again_at_once_and_not_taken_from_an_older_reading() 
     core.on(5, got("a", 3));
     assert!(!core.view().reading.contains(&name("a")) && core.view().refreshes > requested);
     assert!(core.on(6, Event::Renew(name("unknown"))).is_empty());
+}
+
+fn recall(source: &str, version: u64, failures: u32) -> Recall {
+    Recall { source: name(source), version, failures }
+}
+
+fn recalled(source: &str) -> Option<Recalled> {
+    Some(Recalled { schema: schema(source), read_at: Epoch(3) })
+}
+
+#[test]
+fn a_schema_that_cannot_be_read_is_recalled_until_another_coordinator_has_it() {
+    let mut core = CatalogCore::new(TTL);
+    core.on(0, Event::State(Epoch(5), vec![declared("away", 1, &[]), declared("here", 1, &[1])]));
+    assert_eq!(core.begin_recalls(0), [recall("away", 1, 0)]);
+    assert!(core.view().reading.contains(&name("away")), "statements wait for the answer");
+    core.on(1, Event::Refresh);
+    assert!(core.begin_recalls(1).is_empty(), "one attempt runs at a time");
+
+    core.end_recall(10, &recall("away", 1, 0), None);
+    let due_ms = core.due_ms().unwrap();
+    assert!(core.begin_recalls(due_ms - 1).is_empty());
+    assert_eq!(core.begin_recalls(due_ms), [recall("away", 1, 1)]);
+
+    core.end_recall(due_ms, &recall("away", 1, 1), recalled("away"));
+    let view = core.view();
+    assert!(view.catalog.sources.contains_key(&name("away")) && !view.reading.contains(&name("away")));
+    assert_eq!(view.failures[&name("away")].code, ErrorCode::NoEdge);
+    assert_eq!(view.read_at[&name("away")], Epoch(3));
+    assert!(core.begin_recalls(TTL).is_empty());
+    // An edge that comes back is asked at once.
+    assert_eq!(core.on(TTL, Event::State(Epoch(6), vec![declared("away", 1, &[2])])), [fetch("away", 2, 2)]);
+}
+
+#[test]
+fn a_recalled_schema_replaces_neither_a_read_one_nor_that_of_another_version() {
+    let mut core = CatalogCore::new(TTL);
+    core.on(0, Event::State(Epoch(5), vec![declared("a", 1, &[]), declared("b", 1, &[])]));
+    assert_eq!(core.begin_recalls(0).len(), 2);
+    core.on(1, Event::State(Epoch(6), vec![declared("a", 1, &[1]), declared("b", 2, &[])]));
+    core.on(2, got("a", 1));
+
+    core.end_recall(3, &recall("a", 1, 0), recalled("a"));
+    core.end_recall(3, &recall("b", 1, 0), recalled("b"));
+
+    assert_eq!(core.view().read_at, [(name("a"), Epoch(6))].into());
+    assert_eq!(core.begin_recalls(3), [recall("b", 2, 0)]);
 }

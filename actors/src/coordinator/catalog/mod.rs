@@ -7,6 +7,7 @@ pub mod core;
 mod core_test;
 mod known;
 mod nested;
+mod recall;
 #[cfg(test)]
 mod renew_test;
 mod requested;
@@ -44,7 +45,10 @@ pub use self::{
 use crate::{
     NodeCtx,
     policy::port::CurrentSchemas,
-    ports::planner::{Catalog, NestedViews, ParsedStatement, References},
+    ports::{
+        coordinator::KnownSchemas,
+        planner::{Catalog, NestedViews, ParsedStatement, References},
+    },
 };
 
 /// Longest time a statement waits for sources whose schemas are not known yet, whether it uses them or not.
@@ -250,6 +254,18 @@ impl CurrentSchemas for CatalogHandle {
             }
             timeout_at(until, views.changed()).await.ok()?.ok()?;
         }
+    }
+}
+
+#[async_trait]
+impl KnownSchemas for CatalogHandle {
+    async fn recall(&self, source: &SourceName, epoch: Epoch) -> Option<(Arc<SourceSchema>, Epoch)> {
+        let view = settled(&mut self.views.clone(), epoch, |_| false).await;
+        if view.epoch < Some(epoch) {
+            return None;
+        }
+        let schema = view.catalog_with_types.sources.get(source)?;
+        Some((schema.clone(), *view.read_at.get(source)?))
     }
 }
 
