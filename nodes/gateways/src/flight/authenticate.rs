@@ -25,7 +25,7 @@ use tonic::{
 
 use crate::{
     identity::Authenticator,
-    listener::{Charge, Client},
+    listener::{Charge, Client, OwedBody},
 };
 use greylag_client::{status::to_status, wire::REQUEST_BYTES_MAX};
 
@@ -66,11 +66,16 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let (mut service, authenticator) = (self.service.clone(), self.authenticator.clone());
+        let owed = request.extensions().get::<Client>().map(|client| client.connections().begin_reply());
         Box::pin(async move {
-            match authenticate(request, &authenticator).await {
-                Ok((request, charge)) => Ok(Held::until_answered(service.call(request).await?, charge)),
-                Err(error) => Ok(to_status(&error).into_http()),
-            }
+            let response = match authenticate(request, &authenticator).await {
+                Ok((request, charge)) => Held::until_answered(service.call(request).await?, charge),
+                Err(error) => return Ok(to_status(&error).into_http()),
+            };
+            Ok(match owed {
+                Some(owed) => response.map(|body| Body::new(OwedBody::new(body, owed))),
+                None => response,
+            })
         })
     }
 }

@@ -33,6 +33,7 @@ mod watch;
 
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
+use futures::TryFutureExt;
 use greylag_macros::compile_once;
 use greylag_protocol::{Result, state::Resource};
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
@@ -47,7 +48,7 @@ use crate::{
     front::{CLOSING_GRACE, Front, serve_each},
     graphql::GraphQl,
     identity::{ConsoleAddress, Provider},
-    listener::{Connection, Drained, accept},
+    listener::{Connection, Drained, OwedBody, accept},
     metrics::Render,
 };
 
@@ -58,6 +59,9 @@ const PROTOCOLS: &[&[u8]] = &[b"http/1.1"];
 const HEADERS_TIME_MAX: Duration = Duration::from_secs(60);
 /// Headers of a request, bytes.
 const HEADERS_BYTES_MAX: usize = 48 << 10;
+
+/// The call whose reply never ends, so that a stopping node does not wait for it.
+const ENDLESS_PATH: &str = "/v1/watch";
 
 /// Why a node cannot run statements at the moment; empty if it can.
 pub type Obstacles = Arc<dyn Fn() -> Vec<String> + Send + Sync>;
@@ -143,7 +147,11 @@ async fn answer(connection: Connection, router: axum::Router, closing: Cancellat
     let client = connection.connect_info();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(client.clone());
-        router.clone().call(request.map(Drained::new))
+        let owed = (request.uri().path() != ENDLESS_PATH).then(|| client.connections().begin_reply());
+        router.clone().call(request.map(Drained::new)).map_ok(|response| match owed {
+            Some(owed) => response.map(|body| axum::body::Body::new(OwedBody::new(body, owed))),
+            None => response,
+        })
     });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Limit, RequestBytes,
     pool::{ConnectionId, Pool, Refusal},
+    replies::{Owed, Replies},
 };
 use crate::identity::{Authenticator, Presented};
 
@@ -59,6 +60,9 @@ pub struct Connections {
     authenticated: Arc<dyn Limit>,
     waiting_calls: Semaphore,
     pub(crate) request_bytes: Arc<RequestBytes>,
+    replies: Replies,
+    /// The ends of replies that wait for room in a socket.
+    blocked_writes: Replies,
 }
 
 impl Connections {
@@ -70,7 +74,19 @@ impl Connections {
             authenticated,
             waiting_calls: Semaphore::new(WAITING_CALLS_MAX),
             request_bytes: Arc::new(RequestBytes::new(request_bytes)),
+            replies: Replies::default(),
+            blocked_writes: Replies::default(),
         })
+    }
+
+    /// Waits until the replies that have begun are written to their sockets, however slowly their clients read.
+    pub async fn await_replies(&self) {
+        self.replies.await_ends().await;
+        self.blocked_writes.await_ends().await;
+    }
+
+    pub(crate) fn begin_reply(&self) -> Owed {
+        self.replies.begin()
     }
 
     /// For a server without authentication.
@@ -147,6 +163,10 @@ impl Registration {
 
     pub fn is_authenticated(&self) -> bool {
         self.0.is_authenticated()
+    }
+
+    pub fn begin_blocked_write(&self) -> Owed {
+        self.0.connections.blocked_writes.begin()
     }
 
     pub fn heard(&self) {

@@ -13,6 +13,7 @@ mod accept;
 mod connections;
 mod drained;
 mod pool;
+mod replies;
 mod request_bytes;
 mod socket;
 
@@ -20,6 +21,7 @@ pub(crate) use accept::{Connection, accept};
 pub(crate) use connections::Client;
 pub use connections::{Connections, ListenerLimits};
 pub(crate) use drained::Drained;
+pub(crate) use replies::OwedBody;
 pub(crate) use request_bytes::{Charge, RequestBytes};
 
 /// A limit whose current use is counted where it is shown to operators.

@@ -18,7 +18,10 @@ use tokio::{
 };
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-use super::connections::{ListenerLimits, Registration};
+use super::{
+    connections::{ListenerLimits, Registration},
+    replies::Owed,
+};
 
 /// Maximum number of bytes that an unauthenticated client may send. It must fit a TLS handshake with certificates, the
 /// headers of the first calls, and the parts of their bodies that HTTP/2 allows before anything is read. The limit also
@@ -33,6 +36,8 @@ pub(crate) struct Socket {
     unread_timeout: Duration,
     /// Runs while the client accepts no data.
     unread: Option<Pin<Box<Sleep>>>,
+    /// Set from a write that has to wait until the next flush.
+    blocked: Option<Owed>,
 }
 
 /// What remains to an unauthenticated client.
@@ -51,7 +56,14 @@ impl Socket {
             deadline: Box::pin(sleep(limits.authentication_timeout)),
             closed: Box::pin(registration.close().cancelled_owned()),
         };
-        Self { stream, registration, bounds: Some(bounds), unread_timeout: limits.unread_timeout, unread: None }
+        Self {
+            stream,
+            registration,
+            bounds: Some(bounds),
+            unread_timeout: limits.unread_timeout,
+            unread: None,
+            blocked: None,
+        }
     }
 
     pub(super) fn client_of(&self, address: SocketAddr, certificate: Option<bytes::Bytes>) -> super::Client {
@@ -87,6 +99,7 @@ impl Socket {
             self.unread = None;
             return write;
         }
+        self.blocked.get_or_insert_with(|| self.registration.begin_blocked_write());
         let timeout = self.unread_timeout;
         let unread = self.unread.get_or_insert_with(|| Box::pin(sleep(timeout)));
         unread.as_mut().poll(cx).map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, "the client accepts no data")))
@@ -117,6 +130,10 @@ impl AsyncWrite for Socket {
         self.written(cx, write)
     }
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // A protocol may flush while it still has bytes that the socket has refused.
+        if self.unread.is_none() {
+            self.blocked = None;
+        }
         Pin::new(&mut self.stream).poll_flush(cx)
     }
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -141,6 +141,8 @@ impl Backend {
 
     async fn serve(&mut self) -> Result<(), Fault> {
         self.ready().await?;
+        // A statement of the extended protocol is complete only with the reply to its `Sync`.
+        let mut owed_until_sync = None;
         loop {
             let charge = self.open_charge();
             let message = tokio::select! {
@@ -149,13 +151,18 @@ impl Backend {
                 message = self.wire.receive(&charge) => message?,
             };
             let Some(message) = message else { return Ok(()) };
+            if matches!(message, PgWireFrontendMessage::Execute(_)) {
+                owed_until_sync.get_or_insert_with(|| self.client.connections().begin_reply());
+            }
             match message {
                 PgWireFrontendMessage::Terminate(_) => return Ok(()),
                 PgWireFrontendMessage::Query(query) => {
+                    let _owed = owed_until_sync.take().unwrap_or_else(|| self.client.connections().begin_reply());
                     self.skipping = false;
                     self.simple(&query.query).await?;
                 }
                 PgWireFrontendMessage::Sync(_) => {
+                    let _owed = owed_until_sync.take();
                     self.skipping = false;
                     if self.transaction == Transaction::None {
                         self.portals.retain(|_, portal| portal.is_cursor);

@@ -44,6 +44,8 @@ struct State {
     config: Arc<ServerConfig>,
     /// Digest of the files' content.
     content: Content,
+    /// The certificate that clients are shown, DER.
+    certificate: Vec<u8>,
     looked: Instant,
 }
 
@@ -60,7 +62,8 @@ impl ServerTls {
     pub fn load(files: TlsFiles) -> Result<Self> {
         let read = Read::new(&files)?;
         let (config, content) = (read.config(&files)?, read.content());
-        let state = State { config: Arc::new(config), content, looked: Instant::now() };
+        let state =
+            State { config: Arc::new(config), content, certificate: read.find_leaf(&files)?, looked: Instant::now() };
         Ok(Self { files, state: Mutex::new(state) })
     }
 
@@ -75,6 +78,12 @@ impl ServerTls {
         Arc::new(config)
     }
 
+    /// Returns the certificate that the next connection is shown, as DER.
+    pub async fn read_certificate(self: &Arc<Self>) -> Vec<u8> {
+        self.current(&[]).await;
+        self.state.lock().certificate.clone()
+    }
+
     /// Whether the files are due for a check. True for only one of several concurrent callers.
     fn is_due(&self) -> bool {
         let mut state = self.state.lock();
@@ -86,26 +95,28 @@ impl ServerTls {
     }
 
     fn look(&self) {
-        let read = match Read::new(&self.files) {
-            Ok(read) => read,
-            Err(error) => {
-                return tracing::warn!(%error, "cannot read the gateway's TLS files; the previous ones stay in use");
-            }
-        };
+        match self.reload() {
+            Ok(true) => tracing::info!("reloaded the gateway's TLS files"),
+            Ok(false) => {}
+            Err(error) => tracing::warn!(%error, "cannot use the gateway's TLS files; the previous ones stay in use"),
+        }
+    }
+
+    /// Reads the files now, and returns whether they have changed. This blocks. GL6001, naming the file, if one cannot
+    /// be used; the previous settings then stay.
+    pub fn reload(&self) -> Result<bool> {
+        let read = Read::new(&self.files)?;
         let content = read.content();
         if content == self.state.lock().content {
-            return;
+            return Ok(false);
         }
-        match read.config(&self.files) {
-            Ok(config) => {
-                let mut state = self.state.lock();
-                (state.config, state.content) = (Arc::new(config), content);
-                tracing::info!("reloaded the gateway's TLS files");
-            }
-            Err(error) => {
-                tracing::warn!(%error, "the gateway's changed TLS files do not match; the previous ones stay in use")
-            }
-        }
+        let config = Arc::new(read.config(&self.files)?);
+        let certificate = read.find_leaf(&self.files)?;
+        let mut state = self.state.lock();
+        state.certificate = certificate;
+        state.config = config;
+        state.content = content;
+        Ok(true)
     }
 }
 
@@ -123,6 +134,12 @@ impl Read {
             key: pem::read(&files.key)?,
             client_ca: files.client_ca.as_deref().map(pem::read).transpose()?,
         })
+    }
+
+    /// Returns the first certificate of the chain, as DER.
+    fn find_leaf(&self, files: &TlsFiles) -> Result<Vec<u8>> {
+        let chain = pem::chain(&files.certificate, &self.certificate)?;
+        Ok(chain.first().map(|leaf| leaf.to_vec()).unwrap_or_default())
     }
 
     fn content(&self) -> Content {
