@@ -43,6 +43,8 @@ use crate::{
 
 /// Time limit for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Further time for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A gateway that does not respond to pings for this long while a statement runs is considered lost: its process is
 /// stopped or the network drops packets.
 const GATEWAY_PING: Duration = Duration::from_secs(1);
@@ -126,8 +128,7 @@ impl Client {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         if gateway.is_tls() {
-            let tls = access.tls.clone().unwrap_or_default().config();
-            endpoint = endpoint.tls_config(tls).map_err(|error| {
+            endpoint = access.tls.clone().unwrap_or_default().secure(endpoint).map_err(|error| {
                 let why = with_causes(&error);
                 MeshError::invalid_config(format!("TLS to `{gateway}` cannot be set up: {why}"))
             })?;
@@ -135,10 +136,11 @@ impl Client {
             let message = format!("`{gateway}` is a gateway without TLS, but TLS is required");
             return Err(MeshError::invalid_config(message));
         }
-        let channel = endpoint.connect().await.map_err(|error| {
-            let why = with_causes(&error);
-            MeshError::peer_unreachable(format!("no gateway reachable at `{gateway}`: {why}"))
-        })?;
+        let unreachable =
+            |why: &str| MeshError::peer_unreachable(format!("no gateway reachable at `{gateway}`: {why}"));
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT + HANDSHAKE_TIMEOUT, endpoint.connect()).await;
+        let connected = connected.map_err(|_| unreachable("the TLS handshake has not ended in time"))?;
+        let channel = connected.map_err(|error| unreachable(&explain_connect_error(&error)))?;
         let service = FlightServiceClient::new(channel)
             .max_encoding_message_size(REQUEST_BYTES_MAX)
             .max_decoding_message_size(MESSAGE_BYTES_MAX + (64 << 10));
@@ -437,6 +439,14 @@ fn never_connected(status: &tonic::Status) -> bool {
 /// Whether the server was lost after it had received a call. That call may have caused the failure.
 pub(crate) fn is_lost_with_call(error: &MeshError) -> bool {
     error.code == ErrorCode::PeerUnreachable && error.message.starts_with(CONNECTION_LOST)
+}
+
+fn explain_connect_error(error: &tonic::transport::Error) -> String {
+    let why = with_causes(error);
+    if why.contains("UnknownIssuer") {
+        return format!("{why}; name its CA, or the certificate if it is self-signed, with `--tls-ca` or `ClientTls`");
+    }
+    why
 }
 
 fn unreadable(error: arrow::error::ArrowError) -> MeshError {

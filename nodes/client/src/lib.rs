@@ -76,6 +76,7 @@ mod deprecated;
 mod failover;
 mod job_handle;
 pub mod pem;
+mod pinned;
 mod prepared;
 pub mod session_options;
 pub mod status;

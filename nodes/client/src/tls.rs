@@ -1,12 +1,12 @@
 //! TLS of gateway clients: which CAs they trust and which certificate they present. The server's name is always
-//! checked.
+//! checked, unless the client knows its very certificate.
 
-use std::{error::Error, path::Path};
+use std::{error::Error, path::Path, sync::Arc};
 
 use greylag_protocol::Result;
-use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-use crate::pem;
+use crate::{pem, pinned::PinnedVerifier};
 
 /// TLS settings of a client. The default trusts the public CAs and presents no certificate.
 #[derive(Clone, Default)]
@@ -15,6 +15,8 @@ pub struct ClientTls {
     authorities: Option<Vec<u8>>,
     /// Certificate and key, PEM.
     identity: Option<(Vec<u8>, Vec<u8>)>,
+    /// It takes the place of `authorities`.
+    pinned: Option<Arc<PinnedVerifier>>,
 }
 
 impl std::fmt::Debug for ClientTls {
@@ -45,17 +47,26 @@ impl ClientTls {
             }
             None => None,
         };
-        Ok(Self { authorities, identity })
+        Ok(Self { authorities, identity, pinned: None })
     }
 
-    pub(crate) fn config(&self) -> ClientTlsConfig {
-        let config = match &self.authorities {
-            Some(pem) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem)),
-            None => ClientTlsConfig::new().with_webpki_roots(),
-        };
-        match &self.identity {
-            Some((certificate, key)) => config.identity(Identity::from_pem(certificate, key)),
-            None => config,
+    /// Trusts the public CAs, and a server with the first certificate in this file under any name and at any time.
+    /// GL6001, naming the file, if it cannot be used.
+    pub fn trust_certificate(self, path: &Path) -> Result<Self> {
+        let certificate = pem::chain(path, &pem::read(path)?)?.swap_remove(0);
+        let verifier = PinnedVerifier::new(certificate).map_err(|error| pem::unusable(path, error))?;
+        Ok(Self { authorities: None, pinned: Some(Arc::new(verifier)), ..self })
+    }
+
+    pub(crate) fn secure(&self, endpoint: Endpoint) -> Result<Endpoint, tonic::transport::Error> {
+        let mut config = ClientTlsConfig::new();
+        if let Some((certificate, key)) = &self.identity {
+            config = config.identity(Identity::from_pem(certificate, key));
+        }
+        match (&self.pinned, &self.authorities) {
+            (Some(verifier), _) => endpoint.tls_config_with_verifier(config, verifier.clone()),
+            (None, Some(pem)) => endpoint.tls_config(config.ca_certificate(Certificate::from_pem(pem))),
+            (None, None) => endpoint.tls_config(config.with_webpki_roots()),
         }
     }
 }

@@ -5,6 +5,8 @@
 //! Without `resumable` in its options, it learns of no gateways from statements, and a connection lost while rows are
 //! read ends the statement.
 //!
+//! A single address may be that of a load balancer, so the client connects to it again if its server stops or is lost.
+//!
 //! If two servers are lost while they run the same statement, it is not sent to a third, because it may have crashed
 //! them. Servers that refuse the statement, shut down or cannot be reached do not count.
 //!
@@ -13,6 +15,7 @@
 //! with the gateway's resume point for them, so the next gateway always continues exactly after the returned rows.
 
 mod reading;
+mod stagger;
 
 use std::{
     future::Future,
@@ -48,6 +51,10 @@ const LATE_MAX: Duration = Duration::from_secs(1);
 const SERVERS_LOST_MAX: u32 = 2;
 /// Pauses after all gateways have been tried.
 const PAUSE: Backoff = Backoff { min: Duration::from_millis(50), max: Duration::from_millis(800) };
+/// How long a gateway has to answer a new connection before the next one is tried beside it.
+const STAGGER: Backoff = Backoff { min: Duration::from_millis(500), max: Duration::from_secs(8) };
+/// How often a call is repeated at the only address that is known.
+const RECONNECTS_MAX: usize = 3;
 /// Maximum number of remembered gateways.
 const GATEWAYS_MAX: usize = 64;
 
@@ -105,16 +112,8 @@ impl FailoverClient {
             cookies: Cookies::default(),
         };
         let client = Self { shared: Arc::new(shared) };
-        let mut last = MeshError::invalid_config("no gateway address given");
-        let known = client.shared.gateways.lock().len();
-        for _ in 0..known {
-            match client.shared.client().await {
-                Ok(_) => return Ok(client),
-                Err(error) => last = error,
-            }
-            client.shared.leave();
-        }
-        Err(last)
+        client.shared.client().await?;
+        Ok(client)
     }
 
     /// Another session with the same gateways and credentials, without what `SET` has changed in this one.
@@ -221,23 +220,36 @@ fn list_locations(info: &FlightInfo) -> impl Iterator<Item = &str> {
 }
 
 impl Shared {
-    /// The connection in use, or a new one to the first gateway.
+    /// The connection in use, or a new one to the first gateway that responds.
     async fn client(&self) -> Result<Client> {
+        self.find_client(STAGGER.min).await
+    }
+
+    async fn find_client(&self, stagger: Duration) -> Result<Client> {
         if let Some(client) = self.current.lock().clone() {
             return Ok(client);
         }
-        let gateway = self.gateways.lock().first().cloned();
-        let gateway = gateway.ok_or_else(|| MeshError::invalid_config("no gateway address given"))?;
-        let cookies = self.cookies.clone();
-        let mut client = Client::open(&gateway, &self.access, cookies).await?;
-        client.set_options(&self.options)?;
-        client.set_header(FAILOVER_HEADER, "true")?;
-        if self.doubtful.load(Ordering::Relaxed) {
-            client.confirm().await?;
-            self.doubtful.store(false, Ordering::Relaxed);
-        }
+        let gateways = self.gateways.lock().clone();
+        // The kernel accepts connections for a process that hangs, so only a reply shows which gateway to choose.
+        let needs_reply = gateways.len() > 1 || self.doubtful.load(Ordering::Relaxed);
+        let attempts = gateways.into_iter().map(|gateway| self.open(gateway, needs_reply)).collect();
+        let (gateway, client) = stagger::race(attempts, stagger).await?;
+        self.doubtful.store(false, Ordering::Relaxed);
+        let mut gateways = self.gateways.lock();
+        let position = gateways.iter().position(|known| *known == gateway).unwrap_or(0);
+        gateways.rotate_left(position);
         *self.current.lock() = Some(client.clone());
         Ok(client)
+    }
+
+    async fn open(&self, gateway: GatewayAddress, needs_reply: bool) -> Result<(GatewayAddress, Client)> {
+        let mut client = Client::open(&gateway, &self.access, self.cookies.clone()).await?;
+        client.set_options(&self.options)?;
+        client.set_header(FAILOVER_HEADER, "true")?;
+        if needs_reply {
+            client.confirm().await?;
+        }
+        Ok((gateway, client))
     }
 
     /// Switches to the next gateway.
@@ -295,6 +307,8 @@ struct Search {
     rounds: u32,
     /// Servers lost with the statement, including earlier searches.
     lost: u32,
+    /// Why the only known address was left. It is reported if no other server takes the call there.
+    first_error: Option<MeshError>,
 }
 
 impl Search {
@@ -304,15 +318,21 @@ impl Search {
 
     /// For a statement with which `lost` servers were lost.
     fn after(lost: u32) -> Self {
-        Self { until: Instant::now() + FAILOVER_MAX, tried: 0, rounds: 0, lost }
+        Self { until: Instant::now() + FAILOVER_MAX, tried: 0, rounds: 0, lost, first_error: None }
     }
 
     /// The reply of the first gateway that gives one.
     async fn ask<T, F: Future<Output = Result<T>>>(&mut self, shared: &Shared, ask: impl Fn(Client) -> F) -> Result<T> {
         loop {
-            let asked = match shared.client().await {
+            // The delay grows, or gateways that refuse at once would always win against a distant one.
+            let asked = match shared.find_client(STAGGER.delay(self.rounds + 1)).await {
                 Ok(client) => ask(client).await,
-                Err(error) => Err(error),
+                Err(error) => {
+                    // All gateways have been tried, so this round ends with the next step.
+                    let gateways = shared.gateways.lock().len().max(1);
+                    self.tried += gateways - 1 - self.tried % gateways;
+                    Err(error)
+                }
             };
             match asked {
                 Ok(reply) => return Ok(reply),
@@ -337,8 +357,15 @@ impl Search {
         // Shortly after a node is lost, the mesh may have no leader, policy node or edge.
         let passing = self.tried > 0 && error.is_retryable() && error.code != ErrorCode::ReplayDiffers;
         let gateways = shared.gateways.lock().len();
-        if !(lost || passing) || Instant::now() >= self.until || (gateways < 2 && self.tried == 0) {
+        if !(lost || passing) || Instant::now() >= self.until {
             return Err(error);
+        }
+        if gateways < 2 {
+            let first_error = self.first_error.get_or_insert_with(|| error.clone());
+            let has_left = error.code == ErrorCode::ShuttingDown || is_lost_with_call(&error);
+            if !has_left || self.tried >= RECONNECTS_MAX {
+                return Err(first_error.clone());
+            }
         }
         tracing::info!(%error, "gateway lost; continuing at another");
         shared.leave();
