@@ -48,7 +48,7 @@ def test_from_a_laptop_to_a_restricted_edge(single, rack, embedded, tmp_path):
         db.apply("sources.yaml", CLINIC / "governance.yaml", CLINIC / "policies.cedar")
         db.sql("CREATE VIEW wards AS SELECT name, ward FROM patients")
     token = rack[0].run("token", "create", "--role", "edge:clinic")
-    options = ["--seeds", rack[0].seed, "--token-file", "-", "--set", "labels.site=clinic"]
+    options = ["--name", "edge", "--seeds", rack[0].seed, "--token-file", "-", "--set", "labels.site=clinic"]
     edge = Machine(tmp_path / "edge", "edge", *options, token=token)
     wait_for_rows(rack[0].connect, "SELECT count(release) FROM system.nodes WHERE name = 'edge'", [(1,)])
     data = shutil.copytree(CLINIC / "data", edge.folder / "data")

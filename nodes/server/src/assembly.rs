@@ -23,7 +23,7 @@ use greylag_config::{Egress, Limits, NodeConfig};
 use greylag_connectors::{Connectors, NodeSecrets, open_node_store_on};
 use greylag_egress::{Route, Server};
 use greylag_engine::{Engine, EngineConfig, NodeMemory};
-use greylag_gateways::bearer;
+use greylag_gateways::{bearer, listener::Connections, tls::ServerTls};
 use greylag_macros::compile_once;
 use greylag_protocol::{MeshError, MeshId, Result, messages::join::Authority, principal::Principal, state::Member};
 use tokio::{task::JoinHandle, time::timeout};
@@ -32,11 +32,12 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     admin_token::{self, OwnToken},
     former_audit::set_former_chain_aside,
-    gateways::{Gateways, Servers},
+    gateways::{Gateways, Servers, limit_connections},
     identity::GatewayIdentity,
     metrics::{self, MetricsEndpoint},
     model::{open_embedder, open_model},
     process::measure_process,
+    status_file,
     traces::{Collector, OtlpExporter},
 };
 
@@ -77,6 +78,8 @@ pub struct Greylag {
     connectors: Arc<Connectors>,
     memory: NodeMemory,
     gateways: Servers,
+    connections: Arc<Connections>,
+    tls: Option<Arc<ServerTls>>,
     page: Option<JoinHandle<()>>,
     traces: Option<Arc<OtlpExporter>>,
     closing: CancellationToken,
@@ -158,10 +161,15 @@ impl Greylag {
         if let Some(model) = model.filter(|_| config.model.repair) {
             node.ctx().repairer.get_or_init(|| model);
         }
-        let render = records.then(|| metrics::record(node.clone(), &closing)).transpose()?;
-        let gateways = gateways.open(identity, own, &node, render.clone(), &closing).await?;
+        let render = records.then(|| metrics::record(node.clone(), &config.release().name, &closing)).transpose()?;
+        if is_durable {
+            tokio::spawn(closing.clone().run_until_cancelled_owned(status_file::keep_fresh(node.ctx().clone())));
+        }
+        let tls = identity.tls.clone();
+        let connections = limit_connections(&node);
+        let gateways = gateways.open(identity, own, &node, connections.clone(), render.clone(), &closing).await?;
         let page = page.zip(render).map(|(page, render)| page.open(render, closing.clone()));
-        Ok(Self { mesh, node, bootstrap, connectors, memory, gateways, page, traces, closing })
+        Ok(Self { mesh, node, bootstrap, connectors, memory, gateways, connections, tls, page, traces, closing })
     }
 
     /// The memory that all its queries share.
@@ -177,6 +185,39 @@ impl Greylag {
     /// Whether the gateway of this section of the configuration is open.
     pub fn serves(&self, section: &str) -> bool {
         self.gateways.contains_key(section)
+    }
+
+    /// Reads the gateways' TLS files again, and logs the outcome. Files that cannot be used change nothing.
+    pub async fn reload_certificates(&self) {
+        let Some(tls) = self.tls.clone() else {
+            return tracing::info!("nothing to reload: the gateways have no certificate");
+        };
+        match tokio::task::spawn_blocking(move || tls.reload()).await {
+            Ok(Ok(true)) => tracing::info!("reloaded the gateway's TLS files"),
+            Ok(Ok(false)) => tracing::info!("nothing to reload: the gateway's TLS files are those in use"),
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "cannot use the gateway's TLS files; the previous ones stay in use")
+            }
+            Err(error) => tracing::warn!(%error, "the gateway's TLS files have not been read"),
+        }
+    }
+
+    /// Makes the node unready, refuses new statements, and waits for running results and sub-queries, at most for
+    /// `timing.stop_grace_ms`. There is no way back: [`Self::stop`] has to follow.
+    pub async fn finish_work(&self) {
+        let ctx = self.node.ctx();
+        let grace_ms = ctx.timing.stop_grace_ms;
+        let mut finishing = std::pin::pin!(async {
+            ctx.work.finish().await;
+            self.connections.await_replies().await;
+        });
+        if futures::poll!(&mut finishing).is_ready() {
+            return;
+        }
+        tracing::info!(grace_ms, "waiting for running statements and sub-queries");
+        if timeout(Duration::from_millis(grace_ms), finishing).await.is_err() {
+            tracing::warn!(grace_ms, "`timing.stop_grace_ms` has passed; what still runs is ended");
+        }
     }
 
     /// Closes the gateways, stops the actors, leaves the mesh cleanly, lets the sources stop its statements.

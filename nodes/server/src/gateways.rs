@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
-use greylag_actors::{limits::bounds::Bound, node::Node};
+use greylag_actors::{limits::bounds::Bound, node::Node, vitals::Vitals};
+use greylag_cluster::identity::certificate::validity_of;
 use greylag_config::{
     FlightServer, GrpcWebServer, HttpServer, NodeConfig, PostgresServer, parse_resources, resource_json,
 };
@@ -14,9 +15,11 @@ use greylag_gateways::{
     metrics::Render,
     model::Model,
     postgres,
+    tls::ServerTls,
 };
 use greylag_protocol::{
     MeshError, NodeId, Result,
+    problem::Lifetime,
     state::{ControlState, Member, MemberStatus, Resource},
 };
 use tokio::{net::TcpListener, task::JoinHandle};
@@ -37,6 +40,9 @@ pub const USUAL: [(&str, &str); 5] = [
     ("mcp", "127.0.0.1:8002"),
     ("grpc_web", "127.0.0.1:8001"),
 ];
+
+/// Pause between two looks at the gateways' certificate.
+const CERTIFICATE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Running gateways, by their sections of the configuration.
 pub type Servers = BTreeMap<&'static str, JoinHandle<Result<()>>>;
@@ -78,6 +84,7 @@ impl Gateways {
         identity: GatewayIdentity,
         own: OwnToken,
         node: &Arc<Node>,
+        connections: Arc<Connections>,
         metrics: Option<Render>,
         closing: &CancellationToken,
     ) -> Result<Servers> {
@@ -87,13 +94,11 @@ impl Gateways {
         node.ctx().identity.get_or_init(|| authenticator.clone());
         let reporting = report_key_uses(mesh.clone(), authenticator.clone());
         tokio::spawn(closing.clone().run_until_cancelled_owned(reporting));
-        let front = Front {
-            service: node.statements(),
-            authenticator,
-            tls,
-            connections: connections(node),
-            model: self.model.clone(),
-        };
+        if let Some(tls) = &tls {
+            let watching = watch_certificate(tls.clone(), node.ctx().vitals.clone());
+            tokio::spawn(closing.clone().run_until_cancelled_owned(watching));
+        }
+        let front = Front { service: node.statements(), authenticator, tls, connections, model: self.model.clone() };
         let mut servers = Servers::new();
         let others = mesh.clone();
         let parts = flight::GatewayParts {
@@ -150,6 +155,15 @@ impl Gateways {
     }
 }
 
+/// Keeps the node informed of the end of the gateways' certificate, whose files can be replaced at any time.
+async fn watch_certificate(tls: Arc<ServerTls>, vitals: Arc<Vitals>) {
+    loop {
+        let validity = validity_of(&tls.read_certificate().await).ok();
+        vitals.note_gateway_certificate(validity.map(Lifetime::from));
+        tokio::time::sleep(CERTIFICATE_PAUSE).await;
+    }
+}
+
 fn find_asset(name: &str) -> Option<Asset> {
     let file = greylag_console::find_file(name)?;
     Some(Asset { media_type: file.media_type, plain: file.plain, gzip: file.gzip, brotli: file.brotli })
@@ -189,7 +203,7 @@ impl Limit for ListedLimit {
 }
 
 /// The connections of all gateways of a node.
-fn connections(node: &Node) -> Arc<Connections> {
+pub fn limit_connections(node: &Node) -> Arc<Connections> {
     let ctx = node.ctx();
     let (limits, timing) = (&ctx.limits, &ctx.timing);
     let listed = |name, max| Arc::new(ListedLimit(ctx.bounds.open(name, "gateways", max)));

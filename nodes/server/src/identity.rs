@@ -35,6 +35,8 @@ const USES_PAUSE: Duration = Duration::from_secs(60);
 /// Longest wait for the log's entry of a token that was created a moment ago.
 const KNOWN_WAIT: Duration = Duration::from_secs(1);
 
+const RELATIVE_PATHS: &str = "; a relative path is looked for in the working directory, then beside the configuration";
+
 /// Keys and bearer tokens from the replicated state.
 struct StateKeys {
     mesh: Mesh,
@@ -91,12 +93,15 @@ impl GatewayIdentity {
         let certificates =
             certificates.map(|c| CertificateTrust { trust_domain: c.trust_domain, roles: c.roles, may: c.may });
         let tls = match (&gateway.certificate, &gateway.key) {
-            (Some(certificate), Some(key)) => Some(Arc::new(ServerTls::load(TlsFiles {
-                certificate: certificate.clone(),
-                key: key.clone(),
-                client_ca: gateway.client_ca.clone(),
-                client_required: gateway.require_client_certificate,
-            })?)),
+            (Some(certificate), Some(key)) => {
+                let files = TlsFiles {
+                    certificate: certificate.clone(),
+                    key: key.clone(),
+                    client_ca: gateway.client_ca.clone(),
+                    client_required: gateway.require_client_certificate,
+                };
+                Some(Arc::new(ServerTls::load(files).map_err(|error| name_key(gateway, error))?))
+            }
             _ => None,
         };
         let directory = identity.ldap.as_ref().map(open_directory).transpose()?;
@@ -119,6 +124,19 @@ impl GatewayIdentity {
         };
         Ok(Arc::new(Authenticator::new(parts)?.with_directory(self.directory)))
     }
+}
+
+/// Adds the configuration key to an error that begins with its file.
+fn name_key(gateway: &Gateway, error: MeshError) -> MeshError {
+    for (key, path) in [("certificate", &gateway.certificate), ("key", &gateway.key), ("client_ca", &gateway.client_ca)]
+    {
+        let Some(path) = path else { continue };
+        if error.message.starts_with(&format!("`{}`", path.display())) {
+            let advice = if path.is_relative() && !path.exists() { RELATIVE_PATHS } else { "" };
+            return MeshError::invalid_config(format!("`gateway.{key}`: {}{advice}", error.message));
+        }
+    }
+    error
 }
 
 fn issuer(config: &IssuerConfig, route: &Route) -> Result<IssuerKeys> {

@@ -9,6 +9,7 @@ pub mod cases;
 pub mod connect;
 pub mod descriptors;
 pub mod embedded;
+pub mod exposure;
 mod former_audit;
 mod gateways;
 mod identity;
@@ -18,6 +19,7 @@ mod process;
 pub mod resources;
 pub mod rows;
 mod sealer;
+pub mod status_file;
 pub mod terminal;
 mod traces;
 

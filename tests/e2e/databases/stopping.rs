@@ -27,6 +27,9 @@ async fn stop_edge(kind: &str, url: &str, delay: Duration, is_running: impl FnMu
     wait_until(is_running);
     proxy.delay_new_connections(delay);
     kill(Pid::from_raw(edge.pid().unwrap().cast_signed()), Signal::SIGTERM)?;
+    // The statement would take all of the grace period, which a second signal ends.
+    wait_until(|| fs::read_to_string(edge.log_file()).is_ok_and(|log| log.contains("waiting for running statements")));
+    kill(Pid::from_raw(edge.pid().unwrap().cast_signed()), Signal::SIGTERM)?;
     wait_until(|| edge.ended().is_some());
     reading.abort();
     Ok(fs::read_to_string(edge.log_file())?)

@@ -1,9 +1,10 @@
 //! How command-line clients find their server and their credentials.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use greylag_client::{Access, ClientTls, Connection};
+use greylag_server::admin_token::ADMIN_TOKEN_FILE;
 
 use super::{local_node::LocalNode, terminal::print_message};
 
@@ -22,7 +23,8 @@ pub struct Target {
     pub token: Option<String>,
     #[command(flatten)]
     local: LocalNode,
-    /// Certificate authorities (PEM) to trust instead of the public ones. All servers must then use TLS
+    /// Certificate authorities (PEM) to trust instead of the public ones. All servers must then use TLS. Without it and
+    /// without --server, the certificate that --config names is trusted too
     #[arg(long, env = "GREYLAG_TLS_CA")]
     pub tls_ca: Option<PathBuf>,
     /// Client certificate (PEM). All servers must then use TLS. Without --token it identifies you
@@ -36,15 +38,47 @@ pub struct Target {
 impl Target {
     pub async fn connect(&self) -> anyhow::Result<Connection> {
         let access = self.access()?;
-        let server = match &self.server {
-            Some(server) => Some(server.clone()),
-            // Somebody with credentials of their own may not be allowed to read the node's configuration.
-            None => self.local.find_server().unwrap_or_else(|error| {
-                print_message!("using {DEFAULT_SERVER}: {error}");
-                None
-            }),
-        };
-        Ok(Connection::open_as(server.as_deref().unwrap_or(DEFAULT_SERVER), access).await?)
+        if let Some(server) = &self.server {
+            return Ok(Connection::open_as(server, access).await?);
+        }
+        if let Some(own) = self.local.find_configured_gateway()
+            && let Some(access) = self.trust_certificate(&access, &own.certificate)
+        {
+            return Ok(Connection::open_as(&own.servers, access).await?);
+        }
+        // Somebody with credentials of their own may not be allowed to read the node's configuration.
+        let server = self.local.find_server().unwrap_or_else(|error| {
+            print_message!("using {DEFAULT_SERVER}: {error}");
+            None
+        });
+        let server = server.as_deref().unwrap_or(DEFAULT_SERVER);
+        // The certificate stays in the data directory when the node is started without `--expose` again.
+        if let Some(certificate) = self.local.find_exposed_certificate()
+            && let Some(access) = self.trust_certificate(&access, &certificate)
+            && let Ok(connection) = Connection::open_as(server, access).await
+        {
+            return Ok(connection);
+        }
+        Ok(Connection::open_as(server, access).await?)
+    }
+
+    /// `None` if `--tls-ca` says whom to trust, or if this user cannot read the certificate.
+    fn trust_certificate(&self, access: &Access, certificate: &Path) -> Option<Access> {
+        if self.tls_ca.is_some() {
+            return None;
+        }
+        let tls = access.tls.clone().unwrap_or_default().trust_certificate(certificate).ok()?;
+        Some(Access { token: access.token.clone(), tls: Some(tls) })
+    }
+
+    /// Returns the data directory of the node on this machine, if the options name no server and no credentials, and
+    /// that node has no admin token.
+    pub fn find_node_without_token(&self) -> Option<PathBuf> {
+        if self.server.is_some() || self.token.is_some() || self.tls_cert.is_some() {
+            return None;
+        }
+        let data_dir = self.local.find_data_dir().ok()?;
+        matches!(data_dir.join(ADMIN_TOKEN_FILE).try_exists(), Ok(false)).then_some(data_dir)
     }
 
     /// The node on this machine with its admin token, whatever the other options name.

@@ -4,6 +4,7 @@
 
 use std::{
     fs::{self, Permissions},
+    hash::{BuildHasher, RandomState},
     io::Write,
     net::{Ipv6Addr, SocketAddr},
     os::unix::fs::{MetadataExt, PermissionsExt, fchown},
@@ -15,7 +16,11 @@ use anyhow::{Context, bail, ensure};
 use clap::{Args, ValueEnum};
 use greylag_cluster::identity::{DirectoryStage, token};
 use greylag_config::{NodeConfig, flatten, parse_value};
-use greylag_server::connect::quoted;
+use greylag_gateways::tls::{ServerTls, TlsFiles};
+use greylag_server::{
+    connect::quoted,
+    exposure::{CERTIFICATE_FILE, EXPOSED_SECTIONS, KEY_FILE, SelfSigned, check_hosts, is_self_signed, is_usable_for},
+};
 use tempfile::NamedTempFile;
 use toml::{Table, Value};
 
@@ -28,6 +33,8 @@ const REFERENCE: &str = include_str!("../../../../config/greylag.toml");
 /// The presets' paths are those of a service with its configuration here.
 const SYSTEM_DIR: &str = "/etc/greylag";
 const MESH_PORT: u16 = 7400;
+/// How much of the machine's name an edge's name has. A node's name has at most 63 characters.
+const MACHINE_CHARS_MAX: usize = 40;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Preset {
@@ -46,7 +53,7 @@ pub struct InitArgs {
     /// Folder for greylag.toml, join.token and greylag-data. With /etc/greylag, the data goes to /var/lib/greylag
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Name of the node [default: `node`, `edge`, or in a rack its host]
+    /// Name of the node [default: `node`; in a rack its host; for an edge its machine with a random suffix]
     #[arg(long)]
     name: Option<String>,
     /// For a rack, all its machines; for an edge, nodes of the mesh. Separated by commas
@@ -58,6 +65,16 @@ pub struct InitArgs {
     /// File with the join token, or `-` for standard input. The first machine of a rack needs none
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
+    /// Open Flight SQL, PostgreSQL and HTTP to the network, with TLS, for clients that use these names. Without
+    /// --certificate or `gateway.certificate`, a self-signed one is made, which is also good for all --seeds
+    #[arg(long, value_name = "HOST", value_delimiter = ',', value_parser = parse_host)]
+    expose: Vec<String>,
+    /// For --expose: a certificate (PEM) to copy into the folder, such as gateway.pem of the rack's first machine
+    #[arg(long, value_name = "FILE", requires_all = ["expose", "key"])]
+    certificate: Option<PathBuf>,
+    /// The private key of --certificate (PEM)
+    #[arg(long, value_name = "FILE", requires = "certificate")]
+    key: Option<PathBuf>,
     /// Set any configuration key: `--set labels.site=a`; can be repeated
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
@@ -74,12 +91,26 @@ fn parse_address(text: &str) -> Result<(String, u16), String> {
         Some((host, port)) if !port.ends_with(']') => (host, port.parse().ok().filter(|port| *port != 0)),
         _ => (text.trim(), Some(MESH_PORT)),
     };
-    let is_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+    match port {
+        Some(port) if is_host(host) => Ok((host.to_owned(), port)),
+        _ => Err("expected HOST or HOST:PORT, with an IPv6 address in brackets".to_owned()),
+    }
+}
+
+/// Parses a name under which clients reach a node.
+pub(super) fn parse_host(text: &str) -> Result<String, String> {
+    match text.trim() {
+        "0.0.0.0" | "[::]" => Err("expected the name or address that clients use, such as db.example".to_owned()),
+        host if is_host(host) => Ok(host.to_owned()),
+        _ => Err("expected a host without a port, with an IPv6 address in brackets".to_owned()),
+    }
+}
+
+fn is_host(text: &str) -> bool {
+    match text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
         Some(address) => address.parse::<Ipv6Addr>().is_ok(),
-        None => !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)),
-    };
-    let port = port.filter(|_| is_host).ok_or("expected HOST or HOST:PORT, with an IPv6 address in brackets")?;
-    Ok((host.to_owned(), port))
+        None => !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c)),
+    }
 }
 
 pub fn run(args: &InitArgs) -> anyhow::Result<ExitCode> {
@@ -90,12 +121,20 @@ pub fn run(args: &InitArgs) -> anyhow::Result<ExitCode> {
     let joins = !args.seeds.is_empty() || args.token_file.is_some();
     ensure!(args.preset != Preset::Single || !joins, "--seeds and --token-file are for `rack` and `edge`");
     ensure!(args.preset == Preset::Rack || args.advertise.is_none(), "--advertise is for `rack`");
+    ensure!(
+        args.preset != Preset::Edge || args.expose.is_empty(),
+        "--expose is for `single` and `rack`: an edge has no clients"
+    );
     let dir = std::path::absolute(&args.dir)?;
     let (file, token_file) = (dir.join("greylag.toml"), dir.join("join.token"));
     ensure!(args.force || !file.exists(), "`{}` exists; --force replaces it", file.display());
     let table = fill_preset(args, &dir, &token_file)?;
     let config = greylag_config::load(None, [], &flatten("", &table))?.config;
-    if let Some(token) = choose_token(args, &token_file)? {
+    let token = choose_token(args, &token_file)?;
+    if !args.expose.is_empty() {
+        provide_certificate(args, &dir, &config)?;
+    }
+    if let Some(token) = token {
         write_file(&token_file, &format!("{token}\n"), Some(&config))?;
         if args.token_file.is_none() {
             print_line!("this token founds the mesh: copy it to the other machines, for their --token-file");
@@ -113,14 +152,64 @@ pub fn run(args: &InitArgs) -> anyhow::Result<ExitCode> {
     } else {
         print_line!("to start the node: greylag node --config {}", quoted(&file.to_string_lossy()));
     }
+    if !args.expose.is_empty() {
+        print_client_command(&config);
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+fn print_client_command(config: &NodeConfig) {
+    let Some((server, certificate)) = config.flight.advertised().zip(config.gateway.certificate.as_ref()) else {
+        return;
+    };
+    let mut command = format!("greylag sql --server grpc+tls://{server} --token TOKEN");
+    if is_self_signed(certificate) {
+        print_line!("clients need a copy of {}, but not of its key", certificate.display());
+        command.push_str(&format!(" --tls-ca {CERTIFICATE_FILE}"));
+    }
+    print_line!("to connect from another machine: {command}");
+}
+
+/// Copies or makes the certificate of `--expose`, unless the configuration names one elsewhere or the folder has one.
+fn provide_certificate(args: &InitArgs, dir: &Path, config: &NodeConfig) -> anyhow::Result<()> {
+    let certificate_file = dir.join(CERTIFICATE_FILE);
+    let key_file = dir.join(KEY_FILE);
+    if args.set.iter().any(|(key, _)| key == "gateway.certificate") {
+        ensure!(args.certificate.is_none(), "pass either --certificate or `--set gateway.certificate`");
+        return Ok(());
+    }
+    if let Some((certificate, key)) = args.certificate.as_ref().zip(args.key.as_ref()) {
+        let files =
+            TlsFiles { certificate: certificate.clone(), key: key.clone(), client_ca: None, client_required: false };
+        ServerTls::load(files)?;
+        check_hosts(certificate, &args.expose)?;
+        write_file(&key_file, &fs::read_to_string(key)?, Some(config))?;
+        return write_file(&certificate_file, &fs::read_to_string(certificate)?, None);
+    }
+    if key_file.exists() && is_usable_for(&certificate_file, &args.expose) {
+        return Ok(());
+    }
+    ensure!(
+        !key_file.exists() || is_self_signed(&certificate_file),
+        "`{}` is not a current certificate for these names: pass one with --certificate, or remove it and `{}`",
+        certificate_file.display(),
+        key_file.display()
+    );
+    let machines = args.seeds.iter().chain(&args.advertise).map(|(host, _)| host);
+    let made = SelfSigned::generate(&args.expose.iter().chain(machines).cloned().collect::<Vec<_>>())?;
+    write_file(&key_file, &made.key, Some(config))?;
+    write_file(&certificate_file, &made.certificate, None)?;
+    if args.preset == Preset::Rack {
+        print_line!("all machines need the same certificate: copy both files, for their --certificate and --key");
+    }
+    Ok(())
 }
 
 fn fill_preset(args: &InitArgs, dir: &Path, token_file: &Path) -> anyhow::Result<Table> {
     ensure!(dir.to_str().is_some(), "`{}` is not UTF-8", dir.display());
     let single = include_str!("../../../../config/presets/single.toml");
     let (texts, name) = match (args.preset, &args.advertise) {
-        (Preset::Edge, _) => (vec![include_str!("../../../../config/presets/edge.toml")], "edge".to_owned()),
+        (Preset::Edge, _) => (vec![include_str!("../../../../config/presets/edge.toml")], name_edge()),
         (_, Some(address)) => {
             (vec![single, include_str!("../../../../config/presets/rack.toml")], name_machine(address, &args.seeds))
         }
@@ -132,6 +221,17 @@ fn fill_preset(args: &InitArgs, dir: &Path, token_file: &Path) -> anyhow::Result
     }
     // Those of the presets are examples.
     table.remove("labels");
+    let uses_v6 = args.seeds.iter().map(|(host, _)| host).chain(&args.expose).any(|host| host.starts_with('['));
+    let any = if uses_v6 { Ipv6Addr::UNSPECIFIED.into() } else { [0, 0, 0, 0].into() };
+    for section in EXPOSED_SECTIONS {
+        let Some(Value::String(address)) = table.remove(section) else { continue };
+        let mut address: SocketAddr = address.parse()?;
+        if !args.expose.is_empty() {
+            address.set_ip(any);
+        }
+        // In a section, its other keys can be added by hand.
+        set_key(&mut table, &format!("{section}.listen"), address.to_string().into());
+    }
     let mut set = |key: &str, value: Value| set_key(&mut table, key, value);
     set("name", args.name.clone().unwrap_or(name).into());
     if dir != Path::new(SYSTEM_DIR) {
@@ -141,8 +241,6 @@ fn fill_preset(args: &InitArgs, dir: &Path, token_file: &Path) -> anyhow::Result
         let mut seeds: Vec<String> = args.seeds.iter().map(|(host, port)| format!("{host}:{port}")).collect();
         seeds.sort();
         seeds.dedup();
-        let uses_v6 = seeds.iter().any(|seed| seed.starts_with('['));
-        let any = if uses_v6 { Ipv6Addr::UNSPECIFIED.into() } else { [0, 0, 0, 0].into() };
         let port = args.advertise.as_ref().map_or(MESH_PORT, |(_, port)| *port);
         set("listen", SocketAddr::new(any, port).to_string().into());
         if let Some((host, _)) = &args.advertise {
@@ -152,8 +250,33 @@ fn fill_preset(args: &InitArgs, dir: &Path, token_file: &Path) -> anyhow::Result
         set("seeds", seeds.into());
         set("join_token", format!("file:{}", token_file.display()).into());
     }
-    args.set.iter().for_each(|(key, value)| set(key, parse_value(key, value)));
+    if !args.expose.is_empty() {
+        set("gateway.certificate", dir.join(CERTIFICATE_FILE).display().to_string().into());
+        set("gateway.key", dir.join(KEY_FILE).display().to_string().into());
+    }
+    for (key, text) in &args.set {
+        let value = parse_value(key, text);
+        if EXPOSED_SECTIONS.contains(&key.as_str()) && value.is_str() {
+            set(&format!("{key}.listen"), value);
+        } else {
+            set(key, value);
+        }
+    }
+    if let Some(host) = args.expose.first() {
+        let flight = greylag_config::load(None, [], &flatten("", &table))?.config.flight;
+        if let (Some(address), None) = (flight.listen, flight.advertise) {
+            set_key(&mut table, "flight.advertise", format!("{host}:{}", address.port()).into());
+        }
+    }
     Ok(table)
+}
+
+/// Edges are set up by different people, and their machines often have the same name.
+fn name_edge() -> String {
+    let machine = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let machine = machine.chars().take_while(|c| c.is_ascii_alphanumeric() || *c == '-').take(MACHINE_CHARS_MAX);
+    let suffix = RandomState::new().hash_one(()) % 0x100_0000;
+    format!("edge-{}-{suffix:06x}", machine.collect::<String>())
 }
 
 /// The host, and the port too if nodes share the host.
@@ -213,7 +336,24 @@ fn write_file(path: &Path, text: &str, secret_of: Option<&NodeConfig>) -> anyhow
 
 #[cfg(test)]
 mod tests {
-    use super::parse_address;
+    use super::{name_edge, parse_address, parse_host};
+
+    #[test]
+    fn each_edge_gets_a_name_of_its_own() {
+        let names = [name_edge(), name_edge(), name_edge()];
+        assert!(names.iter().all(|name| name.starts_with("edge-") && name.len() <= 63), "{names:?}");
+        assert!(names[0] != names[1] || names[1] != names[2]);
+    }
+
+    #[test]
+    fn clients_use_a_host_without_a_port() {
+        for host in ["db.example", "10.0.0.1", "[::1]"] {
+            assert_eq!(parse_host(host).as_deref(), Ok(host));
+        }
+        for text in ["", "db.example:5439", "https://db.example", "0.0.0.0", "[::]", "::1"] {
+            assert!(parse_host(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn addresses_have_a_host_and_may_have_a_port() {

@@ -9,10 +9,21 @@ use anyhow::anyhow;
 use clap::Args;
 use greylag_cluster::identity::DirectoryStage;
 use greylag_config::NodeConfig;
-use greylag_server::{admin_token::ADMIN_TOKEN_FILE, connect::format_server};
+use greylag_server::{
+    admin_token::ADMIN_TOKEN_FILE,
+    connect::{format_server, localize},
+    exposure::CERTIFICATE_FILE,
+};
 
 /// `data_dir` of the presets.
 const SYSTEM_DATA_DIR: &str = "/var/lib/greylag";
+
+/// How to reach a node without knowing who has signed its certificate, or for which name.
+pub struct OwnGateway {
+    /// A value of `--server`.
+    pub servers: String,
+    pub certificate: PathBuf,
+}
 
 #[derive(Debug, Clone, Args)]
 pub struct LocalNode {
@@ -45,6 +56,21 @@ impl LocalNode {
     /// The configured Flight SQL server, if there is one.
     pub fn find_server(&self) -> anyhow::Result<Option<String>> {
         Ok(self.load_config()?.as_ref().and_then(format_server))
+    }
+
+    /// The Flight SQL server of the configuration, if it has TLS.
+    pub fn find_configured_gateway(&self) -> Option<OwnGateway> {
+        let config = self.load_config().ok()??;
+        // The advertised address may be that of a load balancer, so it comes second.
+        let mut servers = vec![format!("grpc+tls://{}", localize(config.flight.listen?)), format_server(&config)?];
+        servers.dedup();
+        Some(OwnGateway { servers: servers.join(","), certificate: config.gateway.certificate? })
+    }
+
+    /// The certificate that `greylag node --expose` has made, if there is one.
+    pub fn find_exposed_certificate(&self) -> Option<PathBuf> {
+        let certificate = self.find_data_dir().ok()?.join(CERTIFICATE_FILE);
+        certificate.exists().then_some(certificate)
     }
 
     pub fn read_admin_token(&self) -> anyhow::Result<String> {
