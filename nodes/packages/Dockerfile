@@ -23,4 +23,5 @@ WORKDIR /var/lib/greylag
 VOLUME /var/lib/greylag
 EXPOSE 7400/udp 5439 8000 50051
 ENTRYPOINT ["greylag"]
-CMD ["node", "--dev", "--hide-token"]
+# A published port does not reach the container's loopback. Clients need TLS and a token.
+CMD ["node", "--dev", "--hide-token", "--expose", "localhost"]

@@ -26,7 +26,8 @@ x-node: &node
   depends_on:
     secrets: { condition: service_completed_successfully }
   restart: unless-stopped
-  stop_grace_period: 20s
+  # Longer than `timing.stop_grace_ms` and the stop that follows it.
+  stop_grace_period: 40s
   tmpfs: [/tmp]
   healthcheck:
     test: [CMD, greylag, sql, -c, SELECT 1]

@@ -4,7 +4,9 @@ import base64
 import json
 import random
 import re
+import shlex
 import ssl
+import tomllib
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -87,6 +89,36 @@ def test_the_dockerfile_and_the_workflow_pass_their_linters():
     need_tools("dockerfile-utils", "actionlint")
     assert run("dockerfile-utils", "lint", PACKAGES / "Dockerfile") == ""
     run("actionlint", ROOT / ".github/workflows/release.yml")
+
+
+def test_the_default_command_of_the_image_is_reached_from_outside_with_tls_and_a_token(tmp_path: Path) -> None:
+    need_namespaces()
+    need_tools("curl")
+    command = json.loads(re.findall(r"^CMD (.*)", (PACKAGES / "Dockerfile").read_text(), re.MULTILINE)[0])
+    (example,) = re.findall(r"^curl .*", (ROOT / "docs/install.md").read_text(), re.MULTILINE)
+    # In a network of its own, this address stands for the container's, to which Docker forwards a published port.
+    script = f"""
+    ip link set lo up && ip address add 192.0.2.2/32 dev lo
+    greylag {shlex.join(command)} > log 2>&1 &
+    until greylag sql -c 'SELECT 1' && grep 'console at' log; do kill -0 $!; sleep 0.2; done
+    grep 'open to the network' log
+    test "$(grep -cFf data/admin.token log)" = 0
+    cp data/gateway.pem . && GREYLAG_TOKEN=$(cat data/admin.token)
+    curl() {{ command curl -sS --connect-to localhost:8000:192.0.2.2:8000 "$@"; }}
+    {example} | grep 42
+    curl --cacert gateway.pem https://localhost:8000/v1/sql -d 'SELECT 1' | grep GL2001
+    if curl http://localhost:8000/health/live; then exit 1; fi
+    """
+    variables = {"PATH": f"{Path(BINARY).parent}:/usr/sbin:/usr/bin:/bin", "GREYLAG_DATA_DIR": str(tmp_path / "data")}
+    run("unshare", "-npf", "--kill-child", "bash", "-ec", script, env=variables)
+
+
+def test_the_chart_requests_the_memory_that_the_manual_asks_for() -> None:
+    factor = float(re.findall(r"Reserve ([\d.]+) times", (ROOT / "docs/memory.md").read_text())[0])
+    limit = tomllib.loads(run(BINARY, "init", "--reference"))["limits"]["node_memory_bytes_max"]
+    values = yaml.safe_load((PACKAGES / "helm/values.yaml").read_text())
+    for kind in ("voters", "workers"):
+        assert int(values[kind]["resources"]["requests"]["memory"].removesuffix("Gi")) << 30 >= factor * limit
 
 
 def test_the_chart_fits_the_schemas_of_kubernetes():

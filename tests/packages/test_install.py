@@ -23,6 +23,8 @@ systemd-analyze security --offline=true --threshold=20 "$unit" | tail -n 1
 as_user() { (cd /var/lib/greylag && setpriv --reuid greylag --regid greylag --clear-groups --no-new-privs "$@"); }
 as_user $(sed -n 's/^ExecStart=//p' "$unit") > journal 2>&1 &
 until as_user greylag sql -c 'SELECT 1' && grep 'new mesh' journal; do kill -0 $!; sleep 0.2; done
+MAINPID=$(grep -lx greylag /proc/[0-9]*/comm | cut -d/ -f3) && export MAINPID && eval "$(sed -n 's/^ExecReload=//p' "$unit")"
+until grep 'nothing to reload' journal; do kill -0 $!; sleep 0.2; done
 test "$(grep -cFf /var/lib/greylag/admin.token journal)" = 0
 curl -fsS --noproxy '*' http://127.0.0.1:8000/ | grep '<script'
 greylag simulate --help > /dev/null

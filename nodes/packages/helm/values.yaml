@@ -8,7 +8,8 @@ voters:
   storage: 10Gi
   storageClass: ""
   resources:
-    requests: { cpu: "1", memory: 4Gi }
+    # 1.5 times `limits.node_memory_bytes_max`, as docs/memory.md asks. Lower that key in `config` before you lower this.
+    requests: { cpu: "1", memory: 6Gi }
   nodeSelector: {}
   tolerations: []
 
@@ -21,7 +22,7 @@ workers:
   targetCpuPercent: 70
   storage: 20Gi  # for spilled rows; it ends with the pod
   resources:
-    requests: { cpu: "2", memory: 4Gi }
+    requests: { cpu: "2", memory: 6Gi }
   nodeSelector: {}
   tolerations: []
 

@@ -35,7 +35,8 @@ template:
       {{- end }}
     annotations: {{ merge (dict "checksum/config" (sha256sum .Values.config)) .Values.podAnnotations | toJson }}
   spec:
-    terminationGracePeriodSeconds: {{ add .Values.drainSeconds 30 }}
+    # After the drain come `timing.stop_grace_ms` and the stop itself.
+    terminationGracePeriodSeconds: {{ add .Values.drainSeconds 40 }}
     {{- with .Values.serviceAccount }}
     serviceAccountName: {{ quote . }}
     {{- end }}
