@@ -3,7 +3,10 @@
 use greylag_protocol::{ErrorCode, MeshError, Result, level::Level, state::STATE_VERSION, wire};
 use serde::Deserialize;
 
-use super::{legacy::Generation, refuse_format};
+use super::{
+    legacy::{self, Generation},
+    refuse_format,
+};
 use crate::state::{Archive, SNAPSHOT_BYTES_MAX};
 
 /// What can be read of a backup of any level.
@@ -23,9 +26,18 @@ impl Archive {
     /// of a later format or level.
     pub fn unpack(bytes: &[u8]) -> Result<Self> {
         let version = Self::read_state_version(bytes)?;
-        if let Some(generation) = Generation::ALL.into_iter().find(|old| old.state_format() == version) {
-            return generation.read_backup(Self::verify_digest(bytes)?);
+        let Some(generation) = Generation::ALL.into_iter().find(|old| old.state_format() == version) else {
+            return Self::unpack_current(bytes);
+        };
+        let archive = generation.read_backup(Self::verify_digest(bytes)?)?;
+        match legacy::open_envelope(&archive) {
+            Some(enclosed) => Self::unpack_current(enclosed),
+            None => Ok(archive),
         }
+    }
+
+    fn unpack_current(bytes: &[u8]) -> Result<Self> {
+        let version = Self::read_state_version(bytes)?;
         if version != STATE_VERSION {
             return Err(refuse_format("the snapshot's state", version, STATE_VERSION));
         }
@@ -41,12 +53,13 @@ impl Archive {
         wire::decode(body, SNAPSHOT_BYTES_MAX)
     }
 
-    /// For command lines of release 0.1.0, which read a backup before they save it: in state format 9, unless that
-    /// would lose more than the protocol level.
+    /// For command lines of release 0.1.0, which read a backup before they save it, in state format 9. If that format
+    /// would lose more than the protocol level, it is only an envelope around [`Self::pack`].
     pub fn pack_for_old_clients(&self) -> Result<Vec<u8>> {
-        match super::legacy::write_backup(self) {
-            Some(body) => Ok(Self::frame_body(Generation::Postcard.state_format(), &body)),
-            None => self.pack(),
-        }
+        let body = match legacy::write_backup(self) {
+            Some(body) => body,
+            None => legacy::write_envelope(self)?,
+        };
+        Ok(Self::frame_body(Generation::Postcard.state_format(), &body))
     }
 }

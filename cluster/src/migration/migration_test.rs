@@ -201,3 +201,22 @@ fn old_clients_get_their_own_format_and_a_later_level_is_refused() {
     archive.state.level.0 += 1;
     assert_eq!(Archive::unpack(&archive.pack().unwrap()).unwrap_err().code, ErrorCode::ProtocolVersion);
 }
+
+#[test]
+fn old_clients_get_what_their_format_lacks_in_an_envelope() {
+    let bytes = fs::read(unpack_fixture(OLD[1]).path().join("mesh.backup")).unwrap();
+    let mut archive = Archive::unpack(&bytes).unwrap();
+    archive.state.level = Level::NEWEST;
+    archive.state.held.insert(Role::Worker, [NodeId(1)].into());
+
+    let saved = archive.pack_for_old_clients().unwrap();
+
+    assert_eq!(Archive::unpack(&saved).unwrap(), archive);
+    // This is how the command line of that release reads it, and what it prints.
+    assert_eq!(Archive::read_state_version(&saved).unwrap(), Generation::Postcard.state_format());
+    let seen = Generation::Postcard.read_backup(Archive::verify_digest(&saved).unwrap()).unwrap().state;
+    assert_eq!(seen.epoch, archive.state.epoch);
+    assert!(seen.sources.keys().eq(archive.state.sources.keys()));
+    assert!(seen.members.keys().eq(archive.state.members.keys()));
+    assert_eq!(seen.mesh, None, "a release that cannot open the envelope must refuse to restore it");
+}

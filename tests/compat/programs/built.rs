@@ -9,7 +9,7 @@ use std::{
 
 use greylag_tests::stdout_of;
 
-use super::{MANY_ROWS, Nodes, select_many_rows};
+use super::{MANY_ROWS, Nodes, backup::restore_backup, select_many_rows};
 
 /// Arguments, separated by `|`, and a part of the output.
 const COMMANDS: &[(&str, &str)] = &[
@@ -44,6 +44,12 @@ async fn built_clients_run_their_commands_and_survive_their_gateway() {
         for (arguments, expected) in COMMANDS {
             let output = run(arguments);
             assert!(output.contains(expected), "{} {arguments}: {output}", binary.display());
+        }
+        // The command line of c2e87b9 reads only backups of its own format.
+        if binary.to_string_lossy().contains("3b136f7") {
+            let backup = nodes.dir.path().join("backup");
+            assert!(run(&format!("snapshot|save|{}", backup.display())).contains("3 members"));
+            restore_backup(&backup);
         }
         let job = run("job|submit|-c|SELECT 7 AS n");
         assert_eq!(run(&format!("job|fetch|{}|--format|csv", job.trim())), "n\n7\n");

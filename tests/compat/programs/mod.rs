@@ -1,6 +1,7 @@
 //! Programs written against earlier releases keep working, and today's client works with nodes of other releases.
 
 mod admin;
+mod backup;
 mod built;
 mod columns;
 mod kept_files;

@@ -6,6 +6,7 @@
 //! INVARIANT: no type that can change is decoded by position.
 
 mod bincode_layout;
+mod envelope;
 mod frozen;
 mod log;
 mod postcard_layout;
@@ -16,6 +17,7 @@ use std::collections::BTreeSet;
 use greylag_protocol::{MeshError, NodeId, Result, state::ControlState, wire};
 use serde::{Serialize, de::DeserializeOwned};
 
+pub(super) use self::envelope::{open_envelope, write_envelope};
 use self::{bincode_layout::Bincode, postcard_layout::Postcard};
 use super::log_image::{LogImage, NewLog};
 use crate::{
@@ -113,10 +115,15 @@ fn read_backup<L: Layout>(body: &[u8]) -> Result<Archive> {
 
 /// The body of a backup in state format 9. `None` if it cannot hold all that a restore uses, besides the level.
 pub(super) fn write_backup(archive: &Archive) -> Option<Vec<u8>> {
-    let body = postcard::to_allocvec(&transcode::<frozen::Archive<Postcard>>(archive).ok()?).ok()?;
+    let body = encode_backup(archive)?;
     let mut read = read_backup::<Postcard>(&body).ok()?;
     (read.state.level, read.state.releases) = (archive.state.level, archive.state.releases.clone());
     (read == *archive).then_some(body)
+}
+
+/// Leaves out the fields that state format 9 lacks. `None` for a variant that it lacks.
+fn encode_backup(archive: &Archive) -> Option<Vec<u8>> {
+    postcard::to_allocvec(&transcode::<frozen::Archive<Postcard>>(archive).ok()?).ok()
 }
 
 fn convert_identity<L: Layout>(name: &str, body: &[u8], restricted: &BTreeSet<NodeId>) -> Result<Vec<u8>> {
