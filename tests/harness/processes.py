@@ -97,6 +97,22 @@ class Process:
     def measure_peak_bytes(self) -> int:
         return 1024 * int(Path(f"/proc/{self._child.pid}/status").read_text().split("VmHWM:")[1].split()[0])
 
+    @property
+    def pid(self) -> int:
+        return self._child.pid
+
+    def is_running(self) -> bool:
+        return self._child.poll() is None
+
+    def send_signal(self, number: int) -> None:
+        self._child.send_signal(number)
+
+    def wait_for_log(self, text: str) -> None:
+        self.wait_for(f"`{text}` in the log", lambda: text in self.log.read_text())
+
+    def wait_for_exit(self) -> int:
+        return self._child.wait(PATIENCE_SECONDS)
+
     def stop(self, seconds: float = PATIENCE_SECONDS) -> int:
         """Sends SIGTERM, and returns the exit code. A server that does not end in time is killed, which is an error."""
         self._child.terminate()

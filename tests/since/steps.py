@@ -22,8 +22,8 @@ CLIENT_STEPS = {"adbc", "clients", "dialects"} | SQL_STEPS
 PACKAGE_STEPS = {"pack", "packages"}
 TOURS = {"demo", "tour", "hostile", "governance", "scale"}
 CRATE_STEPS = {"fmt", "clippy", "unit"}
-E2E_STEPS = {"chaos", "e2e", "newest", "old-clients"}
-SUITES = {"access", "agents", "clinic", "console", "doctests", "lakes", "simulate"}
+E2E_STEPS = {"chaos", "e2e", "newest", "old-clients", "old-release"}
+SUITES = {"access", "agents", "clinic", "console", "doctests", "lakes", "operations", "simulate", "soak"}
 
 # The steps that run the binary of this crate.
 BINARY = "greylag"
@@ -68,10 +68,11 @@ READERS: dict[str, Readers | None] = {
     "tests/dialects/": Readers({"dialects"}, {"greylag-dialects"}),
     "tests/e2e/": Readers(crates={"greylag-tests"}),
     "tests/governance/": Readers({"access"}),
-    "tests/harness/": Readers(CLIENT_STEPS | PACKAGE_STEPS | {"access", "agents", "lakes"}),
+    "tests/harness/": Readers(CLIENT_STEPS | PACKAGE_STEPS | {"access", "agents", "lakes", "operations", "soak"}),
     "tests/lakes/": Readers(PACKAGE_STEPS | {"lakes"}),
     "tests/lint-crates": Readers({"clippy"}),
     "tests/lint-scripts": Readers(),
+    "tests/operations/": Readers({"operations", "soak"}),
     "tests/packages/": Readers(PACKAGE_STEPS),
     "tests/since/": Readers({"since"}),
     "tests/sql/": Readers(SQL_STEPS | {"clients"}, {"greylag-engine"}),
@@ -202,7 +203,7 @@ def select_steps(paths: list[str], crates: list[Crate]) -> Selection:
             if not path.endswith(".rs"):
                 selection.steps.add("scripts")
     if "chaos" in selection.steps:
-        selection.steps |= {"chaos-a", "chaos-b"}
+        selection.steps |= {"chaos-a", "chaos-b", "chaos-links", "chaos-zones"}
     return selection
 
 

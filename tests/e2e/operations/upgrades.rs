@@ -1,8 +1,11 @@
 //! The rolling upgrade of docs/upgrades.md, with its commands, while clients read through a restricted edge and behind a
 //! row filter. The former release is the binary in `GREYLAG_TEST_FORMER_BINARY`, or else this one, held a level back.
 
+mod stored;
+
 use std::{
     env, fs,
+    path::Path,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
     thread,
     time::Duration,
@@ -30,7 +33,11 @@ const POLICIES: &str = r#"
 
 fn install_former(config: NodeConfig) -> Machine {
     let former = env::var_os("GREYLAG_TEST_FORMER_BINARY").map_or_else(binary, Into::into);
-    let machine = Machine(NodeProcess::prepare(NodeConfig { level_max: Some(FORMER), ..config }, &former).unwrap());
+    install_earlier(config, &former, FORMER)
+}
+
+fn install_earlier(config: NodeConfig, binary: &Path, level: Level) -> Machine {
+    let machine = Machine(NodeProcess::prepare(NodeConfig { level_max: Some(level), ..config }, binary).unwrap());
     let mut keys = toml::Table::try_from(&machine.0.config).unwrap();
     remove_defaults(&mut keys, &toml::Table::try_from(NodeConfig::default()).unwrap());
     fs::write(machine.locate("toml"), keys.to_string()).unwrap();
@@ -81,20 +88,20 @@ fn replace_voter(rack: &mut [Machine; 3], index: usize, install: fn(NodeConfig) 
     start_release(machine, install);
     wait_for_report(other, machine);
     stdout_of(&other.run(&find_command("greylag node undrain").replace("rack-a1", &name)));
-    machine.wait_for_value("SELECT status FROM system.sources", "ready");
+    machine.wait_for_value("SELECT string_agg(DISTINCT status, ',') FROM system.sources", "ready");
 }
 
-fn form_former_mesh(dir: &std::path::Path) -> ([Machine; 3], Machine) {
+fn form_former_mesh(dir: &Path, install: fn(NodeConfig) -> Machine) -> ([Machine; 3], Machine) {
     let seeds = [(); 3].map(|()| pick_address());
     let mut rack = [0, 1, 2].map(|index| {
         let mut config = load_preset("rack.toml", dir, &format!("rack-a{}", index + 1), &seeds);
         config.timing.restart_grace_ms = PATIENCE.as_millis() as u64;
-        install_former(NodeConfig { listen: seeds[index], ..config })
+        install(NodeConfig { listen: seeds[index], ..config })
     });
     let token = rack[0].follow_page("echo \"gl1");
     rack.iter_mut().for_each(|machine| machine.start_with_token(&token));
     wait_for_three_voters(&rack);
-    let mut edge = install_former(load_preset("edge.toml", dir, "edge", &seeds));
+    let mut edge = install(load_preset("edge.toml", dir, "edge", &seeds));
     edge.start_with_token(&rack[0].follow_page("greylag token create --role"));
     rack[0].declare_orders("customer-7");
     fs::write(rack[0].locate("lake").join("items.csv"), format_ids(1)).unwrap();
@@ -164,7 +171,7 @@ fn upgrade_mesh(rack: &mut [Machine; 3], edge: &mut Machine, load: &Load) {
 #[test]
 fn three_nodes_and_an_edge_go_to_the_next_level_without_a_failed_statement() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut rack, mut edge) = form_former_mesh(dir.path());
+    let (mut rack, mut edge) = form_former_mesh(dir.path(), install_former);
     let key = stdout_of(&rack[0].run("greylag key create user:clerk --role clerk --scope query"));
     for machine in &rack {
         wait_until(|| machine.run(&format!("greylag sql -c 'SELECT 1' --token {key}")).status.success());
