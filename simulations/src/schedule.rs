@@ -13,6 +13,9 @@ use crate::topology::Topology;
 const KINDS_MAX: usize = 6;
 /// About as long as a mesh takes to form.
 const FORMING_MS: u64 = 1_000;
+/// Time from the beginning or end of a fault, or the start or stop of a node, until statements must succeed. Links time
+/// out after 1.5 s, a path through several relays takes 2 s for each further one, and an election about 1 s.
+pub const NOTICE_MS: u64 = 6_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
@@ -121,6 +124,10 @@ pub fn draw_schedule(seed: u64, allowed: &[FaultKind], length_ms: u64) -> Vec<Fa
         faults.push(Fault { number: faults.len() + 1, kind, is_early, at_ms, for_ms, severity, seed: random.random() });
         kinds.retain(|other| *other != kind || !kind.happens_once());
         at_ms += random.random_range(1..=gap_ms_max);
+        if kind == FaultKind::CutLink {
+            // The next fault would give the mesh new time to notice, and no statement would be judged.
+            at_ms += NOTICE_MS;
+        }
     }
     faults
 }

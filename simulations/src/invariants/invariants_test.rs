@@ -84,3 +84,22 @@ fn a_run_commits_once_with_all_rows() {
         );
     }
 }
+
+#[test]
+fn a_statement_may_fail_only_without_a_path_or_at_a_limit() {
+    let reached: BTreeSet<String> = split("ab").into_iter().collect();
+    for (code, sources, holds) in [
+        (ErrorCode::NoEdge, "ab", false),
+        (ErrorCode::CircuitOpen, "a", false),
+        (ErrorCode::Deadline, "", false),
+        (ErrorCode::NoEdge, "ac", true),
+        (ErrorCode::RateExceeded, "a", true),
+        (ErrorCode::Denied, "a", true),
+    ] {
+        let sources = split(sources).into_iter().collect();
+        let check = stays_available::check_failure(&MeshError::new(code, ""), &sources, &reached);
+        assert_eq!(check.is_ok(), holds, "{code} {sources:?}");
+    }
+    assert!(stays_available::check_missing(&split("c"), &reached).is_ok());
+    assert!(stays_available::check_missing(&split("cb"), &reached).is_err());
+}

@@ -1,5 +1,5 @@
 //! During a fault too, a statement succeeds if its coordinator has a path to a policy node and to an edge of each of its
-//! sources, once the mesh has had [`NOTICE_MS`] to notice the last change. `run::reach` finds the paths.
+//! sources, once the mesh has had `NOTICE_MS` to notice the last change. `run::reach` finds the paths.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +8,6 @@ use greylag_protocol::{ErrorCode, MeshError};
 use super::{Check, violate};
 
 const NAME: &str = "stays-available";
-
-/// Time from the beginning or end of a fault, or the start or stop of a node, until statements must succeed. Links time
-/// out after 1.5 s, a path through several relays takes 2 s for each further one, and an election about 1 s.
-pub const NOTICE_MS: u64 = 6_000;
 
 /// Checks a statement that has failed. `reached` lists the sources that its coordinator had a path to.
 pub fn check_failure(error: &MeshError, sources: &BTreeSet<String>, reached: &BTreeSet<String>) -> Check {
@@ -32,5 +28,6 @@ pub fn check_missing(missing: &[String], reached: &BTreeSet<String>) -> Check {
 }
 
 fn is_limit(code: ErrorCode) -> bool {
-    matches!(code, ErrorCode::QueueFull | ErrorCode::QuotaExceeded)
+    use ErrorCode::{DiskFull, Memory, QueueFull, QuotaExceeded, RateExceeded, SourceBusy};
+    matches!(code, DiskFull | Memory | QueueFull | QuotaExceeded | RateExceeded | SourceBusy)
 }

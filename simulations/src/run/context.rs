@@ -20,7 +20,7 @@ use crate::{
     invariants::Check,
     model::{MINUTE_MS, Moment},
     outcome::{Event, Outcome, Violation},
-    schedule::{FaultKind, derive_generator},
+    schedule::{FaultKind, NOTICE_MS, derive_generator},
     topology::Growth,
     world::machine::{Life, Machine, Surroundings},
 };
@@ -89,6 +89,15 @@ impl Run {
     pub fn plan_growth(&self) -> Option<Growth> {
         let grows = self.job.faults.iter().any(|fault| fault.kind == FaultKind::Growth);
         if grows { self.job.topology.plan_growth() } else { None }
+    }
+
+    /// Returns whether the mesh has had the promised time to notice the last change, at a moment under load.
+    pub fn has_noticed_at(&self, at_ms: u64) -> bool {
+        self.has_load.get() && at_ms >= self.changed_ms.get() + NOTICE_MS
+    }
+
+    pub fn has_fault(&self) -> bool {
+        self.outcome.borrow().faults.iter().any(|episode| episode.ended_ms.is_none())
     }
 
     pub fn note(&self, text: String) {

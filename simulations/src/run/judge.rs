@@ -110,17 +110,15 @@ impl Judge<'_> {
         try_join_all(self.probes.iter().map(&await_source)).await.map(drop)
     }
 
-    /// Judges a statement of the clients that began long enough after the last change, at the node that it ended at.
+    /// Judges a statement that began long enough after the last change, at the node that it ended at.
     fn check_availability(&self, statement: &Statement, reply: &Reply, sources: &[String], began_ms: u64) -> Check {
         let run = self.run;
-        let is_noticed = run.has_load.get() && began_ms >= run.changed_ms.get() + stays_available::NOTICE_MS;
-        if !is_noticed || self.always_failing.borrow().contains(&statement.name) {
+        if !run.has_noticed_at(began_ms) || self.always_failing.borrow().contains(&statement.name) {
             return Ok(());
         }
         let coordinator = run.machines.iter().find(|machine| Some(&machine.spec.name) == reply.nodes.last());
         let Some(reached) = coordinator.and_then(|machine| list_reached_sources(run, machine)) else { return Ok(()) };
-        let has_fault = run.outcome.borrow().faults.iter().any(|episode| episode.ended_ms.is_none());
-        run.cover(coverage::JUDGED_IN_FAULT, has_fault.into());
+        run.cover(coverage::JUDGED_IN_FAULT, run.has_fault().into());
         match &reply.end {
             End::Failed(error) => stays_available::check_failure(error, &sources.iter().cloned().collect(), &reached),
             End::Complete => stays_available::check_missing(&reply.missing, &reached),

@@ -15,7 +15,7 @@ use super::{
     monitor::{name_nodes, watch_mesh},
     operator::{call_admin, declare_resource, start_machines},
     refresher::Refresher,
-    workload::{CLIENTS, run_client, run_writer},
+    workload::{CLIENTS, run_client, run_prober, run_writer},
 };
 use crate::{
     findings::{find_slow_links, find_weaknesses},
@@ -49,7 +49,7 @@ pub async fn play_phases(run: &Rc<Run>) -> Result<(), Abort> {
         run.has_load.set(true);
         let refreshes = try_join_all(refresher.iter().map(Refresher::keep_refreshing));
         let clients = try_join_all((0..CLIENTS).map(|client| run_client(&judge, client)));
-        let load = async { tokio::try_join!(clients, run_writer(run), refreshes).map(drop) };
+        let load = async { tokio::try_join!(clients, run_prober(&judge), run_writer(run), refreshes).map(drop) };
         let faults = async {
             play_faults(&judge).await?;
             run.has_load.set(false);

@@ -1,6 +1,7 @@
-//! The load under which faults happen: clients with random statements and session options, and one that changes the
-//! mesh.
+//! The load under which faults happen: clients with random statements and session options, one that tries every source
+//! at every coordinator, and one that changes the mesh.
 
+use futures::future::try_join_all;
 use greylag_protocol::{
     state::{RegisterOp, RegisterRequest},
     statement::{AdminCall, AdminReply, Delivery, Distribution, SessionOptions},
@@ -12,7 +13,7 @@ use uuid::Uuid;
 use super::{
     Job,
     client::Habits,
-    context::{Abort, Run, pause},
+    context::{Abort, POLL_MS, Run, pause},
     judge::{Judge, make_reader},
     operator::call_admin,
 };
@@ -33,6 +34,24 @@ pub async fn run_client(judge: &Judge<'_>, client: usize) -> Result<(), Abort> {
         let call = judge.try_statement(&statement, draw_habits(&mut random), &run.shuffle_gateways()).await?;
         run.outcome.borrow_mut().statements.push(Call { client, ..call });
     }
+}
+
+/// Tries each source at each coordinator once, whenever the mesh has had time to notice a fault. The other clients would
+/// seldom happen to use just the path that the fault has touched.
+pub async fn run_prober(judge: &Judge<'_>) -> Result<(), Abort> {
+    let run = judge.run;
+    let mut probed_ms = None;
+    while run.has_load.get() {
+        let changed_ms = run.changed_ms.get();
+        if probed_ms != Some(changed_ms) && run.has_noticed_at(run.now()) && run.has_fault() {
+            probed_ms = Some(changed_ms);
+            let gateways = run.shuffle_gateways();
+            let pairs = gateways.chunks(1).flat_map(|gateway| judge.probes.iter().map(move |probe| (gateway, probe)));
+            try_join_all(pairs.map(|(gateway, probe)| judge.try_statement(probe, Habits::default(), gateway))).await?;
+        }
+        pause(POLL_MS).await;
+    }
+    Ok(())
 }
 
 fn draw_statement(judge: &Judge<'_>, random: &mut ChaCha8Rng) -> Option<Statement> {

@@ -284,6 +284,9 @@ impl Machine {
             error = started.mesh.stopped() => Err(error),
         };
         self.process.take();
+        if ended.is_ok() {
+            started.finish_work().await;
+        }
         let _ = tokio::time::timeout(CALLS_DRAIN, calls.write()).await;
         started.stop().await;
         ended

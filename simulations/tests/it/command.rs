@@ -73,14 +73,36 @@ fn a_seed_gives_the_same_run_in_every_process_also_with_logs() {
 fn single_points_of_failure_and_missing_coverage_are_named() {
     let parts = [
         "losing site b stops `orders`: both of its edges are there",
+        "remedy: add a node that may vote in a further site",
         "never reached: restart rule R0",
         "restart rule R5",
     ];
     let run = simulate(None, "--seconds 1 --keep 0").expect(0, &parts);
     assert!(run.page.contains(parts[0]) && !run.text.contains("losing node"));
+    for drawn in ["site shop", "till, never votes, dials out", "20 ms, 20 Mbit/s, 0.2 % loss"] {
+        assert!(run.page.contains(drawn), "{drawn}");
+    }
     let spread = ALONE.replace("{ name: one }", "{ name: a, site: a }, { name: b, site: b }, { name: c, site: c }");
     simulate(Some(&spread), "--measure")
         .expect(0, &["survives the loss of any one node or site", "until a change commits"]);
+}
+
+#[test]
+fn a_mesh_that_grows_into_three_zones_survives_the_loss_of_any() {
+    let nodes =
+        ["a1", "a2", "a3", "b1", "c1"].map(|name| format!("{{ name: {name}, labels: {{ zone: {} }} }}", &name[..1]));
+    let topology = ALONE.replace("{ name: one }", &nodes.join(", "));
+    let run = simulate(Some(&topology), "--seconds 5 --faults growth");
+    let run = run.expect(0, &["survives the loss of any one node or site"]);
+    assert!(run.page.contains("the mesh grows by b1, c1"));
+}
+
+#[test]
+fn statements_are_judged_while_a_link_is_cut() {
+    let nodes = "{ name: a }, { name: b }, { name: c }, { name: edge, roles: [edge:db], outbound_only: true }";
+    let topology = ALONE.replace("{ name: one }", nodes).replace("postgres", "postgres, labels: { node: edge }");
+    let parts = ["link relayed (1)", "availability judged during a fault (1)", " 0 failed, "];
+    simulate(Some(&topology), "--seconds 3 --faults cut-link --keep 1").expect(0, &parts);
 }
 
 #[test]

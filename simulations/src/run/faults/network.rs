@@ -2,13 +2,16 @@
 
 use std::{collections::BTreeSet, rc::Rc};
 
+use greylag_protocol::{
+    NodeId,
+    state::{ControlState, Role},
+};
 use rand::Rng;
 
 use super::{Injection, name_machines};
 use crate::{
-    invariants::stays_available::NOTICE_MS,
     run::context::pause,
-    schedule::FaultKind,
+    schedule::{FaultKind, NOTICE_MS},
     world::{machine::Machine, network::Disturbance},
 };
 
@@ -34,9 +37,14 @@ impl Injection<'_> {
         }
     }
 
-    /// It lasts longer than the mesh may take to notice it, so that statements have to succeed meanwhile.
+    /// It lasts longer than the mesh may take to notice it, so that statements have to succeed meanwhile. Often one end
+    /// is the only edge of a source, where no other edge can hide the cut.
     pub(super) async fn cut_one_link(&mut self) {
         let mut ends = self.shuffle_machines();
+        if self.random.random() {
+            let state = self.run.get_state();
+            ends.sort_by_key(|machine| !machine.id.get().is_some_and(|id| is_only_edge(&state, id)));
+        }
         ends.truncate(2);
         let (first, second) = ends.split_at(1);
         self.begin_episode(format!("the link between {} and {} is cut", first[0].spec.name, second[0].spec.name), &[]);
@@ -77,6 +85,10 @@ impl Injection<'_> {
         };
         if self.random.random() { (first, second) } else { (second, first) }
     }
+}
+
+fn is_only_edge(state: &ControlState, node: NodeId) -> bool {
+    state.held.iter().any(|(role, holders)| matches!(role, Role::Edge(_)) && *holders == [node].into())
 }
 
 fn list_pairs(from: &[Rc<Machine>], to: &[Rc<Machine>], has_both_directions: bool) -> BTreeSet<(usize, usize)> {
