@@ -35,7 +35,7 @@ impl Level {
     pub const GOVERNANCE: Self = Self(10);
     /// Sources can run statements in their readers' roles, and can have credentials that are sealed or in Vault.
     pub const CREDENTIALS: Self = Self(11);
-    /// Nodes carry the links of others, and report their problems to each other.
+    /// Nodes carry the links of others, report their problems to each other, and pass on the tables of a lost source.
     pub const RELAYS: Self = Self(12);
     pub const NEWEST: Self = Self::RELAYS;
 }

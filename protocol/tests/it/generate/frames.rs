@@ -7,7 +7,9 @@ macro_rules! for_each_message {
         use greylag_protocol::{
             MeshError,
             frame::FrameKind,
-            messages::{authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*, relay::*},
+            messages::{
+                authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*, relay::*,
+            },
             state::{Command, ControlState, Outcome},
         };
         use $crate::generate::messages::Each;

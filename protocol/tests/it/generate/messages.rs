@@ -18,7 +18,9 @@ use greylag_protocol::{
     filter::{Comparison, FilterNode, FilterValue, LikePart, RowFilter, Term},
     level::{Level, Release},
     memories::Reassignment,
-    messages::{authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*, relay::*, write::*},
+    messages::{
+        authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*, relay::*, write::*,
+    },
     obligation::{ColumnMask, DateUnit, HiddenColumn, Mask, MaskRule, MaskSalt, Notice, NoticeMode, TableObligation},
     owner::Owner,
     principal::{Principal, PrincipalKind, Priority},
