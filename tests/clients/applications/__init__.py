@@ -140,7 +140,9 @@ def pgcli(server: Server) -> Results:
         done = subprocess.run(
             program, input=typed, capture_output=True, text=True, env=environment, timeout=SECONDS_MAX, check=False
         )
-    if done.returncode or "Traceback" in done.stderr:
+    # pgcli's completion thread fails to redraw the prompt if it happens to finish between two prompts, with any server.
+    tracebacks = done.stderr.split("Traceback")[1:]
+    if done.returncode or any("self.prompt_app.app.invalidate()" not in traceback for traceback in tracebacks):
         return {"starts": f"ERROR {done.stderr[-1500:]}"}
     patterns = {
         "starts": r"^\| (Europe/\w+|at [^|]*?) +\|",
