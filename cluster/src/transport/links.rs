@@ -16,14 +16,16 @@ use parking_lot::Mutex;
 use quinn::{Connection, ConnectionError, VarInt};
 use tokio::{sync::watch, time::Instant};
 
-use super::{alpn, refusal, twins::Twins};
+use super::{
+    alpn,
+    link::{Carrier, Link},
+    refusal,
+    twins::Twins,
+};
 use crate::raft::LinkState;
 
 /// Close reason for blocked peers.
 pub(super) const BLOCKED: &str = "a chaos experiment has dropped the link";
-/// Age from which a link carries the links of others. Nodes that have just started dial each other within this time,
-/// so they need no relay.
-const SETTLED: Duration = Duration::from_secs(2);
 /// How long a relayed connection stays open after a direct one has replaced it, so that short calls on it can finish.
 const RETIREMENT: Duration = Duration::from_secs(5);
 
@@ -98,44 +100,6 @@ impl Table {
         }
         Some(Carrier { peer, connection: link.connection.clone(), via: link.via.clone() })
     }
-}
-
-/// A connection on which a peer has replied.
-pub(super) struct Link {
-    pub connection: Connection,
-    pub dialled_by: NodeId,
-    /// The relays that carry the connection, the nearest first. A direct link has none.
-    pub via: Vec<NodeId>,
-    pub since: Instant,
-}
-
-impl Link {
-    fn is_direct(&self) -> bool {
-        self.via.is_empty()
-    }
-
-    fn is_settled(&self) -> bool {
-        self.since.elapsed() >= SETTLED
-    }
-
-    /// Returns whether this link stays when the peer has replied on a newer connection too.
-    fn outranks(&self, newer: &Self, preferred: NodeId) -> bool {
-        match (self.is_direct(), newer.is_direct()) {
-            (false, true) => false,
-            // A peer looks for a relay only when it has no link. So it has lost this one, unless the two crossed.
-            (true, false) => !self.is_settled(),
-            // A node does not dial while it has such a link, so of two that it has dialled only the newer one works.
-            _ => self.dialled_by != newer.dialled_by && self.dialled_by == preferred,
-        }
-    }
-}
-
-/// A link that can carry the links of others.
-pub(super) struct Carrier {
-    pub peer: NodeId,
-    pub connection: Connection,
-    /// The relays of the link itself.
-    pub via: Vec<NodeId>,
 }
 
 impl Links {

@@ -10,7 +10,7 @@
 //! | `joiners` | connections of nodes without a valid certificate |
 //! | `relay`, `tunnel` | links through other members, where two cannot reach each other |
 //! | `twins` | two processes with one identity |
-//! | `links`, `membership` | which connections exist, and which nodes may connect |
+//! | `link`, `links`, `membership` | which connections exist, and which nodes may connect |
 //! | `streams`, `calls` | streams opened by peers, and streams opened by this node |
 //! | `rpc` | requests with one reply, both sides |
 //! | `propose` | requests to the leader |
@@ -29,6 +29,7 @@ mod framed;
 mod handshakes;
 mod introductions;
 mod joiners;
+mod link;
 mod links;
 mod membership;
 mod pace;

@@ -20,7 +20,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Endpoint, Incoming, Links, Membership, PeerIdentity, PeerStatus, alpn, calls, dial,
     introductions::seek_introductions,
-    links::{BLOCKED, Link},
+    link::Link,
+    links::BLOCKED,
     membership::{Peer, dialler},
     pace::Pace,
     refusal, rpc,

@@ -17,7 +17,7 @@ use crate::{
     transport::{
         Switchboard, calls,
         dial::{YIELD, check_peer},
-        links::Carrier,
+        link::Carrier,
         rpc,
         switchboard::Dialling,
         tunnel::Tunnel,

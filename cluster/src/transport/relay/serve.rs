@@ -23,7 +23,7 @@ use crate::transport::{
     FrameReader, FrameWriter, Incoming, Switchboard,
     alpn::{self, Protocol},
     dial::check_peer,
-    links::Carrier,
+    link::Carrier,
     refusal,
     tunnel::Tunnel,
 };
