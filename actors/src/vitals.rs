@@ -8,8 +8,10 @@ use greylag_protocol::{Result, SourceName, problem::Lifetime};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// Pause between two confirmations of the leader.
-const CONFIRM_PAUSE: Duration = Duration::from_secs(1);
+/// Pause between two checks of the leader.
+const CHECK_PAUSE: Duration = Duration::from_millis(500);
+/// A leader that has been silent for this long has to be confirmed.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub struct Vitals {
@@ -30,12 +32,16 @@ enum Confirmation {
 }
 
 impl Vitals {
-    /// Has the leader confirmed again and again. A node remembers its last leader however long that is gone, and a
-    /// leader without a majority still sends heartbeats, so only a read through the log proves that there is one.
+    /// Has the leader confirmed whenever there is a doubt. A node remembers its last leader however long that is gone,
+    /// and a leader without a majority still sends heartbeats, so only a read through the log proves that there is one.
+    /// Such a read makes the leader call every member, which a large mesh cannot afford for each of them all the time.
     pub(crate) async fn watch_leader(&self, mesh: &Mesh) -> Result<()> {
         loop {
-            self.confirm_leader(mesh).await;
-            sleep(CONFIRM_PAUSE).await;
+            let is_confirmed = matches!(*self.leader.lock(), Confirmation::Given);
+            if !is_confirmed || !mesh.seems_led(SILENCE_MAX).await {
+                self.confirm_leader(mesh).await;
+            }
+            sleep(CHECK_PAUSE).await;
         }
     }
 

@@ -43,6 +43,15 @@ impl Mesh {
         MeshOverview { node: self.node(), leader, members: state.members.values().map(describe).collect() }
     }
 
+    /// Returns whether this node leads or has heard a leader within this time, and has links to a majority of the
+    /// voters. That is no proof of a leader, as [`Self::catch_up`] gives one, but it sends nothing.
+    pub async fn seems_led(&self, within: Duration) -> bool {
+        let voters = self.list_voters();
+        let links = self.inner.board.links();
+        let reached = voters.iter().filter(|voter| **voter == self.node() || links.connection(**voter).is_some());
+        2 * reached.count() > voters.len() && self.inner.raft.hears_leader(within).await
+    }
+
     /// The voters, as this node's log has them.
     pub fn list_voters(&self) -> BTreeSet<NodeId> {
         self.inner.raft.membership().0
