@@ -84,7 +84,7 @@ fn list_live(ctx: &NodeCtx, state: &ControlState, source: &SourceName) -> Vec<(N
     live
 }
 
-/// As [`list_live`], without the draining nodes if another edge can be used instead.
+/// Lists the live edges of a source. Draining ones are left out if another edge can be used instead.
 fn reachable(ctx: &NodeCtx, source: &SourceName) -> Vec<(NodeId, bool)> {
     let state = ctx.mesh.state();
     let mut live = list_live(ctx, &state, source);
@@ -102,7 +102,7 @@ pub(super) fn require_epoch(state: &ControlState, edge: NodeId, epoch: Epoch) ->
     if is_down(state, edge) && epoch <= state.epoch { epoch.min(state.governance.decided_since) } else { epoch }
 }
 
-/// As [`require_epoch`], for a call at this node's present state.
+/// Returns the epoch that an edge must have applied to serve a call at this node's present state.
 fn require_present(ctx: &NodeCtx, edge: NodeId) -> Epoch {
     let state = ctx.mesh.state();
     require_epoch(&state, edge, state.epoch)

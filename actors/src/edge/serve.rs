@@ -42,7 +42,7 @@ use crate::{
 const REQUEST_MAX: Duration = Duration::from_secs(5);
 /// Time limit for sending an error reply.
 const ERROR_REPLY_MAX: Duration = Duration::from_secs(2);
-/// Longer than a change of the leader takes.
+/// Time without a leader after which this node expects no newer state. A change of the leader takes less.
 const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 /// Time limit for one call, whatever deadline the caller sets.
 const CALL_MAX: Duration = DAY;

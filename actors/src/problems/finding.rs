@@ -12,15 +12,15 @@ pub const TEXT_CHARS_MAX: usize = 500;
 /// Who may know of a problem, besides administrators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Audience {
-    /// Those who may read all of `system.nodes`.
+    /// The problem is shown to readers who may read all of `system.nodes`.
     Operators,
-    /// Those who manage the source or may know of it.
+    /// The problem is shown to readers who manage the source or may know of it.
     Source(SourceName),
-    /// Those who manage the resource, or may know of the table or view with this full name.
+    /// The problem is shown to readers who manage the resource, or may know of the table or view with this full name.
     Table { name: String, resource: ResourceId },
-    /// Those who manage the resource.
+    /// The problem is shown to readers who manage the resource.
     Managers(ResourceId),
-    /// Nobody else, because the problem may name any resource.
+    /// The problem is shown only to administrators, because it may name any resource.
     Administrators,
 }
 

@@ -38,7 +38,10 @@ pub(super) fn find_role_swap(
     load: impl Fn(&NodeId) -> usize,
 ) -> Option<Swap> {
     // The planner follows the coordinator.
-    let desired = state.desired.get(role).filter(|_| *role != Role::Planner)?;
+    if *role == Role::Planner {
+        return None;
+    }
+    let desired = state.desired.get(role)?;
     let is_up = |node: &NodeId| state.member(*node).is_some_and(|member| member.status == MemberStatus::Up);
     if !holders.iter().all(is_up) {
         return None;

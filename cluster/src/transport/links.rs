@@ -113,7 +113,7 @@ impl Links {
         self.inner.states.subscribe()
     }
 
-    /// As [`Self::watch`], without relayed links.
+    /// Watches the states of the direct links. A peer with a relayed link counts as lost here.
     pub(crate) fn watch_direct(&self) -> watch::Receiver<BTreeMap<NodeId, LinkState>> {
         self.inner.direct_states.subscribe()
     }

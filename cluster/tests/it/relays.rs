@@ -17,7 +17,7 @@ use crate::{
     node::{Node, PATIENCE, Site, create_edge_token, edge_site, founding_sites, joining_site, source, until},
 };
 
-/// Longer than a link must have lasted to carry others, and than several searches for a relay.
+/// In this time a link becomes old enough to carry others, and a node searches for a relay several times.
 const SEARCHES: Duration = Duration::from_secs(5);
 
 fn find_relays(node: &Node, peer: &Node) -> Option<Vec<NodeId>> {
@@ -67,7 +67,8 @@ fn a_cut_link_goes_through_a_third_node_until_it_is_back() {
     let far = (leader + 1) % 3;
     let relay = &nodes[(leader + 2) % 3];
     cut_link(&sites, &cuts, leader, far);
-    let (near, far) = (&nodes[leader], &nodes[far]);
+    let near = &nodes[leader];
+    let far = &nodes[far];
     let through_relay = Some(vec![relay.id()]);
     until("both ends use the relay", || {
         find_relays(near, far) == through_relay && find_relays(far, near) == through_relay

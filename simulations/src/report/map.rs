@@ -23,8 +23,9 @@ pub fn draw_topology(topology: &Topology) -> String {
     let width = (site_count * (SITE_WIDTH + SITE_GAP)).max(PAGE_WIDTH);
     let height = top + (lines_max + 1) * LINE_HEIGHT;
     let mut svg = format!("<svg class=map role=img aria-label=\"The topology\" viewBox=\"0 0 {width} {height}\">");
-    for from in 0..site_count {
-        for to in (from + 1..site_count).filter(|_| from == 0 || site_count <= FULL_SITES_MAX) {
+    let sites_with_arcs = if site_count <= FULL_SITES_MAX { site_count } else { 1 };
+    for from in 0..sites_with_arcs {
+        for to in from + 1..site_count {
             svg += &draw_link(topology, from, to, top);
         }
     }

@@ -62,7 +62,8 @@ pub fn list_reached_sources(run: &Run, coordinator: &Machine) -> Option<BTreeSet
     let reached = list_reached_machines(run, coordinator);
     // A decision is valid only among nodes that know of the same policies.
     let serves = |machine: &Machine, role: &Role| {
-        let (Some(id), Some(own)) = (machine.id.get(), read_state(machine)) else { return false };
+        let Some(id) = machine.id.get() else { return false };
+        let Some(own) = read_state(machine) else { return false };
         let is_current = own.governance.decided_since == state.governance.decided_since;
         is_current && state.holds(id, role) && own.holds(id, role)
     };

@@ -13,7 +13,7 @@ const FOUNDERS_MAX: usize = 3;
 /// Nodes that can be lost together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Domain {
-    /// Such as `site a` or `zone b`.
+    /// The name has the label and its value, such as `site a` or `zone b`.
     pub name: String,
     pub nodes: Vec<usize>,
 }
@@ -21,9 +21,9 @@ pub struct Domain {
 /// How a mesh begins small.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Growth {
-    /// They are all in one site or zone.
+    /// The founders are all in one site or zone.
     pub founders: Vec<usize>,
-    /// They join while clients run statements.
+    /// The latecomers join while clients run statements.
     pub latecomers: Vec<usize>,
 }
 

@@ -37,8 +37,8 @@ impl Injection<'_> {
         }
     }
 
-    /// It lasts longer than the mesh may take to notice it, so that statements have to succeed meanwhile. Often one end
-    /// is the only edge of a source, where no other edge can hide the cut.
+    /// The cut lasts longer than the mesh may take to notice it, so that statements have to succeed meanwhile. Often one
+    /// end is the only edge of a source, where no other edge can hide the cut.
     pub(super) async fn cut_one_link(&mut self) {
         let mut ends = self.shuffle_machines();
         if self.random.random() {
