@@ -26,6 +26,7 @@ use crate::{ChildSpec, NodeCtx};
 /// The role's actor, for the supervisor of roles. One on a node.
 pub fn child_spec(ctx: &Arc<NodeCtx>) -> ChildSpec {
     let name = Role::Policy.to_string();
-    let (full, ctx) = (ctx.name(&name), ctx.clone());
-    ChildSpec::of(name, full, move || (actor::PolicyActor, ctx.clone()))
+    let full = ctx.name(&name);
+    let shared = ctx.clone();
+    ChildSpec::of(name, full, move || (actor::PolicyActor, shared.clone())).beside_statements(&ctx.environment)
 }

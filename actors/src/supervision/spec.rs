@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
+use greylag_cluster::Environment;
 use greylag_protocol::Backoff;
 use ractor::{Actor, ActorCell, ActorProcessingErr};
 
@@ -71,6 +72,13 @@ impl ChildSpec {
             })
         });
         Self { name: name.into(), restart: Restart::Permanent, start, shutdown: SHUTDOWN_DEFAULT }
+    }
+
+    /// Has the child run on the threads that statements share, so that their calls to it wake no other thread.
+    pub fn beside_statements(self, environment: &Environment) -> Self {
+        let queries = environment.queries.clone();
+        let start = self.start;
+        Self { start: Arc::new(move |supervisor| Box::pin(queries.enter(start(supervisor)))), ..self }
     }
 
     pub fn restart(mut self, restart: Restart) -> Self {

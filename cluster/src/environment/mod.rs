@@ -4,6 +4,7 @@
 
 use std::{any::Any, fmt::Debug, io, net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc};
 
+use futures::FutureExt;
 use greylag_protocol::{MeshError, NodeId};
 use quinn::AsyncUdpSocket;
 use tokio::sync::mpsc;
@@ -184,6 +185,22 @@ pub trait QuerySpawner: Debug + Send + Sync + 'static {
             let _kept = kept;
             work.await;
         }))
+    }
+}
+
+impl dyn QuerySpawner {
+    /// Does [`Self::within`] for work that has a result.
+    pub fn enter<T, F>(&self, work: F) -> impl Future<Output = T> + Send + use<T, F>
+    where
+        T: Send + 'static,
+        F: Future<Output = T> + Send + 'static,
+    {
+        let (work, outcome) = work.remote_handle();
+        let entered = self.within(Box::pin(work));
+        async move {
+            entered.await;
+            outcome.await
+        }
     }
 }
 

@@ -100,6 +100,8 @@ impl Gateways {
         }
         let front = Front { service: node.statements(), authenticator, tls, connections, model: self.model.clone() };
         let mut servers = Servers::new();
+        // Connections that carry statements share the threads of these, so that a look-up wakes no others.
+        let queries = &node.ctx().environment.queries;
         let others = mesh.clone();
         let parts = flight::GatewayParts {
             front: front.clone(),
@@ -109,7 +111,8 @@ impl Gateways {
         };
         if let Some(address) = self.flight.listen {
             let listener = listen("flight", address).await?;
-            servers.insert("flight", tokio::spawn(flight::serve(listener, parts.clone(), closing.clone())));
+            servers
+                .insert("flight", tokio::spawn(queries.enter(flight::serve(listener, parts.clone(), closing.clone()))));
         }
         if let Some(address) = self.grpc_web.listen
             && let Some(listener) = self.listen_unless_taken("grpc_web", address).await?
@@ -120,7 +123,10 @@ impl Gateways {
         if let Some(address) = self.postgres.listen
             && let Some(listener) = self.listen_unless_taken("postgres", address).await?
         {
-            servers.insert("postgres", tokio::spawn(postgres::serve(listener, front.clone(), closing.clone())));
+            servers.insert(
+                "postgres",
+                tokio::spawn(queries.enter(postgres::serve(listener, front.clone(), closing.clone()))),
+            );
         }
         let assemble = |HttpServer { hosts, origins, .. }: HttpServer| {
             let (asked, front, metrics, providers) = (node.clone(), front.clone(), metrics.clone(), providers.clone());
