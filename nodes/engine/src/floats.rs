@@ -70,8 +70,9 @@ fn replace_equal<T: ArrowPrimitiveType>(
 ) -> ArrayRef {
     let numbers = array.as_primitive::<T>();
     let is_unusual = |value: T::Native| is_equal(value) & value.is_ne(usual);
-    // A search that never stops early can be compiled to vector instructions.
-    let has_unusual = numbers.values().iter().fold(false, |found, value| found | is_unusual(*value));
+    // A search that never stops early can be compiled to vector instructions, unless it compares bits.
+    let has_equal = numbers.values().iter().fold(false, |found, value| found | is_equal(*value));
+    let has_unusual = has_equal && numbers.values().iter().any(|value| is_unusual(*value));
     if !has_unusual {
         return Arc::clone(array);
     }
@@ -94,12 +95,31 @@ fn normalize_children(array: &ArrayRef, equals: Equals) -> Result<ArrayRef, Arro
     data.into_builder().child_data(children).build().map(make_array)
 }
 
+/// Rounds to the nearest whole number, and ties to the even one. On the first x86-64 processors, for which the binary is
+/// built, `f64::round_ties_even` is a call of the C library. Adding 2^52 leaves no room for a fraction.
+#[inline]
+pub(crate) fn round_to_even(value: f64) -> f64 {
+    const WHOLE_MIN: f64 = (1_u64 << 52) as f64;
+    let size = value.abs();
+    if size < WHOLE_MIN { (size + WHOLE_MIN - WHOLE_MIN).copysign(value) } else { value }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use arrow::array::ListArray;
+    use proptest::prelude::*;
 
     use super::*;
+
+    proptest! {
+        #[test]
+        fn rounding_is_that_of_the_standard_library(any_value: f64, bits: i64, cut in 0..64) {
+            for value in [any_value, (bits >> cut) as f64 / 2.0, f64::INFINITY, -0.25] {
+                prop_assert_eq!(round_to_even(value).to_bits(), value.round_ties_even().to_bits());
+            }
+        }
+    }
 
     fn make_lists(nan: f32) -> ArrayRef {
         let rows = [Some(vec![Some(1.0)]), None, Some(vec![Some(nan), None, Some(-0.0)])];

@@ -13,6 +13,8 @@ SELECT * FROM json_to_record('{"a": [1, "2", null], "b": null}') AS r (a int[], 
 
 -- only: pg
 SELECT id, i::numeric::text, b::numeric::text, d::numeric::text, m::numeric::text, d::numeric(20, 1) FROM numbers;
+-- each type: numeric(12, 2) | numeric(20, 0) | numeric(22, 11) | numeric(4, 1)
+SELECT n, (n * 0.005::float8)::{type}, (n / -7::float8)::{type} FROM generate_series(-300, 300) AS n;
 SELECT 2.675::float8::numeric(5, 2), (1 / 3::float8)::numeric::text, (t || '.000000000001')::numeric::text FROM words WHERE id = 17;
 SELECT scale(1.50), scale(7), scale(0.25::float8::numeric), round(1.0000000003 ^ 2000000000, 12);
 SELECT x::text FROM (VALUES (1e-12::float8::numeric), (2)) v (x) WHERE x < 1;

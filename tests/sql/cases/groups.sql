@@ -50,6 +50,9 @@ SELECT region, product, count(*), sum(amount) FROM sales GROUP BY {sets};
 -- each sets: ROLLUP (region, product) | CUBE (region, product) | GROUPING SETS ((region), (product), ())
 SELECT region, product, grouping(region), grouping(product), grouping(region, product), sum(pieces) FROM sales
 GROUP BY {sets} ORDER BY 3, 4, 1, 2;
+-- each f: avg(i) | avg(b) | avg(n) | avg(d) | sum(b) | sum(d) | count(i) FILTER (WHERE i > 2) | min(n) | bool_or(i > 0)
+-- each where: id < 100 | false
+SELECT id % 3, s, {f} FROM numbers WHERE {where} GROUP BY ROLLUP (id % 3, s);
 SELECT region, product, sum(pieces) FROM sales GROUP BY region, ROLLUP (product);
 SELECT region, product, sum(pieces) FROM sales GROUP BY ROLLUP (region), CUBE (product);
 SELECT region, sum(pieces) FROM sales GROUP BY ROLLUP (region) HAVING grouping(region) = 1;
@@ -89,6 +92,7 @@ SELECT sum(x.c) / 2 FROM (SELECT count(DISTINCT region) AS c, sum(pieces) AS s F
 
 SELECT sum(s + 1), sum(s + 2), sum(7 + s), sum(i::bigint + 1), sum(i::bigint + 2), avg(s + 1), avg(s + 2) FROM numbers;
 SELECT id % 3, sum(s + 1) / 2, sum(s + 2), sum(s + 3) FILTER (WHERE i > 0) FROM numbers GROUP BY ROLLUP (id % 3);
-SELECT sum(s + 1), sum(s + 2) FROM numbers WHERE s IS NULL;
-SELECT sum(s + 1), sum(s + 2) FROM numbers WHERE id < 0;
+-- each where: true | s IS NULL | id < 0
+SELECT sum(s + 1), sum(s - 2), sum(s + 3), max(s), sum(s) FROM numbers WHERE {where};
+SELECT id % 3, sum(i::bigint + 1), sum(i::bigint - 2), sum(i::bigint + 3) FROM numbers GROUP BY 1;
 SELECT sum(i + 1), sum(i + 2) FROM extremes;

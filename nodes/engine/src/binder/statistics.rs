@@ -26,12 +26,6 @@ impl Binder<'_> {
         };
         let zero = || lit(0.0_f64);
         match (name, &call.params.args[..]) {
-            // DataFusion's function loses the digits in which large values differ, and returns NULL for a NaN.
-            ("corr", [_, _]) => {
-                let unless_zero = |sum: &str| self.call_function("nullif", vec![compute(sum)?, zero()]);
-                let squares = unless_zero("regr_sxx")? * unless_zero("regr_syy")?;
-                Ok(compute("regr_sxy")? / self.call_function("sqrt", vec![squares])?)
-            }
             // DataFusion's running mean becomes NaN after an infinity.
             ("regr_avgx", [other, value]) | ("regr_avgy", [value, other]) => {
                 let paired = when(other.clone().is_not_null(), cast(value.clone(), DataType::Float64)).end()?;

@@ -32,6 +32,7 @@ use super::{
     collecting::{array_agg_udaf, string_agg_udaf},
     growth::Growth::{self, Arguments as Times},
     json,
+    one_percentile::{ONE_PERCENTILE, read_fraction},
     percentiles::read_doubles,
     scalar_function,
 };
@@ -109,9 +110,18 @@ pub(crate) fn planned(call: RawAggregateExpr) -> Result<Expr> {
             scalar_function("value_at_fraction")?.call(vec![ordered_list(value), fraction.clone()])
         }
         ("percentile_cont" | "quantile_cont", [value, fraction]) => {
-            let values = aggregate(array_agg_udaf(), &call, vec![value.clone()], Vec::new(), present(&call, &[value]));
-            let is_descending = lit(call.order_by.first().is_some_and(|key| !key.asc));
-            scalar_function("value_between")?.call(vec![values, fraction.clone(), is_descending])
+            let is_descending = call.order_by.first().is_some_and(|key| !key.asc);
+            match read_fraction(fraction) {
+                Some(fraction) if !is_descending && !call.distinct => {
+                    let arguments = vec![value.clone(), lit(fraction)];
+                    aggregate(Arc::clone(&ONE_PERCENTILE), &call, arguments, Vec::new(), filter(&call))
+                }
+                _ => {
+                    let values =
+                        aggregate(array_agg_udaf(), &call, vec![value.clone()], Vec::new(), present(&call, &[value]));
+                    scalar_function("value_between")?.call(vec![values, fraction.clone(), lit(is_descending)])
+                }
+            }
         }
         ("group_concat", [value]) => texts(&call, value, lit(","))?,
         ("group_concat", [value, between]) => texts(&call, value, between.clone())?,

@@ -1,18 +1,18 @@
 //! The arguments of a function call, row by row, and helpers that build the result column. A constant is stored once,
 //! whatever the number of rows.
 
-use std::{cell::RefCell, rc::Rc, sync::Arc};
+use std::{cell::RefCell, ops::Range, rc::Rc, sync::Arc};
 
 use arrow::{
     array::{
-        Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Float64Array, Int32Array, Int64Array,
-        IntervalMonthDayNanoArray, ListArray, StringArray, StringBuilder,
+        Array, ArrayRef, AsArray, BooleanArray, BooleanBufferBuilder, ListArray, PrimitiveArray, StringArray,
+        StringBuilder, StringViewArray,
     },
-    buffer::OffsetBuffer,
+    buffer::{NullBuffer, OffsetBuffer, ScalarBuffer},
     compute::cast,
     datatypes::{
-        DataType, Decimal128Type, Decimal256Type, Field, FieldRef, Float64Type, Int64Type, IntervalMonthDayNano,
-        IntervalMonthDayNanoType, i256,
+        ArrowPrimitiveType, DataType, Decimal128Type, Decimal256Type, Field, FieldRef, Float64Type, Int32Type,
+        Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, i256,
     },
     error::ArrowError,
 };
@@ -46,6 +46,35 @@ struct Value {
     field: FieldRef,
     /// Set for a timestamp with time zone.
     zone: Option<Zone>,
+    /// These two repeat parts of `array`, so that reading a row takes no dynamic call.
+    nulls: Option<NullBuffer>,
+    typed: Typed,
+}
+
+/// A column of one of the types that most arguments have.
+enum Typed {
+    Integers(ScalarBuffer<i64>),
+    Doubles(ScalarBuffer<f64>),
+    Texts(StringArray),
+    Views(StringViewArray),
+    Lists(ListArray),
+    /// All values of Arrow's type `Null` are NULL.
+    Null,
+    Other,
+}
+
+impl Typed {
+    fn of(array: &ArrayRef) -> Self {
+        match array.data_type() {
+            DataType::Int64 => Self::Integers(array.as_primitive::<Int64Type>().values().clone()),
+            DataType::Float64 => Self::Doubles(array.as_primitive::<Float64Type>().values().clone()),
+            DataType::Utf8 => Self::Texts(array.as_string().clone()),
+            DataType::Utf8View => Self::Views(array.as_string_view().clone()),
+            DataType::List(_) => Self::Lists(array.as_list().clone()),
+            DataType::Null => Self::Null,
+            _ => Self::Other,
+        }
+    }
 }
 
 impl Arguments {
@@ -68,7 +97,7 @@ impl Arguments {
                 DataType::Timestamp(_, Some(label)) => Some(Zone::parse_label(label).unwrap_or(Zone::UTC)),
                 _ => None,
             };
-            Ok(Value { array, constant, field, zone })
+            Ok(Value { nulls: array.nulls().cloned(), typed: Typed::of(&array), array, constant, field, zone })
         });
         Ok(Self { values: values.collect::<Result<_>>()?, config: Arc::clone(&args.config_options), rows })
     }
@@ -89,6 +118,7 @@ impl Arguments {
         self.values.len()
     }
 
+    #[inline]
     pub(super) fn is_constant(&self, arg: usize) -> bool {
         self.values.get(arg).is_some_and(|value| value.constant)
     }
@@ -105,31 +135,56 @@ impl Arguments {
         }
     }
 
-    /// An argument's column and the index of the row in it. `None` for NULL and for a missing argument.
-    pub(super) fn place(&self, arg: usize, row: usize) -> Option<(&ArrayRef, usize)> {
+    #[inline]
+    fn find(&self, arg: usize, row: usize) -> Option<(&Value, usize)> {
         let value = self.values.get(arg)?;
         let row = if value.constant { 0 } else { row };
-        (!value.array.is_null(row) && *value.array.data_type() != DataType::Null).then_some((&value.array, row))
+        let is_null =
+            value.nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) || matches!(value.typed, Typed::Null);
+        (!is_null).then_some((value, row))
+    }
+
+    /// An argument's column and the index of the row in it. `None` for NULL and for a missing argument.
+    #[inline]
+    pub(super) fn place(&self, arg: usize, row: usize) -> Option<(&ArrayRef, usize)> {
+        self.find(arg, row).map(|(value, row)| (&value.array, row))
     }
 
     /// The index of a row in an argument's column.
+    #[inline]
     pub(super) fn index(&self, arg: usize, row: usize) -> usize {
         if self.is_constant(arg) { 0 } else { row }
     }
 
+    #[inline]
     pub(super) fn text(&self, arg: usize, row: usize) -> Option<&str> {
-        let (array, row) = self.place(arg, row)?;
-        text_at(array, row)
+        let (value, row) = self.find(arg, row)?;
+        match &value.typed {
+            Typed::Texts(texts) => Some(texts.value(row)),
+            Typed::Views(texts) => Some(texts.value(row)),
+            _ => text_at(&value.array, row),
+        }
     }
 
+    #[inline]
     pub(super) fn integer(&self, arg: usize, row: usize) -> Option<i64> {
-        let (array, row) = self.place(arg, row)?;
-        Some(array.as_primitive_opt::<Int64Type>()?.value(row))
+        let (value, row) = self.find(arg, row)?;
+        if let Typed::Integers(integers) = &value.typed { Some(integers[row]) } else { None }
     }
 
+    #[inline]
     pub(super) fn double(&self, arg: usize, row: usize) -> Option<f64> {
-        let (array, row) = self.place(arg, row)?;
-        Some(array.as_primitive_opt::<Float64Type>()?.value(row))
+        let (value, row) = self.find(arg, row)?;
+        if let Typed::Doubles(doubles) = &value.typed { Some(doubles[row]) } else { None }
+    }
+
+    /// The elements of all lists of an argument, and where those of one row stand among them.
+    #[inline]
+    pub(super) fn list_places(&self, arg: usize, row: usize) -> Option<(&ArrayRef, Range<usize>)> {
+        let (value, row) = self.find(arg, row)?;
+        let Typed::Lists(lists) = &value.typed else { return None };
+        let ends = lists.value_offsets();
+        Some((lists.values(), ends[row] as usize..ends[row + 1] as usize))
     }
 
     /// The unscaled value of a decimal, and its scale. A wide one is shortened first.
@@ -154,16 +209,12 @@ impl Arguments {
 
     /// The elements of a list.
     pub(super) fn list(&self, arg: usize, row: usize) -> Option<ArrayRef> {
-        let (array, row) = self.place(arg, row)?;
-        Some(array.as_list_opt::<i32>()?.value(row))
+        self.list_places(arg, row).map(|(elements, places)| elements.slice(places.start, places.len()))
     }
 
     /// The elements of a list of texts.
     pub(super) fn list_texts(&self, arg: usize, row: usize) -> Option<Vec<Option<&str>>> {
-        let (array, row) = self.place(arg, row)?;
-        let lists = array.as_list_opt::<i32>()?;
-        let (texts, ends) = (lists.values(), lists.value_offsets());
-        let places = ends[row] as usize..ends[row + 1] as usize;
+        let (texts, places) = self.list_places(arg, row)?;
         Some(places.map(|at| text_at(texts, at).filter(|_| texts.is_valid(at))).collect())
     }
 
@@ -212,13 +263,38 @@ impl Arguments {
         Ok(Arc::new(values.collect::<Result<A>>()?))
     }
 
+    /// The same for numbers, dates and times, which is several times as fast.
+    #[inline]
+    pub(super) fn collect_numbers<T: ArrowPrimitiveType>(
+        &self,
+        value: impl Fn(usize) -> Option<Result<T::Native>>,
+    ) -> Result<PrimitiveArray<T>> {
+        let mut numbers = vec![T::Native::default(); self.rows];
+        let mut nulls: Option<BooleanBufferBuilder> = None;
+        for (row, number) in numbers.iter_mut().enumerate() {
+            match value(row) {
+                Some(found) => *number = found?,
+                None => nulls.get_or_insert_with(|| mark_all_valid(self.rows)).set_bit(row, false),
+            }
+        }
+        Ok(PrimitiveArray::new(numbers.into(), nulls.map(|mut nulls| nulls.finish().into())))
+    }
+
+    #[inline]
+    pub(super) fn numbers<T: ArrowPrimitiveType>(
+        &self,
+        value: impl Fn(usize) -> Option<Result<T::Native>>,
+    ) -> Result<ArrayRef> {
+        Ok(Arc::new(self.collect_numbers::<T>(value)?))
+    }
+
     pub(super) fn integers(&self, value: impl Fn(usize) -> Option<Result<i64>>) -> Result<ArrayRef> {
-        self.each::<i64, Int64Array>(value)
+        self.numbers::<Int64Type>(value)
     }
 
     /// As PostgreSQL's `integer`.
     pub(super) fn counts(&self, value: impl Fn(usize) -> Option<Result<usize>>) -> Result<ArrayRef> {
-        self.each::<i32, Int32Array>(|row| {
+        self.numbers::<Int32Type>(|row| {
             Some(value(row)?.and_then(|count| count.try_into().or_else(|_| out_of_range())))
         })
     }
@@ -233,11 +309,21 @@ impl Arguments {
         value: impl Fn(usize) -> Option<Result<Vec<T>>>,
         make_elements: impl FnOnce(Vec<T>) -> Result<ArrayRef>,
     ) -> Result<ArrayRef> {
-        let (mut all, mut lengths) = (Vec::new(), Vec::with_capacity(self.rows));
+        self.write_lists(|row, all| Some(value(row)?.map(|list| all.extend(list))), make_elements)
+    }
+
+    /// The same for lists that `write` appends to the elements of the earlier rows. It appends nothing to a NULL.
+    pub(super) fn write_lists<T>(
+        &self,
+        write: impl Fn(usize, &mut Vec<T>) -> Option<Result<()>>,
+        make_elements: impl FnOnce(Vec<T>) -> Result<ArrayRef>,
+    ) -> Result<ArrayRef> {
+        let mut all = Vec::new();
+        let mut lengths = Vec::with_capacity(self.rows);
         for row in 0..self.rows {
-            let list = value(row).transpose()?;
-            lengths.push(list.as_ref().map(Vec::len));
-            all.extend(list.into_iter().flatten());
+            let before = all.len();
+            let written = write(row, &mut all).transpose()?;
+            lengths.push(written.map(|()| all.len() - before));
         }
         make_lists(make_elements(all)?, &lengths)
     }
@@ -247,11 +333,11 @@ impl Arguments {
     }
 
     pub(super) fn doubles(&self, value: impl Fn(usize) -> Option<Result<f64>>) -> Result<ArrayRef> {
-        self.each::<f64, Float64Array>(value)
+        self.numbers::<Float64Type>(value)
     }
 
     pub(super) fn intervals(&self, value: impl Fn(usize) -> Option<Result<IntervalMonthDayNano>>) -> Result<ArrayRef> {
-        self.each::<IntervalMonthDayNano, IntervalMonthDayNanoArray>(value)
+        self.numbers::<IntervalMonthDayNanoType>(value)
     }
 
     pub(super) fn decimals(
@@ -259,8 +345,7 @@ impl Arguments {
         (precision, scale): (u8, i8),
         value: impl Fn(usize) -> Option<Result<i128>>,
     ) -> Result<ArrayRef> {
-        let values: Decimal128Array = (0..self.rows).map(|row| value(row).transpose()).collect::<Result<_>>()?;
-        let values = values.with_precision_and_scale(precision, scale)?;
+        let values = self.collect_numbers::<Decimal128Type>(value)?.with_precision_and_scale(precision, scale)?;
         values.validate_decimal_precision(precision)?;
         Ok(Arc::new(values))
     }
@@ -289,6 +374,12 @@ impl Arguments {
         }
         Ok(Arc::new(texts.finish()))
     }
+}
+
+fn mark_all_valid(rows: usize) -> BooleanBufferBuilder {
+    let mut valid = BooleanBufferBuilder::new(rows);
+    valid.append_n(rows, true);
+    valid
 }
 
 fn append_text(texts: &mut StringBuilder, text: Option<&str>) -> Result<()> {

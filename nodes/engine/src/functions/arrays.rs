@@ -1,10 +1,10 @@
 //! PostgreSQL's functions and operators of arrays, where DataFusion lacks them or treats NULL and empty arrays otherwise.
 
-use std::sync::Arc;
+use std::{fmt::Write, ops::Range, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, DynComparator, Int32Array, Int64Array, StringArray},
-    compute::{SortOptions, cast, interleave},
+    array::{Array, ArrayRef, AsArray, DynComparator, Int32Array, Int64Array, Scalar as Constant, StringArray},
+    compute::{SortOptions, cast, interleave, kernels::cmp::not_distinct},
     datatypes::{DataType, UInt32Type},
 };
 use datafusion::common::{Result, plan_err};
@@ -36,17 +36,16 @@ pub(super) static FUNCTIONS: [Scalar; 10] = [
     scalar!(Growth::REPLACED, "array_replace_all" => form(&[Elements, Element, Element], SAME, replace_elements)),
     scalar!(Constants, "array_position", "list_position", "array_indexof", "list_indexof" =>
         form(&[Elements, Element], COUNT, find_position), form(&[Elements, Element, Integer], COUNT, find_position)),
-    scalar!(Times(16), "array_positions", "list_positions" => form(&[Elements, Element], COUNTS, |args| {
-        let equals = compare_with_value(args)?;
-        list_counts(args, |row| Some(Ok(find_places(args, 0, row)?.zip(1..).filter(|(at, _)| equals(*at, row)).map(|(_, n)| n).collect())))
-    })),
+    scalar!(Times(16), "array_positions", "list_positions" => form(&[Elements, Element], COUNTS, list_positions)),
     scalar!(Constants, "array_ndims", "list_ndims" => form(&[Elements], COUNT, |args| {
-        args.counts(|row| Some(Ok(Some(measure_dimensions(args, row)?.len()).filter(|count| *count > 0)?)))
+        args.counts(|row| Some(measure_dimensions(args, row).count()).filter(|count| *count > 0).map(Ok))
     })),
     scalar!(Times(1), "array_dims" => form(&[Elements], Gives::Always(DataType::Utf8), |args| {
-        args.texts(|row| {
-            let lengths = measure_dimensions(args, row).filter(|lengths| !lengths.is_empty())?;
-            Some(Ok(lengths.iter().map(|length| format!("[1:{length}]")).collect()))
+        args.write_texts(|row, out| {
+            for length in measure_dimensions(args, row) {
+                let _infallible = write!(out, "[1:{length}]");
+            }
+            (!out.is_empty()).then_some(Ok(()))
         })
     })),
     scalar!(Constants, "array_lower" => form(&[Elements, Integer], COUNT, |args| args.counts(|row| find_length(args, row).map(|_| Ok(1))))),
@@ -55,7 +54,7 @@ pub(super) static FUNCTIONS: [Scalar; 10] = [
         pick_elements(args, &[0], |row| {
             let (places, count) = (find_places(args, 0, row)?, args.integer(1, row)?);
             let kept = usize::try_from(count).ok().and_then(|count| places.len().checked_sub(count));
-            let picked = kept.map(|kept| places.take(kept).map(|at| (0, at)).collect());
+            let picked = kept.map(|kept| places.take(kept).map(|at| (0, at)));
             Some(picked.map_or_else(|| failed("`trim_array` removes between 0 and all elements"), Ok))
         })
     })),
@@ -76,7 +75,7 @@ pub(super) static INTERNAL: [Scalar; 8] = [
     })),
     // `ARRAY(..)` of no rows is empty, where `array_agg` is NULL.
     scalar!(Times(24), "array_or_empty" => form(&[Elements], SAME, |args| {
-        pick_elements(args, &[0], |row| Some(Ok(find_places(args, 0, row).unwrap_or_default().map(|at| (0, at)).collect())))
+        pick_elements(args, &[0], |row| Some(Ok(find_places(args, 0, row).unwrap_or_default().map(|at| (0, at)))))
     })),
     scalar!(Times(4), "array_includes" => form(&[Elements, Elements], BOOLEAN, |args| test_elements(args, true))),
     scalar!(Times(4), "array_overlaps" => form(&[Elements, Elements], BOOLEAN, |args| test_elements(args, false))),
@@ -106,10 +105,9 @@ fn find_values(args: &Arguments, arg: usize) -> Result<&ArrayRef> {
 }
 
 /// Where the elements of one list stand among [`find_values`].
-fn find_places(args: &Arguments, arg: usize, row: usize) -> Option<std::ops::Range<usize>> {
-    let (lists, row) = args.place(arg, row)?;
-    let ends = lists.as_list_opt::<i32>()?.value_offsets();
-    Some(ends[row] as usize..ends[row + 1] as usize)
+#[inline]
+fn find_places(args: &Arguments, arg: usize, row: usize) -> Option<Range<usize>> {
+    args.list_places(arg, row).map(|(_, places)| places)
 }
 
 fn compare_values(args: &Arguments) -> Result<DynComparator> {
@@ -118,18 +116,37 @@ fn compare_values(args: &Arguments) -> Result<DynComparator> {
 
 /// Whether an element of the first argument is the second argument of a row. NULL is NULL.
 fn compare_with_value(args: &Arguments) -> Result<impl Fn(usize, usize) -> bool> {
+    let elements = find_values(args, 0)?;
+    let value = find_values(args, 1)?;
+    let is_exact = value.data_type().is_integer() || value.data_type().is_string() || value.data_type().is_temporal();
+    let is_comparable = is_exact && args.is_constant(1) && value.data_type() == elements.data_type();
+    let found = if is_comparable { Some(not_distinct(elements, &Constant::new(value))?) } else { None };
     let compare = compare_values(args)?;
-    Ok(move |at, row| compare(at, args.index(1, row)).is_eq())
+    Ok(move |at, row| match &found {
+        Some(found) => found.value(at),
+        None => compare(at, args.index(1, row)).is_eq(),
+    })
+}
+
+fn list_positions(args: &Arguments) -> Result<ArrayRef> {
+    let equals = compare_with_value(args)?;
+    let write = |row, positions: &mut Vec<i32>| {
+        let numbered = find_places(args, 0, row)?.zip(1..);
+        positions.extend(numbered.filter(|(at, _)| equals(*at, row)).map(|(_, number)| number));
+        Some(Ok(()))
+    };
+    args.write_lists(write, |positions| Ok(Arc::new(Int32Array::from(positions))))
 }
 
 /// Lists of values from these arguments, each given as a position in `sources` and a place among its values.
-fn pick_elements(
+fn pick_elements<I: IntoIterator<Item = (usize, usize)>>(
     args: &Arguments,
     sources: &[usize],
-    pick: impl Fn(usize) -> Option<Result<Vec<(usize, usize)>>>,
+    pick: impl Fn(usize) -> Option<Result<I>>,
 ) -> Result<ArrayRef> {
     let sources = sources.iter().map(|arg| Ok(find_values(args, *arg)?.as_ref())).collect::<Result<Vec<_>>>()?;
-    args.lists(pick, |places| Ok(interleave(&sources, &places)?))
+    let write = |row, places: &mut Vec<(usize, usize)>| Some(pick(row)?.map(|picked| places.extend(picked)));
+    args.write_lists(write, |places| Ok(interleave(&sources, &places)?))
 }
 
 fn list_counts(args: &Arguments, list: impl Fn(usize) -> Option<Result<Vec<i32>>>) -> Result<ArrayRef> {
@@ -153,17 +170,17 @@ fn write_texts(values: &ArrayRef) -> Result<ArrayRef> {
 }
 
 fn remove_elements(args: &Arguments) -> Result<ArrayRef> {
-    let equals = compare_with_value(args)?;
+    let equals = &compare_with_value(args)?;
     pick_elements(args, &[0], |row| {
-        Some(Ok(find_places(args, 0, row)?.filter(|at| !equals(*at, row)).map(|at| (0, at)).collect()))
+        Some(Ok(find_places(args, 0, row)?.filter(move |at| !equals(*at, row)).map(|at| (0, at))))
     })
 }
 
 fn replace_elements(args: &Arguments) -> Result<ArrayRef> {
-    let equals = compare_with_value(args)?;
+    let equals = &compare_with_value(args)?;
     pick_elements(args, &[0, 2], |row| {
-        let choose = |at| if equals(at, row) { (1, args.index(2, row)) } else { (0, at) };
-        Some(Ok(find_places(args, 0, row)?.map(choose).collect()))
+        let choose = move |at| if equals(at, row) { (1, args.index(2, row)) } else { (0, at) };
+        Some(Ok(find_places(args, 0, row)?.map(choose)))
     })
 }
 
@@ -180,19 +197,18 @@ fn find_position(args: &Arguments) -> Result<ArrayRef> {
 }
 
 /// The length of a list, of its first element, and so on. An empty list has no dimension.
-fn measure_dimensions(args: &Arguments, row: usize) -> Option<Vec<usize>> {
-    let descend =
-        |list: &ArrayRef| list.as_list_opt::<i32>().filter(|lists| !lists.is_empty()).map(|lists| lists.value(0));
-    Some(
-        std::iter::successors(Some(args.list(0, row)?), descend)
-            .map(|list| list.len())
-            .take_while(|length| *length > 0)
-            .collect(),
-    )
+fn measure_dimensions(args: &Arguments, row: usize) -> impl Iterator<Item = usize> {
+    let levels = std::iter::successors(args.list_places(0, row), |(elements, places)| {
+        let lists = elements.as_list_opt::<i32>()?;
+        let ends = lists.value_offsets();
+        let first = places.clone().next()?;
+        Some((lists.values(), ends[first] as usize..ends[first + 1] as usize))
+    });
+    levels.map(|(_, places)| places.len()).take_while(|length| *length > 0)
 }
 
 fn find_length(args: &Arguments, row: usize) -> Option<usize> {
-    measure_dimensions(args, row)?.get(usize::try_from(args.integer(1, row)?).ok()?.checked_sub(1)?).copied()
+    measure_dimensions(args, row).nth(usize::try_from(args.integer(1, row)?).ok()?.checked_sub(1)?)
 }
 
 fn list_subscripts(args: &Arguments) -> Result<ArrayRef> {

@@ -78,7 +78,12 @@ pub(super) static DECODE_BASE64: Scalar = scalar!(Times(2), "decode" => form(&[T
 
 /// A negative `integer` has eight digits, not sixteen.
 pub(super) static TO_HEX: Scalar = scalar!(Constants, "to_hex" => form(&[Integer], Gives::Always(DataType::Utf8), |args| {
-    args.texts(|row| Some(Ok(format!("{:x}", args.integer(0, row)? as i32))))
+    args.write_texts(|row, out| {
+        let bits = args.integer(0, row)? as u32;
+        let places = 0..=bits.max(1).ilog2() / 4;
+        out.extend(places.rev().filter_map(|place| char::from_digit(bits >> (4 * place) & 15, 16)));
+        Some(Ok(()))
+    })
 }));
 pub(super) static OCTET_LENGTH: Scalar = scalar!(Constants, "octet_length" => form(&[Bytes], COUNT, |args| args.counts(|row| Some(Ok(args.bytes(0, row)?.len())))));
 pub(super) static BIT_LENGTH: Scalar = scalar!(Constants, "bit_length" => form(&[Bytes], COUNT, |args| args.counts(|row| Some(Ok(8 * args.bytes(0, row)?.len())))));

@@ -21,7 +21,7 @@ use datafusion::{
     physical_expr::{PhysicalSortExpr, expressions::Literal},
 };
 
-use super::ordered_lists::{OrderedList, OrderedLists, Output, make_state_item, name_columns};
+use super::ordered_lists::{OrderedLists, Output, make_state_item, name_columns};
 
 pub(super) fn array_agg_udaf() -> Arc<AggregateUDF> {
     static FUNCTION: LazyLock<Arc<AggregateUDF>> = LazyLock::new(|| wrap(array_agg::array_agg_udaf()));
@@ -84,7 +84,7 @@ impl AggregateUDFImpl for Collecting {
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
         if is_ordered(&args) {
-            return Ok(Box::new(OrderedList(start_ordered(&args)?)));
+            return Ok(start_ordered(&args)?.make_single());
         }
         let Some(value) = args.exprs.first() else { return self.inner.accumulator(args) };
         if !args.is_distinct {

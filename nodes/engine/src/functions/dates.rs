@@ -1,9 +1,9 @@
 //! Functions of dates, times and intervals that DataFusion lacks: PostgreSQL's, and short forms from other databases.
 
 use arrow::{
-    array::{ArrayRef, BooleanArray, Date32Array, Int32Array},
+    array::{ArrayRef, BooleanArray},
     compute::cast,
-    datatypes::{DataType, IntervalMonthDayNano, IntervalUnit},
+    datatypes::{DataType, Date32Type, Int32Type, IntervalMonthDayNano, IntervalUnit},
 };
 use datafusion::{
     common::{Result, ScalarValue},
@@ -101,7 +101,7 @@ pub(crate) fn list_date_functions() -> impl Iterator<Item = &'static str> {
 }
 
 fn part(args: &Arguments, of: fn(Moment) -> i64) -> Result<ArrayRef> {
-    args.each::<i32, Int32Array>(|row| Some(i32::try_from(of(args.moment(0, row)?)).or_else(|_| out_of_range())))
+    args.numbers::<Int32Type>(|row| Some(i32::try_from(of(args.moment(0, row)?)).or_else(|_| out_of_range())))
 }
 
 /// Rewrites the call as DataFusion's `date_part`, which can be pushed down and turned into a range.
@@ -274,7 +274,7 @@ fn days_between(args: &Arguments) -> Result<ArrayRef> {
 }
 
 pub(super) fn days(args: &Arguments, day: impl Fn(usize) -> Option<Result<i64>>) -> Result<ArrayRef> {
-    args.each::<i32, Date32Array>(|row| Some(day(row)?.and_then(|day| i32::try_from(day).or_else(|_| out_of_range()))))
+    args.numbers::<Date32Type>(|row| Some(day(row)?.and_then(|day| i32::try_from(day).or_else(|_| out_of_range()))))
 }
 
 /// Hours and shorter units are counted without regard to clocks that change.

@@ -8,7 +8,7 @@
 //! | `records` | the text of a row |
 //! | `dates`, `timestamps`, `fields`, `zones`, `series`, `ticks`, `time_casts`, `formatting` | those of dates and times |
 //! | `catalog`, `encodings`, `connection` | those about PostgreSQL's catalog and the client's connection |
-//! | `aggregates`, `collecting`, `ordered_lists`, `pair_sums`, `percentiles`, `sum_avg`, `variances` | aggregates; `quotients` rounds averages and divisions |
+//! | `aggregates`, `collecting`, `moments`, `one_group`, `one_percentile`, `ordered_lists`, `pair_sums`, `percentiles`, `sum_avg`, `variances` | aggregates; `quotients` rounds averages and divisions |
 //! | `overloads` | more forms of DataFusion's functions, for statements |
 //! | `overrides`, `parts` | DataFusion's functions with a replaced implementation, also for edges |
 //! | `clauses`, `identity`, `key_set`, `unary` | functions that only plans call, like each module's `INTERNAL` ones |
@@ -42,12 +42,15 @@ pub(crate) mod identity;
 mod interval_average;
 pub(crate) mod json;
 pub(crate) mod key_set;
+mod moments;
 mod moving_sum;
 pub(crate) mod nesting;
 pub(crate) mod network;
 pub(crate) mod number_key;
 pub(crate) mod numbers;
 pub(crate) mod numeric;
+mod one_group;
+mod one_percentile;
 mod ordered_lists;
 pub(crate) mod overloads;
 pub(crate) mod overrides;
@@ -149,7 +152,7 @@ fn scalars() -> impl Iterator<Item = &'static Scalar> {
 
 /// Those that other SQL is rewritten to.
 pub(crate) fn list_internal() -> impl Iterator<Item = &'static Scalar> {
-    let tables: [&[Scalar]; 18] = [
+    let tables: [&[Scalar]; 19] = [
         &bits::INTERNAL,
         &bytes::INTERNAL,
         &catalog::INTERNAL,
@@ -168,8 +171,14 @@ pub(crate) fn list_internal() -> impl Iterator<Item = &'static Scalar> {
         &json::sql_path::INTERNAL,
         &aggregates::LISTS,
         &percentiles::INTERNAL,
+        &sum_avg::INTERNAL,
     ];
     tables.into_iter().chain(snowflake::TABLES).flatten()
+}
+
+/// Whether every session has this function under its name. Only statements get the overloads of DataFusion's.
+pub(crate) fn is_registered(function: &Scalar) -> bool {
+    scalars().any(|scalar| std::ptr::eq(scalar, function))
 }
 
 /// One of these functions, for use in an expression.
@@ -274,6 +283,7 @@ pub(crate) fn list_aggregates() -> Vec<Arc<AggregateUDF>> {
     functions.extend(all_default_aggregate_functions());
     functions.extend(sum_avg::functions());
     functions.push(collecting::array_agg_udaf());
+    functions.push(Arc::clone(&one_percentile::ONE_PERCENTILE));
     functions
 }
 

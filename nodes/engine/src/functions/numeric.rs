@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{ArrayRef, Decimal256Array},
+    array::ArrayRef,
     compute::cast,
-    datatypes::{DataType, i256},
+    datatypes::{DataType, Decimal128Type, Decimal256Type, i256},
 };
 use datafusion::common::Result;
 use greylag_protocol::decimal::UNCONSTRAINED;
@@ -22,6 +22,7 @@ use super::{
     growth::Growth::Fixed,
     quotients::raise_ten,
 };
+use crate::floats::round_to_even;
 
 const NUMERIC: Gives = Gives::Always(UNCONSTRAINED);
 const DOUBLE: Gives = Gives::Always(DataType::Float64);
@@ -29,10 +30,22 @@ const DOUBLE: Gives = Gives::Always(DataType::Float64);
 const PLACES: i64 = 38;
 /// Significant digits that a double always has right.
 pub(crate) const DOUBLE_DIGITS: usize = 15;
+/// Rounding to that many digits changes a value by less than this part of it.
+const DIGITS_ERROR_MAX: f64 = 1e-14;
 /// The stored exponent of a double whose mantissa is its value as an integer.
 const WHOLE_EXPONENT: u64 = 1_075;
 /// Largest exponent whose power is computed exactly.
 const EXACT_EXPONENT_MAX: i128 = 256;
+/// All factorials that have up to 38 digits.
+const FACTORIALS: [i128; 34] = {
+    let mut factorials = [1; 34];
+    let mut number = 1;
+    while number < factorials.len() {
+        factorials[number] = factorials[number - 1] * number as i128;
+        number += 1;
+    }
+    factorials
+};
 
 macro_rules! of_one {
     ($name:literal, $compute:expr) => {
@@ -61,7 +74,7 @@ pub(super) static FACTORIAL: Scalar = scalar!(Fixed, "factorial" =>
 form(&[Integer], Gives::Always(DataType::Decimal128(38, 0)), |args| args.decimals((38, 0), |row| {
     Some(match args.integer(0, row)? {
         ..0 => failed("a negative number has no factorial"),
-        last => (1..=last.into()).try_fold(1, i128::checked_mul).map_or_else(out_of_range, Ok),
+        last => FACTORIALS.get(last as usize).copied().map_or_else(out_of_range, Ok),
     })
 })));
 
@@ -92,8 +105,11 @@ pub(super) static FUNCTIONS: [Scalar; 11] = [
     })),
 ];
 
-/// For the results of aggregates such as `stddev`.
-pub(super) static INTERNAL: [Scalar; 1] = [
+pub(crate) static ROUND_TO_SCALE: &Scalar = &INTERNAL[0];
+pub(super) static INTERNAL: [Scalar; 2] = [
+    // A cast to `numeric(p, s)`. The second argument is a NULL of that scale.
+    scalar!(Fixed, "round_to_scale" => form(&[Double, Decimal], Gives::Computed(|types| Ok(types[1].clone())), round_to_scale)),
+    // For the results of aggregates such as `stddev`.
     scalar!(Fixed, "round_to_numeric" => form(&[Double], NUMERIC, |args| round_results(args, |row| args.double(0, row)))),
 ];
 
@@ -153,8 +169,31 @@ fn round_results(args: &Arguments, compute: impl Fn(usize) -> Option<f64>) -> Re
 }
 
 fn collect_numbers(args: &Arguments, compute: impl Fn(usize) -> Option<Result<i256>>) -> Result<ArrayRef> {
-    let numbers: Decimal256Array = (0..args.rows).map(|row| compute(row).transpose()).collect::<Result<_>>()?;
-    Ok(Arc::new(numbers.with_data_type(UNCONSTRAINED)))
+    Ok(Arc::new(args.collect_numbers::<Decimal256Type>(compute)?.with_data_type(UNCONSTRAINED)))
+}
+
+/// Rounds to 15 digits, and then half away from zero to the places of the result. The first rounding can change the
+/// second only next to a tie, so other values skip it.
+fn round_to_scale(args: &Arguments) -> Result<ArrayRef> {
+    let DataType::Decimal128(precision, scale) = *args.column(1)?.data_type() else { return out_of_range() };
+    let factor = 10_f64.powi(scale.into());
+    let unit = raise_ten(PLACES as i8 - scale);
+    let decimals = args.collect_numbers::<Decimal128Type>(|row| {
+        let value = args.double(0, row)?;
+        let scaled = value * factor;
+        let nearest = round_to_even(scaled);
+        if 0.5 - (scaled - nearest).abs() > scaled.abs() * DIGITS_ERROR_MAX {
+            return Some(Ok(i128::from(nearest as i64)));
+        }
+        if !value.is_finite() {
+            return Some(unsupported("NaN or infinity as a `numeric`"));
+        }
+        Some(round_double(value).and_then(|digits| {
+            let rounded = (digits + unit / i256::from_i128(2) * digits.signum()) / unit;
+            rounded.to_i128().map_or_else(out_of_range, Ok)
+        }))
+    })?;
+    Ok(Arc::new(decimals.with_precision_and_scale(precision, scale)?))
 }
 
 fn round_double(value: f64) -> Result<i256> {

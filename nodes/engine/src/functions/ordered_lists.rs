@@ -15,10 +15,12 @@ use arrow::{
     datatypes::{DataType, Field, FieldRef, Fields},
 };
 use datafusion::{
-    common::{Result, ScalarValue, resources_err},
+    common::{Result, resources_err},
     logical_expr::{Accumulator, EmitTo, GroupsAccumulator},
 };
 use greylag_protocol::text::text_at;
+
+use super::one_group::OneGroup;
 
 /// Finishing the groups copies their rows, so these are charged this many times.
 const COPIES: usize = 2;
@@ -61,6 +63,10 @@ impl OrderedLists {
         let skips_nulls = skips_nulls || matches!(output, Output::Text { .. });
         let chunks = Vec::new();
         Self { output, columns, order, skips_nulls, chunks, chunk_bytes: 0, groups: Vec::new(), group_count: 0 }
+    }
+
+    pub(super) fn make_single(self) -> Box<dyn Accumulator> {
+        Box::new(OneGroup(Self { group_count: 1, ..self }))
     }
 
     /// Makes rows of a call's arguments. The sort keys are the last of these; a delimiter may stand before them.
@@ -228,33 +234,5 @@ impl GroupsAccumulator for OrderedLists {
 
     fn size(&self) -> usize {
         (self.chunk_bytes + size_of_val(self.groups.as_slice())) * COPIES
-    }
-}
-
-/// The same for an aggregate without groups.
-#[derive(Debug)]
-pub(super) struct OrderedList(pub(super) OrderedLists);
-
-impl Accumulator for OrderedList {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.0.update_batch(values, &vec![0; values[0].len()], None, 1)
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        self.0.merge_batch(states, &vec![0; states[0].len()], 1)
-    }
-
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        self.0.group_count = 1;
-        ScalarValue::try_from_array(&self.0.evaluate(EmitTo::All)?, 0)
-    }
-
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        self.0.group_count = 1;
-        self.0.state(EmitTo::All)?.iter().map(|lists| ScalarValue::try_from_array(lists, 0)).collect()
-    }
-
-    fn size(&self) -> usize {
-        self.0.size()
     }
 }

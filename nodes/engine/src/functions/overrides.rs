@@ -29,6 +29,7 @@ use super::{
     ticks::Ticks,
     units::{Unit, unit},
 };
+use crate::floats::round_to_even;
 
 type Call = fn(&ScalarUDF, ScalarFunctionArgs) -> Result<ColumnarValue>;
 
@@ -178,13 +179,13 @@ fn not_nan(inner: &ScalarUDF, args: ScalarFunctionArgs) -> Result<ColumnarValue>
     checked(inner, args, |value| !value.is_nan())
 }
 
-fn checked(inner: &ScalarUDF, args: ScalarFunctionArgs, good: fn(f64) -> bool) -> Result<ColumnarValue> {
+fn checked(inner: &ScalarUDF, args: ScalarFunctionArgs, good: impl Fn(f64) -> bool) -> Result<ColumnarValue> {
     let given = args.args.clone();
     let result = inner.invoke_with_args(args)?;
     let rows = match &result {
         ColumnarValue::Scalar(_) => 1,
         ColumnarValue::Array(array) => match array.as_primitive_opt::<Float64Type>() {
-            Some(doubles) if doubles.values().iter().all(|value| good(*value)) => 0,
+            Some(doubles) if doubles.values().iter().fold(true, |are_good, value| are_good & good(*value)) => 0,
             _ => array.len(),
         },
     };
@@ -249,7 +250,7 @@ fn half_to_even(inner: &ScalarUDF, args: ScalarFunctionArgs) -> Result<ColumnarV
             ColumnarValue::Scalar(ScalarValue::Float32(Some(value.round_ties_even())))
         }
         [ColumnarValue::Array(array)] if *array.data_type() == DataType::Float64 => {
-            let rounded = array.as_primitive::<Float64Type>().unary::<_, Float64Type>(f64::round_ties_even);
+            let rounded = array.as_primitive::<Float64Type>().unary::<_, Float64Type>(round_to_even);
             ColumnarValue::Array(Arc::new(rounded))
         }
         [ColumnarValue::Array(array)] if *array.data_type() == DataType::Float32 => {
@@ -287,7 +288,7 @@ fn truncated(inner: &ScalarUDF, mut args: ScalarFunctionArgs) -> Result<Columnar
             let args = Arguments::new(args, constant)?;
             let binned = match unit {
                 Unit::Nanos(nanos) => Ticks::read(&args, 1).and_then(|ticks| ticks.find_bins(nanos.into(), 0)),
-                Unit::Week | Unit::Months(_) => None,
+                Unit::Week | Unit::Months(_) => Ticks::read(&args, 1).and_then(|ticks| ticks.truncate_days(unit)),
             };
             let truncate = |row| Some(Ok(unit.truncate(args.stored_moment(1, row)?)));
             single(binned.unwrap_or_else(|| dates::moments(&args, &to, truncate))?, constant)
@@ -377,7 +378,8 @@ fn encoded(inner: &ScalarUDF, mut args: ScalarFunctionArgs) -> Result<ColumnarVa
             ColumnarValue::Scalar(ScalarValue::Utf8(text).cast_to(&scalar.data_type())?)
         }
         ColumnarValue::Array(array) => {
-            if (0..array.len()).all(|row| text_at(&array, row).is_none_or(|text| text.len() <= LINE)) {
+            if array.as_string_opt::<i32>().is_some_and(|texts| texts.offsets().lengths().all(|length| length <= LINE))
+            {
                 return Ok(ColumnarValue::Array(array));
             }
             let texts = (0..array.len()).map(|row| array.is_valid(row).then(|| text_at(&array, row).map(broken))?);

@@ -1,43 +1,40 @@
-//! `regr_sxx`, `regr_syy` and `regr_sxy`, of which the binder makes `corr`. DataFusion has one accumulator for each group,
-//! which is slow for many groups. These functions keep all groups in one vector, with the same partial results.
+//! `corr`, `regr_sxx`, `regr_syy` and `regr_sxy`. DataFusion's `corr` loses the digits in which large values differ, and
+//! returns NULL for a NaN. Its other three have one accumulator for each group, which is slow for many groups.
 
 use std::sync::Arc;
 
-use arrow::{
-    array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array, UInt64Array},
-    datatypes::{DataType, FieldRef, Float64Type, UInt64Type},
-};
+use arrow::datatypes::{DataType, FieldRef};
 use datafusion::{
     common::Result,
-    functions_aggregate::regr,
+    functions_aggregate::{correlation::corr_udaf, regr},
     logical_expr::{
-        Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature,
+        Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature,
         function::{AccumulatorArgs, StateFieldsArgs},
     },
 };
 
-pub(super) fn list_functions() -> [Arc<AggregateUDF>; 3] {
-    let functions = [
-        PairSum { inner: regr::regr_sxx_udaf(), sum: Sum::SquaresOfX },
-        PairSum { inner: regr::regr_syy_udaf(), sum: Sum::SquaresOfY },
-        PairSum { inner: regr::regr_sxy_udaf(), sum: Sum::Products },
-    ];
-    functions.map(|function| Arc::new(AggregateUDF::new_from_impl(function)))
+use super::moments::{Groups, Moments, list_state_fields};
+
+pub(super) fn list_functions() -> [Arc<AggregateUDF>; 4] {
+    let theirs = [corr_udaf(), regr::regr_sxx_udaf(), regr::regr_syy_udaf(), regr::regr_sxy_udaf()];
+    theirs.map(|inner| Arc::new(AggregateUDF::new_from_impl(PairSum { inner })))
 }
 
-/// The field of [`Moments`] that a function returns.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Sum {
-    SquaresOfX,
-    SquaresOfY,
-    Products,
-}
-
-/// DataFusion's function provides the name and the types, and computes a call without groups or over a window.
+/// DataFusion's function provides the name and the types. The binder refuses DISTINCT.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct PairSum {
     inner: Arc<AggregateUDF>,
-    sum: Sum,
+}
+
+impl PairSum {
+    fn choose_result(&self) -> fn(&Sums) -> Option<f64> {
+        match self.name() {
+            "regr_sxx" => |sums| (sums.count > 0.0).then_some(sums.squares_of_x),
+            "regr_syy" => |sums| (sums.count > 0.0).then_some(sums.squares_of_y),
+            "regr_sxy" => |sums| (sums.count > 0.0).then_some(sums.products),
+            _ => Sums::correlate,
+        }
+    }
 }
 
 impl AggregateUDFImpl for PairSum {
@@ -54,26 +51,26 @@ impl AggregateUDFImpl for PairSum {
     }
 
     fn state_fields(&self, args: StateFieldsArgs) -> Result<Vec<FieldRef>> {
-        self.inner.state_fields(args)
+        Ok(list_state_fields(args.name, &Sums::NAMES))
     }
 
-    fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        self.inner.accumulator(args)
+    fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
+        Ok(Groups::make_single(self.choose_result()))
     }
 
-    fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
-        !args.is_distinct
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
     }
 
     fn create_groups_accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        Ok(Box::new(Groups { sum: self.sum, moments: Vec::new() }))
+        Ok(Box::new(Groups::new(self.choose_result())))
     }
 }
 
-/// The columns of a partial result, in DataFusion's order. The sums are of the distances from the means.
+/// The sums are of the distances from the means.
 #[derive(Debug, Clone, Copy, Default)]
-struct Moments {
-    count: u64,
+struct Sums {
+    count: f64,
     mean_x: f64,
     mean_y: f64,
     squares_of_x: f64,
@@ -81,20 +78,54 @@ struct Moments {
     products: f64,
 }
 
-impl Moments {
+impl Sums {
+    fn correlate(&self) -> Option<f64> {
+        let both_vary = self.squares_of_x != 0.0 && self.squares_of_y != 0.0;
+        both_vary.then(|| self.products / (self.squares_of_x * self.squares_of_y).sqrt())
+    }
+}
+
+impl Moments<2, 6> for Sums {
+    const NAMES: [&str; 6] = ["count", "mean_x", "mean_y", "squares_of_x", "squares_of_y", "products"];
+
     /// A value that is not finite makes its sums NaN, as in PostgreSQL, since zero times such a value is NaN.
-    fn of_pair(y: f64, x: f64) -> Self {
+    #[inline]
+    fn of_row([y, x]: [f64; 2]) -> Self {
         let squares_of_x = (x * 0.0).abs();
         let squares_of_y = (y * 0.0).abs();
-        Self { count: 1, mean_x: x, mean_y: y, squares_of_x, squares_of_y, products: squares_of_x + squares_of_y }
+        Self { count: 1.0, mean_x: x, mean_y: y, squares_of_x, squares_of_y, products: squares_of_x + squares_of_y }
     }
 
+    /// Values are reduced by the first pair, so that equal ones have no distance from their mean at all.
+    fn of_rows(rows: impl Iterator<Item = [f64; 2]> + Clone) -> Self {
+        let Some([origin_y, origin_x]) = rows.clone().next() else { return Self::default() };
+        let mut sums = Self::default();
+        for [y, x] in rows.clone() {
+            sums.count += 1.0;
+            sums.mean_x += x - origin_x;
+            sums.mean_y += y - origin_y;
+        }
+        sums.mean_x /= sums.count;
+        sums.mean_y /= sums.count;
+        for [y, x] in rows {
+            let distance_x = x - origin_x - sums.mean_x;
+            let distance_y = y - origin_y - sums.mean_y;
+            sums.squares_of_x += distance_x * distance_x;
+            sums.squares_of_y += distance_y * distance_y;
+            sums.products += distance_x * distance_y;
+        }
+        sums.mean_x += origin_x;
+        sums.mean_y += origin_y;
+        sums
+    }
+
+    #[inline]
     fn add(&mut self, other: Self) {
-        if self.count == 0 {
+        if self.count == 0.0 {
             *self = other;
-        } else if other.count > 0 {
-            let share = other.count as f64 / (self.count + other.count) as f64;
-            let weight = share * self.count as f64;
+        } else if other.count > 0.0 {
+            let share = other.count / (self.count + other.count);
+            let weight = share * self.count;
             let distance_x = other.mean_x - self.mean_x;
             let distance_y = other.mean_y - self.mean_y;
             self.squares_of_x += other.squares_of_x + distance_x * distance_x * weight;
@@ -105,93 +136,12 @@ impl Moments {
             self.count += other.count;
         }
     }
-}
 
-/// The moments of each row alone. A row that has a NULL or fails the filter has none.
-fn read_rows<'a>(values: &'a [ArrayRef], filter: Option<&'a BooleanArray>) -> impl Iterator<Item = Moments> + 'a {
-    let pairs = values[0].as_primitive::<Float64Type>().iter().zip(values[1].as_primitive::<Float64Type>());
-    pairs.enumerate().map(move |(row, pair)| match pair {
-        (Some(y), Some(x)) if filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row)) => {
-            Moments::of_pair(y, x)
-        }
-        _ => Moments::default(),
-    })
-}
-
-fn read_states(states: &[ArrayRef]) -> impl Iterator<Item = Moments> + '_ {
-    let counts = states[0].as_primitive::<UInt64Type>();
-    let columns = [1, 2, 3, 4, 5].map(|at| states[at].as_primitive::<Float64Type>());
-    (0..counts.len()).map(move |row| {
-        let [mean_x, mean_y, squares_of_x, squares_of_y, products] = columns.map(|column| column.value(row));
-        Moments { count: counts.value(row), mean_x, mean_y, squares_of_x, squares_of_y, products }
-    })
-}
-
-fn write_states(groups: &[Moments]) -> Vec<ArrayRef> {
-    let write_column =
-        |read: fn(&Moments) -> f64| Arc::new(Float64Array::from_iter_values(groups.iter().map(read))) as ArrayRef;
-    vec![
-        Arc::new(UInt64Array::from_iter_values(groups.iter().map(|group| group.count))),
-        write_column(|group| group.mean_x),
-        write_column(|group| group.mean_y),
-        write_column(|group| group.squares_of_x),
-        write_column(|group| group.squares_of_y),
-        write_column(|group| group.products),
-    ]
-}
-
-#[derive(Debug)]
-struct Groups {
-    sum: Sum,
-    moments: Vec<Moments>,
-}
-
-impl Groups {
-    fn add_all(&mut self, rows: impl Iterator<Item = Moments>, groups: &[usize], group_count: usize) {
-        self.moments.resize(group_count, Moments::default());
-        rows.zip(groups).for_each(|(row, group)| self.moments[*group].add(row));
+    fn read_fields([count, mean_x, mean_y, squares_of_x, squares_of_y, products]: [f64; 6]) -> Self {
+        Self { count, mean_x, mean_y, squares_of_x, squares_of_y, products }
     }
 
-    fn finish(&self, group: &Moments) -> Option<f64> {
-        (group.count > 0).then_some(match self.sum {
-            Sum::SquaresOfX => group.squares_of_x,
-            Sum::SquaresOfY => group.squares_of_y,
-            Sum::Products => group.products,
-        })
-    }
-}
-
-impl GroupsAccumulator for Groups {
-    fn update_batch(
-        &mut self,
-        values: &[ArrayRef],
-        groups: &[usize],
-        filter: Option<&BooleanArray>,
-        group_count: usize,
-    ) -> Result<()> {
-        self.add_all(read_rows(values, filter), groups, group_count);
-        Ok(())
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], group_count: usize) -> Result<()> {
-        self.add_all(read_states(states), groups, group_count);
-        Ok(())
-    }
-
-    fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
-        let emitted = emit_to.take_needed(&mut self.moments);
-        Ok(Arc::new(emitted.iter().map(|group| self.finish(group)).collect::<Float64Array>()))
-    }
-
-    fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
-        Ok(write_states(&emit_to.take_needed(&mut self.moments)))
-    }
-
-    fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        Ok(write_states(&read_rows(values, filter).collect::<Vec<_>>()))
-    }
-
-    fn size(&self) -> usize {
-        self.moments.capacity() * size_of::<Moments>()
+    fn write_fields(&self) -> [f64; 6] {
+        [self.count, self.mean_x, self.mean_y, self.squares_of_x, self.squares_of_y, self.products]
     }
 }

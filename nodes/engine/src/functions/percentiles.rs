@@ -33,12 +33,16 @@ pub(super) static INTERNAL: [Scalar; 1] = [
 
 fn choose_type(types: &[DataType]) -> Result<DataType> {
     let [DataType::List(item), fractions, _] = types else { return plan_err!("expected a list") };
-    let value = match item.data_type() {
-        DataType::Interval(_) | DataType::Duration(_) => INTERVAL,
-        number if number.is_numeric() || number.is_null() => DataType::Float64,
-        _ => return plan_err!("`percentile_cont` takes numbers or intervals: `percentile_disc` takes any values"),
-    };
+    let value = choose_value_type(item.data_type())?;
     Ok(if fractions.is_list() { DataType::new_list(value, true) } else { value })
+}
+
+pub(super) fn choose_value_type(given: &DataType) -> Result<DataType> {
+    match given {
+        DataType::Interval(_) | DataType::Duration(_) => Ok(INTERVAL),
+        number if number.is_numeric() || number.is_null() => Ok(DataType::Float64),
+        _ => plan_err!("`percentile_cont` takes numbers or intervals: `percentile_disc` takes any values"),
+    }
 }
 
 fn interpolate_lists(args: &Arguments) -> Result<ArrayRef> {
@@ -58,11 +62,10 @@ fn interpolate_lists(args: &Arguments) -> Result<ArrayRef> {
         lengths.push(Some(fractions.len()));
         if are_intervals {
             let values = cast(&values, &INTERVAL)?.as_primitive::<IntervalMonthDayNanoType>().values().to_vec();
-            intervals.extend(interpolate(values, compare_intervals, is_descending, &fractions, mix_intervals)?);
+            intervals.extend(interpolate(values, is_descending, fractions.iter())?);
         } else {
             let values = read_doubles(&values)?.values().to_vec();
-            let mix = |from: f64, to: f64, part: f64| Ok(from + part * (to - from));
-            doubles.extend(interpolate(values, f64::total_cmp, is_descending, &fractions, mix)?);
+            doubles.extend(interpolate(values, is_descending, fractions.iter())?);
         }
     }
     let results: ArrayRef = if are_intervals {
@@ -78,14 +81,12 @@ pub(super) fn read_doubles(numbers: &ArrayRef) -> Result<Float64Array> {
 }
 
 /// Finds the values around each fraction by selection, which takes linear time.
-fn interpolate<T: Copy>(
+pub(super) fn interpolate<T: Continuous>(
     mut values: Vec<T>,
-    compare: impl Fn(&T, &T) -> Ordering,
     is_descending: bool,
-    fractions: &Float64Array,
-    mix: fn(T, T, f64) -> Result<T>,
+    fractions: impl ExactSizeIterator<Item = Option<f64>>,
 ) -> Result<Vec<Option<T>>> {
-    let compare = |left: &T, right: &T| if is_descending { compare(right, left) } else { compare(left, right) };
+    let compare = |left: &T, right: &T| if is_descending { right.compare(left) } else { left.compare(right) };
     let is_sorted = fractions.len() > SELECTED_FRACTIONS_MAX;
     if is_sorted {
         values.sort_unstable_by(compare);
@@ -101,22 +102,44 @@ fn interpolate<T: Copy>(
         let below = values[place as usize];
         let mut later = values[place as usize + 1..].iter().copied();
         match if is_sorted { later.next() } else { later.min_by(compare) } {
-            Some(above) if place.fract() != 0.0 => mix(below, above, place.fract()),
+            Some(above) if place.fract() != 0.0 => below.mix(above, place.fract()),
             _ => Ok(below),
         }
     };
-    fractions.iter().map(|fraction| fraction.map(&mut find).transpose()).collect()
+    fractions.map(|fraction| fraction.map(&mut find).transpose()).collect()
 }
 
-/// A month counts as 30 days.
-fn compare_intervals(left: &IntervalMonthDayNano, right: &IntervalMonthDayNano) -> Ordering {
-    let count_nanos = |value: &IntervalMonthDayNano| {
-        (i128::from(value.months) * 30 + i128::from(value.days)) * i128::from(DAY_NANOS) + i128::from(value.nanoseconds)
-    };
-    count_nanos(left).cmp(&count_nanos(right))
+/// Values between which there are others.
+pub(super) trait Continuous: Copy {
+    fn compare(&self, other: &Self) -> Ordering;
+
+    /// Returns the value that lies this part of the way to another.
+    fn mix(self, to: Self, part: f64) -> Result<Self>;
 }
 
-fn mix_intervals(from: IntervalMonthDayNano, to: IntervalMonthDayNano, part: f64) -> Result<IntervalMonthDayNano> {
-    let step = scale_interval(to.checked_sub(from).map_or_else(out_of_range, Ok)?, part)?;
-    from.checked_add(step).map_or_else(out_of_range, Ok)
+impl Continuous for f64 {
+    #[inline]
+    fn compare(&self, other: &Self) -> Ordering {
+        self.total_cmp(other)
+    }
+
+    fn mix(self, to: Self, part: f64) -> Result<Self> {
+        Ok(self + part * (to - self))
+    }
+}
+
+impl Continuous for IntervalMonthDayNano {
+    /// A month counts as 30 days.
+    fn compare(&self, other: &Self) -> Ordering {
+        let count_nanos = |value: &Self| {
+            (i128::from(value.months) * 30 + i128::from(value.days)) * i128::from(DAY_NANOS)
+                + i128::from(value.nanoseconds)
+        };
+        count_nanos(self).cmp(&count_nanos(other))
+    }
+
+    fn mix(self, to: Self, part: f64) -> Result<Self> {
+        let step = scale_interval(to.checked_sub(self).map_or_else(out_of_range, Ok)?, part)?;
+        self.checked_add(step).map_or_else(out_of_range, Ok)
+    }
 }

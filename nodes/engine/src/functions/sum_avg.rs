@@ -6,14 +6,17 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Field, FieldRef, IntervalUnit};
+use arrow::{
+    array::{ArrayRef, AsArray},
+    datatypes::{
+        DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType, Field, FieldRef, Int64Type, IntervalUnit,
+    },
+};
 use datafusion::{
-    common::{Result, ScalarValue, internal_err},
-    functions_aggregate::{average::avg_udaf, count::count, sum::sum_udaf},
+    common::{Result, internal_err},
+    functions_aggregate::{average::avg_udaf, sum::sum_udaf},
     logical_expr::{
-        Accumulator, AggregateUDF, AggregateUDFImpl, Expr, GroupsAccumulator, Operator, ReversedUDAF, Signature,
-        Volatility, cast,
-        expr::AggregateFunction,
+        Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, ReversedUDAF, Signature, Volatility,
         function::{AccumulatorArgs, StateFieldsArgs},
         utils::{AggregateOrderSensitivity, format_state_name},
     },
@@ -21,6 +24,13 @@ use datafusion::{
 
 use super::{
     accumulators::{Rule, find_scale},
+    arguments::Arguments,
+    call::{
+        Gives,
+        Kind::{Any, Decimal, Integer},
+        Scalar, form, scalar,
+    },
+    growth::Growth,
     interval_average::IntervalAverage,
     moving_sum::MovingSum,
     texts::name_type,
@@ -33,8 +43,21 @@ const SUM_DIGITS_MORE: u8 = 10;
 /// An average that would have fewer fractional digits is computed in 256 bits, which not every client of Arrow reads.
 const AVERAGE_PLACES_MIN: i8 = 9;
 
-const BIGINT_AS_DECIMAL: DataType = DataType::Decimal128(19, 0);
 const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+
+/// The arguments are a sum, the number of its values, and a NULL of the type of their average.
+pub(super) static INTERNAL: [Scalar; 1] = [scalar!(Growth::Fixed, "average_of_sum" =>
+    form(&[Decimal, Integer, Any], Gives::Computed(|types| Ok(types[2].clone())), divide_sums))];
+
+fn divide_sums(args: &Arguments) -> Result<ArrayRef> {
+    let sums = args.column(0)?;
+    let counts = args.column(1)?.as_primitive::<Int64Type>().values();
+    let counts: Vec<u64> = (0..sums.len()).map(|row| counts[args.index(1, row)].unsigned_abs()).collect();
+    match Rule::new(true, sums.data_type(), args.column(2)?.data_type()) {
+        Some(rule) => rule.average_sums(sums, &counts),
+        None => internal_err!("an average of decimals is a decimal"),
+    }
+}
 
 /// `sum` and `avg`.
 pub(crate) fn functions() -> [Arc<AggregateUDF>; 2] {
@@ -181,27 +204,6 @@ impl AggregateUDFImpl for Total {
             fields.push(Arc::new(Field::new(format_state_name(args.name, "count"), DataType::UInt64, true)));
         }
         Ok(fields)
-    }
-
-    /// Lets several sums of integers such as `sum(x + 1), sum(x + 2)` share `sum(x)` and `count(x)`. An addition is an
-    /// operator here only if it cannot overflow. The rest is computed in decimals, whose cast fails on overflow.
-    fn simplify_expr_op_literal(
-        &self,
-        call: &AggregateFunction,
-        value: &Expr,
-        operator: Operator,
-        constant: &Expr,
-        _is_value_left: bool,
-    ) -> Result<Option<Expr>> {
-        let Some(of) = constant.as_literal().map(ScalarValue::data_type) else { return Ok(None) };
-        if self.average || operator != Operator::Plus || !matches!(of, DataType::Int32 | DataType::Int64) {
-            return Ok(None);
-        }
-        let mut sum = call.clone();
-        sum.params.args = vec![value.clone()];
-        let sum = cast(Expr::AggregateFunction(sum), DataType::Decimal128(DECIMAL128_MAX_PRECISION, 0));
-        let added = cast(constant.clone(), BIGINT_AS_DECIMAL) * cast(count(value.clone()), BIGINT_AS_DECIMAL);
-        Ok(Some(cast(sum + added, self.return_type(&[of])?)))
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs<'_>) -> bool {

@@ -2,14 +2,19 @@
 //! no calendar.
 
 use arrow::{
-    array::{ArrayRef, AsArray, Int64Array},
+    array::{Array, ArrayRef, AsArray, Int64Array},
     compute::cast,
     datatypes::{DataType, Int64Type},
 };
 use datafusion::common::Result;
 use greylag_protocol::text::zone::Zone;
 
-use super::{arguments::Arguments, zones::measure_tick};
+use super::{
+    arguments::Arguments,
+    calendar::{DAY_NANOS, Moment},
+    units::Unit,
+    zones::measure_tick,
+};
 
 /// Numbers up to this size are not infinite, and the sum of three does not overflow.
 const TICKS_MAX: u64 = 1 << 61;
@@ -46,5 +51,23 @@ impl<'a> Ticks<'a> {
         let stride = i64::try_from(stride / tick).ok()?;
         let starts: Int64Array = self.counts.unary(|count| count - (count - offset).rem_euclid(stride));
         Some(cast(&starts, self.data_type).map_err(Into::into))
+    }
+
+    /// Returns the start of each timestamp's unit, which consists of whole days. Neighbouring rows are often of one day, so
+    /// the calendar is asked only when the day changes.
+    pub(super) fn truncate_days(&self, unit: Unit) -> Option<Result<ArrayRef>> {
+        let day_ticks = DAY_NANOS / self.nanos;
+        let mut known_day = 0..0;
+        let mut start = 0;
+        let mut starts = Vec::with_capacity(self.counts.len());
+        for count in self.counts.values() {
+            if !known_day.contains(count) {
+                let day = count.div_euclid(day_ticks);
+                known_day = day * day_ticks..(day + 1) * day_ticks;
+                start = unit.truncate(Moment { day, nanos: 0 }).day.checked_mul(day_ticks)?;
+            }
+            starts.push(start);
+        }
+        Some(cast(&Int64Array::new(starts.into(), self.counts.nulls().cloned()), self.data_type).map_err(Into::into))
     }
 }

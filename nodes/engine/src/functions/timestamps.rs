@@ -1,8 +1,8 @@
 //! PostgreSQL's functions that make, truncate and subtract dates and times.
 
 use arrow::{
-    array::{ArrayRef, BooleanArray, Time64MicrosecondArray},
-    datatypes::{DataType, IntervalMonthDayNano, TimeUnit},
+    array::{ArrayRef, BooleanArray},
+    datatypes::{DataType, IntervalMonthDayNano, Time64MicrosecondType, TimeUnit},
 };
 use datafusion::{
     common::Result,
@@ -29,6 +29,7 @@ use super::{
     units::{Unit, round_time, unit},
     zones::{GIVES_INSTANT, GIVES_LOCAL, LOCAL, find_session_zone, instant_type, map_timestamps, read_zone},
 };
+use crate::floats::round_to_even;
 
 const SAME: Gives = Gives::Computed(|types| types.get(1).cloned().map_or_else(out_of_range, Ok));
 const DATE: Gives = Gives::Always(DataType::Date32);
@@ -84,7 +85,7 @@ pub(super) static MAKE_DATE: Scalar = scalar!(Constants, "make_date" => form(&[I
 }));
 pub(super) static MAKE_TIME: Scalar = scalar!(Constants, "make_time" =>
 form(&[Integer, Integer, Double], Gives::Always(DataType::Time64(TimeUnit::Microsecond)), |args| {
-    args.each::<i64, Time64MicrosecondArray>(|row| Some(read_time(args, 0, row)?.map(|nanos| nanos / 1_000)))
+    args.numbers::<Time64MicrosecondType>(|row| Some(read_time(args, 0, row)?.map(|nanos| nanos / 1_000)))
 }));
 pub(super) static TO_DATE: Scalar = scalar!(Constants, "to_date" => form(&[Text, Text], DATE, |args| {
     let read = read_with_templates(args);
@@ -109,8 +110,9 @@ fn read_with_templates(args: &Arguments) -> impl Fn(usize) -> Option<Result<(Mom
 fn count_from_epoch(args: &Arguments) -> Result<ArrayRef> {
     let micros = args.integers(|row| {
         let seconds = args.double(0, row)?;
-        let micros = (seconds.trunc() as i64).checked_mul(1_000_000);
-        let micros = micros.and_then(|whole| whole.checked_add((seconds.fract() * 1e6).round_ties_even() as i64));
+        let whole = seconds as i64;
+        let fraction = round_to_even((seconds - whole as f64) * 1e6) as i64;
+        let micros = whole.checked_mul(1_000_000).and_then(|whole| whole.checked_add(fraction));
         Some(match seconds {
             f64::INFINITY => Ok(i64::MAX),
             f64::NEG_INFINITY => Ok(i64::MIN),
@@ -121,6 +123,7 @@ fn count_from_epoch(args: &Arguments) -> Result<ArrayRef> {
 }
 
 /// Days since 1970 of the first three arguments. The year before 1 is -1.
+#[inline]
 fn read_date(args: &Arguments, row: usize) -> Option<Result<i64>> {
     let (year, month, day) = (args.integer(0, row)?, args.integer(1, row)?, args.integer(2, row)?);
     let is_valid = year != 0 && (-4_713..=5_874_897).contains(&year);
@@ -129,13 +132,14 @@ fn read_date(args: &Arguments, row: usize) -> Option<Result<i64>> {
 }
 
 /// Nanoseconds of three arguments from `first` on.
+#[inline]
 fn read_time(args: &Arguments, first: usize, row: usize) -> Option<Result<i64>> {
     let (hour, minute, second) =
         (args.integer(first, row)?, args.integer(first + 1, row)?, args.double(first + 2, row)?);
     if !((0..24).contains(&hour) && (0..60).contains(&minute) && (0.0..60.0).contains(&second)) {
         return Some(failed("there is no such time"));
     }
-    Some(Ok((hour * 3_600 + minute * 60) * SECOND_NANOS + (second * 1e6).round_ties_even() as i64 * 1_000))
+    Some(Ok((hour * 3_600 + minute * 60) * SECOND_NANOS + round_to_even(second * 1e6) as i64 * 1_000))
 }
 
 fn read_moment(args: &Arguments, row: usize) -> Option<Result<Moment>> {

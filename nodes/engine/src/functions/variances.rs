@@ -4,22 +4,17 @@
 
 use std::sync::Arc;
 
-use arrow::{
-    array::{Array, ArrayRef, AsArray, BooleanArray, Float64Array},
-    datatypes::{DataType, Field, FieldRef, Float64Type},
-};
+use arrow::datatypes::{DataType, FieldRef};
 use datafusion::{
-    common::{Result, ScalarValue},
+    common::Result,
     functions_aggregate::{stddev, variance},
     logical_expr::{
-        Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature,
+        Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature,
         function::{AccumulatorArgs, StateFieldsArgs},
-        utils::format_state_name,
     },
 };
 
-/// The columns of a partial result, which are the fields of [`Moments`].
-const STATE: [&str; 4] = ["count", "origin", "mean", "squares"];
+use super::moments::{Groups, Moments, list_state_fields};
 
 pub(super) fn list_functions() -> [Arc<AggregateUDF>; 4] {
     let theirs =
@@ -34,11 +29,12 @@ struct Variance {
 }
 
 impl Variance {
-    fn start_groups(&self, count: usize) -> Groups {
-        Groups {
-            is_sample: !self.name().ends_with("_pop"),
-            is_deviation: self.name().starts_with("stddev"),
-            moments: vec![Moments::default(); count],
+    fn choose_result(&self) -> fn(&Spread) -> Option<f64> {
+        match self.name() {
+            "stddev" => |spread| spread.divide_squares(1.0).map(f64::sqrt),
+            "stddev_pop" => |spread| spread.divide_squares(0.0).map(f64::sqrt),
+            "var_pop" => |spread| spread.divide_squares(0.0),
+            _ => |spread| spread.divide_squares(1.0),
         }
     }
 }
@@ -64,11 +60,11 @@ impl AggregateUDFImpl for Variance {
         if args.is_distinct {
             return self.inner.state_fields(args);
         }
-        Ok(STATE.map(|part| Arc::new(Field::new(format_state_name(args.name, part), DataType::Float64, true))).into())
+        Ok(list_state_fields(args.name, &Spread::NAMES))
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        if args.is_distinct { self.inner.accumulator(args) } else { Ok(Box::new(OneGroup(self.start_groups(1)))) }
+        if args.is_distinct { self.inner.accumulator(args) } else { Ok(Groups::make_single(self.choose_result())) }
     }
 
     fn groups_accumulator_supported(&self, args: AccumulatorArgs) -> bool {
@@ -76,12 +72,12 @@ impl AggregateUDFImpl for Variance {
     }
 
     fn create_groups_accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn GroupsAccumulator>> {
-        Ok(Box::new(self.start_groups(0)))
+        Ok(Box::new(Groups::new(self.choose_result())))
     }
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Moments {
+struct Spread {
     count: f64,
     /// The first value.
     origin: f64,
@@ -91,21 +87,32 @@ struct Moments {
     squares: f64,
 }
 
-impl Moments {
-    fn of_value(value: f64) -> Self {
+impl Spread {
+    /// A sample has one degree of freedom less than it has values.
+    fn divide_squares(&self, lost_freedom: f64) -> Option<f64> {
+        let freedom = self.count - lost_freedom;
+        (freedom > 0.0).then(|| self.squares / freedom)
+    }
+}
+
+impl Moments<1, 4> for Spread {
+    const NAMES: [&str; 4] = ["count", "origin", "mean", "squares"];
+
+    #[inline]
+    fn of_row([value]: [f64; 1]) -> Self {
         Self { count: 1.0, origin: value, mean: 0.0, squares: if value.is_finite() { 0.0 } else { f64::NAN } }
     }
 
-    /// Two passes need one division in all, where adding each value alone would need one for each.
-    fn of_values(values: impl Iterator<Item = f64> + Clone) -> Self {
-        let Some(origin) = values.clone().next() else { return Self::default() };
-        let distances = values.map(|value| value - origin);
+    fn of_rows(rows: impl Iterator<Item = [f64; 1]> + Clone) -> Self {
+        let Some([origin]) = rows.clone().next() else { return Self::default() };
+        let distances = rows.map(|[value]| value - origin);
         let count = distances.clone().count() as f64;
         let mean = distances.clone().sum::<f64>() / count;
         let squares = distances.map(|distance| (distance - mean) * (distance - mean)).sum();
         Self { count, origin, mean, squares }
     }
 
+    #[inline]
     fn add(&mut self, other: Self) {
         if self.count == 0.0 {
             *self = other;
@@ -117,112 +124,12 @@ impl Moments {
             self.count += other.count;
         }
     }
-}
 
-/// The moments of each row alone. A row that is NULL or fails the filter has none.
-fn read_rows<'a>(values: &'a ArrayRef, filter: Option<&'a BooleanArray>) -> impl Iterator<Item = Moments> + 'a {
-    values.as_primitive::<Float64Type>().iter().enumerate().map(move |(row, value)| match value {
-        Some(value) if filter.is_none_or(|filter| filter.is_valid(row) && filter.value(row)) => {
-            Moments::of_value(value)
-        }
-        _ => Moments::default(),
-    })
-}
-
-fn read_states(states: &[ArrayRef]) -> impl Iterator<Item = Moments> + '_ {
-    let columns = [0, 1, 2, 3].map(|at| states[at].as_primitive::<Float64Type>());
-    (0..states[0].len()).map(move |row| {
-        let [count, origin, mean, squares] = columns.map(|column| column.value(row));
-        Moments { count, origin, mean, squares }
-    })
-}
-
-fn write_states(groups: &[Moments]) -> Vec<ArrayRef> {
-    let write_column = |at: usize| {
-        let values = groups.iter().map(|group| [group.count, group.origin, group.mean, group.squares][at]);
-        Arc::new(Float64Array::from_iter_values(values)) as ArrayRef
-    };
-    (0..STATE.len()).map(write_column).collect()
-}
-
-#[derive(Debug)]
-struct Groups {
-    is_sample: bool,
-    is_deviation: bool,
-    moments: Vec<Moments>,
-}
-
-impl Groups {
-    fn add_all(&mut self, rows: impl Iterator<Item = Moments>, groups: &[usize], group_count: usize) {
-        self.moments.resize(group_count, Moments::default());
-        rows.zip(groups).for_each(|(row, group)| self.moments[*group].add(row));
+    fn read_fields([count, origin, mean, squares]: [f64; 4]) -> Self {
+        Self { count, origin, mean, squares }
     }
 
-    fn finish(&self, group: &Moments) -> Option<f64> {
-        let freedom = group.count - f64::from(self.is_sample);
-        let variance = group.squares / freedom;
-        (freedom > 0.0).then(|| if self.is_deviation { variance.sqrt() } else { variance })
-    }
-}
-
-impl GroupsAccumulator for Groups {
-    fn update_batch(
-        &mut self,
-        values: &[ArrayRef],
-        groups: &[usize],
-        filter: Option<&BooleanArray>,
-        group_count: usize,
-    ) -> Result<()> {
-        self.add_all(read_rows(&values[0], filter), groups, group_count);
-        Ok(())
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], group_count: usize) -> Result<()> {
-        self.add_all(read_states(states), groups, group_count);
-        Ok(())
-    }
-
-    fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
-        let emitted = emit_to.take_needed(&mut self.moments);
-        Ok(Arc::new(emitted.iter().map(|group| self.finish(group)).collect::<Float64Array>()))
-    }
-
-    fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
-        Ok(write_states(&emit_to.take_needed(&mut self.moments)))
-    }
-
-    fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        Ok(write_states(&read_rows(&values[0], filter).collect::<Vec<_>>()))
-    }
-
-    fn size(&self) -> usize {
-        self.moments.capacity() * size_of::<Moments>()
-    }
-}
-
-#[derive(Debug)]
-struct OneGroup(Groups);
-
-impl Accumulator for OneGroup {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.0.moments[0].add(Moments::of_values(values[0].as_primitive::<Float64Type>().iter().flatten()));
-        Ok(())
-    }
-
-    fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        read_states(states).for_each(|state| self.0.moments[0].add(state));
-        Ok(())
-    }
-
-    fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::Float64(self.0.finish(&self.0.moments[0])))
-    }
-
-    fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        write_states(&self.0.moments).iter().map(|column| ScalarValue::try_from_array(column, 0)).collect()
-    }
-
-    fn size(&self) -> usize {
-        size_of::<Self>() + self.0.size()
+    fn write_fields(&self) -> [f64; 4] {
+        [self.count, self.origin, self.mean, self.squares]
     }
 }

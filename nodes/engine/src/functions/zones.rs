@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::{
-    array::{ArrayRef, Int64Array},
+    array::ArrayRef,
     compute::cast,
     datatypes::{DataType, FieldRef, IntervalMonthDayNano, TimeUnit},
 };
@@ -112,7 +112,7 @@ pub(super) fn map_timestamps(
     to: &DataType,
     compute: impl Fn(usize, Moment) -> Option<Result<Moment>>,
 ) -> Result<ArrayRef> {
-    let ticks = args.each::<i64, Int64Array>(|row| {
+    let ticks = args.integers(|row| {
         let (array, place) = args.place(arg, row)?;
         match Infinity::find(array, place) {
             Some(infinity) => Some(infinity.encode(to).map_or_else(out_of_range, Ok)),

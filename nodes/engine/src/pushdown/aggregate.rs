@@ -1,6 +1,6 @@
 //! Pushes down aggregates: `count`, `min`, `max` and `sum`, where the source's result equals DataFusion's exactly, and
-//! only if the source alone determines the rows. DataFusion computes averages and floating-point sums itself, unless
-//! the source is also DataFusion.
+//! only if the source alone determines the rows. DataFusion computes averages, floating-point sums and statistics itself,
+//! unless the source is also DataFusion.
 
 use std::sync::Arc;
 
@@ -181,11 +181,10 @@ fn function_of(scope: Scope<'_>, function: &AggregateFunction, result: &DataType
             return Ok(None);
         }
     }
-    let [argument] = params.args.as_slice() else { return Ok(None) };
-    Ok(match scope.dialect {
-        Dialect::DataFusion => native(scope, name, function, argument, result),
-        _ if params.filter.is_some() => None,
-        _ => foreign(scope, name, params.distinct, argument, result),
+    Ok(match (scope.dialect, params.args.as_slice()) {
+        (Dialect::DataFusion, _) => native(scope, name, function, result),
+        (_, [argument]) if params.filter.is_none() => foreign(scope, name, params.distinct, argument, result),
+        _ => None,
     })
 }
 
@@ -195,23 +194,18 @@ pub(super) fn of_edge(scope: Scope<'_>, function: &AggregateFunction, result: &D
 }
 
 /// For a DataFusion edge: the same aggregate, if its arguments can be written as SQL.
-fn native(
-    scope: Scope<'_>,
-    name: &str,
-    function: &AggregateFunction,
-    argument: &Expr,
-    result: &DataType,
-) -> Option<Computed> {
+fn native(scope: Scope<'_>, name: &str, function: &AggregateFunction, result: &DataType) -> Option<Computed> {
     let filter = match &function.params.filter {
         Some(filter) => Some(Box::new(native_scalar(scope, filter)?)),
         None => None,
     };
     let distinct = function.params.distinct;
-    let argument = match argument {
-        Expr::Literal(value, _) if name == "count" && !distinct && !value.is_null() => None,
-        other => Some(Box::new(native_scalar(scope, other)?)),
+    let arguments = match function.params.args.as_slice() {
+        [Expr::Literal(value, _)] if name == "count" && !distinct && !value.is_null() => Vec::new(),
+        [_, _, ..] if name == "count" => return None,
+        arguments => arguments.iter().map(|argument| native_scalar(scope, argument)).collect::<Option<_>>()?,
     };
-    let scalar = Scalar::Aggregate { function: name.to_owned(), distinct, argument, filter };
+    let scalar = Scalar::Aggregate { function: name.to_owned(), distinct, arguments, filter };
     Some(Computed { scalar, sent: None, traits: Traits::native(kind(result)), distinct: None })
 }
 
@@ -219,7 +213,7 @@ fn foreign(scope: Scope<'_>, name: &str, distinct: bool, argument: &Expr, result
     let aggregate = |argument: Option<Scalar>| Scalar::Aggregate {
         function: name.to_owned(),
         distinct,
-        argument: argument.map(Box::new),
+        arguments: Vec::from_iter(argument),
         filter: None,
     };
     let count = |scalar| Computed { scalar, sent: None, traits: Traits::native(Kind::Signed), distinct: None };

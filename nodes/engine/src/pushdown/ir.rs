@@ -161,7 +161,8 @@ pub(crate) enum Scalar {
     Aggregate {
         function: String,
         distinct: bool,
-        argument: Option<Box<Scalar>>,
+        /// `count(*)` has none.
+        arguments: Vec<Scalar>,
         filter: Option<Box<Scalar>>,
     },
 }

@@ -10,14 +10,14 @@ use arrow::{
 };
 use datafusion::{
     common::{DFSchema, Result, ScalarValue, tree_node::Transformed},
-    logical_expr::{Cast, Expr, ExprSchemable, ScalarUDF, cast, expr::ScalarFunction},
+    logical_expr::{Cast, Expr, ExprSchemable, ScalarUDF, cast, expr::ScalarFunction, lit},
 };
 use greylag_protocol::decimal::UNCONSTRAINED;
 
 use super::exact::digits;
 use crate::functions::{
     call::unsupported,
-    numeric::{DOUBLE_DIGITS, round_to_digits},
+    numeric::{DOUBLE_DIGITS, ROUND_TO_SCALE, round_to_digits},
     unary::{Unary, call},
 };
 
@@ -27,6 +27,8 @@ pub(crate) const ANY_SCALE: &str = "numeric";
 const REAL_DIGITS: usize = 6;
 /// Most decimal places of a rounded value that is narrowed. They leave 28 digits before the point.
 const NARROW_PLACES_MAX: i32 = 10;
+/// Most digits of a decimal to which a double is rounded directly. Its power of ten is then exact as a double.
+const DIRECT_DIGITS_MAX: u8 = 22;
 
 pub(super) fn correct(to: Cast, schema: &DFSchema) -> Transformed<Expr> {
     let from = to.expr.get_type(schema).unwrap_or(DataType::Null);
@@ -38,10 +40,11 @@ pub(super) fn correct(to: Cast, schema: &DFSchema) -> Transformed<Expr> {
         return Transformed::yes(cast(rounded, DataType::Decimal128(whole_digits, 0)));
     }
     if to.field.name() != ANY_SCALE {
-        return match from.is_floating() {
-            true => Transformed::yes(cast(call(&SIGNIFICANT, *to.expr), to.field.data_type().clone())),
-            false => Transformed::no(Expr::Cast(to)),
-        };
+        if !from.is_floating() {
+            return Transformed::no(Expr::Cast(to));
+        }
+        let target = to.field.data_type().clone();
+        return Transformed::yes(cast(round_for_cast(*to.expr, &from, &target), target));
     }
     Transformed::yes(match digits(&from) {
         Some(_) if from.is_decimal() => *to.expr,
@@ -50,6 +53,16 @@ pub(super) fn correct(to: Cast, schema: &DFSchema) -> Transformed<Expr> {
         None if from.is_string() => cast(*to.expr, UNCONSTRAINED),
         None => cast(*to.expr, to.field.data_type().clone()),
     })
+}
+
+/// A double goes straight to the scale of a usual decimal, without the 256 bits in between.
+fn round_for_cast(value: Expr, from: &DataType, to: &DataType) -> Expr {
+    match (from, to) {
+        (DataType::Float64, DataType::Decimal128(..=DIRECT_DIGITS_MAX, scale)) => ROUND_TO_SCALE
+            .function()
+            .call(vec![value, lit(ScalarValue::Decimal128(None, DECIMAL128_MAX_PRECISION, *scale))]),
+        _ => call(&SIGNIFICANT, value),
+    }
 }
 
 /// `round(x::numeric, 2)` of a double or a text has 38 digits, which all clients of Arrow can take.

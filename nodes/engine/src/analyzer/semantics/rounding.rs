@@ -13,9 +13,12 @@ use datafusion::{
     logical_expr::{Expr, ScalarUDF},
 };
 
-use crate::functions::{
-    nesting::find_element_type,
-    unary::{Unary, call},
+use crate::{
+    floats::round_to_even,
+    functions::{
+        nesting::find_element_type,
+        unary::{Unary, call},
+    },
 };
 
 /// Rounds a value before it is cast to an integer.
@@ -38,9 +41,7 @@ fn nearest(numbers: &ArrayRef) -> Result<ArrayRef> {
         DataType::Float32 => {
             Arc::new(numbers.as_primitive::<Float32Type>().unary::<_, Float32Type>(f32::round_ties_even))
         }
-        DataType::Float64 => {
-            Arc::new(numbers.as_primitive::<Float64Type>().unary::<_, Float64Type>(f64::round_ties_even))
-        }
+        DataType::Float64 => Arc::new(numbers.as_primitive::<Float64Type>().unary::<_, Float64Type>(round_to_even)),
         // Arrow rounds when a cast reduces the scale.
         decimal => cast(numbers, &whole(decimal))?,
     })

@@ -10,7 +10,7 @@ mod single;
 use std::sync::Arc;
 
 use arrow::{
-    array::{ArrayRef, PrimitiveArray},
+    array::{ArrayRef, AsArray, PrimitiveArray},
     datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Decimal256Type, Int32Type, Int64Type, i256},
     error::ArrowError,
 };
@@ -81,6 +81,14 @@ impl Rule {
             T::Sum::DATA_TYPE
         }
         for_values!(self, get())
+    }
+
+    /// Divides sums that other aggregates have computed, and that are decimals.
+    pub(super) fn average_sums(&self, sums: &ArrayRef, counts: &[u64]) -> Result<ArrayRef> {
+        match sums.as_primitive_opt::<Decimal128Type>() {
+            Some(narrow) => self.finish_all(narrow.clone(), counts),
+            None => self.finish_all(sums.as_primitive::<Decimal256Type>().clone(), counts),
+        }
     }
 
     /// Turns the sums of groups into their results. Only an average needs `counts`.

@@ -1,6 +1,6 @@
 //! A compiled regular expression, which finds matches with their groups.
 
-use std::cell::Cell;
+use std::{cell::Cell, ops::Range};
 
 use datafusion::common::Result;
 use fancy_regex::{CompileError, Error, Regex, RegexBuilder};
@@ -32,6 +32,8 @@ pub(super) enum Rule {
 
 pub(super) struct Pattern {
     regex: Regex,
+    /// Whether each match goes on to the end of the text, beyond what `regex` finds.
+    is_open_ended: bool,
     translation: Translation,
     rule: Rule,
     /// The tree is there if another match may count than the one that `regex` finds.
@@ -43,9 +45,17 @@ impl Pattern {
     pub(super) fn new(pattern: &str, flags: Flags, rule: Rule) -> Result<Self> {
         check()?;
         let translation = translate(pattern, flags)?;
-        let regex = build_regex(&translation.pattern, limit_program(pattern))?;
+        let head = translation.strip_open_end();
+        let regex = build_regex(head.as_ref().unwrap_or(&translation.pattern), limit_program(pattern))?;
         let tree = if rule == Rule::Preferred { Tree::parse(&translation) } else { None };
-        Ok(Self { regex, translation, rule, tree: tree.filter(|tree| !tree.is_plain()), unchecked_bytes: Cell::new(0) })
+        Ok(Self {
+            regex,
+            is_open_ended: head.is_some(),
+            translation,
+            rule,
+            tree: tree.filter(|tree| !tree.is_plain()),
+            unchecked_bytes: Cell::new(0),
+        })
     }
 
     fn count_search(&self, bytes: usize) -> Result<()> {
@@ -72,16 +82,27 @@ impl Pattern {
             };
         };
         let Ok(found) = self.regex.find_from_pos(text, start) else { return self.walk(text, start) };
-        found.map(|found| choose_match(tree, text, found.range())).transpose()
+        found.map(|found| choose_match(tree, text, self.extend(found.range(), text))).transpose()
     }
 
     /// Finds the match that `regex` prefers. That is faster for a pattern without groups.
     fn find_first(&self, text: &str, start: usize) -> fancy_regex::Result<Option<Groups>> {
         if self.regex.captures_len() == 1 {
-            return Ok(self.regex.find_from_pos(text, start)?.map(|whole| vec![Some(whole.range())]));
+            return Ok(self
+                .regex
+                .find_from_pos(text, start)?
+                .map(|whole| vec![Some(self.extend(whole.range(), text))]));
         }
         let found = self.regex.captures_from_pos(text, start)?;
-        Ok(found.map(|groups| groups.iter().map(|group| Some(group?.range())).collect()))
+        Ok(found.map(|found| {
+            let mut groups: Groups = found.iter().map(|group| Some(group?.range())).collect();
+            groups[0] = groups[0].take().map(|whole| self.extend(whole, text));
+            groups
+        }))
+    }
+
+    fn extend(&self, found: Range<usize>, text: &str) -> Range<usize> {
+        if self.is_open_ended { found.start..text.len() } else { found }
     }
 
     /// Searches a text in which `regex` has given up. With look-around, that tries each start anew.
@@ -114,7 +135,8 @@ pub(crate) fn translate_for_operator(pattern: &str) -> Result<Option<String>> {
 }
 
 pub(crate) fn compile(pattern: &str, flags: Flags) -> Result<Regex> {
-    Ok(Pattern::new(pattern, flags, Rule::First)?.regex)
+    check()?;
+    build_regex(&translate(pattern, flags)?.pattern, limit_program(pattern))
 }
 
 pub(crate) fn test_match(regex: &Regex, text: &str) -> Result<bool> {
@@ -183,6 +205,23 @@ mod tests {
             let compiled = Pattern::new(&pattern, Flags::default(), Rule::Preferred).unwrap();
             for text in texts {
                 prop_assert_eq!(compiled.find(&text, 0).unwrap(), compiled.walk(&text, 0).unwrap(), "{}", text);
+            }
+        }
+
+        #[test]
+        fn a_pattern_with_an_open_end_has_the_groups_of_the_whole_pattern(
+            pattern in r"\^?([ab.|]|[ab.][?*+]\??|\((\?:)?(a|b\*|a\|ab|\.\+\?)\)\??){0,4}\.\*\$?",
+            flags in "[inw]?",
+            texts in prop::collection::vec("[ab\n]{0,7}", 20),
+        ) {
+            let flags = Flags::parse(&flags).unwrap();
+            let whole = compile(&pattern, flags).unwrap();
+            let [first, preferred] = [Rule::First, Rule::Preferred].map(|rule| Pattern::new(&pattern, flags, rule).unwrap());
+            for text in texts {
+                let groups = whole.captures(&text).unwrap();
+                let groups = groups.map(|groups| groups.iter().map(|group| Some(group?.range())).collect());
+                prop_assert_eq!(first.find(&text, 0).unwrap(), groups, "{:?}", text);
+                prop_assert_eq!(preferred.find(&text, 0).unwrap(), preferred.walk(&text, 0).unwrap(), "{:?}", text);
             }
         }
 

@@ -6,6 +6,9 @@ use datafusion::common::Result;
 
 use crate::functions::call::{failed, unsupported};
 
+/// This is what `.` means unless a flag says otherwise.
+const ANY_LETTER: &str = "(?s:.)";
+
 type Letters<'a> = Peekable<Chars<'a>>;
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -84,7 +87,7 @@ pub(super) fn translate(pattern: &str, mut flags: Flags) -> Result<Translation> 
             blank if flags.is_expanded && blank.is_whitespace() => {}
             '\\' => out.push_escape(&mut letters)?,
             '[' => out.push_class(&mut letters, flags)?,
-            '.' if !flags.stays_in_line => out.pattern.push_str("(?s:.)"),
+            '.' if !flags.stays_in_line => out.pattern.push_str(ANY_LETTER),
             '{' if !begins_bound(letters.clone(), flags) => out.pattern.push_str(r"\{"),
             '(' if letters.next_if_eq(&'?').is_some() => {
                 if letters.next_if_eq(&'#').is_some() {
@@ -132,6 +135,27 @@ impl Translation {
     pub(super) fn suits_operator(&self) -> bool {
         let is_misread = self.pattern.contains(r"\\") || self.pattern == ".*";
         !self.backtracks && !self.forces_case && !is_misread
+    }
+
+    /// Returns the pattern without a `.*` or `.*$` at its end, which takes the rest of any text. Finding the groups of a
+    /// match takes a step for each of its letters, so it pays to leave those out.
+    pub(super) fn strip_open_end(&self) -> Option<String> {
+        let tokens = self.list_tokens();
+        let ([head @ .., ANY_LETTER, "*"] | [head @ .., ANY_LETTER, "*", "$" | r"\z"]) = &tokens[..] else {
+            return None;
+        };
+        let mut depth = 0_usize;
+        for pair in tokens.windows(2) {
+            match pair {
+                ["(", _] | ["(?", ":"] => depth += 1,
+                [")", _] => depth = depth.checked_sub(1)?,
+                // Flags and look-around could change what the end means.
+                ["(?", _] => return None,
+                ["|", _] if depth == 0 => return None,
+                _ => {}
+            }
+        }
+        (!self.backtracks).then(|| head.concat())
     }
 
     /// Lists the flags, which may be empty, and then each class, escape, `(?` and other character.

@@ -17,7 +17,7 @@ use greylag_protocol::schema::Dialect;
 use super::{DEPTH_MAX, PARTS_MAX, Pushable, Scope, operand::keeps_value};
 use crate::{
     analyzer::{floats, semantics::overflow::checked_operator},
-    functions::{call::Scalar as Declared, identity::DAY_COUNT},
+    functions::{call::Scalar as Declared, identity::DAY_COUNT, is_registered},
     pushdown::{
         capability::{Kind, kind},
         dialects::{literal, text_of},
@@ -137,7 +137,7 @@ impl Spelling<'_> {
                 let name = function.func.name();
                 // An edge has DataFusion's function under the name of an overload.
                 let steady = function.func.signature().volatility == Volatility::Immutable
-                    && Declared::find(&function.func).is_none();
+                    && Declared::find(&function.func).is_none_or(is_registered);
                 if !steady || !find_capabilities(Dialect::DataFusion).computes_function(name) {
                     return None;
                 }

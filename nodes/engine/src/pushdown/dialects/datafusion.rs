@@ -11,9 +11,8 @@ use crate::pushdown::{
     ir::Select,
 };
 
-/// Functions that an edge's DataFusion computes identically: same code, no state, no locale, no clock, and a result for
-/// every input.
-const FUNCTIONS: [&str; 31] = [
+/// Functions that an edge's DataFusion computes identically: same code, no state, no locale and no clock.
+const FUNCTIONS: [&str; 36] = [
     "abs",
     "ascii",
     "bit_length",
@@ -35,6 +34,11 @@ const FUNCTIONS: [&str; 31] = [
     "ltrim",
     "nullif",
     "octet_length",
+    "regexp_count",
+    "regexp_extract",
+    "regexp_instr",
+    "regexp_replace",
+    "regexp_substr",
     "replace",
     "reverse",
     "right",
@@ -45,6 +49,34 @@ const FUNCTIONS: [&str; 31] = [
     "strpos",
     "substr",
     "upper",
+];
+
+/// Aggregates that an edge computes identically, and whose result does not depend on the order of rows.
+const AGGREGATES: [&str; 24] = [
+    "avg",
+    "bit_and",
+    "bit_or",
+    "bit_xor",
+    "bool_and",
+    "bool_or",
+    "corr",
+    "count",
+    "covar_pop",
+    "covar_samp",
+    "max",
+    "median",
+    "min",
+    "percentile_cont",
+    "regr_intercept",
+    "regr_slope",
+    "regr_sxx",
+    "regr_sxy",
+    "regr_syy",
+    "stddev",
+    "stddev_pop",
+    "sum",
+    "var",
+    "var_pop",
 ];
 
 pub(super) struct DataFusion;
@@ -68,7 +100,7 @@ impl Capabilities for DataFusion {
     }
 
     fn computes_aggregate(&self, name: &str) -> bool {
-        matches!(name, "count" | "sum" | "min" | "max" | "avg")
+        AGGREGATES.contains(&name)
     }
 }
 

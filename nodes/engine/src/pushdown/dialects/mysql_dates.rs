@@ -115,7 +115,9 @@ impl Dates<'_> {
             Scalar::Not(inner) | Scalar::Is { scalar: inner, .. } | Scalar::InList { needle: inner, .. } => {
                 self.rewrite_value(inner, grouped);
             }
-            Scalar::Aggregate { argument: Some(argument), .. } => self.rewrite_value(argument, false),
+            Scalar::Aggregate { arguments, .. } => {
+                arguments.iter_mut().for_each(|argument| self.rewrite_value(argument, false))
+            }
             // Nothing else that is sent to MySQL has a date as its operand.
             _ => {}
         }
@@ -184,9 +186,11 @@ impl Dates<'_> {
             return None;
         }
         let write_end = |OutputColumn { scalar, name }: &OutputColumn| {
-            let Scalar::Aggregate { function, argument: Some(column), .. } = scalar else { return None };
+            let Scalar::Aggregate { function, arguments, .. } = scalar else { return None };
+            let column = arguments.first()?;
             let date = self.find_date(column).filter(|date| date.is_indexed && matches!(&**function, "min" | "max"))?;
-            let (scalar, descending) = ((**column).clone(), function == "max");
+            let scalar = column.clone();
+            let descending = function == "max";
             let end = Select {
                 filters: vec![scalar.clone().is(IsTest::NotNull)],
                 order: vec![OrderKey { scalar: scalar.clone(), descending, nulls_first: !descending }],

@@ -225,8 +225,8 @@ impl Writer<'_> {
                 self.case(operand.as_deref(), branches, otherwise.as_deref())?
             }
             Scalar::Function { name, arguments } => format!("{name}({})", self.list(arguments)?),
-            Scalar::Aggregate { function, distinct, argument, filter } => {
-                self.aggregate(function, *distinct, argument.as_deref(), filter.as_deref())?
+            Scalar::Aggregate { function, distinct, arguments, filter } => {
+                self.aggregate(function, *distinct, arguments, filter.as_deref())?
             }
         })
     }
@@ -271,15 +271,15 @@ impl Writer<'_> {
         &self,
         function: &str,
         distinct: bool,
-        argument: Option<&Scalar>,
+        arguments: &[Scalar],
         filter: Option<&Scalar>,
     ) -> Option<String> {
-        let argument = match argument {
-            Some(argument) => self.scalar(argument)?,
-            None => "*".into(),
+        let arguments = match arguments {
+            [] => "*".into(),
+            arguments => arguments.iter().map(|argument| self.scalar(argument)).collect::<Option<Vec<_>>>()?.join(", "),
         };
         let distinct = if distinct { "DISTINCT " } else { "" };
-        let mut out = format!("{function}({distinct}{argument})");
+        let mut out = format!("{function}({distinct}{arguments})");
         if let Some(filter) = filter {
             let _ = write!(out, " FILTER (WHERE {})", self.scalar(filter)?);
         }
