@@ -4,7 +4,9 @@ use datafusion::{execution::SessionState, logical_expr::LogicalPlan, sql::sqlpar
 use greylag_ports::planner::{ColumnsRead, Fallback};
 use greylag_protocol::Result;
 
-use super::{common_tables::optimize_shared, reads};
+use super::{
+    common_tables::optimize_shared, finest_groups::group_finest_first, reads, shifted_sums::share_shifted_sums,
+};
 use crate::{
     analyzer::{governed, limits::plan::check_optimized, memory},
     catalog::MESH_CATALOG,
@@ -30,7 +32,7 @@ impl Optimized {
         let optimize = |plan| {
             let optimized = memory::plain(state.optimizer().optimize(plan, state, |_, _| {})?)?;
             check_optimized(&optimized).map_err(external)?;
-            governed::lower(optimized)
+            governed::lower(group_finest_first(share_shifted_sums(optimized)?)?)
         };
         let plan = match fallback.copies_common_tables {
             true => analyzed.and_then(optimize),
