@@ -2,7 +2,9 @@
 
 import json
 import os
+import re
 import subprocess
+import sys
 from pathlib import Path
 
 import duckdb
@@ -12,10 +14,18 @@ MIB = 1 << 20
 # docs/memory.md says to reserve this much beside the limit.
 RESERVED_BYTES = 256 * MIB
 
+# A process inherits the peak of the one that starts it, and pytest's is large. This small one stands between them.
+MEASURE_PEAK = """
+import pathlib, resource, subprocess, sys
+code = subprocess.call(sys.argv[2:])
+pathlib.Path(sys.argv[1]).write_text(str(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss))
+sys.exit(code)
+"""
+
 # Four fifths of the rows have the key 7.
 TABLE = """
 SELECT id, CASE WHEN id % 10 < 8 THEN 7 ELSE id END AS k, md5(id::text) AS tag, id % 1000 AS g,
-  CASE WHEN id % 97 > 0 THEN (hash(id) % 5000)::integer END AS v
+  CASE WHEN id % 97 > 0 THEN (hash(id) % 5000)::integer END AS v, nullif(id % 300, 5)::smallint AS small
 FROM range(1, 600001) AS numbers(id)
 """
 
@@ -51,6 +61,48 @@ LIMITED = [
     ),
 ]
 
+# These need more than 32 MiB for the values of one group, or of one partition.
+ONE_GROUP = [
+    "SELECT median(x) AS m, percentile_cont(0.37) WITHIN GROUP (ORDER BY x) FILTER (WHERE x > 9) AS p FROM {wide}",
+    (
+        "SELECT x > 1 AS k, percentile_disc(0.9) WITHIN GROUP (ORDER BY tag DESC) AS p, count(*) AS n, "
+        "percentile_disc(0) WITHIN GROUP (ORDER BY tag DESC) AS q FROM {wide} GROUP BY 1"
+    ),
+    "SELECT mode() WITHIN GROUP (ORDER BY least(tag, 'f8')) AS m FROM {wide}",
+    *(
+        f"SELECT sum((1000 * r)::integer * (id % 9))::text AS s, max(tag) AS m FROM (SELECT *, {window} r FROM e) t"
+        for window in [
+            "ntile(7) OVER (ORDER BY tag)",
+            "floor(1000 * percent_rank() OVER (PARTITION BY k ORDER BY v))",
+            "floor(1000 * cume_dist() OVER (PARTITION BY k ORDER BY v DESC NULLS LAST))",
+        ]
+    ),
+]
+WIDE = "(SELECT tag, (v * 7 + id)::float8 AS x FROM e, (VALUES (1), (2), (3), (4), (5), (6)) AS copies(n)) w"
+LIMITED += [(32, sql.format(wide=WIDE)) for sql in ONE_GROUP]
+
+# Both inputs of these joins are larger than 32 MiB.
+SPILLED_JOINS = [
+    f"SELECT count(*) AS n, {results} FROM e a {join}"
+    for results, join in [
+        ("max(a.tag || b.tag) AS m, sum(b.v)::text AS s", "JOIN e b ON a.id = b.id + 5 AND a.v < b.v"),
+        ("count(a.tag) AS a, count(b.tag) AS b", "FULL JOIN e b ON a.tag = b.tag AND a.v + 1 = b.v + b.g % 2"),
+        ("max(a.tag) AS m", "WHERE NOT EXISTS (SELECT 1 FROM e b WHERE b.id = a.id * 2 AND b.tag < a.tag)"),
+    ]
+]
+
+# A statement, and a text that its sub-query has.
+REWRITTEN = [
+    ("SELECT g, sum(small + 1) a, sum(small - 2) b, sum(small + 3) c, max(small) m FROM e GROUP BY g", "count("),
+    (
+        "SELECT g % 3 AS a, k = 7 AS b, grouping(g % 3, k = 7) AS level, count(v) AS n, sum(v)::text AS s, min(tag) AS m, "
+        "round(avg(v), 6)::float8 AS mean FROM e GROUP BY ROLLUP (g % 3, k = 7)",
+        "GROUP BY",
+    ),
+    ("SELECT g, median(v) AS m, round(corr(v, id)::numeric(18, 12), 6)::float8 AS c FROM e WHERE g < 9 GROUP BY g", "median("),
+    ("SELECT min(v) AS a, max(v) AS b, max(id) AS c FROM e", "max("),
+]
+
 RANKED = [
     f"SELECT count(*) AS n, sum(v * r)::text AS s FROM (SELECT v, {window} AS r FROM e) t WHERE {condition}"
     for window, condition in [
@@ -66,6 +118,9 @@ RANKED = [
 LATE = [
     "SELECT * FROM e ORDER BY v DESC NULLS FIRST, id LIMIT 30",
     "SELECT * FROM e WHERE tag LIKE '%abc%' ORDER BY v NULLS LAST, id LIMIT 30 OFFSET 5",
+    "SELECT * FROM e ORDER BY v NULLS LAST, id LIMIT 30",
+    "SELECT * FROM e WHERE g > 5 ORDER BY g DESC NULLS FIRST, tag LIMIT 50",
+    "SELECT * FROM e WHERE v = 7 AND g < 100 ORDER BY v, id LIMIT 50",
     "SELECT id, tag FROM e WHERE v IN (3, 4, 5) OR g = 1001",
 ]
 
@@ -83,13 +138,11 @@ def ask(pytestconfig, file, tmp_path):
         """Returns the rows, and the process's peak of resident bytes."""
         command = [pytestconfig.getoption("binary"), "sql", "--local", file, "--format", "json", "-c", sql]
         variables = {**os.environ, "GREYLAG_LIMITS__QUERY_MEMORY_BYTES_MAX": str(limit_mib * MIB)}
-        output, errors = tmp_path / "output", tmp_path / "errors"
-        with output.open("w") as stdout, errors.open("w") as stderr:
-            process = subprocess.Popen(command, env=variables, stdout=stdout, stderr=stderr)
-            _, status, usage = os.wait4(process.pid, 0)
-            process.returncode = os.waitstatus_to_exitcode(status)
-        assert process.returncode == 0, errors.read_text()
-        return [json.loads(line) for line in output.read_text().splitlines()], usage.ru_maxrss << 10
+        peak = tmp_path / "peak"
+        measured = [sys.executable, "-S", "-c", MEASURE_PEAK, peak, *command]
+        done = subprocess.run(measured, env=variables, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
+        return [json.loads(line) for line in done.stdout.splitlines()], int(peak.read_text()) << 10
 
     return run_locally
 
@@ -111,6 +164,19 @@ def test_a_statement_stays_within_its_memory(ask, file, limit_mib, sql):
     rows, peak_bytes = ask(sql, limit_mib)
     assert write_sorted(rows) == write_sorted(ask_duckdb(file, sql))
     assert peak_bytes - idle_bytes < limit_mib * MIB + RESERVED_BYTES // 2
+
+
+@pytest.mark.parametrize("sql", SPILLED_JOINS)
+def test_a_hash_join_spills(ask, file, sql):
+    assert write_sorted(ask(sql, 32)[0]) == write_sorted(ask_duckdb(file, sql))
+    operators = ask(f"EXPLAIN ANALYZE {sql}", 32)[0][0]["plan"]
+    assert re.search(r"HashJoinExec((?!Exec).)*spill_count", operators, re.DOTALL), operators
+
+
+@pytest.mark.parametrize(("sql", "sent"), REWRITTEN)
+def test_an_edge_computes_aggregates(ask, file, sql, sent):
+    assert write_sorted(ask(sql)[0]) == write_sorted(ask_duckdb(file, sql))
+    assert sent in next(line["plan"] for line in ask(f"EXPLAIN {sql}")[0] if line["plan_type"] == "subquery 0")
 
 
 @pytest.mark.parametrize("sql", RANKED)

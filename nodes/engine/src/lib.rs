@@ -40,6 +40,7 @@ mod reference_test;
 mod sql;
 pub mod thresholds;
 mod trees;
+mod views;
 
 pub use catalog::logical_type::{LogicalType, RangeOf, Rules};
 pub use engine::Engine;
@@ -51,3 +52,4 @@ pub use limits::{
     stop,
 };
 pub use numbers::number;
+pub use views::{compact_type, compact_views};

@@ -37,7 +37,7 @@ use datafusion_distributed::BroadcastExec;
 use futures::{Stream, StreamExt, TryStreamExt};
 use greylag_protocol::row_bytes::{batch_bytes, batch_row_bytes, row_bytes};
 
-use super::whole_windows::WholeWindowsExec;
+use super::{list_shuffle::ListShuffleExec, whole_windows::WholeWindowsExec};
 use crate::{
     display_as_name,
     error::external,
@@ -46,6 +46,7 @@ use crate::{
     operator::{replace_inputs, take_only_input},
     operator_methods,
     optimizer::workarounds::nested_loops::guard_build_sides,
+    views::{compact_column, compact_type},
 };
 
 /// Most bytes of rows that are expanded or unnested at a time. A row that is larger is processed alone.
@@ -66,6 +67,9 @@ pub(crate) fn bounded(plan: Arc<dyn ExecutionPlan>, memory: &QueryMemory) -> Res
         if let Some(window) = node.downcast_ref::<WindowAggExec>() {
             let calls = window.window_expr().to_vec();
             return Ok(Transformed::yes(WholeWindowsExec::replace(node, calls)));
+        }
+        if ListShuffleExec::is_needed_for(&node) {
+            return Ok(Transformed::yes(ListShuffleExec::replace(node)));
         }
         if node.is::<BoundedWindowAggExec>() || node.is::<BroadcastExec>() {
             let inputs = node.children().into_iter().map(|input| {
@@ -344,6 +348,8 @@ impl BoundedStream {
         let columns = batch.columns().iter().zip(self.schema.fields()).map(|(column, field)| {
             if column.data_type() == field.data_type() {
                 Ok(Arc::clone(column))
+            } else if compact_type(column.data_type()) == field.data_type() {
+                compact_column(column)
             } else {
                 cast(column, field.data_type())
             }

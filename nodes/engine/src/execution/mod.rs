@@ -9,8 +9,8 @@
 //! | `hidden` | keeps rules away from operators that are finished |
 //! | `planner`, `edge_scan` | the leaf that reads one sub-query |
 //! | `dynamic_filter`, `shared_scans`, `snapshots`, `blocking`, `largest_source` | how and where sub-queries are read |
-//! | `bounded`, `merge` | limit the memory of operators, and merge their partitions repeatably |
-//! | `split_groups` | groups in parts, after a statement has run out of memory |
+//! | `bounded`, `list_shuffle`, `merge` | limit the memory of operators, and merge their partitions repeatably |
+//! | `spilling` | groups and joins in parts, if they do not fit into memory |
 //! | `top_rows`, `whole_windows` | windows: drop rows that would rank too low, and hold one partition at a time |
 //! | `explain`, `describe` | statements about plans and tables |
 
@@ -25,6 +25,7 @@ pub(crate) mod explain;
 pub(crate) mod generic;
 mod hidden;
 mod largest_source;
+mod list_shuffle;
 mod merge;
 mod operators;
 mod outline;
@@ -35,6 +36,6 @@ mod resumable;
 pub mod session;
 mod shared_scans;
 pub(crate) mod snapshots;
-mod split_groups;
+mod spilling;
 mod top_rows;
 mod whole_windows;

@@ -45,7 +45,10 @@ use super::{
     session::{Sessions, StatementState},
     shared_scans::{self, Place},
     snapshots,
-    split_groups::{LacksMemory, merges_lists, split_groups},
+    spilling::{
+        groups::{keeps_lists, split_groups},
+        joins::split_joins,
+    },
 };
 use crate::{
     analyzer::{floats::normalize_nodes, memory, parameters::missing},
@@ -60,9 +63,9 @@ use crate::{
     },
     optimizer::{
         common_tables::nodes::CommonTables,
-        distinct_groups::{group_distinct_values, keeps_distinct_values},
         join_reorder,
         optimized::Optimized,
+        spillable::{has_spillable_form, make_spillable},
         workarounds::{computed_lists::mark_computed_lists, sorts::large_limits_apart},
     },
     pushdown::{
@@ -102,7 +105,7 @@ pub(crate) struct QueryPlan {
     is_distributed: bool,
     is_repeatable: bool,
     largest_source: Option<SourceName>,
-    /// Whether a join or an aggregate keeps a hash table that cannot spill, and could do without.
+    /// Whether an operator keeps rows that cannot spill, and another plan could do without.
     hashes: bool,
     bytes: usize,
     outline: Arc<str>,
@@ -152,9 +155,8 @@ impl QueryPlan {
         // A resumable statement joins sorted rows only in its parallel parts.
         let can_sort_joins = cores == Cores::All || !state.is_resumable();
         let has_hash_join = can_sort_joins && list_operators(&operators.root).any(|node| node.is::<HashJoinExec>());
-        let has_lists = list_operators(&operators.root).any(merges_lists);
-        let hashes =
-            can_spill && (has_hash_join || has_lists || keeps_distinct_values(&cut.plan).map_err(mesh_error)?);
+        let has_lists = list_operators(&operators.root).any(keeps_lists);
+        let hashes = can_spill && (has_hash_join || has_lists || has_spillable_form(&cut.plan).map_err(mesh_error)?);
         let shared = snapshots::shared(&cut.scans, &operators.root);
         let scans = cut.scans.iter().zip(shared).zip(list_undivided(&cut.scans)?);
         let subqueries = scans
@@ -229,7 +231,10 @@ impl QueryPlan {
         opener: Arc<dyn SubqueryOpener>,
         is_analyzed: bool,
     ) -> DataFusionResult<Started> {
-        let root = stoppable(Arc::clone(&operators.root), &Stop::current())?;
+        let mut root = stoppable(Arc::clone(&operators.root), &Stop::current())?;
+        if self.sessions.can_spill() && self.cores != Cores::Shared {
+            root = split_joins(split_groups(root, &operators.memory, self.state.config())?)?;
+        }
         let order = opener.merge_order();
         let dispatch = || Arc::new(Dispatch::new(Arc::clone(&self.sessions), operators.memory.clone(), is_analyzed));
         let dispatch = self.is_distributed.then(dispatch);
@@ -340,7 +345,7 @@ pub(crate) async fn operators(
     }
     let mut plan = grouped(plan.clone())?;
     if !state.config_options().optimizer.prefer_hash_join {
-        plan = group_distinct_values(plan)?;
+        plan = make_spillable(plan)?;
     }
     let plan = normalize_nodes(plan)?;
     let plan = mark_computed_lists(plan)?;
@@ -349,9 +354,6 @@ pub(crate) async fn operators(
     let physical = large_limits_apart(physical)?;
     match state.config().get_extension::<Spread>() {
         Some(spread) => equip(mark_staged(physical, &spread)?, memory),
-        None if state.config().get_extension::<LacksMemory>().is_some() => {
-            split_groups(equip(physical, memory)?, memory)
-        }
         None => equip(physical, memory),
     }
 }

@@ -25,7 +25,7 @@ use greylag_protocol::{MeshError, Result};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::{distributed::Spread, planner::EdgePlanner, session, split_groups::LacksMemory};
+use super::{distributed::Spread, planner::EdgePlanner, session, spilling::groups::LacksMemory};
 use crate::{
     analyzer::memory::ChargeConstants,
     error::mesh_error,

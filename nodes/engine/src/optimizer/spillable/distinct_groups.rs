@@ -12,20 +12,17 @@
 //!       FROM t, unnest(ARRAY[0, 1, 2]) AS copy GROUP BY 1, 2, 3, 4)
 //! GROUP BY k
 //! ```
-//!
-//! That is slower than sets which fit into memory, so only the plan of a statement that has run out of it gets this form.
 
 use std::sync::Arc;
 
 use arrow::datatypes::DataType;
 use datafusion::{
-    common::{
-        Result, ScalarValue,
-        tree_node::{Transformed, TransformedResult, TreeNodeRecursion},
-    },
+    common::{Result, ScalarValue},
     functions_aggregate::min_max::max_udaf,
     logical_expr::{Aggregate, Expr, LogicalPlan, LogicalPlanBuilder, expr::AggregateFunction, ident, lit, when},
 };
+
+use crate::optimizer::calls::find_call;
 
 /// These aggregates skip NULLs, so with `DISTINCT` they need only their distinct values.
 const OF_DISTINCT_VALUES: [&str; 5] = ["avg", "count", "max", "min", "sum"];
@@ -34,27 +31,6 @@ const OF_ALL_ROWS: [&str; 11] =
     ["avg", "bool_and", "bool_or", "count", "max", "min", "stddev", "stddev_pop", "sum", "var", "var_pop"];
 /// The column that says which copy of a row this is. Copy 0 is for the calls without `DISTINCT`.
 const COPY: &str = "copy";
-
-/// Whether a plan has an aggregate that [`group_distinct_values`] changes.
-pub(crate) fn keeps_distinct_values(plan: &LogicalPlan) -> Result<bool> {
-    let mut is_found = false;
-    plan.apply_with_subqueries(|node| {
-        is_found |= matches!(node, LogicalPlan::Aggregate(aggregate) if list_calls(aggregate).is_some());
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(is_found)
-}
-
-pub(crate) fn group_distinct_values(plan: LogicalPlan) -> Result<LogicalPlan> {
-    plan.transform_up_with_subqueries(|node| {
-        let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
-        match list_calls(aggregate) {
-            Some(calls) => rewrite_aggregate(aggregate, calls).map(Transformed::yes),
-            None => Ok(Transformed::no(node)),
-        }
-    })
-    .data()
-}
 
 /// Returns the calls of an aggregate, if one has `DISTINCT` and all can be rewritten.
 fn list_calls(aggregate: &Aggregate) -> Option<Vec<&AggregateFunction>> {
@@ -65,14 +41,6 @@ fn list_calls(aggregate: &Aggregate) -> Option<Vec<&AggregateFunction>> {
     };
     let has_sets = aggregate.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_)));
     (calls.iter().any(|call| call.params.distinct) && calls.iter().all(is_known) && !has_sets).then_some(calls)
-}
-
-fn find_call(expr: &Expr) -> Option<&AggregateFunction> {
-    match expr {
-        Expr::Alias(alias) => find_call(&alias.expr),
-        Expr::AggregateFunction(call) => Some(call),
-        _ => None,
-    }
 }
 
 /// The expressions of the nodes that replace an aggregate, from the lowest node to the highest.
@@ -134,7 +102,8 @@ impl Layers {
     }
 }
 
-fn rewrite_aggregate(aggregate: &Aggregate, calls: Vec<&AggregateFunction>) -> Result<LogicalPlan> {
+pub(super) fn rewrite_aggregate(aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
+    let Some(calls) = list_calls(aggregate) else { return Ok(None) };
     let mut layers = Layers::default();
     let keys: Vec<Expr> = aggregate.group_expr.iter().map(|key| layers.compute_input(key.clone())).collect();
     calls.into_iter().try_for_each(|call| layers.add_call(call))?;
@@ -150,4 +119,5 @@ fn rewrite_aggregate(aggregate: &Aggregate, calls: Vec<&AggregateFunction>) -> R
         .aggregate(keys.clone(), outer_calls)?
         .project(outputs)?
         .build()
+        .map(Some)
 }
