@@ -55,10 +55,18 @@ pub(crate) const PLAN_PARTS_MAX: usize = 768;
 /// core takes about a tenth of a second for these, and starting stages takes a few milliseconds.
 pub(crate) const DISTRIBUTED_BYTES_MIN: usize = 64 << 20;
 
-/// Largest side of a join that is sent to all tasks, so that the other side need not be shuffled: estimated bytes, or
+/// Largest side of a join that all cores or tasks share, so that the other side need not be shuffled: estimated bytes, or
 /// rows if those are unknown. Each worker holds a copy.
 pub(crate) const BROADCAST_BYTES_MAX: usize = 16 << 20;
 pub(crate) const BROADCAST_ROWS_MAX: usize = 500_000;
+
+/// Largest range of integer keys that a join indexes by an array, however few of them there are. The rows that a
+/// condition leaves of a dimension are sparse, and an array finds them without hashing.
+pub(crate) const INDEXED_KEY_RANGE_MAX: usize = 1 << 20;
+
+/// A core stops grouping its own rows before they are shuffled if its groups are more than this part of its first rows.
+/// With DataFusion's 0.8, groupings of a few rows for each key took a quarter longer.
+pub(crate) const PARTIAL_GROUPS_PART_MAX: f64 = 0.5;
 
 /// Most rows that a join is estimated to read first if it stays in one task, so that its keys reach the sources. This
 /// concerns only joins that cannot be broadcast.

@@ -26,7 +26,7 @@ use datafusion::{
 use greylag_macros::outline_futures;
 use greylag_protocol::{Result, messages::edge::TablePart};
 
-use super::fixed;
+use super::{fixed, size_joins};
 use crate::{
     analyzer::{
         floats::{normalize_nodes, normalize_scans},
@@ -69,6 +69,8 @@ pub fn for_files(config: &FilesConfig) -> Result<SessionContext> {
     let mut session = fixed(config.target_partitions, config.batch_rows);
     // Which files a partition reads is settled by the plan and not by which thread is faster: rows keep their order.
     session.options_mut().execution.enable_file_stream_work_stealing = false;
+    // The text of a sub-query is written from an optimised plan, so one pass of the rules finds that plan again.
+    session.options_mut().optimizer.max_passes = 1;
     let mut builder = with_stoppable_rules(SessionStateBuilder::new())
         .with_config(session)
         .with_runtime_env(runtime)
@@ -124,6 +126,7 @@ impl SubquerySession {
         let runtime = RuntimeEnv { memory_pool, ..RuntimeEnv::clone(snapshot.runtime_env()) };
         let mut config = snapshot.config().clone().with_batch_size(batch_rows);
         config.options_mut().execution.enable_file_stream_work_stealing = !keeps_order;
+        size_joins(&mut config, memory.limit());
         Self {
             config,
             runtime: Arc::new(runtime),

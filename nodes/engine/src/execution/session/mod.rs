@@ -10,6 +10,7 @@ mod spill;
 use std::{ops::Deref, path::PathBuf, sync::Arc};
 
 use datafusion::{
+    config::ExecutionOptions,
     execution::{
         SessionState, SessionStateBuilder, TaskContext,
         context::QueryPlanner,
@@ -32,7 +33,10 @@ use crate::{
     functions::{WithFunctions, overloads::add_overloads, sum_avg},
     limits::memory::{NodeMemory, QueryMemory},
     optimizer::rules::with_stoppable_rules,
-    thresholds::{BROADCAST_BYTES_MAX, BROADCAST_ROWS_MAX, KEYS_BYTES_MAX, KEYS_MAX},
+    thresholds::{
+        BROADCAST_BYTES_MAX, BROADCAST_ROWS_MAX, INDEXED_KEY_RANGE_MAX, KEYS_BYTES_MAX, KEYS_MAX,
+        PARTIAL_GROUPS_PART_MAX,
+    },
 };
 
 /// Most bytes that all queries of a node spill to disk at a time.
@@ -44,6 +48,9 @@ const SORTED_BATCH_ROWS_MAX: usize = 1024;
 
 /// The side of a join that is broadcast is estimated to take at most this part of a query's memory.
 const BROADCAST_PART: usize = 32;
+
+/// The range of the keys that a join indexes by an array is at most this part of the bytes of a query. A key takes four.
+const INDEXED_PART: usize = 1024;
 
 /// Copies of the session state kept for the next statements.
 const IDLE_MAX: usize = 32;
@@ -161,6 +168,7 @@ impl Sessions {
             .map_err(mesh_error)?;
         let query_bytes_max = to_usize(config.query_memory_bytes_max)?;
         let mut config_of_statements = fixed(config.target_partitions, config.batch_rows);
+        size_joins(&mut config_of_statements, query_bytes_max);
         let optimizer = &mut config_of_statements.options_mut().optimizer;
         optimizer.hash_join_inlist_pushdown_max_distinct_values = KEYS_MAX;
         optimizer.hash_join_inlist_pushdown_max_size = KEYS_BYTES_MAX;
@@ -226,7 +234,11 @@ impl Sessions {
     pub(crate) fn configure_task(&self, settings: &TaskSettings) -> SessionConfig {
         let config = self.state.config().clone().with_batch_size(settings.batch_rows.max(1));
         let mut config = config.with_target_partitions(settings.partitions);
-        config.options_mut().execution.time_zone.clone_from(&settings.time_zone);
+        let execution = &mut config.options_mut().execution;
+        execution.time_zone.clone_from(&settings.time_zone);
+        // Rows that a task does not group cross the network, so it gives up later than a single node.
+        execution.skip_partial_aggregation_probe_ratio_threshold =
+            ExecutionOptions::default().skip_partial_aggregation_probe_ratio_threshold;
         config
     }
 
@@ -306,7 +318,16 @@ fn fixed(target_partitions: usize, batch_rows: usize) -> SessionConfig {
     config.options_mut().execution.skip_physical_aggregate_schema_check = true;
     // `8.05` is an exact number.
     config.options_mut().sql_parser.parse_float_as_decimal = true;
+    config.options_mut().execution.skip_partial_aggregation_probe_ratio_threshold = PARTIAL_GROUPS_PART_MAX;
     config
+}
+
+/// Chooses the tables of joins by the memory of a query.
+fn size_joins(config: &mut SessionConfig, query_bytes_max: usize) {
+    let options = config.options_mut();
+    options.optimizer.hash_join_single_partition_threshold = BROADCAST_BYTES_MAX.min(query_bytes_max / BROADCAST_PART);
+    options.execution.perfect_hash_join_small_build_threshold =
+        INDEXED_KEY_RANGE_MAX.min(query_bytes_max / INDEXED_PART);
 }
 
 fn to_usize(bytes: u64) -> Result<usize> {
