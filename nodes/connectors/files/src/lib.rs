@@ -8,7 +8,8 @@
 //! | `source` | finds a version of a table: in a `folder`, or in one of the `lakes` |
 //! | `parquet_files`, `text` | describe and scan files of one format |
 //! | `conform`, `partitions` | unite the columns of several files, and leave out files |
-//! | `session`, `run`, `views` | plan and run a sub-query |
+//! | `session`, `run` | plan and run a sub-query |
+//! | `extremes`, `top_bound` | spare a sub-query most of the reading |
 //! | `delta_log` | reads the log of a Delta table |
 //! | `writing` | writes the Delta tables of materialized views |
 //! | `web` | calls a REST API or a catalog |
@@ -24,6 +25,7 @@
 mod catalog_settings;
 mod conform;
 mod delta_log;
+mod extremes;
 mod fault;
 mod folder;
 mod footprint;
@@ -43,7 +45,7 @@ mod source;
 mod store;
 mod table;
 mod text;
-mod views;
+mod top_bound;
 mod web;
 mod writing;
 

@@ -21,7 +21,7 @@ use datafusion::{
     physical_plan::{ExecutionPlan, ExecutionPlanProperties},
 };
 use futures::{Stream, StreamExt};
-use greylag_engine::{QueryMemory, session::files::SubquerySession, stop::stoppable};
+use greylag_engine::{QueryMemory, compact_type, compact_views, session::files::SubquerySession, stop::stoppable};
 use greylag_ports::{
     edge::{Basis, ConnectorQuery},
     stop::Stop,
@@ -35,7 +35,7 @@ use crate::{
     footprint::count_batch_rows,
     parquet_files::{LastRead, SelectiveScanExec, TopKeys},
     session::{Sessions, TableSession, TableSet, plan_subquery},
-    views::{compact_type, compact_views},
+    top_bound::add_top_bound,
 };
 
 /// Batches buffered between the task of a partition and the reader.
@@ -70,7 +70,8 @@ async fn start(
     if let Some(keys) = TopKeys::find(&planned.plan) {
         session = session.with_extension(Arc::new(keys));
     }
-    let plan = session.operators(&planned.plan).await.map_err(fault)?;
+    let bounded = add_top_bound(&planned.plan, &tables, &session, &stop).await.map_err(fault)?;
+    let plan = session.operators(bounded.as_ref().unwrap_or(&planned.plan)).await.map_err(fault)?;
     let casts = casts(&plan, &query.schema)?;
     let is_uneven = planned.keeps_order && plan.exists(|node| Ok(node.is::<SelectiveScanExec>())).map_err(fault)?;
     let plan = stoppable(plan, &stop).map_err(fault)?;

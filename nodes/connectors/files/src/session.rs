@@ -12,7 +12,7 @@ use datafusion::{
     catalog::MemorySchemaProvider,
     common::{TableReference, tree_node::TreeNodeRecursion},
     execution::{SessionState, context::SQLOptions},
-    logical_expr::LogicalPlan,
+    logical_expr::{LogicalPlan, TableScan},
 };
 use greylag_engine::{
     NodeMemory,
@@ -24,6 +24,7 @@ use lru::LruCache;
 use parking_lot::Mutex;
 
 use crate::{
+    extremes::use_extremes,
     fault::fault,
     layout::{SCHEMA, TableKey},
     long_select::plan_text,
@@ -142,6 +143,9 @@ impl TableSession {
         let plan = plan_text(&self.state, sql).await.map_err(fault)?;
         self.check_reads(&plan)?;
         let plan = self.state.optimize(&plan).map_err(fault)?;
+        let find_extremes =
+            |scan: &TableScan, column: &str| self.find_table(&scan.table_name)?.extremes.get(column).cloned();
+        let plan = use_extremes(plan, find_extremes).map_err(fault)?;
         let planned = Arc::new(Planned { keeps_order: keeps_order(&plan).map_err(fault)?, plan });
         if sql.len() <= PLANNED_BYTES_MAX {
             let replaced = self.plans.lock().push(sql.to_owned(), planned.clone());

@@ -1,8 +1,11 @@
 //! One version of a table: what DataFusion scans, and what coordinators learn of it.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use arrow::datatypes::{Field, Schema, SchemaRef};
@@ -15,7 +18,7 @@ use greylag_protocol::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{footprint::Footprint, layout::TableKey};
+use crate::{extremes::Extremes, footprint::Footprint, layout::TableKey};
 
 /// What a text column holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -43,6 +46,8 @@ pub(crate) struct Table {
     pub row_groups: Option<RowGroups>,
     /// Known only from the footers of Parquet files.
     pub footprint: Option<Footprint>,
+    /// The extremes of the columns for which the footers of all files state them.
+    pub extremes: BTreeMap<String, Extremes>,
     pub definition: String,
 }
 
@@ -71,6 +76,7 @@ impl Table {
             bytes: 0,
             row_groups: None,
             footprint: None,
+            extremes: BTreeMap::new(),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Describes a table of Parquet files from their footers: columns, types, rows.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::{
@@ -18,10 +18,12 @@ use super::{
     columns::{FileColumns, read_columns},
     dictionary::distinct,
     sample::Sample,
+    statistics::read_extremes,
 };
 use crate::{
     Context,
     conform::{ANY_ZONE, list_spellings, unite_names, unite_types},
+    extremes::Extremes,
     footprint::{Bytes, Footprint},
     layout::Member,
     partitions::{Partitions, parse_path},
@@ -43,6 +45,8 @@ pub(crate) struct Summary {
     repeated: Vec<String>,
     /// By column, with the number of different texts. Kept for a part of the files only.
     estimates: Option<Vec<(ColumnStatistics, Option<u64>)>>,
+    /// The extremes of the columns, by name. They are kept for the same files as the estimates.
+    extremes: BTreeMap<String, Extremes>,
 }
 
 impl Summary {
@@ -88,6 +92,7 @@ pub(crate) fn summarise(context: &Context, file: &Member, keeps_estimates: bool)
         footprint: columns.names.iter().map(|name| footprint.of([name.as_str()].into_iter())).collect(),
         repeated: repeated.map(|(key, _)| key).collect(),
         estimates: keeps_estimates.then(estimate).flatten(),
+        extremes: if keeps_estimates { read_extremes(&footer, &read, &columns.schema) } else { BTreeMap::new() },
         columns: Arc::new(columns),
     })
 }
@@ -210,8 +215,20 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, all: &[(Member, Op
             digest: hasher.digest128(),
         }),
         footprint: Some(footprint),
+        extremes: if files.len() == all.len() { merge_extremes(files, &schema) } else { BTreeMap::new() },
         ..table
     })
+}
+
+/// Returns the extremes of the columns for which each file has them, in the table's type.
+fn merge_extremes(files: &Files<'_>, schema: &Schema) -> BTreeMap<String, Extremes> {
+    let merge = |field: &Field| {
+        let of_files = files.iter().map(|(_, summary)| {
+            summary.extremes.get(field.name()).filter(|known| known.least.data_type() == *field.data_type()).cloned()
+        });
+        of_files.collect::<Option<Vec<_>>>()?.into_iter().reduce(Extremes::unite)
+    };
+    schema.fields().iter().filter_map(|field| Some((field.name().clone(), merge(field)?))).collect()
 }
 
 /// Estimates for the choice between plans: no result is taken from them. And for each column

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use arrow::datatypes::Schema;
 use datafusion::{
     catalog::Session,
-    logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator},
+    logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, Sort, TableScan},
 };
 use greylag_engine::session::files::is_join_key;
 
@@ -22,23 +22,28 @@ pub(crate) struct TopKeys(Vec<String>);
 
 impl TopKeys {
     pub(crate) fn find(plan: &LogicalPlan) -> Option<Self> {
-        match plan {
-            LogicalPlan::Projection(_) | LogicalPlan::Limit(_) => Self::find(plan.inputs()[0]),
-            LogicalPlan::Sort(sort) if sort.fetch.is_some() && reads_one_table(&sort.input) => {
-                let columns = sort.expr.iter().flat_map(|key| key.expr.column_refs());
-                Some(Self(columns.map(|column| column.name.clone()).collect()))
-            }
-            _ => None,
-        }
+        let (sort, _) = find_top_sort(plan)?;
+        let columns = sort.expr.iter().flat_map(|key| key.expr.column_refs());
+        Some(Self(columns.map(|column| column.name.clone()).collect()))
     }
 }
 
-fn reads_one_table(plan: &LogicalPlan) -> bool {
+/// Returns the sort with a limit and the scan of a sub-query that returns the first rows of one table.
+pub(crate) fn find_top_sort(plan: &LogicalPlan) -> Option<(&Sort, &TableScan)> {
+    match plan {
+        LogicalPlan::Projection(_) | LogicalPlan::Limit(_) => find_top_sort(plan.inputs()[0]),
+        LogicalPlan::Sort(sort) if sort.fetch.is_some() => Some((sort, find_only_table(&sort.input)?)),
+        _ => None,
+    }
+}
+
+fn find_only_table(plan: &LogicalPlan) -> Option<&TableScan> {
     match plan {
         LogicalPlan::Filter(_) | LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) => {
-            reads_one_table(plan.inputs()[0])
+            find_only_table(plan.inputs()[0])
         }
-        other => matches!(other, LogicalPlan::TableScan(_)),
+        LogicalPlan::TableScan(scan) => Some(scan),
+        _ => None,
     }
 }
 

@@ -67,7 +67,7 @@ pub(crate) use self::{
     describe::{Summary, build_table, summarise},
     file::{Batches, ColumnReader, Columns, Deletes, FileList, ListedFiles, ParquetFile, RowGroup},
     footer::Footers,
-    late_columns::TopKeys,
+    late_columns::{TopKeys, find_top_sort},
     mapping::{Fallback, MappedField, Mapping, Shape},
     reader::LastRead,
     sample::is_in_sample,

@@ -9,9 +9,12 @@
 //!
 //! If a column has such statistics, all its statistics are ignored.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
+use arrow::datatypes::{Field, Schema};
+use datafusion::common::ScalarValue;
 use parquet::{
+    arrow::arrow_reader::statistics::StatisticsConverter,
     basic::{LogicalType, SortOrder, Type},
     errors::Result,
     file::{
@@ -21,6 +24,7 @@ use parquet::{
 };
 
 use super::rebuild::drop_statistics;
+use crate::extremes::Extremes;
 
 /// The footer without statistics that could hide rows; the same one if it has none.
 pub(super) fn without_misleading(footer: Arc<ParquetMetaData>) -> Result<Arc<ParquetMetaData>> {
@@ -28,6 +32,32 @@ pub(super) fn without_misleading(footer: Arc<ParquetMetaData>) -> Result<Arc<Par
         return Ok(footer);
     }
     drop_statistics(&footer, |_, chunk| is_misleading(chunk)).map(Arc::new)
+}
+
+/// Returns the extremes of the columns for which each row group states exact ones. `read` has the columns as Arrow reads
+/// them, and `converted` as a table has them.
+pub(super) fn read_extremes(footer: &ParquetMetaData, read: &Schema, converted: &Schema) -> BTreeMap<String, Extremes> {
+    let groups = footer.row_groups();
+    let read_column = |field: &Field| {
+        let converter = StatisticsConverter::try_new(field.name(), read, footer.file_metadata().schema_descr()).ok()?;
+        let leaf = converter.parquet_column_index()?;
+        let is_exact = |known: &Statistics| known.min_is_exact() && known.max_is_exact();
+        if !groups.iter().all(|group| group.column(leaf).statistics().is_some_and(is_exact)) {
+            return None;
+        }
+        let least = converter.row_group_mins(groups).ok()?;
+        let greatest = converter.row_group_maxes(groups).ok()?;
+        let read_bound = |bounds, at| ScalarValue::try_from_array(bounds, at).ok().filter(|bound| !bound.is_null());
+        let of_groups = (0..groups.len())
+            .map(|at| Some(Extremes { least: read_bound(&least, at)?, greatest: read_bound(&greatest, at)? }));
+        of_groups.collect::<Option<Vec<_>>>()?.into_iter().reduce(Extremes::unite)
+    };
+    let unchanged = read
+        .fields()
+        .iter()
+        .zip(converted.fields())
+        .filter(|(own, converted)| Extremes::are_kept_for(own) && own.data_type() == converted.data_type());
+    unchanged.filter_map(|(field, _)| Some((field.name().clone(), read_column(field)?))).collect()
 }
 
 fn is_misleading(chunk: &ColumnChunkMetaData) -> bool {
