@@ -95,11 +95,14 @@ SPILLED_JOINS = [
 REWRITTEN = [
     ("SELECT g, sum(small + 1) a, sum(small - 2) b, sum(small + 3) c, max(small) m FROM e GROUP BY g", "count("),
     (
-        "SELECT g % 3 AS a, k = 7 AS b, grouping(g % 3, k = 7) AS level, count(v) AS n, sum(v)::text AS s, min(tag) AS m, "
-        "round(avg(v), 6)::float8 AS mean FROM e GROUP BY ROLLUP (g % 3, k = 7)",
+        """SELECT g % 3 AS a, k = 7 AS b, grouping(g % 3, k = 7) AS level, count(v) AS n, sum(v)::text AS s,
+        min(tag) AS m, round(avg(v), 6)::float8 AS mean FROM e GROUP BY ROLLUP (g % 3, k = 7)""",
         "GROUP BY",
     ),
-    ("SELECT g, median(v) AS m, round(corr(v, id)::numeric(18, 12), 6)::float8 AS c FROM e WHERE g < 9 GROUP BY g", "median("),
+    (
+        "SELECT g, median(v) AS m, round(corr(v, id)::numeric(18, 12), 6)::float8 AS c FROM e WHERE g < 9 GROUP BY g",
+        "median(",
+    ),
     ("SELECT min(v) AS a, max(v) AS b, max(id) AS c FROM e", "max("),
 ]
 

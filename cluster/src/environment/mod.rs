@@ -189,7 +189,7 @@ pub trait QuerySpawner: Debug + Send + Sync + 'static {
 }
 
 impl dyn QuerySpawner {
-    /// Does [`Self::within`] for work that has a result.
+    /// Does [`QuerySpawner::within`] for work that has a result.
     pub fn enter<T, F>(&self, work: F) -> impl Future<Output = T> + Send + use<T, F>
     where
         T: Send + 'static,
