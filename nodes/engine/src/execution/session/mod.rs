@@ -316,6 +316,8 @@ fn fixed(target_partitions: usize, batch_rows: usize) -> SessionConfig {
     // DataFusion compares what it says itself about NULLs before and after a step, and says two things of `IS NOT
     // TRUE`.
     config.options_mut().execution.skip_physical_aggregate_schema_check = true;
+    // This filter skips rows by the extremes so far of some calls of `min` and `max`, although the other calls need them.
+    config.options_mut().optimizer.enable_aggregate_dynamic_filter_pushdown = false;
     // `8.05` is an exact number.
     config.options_mut().sql_parser.parse_float_as_decimal = true;
     config.options_mut().execution.skip_partial_aggregation_probe_ratio_threshold = PARTIAL_GROUPS_PART_MAX;
