@@ -17,8 +17,8 @@ use super::{
     julian::mark_julian,
     mapping::{Mapping, read_id},
     rebuild::{describe_file, replace_file_metadata},
-    statistics::without_misleading,
-    thrift::drop_column_hints,
+    statistics::{without_loose_bounds, without_misleading},
+    thrift::{cut_footer, drop_column_hints, list_loose_bounds},
 };
 use crate::store::OpenFile;
 
@@ -88,7 +88,9 @@ impl Footers {
             }
         };
         let columns = stated.file_metadata().schema_descr_ptr();
+        let are_loose = cut_footer(&tail).and_then(list_loose_bounds).unwrap_or_default();
         let footer = repair_footer(stated, mapping)
+            .and_then(|footer| without_loose_bounds(footer, &are_loose))
             .and_then(|footer| without_misleading(Arc::new(footer)))
             .and_then(mark_julian)
             .map_err(|error| report_damage(name, &error))?;
@@ -117,9 +119,7 @@ fn compute_key(file: &OpenFile, mapping: Option<&Mapping>) -> u128 {
 }
 
 fn parse_without_hints(tail: &[u8]) -> Option<ParquetMetaData> {
-    let (rest, length) = tail.strip_suffix(b"PAR1")?.split_last_chunk()?;
-    let footer = &rest[rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?..];
-    ParquetMetaDataReader::decode_metadata(&drop_column_hints(footer)?).ok()
+    ParquetMetaDataReader::decode_metadata(&drop_column_hints(cut_footer(tail)?)?).ok()
 }
 
 /// Counts the rows by the row groups, numbers the groups in their order, ignores a dictionary at offset 0, and changes

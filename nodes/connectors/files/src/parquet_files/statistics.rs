@@ -6,10 +6,14 @@
 //! - **Order.** Old writers compared texts, decimals and unsigned numbers as signed bytes.
 //! - **NULLs.** A file need not state how many there are, and DataFusion then assumes none: `IS NULL` would find
 //!   nothing.
+//! - **Loose bounds.** The bounds of numbers count as exact, even if their file denies that: `min` would return one.
 //!
 //! If a column has such statistics, all its statistics are ignored.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use arrow::datatypes::{Field, Schema};
 use datafusion::common::ScalarValue;
@@ -34,6 +38,15 @@ pub(super) fn without_misleading(footer: Arc<ParquetMetaData>) -> Result<Arc<Par
     drop_statistics(&footer, |_, chunk| is_misleading(chunk)).map(Arc::new)
 }
 
+/// Drops the statistics of the columns whose bounds wrongly count as exact. `are_loose` has a value for each chunk.
+pub(super) fn without_loose_bounds(footer: ParquetMetaData, are_loose: &[bool]) -> Result<ParquetMetaData> {
+    let chunks = footer.row_groups().iter().flat_map(|group| group.columns().iter().enumerate());
+    let misread =
+        chunks.zip(are_loose).filter(|((_, chunk), is_loose)| **is_loose && chunk.statistics().is_some_and(is_exact));
+    let leaves: BTreeSet<usize> = misread.map(|((leaf, _), _)| leaf).collect();
+    if leaves.is_empty() { Ok(footer) } else { drop_statistics(&footer, |leaf, _| leaves.contains(&leaf)) }
+}
+
 /// Returns the extremes of the columns for which each row group states exact ones. `read` has the columns as Arrow reads
 /// them, and `converted` as a table has them.
 pub(super) fn read_extremes(footer: &ParquetMetaData, read: &Schema, converted: &Schema) -> BTreeMap<String, Extremes> {
@@ -41,7 +54,6 @@ pub(super) fn read_extremes(footer: &ParquetMetaData, read: &Schema, converted: 
     let read_column = |field: &Field| {
         let converter = StatisticsConverter::try_new(field.name(), read, footer.file_metadata().schema_descr()).ok()?;
         let leaf = converter.parquet_column_index()?;
-        let is_exact = |known: &Statistics| known.min_is_exact() && known.max_is_exact();
         if !groups.iter().all(|group| group.column(leaf).statistics().is_some_and(is_exact)) {
             return None;
         }
@@ -58,6 +70,10 @@ pub(super) fn read_extremes(footer: &ParquetMetaData, read: &Schema, converted: 
         .zip(converted.fields())
         .filter(|(own, converted)| Extremes::are_kept_for(own) && own.data_type() == converted.data_type());
     unchanged.filter_map(|(field, _)| Some((field.name().clone(), read_column(field)?))).collect()
+}
+
+fn is_exact(statistics: &Statistics) -> bool {
+    statistics.min_is_exact() && statistics.max_is_exact()
 }
 
 fn is_misleading(chunk: &ColumnChunkMetaData) -> bool {
@@ -94,13 +110,17 @@ mod tests {
     use parquet::{
         data_type::ByteArray,
         file::{
-            metadata::{PageIndexPolicy, ParquetMetaDataReader},
+            metadata::{PageIndexPolicy, ParquetMetaDataReader, ParquetMetaDataWriter},
             page_index::column_index::ColumnIndexMetaData,
+            statistics::ValueStatistics,
         },
     };
 
     use super::*;
-    use crate::conformance_test::parquet_bytes;
+    use crate::{
+        conformance_test::parquet_bytes,
+        parquet_files::thrift::{cut_footer, list_loose_bounds},
+    };
 
     fn footer() -> ParquetMetaData {
         let batch = RecordBatch::try_from_iter_with_nullable([
@@ -130,6 +150,21 @@ mod tests {
         let chunks = trusted.row_group(0).columns().iter().map(|chunk| chunk.statistics().is_some()).collect();
         let pages = trusted.column_index().unwrap()[0].iter();
         (chunks, pages.map(|pages| !matches!(pages, ColumnIndexMetaData::NONE)).collect())
+    }
+
+    #[test]
+    fn numbers_with_loose_bounds_lose_their_statistics() {
+        let loose = ValueStatistics::new(Some(-14), Some(1000), None, Some(0), false).with_max_is_exact(false);
+        let mut bytes = Vec::new();
+        ParquetMetaDataWriter::new(&mut bytes, &with(footer(), 1, Statistics::Int64(loose))).finish().unwrap();
+        let thrift = cut_footer(&bytes).unwrap();
+        let are_loose = list_loose_bounds(thrift).unwrap();
+        assert_eq!(are_loose, [false, true, false, false]);
+        let read = ParquetMetaDataReader::decode_metadata(thrift).unwrap();
+        let trusted = without_loose_bounds(read, &are_loose).unwrap();
+        let are_kept: Vec<bool> =
+            trusted.row_group(0).columns().iter().map(|chunk| chunk.statistics().is_some()).collect();
+        assert_eq!(are_kept, [true, false, true, true]);
     }
 
     #[test]

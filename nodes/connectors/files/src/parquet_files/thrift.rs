@@ -1,27 +1,49 @@
-//! Takes fields out of a footer, which is in Thrift's compact protocol.
+//! Handles the fields of a footer that Arrow's reader gets wrong. A footer is in Thrift's compact protocol.
 //!
-//! Some writers, such as Dremio 3, have fields of their own in a column's metadata, with numbers that the format has
-//! since given to others. Arrow's reader does not check the type of a field, and loses its place.
+//! - Some writers, such as Dremio 3, have fields of their own in a column's metadata, with numbers that the format has
+//!   since given to others. Arrow's reader does not check the type of a field, and loses its place.
+//! - A writer can say that the bounds of a column are not values of it. Arrow's reader keeps that only for bytes.
 
-/// The numbers of the fields that lead to a column's metadata: row groups, columns, metadata.
-const COLUMN_PATH: [i64; 3] = [4, 1, 3];
+/// The numbers of the fields that lead to a column's statistics: row groups, columns, metadata, statistics.
+const STATISTICS_PATH: [i64; 4] = [4, 1, 3, 12];
+/// These fields of the statistics say whether the maximum and the minimum are exact.
+const EXACTNESS_FIELDS: [i64; 2] = [7, 8];
+/// The header of a boolean field has its value in place of a type.
+const TRUE: u8 = 1;
+const FALSE: u8 = 2;
 /// Later fields of a column are hints, such as Bloom filters.
 const COLUMN_FIELD_MAX: i64 = 13;
 const DEPTH_MAX: usize = 32;
 
+/// Returns the footer that the last bytes of a file contain.
+pub(super) fn cut_footer(tail: &[u8]) -> Option<&[u8]> {
+    let (rest, length) = tail.strip_suffix(b"PAR1")?.split_last_chunk()?;
+    Some(&rest[rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?..])
+}
+
 /// `None` if the footer is malformed.
 pub(super) fn drop_column_hints(footer: &[u8]) -> Option<Vec<u8>> {
-    let mut copier = Copier { rest: footer, output: Vec::with_capacity(footer.len()) };
-    copier.copy_struct(Some(&COLUMN_PATH), 0)?;
-    Some(copier.output)
+    Copier::copy_footer(footer).map(|copier| copier.output)
+}
+
+/// Returns for each column chunk, in the order of the footer, whether it calls its bounds inexact.
+pub(super) fn list_loose_bounds(footer: &[u8]) -> Option<Vec<bool>> {
+    Copier::copy_footer(footer).map(|copier| copier.are_loose)
 }
 
 struct Copier<'a> {
     rest: &'a [u8],
     output: Vec<u8>,
+    are_loose: Vec<bool>,
 }
 
 impl<'a> Copier<'a> {
+    fn copy_footer(footer: &'a [u8]) -> Option<Self> {
+        let mut copier = Self { rest: footer, output: Vec::with_capacity(footer.len()), are_loose: Vec::new() };
+        copier.copy_struct(Some(&STATISTICS_PATH), 0)?;
+        Some(copier)
+    }
+
     fn copy_bytes(&mut self, count: u64) -> Option<&'a [u8]> {
         let (bytes, rest) = self.rest.split_at_checked(count.try_into().ok()?)?;
         self.rest = rest;
@@ -34,8 +56,14 @@ impl<'a> Copier<'a> {
         Some(self.copy_bytes(length as u64)?.iter().rfold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
     }
 
-    /// `path` is what remains of [`COLUMN_PATH`], if the struct lies on it.
+    /// `path` is what remains of [`STATISTICS_PATH`], if the struct lies on it.
     fn copy_struct(&mut self, path: Option<&[i64]>, depth: usize) -> Option<()> {
+        let is_chunk = matches!(path, Some([_, _]));
+        let is_column_metadata = matches!(path, Some([_]));
+        let is_statistics = matches!(path, Some([]));
+        if is_chunk {
+            self.are_loose.push(false);
+        }
         let mut field = 0_i64;
         loop {
             let start = self.output.len();
@@ -45,11 +73,12 @@ impl<'a> Copier<'a> {
                 0 => (self.copy_varint()? >> 1) as i64,
                 step => field.saturating_add(step.into()),
             };
-            // The header of a boolean is its value.
-            if !matches!(header & 0x0f, 1 | 2) {
-                self.copy_value(header & 0x0f, path.and_then(|path| path.strip_prefix(&[field])), depth + 1)?;
+            match header & 0x0f {
+                FALSE if is_statistics && EXACTNESS_FIELDS.contains(&field) => *self.are_loose.last_mut()? = true,
+                TRUE | FALSE => {}
+                kind => self.copy_value(kind, path.and_then(|path| path.strip_prefix(&[field])), depth + 1)?,
             }
-            if path == Some(&[]) && field > COLUMN_FIELD_MAX {
+            if is_column_metadata && field > COLUMN_FIELD_MAX {
                 self.output.truncate(start);
             }
         }
