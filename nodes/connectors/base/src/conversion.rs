@@ -32,6 +32,8 @@ pub fn simplify_field(field: &Field, leaf: &mut dyn FnMut(&DataType) -> Option<D
         other => leaf(other).unwrap_or_else(|| match other {
             DataType::Utf8View => DataType::Utf8,
             DataType::BinaryView => DataType::Binary,
+            // SQL has no numbers of 16 bits, and a `real` holds each of them exactly.
+            DataType::Float16 => DataType::Float32,
             other => other.clone(),
         }),
     };

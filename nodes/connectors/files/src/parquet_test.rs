@@ -9,18 +9,20 @@ use std::{
 
 use arrow::{
     array::{ArrayRef, AsArray, Float32Array, Float64Array, Int64Array, RecordBatch, StringArray, StructArray},
+    compute::cast,
     datatypes::{DataType, Field, Schema, TimeUnit, TimestampMicrosecondType},
 };
 use greylag_ports::edge::Connector;
+use greylag_protocol::ErrorCode;
 use parquet::{
     arrow::ArrowWriter,
     data_type::{Int96, Int96Type},
-    file::{properties::WriterProperties, writer::SerializedFileWriter},
+    file::{metadata::ParquetMetaDataReader, properties::WriterProperties, writer::SerializedFileWriter},
     schema::parser::parse_message_type,
 };
 
 use crate::{
-    conformance_test::Folder,
+    conformance_test::{Folder, parquet_bytes},
     files_test::{ask, integers, numbers, rows, table_of},
     format::Format,
 };
@@ -89,6 +91,8 @@ async fn statistics_of_floats_hide_neither_nan_nor_zero() {
     let folder = Folder::new(Format::Parquet);
     folder.file("wide.parquet", groups(Arc::new(Float64Array::from(vec![1.0, f64::NAN, -0.0, 0.0]))));
     folder.file("short.parquet", groups(Arc::new(Float32Array::from(vec![1.0, f32::NAN, -0.0, 0.0]))));
+    let halves = cast(&Float32Array::from(vec![1.0, -f32::NAN, -0.0, 0.0]), &DataType::Float16).unwrap();
+    folder.file("half.parquet", groups(halves));
     let mixed = Float64Array::from(vec![Some(1.0), Some(f64::NAN), None]);
     folder.parquet("mixed.parquet", &RecordBatch::try_from_iter([("c", Arc::new(mixed) as ArrayRef)]).unwrap());
     let connector = folder.connect(&[]).await.unwrap();
@@ -102,6 +106,8 @@ async fn statistics_of_floats_hide_neither_nan_nor_zero() {
         ("wide", "c = 0", 2),
         ("short", "c > 5", 1),
         ("short", "c = 0", 2),
+        ("half", "c > 5", 1),
+        ("half", "c < 0", 0),
     ] {
         let sql = format!("SELECT count(*) AS c FROM main.{table} WHERE {condition}");
         // The second time, the footer comes from the cache.
@@ -109,6 +115,32 @@ async fn statistics_of_floats_hide_neither_nan_nor_zero() {
             assert_eq!(integers(&connector, &sql).await.unwrap(), [expected], "{sql}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_damaged_page_is_no_internal_error() {
+    let values = Int64Array::from_iter((0..40).map(|number| (number % 7 > 0).then_some(number % 5)));
+    let batch = RecordBatch::try_from_iter([("c", Arc::new(values) as ArrayRef)]).unwrap();
+    let sound = parquet_bytes(std::slice::from_ref(&batch), batch.schema());
+    let footer = ParquetMetaDataReader::new().parse_and_finish(&bytes::Bytes::from(sound.clone())).unwrap();
+    let chunk = footer.row_group(0).column(0);
+    let (start, length) = chunk.byte_range();
+    let places = chunk.data_page_offset() as usize..(start + length) as usize;
+    let folder = Folder::new(Format::Parquet);
+    for at in places.clone() {
+        let mut damaged = sound.clone();
+        damaged[at] = 0xff;
+        folder.file(&format!("t{at}.parquet"), damaged);
+    }
+    let connector = folder.connect(&[]).await.unwrap();
+    let mut refused = 0;
+    for at in places {
+        if let Err(error) = integers(&connector, &format!("SELECT count(c + 1) AS c FROM main.t{at}")).await {
+            assert_eq!(error.code, ErrorCode::SourceRefused, "byte {at}: {error}");
+            refused += 1;
+        }
+    }
+    assert!(refused > 0);
 }
 
 #[tokio::test]

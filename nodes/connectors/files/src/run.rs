@@ -21,7 +21,11 @@ use datafusion::{
     physical_plan::{ExecutionPlan, ExecutionPlanProperties},
 };
 use futures::{Stream, StreamExt};
-use greylag_engine::{QueryMemory, compact_type, compact_views, session::files::SubquerySession, stop::stoppable};
+use greylag_engine::{
+    QueryMemory, compact_type, compact_views,
+    session::files::SubquerySession,
+    stop::{SCAN_PANICKED, stoppable},
+};
 use greylag_ports::{
     edge::{Basis, ConnectorQuery},
     stop::Stop,
@@ -271,11 +275,10 @@ impl Reader {
     }
 
     fn explain(&self, error: MeshError) -> MeshError {
-        if error.message == DAMAGED_PAGE {
-            return MeshError::source_refused(format!(
-                "{DAMAGED_PAGE}: `{}`",
-                self.last_read.list_names().join("` or `")
-            ));
+        let files = self.last_read.list_names();
+        let decoder_panicked = error.message == SCAN_PANICKED && !files.is_empty();
+        if error.message == DAMAGED_PAGE || decoder_panicked {
+            return MeshError::source_refused(format!("{DAMAGED_PAGE}: `{}`", files.join("` or `")));
         }
         if error.code != ErrorCode::SnapshotLost {
             return error;

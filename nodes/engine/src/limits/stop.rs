@@ -41,6 +41,9 @@ use greylag_protocol::MeshError;
 
 use crate::error::external;
 
+/// The message for a panic in an operator without inputs. Decoders panic on some damaged files.
+pub const SCAN_PANICKED: &str = "a scan panicked";
+
 /// Returns an error if the current statement has to stop.
 pub(crate) fn check() -> Result<()> {
     stop::check().map_err(external)
@@ -159,7 +162,8 @@ impl ExecutionPlan for StoppableExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let inner = self.stop.within(|| self.inner.execute(partition, context))?;
-        Ok(Box::pin(StoppableStream { inner, stop: self.stop.clone(), ended: false }))
+        let panicked = if self.children().is_empty() { SCAN_PANICKED } else { "an operator panicked" };
+        Ok(Box::pin(StoppableStream { inner, stop: self.stop.clone(), ended: false, panicked }))
     }
 }
 
@@ -167,13 +171,15 @@ struct StoppableStream {
     inner: SendableRecordBatchStream,
     stop: Stop,
     ended: bool,
+    /// The message for a panic.
+    panicked: &'static str,
 }
 
 impl Stream for StoppableStream {
     type Item = Result<RecordBatch>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let Self { inner, stop, ended } = &mut *self;
+        let Self { inner, stop, ended, panicked } = &mut *self;
         if *ended {
             return Poll::Ready(None);
         }
@@ -185,7 +191,7 @@ impl Stream for StoppableStream {
         let polled = catch_unwind(AssertUnwindSafe(|| stop.within(|| inner.poll_next_unpin(context))));
         polled.unwrap_or_else(|_| {
             *ended = true;
-            Poll::Ready(Some(Err(external(MeshError::internal("an operator panicked")))))
+            Poll::Ready(Some(Err(external(MeshError::internal(*panicked)))))
         })
     }
 }
