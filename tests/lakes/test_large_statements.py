@@ -25,7 +25,8 @@ sys.exit(code)
 # Four fifths of the rows have the key 7.
 TABLE = """
 SELECT id, CASE WHEN id % 10 < 8 THEN 7 ELSE id END AS k, md5(id::text) AS tag, id % 1000 AS g,
-  CASE WHEN id % 97 > 0 THEN (hash(id) % 5000)::integer END AS v, nullif(id % 300, 5)::smallint AS small
+  CASE WHEN id % 97 > 0 THEN (hash(id) % 5000)::integer END AS v, nullif(id % 300, 5)::smallint AS small,
+  CASE WHEN id > 550000 THEN id END AS late
 FROM range(1, 600001) AS numbers(id)
 """
 
@@ -68,6 +69,7 @@ ONE_GROUP = [
         "SELECT x > 1 AS k, percentile_disc(0.9) WITHIN GROUP (ORDER BY tag DESC) AS p, count(*) AS n, "
         "percentile_disc(0) WITHIN GROUP (ORDER BY tag DESC) AS q FROM {wide} GROUP BY 1"
     ),
+    "SELECT median(x) AS m, percentile_disc(0.9) WITHIN GROUP (ORDER BY tag) AS p FROM {wide}",
     "SELECT mode() WITHIN GROUP (ORDER BY least(tag, 'f8')) AS m FROM {wide}",
     *(
         f"SELECT sum((1000 * r)::integer * (id % 9))::text AS s, max(tag) AS m FROM (SELECT *, {window} r FROM e) t"
@@ -80,6 +82,17 @@ ONE_GROUP = [
 ]
 WIDE = "(SELECT tag, (v * 7 + id)::float8 AS x FROM e, (VALUES (1), (2), (3), (4), (5), (6)) AS copies(n)) w"
 LIMITED += [(32, sql.format(wide=WIDE)) for sql in ONE_GROUP]
+
+# An edge cannot keep either input. The lists of `NOT IN` have no NULL, a NULL, and no row.
+LIMITED += [
+    (32, f"SELECT count(*) AS n, count(v) AS v, max(tag) AS m FROM e a WHERE {condition}")
+    for condition in [
+        "EXISTS (SELECT 1 FROM e b WHERE b.tag = a.tag)",
+        "v * 200::bigint NOT IN (SELECT id FROM e WHERE id % 3 > 0)",
+        "id NOT IN (SELECT v FROM e)",
+        "v NOT IN (SELECT v FROM e WHERE tag = '')",
+    ]
+]
 
 # Both inputs of these joins are larger than 32 MiB.
 SPILLED_JOINS = [
@@ -104,6 +117,14 @@ REWRITTEN = [
         "median(",
     ),
     ("SELECT min(v) AS a, max(v) AS b, max(id) AS c FROM e", "max("),
+]
+
+# The extreme of one call does not say which row groups another call needs.
+EXTREMES = [
+    "SELECT min(id) AS a, max(id + 1) AS b FROM e",
+    "SELECT min(id) AS a, min(CASE WHEN id > 500000 THEN id END) AS b FROM e",
+    "SELECT min(id) FILTER (WHERE id > 550000) AS a, min(id) AS b FROM e",
+    "SELECT min(id) AS a, min(late) AS b FROM e WHERE g > 0",
 ]
 
 RANKED = [
@@ -180,6 +201,11 @@ def test_a_hash_join_spills(ask, file, sql):
 def test_an_edge_computes_aggregates(ask, file, sql, sent):
     assert write_sorted(ask(sql)[0]) == write_sorted(ask_duckdb(file, sql))
     assert sent in next(line["plan"] for line in ask(f"EXPLAIN {sql}")[0] if line["plan_type"] == "subquery 0")
+
+
+@pytest.mark.parametrize("sql", EXTREMES)
+def test_each_extreme_sees_all_rows(ask, file, sql):
+    assert write_sorted(ask(sql)[0]) == write_sorted(ask_duckdb(file, sql))
 
 
 @pytest.mark.parametrize("sql", RANKED)

@@ -272,6 +272,7 @@ impl<'a> PushDown<'a> {
         let left = self.piece(Arc::unwrap_or_clone(std::mem::take(&mut join.left)))?;
         let right = self.piece(Arc::unwrap_or_clone(std::mem::take(&mut join.right)))?;
         if let (Piece::RemotePlan(left), Piece::RemotePlan(right)) = (&left, &right)
+            && self.may_work(left)
             && !self.is_spread(left)
             && let Some(remote_plan) = join::absorb(&join, left, right, self.joins)?
         {

@@ -1,13 +1,15 @@
-//! Gives aggregates and windows that keep many values in memory a form whose operators can spill. These forms are slower
+//! Gives aggregates, joins and windows that keep many values in memory a form whose operators can spill. These forms are slower
 //! while the values fit, so only the plan of a statement that has run out of memory gets them.
 //!
 //! | module | replaces | with |
 //! |---|---|---|
 //! | `distinct_groups` | the sets of aggregates with `DISTINCT` | a group for each value |
+//! | `not_in` | the hash join of `NOT IN` | counts over both inputs |
 //! | `picked_rows` | the lists of percentiles and of `mode` | a sort, and a filter for the rows that decide |
 //! | `relative_ranks` | the whole partitions of `ntile`, `percent_rank` and `cume_dist` | a rank, and a count |
 
 mod distinct_groups;
+mod not_in;
 mod picked_rows;
 mod relative_ranks;
 mod windows;
@@ -51,6 +53,7 @@ fn rewrite_node(node: &LogicalPlan) -> Result<Option<LogicalPlan>> {
             None => distinct_groups::rewrite_aggregate(aggregate),
             picked => Ok(picked),
         },
+        LogicalPlan::Join(join) => not_in::rewrite_join(join),
         LogicalPlan::Window(window) => relative_ranks::rewrite_window(window),
         _ => Ok(None),
     }

@@ -34,7 +34,7 @@ use crate::{
 
 /// Replaces the calls of `median` and `percentile_cont`.
 pub(super) fn rewrite_aggregate(aggregate: &Aggregate) -> Result<Option<LogicalPlan>> {
-    let Some(mut picker) = Picker::new(aggregate) else { return Ok(None) };
+    let Some(mut picker) = Picker::new(aggregate, "__picked") else { return Ok(None) };
     let mut outputs: Vec<Expr> = aggregate.schema.columns().into_iter().map(Expr::Column).collect();
     for (at, expr) in (aggregate.group_expr.len()..).zip(&aggregate.aggr_expr) {
         let Some(call) = find_call(expr).filter(|call| !call.params.distinct) else { continue };
@@ -54,7 +54,7 @@ pub(super) fn rewrite_aggregate(aggregate: &Aggregate) -> Result<Option<LogicalP
 /// Replaces the functions that `percentile_disc` and `mode` apply to the sorted list of the aggregate below.
 pub(super) fn rewrite_projection(projection: &Projection) -> Result<Option<LogicalPlan>> {
     let LogicalPlan::Aggregate(aggregate) = projection.input.as_ref() else { return Ok(None) };
-    let Some(mut picker) = Picker::new(aggregate) else { return Ok(None) };
+    let Some(mut picker) = Picker::new(aggregate, "__listed") else { return Ok(None) };
     let mut replace = |expr: Expr| {
         let Expr::ScalarFunction(function) = &expr else { return Ok(Transformed::no(expr)) };
         let list = function.args.first().and_then(|list| find_sorted_list(aggregate, list.try_as_col()?));
@@ -99,16 +99,19 @@ struct Ranked {
 /// Collects the windows and the calls of the aggregate that replaces another.
 struct Picker<'a> {
     original: &'a Aggregate,
+    /// The names of the new calls begin like this. One aggregate can be replaced twice, and keeps the earlier calls.
+    prefix: &'static str,
     keys: Vec<Expr>,
     windows: Windows,
     calls: Vec<Expr>,
 }
 
 impl<'a> Picker<'a> {
-    fn new(original: &'a Aggregate) -> Option<Self> {
+    fn new(original: &'a Aggregate, prefix: &'static str) -> Option<Self> {
         let is_plain = |key: &Expr| !matches!(key, Expr::GroupingSet(_)) && !key.is_volatile();
         original.group_expr.iter().all(is_plain).then(|| Self {
             original,
+            prefix,
             keys: original.group_expr.iter().map(|key| key.clone().unalias()).collect(),
             windows: Windows { plan: LogicalPlan::clone(&original.input) },
             calls: Vec::new(),
@@ -137,7 +140,7 @@ impl<'a> Picker<'a> {
     }
 
     fn add_call(&mut self, function: Arc<AggregateUDF>, value: Expr, filter: Expr, order: Vec<SortExpr>) -> Expr {
-        let name = format!("__picked{}", self.calls.len());
+        let name = format!("{}{}", self.prefix, self.calls.len());
         let call = AggregateFunction::new_udf(function, vec![value], false, Some(Box::new(filter)), order, None);
         self.calls.push(Expr::AggregateFunction(call).alias(&name));
         ident(name)
