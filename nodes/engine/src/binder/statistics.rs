@@ -38,10 +38,6 @@ impl Binder<'_> {
                 let is_horizontal = compute("regr_syy")?.eq(zero()).and(compute("regr_sxx")?.not_eq(zero()));
                 when(is_horizontal, lit(1.0_f64)).otherwise(compute(name)?)
             }
-            // DataFusion gives a single distinct value the variance 0. `max(x) * 0` is NaN if that value is not finite.
-            ("var_pop" | "stddev_pop", [value]) if is_distinct && self.derive_type(value)?.is_floating() => {
-                Ok(compute(name)? + compute("max")? * zero())
-            }
             _ => Ok(Expr::AggregateFunction(call)),
         }
     }

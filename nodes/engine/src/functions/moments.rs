@@ -20,6 +20,11 @@ pub(super) trait Moments<const ARGUMENTS: usize, const FIELDS: usize>:
     /// The names of the columns of a partial result.
     const NAMES: [&str; FIELDS];
 
+    /// Turns the arguments of a call into the columns of doubles that its rows consist of.
+    fn convert_arguments(arguments: &[ArrayRef]) -> Result<Vec<ArrayRef>> {
+        Ok(arguments.to_vec())
+    }
+
     fn of_row(values: [f64; ARGUMENTS]) -> Self;
 
     /// Two passes need one division in all, where adding each row alone would need one for each.
@@ -40,6 +45,8 @@ pub(super) fn list_state_fields(call: &str, names: &[&str]) -> Vec<FieldRef> {
 pub(super) struct Groups<M, const ARGUMENTS: usize, const FIELDS: usize> {
     /// Computes the result of a group.
     finish: fn(&M) -> Option<f64>,
+    /// Each result is divided by this.
+    divisor: f64,
     moments: Vec<M>,
 }
 
@@ -70,12 +77,29 @@ impl<'a, const ARGUMENTS: usize> Rows<'a, ARGUMENTS> {
 
 impl<M: Moments<ARGUMENTS, FIELDS>, const ARGUMENTS: usize, const FIELDS: usize> Groups<M, ARGUMENTS, FIELDS> {
     pub(super) fn new(finish: fn(&M) -> Option<f64>) -> Self {
-        Self { finish, moments: Vec::new() }
+        Self { finish, divisor: 1.0, moments: Vec::new() }
+    }
+
+    pub(super) fn divide_results(self, divisor: f64) -> Self {
+        Self { divisor, ..self }
     }
 
     /// Returns the accumulator of a call without groups, or over a window.
-    pub(super) fn make_single(finish: fn(&M) -> Option<f64>) -> Box<dyn Accumulator> {
-        Box::new(RunningTotal(Self { finish, moments: vec![M::default()] }))
+    pub(super) fn into_single(self) -> Box<dyn Accumulator> {
+        Box::new(RunningTotal(Self { moments: vec![M::default()], ..self }))
+    }
+
+    /// Returns the result for the rows of one batch alone.
+    pub(super) fn compute_once(&self, arguments: &[ArrayRef]) -> Result<Option<f64>> {
+        Ok(self.compute_result(&Self::summarise(arguments)?))
+    }
+
+    fn summarise(arguments: &[ArrayRef]) -> Result<M> {
+        Ok(M::of_rows(Rows::new(&M::convert_arguments(arguments)?, None).list().flatten()))
+    }
+
+    fn compute_result(&self, moments: &M) -> Option<f64> {
+        (self.finish)(moments).map(|result| result / self.divisor)
     }
 
     fn read_states(states: &[ArrayRef]) -> impl Iterator<Item = M> {
@@ -103,7 +127,8 @@ impl<M: Moments<ARGUMENTS, FIELDS>, const ARGUMENTS: usize, const FIELDS: usize>
         group_count: usize,
     ) -> Result<()> {
         self.moments.resize(group_count, M::default());
-        for (row, group) in Rows::new(values, filter).list().zip(groups) {
+        let values = M::convert_arguments(values)?;
+        for (row, group) in Rows::new(&values, filter).list().zip(groups) {
             if let Some(row) = row {
                 self.moments[*group].add(M::of_row(row));
             }
@@ -119,7 +144,7 @@ impl<M: Moments<ARGUMENTS, FIELDS>, const ARGUMENTS: usize, const FIELDS: usize>
 
     fn evaluate(&mut self, emit_to: EmitTo) -> Result<ArrayRef> {
         let emitted = emit_to.take_needed(&mut self.moments);
-        Ok(Arc::new(emitted.iter().map(self.finish).collect::<Float64Array>()))
+        Ok(Arc::new(emitted.iter().map(|moments| self.compute_result(moments)).collect::<Float64Array>()))
     }
 
     fn state(&mut self, emit_to: EmitTo) -> Result<Vec<ArrayRef>> {
@@ -127,8 +152,9 @@ impl<M: Moments<ARGUMENTS, FIELDS>, const ARGUMENTS: usize, const FIELDS: usize>
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
+        let values = M::convert_arguments(values)?;
         let alone: Vec<M> =
-            Rows::new(values, filter).list().map(|row| row.map(M::of_row).unwrap_or_default()).collect();
+            Rows::new(&values, filter).list().map(|row| row.map(M::of_row).unwrap_or_default()).collect();
         Ok(Self::write_states(&alone))
     }
 
@@ -144,7 +170,7 @@ impl<M: Moments<ARGUMENTS, FIELDS>, const ARGUMENTS: usize, const FIELDS: usize>
     for RunningTotal<M, ARGUMENTS, FIELDS>
 {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        self.0.moments[0].add(M::of_rows(Rows::new(values, None).list().flatten()));
+        self.0.moments[0].add(Groups::<M, ARGUMENTS, FIELDS>::summarise(values)?);
         Ok(())
     }
 
@@ -154,7 +180,7 @@ impl<M: Moments<ARGUMENTS, FIELDS>, const ARGUMENTS: usize, const FIELDS: usize>
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        Ok(ScalarValue::Float64((self.0.finish)(&self.0.moments[0])))
+        Ok(ScalarValue::Float64(self.0.compute_result(&self.0.moments[0])))
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {

@@ -55,7 +55,7 @@ impl AggregateUDFImpl for PairSum {
     }
 
     fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Groups::make_single(self.choose_result()))
+        Ok(Groups::new(self.choose_result()).into_single())
     }
 
     fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
