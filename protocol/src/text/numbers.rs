@@ -1,6 +1,9 @@
 //! Writes numbers as PostgreSQL does. Only very large and very small floating-point numbers allocate.
 
-use std::fmt::{self, LowerExp, Write};
+use std::{
+    fmt::{self, LowerExp, Write},
+    str::FromStr,
+};
 
 pub(super) fn write_integer(out: &mut impl Write, value: impl itoa::Integer) -> fmt::Result {
     out.write_str(itoa::Buffer::new().format(value))
@@ -29,13 +32,13 @@ pub(super) fn write_decimal(out: &mut impl Write, value: i128, scale: usize) -> 
 /// Writes the fewest digits that identify a double.
 pub(super) fn write_double(out: &mut impl Write, value: f64) -> fmt::Result {
     let is_usual = value == 0.0 || (1e-4..1e15).contains(&value.abs());
-    if is_usual { write_usual(out, value) } else { write_scientific(out, value) }
+    if is_usual { write_usual(out, value) } else { write_scientific(out, value, f64::MANTISSA_DIGITS) }
 }
 
 /// Writes the fewest digits that identify a real.
 pub(super) fn write_single(out: &mut impl Write, value: f32) -> fmt::Result {
     let is_usual = value == 0.0 || (1e-4..1e6).contains(&value.abs());
-    if is_usual { write_usual(out, value) } else { write_scientific(out, value) }
+    if is_usual { write_usual(out, value) } else { write_scientific(out, value, f32::MANTISSA_DIGITS) }
 }
 
 /// Writes a finite number that neither PostgreSQL nor `zmij` gives an exponent.
@@ -45,14 +48,61 @@ fn write_usual(out: &mut impl Write, value: impl zmij::Float) -> fmt::Result {
     out.write_str(text.strip_suffix(".0").unwrap_or(text))
 }
 
-/// Writes a number with an exponent of at least two digits, or one that is not finite.
-fn write_scientific(out: &mut impl Write, value: impl LowerExp) -> fmt::Result {
-    let text = format!("{value:e}");
-    let Some((mantissa, exponent)) = text.split_once('e') else {
-        return out.write_str(&text.replace("inf", "Infinity"));
+/// Writes a number with an exponent of at least two digits, or one that is not finite. Its type has `bits` of precision.
+fn write_scientific<F>(out: &mut impl Write, value: F, bits: u32) -> fmt::Result
+where
+    F: zmij::Float + Copy + LowerExp + FromStr + PartialEq,
+{
+    let mut buffer = zmij::Buffer::new();
+    let shortest = buffer.format(value);
+    let Some(mut number) = Digits::parse(shortest) else {
+        return out.write_str(&shortest.replace("inf", "Infinity"));
     };
-    let exponent: i32 = exponent.parse().map_err(|_| fmt::Error)?;
-    write!(out, "{mantissa}e{exponent:+03}")
+    // PostgreSQL writes more digits instead of a tie, although a reader would round that to the same value.
+    let mut places = number.count_places();
+    while number.is_tie(bits) {
+        places += 1;
+        let longer = format!("{value:.places$e}");
+        if longer.parse::<F>().is_ok_and(|read| read == value) {
+            number = Digits::parse(&longer).ok_or(fmt::Error)?;
+        }
+    }
+    let sign = if shortest.starts_with('-') { "-" } else { "" };
+    let digits = number.integer.to_string();
+    let (first, others) = digits.split_at(1);
+    let point = if others.is_empty() { "" } else { "." };
+    write!(out, "{sign}{first}{point}{others}e{:+03}", number.exponent + others.len() as i32)
+}
+
+/// A positive number as an integer that does not end in zero, times a power of ten.
+struct Digits {
+    integer: u64,
+    exponent: i32,
+}
+
+impl Digits {
+    /// Ignores the sign. Returns `None` for zero, and for what is not finite.
+    fn parse(text: &str) -> Option<Self> {
+        let text = text.trim_start_matches('-');
+        let (mantissa, exponent) = text.split_once('e').unwrap_or((text, "0"));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let digits = format!("{whole}{fraction}");
+        let significant = digits.trim_end_matches('0');
+        let exponent = exponent.parse::<i32>().ok()? + whole.len() as i32 - significant.len() as i32;
+        Some(Self { integer: significant.parse().ok()?, exponent })
+    }
+
+    /// Counts the digits after the first.
+    fn count_places(&self) -> usize {
+        self.integer.ilog10() as usize
+    }
+
+    /// Whether the number is an integer midway between two floating-point numbers: it needs one bit more than they have.
+    fn is_tie(&self, bits: u32) -> bool {
+        let odd = self.integer >> self.integer.trailing_zeros();
+        let fives = u32::try_from(self.exponent).ok().and_then(|exponent| 5_u64.checked_pow(exponent));
+        fives.and_then(|fives| fives.checked_mul(odd)).is_some_and(|significant| significant.ilog2() == bits)
+    }
 }
 
 #[cfg(test)]

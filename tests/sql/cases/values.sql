@@ -32,6 +32,15 @@ SELECT 16777217 = 16777216::real, 16777216 = 16777216::real;
 SELECT array_position(ARRAY[0.1::real], 0.1), array_remove(ARRAY[0.1::real, 2::real], 2)::text;
 SELECT var_pop(x) = 2.5, var_pop(x::float8) = 2.5 FROM (VALUES (100000003), (100000004), (100000006), (100000007)) v (x);
 SELECT g, variance(x), stddev_pop(x) FILTER (WHERE x > 1), var_samp(DISTINCT x) FROM (VALUES (1, 1::float8), (1, 4), (1, 4), (2, 'inf'), (3, NULL)) v (g, x) GROUP BY g;
+-- each large: 9007199254740992 | -9000000000000000000 | 1e25::numeric(30, 2) | 123456789012345678.25::numeric
+SELECT g, var_pop(x) = 1.25, stddev_samp(x) FILTER (WHERE i < 4) = 1, var_pop(DISTINCT x) = 1.25, count(DISTINCT i) FROM (SELECT i % 1 AS g, i, {large} + i AS x FROM generate_series(1, 4) s (i)) v GROUP BY g;
+SELECT round(variance(i % 10000), 8) = 8333541.58853971, round(var_pop(i + 1000000000000000000), 6) = 133333333.25 FROM generate_series(0, 39999) s (i);
+SELECT g, round(variance(i % 10000), 8) = 8333541.58853971 FROM generate_series(0, 39999) s (i), (VALUES (1), (2)) v (g) GROUP BY g;
+SELECT var_pop(DISTINCT x), stddev_pop(DISTINCT y), var_pop(DISTINCT z), var_samp(DISTINCT y) FROM (VALUES ('NaN'::float8, 2::float8, NULL::float8)) v (x, y, z);
+-- Large numbers are written with the fewest digits that lie strictly nearer to them than to their neighbours.
+SELECT (sqrt(i::float8) * ('1e' || 13 + i % 12)::float8)::text, (sqrt(i::float8) * ('1e' || 4 + i % 7)::float8)::real::text FROM generate_series(1, 3000) s (i);
+SELECT (i || 'e' || e)::float8::text, (-i || 'e' || e - 14)::real::text FROM generate_series(1, 99) s (i), generate_series(20, 24) t (e);
+SELECT (2::float8 ^ i)::text, (2::float8 ^ i)::real::text FROM generate_series(-120, 120) s (i);
 -- each statistic: corr | covar_pop | covar_samp | regr_r2 | regr_slope | regr_sxy | regr_sxx | regr_syy
 SELECT g, {statistic}(x, y), {statistic}(y, x) FROM (VALUES (1, 1e9::float8, 1), (1, 1e9 + 1, 3), (1, 1e9 + 5, 5), (2, 'NaN', 1), (2, 1, 2), (3, 1, 1), (3, 1, 2), (4, 1, 1), (5, NULL, 1)) v (g, x, y) GROUP BY g;
 SELECT corr(x, y) OVER (ORDER BY x ROWS 2 PRECEDING) FROM (VALUES (1, 1), (2, 3), (4, 4), (5, NULL), (7, 0)) v (x, y);
