@@ -1,5 +1,5 @@
-//! The coordinator's actor: supervises the statements, which come to it linked, and answers other nodes' questions
-//! about them.
+//! The coordinator's actor: supervises the catalog and the supervisor of statements, and answers other nodes' questions
+//! about the statements.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent
 use tokio::time::Instant;
 
 use super::{
-    Coordinator, Features, catalog::CatalogHandle, jobs::notes::Known, privileges::PrivilegeCache, watch_revocations,
+    Coordinator, Features, catalog::CatalogHandle, jobs::notes::Known, privileges::PrivilegeCache, supervisor,
+    watch_revocations,
 };
 use crate::{
     NodeCtx, RoleMessage, Wire, observation,
@@ -49,7 +50,8 @@ impl Actor for CoordinatorActor {
 
     async fn pre_start(&self, myself: ActorRef<RoleMessage>, ctx: Arc<NodeCtx>) -> Result<State, ActorProcessingErr> {
         let catalog = CatalogHandle::spawn(&ctx, myself.get_cell()).await?;
-        let coordinator = Arc::new(Coordinator::new(ctx.clone(), myself.get_cell(), catalog, self.features.clone()));
+        let statements = supervisor::spawn(&ctx, myself.get_cell()).await?;
+        let coordinator = Arc::new(Coordinator::new(ctx.clone(), statements, catalog, self.features.clone()));
         let schemas =
             ctx.directory.offer::<dyn CurrentSchemas>(Role::Coordinator, Arc::new(coordinator.catalog.clone()));
         let known = ctx.directory.offer::<dyn KnownSchemas>(Role::Coordinator, Arc::new(coordinator.catalog.clone()));
@@ -101,8 +103,9 @@ impl Actor for CoordinatorActor {
             SupervisionEvent::ActorTerminated(cell, _, _) if state.coordinator.catalog.is(&cell) => {
                 return Err("the catalog has stopped".into());
             }
-            // The statement's reader has been told by the end of its state.
-            SupervisionEvent::ActorFailed(..) => tracing::error!("a statement's actor failed"),
+            SupervisionEvent::ActorFailed(..) | SupervisionEvent::ActorTerminated(..) => {
+                return Err("the supervisor of statements has stopped".into());
+            }
             _ => {}
         }
         Ok(())

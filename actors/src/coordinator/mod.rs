@@ -1,6 +1,6 @@
 //! The coordinator role: runs statements for the gateways of its node.
 //!
-//! Owns: the admission queue, the actors of running statements (linked to its own), results of background statements,
+//! Owns: the admission queue, the actors of running statements (linked below its own), results of background statements,
 //! the catalog of schemas, the health and circuits of sources, and the task of the scheduler.
 //! Calls: policy actors and other coordinators, through `Peers`; the planner of its node; edges, over data streams or
 //! directly on its node; workers, over stage streams; its neighbours, through `Features`.
@@ -28,6 +28,7 @@ pub(crate) mod repair_mode;
 pub mod replay_buffer;
 pub(crate) mod statements;
 pub mod subquery;
+mod supervisor;
 mod translations;
 pub(crate) mod watch;
 
@@ -115,7 +116,7 @@ pub fn moved_spec(ctx: &Arc<NodeCtx>, streams: mpsc::Receiver<Incoming>) -> Chil
 /// What the role's actor, its statements and the gateways share while the actor lives.
 pub struct Coordinator {
     pub ctx: Arc<NodeCtx>,
-    /// The role's actor, which supervises the statements.
+    /// The child of the role's actor that supervises the statements.
     cell: ActorCell,
     statements: AdmissionQueue,
     /// Watched statements. Nobody waits for a place among them.

@@ -1,5 +1,5 @@
 //! The query's actor: runs the [`pipeline`](super::pipeline) until it is done, the query is ended from outside or its
-//! time is up, and supervises the actors of its sub-queries. Linked to the coordinator.
+//! time is up, and supervises the actors of its sub-queries. It is linked below the coordinator.
 
 use std::{
     sync::{Arc, Weak},
