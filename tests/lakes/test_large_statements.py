@@ -117,6 +117,7 @@ REWRITTEN = [
         "median(",
     ),
     ("SELECT min(v) AS a, max(v) AS b, max(id) AS c FROM e", "max("),
+    ("SELECT 1 AS one, '2020-01-01'::date::text AS day, g, count(*) AS n FROM e GROUP BY 1, 2, g", "GROUP BY"),
 ]
 
 # The extreme of one call does not say which row groups another call needs.

@@ -96,3 +96,9 @@ SELECT id % 3, sum(s + 1) / 2, sum(s + 2), sum(s + 3) FILTER (WHERE i > 0) FROM 
 SELECT sum(s + 1), sum(s - 2), sum(s + 3), max(s), sum(s) FROM numbers WHERE {where};
 SELECT id % 3, sum(i::bigint + 1), sum(i::bigint - 2), sum(i::bigint + 3) FROM numbers GROUP BY 1;
 SELECT sum(i + 1), sum(i + 2) FROM extremes;
+-- A constant key divides no group, but without rows there is no group.
+-- each where: true | id < 0
+SELECT 1, 2::bigint + 1 AS three, NULL::text, id % 3, count(*), grouping(2::bigint) FROM numbers WHERE {where} GROUP BY 1, 2::bigint, 3, 4 HAVING 2::bigint > 1 ORDER BY 1, 4;
+-- each where: true | id < 0
+SELECT 1, 2::bigint, count(*) FROM numbers WHERE {where} GROUP BY 1, 2;
+SELECT 2::bigint, id % 3, count(*) FROM numbers GROUP BY ROLLUP (2::bigint, id % 3);

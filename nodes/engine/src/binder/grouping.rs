@@ -133,8 +133,11 @@ impl Binder<'_> {
         let mut keys = grouping.keys.clone();
         let input = expand_sets(input, keys.iter_mut().collect())?;
         let mut names = ColumnNames::of(input.schema());
+        // Beside another key, a constant divides no group. It would only keep a source from computing the groups.
+        let drops_constants = !has_sets && !keys.iter().all(is_constant);
+        let is_dropped = |key: &Expr| drops_constants && is_constant(key);
         let computed_before = keys.iter_mut().filter(|key| {
-            if key.try_as_col().is_some() {
+            if key.try_as_col().is_some() || is_dropped(key) {
                 return false;
             }
             // A cast has the name of its operand, which DataFusion's rules would take it for.
@@ -173,8 +176,10 @@ impl Binder<'_> {
             let plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), vec![sets], aggregates)?);
             return Ok((plan, computed));
         }
+        let kept = grouping.keys.into_iter().zip(keys).filter(|(_, planned)| !is_dropped(planned));
+        let (written_keys, keys): (Vec<Expr>, Vec<Expr>) = kept.unzip();
         let mut plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), keys, aggregates)?);
-        computed.extend(grouping.keys.into_iter().zip(list_columns(&plan)));
+        computed.extend(written_keys.into_iter().zip(list_columns(&plan)));
         if grouping.sets.len() > 1 {
             // Each of several empty sets has the same row.
             let copies = LogicalPlanBuilder::values(vec![vec![lit(true)]; grouping.sets.len()])?.build()?;
@@ -192,6 +197,13 @@ impl Binder<'_> {
         };
         argument.clone_from(&planned_keys[*position]);
         Ok(())
+    }
+}
+
+fn is_constant(key: &Expr) -> bool {
+    match key {
+        Expr::Cast(cast) => is_constant(&cast.expr),
+        key => matches!(key, Expr::Literal(..) | Expr::Placeholder(_)),
     }
 }
 
