@@ -116,6 +116,12 @@ REWRITTEN = [
         "SELECT g, median(v) AS m, round(corr(v, id)::numeric(18, 12), 6)::float8 AS c FROM e WHERE g < 9 GROUP BY g",
         "median(",
     ),
+    (
+        """SELECT g, round(stddev(id), 3)::float8 AS a, round(var_pop(v::numeric(9, 2)), 3)::float8 AS b,
+        round(stddev_pop(v), 3)::float8 AS c FROM e WHERE g < 9 GROUP BY g HAVING variance(id) > 1""",
+        "stddev(",
+    ),
+    ("SELECT round(stddev(a.id), 3)::float8 AS s FROM e a JOIN e b ON a.id = b.v WHERE b.g = 1", "stddev("),
     ("SELECT min(v) AS a, max(v) AS b, max(id) AS c FROM e", "max("),
     ("SELECT 1 AS one, '2020-01-01'::date::text AS day, g, count(*) AS n FROM e GROUP BY 1, 2, g", "GROUP BY"),
 ]

@@ -21,6 +21,7 @@ use super::{
     remote_plan::RemotePlan,
     rule::is_movable,
 };
+use crate::analyzer::semantics::unsigned::VARIANCES;
 
 /// An output column of the aggregate.
 struct Computed {
@@ -39,7 +40,7 @@ pub(crate) fn absorb(remote_plan: &RemotePlan, aggregate: &Aggregate) -> Result<
     let mut values = Vec::with_capacity(aggregate.schema.fields().len());
     for key in &aggregate.group_expr {
         let key = remote_plan.to_base(&key.clone().unalias_nested().data)?;
-        match group_key(remote_plan.scope(), &key, remote_plan)? {
+        match group_key(remote_plan.scope(), &key)? {
             Some(key) => values.push(key),
             None => return Ok(None),
         }
@@ -124,7 +125,7 @@ fn apart(mut base: Vec<BaseColumn>) -> Vec<BaseColumn> {
     base
 }
 
-fn group_key(scope: Scope<'_>, key: &Expr, remote_plan: &RemotePlan) -> Result<Option<Computed>> {
+fn group_key(scope: Scope<'_>, key: &Expr) -> Result<Option<Computed>> {
     if matches!(key, Expr::Literal(..) | Expr::GroupingSet(_)) || !is_movable(key)? {
         return Ok(None);
     }
@@ -146,13 +147,12 @@ fn group_key(scope: Scope<'_>, key: &Expr, remote_plan: &RemotePlan) -> Result<O
     }
     // A double that was an integer, such as a year from `date_part`, is neither NaN nor -0.
     let groups_as = match key {
-        Expr::Cast(cast) if cast.field.data_type().is_floating() && type_of(remote_plan, &cast.expr)?.is_integer() => {
+        Expr::Cast(cast) if cast.field.data_type().is_floating() && type_of(scope, &cast.expr)?.is_integer() => {
             &cast.expr
         }
         key => key,
     };
-    let [traits, alike] =
-        [type_of(remote_plan, key)?, type_of(remote_plan, groups_as)?].map(|of| Traits::native(kind(&of)));
+    let [traits, alike] = [type_of(scope, key)?, type_of(scope, groups_as)?].map(|of| Traits::native(kind(&of)));
     let scalar = native_scalar(scope, key).filter(|scalar| !matches!(scalar, Scalar::Literal(_)));
     Ok(scalar.filter(|_| find_capabilities(scope.dialect).groups_alike(alike)).map(|scalar| Computed {
         scalar,
@@ -162,8 +162,8 @@ fn group_key(scope: Scope<'_>, key: &Expr, remote_plan: &RemotePlan) -> Result<O
     }))
 }
 
-fn type_of(remote_plan: &RemotePlan, expr: &Expr) -> Result<DataType> {
-    let fields = remote_plan.base.iter().map(|base| (base.column.relation.clone(), base.field.clone())).collect();
+fn type_of(scope: Scope<'_>, expr: &Expr) -> Result<DataType> {
+    let fields = scope.columns.iter().map(|base| (base.column.relation.clone(), base.field.clone())).collect();
     let schema = datafusion::common::DFSchema::new_with_metadata(fields, Default::default())?;
     expr.get_type(&schema)
 }
@@ -205,7 +205,12 @@ fn native(scope: Scope<'_>, name: &str, function: &AggregateFunction, result: &D
         [_, _, ..] if name == "count" => return None,
         arguments => arguments.iter().map(|argument| native_scalar(scope, argument)).collect::<Option<_>>()?,
     };
-    let scalar = Scalar::Aggregate { function: name.to_owned(), distinct, arguments, filter };
+    let mut scalar = Scalar::Aggregate { function: name.to_owned(), distinct, arguments, filter };
+    // In SQL, the variance of exact numbers is a decimal. The plan expects the double from which it makes that decimal.
+    let is_double = |argument: &Expr| type_of(scope, argument).is_ok_and(|of| of.is_floating());
+    if VARIANCES.contains(&name) && !function.params.args.iter().all(is_double) {
+        scalar = Scalar::Cast { scalar: Box::new(scalar), to: result.clone(), trying: false };
+    }
     Some(Computed { scalar, sent: None, traits: Traits::native(kind(result)), distinct: None })
 }
 

@@ -17,7 +17,7 @@ use crate::{functions::scalar_function, trees::list_lasting_columns};
 const OF_VALUES: [&str; 2] = ["array_length", "cardinality"];
 /// Aggregate and window functions that return such a count.
 const OF_ROWS: [&str; 6] = ["approx_distinct", "dense_rank", "ntile", "rank", "regr_count", "row_number"];
-const VARIANCES: [&str; 4] = ["stddev", "stddev_pop", "var", "var_pop"];
+pub(crate) const VARIANCES: [&str; 4] = ["stddev", "stddev_pop", "var", "var_pop"];
 
 /// Whether an expression is such a count.
 pub(crate) fn is_count(expr: &Expr) -> bool {
