@@ -44,7 +44,7 @@ mod topology;
 mod translate;
 mod upgrade;
 
-use std::{process::ExitCode, sync::LazyLock};
+use std::{process::ExitCode, sync::LazyLock, time::Duration};
 
 use clap::{CommandFactory, Parser, Subcommand};
 pub use connect::Target;
@@ -62,6 +62,10 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
     let warning = BUILD_WARNING.map(|warning| format!("\n{warning}"));
     format!("{}{}", Release::current(COMMIT), warning.unwrap_or_default())
 });
+
+/// A finished command waits this long for its threads. Not waiting would detach them just as they end, and glibc can
+/// then read a stack that it has freed.
+const THREADS_PATIENCE: Duration = Duration::from_millis(250);
 
 /// A federated query mesh: one binary, many nodes.
 #[derive(Debug, Parser)]
@@ -198,7 +202,7 @@ impl Cli {
             Command::Bench(args) => runtime.block_on(bench::run(args)),
         };
         // Blocking threads, such as a prompt that waits for input, must not keep the process alive.
-        runtime.shutdown_background();
+        runtime.shutdown_timeout(THREADS_PATIENCE);
         code
     }
 }
