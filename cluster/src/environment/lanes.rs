@@ -25,7 +25,10 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::nice::{self, ThreadNumber};
+use super::{
+    nice::{self, ThreadNumber},
+    shutdown::shut_down_aside,
+};
 
 /// Stack size of each thread that parses, plans, runs or drops a statement, since these recurse over its tree. Only
 /// address space is reserved; memory is used as deep as a thread has recursed.
@@ -208,7 +211,7 @@ struct Background {
 impl Drop for Background {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+            shut_down_aside(runtime);
         }
     }
 }

@@ -17,6 +17,7 @@ mod mdns;
 mod nice;
 mod replacement;
 mod scratch;
+mod shutdown;
 mod sockets;
 mod work;
 

@@ -18,6 +18,7 @@ use super::{
     Blocking, Cores, QuerySpawner,
     lanes::{Lanes, QUERY_STACK_BYTES},
     nice::{self, ThreadNumber},
+    shutdown::shut_down_aside,
 };
 
 #[derive(Debug)]
@@ -109,9 +110,8 @@ impl Future for Within {
 impl Drop for QueryThreads {
     fn drop(&mut self) {
         self.lanes.close();
-        // The last handle may be dropped inside an async task, where waiting for threads is not allowed.
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+            shut_down_aside(runtime);
         }
     }
 }
