@@ -4,6 +4,8 @@
 //!   since given to others. Arrow's reader does not check the type of a field, and loses its place.
 //! - A writer can say that the bounds of a column are not values of it. Arrow's reader keeps that only for bytes.
 
+use std::ops::Range;
+
 /// The numbers of the fields that lead to a column's statistics: row groups, columns, metadata, statistics.
 const STATISTICS_PATH: [i64; 4] = [4, 1, 3, 12];
 /// These fields of the statistics say whether the maximum and the minimum are exact.
@@ -23,41 +25,49 @@ pub(super) fn cut_footer(tail: &[u8]) -> Option<&[u8]> {
 
 /// `None` if the footer is malformed.
 pub(super) fn drop_column_hints(footer: &[u8]) -> Option<Vec<u8>> {
-    Copier::copy_footer(footer).map(|copier| copier.output)
+    let mut kept = Vec::with_capacity(footer.len());
+    let mut from = 0;
+    for hint in Walk::through(footer)?.hints {
+        kept.extend(&footer[from..hint.start]);
+        from = hint.end;
+    }
+    kept.extend(&footer[from..]);
+    Some(kept)
 }
 
 /// Returns for each column chunk, in the order of the footer, whether it calls its bounds inexact.
 pub(super) fn list_loose_bounds(footer: &[u8]) -> Option<Vec<bool>> {
-    Copier::copy_footer(footer).map(|copier| copier.are_loose)
+    Walk::through(footer).map(|walk| walk.are_loose)
 }
 
-struct Copier<'a> {
-    rest: &'a [u8],
-    output: Vec<u8>,
+struct Walk<'a> {
+    footer: &'a [u8],
+    position: usize,
+    /// The places of the later fields of all columns.
+    hints: Vec<Range<usize>>,
     are_loose: Vec<bool>,
 }
 
-impl<'a> Copier<'a> {
-    fn copy_footer(footer: &'a [u8]) -> Option<Self> {
-        let mut copier = Self { rest: footer, output: Vec::with_capacity(footer.len()), are_loose: Vec::new() };
-        copier.copy_struct(Some(&STATISTICS_PATH), 0)?;
-        Some(copier)
+impl<'a> Walk<'a> {
+    fn through(footer: &'a [u8]) -> Option<Self> {
+        let mut walk = Self { footer, position: 0, hints: Vec::new(), are_loose: Vec::new() };
+        walk.read_struct(Some(&STATISTICS_PATH), 0)?;
+        Some(walk)
     }
 
-    fn copy_bytes(&mut self, count: u64) -> Option<&'a [u8]> {
-        let (bytes, rest) = self.rest.split_at_checked(count.try_into().ok()?)?;
-        self.rest = rest;
-        self.output.extend(bytes);
+    fn read_bytes(&mut self, count: u64) -> Option<&'a [u8]> {
+        let bytes = self.footer[self.position..].get(..count.try_into().ok()?)?;
+        self.position += bytes.len();
         Some(bytes)
     }
 
-    fn copy_varint(&mut self) -> Option<u64> {
-        let length = self.rest.iter().take(10).position(|byte| *byte < 0x80)? + 1;
-        Some(self.copy_bytes(length as u64)?.iter().rfold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
+    fn read_varint(&mut self) -> Option<u64> {
+        let length = self.footer[self.position..].iter().take(10).position(|byte| *byte < 0x80)? + 1;
+        Some(self.read_bytes(length as u64)?.iter().rfold(0, |value, byte| value << 7 | u64::from(byte & 0x7f)))
     }
 
     /// `path` is what remains of [`STATISTICS_PATH`], if the struct lies on it.
-    fn copy_struct(&mut self, path: Option<&[i64]>, depth: usize) -> Option<()> {
+    fn read_struct(&mut self, path: Option<&[i64]>, depth: usize) -> Option<()> {
         let is_chunk = matches!(path, Some([_, _]));
         let is_column_metadata = matches!(path, Some([_]));
         let is_statistics = matches!(path, Some([]));
@@ -66,37 +76,37 @@ impl<'a> Copier<'a> {
         }
         let mut field = 0_i64;
         loop {
-            let start = self.output.len();
-            let header = self.copy_bytes(1)?[0];
+            let start = self.position;
+            let header = self.read_bytes(1)?[0];
             field = match header >> 4 {
                 _ if header == 0 => return Some(()),
-                0 => (self.copy_varint()? >> 1) as i64,
+                0 => (self.read_varint()? >> 1) as i64,
                 step => field.saturating_add(step.into()),
             };
             match header & 0x0f {
                 FALSE if is_statistics && EXACTNESS_FIELDS.contains(&field) => *self.are_loose.last_mut()? = true,
                 TRUE | FALSE => {}
-                kind => self.copy_value(kind, path.and_then(|path| path.strip_prefix(&[field])), depth + 1)?,
+                kind => self.read_value(kind, path.and_then(|path| path.strip_prefix(&[field])), depth + 1)?,
             }
             if is_column_metadata && field > COLUMN_FIELD_MAX {
-                self.output.truncate(start);
+                self.hints.push(start..self.position);
             }
         }
     }
 
-    fn copy_value(&mut self, kind: u8, path: Option<&[i64]>, depth: usize) -> Option<()> {
+    fn read_value(&mut self, kind: u8, path: Option<&[i64]>, depth: usize) -> Option<()> {
         match kind {
             _ if depth > DEPTH_MAX => None,
-            1..=3 => self.copy_bytes(1).map(drop),
-            4..=6 => self.copy_varint().map(drop),
-            7 => self.copy_bytes(8).map(drop),
-            8 => self.copy_varint().and_then(|length| self.copy_bytes(length)).map(drop),
+            1..=3 => self.read_bytes(1).map(drop),
+            4..=6 => self.read_varint().map(drop),
+            7 => self.read_bytes(8).map(drop),
+            8 => self.read_varint().and_then(|length| self.read_bytes(length)).map(drop),
             9 | 10 => {
-                let header = self.copy_bytes(1)?[0];
-                let count = if header >> 4 == 15 { self.copy_varint()? } else { (header >> 4).into() };
-                (0..count).try_for_each(|_| self.copy_value(header & 0x0f, path, depth + 1))
+                let header = self.read_bytes(1)?[0];
+                let count = if header >> 4 == 15 { self.read_varint()? } else { (header >> 4).into() };
+                (0..count).try_for_each(|_| self.read_value(header & 0x0f, path, depth + 1))
             }
-            12 => self.copy_struct(path, depth),
+            12 => self.read_struct(path, depth),
             _ => None,
         }
     }
@@ -122,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_footers_end_the_copy() {
+    fn damaged_footers_end_the_walk() {
         let mut random = StdRng::seed_from_u64(26);
         for _ in 0..20_000 {
             let mut footer = make_footer(&random.random::<[u8; 6]>());
