@@ -48,7 +48,7 @@ use self::{
     decorrelate::Decorrelate,
     infinity::InfiniteLiterals,
     logical_types::LogicalTypes,
-    semantics::{numbers, overflow, time_zone::SessionZone, wide},
+    semantics::{numbers, overflow, quotient::QUOTIENT, time_zone::SessionZone, wide},
     workarounds::{grouping_sets, windows},
 };
 use crate::{
@@ -97,6 +97,7 @@ pub(crate) fn planned(plan: LogicalPlan) -> Result<LogicalPlan> {
 /// Whether a function is one of these: they allocate at most a few times the size of their arguments.
 fn is_ours(function: &ScalarUDF) -> bool {
     overflow::checked_operator(function).is_some()
+        || *function == **QUOTIENT
         || wide::is_wide_arithmetic(function)
         || floats::is_ours(function)
         || infinity::is_ours(function)

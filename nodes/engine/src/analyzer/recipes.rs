@@ -23,7 +23,7 @@ use super::{
     limits,
     logical_types::TypedFunction,
     memory::{self, Charged, ChargedAggregate, ChargedWindow},
-    semantics::{decimal_casts, overflow, rounding, texts, wide},
+    semantics::{decimal_casts, overflow, quotient::QUOTIENT, rounding, texts, wide},
     workarounds::extremes,
 };
 use crate::{
@@ -47,6 +47,7 @@ static SCALARS: LazyLock<Catalogue<ScalarUDF>> = LazyLock::new(|| {
         rounding::list_functions(),
         texts::list_functions(),
         wide::list_functions(),
+        vec![Arc::clone(&QUOTIENT)],
     ];
     Catalogue::new(all.concat(), ScalarUDF::name)
 });

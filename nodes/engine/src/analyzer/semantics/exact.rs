@@ -1,6 +1,5 @@
-//! Decimal arithmetic with PostgreSQL's precision where users notice it: a quotient has 16 fractional digits and is
-//! rounded, where DataFusion has four more than the dividend and truncates. Intermediate results that exceed 38 digits
-//! are computed with 76.
+//! Decimal arithmetic with PostgreSQL's precision where users notice it. Intermediate results that exceed 38 digits are
+//! computed with 76, and a division is left to `quotient`.
 
 use arrow::datatypes::{DECIMAL128_MAX_PRECISION, DECIMAL256_MAX_PRECISION, DataType};
 use datafusion::{
@@ -9,10 +8,9 @@ use datafusion::{
     scalar::ScalarValue,
 };
 
-use crate::functions::{readable, sum_avg::QUOTIENT_SCALE};
+use super::quotient::QUOTIENT;
+use crate::functions::readable;
 
-/// Digits that Arrow's division adds to the scale of the dividend.
-const DIVISION_ADDS: i8 = 4;
 /// Fractional digits up to which a product is always exact; above, it is rounded to [`PRODUCT_SCALE`].
 const PRODUCT_SCALE_EXACT: i8 = 30;
 const PRODUCT_SCALE: i8 = 20;
@@ -102,19 +100,15 @@ pub(super) fn arithmetic(binary: BinaryExpr, schema: &DFSchema) -> Transformed<E
         decimal.then_some((digits(&left)?.1, digits(&right)?.1))
     });
     let Some((left, right)) = scales else { return Transformed::no(Expr::BinaryExpr(binary)) };
-    let scale = match binary.op {
-        Operator::Divide => left.max(right).max(QUOTIENT_SCALE),
-        Operator::Multiply if left + right > PRODUCT_SCALE_EXACT => choose_product_scale(left, right),
-        _ => return Transformed::no(Expr::BinaryExpr(binary)),
-    };
-    let dividend = match binary.op {
-        // One digit more than the result keeps, for rounding.
-        Operator::Divide => left.max(scale + 1 - DIVISION_ADDS),
-        _ => left,
-    };
-    let (a, b) = (wide(*binary.left, dividend), wide(*binary.right, right));
-    let exact = Expr::BinaryExpr(BinaryExpr::new(Box::new(a), binary.op, Box::new(b)));
-    Transformed::yes(cast(exact, DataType::Decimal128(DECIMAL128_MAX_PRECISION, scale)))
+    match binary.op {
+        Operator::Divide => Transformed::yes(QUOTIENT.call(vec![*binary.left, *binary.right])),
+        Operator::Multiply if left + right > PRODUCT_SCALE_EXACT => {
+            let exact = wide(*binary.left, left) * wide(*binary.right, right);
+            let rounded = DataType::Decimal128(DECIMAL128_MAX_PRECISION, choose_product_scale(left, right));
+            Transformed::yes(cast(exact, rounded))
+        }
+        _ => Transformed::no(Expr::BinaryExpr(binary)),
+    }
 }
 
 /// A product of decimals that keeps its type. DataFusion replaces `price * 0.0` with the factor `0.0`, whose scale

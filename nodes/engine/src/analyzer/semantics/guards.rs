@@ -22,6 +22,7 @@ use datafusion::{
 use super::{
     implied_keys::{imply_key, list_tables},
     overflow::checked_operator,
+    quotient::QUOTIENT,
     wide::is_wide_arithmetic,
 };
 use crate::{
@@ -208,6 +209,7 @@ fn may_fail(expr: &Expr, schema: &DFSchema) -> bool {
             Expr::BinaryExpr(binary) => {
                 matches!(binary.op, Operator::Divide | Operator::Modulo) && !is_constant(&binary.right)
             }
+            Expr::ScalarFunction(call) if call.func == *QUOTIENT => !call.args.last().is_some_and(is_constant),
             Expr::ScalarFunction(call) => {
                 let reads_moments = call.name() == READ_MOMENT.name() && !is_constant(expr);
                 checked_operator(&call.func).is_some()

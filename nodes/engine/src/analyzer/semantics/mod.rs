@@ -12,6 +12,7 @@ pub(crate) mod numbers;
 pub(crate) mod operators;
 pub(crate) mod overflow;
 mod places;
+pub(crate) mod quotient;
 pub(super) mod rounding;
 pub(crate) mod texts;
 pub(crate) mod time_zone;

@@ -17,8 +17,11 @@ use datafusion::{
 };
 use num_bigint::{BigInt, Sign};
 
-use super::exact::{choose_product_scale, digits};
-use crate::functions::{numbers::is_wide, quotients::shorten_quotient, sum_avg::QUOTIENT_SCALE, unary::Unary};
+use super::{
+    exact::{choose_product_scale, digits},
+    quotient::{choose_scale, divide_narrow, divide_rounding, raise_ten},
+};
+use crate::functions::{numbers::is_wide, quotients::shorten_quotient, unary::Unary};
 
 const PRECISION: u8 = DECIMAL256_MAX_PRECISION;
 
@@ -79,7 +82,7 @@ impl WideArithmetic {
         let Some(&[left, right]) = scales.as_deref() else { return internal_err!("`{}` takes decimals", self.name()) };
         let result = match self.operation {
             Operation::Multiply => choose_product_scale(left, right),
-            Operation::Divide => left.max(right).max(QUOTIENT_SCALE),
+            Operation::Divide => choose_scale(left, right),
             Operation::Remainder => left.max(right),
             Operation::WholeQuotient => 0,
         };
@@ -112,16 +115,15 @@ impl ScalarUDFImpl for WideArithmetic {
             Ok(compute::cast(&values, &DataType::Decimal256(PRECISION, scales[at]))?.as_primitive().clone())
         };
         let [left, right, result] = scales.map(i32::from);
-        let power = |exponent: i32| BigInt::from(10).pow(exponent.max(0).unsigned_abs());
         let (up, down) = match self.operation {
-            Operation::Multiply => (power(result - left - right), power(left + right - result)),
-            Operation::Remainder => (power(result - left), power(result - right)),
-            _ => (power(result + right - left), power(left - right - result)),
+            Operation::Multiply => (raise_ten(result - left - right), raise_ten(left + right - result)),
+            Operation::Remainder => (raise_ten(result - left), raise_ten(result - right)),
+            _ => (raise_ten(result + right - left), raise_ten(left - right - result)),
         };
-        let factor = i128::try_from(&up).ok().filter(|_| self.operation == Operation::Divide && down == power(0));
+        let factor = i128::try_from(&up).ok().filter(|_| self.operation == Operation::Divide && down == raise_ten(0));
         let operate = |left: i256, right: i256| {
-            if let Some(quotient) = factor.and_then(|factor| divide_narrow(left, factor, right)) {
-                return Ok(quotient);
+            if let Some(quotient) = factor.and_then(|factor| divide_narrow(left.to_i128()?, factor, right.to_i128()?)) {
+                return Ok(i256::from_i128(quotient));
             }
             let (left, right) = (unpack(left) * &up, unpack(right));
             pack(&match self.operation {
@@ -141,18 +143,6 @@ impl ScalarUDFImpl for WideArithmetic {
         })?;
         Ok(ColumnarValue::Array(Arc::new(results.with_data_type(DataType::Decimal256(PRECISION, scales[2])))))
     }
-}
-
-/// Rounds half away from zero.
-fn divide_rounding(dividend: BigInt, divisor: &BigInt) -> BigInt {
-    let half = BigInt::from_biguint(dividend.sign(), divisor.magnitude() >> 1_u8);
-    (dividend + half) / divisor
-}
-
-/// The same without allocations, if 128 bits are enough. Edges that read files get every division as a wide one.
-fn divide_narrow(dividend: i256, factor: i128, divisor: i256) -> Option<i256> {
-    let (dividend, divisor) = (dividend.to_i128()?.checked_mul(factor)?, divisor.to_i128()?);
-    dividend.checked_add((divisor / 2).abs() * dividend.signum())?.checked_div(divisor).map(i256::from_i128)
 }
 
 fn unpack(number: i256) -> BigInt {

@@ -16,7 +16,10 @@ use greylag_protocol::schema::Dialect;
 
 use super::{DEPTH_MAX, PARTS_MAX, Pushable, Scope, operand::keeps_value};
 use crate::{
-    analyzer::{floats, semantics::overflow::checked_operator},
+    analyzer::{
+        floats,
+        semantics::{overflow::checked_operator, quotient::QUOTIENT},
+    },
     functions::{call::Scalar as Declared, identity::DAY_COUNT, is_registered},
     pushdown::{
         capability::{Kind, kind},
@@ -130,8 +133,10 @@ impl Spelling<'_> {
                 self.scalar(call.args.first()?, depth)?
             }
             Expr::ScalarFunction(function) => {
-                // The edge's DataFusion has the same overflow checks.
-                if let (Some(op), [left, right]) = (checked_operator(&function.func), function.args.as_slice()) {
+                // The edge replaces these operators with the same functions.
+                let operator =
+                    if function.func == *QUOTIENT { Some(Operator::Divide) } else { checked_operator(&function.func) };
+                if let (Some(op), [left, right]) = (operator, function.args.as_slice()) {
                     return Some(Scalar::binary(binary_op(op)?, self.scalar(left, next)?, self.scalar(right, next)?));
                 }
                 let name = function.func.name();
