@@ -8,7 +8,7 @@ use std::{
 };
 
 use arrow::{
-    array::{Array, ArrayRef, BinaryArray, ListBuilder, StringArray, StringBuilder},
+    array::{Array, ArrayRef, AsArray, BinaryArray, ListBuilder, StringArray, StringBuilder},
     compute::{self, kernels::length::length},
     datatypes::{DataType, Field, IntervalUnit, TimeUnit},
 };
@@ -219,22 +219,19 @@ pub(super) fn byte_length() -> Arc<ScalarUDF> {
     Arc::clone(&LENGTH)
 }
 
-static BYTES: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
-    Unary::of_elements(
-        "text_bytes",
-        |_| DataType::Binary,
-        |texts| {
-            let bytes = (0..texts.len()).map(|row| {
-                let text = text_at(texts, row).filter(|_| !texts.is_null(row));
-                text.map(|text| {
-                    functions::read_bytes(text).map_or_else(|| exec_err!("a text is not a valid byte string"), Ok)
-                })
-                .transpose()
-            });
-            Ok(Arc::new(bytes.collect::<Result<BinaryArray>>()?))
-        },
-    )
-});
+static BYTES: LazyLock<Arc<ScalarUDF>> =
+    LazyLock::new(|| Unary::of_elements("text_bytes", |_| DataType::Binary, read_byte_strings));
+
+/// Texts without a backslash are their own bytes, and need no copy.
+fn read_byte_strings(texts: &ArrayRef) -> Result<ArrayRef> {
+    let plain = compute::cast(texts, &DataType::Binary)?;
+    if !plain.as_binary::<i32>().iter().flatten().any(|bytes| bytes.contains(&b'\\')) {
+        return Ok(plain);
+    }
+    let read = |text| functions::read_bytes(text).map_or_else(|| exec_err!("a text is not a valid byte string"), Ok);
+    let bytes = (0..texts.len()).map(|row| text_at(texts, row).filter(|_| !texts.is_null(row)).map(read).transpose());
+    Ok(Arc::new(bytes.collect::<Result<BinaryArray>>()?))
+}
 
 /// `{a,b}` as a list of texts.
 static ELEMENTS: LazyLock<Arc<ScalarUDF>> = LazyLock::new(|| {
