@@ -90,11 +90,15 @@ pub(crate) fn copy_expr(expr: &Expr) -> Expr {
 }
 
 pub(crate) fn visit<B>(tree: &impl Visit, visitor: &mut dyn Visitor<Break = B>) -> ControlFlow<B> {
-    tree.visit(&mut Pointer(visitor))
+    let mut keeper = BreakKeeper { visitor, flow: ControlFlow::Continue(()) };
+    let _ = tree.visit(&mut Pointer::<dyn Visitor<Break = ()>>(&mut keeper));
+    keeper.flow
 }
 
 pub(crate) fn visit_mut<B>(tree: &mut impl VisitMut, visitor: &mut dyn VisitorMut<Break = B>) -> ControlFlow<B> {
-    tree.visit(&mut Pointer(visitor))
+    let mut keeper = BreakKeeper { visitor, flow: ControlFlow::Continue(()) };
+    let _ = tree.visit(&mut Pointer::<dyn VisitorMut<Break = ()>>(&mut keeper));
+    keeper.flow
 }
 
 /// Visits each expression before its operands.
@@ -149,14 +153,28 @@ impl<B> VisitorMut for OwnExpressions<'_, B> {
 
 struct Pointer<'a, V: ?Sized>(&'a mut V);
 
+/// Keeps the value with which a visitor ends a walk, so that the walk's code does not depend on its type.
+struct BreakKeeper<'a, V: ?Sized, B> {
+    visitor: &'a mut V,
+    flow: ControlFlow<B>,
+}
+
 macro_rules! forward {
     ($visitor:ident: $($method:ident($node:ty))*) => {
-        impl<B> $visitor for Pointer<'_, dyn $visitor<Break = B> + '_> {
-            type Break = B;
+        impl $visitor for Pointer<'_, dyn $visitor<Break = ()> + '_> {
+            type Break = ();
 
-            $(fn $method(&mut self, node: $node) -> ControlFlow<B> {
+            $(fn $method(&mut self, node: $node) -> ControlFlow<()> {
                 spend_steps(1);
                 self.0.$method(node)
+            })*
+        }
+
+        impl<B> $visitor for BreakKeeper<'_, dyn $visitor<Break = B> + '_, B> {
+            type Break = ();
+
+            $(fn $method(&mut self, node: $node) -> ControlFlow<()> {
+                self.visitor.$method(node).map_break(|value| self.flow = ControlFlow::Break(value))
             })*
         }
     };

@@ -47,6 +47,7 @@ impl Text {
                 Token::Whitespace(_) => shown.push(' '),
                 Token::EOF => {}
                 Token::Word(word) if matches!(word.keyword, Keyword::TRUE | Keyword::FALSE) => shown.push('?'),
+                Token::Word(word) if word.quote_style.is_none() => shown.push_str(&word.value),
                 Token::Word(_) | Token::Placeholder(_) => shown.push_str(&token.token.to_string()),
                 other => {
                     let text = other.to_string();
