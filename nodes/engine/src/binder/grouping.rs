@@ -25,7 +25,10 @@ use super::{
     state::Binder,
 };
 use crate::{
-    analyzer::decorrelate::{find_subquery, has_subquery, references},
+    analyzer::{
+        decorrelate::{find_subquery, has_subquery, references},
+        logical_types::is_constant,
+    },
     trees::list_lasting_columns,
 };
 
@@ -197,13 +200,6 @@ impl Binder<'_> {
         };
         argument.clone_from(&planned_keys[*position]);
         Ok(())
-    }
-}
-
-fn is_constant(key: &Expr) -> bool {
-    match key {
-        Expr::Cast(cast) => is_constant(&cast.expr),
-        key => matches!(key, Expr::Literal(..) | Expr::Placeholder(_)),
     }
 }
 

@@ -140,7 +140,8 @@ fn find_relation(op: Operator) -> Option<Relation> {
     }
 }
 
-fn is_constant(expr: &Expr) -> bool {
+/// Whether an expression is a literal or a placeholder, with or without casts.
+pub(crate) fn is_constant(expr: &Expr) -> bool {
     match (expr, find_call(expr)) {
         (Expr::Cast(cast), _) => is_constant(&cast.expr),
         (_, Some((function, [text]))) => function.operation == Operation::Read && is_constant(text),

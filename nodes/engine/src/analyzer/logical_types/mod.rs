@@ -36,7 +36,7 @@ mod plans;
 mod texts;
 
 pub(crate) use casts::{exempt_condition, plan_column_type, plan_type};
-pub(crate) use expressions::COMPOSITE;
+pub(crate) use expressions::{COMPOSITE, is_constant};
 pub(crate) use functions::{TypedFunction, fold_constant, is_ours, is_total, may_reject_text, unwrap_comparison};
 pub(crate) use keys::TypeValues;
 pub(crate) use plans::{LogicalTypes, list_result_types};

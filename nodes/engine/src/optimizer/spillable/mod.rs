@@ -1,5 +1,5 @@
-//! Gives aggregates, joins and windows that keep many values in memory a form whose operators can spill. These forms are slower
-//! while the values fit, so only the plan of a statement that has run out of memory gets them.
+//! Gives aggregates, joins and windows that keep many values in memory a form whose operators can spill. These forms
+//! are slower while the values fit, so only the plan of a statement that has run out of memory gets them.
 //!
 //! | module | replaces | with |
 //! |---|---|---|
