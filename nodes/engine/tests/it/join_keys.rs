@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use arrow::array::{Int64Array, StringArray};
+use greylag_engine::EngineConfig;
 use greylag_protocol::schema::Dialect::{DataFusion, Sqlite};
 
 use crate::{
@@ -47,6 +48,29 @@ async fn a_few_keys_are_a_list_for_databases_and_a_set_for_files() {
     assert!(matches!(&list[..], [one] if one.ends_with(r#"WHERE "o_custkey" IN (7, 8)"#)), "{list:?}");
     let set = narrowed(&orders(Sqlite, DataFusion), sql).await;
     assert!(matches!(&set[..], [one] if one.contains(r#"WHERE is_join_key("o_custkey", '"#)), "{set:?}");
+}
+
+#[tokio::test]
+async fn a_join_that_could_spill_passes_its_keys_on() {
+    let folder = tempfile::tempdir().unwrap();
+    let spill_dir = Some(folder.path().join("spill"));
+    let config = EngineConfig { query_memory_bytes_max: 8 << 20, spill_dir, ..Default::default() };
+    let world =
+        World::with_config(&[("one", DataFusion, &tpch(&["orders"])), ("two", Sqlite, &tpch(&["lineitem"]))], config);
+    // The conditions are estimated to keep too many rows for a broadcast.
+    let few = "(select * from orders where o_orderkey % 5000 + 1 < 4)";
+    let one = "(select * from orders where o_orderkey * 2 + 1 < 4)";
+    let joined = format!("{few} a join lineitem on a.o_orderkey = l_orderkey");
+    for (sql, joins) in [
+        (format!("select * from {joined}"), 1),
+        // The upper join has rows for only one of its partitions, and never asks the lower one for the other.
+        (format!("select * from {one} b left join ({joined}) on b.o_orderkey = l_orderkey"), 2),
+    ] {
+        let plan = rows(&world.answer(&format!("explain analyze {sql}")).await.unwrap()).concat().concat();
+        assert_eq!(plan.matches("mode=Partitioned").count(), joins, "{plan}");
+        let opened = narrowed(&world, &sql).await;
+        assert!(opened.iter().any(|sql| sql.contains(r#""l_orderkey" IN ("#)), "{sql}\n{opened:?}");
+    }
 }
 
 #[tokio::test]

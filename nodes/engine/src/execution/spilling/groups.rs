@@ -27,7 +27,7 @@ use datafusion::{
 };
 use futures::{StreamExt, TryStreamExt, stream, stream::BoxStream};
 
-use super::parts::{PART_COUNTS, Part, collect_rows, divide_rows, plan_streams};
+use super::parts::{PART_COUNTS, Part, collect_rows, divide_rows, plan_stream};
 use crate::{limits::memory::QueryMemory, operator::replace_inputs, operator_methods};
 
 /// Partial results that take up to `1 / HELD_PART` of the limit are grouped without files.
@@ -122,7 +122,7 @@ impl SplitGroupsExec {
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
         let context = if self.may_sort { context } else { remove_disk(&context)? };
-        replace_inputs(&self.grouping, vec![plan_streams(vec![rows])?])?.execute(0, context)
+        replace_inputs(&self.grouping, vec![plan_stream(rows)?])?.execute(0, context)
     }
 }
 

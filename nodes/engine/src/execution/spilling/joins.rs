@@ -32,7 +32,7 @@ use futures::{
 };
 use parking_lot::Mutex;
 
-use super::parts::{PART_COUNTS, Part, collect_rows, divide_rows, plan_streams};
+use super::parts::{PART_COUNTS, Part, collect_rows, divide_rows, plan_partitions, plan_stream};
 use crate::{operator::replace_inputs, operator_methods};
 
 /// DataFusion's hash table takes between 20 and 40 bytes for a row.
@@ -40,6 +40,8 @@ const TABLE_ROW_BYTES: usize = 32;
 
 type Batches = BoxStream<'static, Result<RecordBatch>>;
 type SharedBuild = Shared<BoxFuture<'static, Result<Arc<Build>, Arc<DataFusionError>>>>;
+/// The whole build side, after it has been read. Each core takes its own element.
+type Build = Mutex<Vec<Option<Prepared>>>;
 
 /// Only a join whose inputs are divided among the cores can spill. The others are estimated to be small.
 pub(crate) fn split_joins(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
@@ -71,12 +73,12 @@ enum BuildRows {
     Divided(Vec<Part>),
 }
 
-/// The whole build side, after it has been read.
-enum Build {
-    /// This is the join over the rows in memory.
-    Fits(Arc<dyn ExecutionPlan>),
-    /// Each core takes its share from here.
-    Spilled(Mutex<Vec<Option<BuildRows>>>),
+/// What one core goes on with.
+enum Prepared {
+    /// All shares fit. The task returns the first batch of the core's result, and the rest.
+    Joining(SpawnedTask<(Option<Result<RecordBatch>>, SendableRecordBatchStream)>),
+    /// This share or another one has been spilled.
+    Alone(BuildRows),
 }
 
 /// Runs a `HashJoinExec` over other streams than its own.
@@ -126,7 +128,7 @@ impl Share {
             let build_parts = match build {
                 BuildRows::Divided(parts) => parts,
                 BuildRows::Held(build) => {
-                    let inputs = vec![plan_streams(vec![build])?, plan_streams(vec![probe])?];
+                    let inputs = vec![plan_stream(build)?, plan_stream(probe)?];
                     return Ok(replace_inputs(&self.joiner.join, inputs)?.execute(0, self.context)?.boxed());
                 }
             };
@@ -150,30 +152,52 @@ impl Share {
             let share = Self { partition, ..self.clone() };
             let rows = share.open_input(0)?;
             let task = SpawnedTask::spawn(share.read_build(rows));
-            tasks.push(async { task.join_unwind().await.map_err(|error| DataFusionError::External(error.into()))? });
+            tasks.push(async { await_task(task).await? });
         }
         let shares = try_join_all(tasks).await?;
         if shares.iter().any(|share| matches!(share, BuildRows::Divided(_))) {
-            return Ok(Arc::new(Build::Spilled(Mutex::new(shares.into_iter().map(Some).collect()))));
+            return Ok(Arc::new(Mutex::new(shares.into_iter().map(Prepared::Alone).map(Some).collect())));
         }
         let held = shares.into_iter().filter_map(|share| match share {
             BuildRows::Held(rows) => Some(rows),
             BuildRows::Divided(_) => None,
         });
-        let inputs = vec![plan_streams(held.collect())?, Arc::clone(join.children()[1])];
-        Ok(Arc::new(Build::Fits(replace_inputs(join, inputs)?)))
+        Ok(Arc::new(Mutex::new(self.start_in_memory(held.collect())?)))
+    }
+
+    /// Starts all partitions of the join. None of them probes before all have reported their keys, and an operator above
+    /// may never ask for some.
+    fn start_in_memory(&self, shares: Vec<SendableRecordBatchStream>) -> Result<Vec<Option<Prepared>>> {
+        let inputs = self.joiner.join.children();
+        // DataFusion passes keys on only if both inputs say that they are divided by their hashes.
+        let build = plan_partitions(shares, inputs[0].output_partitioning().clone())?;
+        let join = replace_inputs(&self.joiner.join, vec![build, Arc::clone(inputs[1])])?;
+        let start = |partition| {
+            let rows = join.execute(partition, Arc::clone(&self.context))?;
+            Ok(Some(Prepared::Joining(SpawnedTask::spawn(rows.into_future()))))
+        };
+        (0..join.output_partitioning().partition_count()).map(start).collect()
     }
 
     async fn probe(self, build: SharedBuild) -> Result<Batches> {
         let build = build.await.map_err(DataFusionError::Shared)?;
-        let own = match &*build {
-            Build::Fits(join) => return Ok(join.execute(self.partition, self.context)?.boxed()),
-            Build::Spilled(shares) => shares.lock()[self.partition].take(),
-        };
-        let Some(own) = own else { return internal_err!("a partition of a join runs twice") };
-        let probe = self.open_input(1)?;
-        self.join(own, probe).await
+        let own = build.lock()[self.partition].take();
+        match own {
+            Some(Prepared::Joining(task)) => {
+                let (first, rest) = await_task(task).await?;
+                Ok(first.map_or_else(|| stream::empty().boxed(), |first| stream::iter([first]).chain(rest).boxed()))
+            }
+            Some(Prepared::Alone(rows)) => {
+                let probe = self.open_input(1)?;
+                self.join(rows, probe).await
+            }
+            None => internal_err!("a partition of a join runs twice"),
+        }
     }
+}
+
+async fn await_task<T: 'static>(task: SpawnedTask<T>) -> Result<T> {
+    task.join_unwind().await.map_err(|error| DataFusionError::External(error.into()))
 }
 
 /// Stands in for a `HashJoinExec`, and looks like it in a plan.

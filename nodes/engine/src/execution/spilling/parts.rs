@@ -8,7 +8,7 @@ use datafusion::{
     execution::{SendableRecordBatchStream, TaskContext, memory_pool::MemoryReservation, spill_file::SpillFile},
     physical_expr::PhysicalExpr,
     physical_plan::{
-        EmptyRecordBatchStream, ExecutionPlan, SpillManager,
+        EmptyRecordBatchStream, ExecutionPlan, Partitioning, SpillManager,
         metrics::{SpillMetrics, Time},
         repartition::BatchPartitioner,
         stream::RecordBatchStreamAdapter,
@@ -110,14 +110,23 @@ pub(super) async fn divide_rows(
     files.iter_mut().map(|file| Ok(Part { disk: disk.clone(), file: file.finish()? })).collect()
 }
 
-/// Makes a leaf with one partition for each of these streams, which have one schema. It can run once.
-pub(super) fn plan_streams(streams: Vec<SendableRecordBatchStream>) -> Result<Arc<dyn ExecutionPlan>> {
+/// Makes a leaf that returns these rows. It can run once.
+pub(super) fn plan_stream(rows: SendableRecordBatchStream) -> Result<Arc<dyn ExecutionPlan>> {
+    plan_partitions(vec![rows], Partitioning::UnknownPartitioning(1))
+}
+
+/// Makes the same with one partition for each of these streams, which have one schema.
+pub(super) fn plan_partitions(
+    streams: Vec<SendableRecordBatchStream>,
+    partitioning: Partitioning,
+) -> Result<Arc<dyn ExecutionPlan>> {
     let Some(schema) = streams.first().map(|rows| rows.schema()) else { return internal_err!("a leaf needs a stream") };
     let partitions = streams.into_iter().map(|rows| {
         let partition = OpenStream { schema: rows.schema(), rows: Mutex::new(Some(rows)) };
         Arc::new(partition) as Arc<dyn PartitionStream>
     });
-    Ok(Arc::new(StreamingTableExec::try_new(schema, partitions.collect(), None, [], false, None)?))
+    let leaf = StreamingTableExec::try_new(schema, partitions.collect(), None, [], false, None)?;
+    Ok(Arc::new(leaf.with_output_partitioning(partitioning)?))
 }
 
 struct OpenStream {
