@@ -17,6 +17,8 @@ pub(crate) const SEMI_SELECTIVITY: f64 = 0.5;
 pub(crate) fn width(data_type: &DataType) -> usize {
     match data_type {
         DataType::Boolean => 1,
+        // The texts themselves stay in the pages that they were read from.
+        DataType::Utf8View | DataType::BinaryView => size_of::<u128>(),
         other => other.primitive_width().unwrap_or(VARIABLE_BYTES),
     }
 }

@@ -32,10 +32,11 @@ mod storage;
 mod sub_plan;
 mod whole;
 
-pub(crate) use convert::keeps_value;
+pub(crate) use convert::{keeps_value, name_column};
 pub(crate) use dialects::find_capabilities;
 pub(crate) use estimate::{SEMI_SELECTIVITY, estimate_row_bytes, groups};
 pub(crate) use parts::Division;
 pub(crate) use remote_plan::RemotePlan;
 pub(crate) use rule::{Cut, EdgeWork, cut, is_movable, of_one_source};
+pub(crate) use selectivity::estimate_kept_part;
 pub(crate) use source_query::SourceQuery;

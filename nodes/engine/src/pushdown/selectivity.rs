@@ -1,13 +1,17 @@
 //! Estimates which part of the rows a condition keeps, from what the source says about its columns. Never affects
 //! results.
 
-use arrow::datatypes::DataType;
+use arrow::datatypes::{DataType, Schema};
 use datafusion::{
-    common::Column,
-    logical_expr::{Expr, Operator},
+    common::{Column, ScalarValue, Statistics, stats::Precision},
+    logical_expr::{Expr, Operator, utils::split_conjunction},
 };
+use greylag_protocol::schema::Dialect;
 
-use super::convert::{BaseColumn, Operand, Scope, operand};
+use super::{
+    convert::{BaseColumn, Operand, PARTS_MAX, Scope, operand},
+    ir::Scalar,
+};
 use crate::{analyzer::logical_types::unwrap_comparison, numbers::number};
 
 /// Assumed parts, without statistics.
@@ -30,6 +34,33 @@ pub(crate) fn selectivity<'a>(scope: Scope<'_>, mut earlier: impl Iterator<Item 
         Some(other) => (bound.part + other.part - 1.0).max(BOTH_BOUNDS_MIN) / other.part.max(BOTH_BOUNDS_MIN),
         None => bound.part,
     }
+}
+
+/// Estimates the same for a whole condition from DataFusion's statistics. Its columns are named after their positions.
+pub(crate) fn estimate_kept_part(condition: &Expr, schema: &Schema, statistics: &Statistics) -> f64 {
+    let read_number = |bound: &Precision<ScalarValue>| number(bound.get_value()?);
+    let rows = statistics.num_rows.get_value().filter(|rows| **rows > 0);
+    let columns = schema.fields().iter().zip(&statistics.column_statistics).enumerate().map(|(at, (field, known))| {
+        let distinct = known.distinct_count.get_value().map(|values| *values as u64);
+        BaseColumn {
+            range: read_number(&known.min_value).zip(read_number(&known.max_value)),
+            nulls: known.null_count.get_value().zip(rows).map(|(nulls, rows)| (*nulls as f64 / *rows as f64).min(1.0)),
+            ..BaseColumn::numbered(at, field, Scalar::Literal(ScalarValue::Null), distinct)
+        }
+    });
+    let columns: Vec<BaseColumn> = columns.collect();
+    let scope = Scope { dialect: Dialect::DataFusion, columns: &columns, values_max: PARTS_MAX };
+    // Two bounds of an unknown range would count as a narrow one, and a large table could be taken for the smaller side.
+    let has_range = |column: &&Column| scope.find(column).is_some_and(|base| base.range.is_some());
+    let mut earlier: Vec<&Expr> = Vec::new();
+    let mut kept = 1.0;
+    for part in split_conjunction(condition) {
+        kept *= selectivity(scope, earlier.iter().copied(), part);
+        if part.column_refs().iter().all(has_range) {
+            earlier.push(part);
+        }
+    }
+    kept
 }
 
 /// A comparison of a column with one end of a range.

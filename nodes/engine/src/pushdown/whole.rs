@@ -13,7 +13,7 @@ use std::{collections::HashSet, sync::Arc};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::{
     common::{
-        Column, DFSchemaRef, JoinType, NullEquality, Result,
+        DFSchemaRef, JoinType, NullEquality, Result,
         tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
     logical_expr::{Aggregate, Expr, Filter, Join, LogicalPlan, Projection, Sort, TableScan, utils::split_conjunction},
@@ -22,8 +22,7 @@ use greylag_protocol::schema::{Dialect, SourceSchema};
 
 use super::{
     aggregate,
-    capability::{Traits, kind},
-    convert::{BaseColumn, PARTS_MAX, Scope, native_scalar},
+    convert::{BaseColumn, PARTS_MAX, Scope, name_column, native_scalar},
     dialects::ROW_MARK,
     estimate::{groups, width},
     ir::{BinaryOp, JoinItem, JoinKind, OrderKey, OutputColumn, Scalar, Select, TableRef},
@@ -232,7 +231,7 @@ impl Whole<'_> {
                 Expr::Column(column) => relation.columns[relation.schema.index_of_column(column)?].distinct,
                 _ => None,
             };
-            columns.push(computed(columns.len(), field, scalar, distinct));
+            columns.push(BaseColumn::numbered(columns.len(), field, scalar, distinct));
         }
         Ok(Some(Relation { columns, schema: Arc::clone(&projection.schema), ..relation }))
     }
@@ -286,7 +285,7 @@ impl Whole<'_> {
             columns: columns
                 .into_iter()
                 .enumerate()
-                .map(|(at, base)| BaseColumn { column: name(at), ..base })
+                .map(|(at, base)| BaseColumn { column: name_column(at), ..base })
                 .collect(),
             schema: Arc::new(both),
             tables: left.tables + right.tables,
@@ -351,7 +350,7 @@ impl Whole<'_> {
                 return Ok(None);
             }
             group.push(scalar.clone());
-            columns.push(computed(columns.len(), &fields[columns.len()], scalar, distinct));
+            columns.push(BaseColumn::numbered(columns.len(), &fields[columns.len()], scalar, distinct));
         }
         for expr in &aggregate.aggr_expr {
             let expr = self.placed(&mut relation, &expr.clone().unalias_nested().data)?;
@@ -359,7 +358,7 @@ impl Whole<'_> {
                 return Ok(None);
             };
             match aggregate::of_edge(relation.scope(), &call, field.data_type())? {
-                Some(scalar) => columns.push(computed(columns.len(), field, scalar, None)),
+                Some(scalar) => columns.push(BaseColumn::numbered(columns.len(), field, scalar, None)),
                 None => return Ok(None),
             }
         }
@@ -425,9 +424,11 @@ impl Whole<'_> {
                     }
                 };
                 relation.tables += value.tables;
-                let (column, field) = (name(relation.columns.len()), Arc::clone(&value.schema.fields()[0]));
+                let (column, field) = (name_column(relation.columns.len()), Arc::clone(&value.schema.fields()[0]));
                 let scalar = Scalar::Select(Box::new(value.finished()));
-                relation.columns.push(BaseColumn { column: column.clone(), ..computed(0, &field, scalar, None) });
+                relation
+                    .columns
+                    .push(BaseColumn { column: column.clone(), ..BaseColumn::numbered(0, &field, scalar, None) });
                 Ok(Transformed::yes(Expr::Column(column)))
             }
             other => Ok(Transformed::no(other)),
@@ -454,7 +455,7 @@ impl Relation {
         let select = Select { columns: outputs(&self.columns), ..self.select };
         let select = Select::from(TableRef { derived: Some(Box::new(select)), id, ..TableRef::default() });
         let columns = self.columns.into_iter().enumerate().map(|(at, base)| {
-            let scalar = Scalar::Column { table: id, name: name(at).name };
+            let scalar = Scalar::Column { table: id, name: name_column(at).name };
             BaseColumn { scalar, ..base }
         });
         Self { columns: columns.collect(), select, ..self }
@@ -481,26 +482,7 @@ fn is_key(scalar: &Scalar) -> bool {
     !matches!(scalar, Scalar::Literal(_))
 }
 
-/// The name by which expressions refer to a column of a relation.
-fn name(at: usize) -> Column {
-    Column::from_name(format!("c{}", at + 1))
-}
-
-fn computed(at: usize, field: &arrow::datatypes::FieldRef, scalar: Scalar, distinct: Option<u64>) -> BaseColumn {
-    let traits = Traits::native(kind(field.data_type()));
-    BaseColumn {
-        column: name(at),
-        field: Arc::clone(field),
-        scalar,
-        traits,
-        logical_type: None,
-        distinct,
-        range: None,
-        nulls: None,
-    }
-}
-
 fn outputs(columns: &[BaseColumn]) -> Vec<OutputColumn> {
     let columns = columns.iter().enumerate();
-    columns.map(|(at, base)| OutputColumn { scalar: base.scalar.clone(), name: name(at).name }).collect()
+    columns.map(|(at, base)| OutputColumn { scalar: base.scalar.clone(), name: name_column(at).name }).collect()
 }

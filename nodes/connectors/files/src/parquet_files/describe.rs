@@ -194,7 +194,7 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, all: &[(Member, Op
         hasher.update(&summary.digest.to_le_bytes());
         summary.columns.names.iter().zip(&summary.footprint).for_each(|(name, bytes)| footprint.widen(name, *bytes));
     }
-    let (statistics, distinct) = merge_estimates(files, &schema);
+    let statistics = merge_estimates(files, &schema);
     let facts = all.iter().map(|(file, summary)| (file.facts.clone(), summary.as_ref().map(|summary| summary.rows)));
     let mut spellings = list_spellings(&names, files.iter().map(|(_, summary)| &summary.columns.names[..]));
     spellings.extend_from_slice(&partitions.spellings);
@@ -202,9 +202,9 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, all: &[(Member, Op
     let provider = ParquetTable::of_folder(context, &schema, listed, statistics.clone(), footprint.clone());
     let provider = ParquetTable { sample, ..provider };
     let mut table = Table::new(Arc::new(provider), &schema, &meanings).with_spellings(spellings);
-    for ((native, column), distinct) in table.native.iter_mut().zip(&statistics.column_statistics).zip(distinct) {
+    for (native, column) in table.native.iter_mut().zip(&statistics.column_statistics) {
         native.range = column.min_value.get_value().and_then(number).zip(column.max_value.get_value().and_then(number));
-        native.distinct = distinct;
+        native.distinct = column.distinct_count.get_value().map(|texts| *texts as u64);
         native.nulls = column.null_count.get_value().map(|nulls| *nulls as u64);
     }
     Ok(Table {
@@ -231,9 +231,9 @@ fn merge_extremes(files: &Files<'_>, schema: &Schema) -> BTreeMap<String, Extrem
     schema.fields().iter().filter_map(|field| Some((field.name().clone(), merge(field)?))).collect()
 }
 
-/// Estimates for the choice between plans: no result is taken from them. And for each column
-/// the number of different texts, which the files of one table mostly share.
-fn merge_estimates(files: &Files<'_>, schema: &SchemaRef) -> (Statistics, Vec<Option<u64>>) {
+/// Returns estimates for the choice between plans: no result is taken from them. Different values are counted only for
+/// texts, which the files of one table mostly share.
+fn merge_estimates(files: &Files<'_>, schema: &SchemaRef) -> Statistics {
     let mut distinct = vec![Some(0); schema.fields().len()];
     let of_files = files.iter().filter_map(|(_, summary)| {
         let estimates = summary.estimates.as_ref()?;
@@ -248,8 +248,11 @@ fn merge_estimates(files: &Files<'_>, schema: &SchemaRef) -> (Statistics, Vec<Op
         }
         Some(known)
     });
-    let merged = Statistics::try_merge_iter(&of_files.collect::<Vec<_>>(), schema)
+    let mut merged = Statistics::try_merge_iter(&of_files.collect::<Vec<_>>(), schema)
         .unwrap_or_else(|_| Statistics::new_unknown(schema));
-    distinct.iter_mut().for_each(|texts| *texts = texts.filter(|texts| *texts > 0));
-    (merged, distinct)
+    for (column, texts) in merged.column_statistics.iter_mut().zip(distinct) {
+        let texts = texts.filter(|texts| *texts > 0);
+        column.distinct_count = texts.map_or(Precision::Absent, |texts| Precision::Inexact(texts as usize));
+    }
+    merged
 }

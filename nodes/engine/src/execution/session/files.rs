@@ -19,14 +19,14 @@ use datafusion::{
     },
     physical_expr::PhysicalExpr,
     physical_optimizer::PhysicalOptimizerRule,
-    physical_plan::ExecutionPlan,
+    physical_plan::{ExecutionPlan, operator_statistics::StatisticsRegistry},
     physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner},
     prelude::{SessionConfig, SessionContext},
 };
 use greylag_macros::outline_futures;
 use greylag_protocol::{Result, messages::edge::TablePart};
 
-use super::{fixed, size_joins};
+use super::{estimates::REGISTRY, fixed, size_joins};
 use crate::{
     analyzer::{
         floats::{normalize_nodes, normalize_scans},
@@ -126,6 +126,7 @@ impl SubquerySession {
         let runtime = RuntimeEnv { memory_pool, ..RuntimeEnv::clone(snapshot.runtime_env()) };
         let mut config = snapshot.config().clone().with_batch_size(batch_rows);
         config.options_mut().execution.enable_file_stream_work_stealing = !keeps_order;
+        config.options_mut().optimizer.use_statistics_registry = true;
         size_joins(&mut config, memory.limit());
         Self {
             config,
@@ -183,6 +184,10 @@ impl Session for SubquerySession {
 
     fn physical_optimizers(&self) -> &[Arc<dyn PhysicalOptimizerRule + Send + Sync>] {
         self.snapshot.physical_optimizers()
+    }
+
+    fn statistics_registry(&self) -> Option<&StatisticsRegistry> {
+        Some(&REGISTRY)
     }
 
     async fn create_physical_plan(&self, plan: &LogicalPlan) -> DataFusionResult<Arc<dyn ExecutionPlan>> {

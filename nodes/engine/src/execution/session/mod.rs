@@ -4,6 +4,7 @@
 //! Nothing is left to the machine: partitions, planning concurrency and batch sizes are what the caller says, so the
 //! same statement is planned alike everywhere, also in simulation.
 
+mod estimates;
 pub mod files;
 mod spill;
 

@@ -20,7 +20,10 @@ use datafusion::{common::Column, logical_expr::Expr};
 use greylag_protocol::schema::Dialect;
 use serde::{Deserialize, Serialize};
 
-use super::{capability::Traits, ir::Scalar};
+use super::{
+    capability::{Traits, kind},
+    ir::Scalar,
+};
 use crate::catalog::logical_type::LogicalType;
 pub(crate) use condition::columns as compare_columns;
 pub(crate) use native::scalar as native_scalar;
@@ -48,6 +51,27 @@ pub(crate) struct BaseColumn {
     pub(crate) range: Option<(i64, i64)>,
     /// Part of the rows that have NULL. Estimated.
     pub(crate) nulls: Option<f64>,
+}
+
+impl BaseColumn {
+    /// Makes a column that DataFusion computes, and that is named after its position.
+    pub(crate) fn numbered(at: usize, field: &FieldRef, scalar: Scalar, distinct: Option<u64>) -> Self {
+        Self {
+            column: name_column(at),
+            field: Arc::clone(field),
+            scalar,
+            traits: Traits::native(kind(field.data_type())),
+            logical_type: None,
+            distinct,
+            range: None,
+            nulls: None,
+        }
+    }
+}
+
+/// Returns the name by which expressions refer to the column at a position.
+pub(crate) fn name_column(at: usize) -> Column {
+    Column::from_name(format!("c{}", at + 1))
 }
 
 /// The columns that an expression can refer to.
