@@ -2,7 +2,11 @@
 
 use greylag_protocol::schema::Dialect::{DataFusion, Sqlite};
 
-use crate::{compare::same_rows, data::tpch, world::World};
+use crate::{
+    compare::{rows, same_rows},
+    data::tpch,
+    world::World,
+};
 
 fn world() -> World {
     World::new(&[
@@ -54,6 +58,28 @@ async fn another_order_returns_the_same_rows() {
          WHERE n_nationkey = 6 AND l_orderkey IN (SELECT o_orderkey FROM orders WHERE o_totalprice > 100000)"
             .to_owned(),
     ] {
+        same_rows(&world, &sql).await;
+    }
+}
+
+#[tokio::test]
+async fn a_left_join_is_an_inner_one_below_a_key_that_needs_its_match() {
+    let world = world();
+    let outer = "FROM customer LEFT JOIN supplier ON s_suppkey = c_custkey";
+    let with_null = "(SELECT nullif(n_nationkey, 1) AS n_nationkey FROM nation) n";
+    for (above, keeps_unmatched) in [
+        (", nation WHERE n_nationkey = s_nationkey", false),
+        ("JOIN orders ON o_custkey = c_custkey JOIN nation ON n_nationkey = s_nationkey", false),
+        ("LEFT JOIN partsupp ON ps_partkey = c_custkey JOIN nation ON n_nationkey = s_nationkey", true),
+        ("JOIN nation ON n_nationkey = c_nationkey", true),
+        ("JOIN nation ON n_nationkey = coalesce(s_nationkey, 1)", true),
+        ("LEFT JOIN nation ON n_nationkey = s_nationkey", true),
+        (&format!("JOIN {with_null} ON n_nationkey IS NOT DISTINCT FROM s_nationkey"), true),
+    ] {
+        let sql = format!("SELECT count(*), count(s_name), count(n_nationkey) {outer} {above}");
+        let plan = rows(&world.answer(&format!("EXPLAIN {sql}")).await.unwrap()).concat().concat();
+        let has_outer_join = plan.contains("join_type=Left") || plan.contains("join_type=Right");
+        assert_eq!(has_outer_join, keeps_unmatched, "{sql}\n{plan}");
         same_rows(&world, &sql).await;
     }
 }

@@ -10,6 +10,7 @@
 //! next to each other.
 
 pub(crate) mod cardinality;
+mod outer_joins;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +25,7 @@ use datafusion::{
     logical_expr::{Expr, Join, LogicalPlan, Projection, utils::conjunction},
 };
 
-use self::cardinality::Cardinality;
+use self::{cardinality::Cardinality, outer_joins::simplify_outer_joins};
 use crate::{pushdown::is_movable, thresholds::OTHER_ORDER_ROWS_MAX};
 
 /// Most inputs that are put in another order: the time for it grows with the third power of their number.
@@ -34,7 +35,7 @@ const CONDITION: f64 = 0.33;
 
 /// The plan with its joins in the chosen order.
 pub(crate) fn reorder_joins(plan: LogicalPlan) -> Result<LogicalPlan> {
-    ordered(plan, false)
+    ordered(simplify_outer_joins(plan)?, false)
 }
 
 /// `is_inner`: the node belongs to joins whose order is decided.
