@@ -147,13 +147,10 @@ struct FlightEncoder {
 impl FlightEncoder {
     fn new(schema: SchemaRef) -> Self {
         let options = IpcWriteOptions::default();
-        Self {
-            sent: SchemaRef::clone(&schema),
-            schema,
-            options,
-            context: IpcWriteContext::default(),
-            dictionaries: DictionaryTracker::new(true),
-        }
+        let mut context = IpcWriteContext::default();
+        // Each message begins with the room that the last one needed, and so is not copied while it grows.
+        context.set_reserve_scratch(true);
+        Self { sent: SchemaRef::clone(&schema), schema, options, context, dictionaries: DictionaryTracker::new(true) }
     }
 
     fn schema(&mut self) -> FlightData {
