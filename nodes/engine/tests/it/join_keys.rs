@@ -57,20 +57,12 @@ async fn a_join_that_could_spill_passes_its_keys_on() {
     let config = EngineConfig { query_memory_bytes_max: 8 << 20, spill_dir, ..Default::default() };
     let world =
         World::with_config(&[("one", DataFusion, &tpch(&["orders"])), ("two", Sqlite, &tpch(&["lineitem"]))], config);
-    // The conditions are estimated to keep too many rows for a broadcast.
-    let few = "(select * from orders where o_orderkey % 5000 + 1 < 4)";
-    let one = "(select * from orders where o_orderkey * 2 + 1 < 4)";
-    let joined = format!("{few} a join lineitem on a.o_orderkey = l_orderkey");
-    for (sql, joins) in [
-        (format!("select * from {joined}"), 1),
-        // The upper join has rows for only one of its partitions, and never asks the lower one for the other.
-        (format!("select * from {one} b left join ({joined}) on b.o_orderkey = l_orderkey"), 2),
-    ] {
-        let plan = rows(&world.answer(&format!("explain analyze {sql}")).await.unwrap()).concat().concat();
-        assert_eq!(plan.matches("mode=Partitioned").count(), joins, "{plan}");
-        let opened = narrowed(&world, &sql).await;
-        assert!(opened.iter().any(|sql| sql.contains(r#""l_orderkey" IN ("#)), "{sql}\n{opened:?}");
-    }
+    // The condition is estimated to keep too many rows for a broadcast.
+    let sql = "select * from (select * from orders where o_orderkey % 5000 + 1 < 4) o join lineitem on o_orderkey = l_orderkey";
+    let plan = rows(&world.answer(&format!("explain {sql}")).await.unwrap()).concat().concat();
+    assert!(plan.contains("mode=Partitioned"), "{plan}");
+    let opened = narrowed(&world, sql).await;
+    assert!(opened.iter().any(|sql| sql.contains(r#""l_orderkey" IN ("#)), "{opened:?}");
 }
 
 #[tokio::test]

@@ -263,3 +263,41 @@ impl ExecutionPlan for SplitJoinExec {
         Some(metrics)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use arrow::array::{ArrayRef, Int64Array};
+    use datafusion::{
+        common::{JoinType, NullEquality},
+        datasource::memory::MemorySourceConfig,
+        physical_expr::expressions::{Column, DynamicFilterPhysicalExpr, lit},
+        physical_plan::{Partitioning, filter::FilterExec, joins::HashJoinExecBuilder, repartition::RepartitionExec},
+    };
+
+    use super::*;
+
+    fn plan_keys(count: i64) -> Arc<dyn ExecutionPlan> {
+        let keys: ArrayRef = Arc::new(Int64Array::from_iter_values(0..count));
+        let batch = RecordBatch::try_from_iter([("k", keys)]).unwrap();
+        MemorySourceConfig::try_new_exec(&[vec![batch.clone()]], batch.schema(), None).unwrap()
+    }
+
+    /// A partitioned join above does this if it has no rows for the other partition.
+    #[tokio::test]
+    async fn one_partition_can_be_read_without_the_other() {
+        let key: Arc<dyn PhysicalExpr> = Arc::new(Column::new("k", 0));
+        let filter = Arc::new(DynamicFilterPhysicalExpr::new(vec![Arc::clone(&key)], lit(true)));
+        let filtered = Arc::new(FilterExec::try_new(filter.clone(), plan_keys(1_000)).unwrap());
+        let [build, probe] = [plan_keys(50), filtered.clone()].map(|input| {
+            Arc::new(RepartitionExec::try_new(input, Partitioning::Hash(vec![Arc::clone(&key)], 2)).unwrap())
+        });
+        let join = HashJoinExecBuilder::new(build, probe, vec![(Arc::clone(&key), key)], JoinType::Inner)
+            .with_partition_mode(PartitionMode::Partitioned)
+            .with_null_equality(NullEquality::NullEqualsNothing);
+        let join = split_joins(Arc::new(join.build().unwrap().with_dynamic_filter_expr(filter).unwrap())).unwrap();
+        let batches: Vec<RecordBatch> = join.execute(0, Arc::default()).unwrap().try_collect().await.unwrap();
+        assert!((1..50).contains(&batches.iter().map(RecordBatch::num_rows).sum::<usize>()));
+        assert_eq!(filtered.metrics().unwrap().output_rows(), Some(50));
+    }
+}
