@@ -67,9 +67,10 @@ pub(crate) fn without_exponent(text: &str) -> Option<String> {
 /// The bytes that a text represents: hexadecimal digits as in `\x00ff`, or characters with the escapes `\\` and `\377`.
 pub(crate) fn read_bytes(text: &str) -> Option<Vec<u8>> {
     if let Some(digits) = text.strip_prefix("\\x") {
-        let digits: Vec<u8> = digits.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
-        let pairs = digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok());
-        return if digits.len().is_multiple_of(2) { pairs.collect() } else { None };
+        // Blanks may stand between bytes, but not within one.
+        let pairs = digits.split_ascii_whitespace().flat_map(|run| run.as_bytes().chunks(2));
+        let read_digit = |digit: Option<&u8>| char::from(*digit?).to_digit(16).map(|value| value as u8);
+        return pairs.map(|pair| Some(read_digit(pair.first())? << 4 | read_digit(pair.get(1))?)).collect();
     }
     let (mut out, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
     while let Some((byte, after)) = rest.split_first() {
