@@ -29,6 +29,10 @@ const TEXT_SCALE: i8 = 10;
 const PLACES_MAX: i64 = 38;
 /// The fewest bits of a `float(n)` that is a `double precision`.
 const DOUBLE_BITS_MIN: u64 = 25;
+/// The digits of the largest unsigned integer.
+const UNSIGNED_DIGITS: u8 = 20;
+/// Arrow shifts a dividend by four places more than its divisor has, and cannot shift by more than 38.
+const FINE_SCALE_MIN: i8 = 35;
 
 #[derive(Debug)]
 pub(crate) struct Planner;
@@ -94,6 +98,24 @@ fn name_with_casts(arg: &mut Expr) {
     }
 }
 
+/// An integer literal beyond `bigint` is a `numeric`. DataFusion makes it an unsigned integer while it fits one.
+fn read_long_integer(operand: &mut Expr) {
+    if let Expr::Literal(ScalarValue::UInt64(Some(number)), _) = operand
+        && i64::try_from(*number).is_err()
+    {
+        *operand = lit(ScalarValue::Decimal128(Some(i128::from(*number)), UNSIGNED_DIGITS, 0));
+    }
+}
+
+/// Divides with 76 digits if the divisor has so many places that DataFusion cannot even derive the quotient's type.
+fn divide_by_fine_decimal(division: &mut RawBinaryExpr, schema: &DFSchema) -> Option<Expr> {
+    let DataType::Decimal128(precision, scale @ FINE_SCALE_MIN..) = division.right.get_type(schema).ok()? else {
+        return None;
+    };
+    division.right = cast(std::mem::take(&mut division.right), DataType::Decimal256(precision, scale));
+    plan_wide_operation("/", [&mut division.left, &mut division.right], schema)
+}
+
 /// `'5' + 1`: a text literal takes the type of the other operand.
 fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResult<RawBinaryExpr>> {
     let is_text = |expr: &Expr| matches!(expr, Expr::Literal(ScalarValue::Utf8(Some(_)), _));
@@ -109,6 +131,12 @@ fn arithmetic(mut expr: RawBinaryExpr, schema: &DFSchema) -> Result<PlannerResul
     }
     if !matches!(expr.op, Plus | Minus | Multiply | Divide | Modulo) {
         return Ok(PlannerResult::Original(expr));
+    }
+    [&mut expr.left, &mut expr.right].into_iter().for_each(read_long_integer);
+    if expr.op == Divide
+        && let Some(quotient) = divide_by_fine_decimal(&mut expr, schema)
+    {
+        return Ok(PlannerResult::Planned(quotient));
     }
     if is_text(&expr.left) != is_text(&expr.right) {
         let (text, other) = match is_text(&expr.left) {
