@@ -424,12 +424,11 @@ impl Whole<'_> {
                     }
                 };
                 relation.tables += value.tables;
-                let (column, field) = (name_column(relation.columns.len()), Arc::clone(&value.schema.fields()[0]));
+                let position = relation.columns.len();
+                let field = Arc::clone(&value.schema.fields()[0]);
                 let scalar = Scalar::Select(Box::new(value.finished()));
-                relation
-                    .columns
-                    .push(BaseColumn { column: column.clone(), ..BaseColumn::numbered(0, &field, scalar, None) });
-                Ok(Transformed::yes(Expr::Column(column)))
+                relation.columns.push(BaseColumn::numbered(position, &field, scalar, None));
+                Ok(Transformed::yes(Expr::Column(name_column(position))))
             }
             other => Ok(Transformed::no(other)),
         }))?;

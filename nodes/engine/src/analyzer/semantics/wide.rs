@@ -120,7 +120,8 @@ impl ScalarUDFImpl for WideArithmetic {
             Operation::Remainder => (raise_ten(result - left), raise_ten(result - right)),
             _ => (raise_ten(result + right - left), raise_ten(left - right - result)),
         };
-        let factor = i128::try_from(&up).ok().filter(|_| self.operation == Operation::Divide && down == raise_ten(0));
+        let is_plain_division = self.operation == Operation::Divide && down == raise_ten(0);
+        let factor = i128::try_from(&up).ok().filter(|_| is_plain_division);
         let operate = |left: i256, right: i256| {
             if let Some(quotient) = factor.and_then(|factor| divide_narrow(left.to_i128()?, factor, right.to_i128()?)) {
                 return Ok(i256::from_i128(quotient));

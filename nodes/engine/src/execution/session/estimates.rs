@@ -70,7 +70,7 @@ fn correct_join(join: &HashJoinExec, inputs: &[Arc<Statistics>], joined: &mut St
     }
 }
 
-/// Of the columns of a lake table, nothing is known here.
+/// Returns whether the statistics have bounds for any column. Those of a lake table have none.
 fn knows_columns(input: &Statistics) -> bool {
     input.column_statistics.iter().any(|column| column.min_value.get_value().is_some())
 }
