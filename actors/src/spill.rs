@@ -166,7 +166,7 @@ impl Codec {
     }
 
     fn read(&mut self, payload: Bytes) -> Result<RecordBatch> {
-        let batch = self.decoder.batch(payload)?;
+        let batch = self.decoder.copy_batch(payload)?;
         let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
         RecordBatch::try_new_with_options(self.schema.clone(), batch.columns().to_vec(), &options)
             .map_err(|error| MeshError::internal(format!("a batch read from disk does not match its schema: {error}")))

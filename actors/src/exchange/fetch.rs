@@ -145,7 +145,7 @@ impl Partition {
             (Arrival::Schema(schema), decoder) => *decoder = Some(Decoder::new(&schema)?),
             (Arrival::Batch(payload), Some(decoder)) => {
                 self.credit += payload.len() as u64;
-                return decoder.batch(payload).map(Some);
+                return decoder.copy_batch(payload).map(Some);
             }
             (Arrival::Batch(_), None) => {
                 return Err(MeshError::malformed_frame("a worker sent rows before their schema"));

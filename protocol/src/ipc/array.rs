@@ -9,7 +9,11 @@ use arrow::{
 };
 use arrow_ipc::{FieldNode, RecordBatch as BatchHeader};
 
-use super::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, body::Buffers, malformed};
+use super::{
+    BATCH_BYTES_MAX, BATCH_ROWS_MAX,
+    body::{Buffers, Storage},
+    malformed,
+};
 use crate::error::Result;
 
 /// Maximum number of values of one array in a batch: one per bit of the largest batch. This keeps arithmetic on lengths
@@ -17,13 +21,18 @@ use crate::error::Result;
 const VALUES_MAX: usize = BATCH_BYTES_MAX * 8;
 
 /// Decodes the batch of a verified message. `body` must have passed `body::inflated_bytes`.
-pub(super) fn read_batch(schema: &SchemaRef, header: &BatchHeader<'_>, body: Buffer) -> Result<RecordBatch> {
+pub(super) fn read_batch(
+    schema: &SchemaRef,
+    header: &BatchHeader<'_>,
+    body: Buffer,
+    storage: Storage,
+) -> Result<RecordBatch> {
     let rows = usize::try_from(header.length()).ok().filter(|rows| *rows <= BATCH_ROWS_MAX);
     let rows = rows.ok_or_else(|| malformed(format!("a batch states {} rows", header.length())))?;
     let nodes = header.nodes().ok_or_else(|| malformed("a batch has no list of nodes"))?;
     let mut reader = Reader {
         nodes: nodes.iter(),
-        buffers: Buffers::new(header, body)?,
+        buffers: Buffers::new(header, body, storage)?,
         view_buffers: header.variadicBufferCounts().map(|counts| counts.iter()),
     };
     let mut columns = Vec::with_capacity(schema.fields().len());

@@ -80,9 +80,19 @@ fn piece<'a>(buffer: &arrow_ipc::Buffer, body: &'a [u8], codec: Option<Codec>) -
     Ok(Piece::Compressed { codec, bytes, inflated })
 }
 
+/// Where the buffers that are not compressed lie after decoding.
+#[derive(Clone, Copy)]
+pub(super) enum Storage {
+    Shared,
+    Copied,
+}
+
 /// Returns a body's buffers in order, inflated.
 pub(super) struct Buffers<'a> {
     body: Buffer,
+    storage: Storage,
+    /// The bytes of the buffers that have been copied.
+    copied: usize,
     pieces: flatbuffers::VectorIter<'a, arrow_ipc::Buffer>,
     codec: Option<Codec>,
     zstd: Option<ZstdContext>,
@@ -90,15 +100,15 @@ pub(super) struct Buffers<'a> {
 
 impl<'a> Buffers<'a> {
     /// The header must have passed [`inflated_bytes`], with a total within the limit.
-    pub(super) fn new(header: &BatchHeader<'a>, body: Buffer) -> Result<Self> {
+    pub(super) fn new(header: &BatchHeader<'a>, body: Buffer, storage: Storage) -> Result<Self> {
         let pieces = header.buffers().ok_or_else(|| malformed("a batch has no list of buffers"))?;
-        Ok(Self { body, pieces: pieces.iter(), codec: codec(header)?, zstd: None })
+        Ok(Self { body, storage, copied: 0, pieces: pieces.iter(), codec: codec(header)?, zstd: None })
     }
 
     pub(super) fn next(&mut self) -> Result<Buffer> {
         let buffer = self.pieces.next().ok_or_else(|| malformed("a batch has too few buffers for its schema"))?;
         match piece(buffer, &self.body, self.codec)? {
-            Piece::Plain { start, len } => Ok(self.body.slice_with_length(start, len)),
+            Piece::Plain { start, len } => self.take_plain(start, len),
             Piece::Compressed { codec, bytes, inflated } => {
                 let mut out = MutableBuffer::from_len_zeroed(inflated);
                 let filled = match codec {
@@ -111,6 +121,18 @@ impl<'a> Buffers<'a> {
                 Ok(out.into())
             }
         }
+    }
+
+    /// GL4011 if the copies would be larger than the body.
+    fn take_plain(&mut self, start: usize, len: usize) -> Result<Buffer> {
+        if matches!(self.storage, Storage::Shared) {
+            return Ok(self.body.slice_with_length(start, len));
+        }
+        self.copied += len;
+        if self.copied > self.body.len() {
+            return Err(malformed("the buffers of a batch overlap"));
+        }
+        Ok(Buffer::from_slice_ref(&self.body[start..start + len]))
     }
 
     /// GL4011 if there are unused buffers.

@@ -27,6 +27,7 @@ use arrow_ipc::{
 };
 use serde::{Deserialize, Serialize};
 
+use self::body::Storage;
 use crate::error::{ErrorCode, MeshError, Result};
 
 /// Maximum size of a `Batch` frame, bytes, compressed or not, and of the inflated content of a compressed batch.
@@ -141,6 +142,16 @@ impl Decoder {
     /// Nothing is copied if the payload is aligned to 16 bytes and not compressed: the batch then keeps the payload
     /// alive.
     pub fn batch(&mut self, payload: bytes::Bytes) -> Result<RecordBatch> {
+        self.decode(payload, Storage::Shared)
+    }
+
+    /// Decodes as [`Self::batch`] does, into buffers of their own. A plan needs those: its operators charge each buffer
+    /// with the whole allocation that it lies in.
+    pub fn copy_batch(&mut self, payload: bytes::Bytes) -> Result<RecordBatch> {
+        self.decode(payload, Storage::Copied)
+    }
+
+    fn decode(&self, payload: bytes::Bytes, storage: Storage) -> Result<RecordBatch> {
         within(payload.len(), BATCH_BYTES_MAX, "a batch")?;
         let payload = Buffer::from(payload);
         let (message, body) = message::open(&payload)?;
@@ -149,7 +160,7 @@ impl Decoder {
         };
         within(body::inflated_bytes(&header, body)?, BATCH_BYTES_MAX, "an inflated batch")?;
         let body = payload.slice(payload.len() - body.len());
-        array::read_batch(&self.schema, &header, body)
+        array::read_batch(&self.schema, &header, body, storage)
     }
 }
 

@@ -158,9 +158,26 @@ fn spoilt_batches_are_refused() {
         assert_eq!(modest(payload.len(), || decoder.batch(payload.clone().into())), Ok(batch));
         spoilt(&payload, |bytes| {
             let bytes = Bytes::copy_from_slice(bytes);
+            drop(modest(bytes.len(), || decoder.copy_batch(bytes.clone())));
             drop(modest(bytes.len(), || decoder.batch(bytes)));
         });
     }
+}
+
+#[test]
+fn buffers_that_overlap_are_not_copied_again_and_again() {
+    let column = |name| (name, Arc::new(Int64Array::from_iter_values(0..4096)) as ArrayRef);
+    let batch = RecordBatch::try_from_iter([column("a"), column("b")]).unwrap();
+    let mut encoder = Encoder::new(batch.schema(), Compression::None).unwrap();
+    let mut decoder = Decoder::new(&encoder.schema().unwrap()).unwrap();
+    let mut payload = encoder.batch(&batch).unwrap();
+    // The values of the first column now claim those of the second too.
+    let length = (4096 * 8_i64).to_le_bytes();
+    let at = payload.windows(8).position(|bytes| bytes == length).unwrap();
+    payload[at..at + 8].copy_from_slice(&(2 * 4096 * 8_i64).to_le_bytes());
+    let error = decoder.copy_batch(payload.into()).unwrap_err();
+    assert_eq!(error.code, ErrorCode::MalformedFrame);
+    assert!(error.to_string().contains("overlap"), "{error}");
 }
 
 /// Working memory of the LZ4 decoder at the largest block size that a frame may state: a block in, two blocks out,

@@ -29,6 +29,7 @@ fn round_trip(batches: &[RecordBatch], compression: Compression) {
         assert_eq!(encoder.batch(batch).unwrap(), payload, "encoding must be repeatable: digests depend on it");
         let decoded = decoder.batch(payload.clone().into()).unwrap();
         assert_eq!(&decoded, batch);
+        assert_eq!(&decoder.copy_batch(payload.clone().into()).unwrap(), batch);
         // An unaligned payload is copied, not rejected.
         let shifted: bytes::Bytes = [vec![0], payload].concat().into();
         assert_eq!(&decoder.batch(shifted.slice(1..)).unwrap(), batch);
@@ -66,6 +67,16 @@ fn views_are_cut_down_to_what_they_use() {
     assert!(payload.len() < 2048, "{} bytes for three strings", payload.len());
     let decoded = Decoder::new(&encoder.schema().unwrap()).unwrap().batch(payload.into()).unwrap();
     assert_eq!(decoded.column(0).as_string_view().value(2), long[4002]);
+}
+
+#[test]
+fn a_copied_batch_reports_the_memory_of_its_values_once() {
+    let column = |at| (format!("c{at}"), Arc::new(Int32Array::from_iter_values(0..4096)) as ArrayRef);
+    let batch = RecordBatch::try_from_iter((0..20).map(column)).unwrap();
+    let mut encoder = Encoder::new(batch.schema(), Compression::None).unwrap();
+    let mut decoder = Decoder::new(&encoder.schema().unwrap()).unwrap();
+    let copied = decoder.copy_batch(encoder.batch(&batch).unwrap().into()).unwrap();
+    assert_eq!(copied.get_array_memory_size(), batch.get_array_memory_size());
 }
 
 #[test]

@@ -259,9 +259,10 @@ async fn receive(arguments: &AttemptArguments, entry: &AttemptEntry, reader: &mu
     loop {
         match reader.read_frame().await? {
             Some((FrameKind::Batch, payload)) => {
-                let batch = decoder.batch(payload.clone())?;
+                let bytes = payload.len() as u64;
+                let batch = decoder.copy_batch(payload)?;
                 check.batch(batch.num_rows())?;
-                entry.received(batch.num_rows() as u64, payload.len() as u64);
+                entry.received(batch.num_rows() as u64, bytes);
                 let buffered = BufferedBatch::by_key(under(&plan.schema, batch)?, key_column(plan), &facts.digests);
                 buffer.push(id.attempt, buffered).await?;
             }
