@@ -22,8 +22,8 @@ pub fn row_bytes(array: &dyn Array) -> Vec<u64> {
         DataType::LargeUtf8 => lengths(array.as_string::<i64>().value_offsets()),
         DataType::Binary => lengths(array.as_binary::<i32>().value_offsets()),
         DataType::LargeBinary => lengths(array.as_binary::<i64>().value_offsets()),
-        DataType::Utf8View => views(array.as_string_view().views()),
-        DataType::BinaryView => views(array.as_binary_view().views()),
+        DataType::Utf8View => views(array.as_string_view().views()).collect(),
+        DataType::BinaryView => views(array.as_binary_view().views()).collect(),
         DataType::List(_) => elements(array.as_list::<i32>().value_offsets(), array.as_list::<i32>().values()),
         DataType::LargeList(_) => elements(array.as_list::<i64>().value_offsets(), array.as_list::<i64>().values()),
         DataType::Map(..) => {
@@ -63,6 +63,8 @@ pub fn bytes(array: &dyn Array) -> u64 {
         DataType::LargeUtf8 => span::<GenericStringType<i64>>(array),
         DataType::Binary => span::<GenericBinaryType<i32>>(array),
         DataType::LargeBinary => span::<GenericBinaryType<i64>>(array),
+        DataType::Utf8View => views(array.as_string_view().views()).sum(),
+        DataType::BinaryView => views(array.as_binary_view().views()).sum(),
         other => match fixed(other) {
             Some(width) => width.saturating_mul(array.len() as u64),
             None => row_bytes(array).into_iter().fold(0, u64::saturating_add),
@@ -103,8 +105,8 @@ fn lengths<O: OffsetSizeTrait>(offsets: &[O]) -> Vec<u64> {
 }
 
 /// The low half of a view is its length.
-fn views(views: &[u128]) -> Vec<u64> {
-    views.iter().map(|view| u64::from(*view as u32) + ENTRY_BYTES).collect()
+fn views(views: &[u128]) -> impl Iterator<Item = u64> {
+    views.iter().map(|view| u64::from(*view as u32) + ENTRY_BYTES)
 }
 
 fn elements<O: OffsetSizeTrait>(offsets: &[O], values: &ArrayRef) -> Vec<u64> {

@@ -46,7 +46,7 @@ use crate::{
     operator::{replace_inputs, take_only_input},
     operator_methods,
     optimizer::workarounds::nested_loops::guard_build_sides,
-    views::{compact_column, compact_type},
+    views::{compact_column, compact_type, view_column},
 };
 
 /// Most bytes of rows that are expanded or unnested at a time. A row that is larger is processed alone.
@@ -350,6 +350,8 @@ impl BoundedStream {
                 Ok(Arc::clone(column))
             } else if compact_type(column.data_type()) == field.data_type() {
                 compact_column(column)
+            } else if compact_type(field.data_type()) == column.data_type() {
+                Ok(view_column(column))
             } else {
                 cast(column, field.data_type())
             }
@@ -364,21 +366,22 @@ impl Stream for BoundedStream {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.charged = None;
-        let (batch, rows) = match self.rest.take() {
-            Some(rest) => rest,
+        let part = match self.rest.take() {
+            Some((batch, rows)) => self.part(batch, rows),
             None => match ready!(self.input.poll_next_unpin(context)) {
                 Some(Ok(batch)) => match self.work {
                     Work::Cast => return Poll::Ready(Some(self.conform(batch))),
                     Work::Keep => return Poll::Ready(Some(self.memory.hold(batch).map_err(external))),
+                    Work::WriteOut if batch_bytes(&batch) <= BATCH_BYTES_MAX => Ok(batch),
                     _ => {
                         let rows = self.bytes(&batch);
-                        (batch, rows)
+                        self.part(batch, rows)
                     }
                 },
                 other => return Poll::Ready(other),
             },
         };
-        let part = self.part(batch, rows).and_then(|part| self.conform(part));
+        let part = part.and_then(|part| self.conform(part));
         if !matches!(self.work, Work::WriteOut) {
             return Poll::Ready(Some(part));
         }
