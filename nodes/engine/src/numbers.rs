@@ -16,3 +16,8 @@ pub fn number(value: &ScalarValue) -> Option<i64> {
         _ => None,
     }
 }
+
+/// Returns how many integers a range has. A column has no more different values than that.
+pub(crate) fn count_range((least, greatest): (i64, i64)) -> u64 {
+    greatest.abs_diff(least).saturating_add(1)
+}

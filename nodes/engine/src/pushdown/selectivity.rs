@@ -12,7 +12,10 @@ use super::{
     convert::{BaseColumn, Operand, PARTS_MAX, Scope, operand},
     ir::Scalar,
 };
-use crate::{analyzer::logical_types::unwrap_comparison, numbers::number};
+use crate::{
+    analyzer::logical_types::unwrap_comparison,
+    numbers::{count_range, number},
+};
 
 /// Assumed parts, without statistics.
 const RANGE: f64 = 0.33;
@@ -130,16 +133,14 @@ fn part(scope: Scope<'_>, condition: &Expr) -> f64 {
 
 /// Part of a range that is at most this value.
 fn below((least, greatest): (i64, i64), value: i64) -> f64 {
-    let width = greatest.abs_diff(least) as f64 + 1.0;
+    let width = count_range((least, greatest)) as f64;
     ((value as f64 - least as f64 + 1.0) / width).clamp(0.0, 1.0)
 }
 
 fn equal(column: &BaseColumn) -> f64 {
-    // There are no more different integers than lie between the least and the greatest.
-    let range = column.range.map(|(least, greatest)| greatest.abs_diff(least).saturating_add(1));
     column
         .distinct
-        .or(range)
+        .or(column.range.map(count_range))
         .or((*column.field.data_type() == DataType::Boolean).then_some(2))
         .map_or(EQUAL, |distinct| 1.0 / distinct.max(1) as f64)
 }

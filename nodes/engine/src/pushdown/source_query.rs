@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     functions::key_set::{FUNCTION, KeySet},
+    numbers::count_range,
     numbers::number,
     thresholds::{FILE_KEYS_MAX, KEYS_MAX, KEYS_PART_MAX, KEYS_PART_OF_ROWS_MAX},
 };
@@ -173,8 +174,7 @@ impl SourceQuery {
 
     /// Whether so many keys leave out enough rows. The column that they come from has `all` values.
     fn is_narrow(&self, base: &BaseColumn, keys: usize, all: Option<u64>) -> bool {
-        // There are no more different integers than lie between the least and the greatest.
-        let range = base.range.map(|(least, greatest)| greatest.abs_diff(least).saturating_add(1));
+        let range = base.range.map(count_range);
         let distinct = base.distinct.or(all);
         let of_values = distinct.or(range).map(|distinct| distinct as f64 * KEYS_PART_MAX);
         let of_rows = self.rows.filter(|_| distinct.is_none()).map(|rows| rows * KEYS_PART_OF_ROWS_MAX);

@@ -23,7 +23,7 @@ use datafusion::{
 };
 
 use crate::{
-    numbers::number,
+    numbers::{count_range, number},
     pushdown::{estimate_kept_part, estimate_row_bytes, name_column},
 };
 
@@ -55,8 +55,8 @@ impl StatisticsProvider for Estimates {
 /// A column has no more different integers than lie between its least and its greatest. Groups are estimated by these.
 fn count_integers(column: &mut ColumnStatistics) {
     let [least, greatest] = [&column.min_value, &column.max_value].map(|bound| number(bound.get_value()?));
-    if let (Some(least), Some(greatest)) = (least, greatest) {
-        column.distinct_count = Precision::Inexact(greatest.abs_diff(least).saturating_add(1) as usize);
+    if let Some(range) = least.zip(greatest) {
+        column.distinct_count = Precision::Inexact(count_range(range) as usize);
     }
 }
 

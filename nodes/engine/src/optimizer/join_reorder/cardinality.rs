@@ -10,6 +10,7 @@ use greylag_protocol::schema::{Dialect, SourceSchema};
 
 use super::{CONDITION, Joins};
 use crate::{
+    numbers::count_range,
     optimizer::common_tables::nodes::CommonScan,
     pushdown::{self, RemotePlan, SEMI_SELECTIVITY, groups},
 };
@@ -102,8 +103,7 @@ impl Cardinality {
             let base = remote.base.iter().find(|base| base.column == *column)?;
             let counted = base.distinct.map(|values| Distinct { values, is_counted: true });
             counted.or_else(|| {
-                let (least, greatest) = base.range?;
-                let values = greatest.abs_diff(least).saturating_add(1).min(most);
+                let values = count_range(base.range?).min(most);
                 Some(Distinct { values, is_counted: false })
             })
         });
