@@ -20,7 +20,7 @@ use std::{
 use datafusion::{
     common::{
         Column, JoinConstraint, JoinType, NullEquality, Result,
-        tree_node::{Transformed, TreeNode},
+        tree_node::{Transformed, TreeNode, TreeNodeRecursion},
     },
     logical_expr::{Expr, Join, LogicalPlan, Projection, utils::conjunction},
 };
@@ -35,7 +35,18 @@ const CONDITION: f64 = 0.33;
 
 /// The plan with its joins in the chosen order.
 pub(crate) fn reorder_joins(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if !has_join(&plan)? {
+        return Ok(plan);
+    }
     ordered(simplify_outer_joins(plan)?, false)
+}
+
+fn has_join(plan: &LogicalPlan) -> Result<bool> {
+    let ending = plan.apply_with_subqueries(|node| match node {
+        LogicalPlan::Join(_) => Ok(TreeNodeRecursion::Stop),
+        _ => Ok(TreeNodeRecursion::Continue),
+    })?;
+    Ok(ending == TreeNodeRecursion::Stop)
 }
 
 /// `is_inner`: the node belongs to joins whose order is decided.
