@@ -88,6 +88,10 @@ pub(crate) const SHARED_ROWS_MAX: usize = 8_192;
 /// same sub-query. They stay in memory until the statement ends.
 pub(crate) const SAME_BYTES_MAX: usize = 4 << 20;
 
+/// Most bytes that the build side of a join is estimated to have if it is read before the join asks for it. The work is
+/// wasted if a join above it turns out to have no rows.
+pub(crate) const READ_AHEAD_BYTES_MAX: u64 = 4 << 20;
+
 /// Fewest bytes that a statement is estimated to read from one source if it is run at a node of that source. Over
 /// loopback, reading from another process takes no longer for 0.25 MB, a quarter longer for 1 MB, and half as long
 /// again for 4 MB.

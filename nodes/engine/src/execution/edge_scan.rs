@@ -1,5 +1,5 @@
-//! The leaf of a running plan: one sub-query, opened through the coordinator when its first row is requested. It never
-//! connects to an edge itself and buffers no rows.
+//! The leaf of a running plan: one sub-query, opened through the coordinator when its first row is requested, or
+//! earlier by `read_ahead`. It never connects to an edge itself.
 //!
 //! INVARIANT: the batches it returns have exactly the plan's types, and no NULL in columns that the plan declares as
 //! not nullable.
@@ -39,6 +39,7 @@ use greylag_protocol::MeshError;
 use super::{
     distributed::staged::Dispatch,
     dynamic_filter::{self, KeyFilter, Required},
+    read_ahead::{is_worth_reading_ahead, read_ahead},
     shared_scans::{Place, SharedScan},
 };
 use crate::{
@@ -156,11 +157,13 @@ impl ExecutionPlan for EdgeScanExec {
         let metrics = BaselineMetrics::new(&self.metrics, partition);
         let (filters, sent) = (self.filters.clone(), Arc::clone(&self.sent));
         let pool = Arc::clone(context.memory_pool());
+        let Ok(position) = run.subqueries.binary_search_by_key(&scan.ordinal, |subquery| subquery.ordinal) else {
+            return Err(external(MeshError::internal("a plan requests an unknown sub-query")));
+        };
+        // A sub-query that takes the keys of a join has to wait for them.
+        let is_early = filters.is_empty() && is_worth_reading_ahead(&run.subqueries[position], &run.subqueries);
         let opened = futures::stream::once(async move {
-            let position = run.subqueries.binary_search_by_key(&scan.ordinal, |subquery| subquery.ordinal);
-            let Some(subquery) = position.ok().and_then(|at| run.subqueries.get(at)) else {
-                return Err(external(MeshError::internal("a plan requests an unknown sub-query")));
-            };
+            let subquery = &run.subqueries[position];
             let filters = if run.opener.accepts_join_keys(&scan.source) { &filters[..] } else { &[] };
             let narrowed = match dynamic_filter::required(filters)? {
                 Required::NoRows => {
@@ -191,9 +194,11 @@ impl ExecutionPlan for EdgeScanExec {
                 });
                 Ok(normalize_nans(&checked.map_err(external)?)?)
             });
-            Ok(checked.boxed())
+            Result::<_>::Ok(checked.boxed())
         });
-        let batches = opened.try_flatten().inspect_ok(move |batch| {
+        let batches = opened.try_flatten().boxed();
+        let batches = if is_early { read_ahead(batches) } else { batches };
+        let batches = batches.inspect_ok(move |batch| {
             batch.record_output(&metrics);
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches)))

@@ -7,7 +7,7 @@
 //! | `common_tables` | keeps the rows of parts that are used several times |
 //! | `distributed` | runs parts of a plan on workers |
 //! | `hidden` | keeps rules away from operators that are finished |
-//! | `planner`, `edge_scan` | the leaf that reads one sub-query |
+//! | `planner`, `edge_scan`, `read_ahead` | the leaf that reads one sub-query |
 //! | `dynamic_filter`, `shared_scans`, `snapshots`, `blocking`, `largest_source` | how and where sub-queries are read |
 //! | `bounded`, `list_shuffle`, `merge` | limit the memory of operators, and merge their partitions repeatably |
 //! | `spilling` | groups and joins in parts, if they do not fit into memory |
@@ -32,6 +32,7 @@ mod outline;
 pub(crate) mod plan;
 mod plan_size;
 mod planner;
+mod read_ahead;
 mod resumable;
 pub mod session;
 mod shared_scans;

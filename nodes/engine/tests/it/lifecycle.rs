@@ -74,6 +74,46 @@ async fn build_sides_and_scalar_sub_queries_block() {
     assert!(!plain.subqueries()[0].blocks_consumer);
 }
 
+/// Sources of which none answers before two have been asked.
+struct Together {
+    sources: Arc<dyn SubqueryOpener>,
+    asked: tokio::sync::watch::Sender<usize>,
+}
+
+#[async_trait]
+impl SubqueryOpener for Together {
+    async fn open(&self, subquery: &SubqueryPlan) -> Result<BatchStream> {
+        self.asked.send_modify(|asked| *asked += 1);
+        self.asked.subscribe().wait_for(|asked| *asked >= 2).await.unwrap();
+        self.sources.open(subquery).await
+    }
+}
+
+fn three() -> World {
+    let [parts, suppliers, items] = ["part", "supplier", "lineitem"].map(|name| tpch(&[name]));
+    World::new(&[("parts", Sqlite, &parts), ("suppliers", Sqlite, &suppliers), ("lake", DataFusion, &items)])
+}
+
+const STAR: &str = "select p_brand, s_name, count(*) from lineitem join part on p_partkey = l_partkey \
+                    join supplier on s_suppkey = l_suppkey where p_size < 9 and s_nationkey < 9 group by 1, 2";
+
+#[tokio::test]
+async fn the_small_sides_of_several_joins_are_read_at_the_same_time() {
+    let world = three();
+    let opener = Together { sources: world.opener(), asked: tokio::sync::watch::Sender::new(0) };
+    let batches = world.plan(STAR).await.unwrap().execute(Arc::new(opener)).unwrap();
+    let answer = tokio::time::timeout(std::time::Duration::from_secs(60), batches.try_collect::<Vec<_>>()).await;
+    let mut answer = rows(&answer.unwrap().unwrap());
+    let mut expected = rows(&world.expected(STAR).await.unwrap());
+    answer.sort();
+    expected.sort();
+    assert!(!expected.is_empty());
+    assert_eq!(answer, expected);
+    // The large table still waits for the keys of both joins.
+    let large = world.take_opened().pop().unwrap();
+    assert!(large.contains("lineitem") && large.contains("WHERE"), "{large}");
+}
+
 /// Endless batches that count how many of them have been read and how many streams are open.
 struct Endless {
     open: Arc<AtomicUsize>,
