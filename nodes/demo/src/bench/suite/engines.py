@@ -92,11 +92,12 @@ def ask_trino(port: int, sql: str) -> list[list[Any]]:
         raise
 
 
-def wait_for_trino(server: subprocess.Popen[bytes], port: int) -> str:
+def wait_for_trino(server: subprocess.Popen[bytes], port: int, sql: str) -> str:
+    """Repeats a statement until Trino has started far enough to run it, and returns its first value."""
     deadline = time.monotonic() + TRINO_START_SECONDS_MAX
     while True:
         try:
-            return str(ask_trino(port, "SELECT node_version FROM system.runtime.nodes")[0][0])
+            return str(ask_trino(port, sql)[0][0])
         except (OSError, RuntimeError, IndexError):
             if server.poll() is not None or time.monotonic() > deadline:
                 raise
@@ -118,7 +119,7 @@ def open_trino(files: list[pathlib.Path], postgres: str, program: str) -> Iterat
                 command, stdout=log, stderr=log, env=os.environ | {"PATH": path}, start_new_session=True
             )
         try:
-            version = wait_for_trino(server, port)
+            version = wait_for_trino(server, port, "SELECT node_version FROM system.runtime.nodes")
             ask_trino(port, "CREATE SCHEMA tpcds")
             for file in files:
                 (folder := home / file.stem).mkdir()
@@ -127,8 +128,8 @@ def open_trino(files: list[pathlib.Path], postgres: str, program: str) -> Iterat
                 columns = ", ".join(f"{column} {kind}" for column, kind in zip(table.columns, table.types, strict=True))
                 place = f"external_location = '{folder.as_uri()}', format = 'PARQUET'"
                 ask_trino(port, f"CREATE TABLE {file.stem} ({columns}) WITH ({place})")
-                # It takes no statistics from the files themselves.
-                ask_trino(port, f"ANALYZE {file.stem}")
+                # Trino takes no statistics from the files, and announces its node as a worker only after a while.
+                wait_for_trino(server, port, f"ANALYZE {file.stem}")
             for (dimension,) in ask_trino(port, "SHOW TABLES FROM pg.tpcds"):
                 ask_trino(port, f"CREATE VIEW {dimension} AS SELECT * FROM pg.tpcds.{dimension}")
             yield version, lambda sql: len(ask_trino(port, sql))
