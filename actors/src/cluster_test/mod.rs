@@ -222,7 +222,9 @@ impl World {
         .await;
         for node in self.nodes.iter().flatten() {
             let peers = node.ctx().peers().unwrap();
-            until("all can be called", || peers.members(&Role::Policy).len() == self.nodes.len()).await;
+            for role in [Role::Policy, Role::Coordinator] {
+                until("all can be called", || peers.members(&role).len() == self.nodes.len()).await;
+            }
         }
     }
 
