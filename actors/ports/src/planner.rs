@@ -260,6 +260,10 @@ pub trait SubqueryOpener: Send + Sync {
     fn accepts_join_keys(&self, _source: &SourceName) -> bool {
         true
     }
+    /// Whether a source has enough connections for sub-queries whose rows the plan does not need yet.
+    fn has_spare_connections(&self, _source: &SourceName) -> bool {
+        true
+    }
     /// What earlier runs of the statement have left.
     fn merge_order(&self) -> MergeOrder {
         MergeOrder::default()

@@ -53,6 +53,10 @@ impl SubqueryOpener for Hosted {
         self.opener.accepts_join_keys(source)
     }
 
+    fn has_spare_connections(&self, source: &SourceName) -> bool {
+        self.opener.has_spare_connections(source)
+    }
+
     fn list_attempts(&self) -> Vec<AttemptFigures> {
         self.opener.list_attempts()
     }

@@ -12,6 +12,10 @@ use crate::ports::{
     worker::Workers,
 };
 
+/// Fewest connections of a source with which sub-queries are read ahead. With fewer, those could take the connection
+/// that the plan waits for: a snapshot holds another one.
+const AMPLE_CONNECTIONS_MIN: u32 = 4;
+
 pub(super) struct Opener {
     pub run: Arc<Run>,
     /// The crew ends with the execution, which sub-queries may outlive.
@@ -56,5 +60,27 @@ impl SubqueryOpener for Opener {
 
     fn accepts_join_keys(&self, source: &SourceName) -> bool {
         self.run.facts.ctx.mesh.state().sources.get(source).is_none_or(|source| source.spec.accepts_join_keys())
+    }
+
+    fn has_spare_connections(&self, source: &SourceName) -> bool {
+        let state = self.run.facts.ctx.mesh.state();
+        let option = state.sources.get(source).and_then(|source| source.spec.options.get("connections_max"));
+        option.is_none_or(|connections| is_ample(connections))
+    }
+}
+
+/// Returns whether so many connections leave room to read ahead. A value that only an edge can read, such as `env:NAME`,
+/// may be small.
+fn is_ample(connections: &str) -> bool {
+    connections.parse().is_ok_and(|connections: u32| connections >= AMPLE_CONNECTIONS_MIN)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn few_or_unknown_connections_are_not_ample() {
+        assert_eq!(["1", "3", "env:POOL", "4", "256"].map(is_ample), [false, false, false, true, true]);
     }
 }

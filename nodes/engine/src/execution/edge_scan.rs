@@ -161,7 +161,8 @@ impl ExecutionPlan for EdgeScanExec {
             return Err(external(MeshError::internal("a plan requests an unknown sub-query")));
         };
         // A sub-query that takes the keys of a join has to wait for them.
-        let is_early = filters.is_empty() && is_worth_reading_ahead(&run.subqueries[position], &run.subqueries);
+        let is_early =
+            filters.is_empty() && is_worth_reading_ahead(&run.subqueries[position], &run.subqueries, &*run.opener);
         let opened = futures::stream::once(async move {
             let subquery = &run.subqueries[position];
             let filters = if run.opener.accepts_join_keys(&scan.source) { &filters[..] } else { &[] };

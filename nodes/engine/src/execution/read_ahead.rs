@@ -10,18 +10,26 @@ use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use greylag_ports::planner::SubqueryPlan;
+use greylag_ports::planner::{SubqueryOpener, SubqueryPlan};
 use greylag_protocol::MeshError;
 
 use crate::{error::external, thresholds::READ_AHEAD_BYTES_MAX};
 
 type Batches = BoxStream<'static, Result<RecordBatch>>;
 
-/// Returns whether a sub-query is a small build side, and the plan has another build side to read meanwhile.
-pub(super) fn is_worth_reading_ahead(subquery: &SubqueryPlan, all: &[SubqueryPlan]) -> bool {
+/// Returns whether a sub-query is a small build side, the plan has another build side to read meanwhile, and the source
+/// has connections for both.
+pub(super) fn is_worth_reading_ahead(
+    subquery: &SubqueryPlan,
+    all: &[SubqueryPlan],
+    opener: &dyn SubqueryOpener,
+) -> bool {
     let is_small = subquery.estimate.is_some_and(|estimate| estimate.bytes <= READ_AHEAD_BYTES_MAX);
     let is_other_build_side = |other: &SubqueryPlan| other.blocks_consumer && other.ordinal != subquery.ordinal;
-    subquery.blocks_consumer && is_small && all.iter().any(is_other_build_side)
+    subquery.blocks_consumer
+        && is_small
+        && all.iter().any(is_other_build_side)
+        && opener.has_spare_connections(&subquery.source)
 }
 
 /// Requests the first batch now. An error stays in the stream, so it matters only if the plan needs these rows.

@@ -14,7 +14,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use greylag_engine::EngineConfig;
 use greylag_ports::planner::{SubqueryOpener, SubqueryPlan};
 use greylag_protocol::{
-    ErrorCode, MeshError, Result,
+    ErrorCode, MeshError, Result, SourceName,
     schema::Dialect::{DataFusion, Sqlite},
     statement::BatchStream,
 };
@@ -112,6 +112,36 @@ async fn the_small_sides_of_several_joins_are_read_at_the_same_time() {
     // The large table still waits for the keys of both joins.
     let large = world.take_opened().pop().unwrap();
     assert!(large.contains("lineitem") && large.contains("WHERE"), "{large}");
+}
+
+/// Sources with few connections, which never answer.
+#[derive(Default)]
+struct Scarce {
+    asked: AtomicUsize,
+}
+
+#[async_trait]
+impl SubqueryOpener for Scarce {
+    async fn open(&self, _: &SubqueryPlan) -> Result<BatchStream> {
+        self.asked.fetch_add(1, Ordering::Relaxed);
+        std::future::pending().await
+    }
+
+    fn has_spare_connections(&self, _: &SourceName) -> bool {
+        false
+    }
+}
+
+#[tokio::test]
+async fn sources_with_few_connections_are_asked_only_for_rows_that_are_needed() {
+    let sources = Arc::new(Scarce::default());
+    let mut batches = three().plan(STAR).await.unwrap().execute(sources.clone()).unwrap();
+    // Every task of the plan gets many turns on this one thread.
+    for _ in 0..200 {
+        assert!(futures::poll!(batches.next()).is_pending());
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(sources.asked.load(Ordering::Relaxed), 1);
 }
 
 /// Endless batches that count how many of them have been read and how many streams are open.
