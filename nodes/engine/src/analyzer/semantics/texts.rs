@@ -230,8 +230,10 @@ fn read_byte_strings(texts: &ArrayRef) -> Result<ArrayRef> {
     }
     let read = |text| functions::read_bytes(text).map_or_else(|| exec_err!("a text is not a valid byte string"), Ok);
     let bytes = (0..texts.len()).map(|row| {
-        let text = text_at(texts, row).filter(|_| !texts.is_null(row));
-        text.map(read).transpose()
+        if texts.is_null(row) {
+            return Ok(None);
+        }
+        text_at(texts, row).map(read).transpose()
     });
     Ok(Arc::new(bytes.collect::<Result<BinaryArray>>()?))
 }

@@ -121,7 +121,7 @@ impl ScalarUDFImpl for WideArithmetic {
             _ => (raise_ten(result + right - left), raise_ten(left - right - result)),
         };
         let is_plain_division = self.operation == Operation::Divide && down == raise_ten(0);
-        let factor = i128::try_from(&up).ok().filter(|_| is_plain_division);
+        let factor = if is_plain_division { i128::try_from(&up).ok() } else { None };
         let operate = |left: i256, right: i256| {
             if let Some(quotient) = factor.and_then(|factor| divide_narrow(left.to_i128()?, factor, right.to_i128()?)) {
                 return Ok(i256::from_i128(quotient));
