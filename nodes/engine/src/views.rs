@@ -1,17 +1,15 @@
-//! Converts texts and bytes to and from Arrow's views. They are copied out of views before they leave a plan: a view
-//! would hold on to the pages of all rows that were read.
+//! Copies texts and bytes out of Arrow's views before they leave a plan: a view would hold on to the pages of all rows
+//! that were read.
 
 use std::sync::Arc;
 
 use arrow::{
     array::{
         Array, ArrayRef, AsArray, GenericByteArray, GenericByteViewArray, MAX_INLINE_VIEW_LEN, RecordBatch,
-        RecordBatchOptions, make_view,
+        RecordBatchOptions,
     },
     buffer::OffsetBuffer,
-    datatypes::{
-        BinaryType, BinaryViewType, ByteArrayType, ByteViewType, DataType, Field, Schema, StringViewType, Utf8Type,
-    },
+    datatypes::{BinaryType, ByteArrayType, ByteViewType, DataType, Field, Schema, Utf8Type},
     error::ArrowError,
 };
 
@@ -85,44 +83,11 @@ fn sum_lengths(lengths: impl Iterator<Item = u32>) -> Result<OffsetBuffer<i32>, 
     Ok(OffsetBuffer::new(ends.into()))
 }
 
-/// Reverses [`compact_column`], without a copy of long values.
-pub(crate) fn view_column(column: &ArrayRef) -> ArrayRef {
-    match column.data_type() {
-        DataType::Utf8 => view_values::<_, StringViewType>(column.as_string::<i32>()),
-        DataType::Binary => view_values::<_, BinaryViewType>(column.as_binary::<i32>()),
-        _ => column.clone(),
-    }
-}
-
-/// Arrow's cast branches on the length of each value. Here a short one is a load of a fixed size, and a mask removes
-/// the bytes of the next values.
-fn view_values<Plain, View>(array: &GenericByteArray<Plain>) -> ArrayRef
-where
-    Plain: ByteArrayType<Offset = i32>,
-    View: ByteViewType<Native = Plain::Native>,
-{
-    let bytes = array.value_data();
-    let views = array.value_offsets().windows(2).map(|ends| {
-        let start = ends[0] as usize;
-        let length = ends[1] as usize - start;
-        match bytes[start..].first_chunk() {
-            Some(padded) if length <= INLINE_BYTES => {
-                let value = u128::from_le_bytes(*padded) & ((1 << (8 * length)) - 1);
-                value << u32::BITS | length as u128
-            }
-            _ => make_view(&bytes[start..start + length], 0, start as u32),
-        }
-    });
-    let buffers = vec![array.values().clone()];
-    // SAFETY: each view holds or points to one whole value of a valid array of the same native type.
-    Arc::new(unsafe { GenericByteViewArray::<View>::new_unchecked(views.collect(), buffers, array.nulls().cloned()) })
-}
-
 #[cfg(test)]
 mod tests {
     #![expect(clippy::unwrap_used)]
     use arrow::{
-        array::{BinaryViewArray, BooleanArray, StringViewArray},
+        array::{BinaryViewArray, BooleanArray, StringViewArray, make_view},
         compute::{cast, nullif},
     };
     use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -147,11 +112,6 @@ mod tests {
                 compacted.validate_full().unwrap();
                 // Equal buffers: nothing that a NULL hides is sent along.
                 assert_eq!((&compacted, compacted.buffers()), (&expected, expected.buffers()), "round {round}");
-                let skipped = column.len() / 3;
-                let plain = compact_column(&column).unwrap().slice(skipped, column.len() - skipped);
-                let viewed = view_column(&plain).to_data();
-                viewed.validate_full().unwrap();
-                assert_eq!(viewed, column.slice(skipped, plain.len()).to_data(), "round {round}");
             }
         }
     }

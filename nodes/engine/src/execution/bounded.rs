@@ -46,7 +46,7 @@ use crate::{
     operator::{replace_inputs, take_only_input},
     operator_methods,
     optimizer::workarounds::nested_loops::guard_build_sides,
-    views::{compact_column, compact_type, view_column},
+    views::{compact_column, compact_type},
 };
 
 /// Most bytes of rows that are expanded or unnested at a time. A row that is larger is processed alone.
@@ -350,8 +350,6 @@ impl BoundedStream {
                 Ok(Arc::clone(column))
             } else if compact_type(column.data_type()) == field.data_type() {
                 compact_column(column)
-            } else if compact_type(field.data_type()) == column.data_type() {
-                Ok(view_column(column))
             } else {
                 cast(column, field.data_type())
             }

@@ -80,10 +80,8 @@ pub(super) static DECODE_BASE64: Scalar = scalar!(Times(2), "decode" => form(&[T
 pub(super) static TO_HEX: Scalar = scalar!(Constants, "to_hex" => form(&[Integer], Gives::Always(DataType::Utf8), |args| {
     args.write_texts(|row, out| {
         let bits = args.integer(0, row)? as u32;
-        for place in (0..bits.max(1).ilog2() / 4 + 1).rev() {
-            let digit = bits >> (4 * place) & 15;
-            out.push(char::from(b"0123456789abcdef"[digit as usize]));
-        }
+        let places = 0..=bits.max(1).ilog2() / 4;
+        out.extend(places.rev().filter_map(|place| char::from_digit(bits >> (4 * place) & 15, 16)));
         Some(Ok(()))
     })
 }));

@@ -19,8 +19,7 @@ use super::{
 };
 use crate::{
     functions::key_set::{FUNCTION, KeySet},
-    numbers::count_range,
-    numbers::number,
+    numbers::{count_range, number},
     thresholds::{FILE_KEYS_MAX, KEYS_MAX, KEYS_PART_MAX, KEYS_PART_OF_ROWS_MAX},
 };
 
