@@ -27,6 +27,7 @@ use tokio::{
 
 use super::{
     nice::{self, ThreadNumber},
+    processor::LaneThreads,
     shutdown::shut_down_aside,
 };
 
@@ -66,12 +67,10 @@ struct State {
 #[derive(Debug)]
 struct Used {
     since: Instant,
-    threads: Threads,
+    threads: LaneThreads,
     /// Raising a thread's priority again needs privileges, so a lowered lane is not reused.
     lowered: bool,
 }
-
-type Threads = Arc<Mutex<Vec<ThreadNumber>>>;
 
 impl Lanes {
     /// Tasks that wait for a free lane run on `waiting`.
@@ -153,7 +152,7 @@ impl Lanes {
     fn lower(&self, now: Instant) {
         for used in self.state.lock().used.values_mut().filter(|used| !used.lowered && now - used.since >= LONG) {
             used.lowered = true;
-            used.threads.lock().iter().for_each(|thread| thread.lower(nice::LONG));
+            used.threads.list_numbers().iter().for_each(|thread| thread.lower(nice::LONG));
         }
     }
 }
@@ -171,14 +170,15 @@ struct Lane {
     runtime: Background,
     workers: usize,
     /// The threads that are running.
-    threads: Threads,
+    threads: LaneThreads,
 }
 
 impl Lane {
     /// `None` if the system cannot start more threads.
     fn new(workers: usize) -> Option<Self> {
-        let threads = Threads::default();
-        let (started, stopped) = (threads.clone(), threads.clone());
+        let threads = LaneThreads::default();
+        let started = threads.clone();
+        let stopped = threads.clone();
         // After a panic, the list of threads is dropped too.
         let building = catch_unwind(AssertUnwindSafe(move || {
             Builder::new_multi_thread()
@@ -186,11 +186,10 @@ impl Lane {
                 .thread_name("greylag-lane")
                 .thread_stack_size(QUERY_STACK_BYTES)
                 .on_thread_start(move || {
-                    let own = ThreadNumber::own();
-                    own.lower(nice::QUERY);
-                    started.lock().push(own);
+                    ThreadNumber::own().lower(nice::QUERY);
+                    started.enter();
                 })
-                .on_thread_stop(move || stopped.lock().retain(|thread| *thread != ThreadNumber::own()))
+                .on_thread_stop(move || stopped.leave())
                 .enable_all()
                 .build()
         }));
@@ -410,7 +409,7 @@ mod tests {
         let priorities = || -> Vec<i32> {
             // SAFETY: the arguments are plain numbers.
             let of = |thread: &ThreadNumber| unsafe { libc::getpriority(libc::PRIO_PROCESS as _, thread.raw()) };
-            numbers.lock().iter().map(of).collect()
+            numbers.list_numbers().iter().map(of).collect()
         };
         assert!(!priorities().is_empty());
         until(|| priorities().iter().all(|nice| *nice >= nice::LONG)).await;

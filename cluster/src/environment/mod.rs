@@ -2,7 +2,7 @@
 //! disk, and threads for blocking work. Production code gets [`Environment::real`]; no code below uses the real clock,
 //! disk or sockets directly.
 
-use std::{any::Any, fmt::Debug, io, net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc};
+use std::{any::Any, fmt::Debug, io, net::SocketAddr, path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
 use futures::FutureExt;
 use greylag_protocol::{MeshError, NodeId};
@@ -15,6 +15,7 @@ mod isolated;
 mod lanes;
 mod mdns;
 mod nice;
+mod processor;
 mod replacement;
 mod scratch;
 mod shutdown;
@@ -27,6 +28,7 @@ pub use greylag_ports::Cores;
 use isolated::{NoNetwork, VolatileDisk};
 pub use lanes::{LANES_MAX, QUERY_STACK_BYTES};
 use mdns::MulticastDns;
+pub use processor::LaneClock;
 pub(crate) use replacement::is_unused;
 pub use replacement::name_former_folder;
 pub use scratch::MemoryScratch;
@@ -172,6 +174,12 @@ pub trait QuerySpawner: Debug + Send + Sync + 'static {
     /// run it, and outlive the caller.
     fn within(&self, work: Pin<Box<dyn Future<Output = ()> + Send>>) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         work
+    }
+
+    /// Returns the processor time of the calling thread. The default is for simulations, in which computing takes no
+    /// time.
+    fn measure_thread(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// For work that may compute for long without yielding, unless it shares its threads. `kept` is dropped once the

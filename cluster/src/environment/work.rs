@@ -7,6 +7,7 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use tokio::{
@@ -18,6 +19,7 @@ use super::{
     Blocking, Cores, QuerySpawner,
     lanes::{Lanes, QUERY_STACK_BYTES},
     nice::{self, ThreadNumber},
+    processor,
     shutdown::shut_down_aside,
 };
 
@@ -72,6 +74,10 @@ impl QuerySpawner for QueryThreads {
             Some(runtime) => Box::pin(Within { runtime: runtime.handle().clone(), work }),
             None => work,
         }
+    }
+
+    fn measure_thread(&self) -> Duration {
+        processor::measure_thread()
     }
 
     fn compute(
