@@ -20,6 +20,7 @@ use crate::{
     ports::{
         coordinator::BearerIssuer,
         edge::{ConnectorFactory, Secrets},
+        history::HistoryStore,
         planner::QueryEngine,
     },
     quota::Quotas,
@@ -27,6 +28,7 @@ use crate::{
     roles::drain::Work,
     rpc::{Peers, RoleDirectory},
     spill::SpillSpace,
+    stage_store::StageStore,
     supervision::{ActorHome, tree::ActorTree},
     task::Computing,
     trace::Tracer,
@@ -80,6 +82,7 @@ pub struct NodeCtx {
     pub stopping: CancellationToken,
     /// Permits for the calls that store or delete memories.
     pub(crate) memory_writes: Arc<Semaphore>,
+    pub(crate) stage_store: Arc<StageStore>,
     pub(crate) chaos: Chaos,
     pub(crate) peers: OnceLock<Arc<dyn Peers>>,
 }
@@ -93,6 +96,11 @@ impl NodeCtx {
     /// The supervision tree as `system.actors` shows it.
     pub fn tree(&self) -> &ActorTree {
         &self.home.tree
+    }
+
+    /// Lets the stages of long statements keep their output in this store.
+    pub fn use_stage_store(&self, store: Arc<dyn HistoryStore>) {
+        self.stage_store.set(store);
     }
 
     /// Calls to role actors, on this node and on others. GL5005 before the node has started.

@@ -18,6 +18,7 @@ mod faults;
 #[cfg(test)]
 mod fixture;
 pub mod history;
+mod kept;
 pub mod limits;
 mod management;
 mod memories;
@@ -41,6 +42,7 @@ mod scheduler;
 mod sealed;
 pub mod service;
 pub mod spill;
+mod stage_store;
 pub mod supervision;
 mod system_catalog;
 pub mod system_tables;

@@ -25,6 +25,7 @@ const STEP: &str = "greylag_step_seconds";
 const ROWS: &str = "greylag_returned_rows_total";
 const BYTES: &str = "greylag_returned_bytes_total";
 const STAGE_BYTES: &str = "greylag_stage_bytes_total";
+const REPEATED_TASKS: &str = "greylag_repeated_tasks_total";
 const CACHE: &str = "greylag_cache_lookups_total";
 const RUNS: &str = "greylag_scheduled_runs_total";
 const PROMISES: &str = "greylag_contract_promises";
@@ -78,7 +79,7 @@ const fn metric(name: &'static str, kind: Kind, labels: &'static [&'static str],
 use Kind::{Counter as Sum, Gauge, Histogram};
 
 /// All metrics.
-pub const METRICS: [Metric; 36] = [
+pub const METRICS: [Metric; 37] = [
     metric(STATEMENTS, Sum, &["gateway", "outcome", "code", "door"], "finished statements; `door` is deprecated"),
     metric(LATENCY, Histogram, &["gateway", "outcome"], "time of a whole statement, from its arrival to its last row"),
     metric(AGENT_ERRORS, Sum, &["organisation", "agent", "code"], "failed statements of agents"),
@@ -86,6 +87,7 @@ pub const METRICS: [Metric; 36] = [
     metric(ROWS, Sum, &[], "rows returned to clients"),
     metric(BYTES, Sum, &[], "bytes of the rows returned to clients, as batches in memory"),
     metric(STAGE_BYTES, Sum, &["direction"], "bytes of rows between stages, `sent` to or `received` from other nodes"),
+    metric(REPEATED_TASKS, Sum, &["cause"], "tasks of this coordinator's statements that were started again"),
     metric(CACHE, Sum, &["outcome"], "statements that could be cached, by the tier that had their result, or `miss`"),
     metric(RUNS, Sum, &["code"], "refreshes and checks that this node has ended; `code` is empty unless they failed"),
     metric(PROMISES, Gauge, &["kind", "status"], "promises of all contracts of the mesh, as in system.contracts"),
@@ -302,6 +304,10 @@ pub fn count_stage_bytes(direction: &'static str, bytes: usize) {
     counter!(STAGE_BYTES, "direction" => direction).increment(bytes as u64);
 }
 
+pub fn count_repeated_task(cause: &str) {
+    counter!(REPEATED_TASKS, "cause" => cause.to_owned()).increment(1);
+}
+
 /// Counts a finished sub-query attempt. `rule` is the one under which it was started.
 pub fn attempt(source: &str, rule: &str, outcome: Outcome) {
     static SOURCES: Known = Known::new(SOURCES_MAX);
@@ -468,6 +474,7 @@ mod tests {
             (0..=METERED_MAX).for_each(|n| count_agent_error("clinic", &n.to_string(), ErrorCode::Denied));
             returned(7, 4_096);
             count_stage_bytes("sent", 9);
+            count_repeated_task("worker_lost");
             count_cache_lookup("disk");
             count_run(None);
             let value = Contract { freshness_ms: Some(1), ..Contract::default() };

@@ -15,6 +15,7 @@
 //! ├── leader-watch   has a majority confirm the leader, for the list of problems
 //! ├── key-sharing    passes the keys of sealed credentials on to new edges
 //! ├── drain          reports the idle roles of a draining node
+//! ├── stage-sweep    deletes the output of ended statements from the object store of stages
 //! ├── quota          obtains this node's share of the mesh's quotas
 //! ├── audit          writes the audit chain and commits its head
 //! └── history        writes statements, events, usage and load to disk, and copies them to an object store
@@ -143,13 +144,18 @@ impl Node {
         let draining = ChildSpec::task(&ctx.home, "drain", move || drain::watch(reported_to.clone(), work.clone()));
         let holder = mesh.clone();
         let sharing = ChildSpec::task(&ctx.home, "key-sharing", move || sealed::share_keys(holder.clone()));
+        let sweeping = ctx.clone();
+        let sweep = ChildSpec::task(&ctx.home, "stage-sweep", move || {
+            sweeping.stage_store.clone().keep_sweeping(sweeping.mesh.clone())
+        });
         let spending = ctx.quota.clone();
         let quota = ChildSpec::task(&ctx.home, "quota", move || quota::drive(spending.clone()));
         // Opened before anything that has to be recorded can arrive.
         ctx.audit.open().await;
         let recording = ctx.audit.clone();
         let audit = ChildSpec::task(&ctx.home, "audit", move || audit::drive(recording.clone()));
-        let last = vec![roles, placement, health, leader, sharing, draining, quota, audit, recorder::child_spec(&ctx)];
+        let last =
+            vec![roles, placement, health, leader, sharing, draining, sweep, quota, audit, recorder::child_spec(&ctx)];
         let children = [vec![peers_spec], services, last].concat();
         let root =
             Supervisor::spawn(&ctx.home, "node", Strategy::RestForOne, Budget::endless(), children, None).await?;
@@ -261,6 +267,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
         vitals: Arc::default(),
         stopping: CancellationToken::new(),
         memory_writes: Arc::new(Semaphore::new(memories::WRITES_MAX)),
+        stage_store: Arc::default(),
         chaos: Default::default(),
         peers: std::sync::OnceLock::new(),
     })

@@ -36,10 +36,15 @@ impl SpillSpace {
         Arc::new(Self { scratch, blocking, used })
     }
 
-    /// Returns a new file. It is created on disk with the first write.
+    /// Returns a new file for batches. It is created on disk with the first write.
     pub fn file(self: &Arc<Self>) -> SpillFile {
-        let content = Content { space: self.clone(), file: None, codec: None, end: 0 };
-        SpillFile { space: self.clone(), content: Arc::new(Mutex::new(content)) }
+        SpillFile { bytes: self.open_byte_file(), codec: Arc::default() }
+    }
+
+    /// Returns a new file for bytes that their owner has encrypted.
+    pub(crate) fn open_byte_file(self: &Arc<Self>) -> ByteFile {
+        let content = Content { space: self.clone(), file: None, end: 0 };
+        ByteFile { blocking: self.blocking.clone(), content: Arc::new(Mutex::new(content)) }
     }
 
     /// Bytes on disk.
@@ -72,7 +77,15 @@ pub struct Place {
 /// A file with batches of one schema. Clones refer to the same file.
 #[derive(Debug, Clone)]
 pub struct SpillFile {
-    space: Arc<SpillSpace>,
+    bytes: ByteFile,
+    /// The first batch decides the schema.
+    codec: Arc<Mutex<Option<Codec>>>,
+}
+
+/// A file that grows at its end. Clones refer to the same file.
+#[derive(Debug, Clone)]
+pub(crate) struct ByteFile {
+    blocking: Arc<dyn Blocking>,
     content: Arc<Mutex<Content>>,
 }
 
@@ -80,7 +93,6 @@ pub struct SpillFile {
 struct Content {
     space: Arc<SpillSpace>,
     file: Option<Box<dyn ScratchFile>>,
-    codec: Option<Codec>,
     end: u64,
 }
 
@@ -100,12 +112,40 @@ impl std::fmt::Debug for Codec {
 impl SpillFile {
     /// Appends a batch. GL5006 if the node's limit is reached or the disk is full.
     pub async fn write(&self, batch: RecordBatch) -> Result<Place> {
-        self.run(move |content| content.write(&batch)).await
+        let codec = self.codec.clone();
+        let write = move |content: &mut Content| {
+            let mut codec = codec.lock();
+            let codec = match &mut *codec {
+                Some(codec) => codec,
+                none => none.insert(Codec::new(batch.schema())?),
+            };
+            let payload = codec.cipher.encrypt(content.end, codec.encoder.batch(&batch)?)?;
+            Ok(Place { offset: content.append(&payload)?, bytes: payload.len() as u64, rows: batch.num_rows() as u64 })
+        };
+        self.bytes.run(write).await
     }
 
     /// Reads a batch back.
     pub async fn read(&self, place: Place) -> Result<RecordBatch> {
-        self.run(move |content| content.read(place)).await
+        let codec = self.codec.clone();
+        let read = move |content: &mut Content| {
+            let payload = content.read(place.offset, place.bytes)?;
+            let mut codec = codec.lock();
+            let codec = codec.as_mut().ok_or_else(report_early_read)?;
+            codec.read(codec.cipher.decrypt(place.offset, payload).ok_or_else(report_damage)?.into())
+        };
+        self.bytes.run(read).await
+    }
+}
+
+impl ByteFile {
+    /// Appends bytes, and returns their offset. GL5006 if the node's limit is reached or the disk is full.
+    pub(crate) async fn append(&self, bytes: Vec<u8>) -> Result<u64> {
+        self.run(move |content| content.append(&bytes)).await
+    }
+
+    pub(crate) async fn read(&self, offset: u64, bytes: u64) -> Result<Vec<u8>> {
+        self.run(move |content| content.read(offset, bytes)).await
     }
 
     async fn run<T: Send + 'static>(&self, work: impl FnOnce(&mut Content) -> Result<T> + Send + 'static) -> Result<T> {
@@ -116,40 +156,38 @@ impl SpillFile {
             // The caller may no longer be waiting.
             let _ = reply.send(work(&mut content));
         };
-        self.space.blocking.run(Box::new(job)).await;
+        self.blocking.run(Box::new(job)).await;
         done.await.unwrap_or_else(|_| Err(MeshError::internal("an operation on a spill file was lost")))
     }
 }
 
 impl Content {
-    fn write(&mut self, batch: &RecordBatch) -> Result<Place> {
-        if self.codec.is_none() {
-            self.codec = Some(Codec::new(batch.schema())?);
-        }
-        let Some(codec) = &mut self.codec else { return Err(MeshError::internal("a spill file has no schema")) };
-        let payload = codec.cipher.encrypt(self.end, codec.encoder.batch(batch)?)?;
-        let place = Place { offset: self.end, bytes: payload.len() as u64, rows: batch.num_rows() as u64 };
-        self.space.reserve(place.bytes, self.end)?;
+    fn append(&mut self, payload: &[u8]) -> Result<u64> {
+        let offset = self.end;
+        let bytes = payload.len() as u64;
+        self.space.reserve(bytes, offset)?;
         let file = match &mut self.file {
             Some(file) => Ok(file),
             none => self.space.scratch.file().map(|file| none.insert(file)),
         };
-        if let Err(error) = file.and_then(|file| file.write_at(place.offset, &payload)) {
-            self.space.used.release(place.bytes);
+        if let Err(error) = file.and_then(|file| file.write_at(offset, payload)) {
+            self.space.used.release(bytes);
             return Err(refused(&error));
         }
-        self.end += place.bytes;
-        Ok(place)
+        self.end += bytes;
+        Ok(offset)
     }
 
-    fn read(&mut self, place: Place) -> Result<RecordBatch> {
-        let (Some(file), Some(codec)) = (&self.file, &mut self.codec) else {
-            return Err(MeshError::internal("a spill file was read before it was written"));
-        };
-        let mut payload = vec![0; usize::try_from(place.bytes).unwrap_or(usize::MAX)];
-        file.read_at(place.offset, &mut payload).map_err(|error| refused(&error))?;
-        codec.read(codec.cipher.decrypt(place.offset, payload).ok_or_else(report_damage)?.into())
+    fn read(&self, offset: u64, bytes: u64) -> Result<Vec<u8>> {
+        let file = self.file.as_ref().ok_or_else(report_early_read)?;
+        let mut payload = vec![0; usize::try_from(bytes).unwrap_or(usize::MAX)];
+        file.read_at(offset, &mut payload).map_err(|error| refused(&error))?;
+        Ok(payload)
     }
+}
+
+fn report_early_read() -> MeshError {
+    MeshError::internal("a spill file was read before it was written")
 }
 
 impl Drop for Content {
@@ -239,9 +277,9 @@ mod tests {
         let file = fixture::space(1 << 20).file();
         let place = file.write(RecordBatch::try_from_iter([("t", texts)]).unwrap()).await.unwrap();
         let mut bytes = vec![0; place.bytes as usize];
-        file.content.lock().file.as_ref().unwrap().read_at(0, &mut bytes).unwrap();
+        file.bytes.content.lock().file.as_ref().unwrap().read_at(0, &mut bytes).unwrap();
         assert!(!String::from_utf8_lossy(&bytes).contains("confidential"));
-        file.content.lock().file.as_mut().unwrap().write_at(9, &[!bytes[9]]).unwrap();
+        file.bytes.content.lock().file.as_mut().unwrap().write_at(9, &[!bytes[9]]).unwrap();
         assert_eq!(file.read(place).await, Err(report_damage()));
     }
 

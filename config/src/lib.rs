@@ -25,6 +25,7 @@ mod places;
 mod principal;
 mod resource;
 mod scheduled;
+mod stages;
 mod trigger;
 mod vault;
 pub mod yaml;
@@ -42,4 +43,5 @@ pub use outbound::{Embeddings, Model, Traces};
 pub use resource::{
     parse_declarations, parse_resources, parse_utc_offset, read_mesh_dashboard, resource_json, resource_yaml,
 };
+pub use stages::Stages;
 pub use vault::{Vault, VaultMethod};

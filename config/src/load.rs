@@ -184,11 +184,12 @@ pub fn parse_value(key: &str, text: &str) -> Value {
 }
 
 /// Maps with user-defined keys. They are not flattened.
-const MAPS: [&str; 9] = [
+const MAPS: [&str; 10] = [
     "labels",
     "adbc",
     "cache.store",
     "history.store",
+    "stages.store",
     "traces.headers",
     "identity.certificates.roles",
     "identity.certificates.may",

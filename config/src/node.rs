@@ -20,6 +20,7 @@ use crate::{
     identity::{Gateway, Identity},
     machine::{choose_node_memory, choose_query_memory},
     outbound::{Embeddings, Model, Traces},
+    stages::Stages,
     vault::Vault,
 };
 
@@ -85,6 +86,7 @@ pub struct NodeConfig {
     pub audit: Audit,
     pub history: History,
     pub cache: Cache,
+    pub stages: Stages,
     pub model: Model,
     pub embeddings: Embeddings,
     pub traces: Traces,
@@ -234,6 +236,7 @@ impl Default for NodeConfig {
             audit: Audit::default(),
             history: History::default(),
             cache: Cache::default(),
+            stages: Stages::default(),
             model: Model::default(),
             embeddings: Embeddings::default(),
             traces: Traces::default(),

@@ -28,6 +28,9 @@ pub struct SessionOptions {
     pub time_zone: Option<String>,
     #[serde(default, skip_serializing_if = "Distribution::is_auto")]
     pub distribution: Distribution,
+    /// Older nodes ignore it, and stream the output of all stages.
+    #[serde(default, skip_serializing_if = "StageOutput::is_auto")]
+    pub stage_output: StageOutput,
     /// Nodes below `Level::AGENTS` would ignore it.
     #[serde(default, skip_serializing_if = "StatementDialect::is_native")]
     pub dialect: StatementDialect,
@@ -69,9 +72,10 @@ impl SessionOptions {
 
     /// Those that a plan depends on; the others as they are by default.
     pub fn for_planning(&self) -> Self {
-        let Self { delivery, batch_rows, resumable, distribution, .. } = *self;
+        let Self { delivery, batch_rows, resumable, distribution, stage_output, .. } = *self;
         Self {
             distribution,
+            stage_output,
             delivery: delivery.for_other_nodes(),
             batch_rows,
             resumable,
@@ -92,6 +96,7 @@ impl Default for SessionOptions {
             search_path: Vec::new(),
             time_zone: None,
             distribution: Distribution::Auto,
+            stage_output: StageOutput::Auto,
             dialect: StatementDialect::PostgreSql,
             repair: RepairMode::Suggest,
             partial_results: false,
@@ -210,6 +215,40 @@ impl Distribution {
 
     pub fn find(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|distribution| distribution.name() == name)
+    }
+
+    pub fn is_auto(&self) -> bool {
+        *self == Self::Auto
+    }
+}
+
+/// How rows pass from one stage of a distributed statement to the next.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum StageOutput {
+    /// Output is kept if the statement is estimated to run for long.
+    #[default]
+    Auto,
+    /// Each task stores its output, so a lost worker costs only its own tasks.
+    Kept,
+    /// All stages run at the same time, so a lost worker repeats the statement.
+    Streamed,
+}
+
+impl StageOutput {
+    pub const ALL: [Self; 3] = [Self::Auto, Self::Kept, Self::Streamed];
+
+    /// Returns the name that `SET greylag.stage_output` takes.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::Kept => "kept",
+            Self::Streamed => "streamed",
+        }
+    }
+
+    pub fn find(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|output| output.name() == name)
     }
 
     pub fn is_auto(&self) -> bool {

@@ -33,7 +33,7 @@ use crate::{
 };
 pub use crate::{
     job::{JobState, Progress},
-    options::{Delivery, Distribution, SessionOptions, WideDecimals},
+    options::{Delivery, Distribution, SessionOptions, StageOutput, WideDecimals},
 };
 
 /// Batches of one result, in order, ending after the last row or at the first error. Dropping it cancels the query.

@@ -15,6 +15,7 @@ pub mod coverage {
     pub const TORN_WRITE: &str = "torn write";
     pub const RESULT_RESUMED: &str = "result resumed";
     pub const STAGES: &str = "stages on workers";
+    pub const TASK_REPEATED: &str = "task repeated";
     pub const ACCESS_REVOKED: &str = "access revoked";
     pub const VIEW_REFRESHED: &str = "view refreshed";
     pub const LINK_RELAYED: &str = "link relayed";

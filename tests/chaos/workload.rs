@@ -21,7 +21,7 @@ use greylag_node::{
 };
 use greylag_protocol::{
     ErrorCode, MeshError,
-    statement::{Distribution, SessionOptions},
+    statement::{Distribution, SessionOptions, StageOutput},
 };
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -94,7 +94,8 @@ enum Habit {
     Reader,
 }
 
-/// The clients of a run. The statements of two have tasks on every node, so each kill is that of a worker too.
+/// The clients of a run. The statements of two have tasks on every node, so each kill is that of a worker too. The
+/// one of them that fails over keeps the output of its stages.
 const HABITS: [(Habit, Distribution); 7] = [
     (Habit::OneGateway, Distribution::Auto),
     (Habit::OneGateway, Distribution::Auto),
@@ -193,6 +194,9 @@ impl Client {
     async fn connect(&self, deadline: Duration) -> Result<Connection, MeshError> {
         let mut options =
             SessionOptions { timeout: Some(deadline), distribution: self.distribution, ..SessionOptions::default() };
+        if self.habit == Habit::Failover {
+            options.stage_output = StageOutput::Kept;
+        }
         if self.habit == Habit::OneGateway {
             return Connection::with_options(&gateway(self.gateway).to_string(), &self.token, options).await;
         }

@@ -13,7 +13,7 @@ use greylag_protocol::{
     ErrorCode, SourceName,
     principal::{Principal, PrincipalKind},
     state::{Budget, GovernanceSettings, Resource, SourceSpec},
-    statement::{AdminCall, AdminReply, Distribution, SessionOptions},
+    statement::{AdminCall, AdminReply, Distribution, SessionOptions, StageOutput},
 };
 use greylag_tests::{SCALE, binary, place_tpch};
 
@@ -98,13 +98,21 @@ async fn tpch_returns_the_same_rows_in_stages_also_through_a_restricted_edge() -
     let (reference, plain) = (Reference::new(SCALE)?, mesh.connect_distributing(0, Distribution::Always).await?);
     let options = SessionOptions { resumable: true, distribution: Distribution::Always, ..SessionOptions::default() };
     let resumable = Connection::with_options(&mesh.gateway(1)?, &mesh.token()?, options).await?;
+    let options = SessionOptions {
+        stage_output: StageOutput::Kept,
+        distribution: Distribution::Always,
+        ..SessionOptions::default()
+    };
+    let kept = Connection::with_options(&mesh.gateway(2)?, &mesh.token()?, options).await?;
     for query in queries() {
         let expected = reference.answer(query.sql).await?;
-        for connection in [&plain, &resumable] {
+        for connection in [&plain, &resumable, &kept] {
             assert!(difference(&expected, &connection.query(query.sql).await?)?.is_none(), "query {}", query.number);
         }
-        let lines = list_explained(&plain, &format!("EXPLAIN {}", query.sql), "").await?;
-        assert!(lines.iter().all(|(plan, _)| !plan.contains("would differ")), "query {}: {lines:?}", query.number);
+        for connection in [&plain, &kept] {
+            let lines = list_explained(connection, &format!("EXPLAIN {}", query.sql), "").await?;
+            assert!(lines.iter().all(|(plan, _)| !plan.contains("would differ")), "query {}: {lines:?}", query.number);
+        }
     }
     let join = "SELECT count(*) FROM lineitem JOIN orders ON l_orderkey = o_orderkey GROUP BY o_custkey";
     assert_eq!(list_workers(&plain, join).await?.len(), 3);
@@ -142,6 +150,37 @@ async fn a_large_statement_uses_the_workers_that_are_there() -> anyhow::Result<(
     greylag_tests::stdout_of(&greylag_tests::greylag(&[&["node", "undrain", "node3"], &target[..]].concat()));
     mesh.wait_workers().await?;
     assert_eq!(list_workers(&wide, GROUPS).await?.len(), 3);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn processor_time_is_no_more_than_the_processes_have_used_and_only_long_statements_keep_output()
+-> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mesh = start_mesh(dir.path(), 3, |_| ()).await?;
+    let connection = mesh.connection(0).await?;
+    let read_used_ms = || mesh.processes.iter().filter_map(|node| node.read_processor_ticks()).sum::<u64>() as i64 * 10;
+    let before = read_used_ms();
+    // The nodes' threads outnumber the cores, so they wait for much of the time in which they are polled.
+    connection.query("SELECT max(md5(md5(a.secret || b.secret))) FROM facts a JOIN facts b ON a.id = b.id").await?;
+    let used_ms = read_used_ms() - before;
+    let workers = "SELECT unnest(regexp_split_to_array(workers, '\"node\"')) AS worker FROM system.queries \
+        WHERE starts_with(sql, 'SELECT max(md5')";
+    let sum = format!("SELECT sum(substring(worker from 'cpu_ms\":([0-9]+)')::bigint) FROM ({workers}) t");
+    let counted_ms = first_integer(&connection.query(&sum).await?).unwrap_or_default();
+    assert!((used_ms / 4..used_ms + 60).contains(&counted_ms), "{counted_ms} of {used_ms} ms");
+
+    let cores = std::thread::available_parallelism()?.get();
+    // Each copy is estimated at over 30 MB, and a long statement has 512 MiB for each core.
+    for (copies, limit, is_kept) in [(1, "", false), (cores * 3 * 18, "", true), (cores * 3 * 18, "LIMIT 5", false)] {
+        let many = vec!["SELECT id, kind, secret FROM facts"; copies].join(" UNION ALL ");
+        let sql = format!("EXPLAIN SELECT a.kind, a.secret FROM ({many}) a JOIN facts b ON a.id = b.id {limit}");
+        let stages = list_explained(&connection, &sql, "stage").await?;
+        assert!(
+            !stages.is_empty() && stages.iter().all(|(plan, _)| plan.contains("output=kept") == is_kept),
+            "{copies}"
+        );
+    }
     Ok(())
 }
 

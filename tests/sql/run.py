@@ -223,6 +223,7 @@ def arguments():
     parser.add_argument("--statements", type=int, help="number of random statements; 2000, or 0 if cases are named")
     parser.add_argument("--forever", action="store_true", help="run random statements until interrupted")
     parser.add_argument("--workers", type=int, default=0, help="further nodes, over which every statement is distributed")
+    parser.add_argument("--stage-output", choices=["auto", "kept"], default="auto", help="whether their stages keep output")
     parser.add_argument("--open", action="store_true", help="only cases that are marked as open, and their differences")
     parser.add_argument(
         "--document", action="store_true", help="print the supported SQL as Markdown; differences go to standard error"
@@ -254,7 +255,7 @@ def main():
     if statements is None:
         statements = 0 if options.cases or options.document or options.open else STATEMENTS
     seeds = itertools.count(options.seed) if options.forever else range(options.seed, options.seed + statements)
-    with tempfile.TemporaryDirectory() as folder, sources.Node(options.binary, folder, tables, options.workers) as node:
+    with tempfile.TemporaryDirectory() as folder, sources.Node(options.binary, folder, tables, options.workers, options.stage_output) as node:
         in_parallel(Suite(node, tables, chosen, tally).run, cases)
         print(f"{len(cases)} cases after {time.monotonic() - started:.0f} s", file=sys.stderr)
         try:

@@ -194,9 +194,10 @@ class Node:
     """A private node with all sources, as a context manager. With `workers`, so many more nodes join it, and every
     statement is distributed."""
 
-    def __init__(self, binary, folder, tables, workers=0):
+    def __init__(self, binary, folder, tables, workers=0, stage_output="auto"):
         self.binary, self.folder, self.tables = str(binary), pathlib.Path(folder), tables
         self.workers, self.joined = workers, []
+        self.stage_output = stage_output
 
     def __enter__(self):
         self.process = DevNode(self.binary, self.folder, "[cache]\nmemory_bytes_max = 0\n")
@@ -242,7 +243,8 @@ class Node:
             self.process.stop(20)
 
     def connect(self):
-        return connect(self.port, self.token, {"greylag-distribution": "always"} if self.workers else {})
+        staged = {"greylag-distribution": "always", "greylag-stage-output": self.stage_output}
+        return connect(self.port, self.token, staged if self.workers else {})
 
     def declare(self):
         fitting = {source: [t for t in self.tables.values() if t.fits(source)] for source in SOURCES}

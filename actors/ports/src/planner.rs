@@ -22,7 +22,7 @@ use greylag_protocol::{
     principal::Principal,
     schema::SourceSchema,
     state::{ViewQuery, Views},
-    statement::{BatchStream, Session, SessionOptions},
+    statement::{BatchStream, Session, SessionOptions, StageOutput},
     step::{Step, StepTimes},
 };
 use serde::{Deserialize, Serialize};
@@ -163,6 +163,8 @@ pub struct Fallback {
     pub copies_common_tables: bool,
     /// No stages run on workers.
     pub one_node: bool,
+    /// Unless it is `Auto`, this replaces the session's option.
+    pub stage_output: StageOutput,
 }
 
 /// What a sub-query will probably send.
@@ -226,7 +228,7 @@ impl SubqueryPlan {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Openings {
     Once,
-    /// The sub-query is part of a recursion.
+    /// The sub-query is part of a recursion, or of a task that may run again.
     Repeated,
 }
 
@@ -271,6 +273,12 @@ pub trait SubqueryOpener: Send + Sync {
     /// The attempts of the statement's sub-queries so far.
     fn list_attempts(&self) -> Vec<AttemptFigures> {
         Vec::new()
+    }
+
+    /// Returns an opener for one attempt at a task whose output is kept. Rows that its sub-queries lose
+    /// fail only that attempt, with GL3004. `None` means that this opener serves attempts too.
+    fn open_attempt(&self) -> Option<Arc<dyn SubqueryOpener>> {
+        None
     }
 
     /// The workers that have agreed to take part in this run. They are asked at the first call.
@@ -374,6 +382,11 @@ pub trait ExecutablePlan: Any + Send + Sync {
 
     /// Whether it has stages for workers. They return their rows in another order each time.
     fn is_distributed(&self) -> bool {
+        false
+    }
+
+    /// Whether its stages keep their output, so that single tasks can run again.
+    fn keeps_stage_output(&self) -> bool {
         false
     }
 

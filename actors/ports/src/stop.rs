@@ -35,6 +35,11 @@ impl Stop {
         CURRENT.try_with(Self::clone).unwrap_or_default()
     }
 
+    /// Returns a signal that fires with this one, and can also be cancelled alone.
+    pub fn make_child(&self) -> Self {
+        Self { cancel: self.cancel.child_token(), deadline: self.deadline }
+    }
+
     pub fn cancel(&self) {
         self.cancel.cancel();
     }

@@ -1,11 +1,16 @@
 //! The port between a plan in stages and the nodes that run them. The engine cuts a plan into stages, encodes their
 //! tasks and runs them ([`TaskSet`]); the actors choose the workers, and carry tasks and rows between them ([`Workers`],
 //! [`Exchange`]).
+//!
+//! Tasks either all run at once and stream their rows, or keep their output. In the second case the engine hands all
+//! tasks over ([`KeptTask`]), and the actors decide when and where each one runs, and how often.
 
 use std::{collections::BTreeMap, fmt, ops::Range, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use greylag_protocol::{NodeId, QueryId, Result, SourceName, statement::BatchStream};
+use greylag_protocol::{
+    MeshError, NodeId, QueryId, Result, SourceName, messages::observed::RepeatedTask, statement::BatchStream,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::edge_directory::EdgeDirectory;
@@ -57,6 +62,51 @@ pub struct TaskFigures {
     pub operators: Option<String>,
 }
 
+/// A task whose output is kept. It runs once the stages that it reads are complete, and again if its output is lost.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct KeptTask {
+    pub id: TaskId,
+    pub plan: Vec<u8>,
+    /// The stages that it reads. They have lower numbers than its own.
+    pub inputs: Vec<u32>,
+    /// The workers that have an edge of its largest source. If there are none, any worker is as good as another.
+    pub near: Vec<NodeId>,
+    /// Whether each attempt returns the same rows, provided that its inputs and the versions of its `sources` stay.
+    pub is_repeatable: bool,
+    pub sources: Vec<SourceName>,
+    /// Whether a row's partition decides which task reads it.
+    pub is_shuffled: bool,
+}
+
+impl KeptTask {
+    pub fn new(id: TaskId, plan: Vec<u8>) -> Self {
+        Self {
+            id,
+            plan,
+            inputs: Vec::new(),
+            near: Vec::new(),
+            is_repeatable: false,
+            sources: Vec::new(),
+            is_shuffled: false,
+        }
+    }
+}
+
+/// The kept output of the stages that one attempt at a task reads.
+pub trait KeptInputs: Send + Sync {
+    /// Returns a stream for each partition. They fail with GL4019 if the node that has the rows is lost.
+    fn read_rows(&self, task: TaskId, partitions: Range<u32>) -> Result<Vec<BatchStream>>;
+}
+
+/// One attempt at a [`KeptTask`], on the node that makes it.
+pub trait StartedTask: Send + Sync {
+    /// Returns the rows of each partition. The caller has to read all of them at the same time.
+    fn execute_partitions(&self) -> Result<Vec<BatchStream>>;
+
+    fn measure(&self) -> TaskFigures;
+}
+
 /// The tasks of one run on one node. They share the memory of one query.
 #[async_trait]
 pub trait TaskSet: Send + Sync {
@@ -66,9 +116,18 @@ pub trait TaskSet: Send + Sync {
     /// The rows of these partitions of a task, once it has been added. Each can be requested once.
     async fn execute_task(&self, id: TaskId, partitions: Range<u32>) -> Result<Vec<BatchStream>>;
 
-    /// Time that all tasks have computed.
-    fn measure_compute(&self) -> Duration;
+    /// Begins an attempt at a [`KeptTask`]. It stops with the work that calls this.
+    fn start_task(&self, _id: TaskId, _plan: &[u8], _inputs: Arc<dyn KeptInputs>) -> Result<Box<dyn StartedTask>> {
+        Err(reject_kept_tasks())
+    }
 
+    /// Returns the time that passed while operators computed.
+    #[deprecated(note = "nodes ask the operating system for processor time; see `TaskFigures::compute` for this sum")]
+    fn measure_compute(&self) -> Duration {
+        self.measure_tasks().iter().map(|task| task.compute).sum()
+    }
+
+    /// Returns the figures of the tasks that have been added.
     fn measure_tasks(&self) -> Vec<TaskFigures>;
 }
 
@@ -92,6 +151,20 @@ pub trait Workers: EdgeDirectory {
     /// Sends a task to another node.
     fn assign_task(&self, node: NodeId, id: TaskId, plan: &[u8]) -> Result<()>;
 
+    /// Runs the tasks of one plan, and returns the rows of the last stage. That stage has one task with one partition.
+    async fn run_kept_tasks(&self, _tasks: Vec<KeptTask>) -> Result<BatchStream> {
+        Err(reject_kept_tasks())
+    }
+
+    /// Lists the kept tasks that have been started again.
+    fn list_repeated_tasks(&self) -> Vec<RepeatedTask> {
+        Vec::new()
+    }
+
     /// Ends all tasks, and returns their figures. GL2010 if they have read more than the principal's budget.
     async fn dismiss(&self) -> Result<Vec<TaskFigures>>;
+}
+
+fn reject_kept_tasks() -> MeshError {
+    MeshError::unsupported("the output of stages cannot be kept here: `SET greylag.stage_output = streamed`")
 }

@@ -17,7 +17,8 @@ use greylag_protocol::{
 
 use super::*;
 use crate::{
-    exchange::{Content, Fetcher, LocalWorker, Order, Report, serve_fetches},
+    exchange::{Content, Fetcher, LocalWorker, Order, Report, Rows, TaskAttempt, serve_fetches},
+    kept::Shelf,
     ports::{
         coordinator::RunBrief,
         worker::{Exchange, RunId, TaskFigures, TaskId, TaskSet},
@@ -81,10 +82,6 @@ impl TaskSet for Counting {
         Ok(partitions.map(count).collect())
     }
 
-    fn measure_compute(&self) -> Duration {
-        Duration::ZERO
-    }
-
     fn measure_tasks(&self) -> Vec<TaskFigures> {
         Vec::new()
     }
@@ -99,8 +96,12 @@ impl World {
         world
     }
 
+    fn open_fetcher(&self, which: usize) -> Fetcher {
+        Fetcher::new(self.node(which).ctx().clone(), RUN, Rows::Streamed, 2)
+    }
+
     fn fetch_at(&self, which: usize, task: TaskId) -> Vec<BatchStream> {
-        Fetcher { ctx: self.node(which).ctx().clone(), run: RUN, nodes: 2 }.fetch_rows(self.id(1), task, 0..2)
+        self.open_fetcher(which).fetch_rows(self.id(1), task, 0..2)
     }
 
     /// The first order of a run of node 0 for node 1.
@@ -155,7 +156,7 @@ async fn partitions_travel_independently_and_only_to_the_nodes_of_their_run() {
     let mut world = World::with_workers(3).await;
     let (ctx, tasks) = (world.node(1).ctx().clone(), Arc::new(Counting::new()));
     let worker = ctx.directory.handle::<dyn LocalWorker>(&Role::Worker).unwrap();
-    let admitted = worker.admit_run(RUN, vec![world.id(0)]).unwrap();
+    let admitted = worker.admit_run(RUN, vec![world.id(0)], Arc::new(Shelf::open(&ctx).unwrap())).unwrap();
     drop(worker);
     let serving = tokio::spawn(serve_fetches(ctx, admitted, tasks.clone()));
     let refusal = world.fetch_at(2, TASK).remove(0).next().await.unwrap().unwrap_err();
@@ -174,6 +175,23 @@ async fn partitions_travel_independently_and_only_to_the_nodes_of_their_run() {
     assert_eq!((error.code, error.node), (ErrorCode::WorkerLost, Some(node.ctx().node)));
     assert!(tasks.computed[0].load(Ordering::Relaxed) < BATCHES / 10, "rows were sent without credit");
     serving.await.unwrap();
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn more_tasks_than_a_peer_has_streams_send_their_rows_at_the_same_time() {
+    let world = World::with_workers(2).await;
+    let _run = world.send_order(world.sign_beginning(0, "fake")).await.unwrap();
+    let fetcher = world.open_fetcher(0);
+    let mut open = Vec::new();
+    for task in 0..Limits::default().peer_streams_max + 1 {
+        // Credit for one batch of each task keeps this test small.
+        let attempt = TaskAttempt { task: TaskId { task, ..TASK }, number: 1 };
+        let mut batches = fetcher.fetch_partitions(world.id(1), attempt, 0..1, usize::MAX).remove(0);
+        tokio::time::timeout(PATIENCE, batches.next()).await.unwrap().unwrap().unwrap();
+        open.push(batches);
+    }
+    drop((open, fetcher));
     world.stop().await;
 }
 

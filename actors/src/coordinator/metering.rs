@@ -5,6 +5,7 @@
 //! attempts.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -16,6 +17,9 @@ use arrow::{array::RecordBatch, datatypes::Field};
 
 use greylag_governance::quota::Usage;
 use greylag_protocol::{ErrorCode, MeshError, Result};
+use parking_lot::Mutex;
+
+use crate::ports::coordinator::Scanned;
 
 /// Bytes taken for a text or binary value where its length must not show.
 const VARIABLE_BYTES: usize = 24;
@@ -40,6 +44,8 @@ pub struct Meter {
     /// Most that may be scanned; [`u64::MAX`]: anything.
     rows_max: AtomicU64,
     bytes_max: AtomicU64,
+    /// How far any task has read each sub-query, by ordinal.
+    furthest: Mutex<BTreeMap<u32, Scanned>>,
 }
 
 impl Meter {
@@ -67,8 +73,25 @@ impl Meter {
         Ok(())
     }
 
+    /// A task has read this much of a sub-query. Only what no other attempt at the task has read counts as scanned.
+    pub fn scanned_up_to(&self, ordinal: u32, so_far: Scanned) -> Result<()> {
+        let mut furthest = self.furthest.lock();
+        let counted = furthest.entry(ordinal).or_default();
+        let rows = so_far.rows.saturating_sub(counted.rows);
+        let bytes = so_far.bytes.saturating_sub(counted.bytes);
+        counted.rows += rows;
+        counted.bytes += bytes;
+        self.scanned(rows, bytes)
+    }
+
+    /// Lists how far tasks have read each sub-query.
+    pub fn list_furthest(&self) -> Vec<(u32, Scanned)> {
+        self.furthest.lock().clone().into_iter().collect()
+    }
+
     /// The plan is run again, and reads all of it once more.
     pub fn read_again(&self) {
+        self.furthest.lock().clear();
         self.rows_scanned.store(0, Ordering::Relaxed);
         self.bytes_scanned.store(0, Ordering::Relaxed);
     }
@@ -120,5 +143,16 @@ mod tests {
         meter.scanned(1_010, 5).unwrap();
         let usage = meter.usage();
         assert_eq!((usage.rows_scanned, usage.bytes_scanned, usage.statements), (1_010, 5, 1));
+    }
+
+    #[test]
+    fn what_a_repeated_task_reads_again_is_not_counted() {
+        let meter = Meter::default();
+        meter.limit(Some(15), None);
+        for (ordinal, rows) in [(0, 6), (1, 5), (0, 3), (0, 10), (1, 5)] {
+            meter.scanned_up_to(ordinal, Scanned { rows, bytes: rows * 8 }).unwrap();
+        }
+        assert_eq!((meter.usage().rows_scanned, meter.usage().bytes_scanned), (15, 120));
+        assert_eq!(meter.scanned_up_to(1, Scanned { rows: 6, bytes: 48 }).unwrap_err().code, ErrorCode::BudgetExceeded);
     }
 }

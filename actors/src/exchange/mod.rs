@@ -3,8 +3,8 @@
 //!
 //! | stream | from its opener | back |
 //! |---|---|---|
-//! | a run at a worker | signed [`Order`]s: one that begins the run, then one for each task | a [`Report`] for the first, at intervals, and for the end of the orders |
-//! | rows of a task | a [`Fetch`], then [`Demand`]s | [`Piece`]s |
+//! | a run at a worker | signed [`Order`]s: one that begins the run, then one for each task or attempt | a [`Report`] for the first, at intervals, for each attempt that ends, and for the end of the orders |
+//! | all rows that one node fetches from another | a [`Fetch`], then [`Demand`]s | [`Piece`]s |
 //!
 //! Rows that wait between tasks stay with their sender, so receivers need no disk, and tasks cannot deadlock unless the
 //! same operators could in one process.
@@ -13,12 +13,15 @@
 //! stream. So a partition that nobody reads holds up no other, exactly as within one process: the operator that divides
 //! the rows keeps those that wait, and spills them.
 
+mod attempts;
+mod encoded;
 mod fetch;
 mod links;
 mod send;
 
-use std::{any::Any, ops::Range};
+use std::{any::Any, ops::Range, sync::Arc};
 
+use async_trait::async_trait;
 use greylag_cluster::{
     Mesh,
     transport::{FrameReader, FrameWriter},
@@ -33,9 +36,11 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 pub use self::{
+    attempts::{Assignment, DigestScope, Location, Outcome, Receipt, TaskAttempt},
+    encoded::{BatchEncoder, EncodedBatch, EncodedStream, decode_batches, slice_batch},
     fetch::Fetcher,
     links::{compression, node_lost},
-    send::serve_fetches,
+    send::{serve_fetches, serve_link},
 };
 use crate::ports::{
     coordinator::{Loss, Reading, RunBrief},
@@ -60,8 +65,12 @@ pub struct Order {
 pub enum Content {
     /// Only `nodes` may fetch the run's rows.
     Begin { brief: Box<RunBrief>, nodes: Vec<NodeId> },
-    /// Its plan follows the order.
+    /// Adds a task that streams its rows. Its plan follows the order.
     Task(TaskId),
+    /// Starts an attempt at a task whose output is kept. Its plan follows the order.
+    Start(Box<Assignment>),
+    /// Stops an attempt whose output is not needed any more.
+    Cancel(TaskAttempt),
 }
 
 impl Request for Order {
@@ -100,6 +109,12 @@ pub struct Report {
     pub loss: Option<Loss>,
     /// Set in the last report.
     pub figures: Option<Figures>,
+    /// Set if an attempt has ended since the report before.
+    #[serde(default)]
+    pub outcome: Option<Box<Outcome>>,
+    /// Whether the worker has an object store for the output of stages. Only the first report says so.
+    #[serde(default)]
+    pub has_store: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -108,48 +123,66 @@ pub struct Figures {
     pub attempts: Vec<AttemptFigures>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+/// Opens the stream on which one node fetches rows of a run from another.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Fetch {
     pub run: RunId,
-    pub task: TaskId,
-    pub partitions: Range<u32>,
+    pub rows: Rows,
 }
 
-/// Partitions are counted from the first that was requested.
+/// The two kinds of rows have streams of their own, because different threads serve them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Rows {
+    /// Tasks compute these rows when they are requested.
+    Streamed,
+    /// Attempts have written these rows to disk.
+    Kept,
+}
+
+/// Each partition travels on a channel, which the reader numbers.
 #[derive(Debug, Serialize, Deserialize)]
 enum Demand {
+    /// Opens consecutive channels for these partitions.
+    Open { first_channel: u64, attempt: TaskAttempt, partitions: Range<u32> },
     /// So many more bytes may be sent. A batch is sent while any credit is left.
-    Credit { partition: u32, bytes: u64 },
-    /// Nobody reads it any more.
-    Close { partition: u32 },
+    Credit { channel: u64, bytes: u64 },
+    /// Nobody reads the channel any more. This is the last demand for every channel.
+    Close { channel: u64 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Piece {
-    /// A `Schema` frame follows, for the partition's next batches.
+    /// A `Schema` frame follows, for the channel's next batches.
     Schema {
-        partition: u32,
+        channel: u64,
     },
     /// A `Batch` frame follows.
     Batch {
-        partition: u32,
+        channel: u64,
     },
     End {
-        partition: u32,
+        channel: u64,
         error: Option<MeshError>,
     },
 }
 
-/// A request for rows whose sender may have them.
+/// The stream of a node that may fetch the rows of a run.
 pub struct FetchCall {
     pub peer: NodeId,
-    pub fetch: Fetch,
     pub reader: FrameReader,
     pub writer: FrameWriter,
 }
 
+/// The rows that a node has for the other nodes of a run.
+#[async_trait]
+pub trait Outputs: Send + Sync {
+    /// Returns one stream for each of these partitions.
+    async fn open_partitions(&self, attempt: TaskAttempt, partitions: Range<u32>) -> Result<Vec<EncodedStream>>;
+}
+
 /// A run's place at the worker of this node, until it is dropped.
 pub struct Admitted {
+    /// The streams on which other nodes fetch streamed rows.
     pub calls: mpsc::Receiver<FetchCall>,
     /// Fires when the worker's actor stops.
     pub stopped: CancellationToken,
@@ -158,8 +191,9 @@ pub struct Admitted {
 
 /// A handle of `Role::Worker`.
 pub trait LocalWorker: Send + Sync + 'static {
-    /// GL5001 if the worker is full, GL5005 if it is being handed over.
-    fn admit_run(&self, run: RunId, nodes: Vec<NodeId>) -> Result<Admitted>;
+    /// Lets `nodes` fetch the run's rows. The worker serves those that are `kept` by itself. GL5001 if the worker is
+    /// full, GL5005 if it is being handed over.
+    fn admit_run(&self, run: RunId, nodes: Vec<NodeId>, kept: Arc<dyn Outputs>) -> Result<Admitted>;
 }
 
 /// GL4019.

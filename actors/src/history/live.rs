@@ -11,6 +11,7 @@ use greylag_protocol::{
     messages::{
         control::{OBSERVED_ROWS_MAX, QueryRow, SubqueryRow, WorkerProgress},
         history::HistoryKind,
+        observed::RepeatedTask,
     },
     principal::Principal,
     step::{Step, StepTimes},
@@ -35,6 +36,8 @@ const QUERIES_KEPT_MAX: usize = 200;
 const ATTEMPTS_KEPT_MAX: usize = 1_000;
 /// Characters of a text in these two tables, whose rows have to fit into one message.
 const SHOWN_CHARS_MAX: usize = 1_000;
+/// Most repeated tasks that a statement's row lists.
+const REPEATED_TASKS_MAX: usize = 100;
 
 #[derive(Clone)]
 pub struct QueryHistory(Arc<Shared>);
@@ -222,6 +225,15 @@ impl QueryHistory {
     pub fn note_workers(&self, query: QueryId, nodes: &[NodeId]) {
         let workers = nodes.iter().map(|node| WorkerProgress { node: *node, tasks: 0, cpu_ms: 0 });
         self.0.queries.change_open(query, |progress| progress.record.workers = workers.collect());
+    }
+
+    /// Notes that a task of the statement has been started again.
+    pub fn note_repeated_task(&self, query: QueryId, task: RepeatedTask) {
+        self.0.queries.change_open(query, |progress| {
+            if progress.record.repeated_tasks.len() < REPEATED_TASKS_MAX {
+                progress.record.repeated_tasks.push(task);
+            }
+        });
     }
 
     pub fn change_worker(&self, query: QueryId, node: NodeId, change: impl FnOnce(&mut WorkerProgress)) {

@@ -8,6 +8,7 @@ use greylag_protocol::{
     messages::{
         control::{QueryRow, SubqueryRow, WorkerProgress},
         history::HistoryKind,
+        observed::RepeatedTask,
     },
     owner::Owner,
     principal::{Principal, Priority},
@@ -70,6 +71,8 @@ pub struct QueryRecord {
     pub(super) cache: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cache_age_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) repeated_tasks: Vec<RepeatedTask>,
 }
 
 impl QueryRecord {
@@ -96,6 +99,7 @@ impl QueryRecord {
             missing_sources: Vec::new(),
             cache: None,
             cache_age_ms: None,
+            repeated_tasks: Vec::new(),
         }
     }
 
@@ -131,6 +135,7 @@ impl QueryRecord {
             missing_sources: if returned { self.missing_sources } else { Vec::new() },
             cache: self.cache.filter(|_| returned),
             cache_age_ms: self.cache_age_ms.filter(|_| returned),
+            repeated_tasks: if all { self.repeated_tasks } else { Vec::new() },
         }
     }
 }

@@ -80,6 +80,17 @@ pub struct Reading {
     pub sources: Vec<SourceRead>,
     /// Ordinals of those that need their snapshot no longer.
     pub ended: Vec<u32>,
+    /// How far each sub-query has been read, by its ordinal.
+    #[serde(default)]
+    pub scanned: Vec<(u32, Scanned)>,
+}
+
+/// What one opening of a sub-query has read.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Scanned {
+    pub rows: u64,
+    pub bytes: u64,
 }
 
 /// The sub-queries that the tasks of another coordinator's run open on this node.

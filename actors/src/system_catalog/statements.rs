@@ -109,6 +109,9 @@ declare_table! {
         /// The age of the cached result in milliseconds. It is NULL if no cached result was used, or if the reader is
         /// neither the owner nor an administrator.
         cache_age_ms: Option<u64>,
+        /// A JSON array with the `stage`, `task`, new `node` and `cause` of the first 100 tasks that were started again.
+        /// It is NULL if there are none, or if metrics are hidden from the reader.
+        repeated_tasks: Option<String>,
     }
 }
 

@@ -4,7 +4,10 @@
 use arrow::array::RecordBatch;
 use greylag_protocol::{
     Result,
-    messages::control::{QueryRow, SubqueryRow, WorkerProgress},
+    messages::{
+        control::{QueryRow, SubqueryRow, WorkerProgress},
+        observed::RepeatedTask,
+    },
     step::Step,
 };
 use serde_json::{Value, json};
@@ -60,18 +63,30 @@ fn describe_query(query: QueryRow) -> QueriesRow {
         missing_sources: join_unless_empty(&query.missing_sources, ", "),
         cache: query.cache,
         cache_age_ms: query.cache_age_ms,
+        repeated_tasks: write_repeated_tasks(&query.repeated_tasks),
     }
 }
 
-/// Writes the workers as a JSON array, or returns `None` if there are none.
 fn write_workers(workers: &[WorkerProgress]) -> Option<String> {
-    if workers.is_empty() {
+    write_array(
+        workers,
+        |worker| json!({ "node": worker.node.to_string(), "tasks": worker.tasks, "cpu_ms": worker.cpu_ms }),
+    )
+}
+
+fn write_repeated_tasks(tasks: &[RepeatedTask]) -> Option<String> {
+    write_array(
+        tasks,
+        |RepeatedTask { stage, task, node, cause, .. }| json!({ "stage": stage, "task": task, "node": node.to_string(), "cause": cause }),
+    )
+}
+
+/// Writes items as a JSON array, or returns `None` if there are none.
+fn write_array<T>(items: &[T], write_item: impl Fn(&T) -> Value) -> Option<String> {
+    if items.is_empty() {
         return None;
     }
-    let objects = workers
-        .iter()
-        .map(|worker| json!({ "node": worker.node.to_string(), "tasks": worker.tasks, "cpu_ms": worker.cpu_ms }));
-    Some(Value::Array(objects.collect()).to_string())
+    Some(Value::Array(items.iter().map(write_item).collect()).to_string())
 }
 
 pub fn list_subqueries(table: &Table<SubqueriesRow>, attempts: Vec<SubqueryRow>) -> Result<RecordBatch> {

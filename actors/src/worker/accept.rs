@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use greylag_cluster::{
     Incoming,
+    environment::Cores,
     transport::{FrameReader, FrameWriter},
 };
 use greylag_protocol::{ErrorCode, MeshError, Result, frame::FrameKind, state::Role, wire};
@@ -13,10 +14,14 @@ use tokio::{
     time::timeout,
 };
 
-use super::{actor::Worker, run::Accepted};
+use super::{
+    actor::{Listing, Worker},
+    run::Accepted,
+};
 use crate::{
     NodeCtx,
-    exchange::{Fetch, FetchCall},
+    exchange::{Fetch, FetchCall, Rows, serve_link},
+    task::computed,
 };
 
 /// Longest time between a stream's tag and the end of its first frame.
@@ -48,14 +53,26 @@ async fn serve_stream(ctx: Arc<NodeCtx>, Incoming { peer, send, recv }: Incoming
     } else {
         let fetch: Fetch = wire::decode(&payload, kind.limit())?;
         match worker.and_then(|worker| worker.find_run(fetch.run, peer)) {
-            Ok(calls) => {
-                // If the run ends first, the stream is reset.
-                let _ = calls.send(FetchCall { peer, fetch, reader, writer }).await;
-                return Ok(());
-            }
+            Ok(listing) => return serve_rows(&ctx, listing, fetch.rows, FetchCall { peer, reader, writer }).await,
             Err(error) => error,
         }
     };
     writer.send_error(&refusal.at_node(ctx.node)).await?;
     writer.finish()
+}
+
+/// If the run ends before its reader does, the stream is reset.
+async fn serve_rows(ctx: &NodeCtx, listing: Listing, rows: Rows, call: FetchCall) -> Result<()> {
+    let Listing { calls, kept, ended, .. } = listing;
+    match rows {
+        Rows::Streamed => {
+            let _ = calls.send(call).await;
+            Ok(())
+        }
+        // Kept rows need no computing, so they do not wait for the threads of their run.
+        Rows::Kept => {
+            let serving = computed(&ctx.computing, Cores::Shared, "kept rows", (), serve_link(ctx.node, kept, call));
+            ended.run_until_cancelled(serving).await.unwrap_or(Ok(()))
+        }
+    }
 }

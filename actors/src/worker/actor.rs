@@ -10,14 +10,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     NodeCtx, RoleMessage,
-    exchange::{Admitted, FetchCall, LocalWorker},
+    exchange::{Admitted, FetchCall, LocalWorker, Outputs},
     limits::bounds::Bound,
     observation,
     ports::worker::RunId,
     rpc::RoleGuard,
 };
 
-/// Requests for rows that wait for the threads of their run; further ones wait in their streams.
+/// Most streams of other nodes that wait for the threads of their run. Further ones wait to be passed on.
 const CALLS_WAITING_MAX: usize = 64;
 
 pub struct WorkerActor;
@@ -64,10 +64,16 @@ pub struct Worker {
 
 type Runs = Arc<Mutex<BTreeMap<RunId, Listing>>>;
 
-struct Listing {
+/// What other nodes can reach of a run.
+#[derive(Clone)]
+pub struct Listing {
     /// Those that may fetch its rows.
-    nodes: Vec<NodeId>,
-    calls: mpsc::Sender<FetchCall>,
+    nodes: Arc<[NodeId]>,
+    /// Takes the streams for streamed rows to the threads of the run.
+    pub calls: mpsc::Sender<FetchCall>,
+    pub kept: Arc<dyn Outputs>,
+    /// Fires when the run has ended here.
+    pub ended: CancellationToken,
 }
 
 /// Keeps a run in the list.
@@ -78,22 +84,24 @@ struct Listed {
 
 impl Drop for Listed {
     fn drop(&mut self) {
-        self.runs.lock().remove(&self.run);
+        if let Some(listing) = self.runs.lock().remove(&self.run) {
+            listing.ended.cancel();
+        }
     }
 }
 
 impl Worker {
     /// Where a node's requests for the rows of a run go. GL4016 if it has no part in the run, or if that has ended.
-    pub fn find_run(&self, run: RunId, peer: NodeId) -> Result<mpsc::Sender<FetchCall>> {
+    pub fn find_run(&self, run: RunId, peer: NodeId) -> Result<Listing> {
         let runs = self.runs.lock();
         let listing = runs.get(&run).filter(|listing| listing.nodes.contains(&peer));
         let refuse = || MeshError::new(ErrorCode::NotAllowed, format!("{peer} has no part in such a run"));
-        listing.map(|listing| listing.calls.clone()).ok_or_else(refuse)
+        listing.cloned().ok_or_else(refuse)
     }
 }
 
 impl LocalWorker for Worker {
-    fn admit_run(&self, run: RunId, nodes: Vec<NodeId>) -> Result<Admitted> {
+    fn admit_run(&self, run: RunId, nodes: Vec<NodeId>, kept: Arc<dyn Outputs>) -> Result<Admitted> {
         self.ctx.work.check_not_stopping()?;
         let busy = self.ctx.work.begin(Role::Worker)?;
         let full = || MeshError::new(ErrorCode::QueueFull, "the worker is at `limits.worker_statements_max`");
@@ -103,7 +111,7 @@ impl LocalWorker for Worker {
         if runs.contains_key(&run) {
             return Err(MeshError::new(ErrorCode::NotAllowed, "the run has begun here already"));
         }
-        runs.insert(run, Listing { nodes, calls: sender });
+        runs.insert(run, Listing { nodes: nodes.into(), calls: sender, kept, ended: self.stop.child_token() });
         let listed = Listed { runs: self.runs.clone(), run };
         Ok(Admitted { calls, stopped: self.stop.clone(), _held: Box::new((listed, place, busy)) })
     }

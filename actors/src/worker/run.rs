@@ -4,13 +4,14 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future;
 use greylag_cluster::{
-    environment::Cores,
+    environment::{Cores, LaneClock},
     transport::{FrameReader, FrameWriter},
 };
 use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, frame::FrameKind, state::Role};
 use tokio::{
-    sync::oneshot,
+    sync::{mpsc, oneshot},
     time::{sleep, timeout},
 };
 
@@ -20,7 +21,10 @@ use super::{
 };
 use crate::{
     NodeCtx,
-    exchange::{Admitted, Content, Fetcher, Figures, LocalWorker, Order, Report, node_lost, serve_fetches},
+    exchange::{
+        Admitted, Content, Fetcher, Figures, LocalWorker, Order, Outcome, Report, Rows, node_lost, serve_fetches,
+    },
+    kept::{Attempts, OutputReader, Shelf},
     ports::{
         coordinator::{HostedRun, SubqueryHost},
         worker::{RunId, TaskSet},
@@ -35,6 +39,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Accepted {
     run: WorkerRun,
     admitted: Admitted,
+    shelf: Shelf,
     nodes: usize,
     time_left: Duration,
 }
@@ -46,6 +51,13 @@ struct WorkerRun {
     hosted: Arc<dyn HostedRun>,
 }
 
+/// What the threads of a run offer to those that take its orders.
+struct Work {
+    tasks: Arc<dyn TaskSet>,
+    attempts: Attempts,
+    clock: Option<LaneClock>,
+}
+
 impl Accepted {
     /// `payload` is the first order of a stream.
     pub fn accept(ctx: &Arc<NodeCtx>, worker: &Worker, coordinator: NodeId, payload: &[u8]) -> Result<Self> {
@@ -53,29 +65,29 @@ impl Accepted {
         let Content::Begin { brief, nodes } = order.content else { return Err(reject_sequence()) };
         let none = || MeshError::new(ErrorCode::ShuttingDown, "no coordinator runs beside this worker");
         let host = ctx.directory.handle::<dyn SubqueryHost>(&Role::Coordinator).ok_or_else(none)?;
-        let (time_left, count) = (brief.time_left, nodes.len());
-        let admitted = worker.admit_run(order.run, nodes)?;
+        let time_left = brief.time_left;
+        let count = nodes.len();
+        let shelf = Shelf::open(ctx)?;
+        let admitted = worker.admit_run(order.run, nodes, Arc::new(shelf.clone()))?;
         let run = WorkerRun { ctx: ctx.clone(), id: order.run, coordinator, hosted: host.host_run(order.run, *brief)? };
-        Ok(Self { run, admitted, nodes: count, time_left })
+        Ok(Self { run, admitted, shelf, nodes: count, time_left })
     }
 
     pub async fn run(self, reader: FrameReader, mut writer: FrameWriter) -> Result<()> {
-        let Self { run, admitted, nodes, time_left } = self;
-        let (ctx, coordinator, stopped) = (run.ctx.clone(), run.coordinator, admitted.stopped.clone());
+        let Self { run, admitted, shelf, nodes, time_left } = self;
+        let ctx = run.ctx.clone();
+        let coordinator = run.coordinator;
+        let stopped = admitted.stopped.clone();
         // At once, because the coordinator waits for all its workers.
-        writer.send(FrameKind::Reply, &Report::default()).await?;
-        let (opened, tasks) = oneshot::channel();
-        let (fetcher, hosted) = (Fetcher { ctx: ctx.clone(), run: run.id, nodes }, run.hosted.clone());
-        let working = async move {
-            let ctx = fetcher.ctx.clone();
-            let tasks = ctx.engine.open_tasks(ctx.node, hosted, Arc::new(fetcher))?;
-            let _ = opened.send(tasks.clone());
-            serve_fetches(ctx, admitted, tasks).await;
-            Ok(())
-        };
+        let agreement = Report { has_store: ctx.stage_store.get().is_some(), ..Report::default() };
+        writer.send(FrameKind::Reply, &agreement).await?;
+        let (opened, work) = oneshot::channel();
+        let (ended, outcomes) = mpsc::unbounded_channel();
+        let run = Arc::new(run);
+        let working = run.clone().compute(admitted, shelf, nodes, opened, ended);
         let obeying = async move {
-            let Ok(tasks) = tasks.await else { return Ok(()) };
-            run.obey_coordinator(&*tasks, reader, writer).await
+            let Ok(work) = work.await else { return Ok(()) };
+            run.obey_coordinator(&work, outcomes, reader, writer).await
         };
         let working = timeout(time_left, computed(&ctx.computing, Cores::All, "a worker's run", (), working));
         // Not on the run's own threads: a join may hold all of them, and only this can tell it to stop.
@@ -91,39 +103,70 @@ impl Accepted {
 }
 
 impl WorkerRun {
-    async fn obey_coordinator(&self, tasks: &dyn TaskSet, reader: FrameReader, mut writer: FrameWriter) -> Result<()> {
-        let mut taking = std::pin::pin!(self.take_tasks(tasks, reader));
+    /// Runs tasks and attempts until the worker stops. This is all that runs on the run's own threads.
+    async fn compute(
+        self: Arc<Self>,
+        admitted: Admitted,
+        shelf: Shelf,
+        nodes: usize,
+        opened: oneshot::Sender<Work>,
+        ended: mpsc::UnboundedSender<Outcome>,
+    ) -> Result<()> {
+        let ctx = &self.ctx;
+        let clock = LaneClock::start();
+        let fetcher = Fetcher::new(ctx.clone(), self.id, Rows::Streamed, nodes);
+        let tasks = ctx.engine.open_tasks(ctx.node, self.hosted.clone(), Arc::new(fetcher))?;
+        let reader = Arc::new(OutputReader::new(ctx.clone(), self.id, shelf, nodes));
+        let (attempts, attempting) = Attempts::open(tasks.clone(), reader, move |outcome| drop(ended.send(outcome)));
+        let _ = opened.send(Work { tasks: tasks.clone(), attempts, clock });
+        future::join(serve_fetches(ctx.clone(), admitted, tasks), attempting).await;
+        Ok(())
+    }
+
+    async fn obey_coordinator(
+        &self,
+        work: &Work,
+        mut outcomes: mpsc::UnboundedReceiver<Outcome>,
+        reader: FrameReader,
+        mut writer: FrameWriter,
+    ) -> Result<()> {
+        let mut following = std::pin::pin!(self.follow_orders(work, reader));
         let mut loss = None;
         loop {
-            let is_last = tokio::select! {
+            let mut report = Report::default();
+            tokio::select! {
                 biased;
-                taken = &mut taking => match taken {
-                    Ok(()) => true,
-                    Err(error) => return writer.send_error(&error).await.and_then(|()| writer.finish()),
-                },
-                lost = self.hosted.await_loss(), if loss.is_none() => {
-                    loss = Some(lost);
-                    false
+                followed = &mut following => {
+                    if let Err(error) = followed {
+                        return writer.send_error(&error).await.and_then(|()| writer.finish());
+                    }
+                    let tasks = work.tasks.measure_tasks();
+                    report.figures = Some(Figures { tasks, attempts: self.hosted.list_attempts() });
                 }
-                () = sleep(REPORT_INTERVAL) => false,
-            };
-            let mut reading = self.hosted.measure_reading();
-            reading.usage.cpu_ms = tasks.measure_compute().as_millis() as u64;
-            let figures =
-                is_last.then(|| Figures { tasks: tasks.measure_tasks(), attempts: self.hosted.list_attempts() });
-            writer.send(FrameKind::Reply, &Report { reading, loss: loss.clone(), figures }).await?;
-            if is_last {
+                lost = self.hosted.await_loss(), if loss.is_none() => loss = Some(lost),
+                Some(outcome) = outcomes.recv() => report.outcome = Some(Box::new(outcome)),
+                () = sleep(REPORT_INTERVAL) => {}
+            }
+            report.loss.clone_from(&loss);
+            report.reading = self.hosted.measure_reading();
+            report.reading.usage.cpu_ms = work.clock.as_ref().map_or(0, |clock| clock.read().as_millis() as u64);
+            writer.send(FrameKind::Reply, &report).await?;
+            if report.figures.is_some() {
                 return writer.finish();
             }
         }
     }
 
-    /// Until the coordinator has all its rows.
-    async fn take_tasks(&self, tasks: &dyn TaskSet, mut reader: FrameReader) -> Result<()> {
+    /// Returns when the coordinator has all its rows.
+    async fn follow_orders(&self, work: &Work, mut reader: FrameReader) -> Result<()> {
         while let Some((_, payload)) = reader.read_frame().await? {
             let (order, plan) = read_order(&self.ctx, self.coordinator, Some(self.id), &payload)?;
-            let Content::Task(id) = order.content else { return Err(reject_sequence()) };
-            tasks.add_task(id, plan)?;
+            match order.content {
+                Content::Task(id) => work.tasks.add_task(id, plan)?,
+                Content::Start(assignment) => work.attempts.start(*assignment, plan.to_vec()),
+                Content::Cancel(attempt) => work.attempts.cancel(attempt),
+                Content::Begin { .. } => return Err(reject_sequence()),
+            }
         }
         Ok(())
     }

@@ -36,8 +36,8 @@ use crate::{
         ADMIN_ACTION, BATCH_ROWS_HEADER, CACHE_HEADER, CANCEL_ACTION, CLIENT_HEADER, CONSOLE_ACTION, CORRECTION_HEADER,
         ConsoleLink, DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, GATEWAYS_HEADER, MESSAGE_BYTES_MAX,
         MISSING_SOURCES_HEADER, PARTIAL_RESULTS_HEADER, QUERY_HEADER, REPAIR_HEADER, REQUEST_BYTES_MAX,
-        RESUMABLE_HEADER, RESUME_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER, WIDE_DECIMALS_HEADER,
-        read_correction,
+        RESUMABLE_HEADER, RESUME_HEADER, STAGE_OUTPUT_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER,
+        WIDE_DECIMALS_HEADER, read_correction,
     },
 };
 
@@ -175,6 +175,7 @@ impl Client {
             (BATCH_ROWS_HEADER, batch_rows),
             (RESUMABLE_HEADER, resumable),
             (DISTRIBUTION_HEADER, (!options.distribution.is_auto()).then(|| options.distribution.name().to_owned())),
+            (STAGE_OUTPUT_HEADER, (!options.stage_output.is_auto()).then(|| options.stage_output.name().to_owned())),
             (DIALECT_HEADER, (!options.dialect.is_native()).then(|| options.dialect.name().to_owned())),
             (REPAIR_HEADER, (!options.repair.is_default()).then(|| options.repair.name().to_owned())),
             (CACHE_HEADER, options.skips_cache.then(|| "false".to_owned())),

@@ -17,6 +17,7 @@ pub const DELIVERY_HEADER: &str = "greylag-delivery";
 pub const BATCH_ROWS_HEADER: &str = "greylag-batch-rows";
 pub const RESUMABLE_HEADER: &str = "greylag-resumable";
 pub const DISTRIBUTION_HEADER: &str = "greylag-distribution";
+pub const STAGE_OUTPUT_HEADER: &str = "greylag-stage-output";
 pub const SEARCH_PATH_HEADER: &str = "greylag-search-path";
 /// The session's time zone, as `SET TIME ZONE` takes it.
 pub const TIME_ZONE_HEADER: &str = "greylag-time-zone";

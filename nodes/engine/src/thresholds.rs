@@ -55,6 +55,23 @@ pub(crate) const PLAN_PARTS_MAX: usize = 768;
 /// core takes about a tenth of a second for these, and starting stages takes a few milliseconds.
 pub(crate) const DISTRIBUTED_BYTES_MIN: usize = 64 << 20;
 
+/// A statement keeps the output of its stages if its joins, groups and windows are estimated to read so many bytes for
+/// each core of the workers. Shuffling and joining these takes a core several seconds. A statement that only groups them
+/// is faster, but has next to nothing to keep.
+pub(crate) const KEPT_BYTES_MIN: usize = 512 << 20;
+
+/// Tasks of a stage for each worker, if their output is kept. When one of four workers is lost, each of the others
+/// repeats two of its tasks.
+const KEPT_TASKS_PER_WORKER: usize = 6;
+
+/// Most tasks of such a stage, unless there are more workers. The pieces of a shuffle grow with the square of its tasks.
+const KEPT_TASKS_MAX: usize = 256;
+
+/// Returns how many tasks so many workers get of a stage that keeps its output.
+pub(crate) fn count_kept_tasks(workers: usize) -> usize {
+    (workers * KEPT_TASKS_PER_WORKER).min(KEPT_TASKS_MAX).max(workers)
+}
+
 /// Largest side of a join that all cores or tasks share, so that the other side need not be shuffled: estimated bytes, or
 /// rows if those are unknown. Each worker holds a copy.
 pub(crate) const BROADCAST_BYTES_MAX: usize = 16 << 20;

@@ -120,6 +120,13 @@ impl Greylag {
         let history = if is_durable { open_history(&config, &secrets)? } else { HistoryParts::off() };
         let history = replacements.history.unwrap_or(history);
         let cache = (is_durable && config.cache.is_on()).then(|| gather_cache_parts(&config, &secrets)).transpose()?;
+        let stage_store = open_node_store_on(
+            &find_store_route(&config),
+            "stages",
+            &config.stages.store,
+            secrets.clone(),
+            config.sources,
+        )?;
         let mesh = Mesh::start(MeshStart { config: config.clone(), environment }).await?;
         if is_durable && let Err(error) = set_former_chain_aside(&mesh, &config.data_dir, &config.audit_dir()) {
             tracing::warn!(%error, "the audit folder cannot be checked for the chain of a former id");
@@ -153,6 +160,9 @@ impl Greylag {
         if let Some(parts) = cache {
             let cache = ResultCache::open(parts, mesh.clone(), &node.ctx().bounds).await?;
             node.ctx().results.get_or_init(|| Arc::new(cache));
+        }
+        if let Some(store) = stage_store {
+            node.ctx().use_stage_store(store);
         }
         let traces = collector.map(|collector| collector.start(&config, mesh.node())).transpose()?;
         if let Some(traces) = &traces {
@@ -259,7 +269,7 @@ fn open_engine(limits: &Limits, spill_dir: Option<PathBuf>, cores: Option<usize>
     })
 }
 
-/// The stores of the history and the cache are named by the node's configuration, so `egress.allow` does not limit them.
+/// The node's own stores are named by its configuration, so `egress.allow` does not limit them.
 fn find_store_route(config: &NodeConfig) -> Route {
     Route::new(&Egress { limit_stores: Some(false), ..config.egress.clone() }, Server::Store)
 }

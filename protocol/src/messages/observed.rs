@@ -54,6 +54,26 @@ pub struct QueryRow {
     pub cache: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache_age_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repeated_tasks: Vec<RepeatedTask>,
+}
+
+/// A task of a statement that has been started again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RepeatedTask {
+    pub stage: u32,
+    pub task: u32,
+    /// The worker that got the task this time.
+    pub node: NodeId,
+    /// The reason, as a word such as `worker_lost`. It is text, so that older nodes can show newer reasons.
+    pub cause: String,
+}
+
+impl RepeatedTask {
+    pub fn new(stage: u32, task: u32, node: NodeId, cause: &str) -> Self {
+        Self { stage, task, node, cause: cause.to_owned() }
+    }
 }
 
 /// What one worker has done for a statement so far.

@@ -80,7 +80,11 @@ struct Impact {
 
 impl Report {
     pub fn new(name: String, topology: &Topology, kinds: &[FaultKind]) -> Self {
-        let situations = coverage::RULES.iter().chain(&coverage::OTHERS).chain(&coverage::AVAILABILITY);
+        let situations = coverage::RULES
+            .iter()
+            .chain(&coverage::OTHERS)
+            .chain(&coverage::AVAILABILITY)
+            .chain(&[coverage::TASK_REPEATED]);
         Self {
             topology: name,
             nodes: topology.nodes.len(),

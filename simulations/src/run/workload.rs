@@ -4,7 +4,7 @@
 use futures::future::try_join_all;
 use greylag_protocol::{
     state::{RegisterOp, RegisterRequest},
-    statement::{AdminCall, AdminReply, Delivery, Distribution, SessionOptions},
+    statement::{AdminCall, AdminReply, Delivery, Distribution, SessionOptions, StageOutput},
 };
 use rand::{Rng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
@@ -71,8 +71,11 @@ fn draw_statement(judge: &Judge<'_>, random: &mut ChaCha8Rng) -> Option<Statemen
 /// Small batches and eager delivery make small results behave as large ones: rows leave before the last is read.
 fn draw_habits(random: &mut ChaCha8Rng) -> Habits {
     let is_distributed = random.random_ratio(1, 5);
+    let delivery = [Delivery::Eager, Delivery::Eager, Delivery::Streamed, Delivery::Spooled][random.random_range(0..4)];
     let options = SessionOptions {
-        delivery: [Delivery::Eager, Delivery::Eager, Delivery::Streamed, Delivery::Spooled][random.random_range(0..4)],
+        delivery,
+        // Stages whose sub-queries are eager keep their output, which is half of them.
+        stage_output: if delivery == Delivery::Eager { StageOutput::Kept } else { StageOutput::Auto },
         distribution: if is_distributed { Distribution::Always } else { Distribution::Auto },
         // With both, it may be planned twice without any fault, which would count as rule R5.
         resumable: !is_distributed && random.random_ratio(3, 4),

@@ -1,26 +1,22 @@
 //! Execution: pulls the plan's rows and pushes them to the output, as one run; and repeats a run that has lost rows.
 //!
-//! A lost worker repeats the whole run. Restarting single tasks would need their output on disk, at a price for every
-//! statement.
+//! A lost worker repeats a run whose stages stream their rows. If they keep their output, the crew repeats single tasks,
+//! and the run notices nothing.
 
-use std::{
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use arrow::array::RecordBatch;
-use futures::{Stream, StreamExt, TryFutureExt, future::try_join, stream::BoxStream};
+use futures::{StreamExt, TryFutureExt, future::try_join};
 use greylag_protocol::{ErrorCode, MeshError, Result, partial::find_start, resume::Replay, statement::BatchStream};
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::{
-    crew::Crew,
+    crew::{Crew, blame_worker},
     moved,
     opener::Opener,
     partial,
+    processor::ProcessorWatch,
     quota::ChargeAccount,
     restart::{Again, Next, Restarts, RunFailure},
     run::{Run, RunInputs},
@@ -32,13 +28,12 @@ use crate::{
         check::Verified,
         core::{BufferedBatch, Buffering, Refusal},
     },
-    exchange::node_lost,
     rebatch::Rebatcher,
     result_cache::{Miss, Recorder},
 };
 
-/// How much later than a stream the link to its node is seen to be lost.
-const DEATH_NOTICED_MAX: Duration = Duration::from_millis(100);
+/// A run that loses a worker after so long has been underestimated, and the next one keeps the output of its stages.
+const LONG_RUN_MIN: Duration = Duration::from_secs(5);
 
 /// Runs the plan once. `Ok` once the output has the end. What was used is charged whatever the outcome, unless
 /// another coordinator has the account.
@@ -52,7 +47,7 @@ pub(super) async fn run(
     query.output.fence(run);
     query.output.resume(run);
     query.runs.meter.read_again();
-    let output = Output { inputs, account, run };
+    let output = Output { inputs, account, run, processor: ProcessorWatch::start(query) };
     let outcome = match moved::run_elsewhere(inputs).await {
         Some(Ok(batches)) => output.push_all(batches, miss).await.map_err(RunFailure::Failed),
         Some(Err(error)) => Err(RunFailure::Failed(error)),
@@ -68,6 +63,7 @@ pub(super) async fn run(
 async fn run_plan(output: &Output<'_>, miss: Option<&mut Miss>) -> Result<(), RunFailure> {
     let RunInputs { query, prepared, restarts, .. } = output.inputs;
     let run = Run::new(output.inputs);
+    let began = Instant::now();
     let executing = async {
         if prepared.plan.is_distributed() || partial::is_possible(query, &prepared.references) {
             return push_held_back(output, &run, miss).await;
@@ -82,7 +78,7 @@ async fn run_plan(output: &Output<'_>, miss: Option<&mut Miss>) -> Result<(), Ru
     };
     match outcome {
         Err(RunFailure::Failed(cause) | RunFailure::Lost { cause, .. }) if cause.code == ErrorCode::WorkerLost => {
-            Err(blame_worker(query, cause).await)
+            Err(judge_lost_worker(output.inputs, cause, began.elapsed()).await)
         }
         Err(RunFailure::Failed(error)) => {
             let (is_own, cause) = run.cause().map_or((true, error), |cause| (false, cause));
@@ -91,6 +87,7 @@ async fn run_plan(output: &Output<'_>, miss: Option<&mut Miss>) -> Result<(), Ru
                 code if is_about_rows(code) && prepared.plan.keeps_common_tables() => RunFailure::CommonTables(cause),
                 ErrorCode::Memory if is_own && prepared.plan.can_save_memory() => RunFailure::OutOfMemory(cause),
                 ErrorCode::Memory if is_own && prepared.plan.is_distributed() => RunFailure::StagesOutOfMemory(cause),
+                ErrorCode::DiskFull if is_own && prepared.plan.keeps_stage_output() => RunFailure::NoRoomToKeep(cause),
                 ErrorCode::DiskFull if is_own && cause.node.is_some_and(is_dispensable) => RunFailure::NoDisk(cause),
                 _ => RunFailure::Failed(cause),
             })
@@ -116,11 +113,9 @@ async fn push_held_back(output: &Output<'_>, run: &Arc<Run>, miss: Option<&mut M
     buffer.fence(output.run);
     let holding = async {
         let crew = Arc::new(Crew::new(run.clone(), query.runs.read_elsewhere.clone()));
-        let mut batches: BoxStream<'_, _> = prepared.plan.execute(Arc::new(Opener::with_crew(run.clone(), &crew)))?;
+        let batches = prepared.plan.execute(Arc::new(Opener::with_crew(run.clone(), &crew)))?;
+        let mut batches = output.processor.watch(batches);
         let mut rows = 0;
-        if !prepared.plan.is_distributed() {
-            batches = Box::pin(Timed { batches, query });
-        }
         while let Some(batch) = crew.until_over_budget(batches.next()).await?.transpose()? {
             rows += batch.num_rows() as u64;
             if rows > u64::from(query.batch_rows()) && !prepared.plan.is_repeatable() {
@@ -146,15 +141,12 @@ async fn push_held_back(output: &Output<'_>, run: &Arc<Run>, miss: Option<&mut M
 }
 
 /// The run is repeated without the worker, unless the statement may be what ends nodes.
-async fn blame_worker(query: &Query, cause: MeshError) -> RunFailure {
-    let ctx = query.ctx();
-    let cause = match cause.node {
-        Some(node) if timeout(DEATH_NOTICED_MAX, node_lost(ctx, node)).await.is_ok() => {
-            query.runs.lost.record_loss(&ctx.mesh, node, cause).await
-        }
-        _ => cause,
-    };
+async fn judge_lost_worker(inputs: RunInputs<'_>, cause: MeshError, ran_for: Duration) -> RunFailure {
+    let RunInputs { query, prepared, .. } = inputs;
+    let cause = blame_worker(query.ctx(), &query.runs.lost, cause).await;
+    let may_keep = query.session.options.stage_output.is_auto() && !prepared.plan.keeps_stage_output();
     match cause.code {
+        ErrorCode::WorkerLost if may_keep && ran_for >= LONG_RUN_MIN => RunFailure::LongRunLost(cause),
         ErrorCode::WorkerLost => RunFailure::Lost { edge: cause.node, cause },
         _ => RunFailure::Failed(cause),
     }
@@ -183,6 +175,7 @@ struct Output<'a> {
     inputs: RunInputs<'a>,
     account: Option<&'a ChargeAccount>,
     run: u32,
+    processor: ProcessorWatch<'a>,
 }
 
 impl Output<'_> {
@@ -190,7 +183,7 @@ impl Output<'_> {
         let RunInputs { query, prepared, restarts, .. } = self.inputs;
         let mut rebatcher = Rebatcher::new(prepared.plan.schema(), query.batch_rows() as usize);
         let mut replay = Replay::start_at(find_start(&prepared.label_schema()), restarts.resume());
-        let mut batches = Timed { batches, query };
+        let mut batches = self.processor.watch(batches);
         let mut recorder = Recorder::begin(miss, &*prepared.plan);
         let mut rows = 0;
         while let Some(batch) = batches.next().await.transpose()? {
@@ -212,6 +205,7 @@ impl Output<'_> {
     }
 
     async fn pay(&self) -> Result<()> {
+        self.processor.count();
         match self.account {
             Some(account) => account.pay(&self.inputs.query.runs.meter.usage()).await,
             None => Ok(()),
@@ -230,22 +224,5 @@ impl Output<'_> {
         query.output.push(self.run, batch).await.map_err(Refusal::into_error)?;
         query.history.rows(rows, bytes);
         Ok(rows)
-    }
-}
-
-/// Counts the time that a plan computes: what passes while it is polled.
-struct Timed<'a> {
-    batches: BoxStream<'a, Result<RecordBatch>>,
-    query: &'a Query,
-}
-
-impl Stream for Timed<'_> {
-    type Item = Result<RecordBatch>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let began = Instant::now();
-        let polled = self.batches.poll_next_unpin(cx);
-        self.query.runs.meter.computed(began.elapsed());
-        polled
     }
 }

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures::{FutureExt, StreamExt, future};
 use greylag_macros::outline_futures;
 use greylag_protocol::{Result, SourceName, state::Role, statement::BatchStream};
 
@@ -40,13 +39,11 @@ impl SubqueryHost for Coordinator {
 #[outline_futures]
 impl SubqueryOpener for Hosted {
     async fn open(&self, subquery: &SubqueryPlan) -> Result<BatchStream> {
-        let run = self.opener.run.clone();
-        // The error of a run that is to be repeated must not overtake the report of its loss.
-        let hold_error = move |batch: Result<_>| match batch {
-            Err(_) if run.is_lost() => future::pending().left_future(),
-            batch => future::ready(batch).right_future(),
-        };
-        Ok(Box::pin(self.opener.open(subquery).await?.then(hold_error)))
+        Ok(self.opener.run.hold_errors_if_lost(self.opener.open(subquery).await?))
+    }
+
+    fn open_attempt(&self) -> Option<Arc<dyn SubqueryOpener>> {
+        self.opener.open_attempt()
     }
 
     fn accepts_join_keys(&self, source: &SourceName) -> bool {
@@ -72,6 +69,7 @@ impl HostedRun for Hosted {
     fn measure_reading(&self) -> Reading {
         let run = &self.opener.run;
         let sources = sources_read(&run.facts.history, run.facts.query, &[]);
-        Reading { usage: run.facts.meter.usage(), sources, ended: run.list_ended() }
+        let meter = &run.facts.meter;
+        Reading { usage: meter.usage(), sources, ended: run.list_ended(), scanned: meter.list_furthest() }
     }
 }

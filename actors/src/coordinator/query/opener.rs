@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use greylag_macros::outline_futures;
 use greylag_protocol::{Result, SourceName, statement::BatchStream};
 
-use super::{crew::Crew, run::Run};
+use super::{attempt::AttemptRun, crew::Crew, run::Run};
 use crate::ports::{
     planner::{AttemptFigures, MergeOrder, SubqueryOpener, SubqueryPlan},
     worker::Workers,
@@ -20,17 +20,19 @@ pub(super) struct Opener {
     pub run: Arc<Run>,
     /// The crew ends with the execution, which sub-queries may outlive.
     crew: Weak<Crew>,
+    /// Set if it opens the sub-queries of one attempt at a task.
+    attempt: Option<Arc<AttemptRun>>,
 }
 
 impl Opener {
     /// Makes the opener of a plan that runs on this node alone.
     pub(super) fn new(run: Arc<Run>) -> Self {
-        Self { run, crew: Weak::new() }
+        Self { run, crew: Weak::new(), attempt: None }
     }
 
     /// Makes the opener of a plan that may use workers for as long as the crew is kept.
     pub(super) fn with_crew(run: Arc<Run>, crew: &Arc<Crew>) -> Self {
-        Self { run, crew: Arc::downgrade(crew) }
+        Self { run, crew: Arc::downgrade(crew), attempt: None }
     }
 }
 
@@ -38,7 +40,15 @@ impl Opener {
 #[outline_futures]
 impl SubqueryOpener for Opener {
     async fn open(&self, plan: &SubqueryPlan) -> Result<BatchStream> {
-        self.run.open_subquery(plan).await
+        match &self.attempt {
+            Some(attempt) => attempt.open_subquery(plan).await,
+            None => self.run.open_subquery_for(self.run.clone(), plan).await,
+        }
+    }
+
+    fn open_attempt(&self) -> Option<Arc<dyn SubqueryOpener>> {
+        let attempt = Arc::new(AttemptRun::new(self.run.clone()));
+        Some(Arc::new(Self { attempt: Some(attempt), ..Self::new(self.run.clone()) }))
     }
 
     fn merge_order(&self) -> MergeOrder {

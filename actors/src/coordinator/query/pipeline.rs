@@ -311,6 +311,8 @@ pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
         RunFailure::NoSnapshot(error)
         | RunFailure::OutOfMemory(error)
         | RunFailure::StagesOutOfMemory(error)
+        | RunFailure::LongRunLost(error)
+        | RunFailure::NoRoomToKeep(error)
         | RunFailure::NoDisk(error)
         | RunFailure::Failed(error) => error,
         RunFailure::Unrepeatable => reject_unrepeatable(),

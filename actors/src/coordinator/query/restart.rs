@@ -3,7 +3,9 @@
 //!
 //! INVARIANT: a run that begins after rows have left the coordinator has to reproduce them.
 
-use greylag_protocol::{ErrorClass, ErrorCode, MeshError, NodeId, SourceName, resume::ResumePoint};
+use greylag_protocol::{
+    ErrorClass, ErrorCode, MeshError, NodeId, SourceName, resume::ResumePoint, statement::StageOutput,
+};
 
 use crate::{
     coordinator::{
@@ -16,6 +18,8 @@ use crate::{
 /// Times that a statement is planned again because of changed tables, before it runs on them as they are.
 const CHANGES_MAX: u32 = 3;
 
+const RESTARTS_USED_UP: &str = "the query's restarts are used up";
+
 /// How a run has ended without all its rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RunFailure {
@@ -25,6 +29,10 @@ pub enum RunFailure {
         cause: MeshError,
         edge: Option<NodeId>,
     },
+    /// The worker that the error names was lost late in a run whose stages stream their rows.
+    LongRunLost(MeshError),
+    /// No worker has room for the output of stages, or their store fails.
+    NoRoomToKeep(MeshError),
     /// The plan itself needed too much memory, and the statement has another that can spill.
     OutOfMemory(MeshError),
     /// Stages needed too much memory. One node has no copies of broadcast rows, and may have a higher limit than tasks.
@@ -150,6 +158,16 @@ impl Restarts {
     pub fn failed(&mut self, failure: RunFailure, found: Fenced, jitter: u64) -> Next {
         let (cause, edge) = match failure {
             RunFailure::Lost { cause, edge } => (cause, edge),
+            RunFailure::LongRunLost(cause) if found.taken.is_empty() && self.fallback.stage_output.is_auto() => {
+                self.fallback.stage_output = StageOutput::Kept;
+                self.excluded.extend(cause.node);
+                return self.plan_again(lost(&cause, RESTARTS_USED_UP));
+            }
+            RunFailure::LongRunLost(cause) => (cause.clone(), cause.node),
+            RunFailure::NoRoomToKeep(error) if found.taken.is_empty() => {
+                self.fallback.stage_output = StageOutput::Streamed;
+                return self.plan_again(error);
+            }
             RunFailure::NoSnapshot(cause) => {
                 self.fallback.whole_tables = true;
                 (self.resume, self.lost) = (found.taken, Some(cause.clone()));
@@ -181,6 +199,7 @@ impl Restarts {
             | RunFailure::OutOfMemory(error)
             | RunFailure::StagesOutOfMemory(error)
             | RunFailure::NoDisk(error)
+            | RunFailure::NoRoomToKeep(error)
             | RunFailure::Failed(error) => {
                 return Next::Fail(self.reason(error));
             }
@@ -215,7 +234,7 @@ impl Restarts {
         };
         let pauses = !lacks_memory && (cause.class() == ErrorClass::Overload || is_outdated(&cause));
         let pause_ms = if pauses { RETRY.jittered(self.run, jitter).as_millis() as u64 } else { 0 };
-        let else_fails = lost(&cause, "the query's restarts are used up");
+        let else_fails = lost(&cause, RESTARTS_USED_UP);
         self.lost = Some(cause);
         Next::Again { again, pause_ms, else_fails }
     }

@@ -1,6 +1,7 @@
 //! When a lost run is repeated, as tables.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+use greylag_protocol::statement::StageOutput;
 use greylag_protocol::{ErrorCode, MeshError, NodeId, SourceName, resume::ResumePoint};
 
 use super::restart::{Again, Next, Restarts, RunFailure};
@@ -161,4 +162,23 @@ fn a_join_that_is_too_large_is_planned_again_to_spill_unless_rows_have_left() {
     assert!(matches!(restarts.failed(too_much(), Fenced::default(), 0), Next::Fail(_)), "once");
     let left = Fenced { taken: taken(1), ..Fenced::default() };
     assert!(matches!(Restarts::after(ResumePoint::default()).failed(too_much(), left, 0), Next::Fail(_)));
+}
+
+#[test]
+fn a_long_run_that_loses_a_worker_keeps_its_output_unless_there_was_no_room_or_rows_have_left() {
+    let cause = MeshError::new(ErrorCode::WorkerLost, "lost").at_node(NodeId(2));
+    let long_run_lost = || RunFailure::LongRunLost(cause.clone());
+    let no_room = RunFailure::NoRoomToKeep(MeshError::new(ErrorCode::DiskFull, "full"));
+    let left = Fenced { taken: taken(1), ..Fenced::default() };
+    let mut restarts = Restarts::after(ResumePoint::default());
+    for (failure, found, expected, output) in [
+        (long_run_lost(), left, Again::Run, StageOutput::Auto),
+        (long_run_lost(), Fenced::default(), Again::Plan, StageOutput::Kept),
+        (no_room, Fenced::default(), Again::Plan, StageOutput::Streamed),
+        (long_run_lost(), Fenced::default(), Again::Run, StageOutput::Streamed),
+    ] {
+        assert!(matches!(restarts.failed(failure, found, 0), Next::Again { again, .. } if again == expected));
+        assert_eq!(restarts.fallback().stage_output, output);
+        assert!(restarts.excluded().contains(&NodeId(2)));
+    }
 }

@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use futures::{FutureExt, StreamExt, future};
 use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result, SourceName, TraceId,
     owner::Owner,
@@ -64,6 +65,8 @@ pub struct Run {
     lost: SetOnce<Loss>,
     /// Ordinals of the sub-queries that have ended here.
     ended: Mutex<Vec<u32>>,
+    /// Whether this is the part of another coordinator's run.
+    is_hosted: bool,
 }
 
 impl Run {
@@ -103,7 +106,8 @@ impl Run {
         if restarts.resume().is_empty() {
             query.runs.merge_order.lock().clear();
         }
-        Self::assemble(facts, query.runs.merge_order.clone(), query.session.options.delivery, pinned, snapshots)
+        let run = Self::assemble(facts, query.session.options.delivery, pinned, snapshots);
+        Arc::new(Self { merge_order: query.runs.merge_order.clone(), ..run })
     }
 
     /// The part of another coordinator's run that this node has.
@@ -133,19 +137,19 @@ impl Run {
             compares_tables: brief.compares_tables,
         });
         let pinned = brief.snapshots.into_iter().collect();
-        Self::assemble(facts, MergeOrder::default(), brief.delivery, pinned, Snapshots::none())
+        Arc::new(Self { is_hosted: true, ..Self::assemble(facts, brief.delivery, pinned, Snapshots::none()) })
     }
 
     fn assemble(
         facts: Arc<RunFacts>,
-        merge_order: MergeOrder,
         delivery: Delivery,
         pinned: BTreeMap<SourceName, Snapshot>,
         snapshots: Snapshots,
-    ) -> Arc<Self> {
-        Arc::new(Self {
+    ) -> Self {
+        Self {
             facts,
-            merge_order,
+            merge_order: MergeOrder::default(),
+            is_hosted: false,
             delivery,
             ended: Mutex::default(),
             pinned,
@@ -153,7 +157,7 @@ impl Run {
             openings: Mutex::default(),
             cause: OnceLock::new(),
             lost: SetOnce::new(),
-        })
+        }
     }
 
     /// Resolves if the run cannot succeed any more, and another may.
@@ -168,6 +172,16 @@ impl Run {
 
     pub fn is_lost(&self) -> bool {
         self.lost.initialized()
+    }
+
+    /// Withholds the errors of a sub-query once the run is lost, so that they do not overtake the report of that loss.
+    pub(super) fn hold_errors_if_lost(self: &Arc<Self>, batches: BatchStream) -> BatchStream {
+        let run = self.clone();
+        let hold_error = move |batch: Result<_>| match batch {
+            Err(_) if run.is_lost() => future::pending().left_future(),
+            batch => future::ready(batch).right_future(),
+        };
+        Box::pin(batches.then(hold_error))
     }
 
     /// What other nodes have to know, once the run has all its snapshots.
@@ -209,8 +223,12 @@ impl Run {
         self.merge_order.clone()
     }
 
-    /// Opens a sub-query, once the run has its snapshots.
-    pub(super) async fn open_subquery(self: &Arc<Self>, plan: &SubqueryPlan) -> Result<BatchStream> {
+    /// Opens a sub-query that reports to `parent`, once the run has its snapshots.
+    pub(super) async fn open_subquery_for(
+        &self,
+        parent: Arc<dyn ParentRun>,
+        plan: &SubqueryPlan,
+    ) -> Result<BatchStream> {
         let reader = self.snapshots.lock().reader();
         let pinned = self.pinned.get(&plan.source).cloned();
         let is_shared = plan.in_snapshot.is_some() || pinned.as_ref().is_some_and(|pinned| !pinned.names_versions);
@@ -233,7 +251,7 @@ impl Run {
             Delivery::Streamed => Buffering::Window { bytes: self.facts.ctx.limits.hold_back_bytes_max },
         };
         let plan = Arc::new(plan.clone());
-        subquery::open(Opening { run: self.clone(), plan, partition, buffering, snapshot }).await
+        subquery::open(Opening { run: parent, plan, partition, buffering, snapshot }).await
     }
 
     /// How often this sub-query was opened before. GL1005 if the run has opened too many.
@@ -252,6 +270,10 @@ impl Run {
 impl ParentRun for Run {
     fn facts(&self) -> &Arc<RunFacts> {
         &self.facts
+    }
+
+    fn counts_rows_once(&self) -> bool {
+        self.is_hosted
     }
 
     fn subquery_failed(&self, error: &MeshError) {

@@ -46,7 +46,10 @@ use super::{
     replay_buffer::{Released, ReplayBuffer, core::Buffering},
 };
 use crate::{
-    ports::{coordinator::Snapshot, planner::SubqueryPlan},
+    ports::{
+        coordinator::{Scanned, Snapshot},
+        planner::SubqueryPlan,
+    },
     rebatch::bytes_of,
 };
 
@@ -165,6 +168,8 @@ pub async fn open(opening: Opening) -> Result<BatchStream> {
     let (mut subquery, released) = Subquery::new(opening);
     let meter = subquery.run.facts().meter.clone();
     let kept_back = subquery.run.facts().kept_back;
+    let counts_once = subquery.run.counts_rows_once();
+    let ordinal = subquery.plan.ordinal;
     let edges = subquery.edges();
     let own_is_well = local::is_well(&edges, subquery.run.facts().ctx.node);
     let effects = subquery.core.on(Event::Opened { edges });
@@ -176,10 +181,18 @@ pub async fn open(opening: Opening) -> Result<BatchStream> {
             Box::pin(released)
         }
     };
+    let mut so_far = Scanned::default();
     let metered = rows.map(move |batch| {
         let batch = batch?;
         let bytes = if kept_back { even_bytes_of(&batch) } else { bytes_of(&batch) };
-        meter.scanned(batch.num_rows() as u64, bytes)?;
+        let rows = batch.num_rows() as u64;
+        if counts_once {
+            so_far.rows += rows;
+            so_far.bytes += bytes;
+            meter.scanned_up_to(ordinal, so_far)?;
+        } else {
+            meter.scanned(rows, bytes)?;
+        }
         Ok(batch)
     });
     Ok(Box::pin(metered))

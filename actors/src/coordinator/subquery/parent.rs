@@ -19,6 +19,10 @@ use crate::{
 /// The run that has opened a sub-query.
 pub trait ParentRun: Send + Sync {
     fn facts(&self) -> &Arc<RunFacts>;
+    /// Whether another opening of a sub-query, here or on another node, reads the same rows again.
+    fn counts_rows_once(&self) -> bool {
+        false
+    }
     /// A sub-query has failed for good. The plan decides whether it needs that sub-query.
     fn subquery_failed(&self, error: &MeshError);
     /// A sub-query was lost after the plan had used rows of it.

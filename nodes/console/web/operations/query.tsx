@@ -13,6 +13,7 @@ import { linkToSql, route } from "../shell/route";
 import { useNodeNames } from "./health";
 import { formatQueryTime, hasEnded } from "./queries";
 import { type AttemptRow, Kill, Progress, type QueryRow } from "./running";
+import { listRepeatedTasks, RepeatedTasks } from "./tasks";
 import { Timeline } from "./timeline";
 
 export type FullQueryRow = QueryRow & {
@@ -88,6 +89,7 @@ function QueryDetails({ query }: { query: FullQueryRow }): JSX.Element {
       <Card title="Steps and attempts" sql={attemptsSql}>
         <Timeline query={query} attempts={attempts} />
       </Card>
+      {query.repeated_tasks && <RepeatedTasks tasks={listRepeatedTasks(query)} />}
       {query.plan && (
         <Card title="Plan">
           <Plan outline={query.plan} subqueries={subqueries} />

@@ -10,6 +10,7 @@ import { Action } from "../parts/dialog";
 import { Badge, Empty, Loaded, Meter } from "../parts/notice";
 import { linkTo, linkToQuery } from "../shell/route";
 import { useNodeNames } from "./health";
+import { listRepeatedTasks } from "./tasks";
 
 export interface QueryRow {
   query: string;
@@ -22,6 +23,7 @@ export interface QueryRow {
   rows: number | null;
   restarts: number;
   workers: string | null;
+  repeated_tasks: string | null;
 }
 
 export interface AttemptRow {
@@ -42,8 +44,8 @@ export interface AttemptRow {
 }
 
 const QUERIES_MAX = 50;
-const QUERIES_SQL = `SELECT query, principal, state, left(sql, 400) AS sql, started, queue_position, rows, restarts, workers
-  FROM system.queries WHERE state NOT IN ('done', 'failed', 'cancelled') ORDER BY started LIMIT ${QUERIES_MAX}`;
+const QUERIES_SQL = `SELECT query, principal, state, left(sql, 400) AS sql, started, queue_position, rows, restarts, workers,
+  repeated_tasks FROM system.queries WHERE state NOT IN ('done', 'failed', 'cancelled') ORDER BY started LIMIT ${QUERIES_MAX}`;
 const ATTEMPTS_SQL = `SELECT query, ordinal, attempt, source, edge, state, rows, rows_expected FROM system.subqueries
   WHERE query IN (SELECT query FROM system.queries WHERE state NOT IN ('done', 'failed', 'cancelled')) ORDER BY ordinal, attempt LIMIT 2000`;
 
@@ -85,6 +87,7 @@ export function Running(): JSX.Element {
                   {row.principal} · {formatMicros(Math.max(0, now - Date.parse(row.started)) * 1000)}
                   {row.queue_position !== null && ` · number ${row.queue_position} in the queue`}
                   {row.restarts > 0 && ` · ${countThings(row.restarts, "repeated run")}`}
+                  {row.repeated_tasks && ` · ${countThings(listRepeatedTasks(row).length, "repeated task")}`}
                 </p>
                 <Progress attempts={attempts.filter(({ query }) => query === row.query)} workers={row.workers} />
               </li>

@@ -151,20 +151,25 @@ async fn measure_tpcds(dir: &Path, args: &PeersArgs, tally: &mut Tally) -> anyho
 }
 
 async fn measure_workers(dir: &Path, args: &PeersArgs, tally: &mut Tally) -> anyhow::Result<Vec<Row>> {
-    let wanted =
-        [Workload::Workers, Workload::LargeJoin, Workload::Shares].map(|workload| args.only.contains(&workload));
-    if !wanted.contains(&true) {
-        return Ok(Vec::new());
+    let is_wanted = |workload: Workload| args.only.contains(&workload);
+    let mut rows = Vec::new();
+    if ![Workload::Workers, Workload::LargeJoin, Workload::LostWorker, Workload::Shares].into_iter().any(is_wanted) {
+        return Ok(rows);
     }
-    let (workers, mut rows, [speedup, large_join, shares]) = (Workers::generate(dir, args.scale)?, Vec::new(), wanted);
-    if speedup {
+    let workers = Workers::generate(dir, args.scale)?;
+    if is_wanted(Workload::Workers) {
         rows.push(workers.measure_speedup(args.rounds, tally).await?);
     }
-    if large_join {
+    if is_wanted(Workload::LargeJoin) {
         rows.push(workers.measure_large_join(tally).await?);
     }
-    for nodes in [2, 4, 8].into_iter().filter(|_| shares) {
-        rows.push(workers.measure_shares(nodes).await?);
+    if is_wanted(Workload::LostWorker) {
+        rows.extend(workers.measure_lost_worker(args.rounds, tally).await?);
+    }
+    if is_wanted(Workload::Shares) {
+        for nodes in [2, 4, 8] {
+            rows.push(workers.measure_shares(nodes).await?);
+        }
     }
     Ok(rows)
 }

@@ -53,6 +53,8 @@ pub(super) enum Workload {
     Workers,
     /// A join of four times a node's memory, on four workers
     LargeJoin,
+    /// That join with its stages' output kept, while one of the workers is killed
+    LostWorker,
     /// The busiest of 2, 4 and 8 workers
     Shares,
     /// TPC-H on Parquet files

@@ -2,13 +2,17 @@
 
 use std::{
     path::{Path, PathBuf},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use anyhow::Context;
 use arrow::array::RecordBatch;
+use greylag_client::Connection;
 use greylag_config::NodeConfig;
-use greylag_protocol::row_bytes::batch_bytes;
+use greylag_protocol::{
+    row_bytes::batch_bytes,
+    statement::{SessionOptions, StageOutput},
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{
@@ -27,6 +31,8 @@ const ROW_GROUP_ROWS: usize = 122_880;
 const LARGE_JOIN: &str = "SELECT count(*) FROM lineitem a JOIN lineitem b \
     ON a.l_orderkey = b.l_orderkey AND a.l_linenumber = b.l_linenumber AND a.l_comment = b.l_comment";
 const JOINED_COLUMNS: [&str; 3] = ["l_orderkey", "l_linenumber", "l_comment"];
+/// A worker is killed after this part of the join's undisturbed time.
+const KILLED_AT_PART: f64 = 0.8;
 /// Less is too little to read Parquet files.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 
@@ -131,6 +137,47 @@ impl Workers {
         let (outcome, took) = (if is_right { "right" } else { "failed" }, started.elapsed().as_secs_f64());
         let measured = format!("{outcome} in {took:.1} s; at most {} of {} MiB resident", peak >> 20, reserved >> 20);
         Ok((workload, measured, "right; each within its documented memory"))
+    }
+
+    /// Compares the large join with its output kept, undisturbed, with the same when a worker is killed, and with streaming.
+    pub(super) async fn measure_lost_worker(&self, rounds: usize, tally: &mut Tally) -> anyhow::Result<[Row; 2]> {
+        let mut times = Times::default();
+        for _ in 0..rounds.max(1) {
+            let streamed = self.time_large_join(StageOutput::Streamed, None, tally).await?;
+            let kept = self.time_large_join(StageOutput::Kept, None, tally).await?;
+            let killed = self.time_large_join(StageOutput::Kept, Some(kept.mul_f64(KILLED_AT_PART)), tally).await?;
+            eprintln!("a join on four workers: {streamed:.1?} streamed, {kept:.1?} kept, {killed:.1?} with a kill");
+            times.add("streamed", 1, streamed);
+            times.add("kept", 1, kept);
+            times.add("killed", 1, killed);
+        }
+        Ok([
+            times.compare("a join on four workers, with its output kept", "kept", "streamed", ""),
+            times.compare("the same if one is killed at 80 % of its time", "killed", "kept", "<= 1.4x"),
+        ])
+    }
+
+    /// Runs the large join on four new nodes, and kills the last of them after `kill_after`.
+    async fn time_large_join(
+        &self,
+        stage_output: StageOutput,
+        kill_after: Option<Duration>,
+        tally: &mut Tally,
+    ) -> anyhow::Result<Duration> {
+        let (mut mesh, _dir) = self.start_mesh(4, |_| {}).await?;
+        let options = SessionOptions { stage_output, ..SessionOptions::default() };
+        let connection = Connection::with_options(&mesh.gateway(0)?, &mesh.token()?, options).await?;
+        let started = Instant::now();
+        let joining = async { (connection.query(LARGE_JOIN).await, started.elapsed()) };
+        let killing = async {
+            let Some(delay) = kill_after else { return Ok(()) };
+            tokio::time::sleep(delay).await;
+            mesh.processes[3].kill()
+        };
+        let ((rows, took), killed) = tokio::join!(joining, killing);
+        killed?;
+        tally.count(LARGE_JOIN, first_integer(&rows?) == Some(self.lines as i64));
+        Ok(took)
     }
 
     /// The nodes share the machine's cores, so only their shares of the work are meaningful.

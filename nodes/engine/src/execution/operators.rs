@@ -29,6 +29,11 @@ pub(super) fn list_operators(plan: &Arc<dyn ExecutionPlan>) -> impl Iterator<Ite
     std::iter::from_fn(move || open.pop().inspect(|node| open.extend(list_inputs(node).into_iter().rev())))
 }
 
+/// Lists the sub-queries of a plan.
+pub(super) fn list_scans(plan: &Arc<dyn ExecutionPlan>) -> impl Iterator<Item = &Arc<EdgeScan>> {
+    list_operators(plan).filter_map(|node| node.downcast_ref::<EdgeScanExec>()).map(EdgeScanExec::scan)
+}
+
 /// Whether any part of a plan has several partitions.
 pub(super) fn is_parallel(plan: &Arc<dyn ExecutionPlan>) -> bool {
     list_operators(plan).any(|node| node.output_partitioning().partition_count() > 1)

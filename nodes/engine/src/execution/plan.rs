@@ -15,15 +15,11 @@ use datafusion::{
 };
 use futures::{StreamExt, TryStreamExt, future, stream};
 use greylag_ports::{
-    planner::{ColumnsRead, Cores, ExecutablePlan, PlanRequest, SubqueryOpener, SubqueryPlan},
+    planner::{ColumnsRead, Cores, ExecutablePlan, Openings, PlanRequest, SubqueryOpener, SubqueryPlan},
     stop::Stop,
 };
 use greylag_protocol::{
-    Result, SourceName,
-    schema::Dialect,
-    statement::{BatchStream, Distribution},
-    step::StepTimes,
-    text::zone::Zone,
+    Result, SourceName, schema::Dialect, statement::BatchStream, step::StepTimes, text::zone::Zone,
 };
 use parking_lot::Mutex;
 
@@ -31,7 +27,7 @@ use super::{
     blocking::blocking,
     common_tables::CommonTablesExec,
     distributed::{
-        Spread,
+        Spread, Staging,
         choice::{Choice, choose_cut},
         staged::{Dispatch, mark_staged},
     },
@@ -102,7 +98,8 @@ pub(crate) struct QueryPlan {
     reads: Vec<ColumnsRead>,
     reusable: bool,
     cores: Cores,
-    is_distributed: bool,
+    /// Set if the plan is distributed.
+    staging: Option<Staging>,
     is_repeatable: bool,
     largest_source: Option<SourceName>,
     /// Whether an operator keeps rows that cannot spill, and another plan could do without.
@@ -140,14 +137,13 @@ impl QueryPlan {
         let Optimized { plan, reads, reusable } = optimized;
         let can_spill = sessions.can_spill() && state.config().options().optimizer.prefer_hash_join;
         let plan = join_reorder::reorder_joins(plan).map_err(mesh_error)?;
-        let Choice { cut, is_distributed, is_repeatable } =
+        let Choice { cut, staging, is_repeatable } =
             choose_cut(plan, request, sessions.count_cores()).map_err(mesh_error)?;
         let mut same = shared_scans::places(&cut.scans)?;
-        if is_distributed {
+        if let Some(staging) = staging {
             // Workers read the others again, so that those need not meet on one node.
             same.retain(|_, place| cut.scans[place.scan].query.may_vary());
-            let is_forced = request.options.distribution == Distribution::Always;
-            state.distribute(Spread { is_forced, local_scans: same.keys().copied().collect() }, is_repeatable);
+            state.distribute(Spread { staging, local_scans: same.keys().copied().collect() }, is_repeatable);
         }
         let operators = Operators::plan(sessions, &state, &cut.plan).await.map_err(mesh_error)?;
         let blocking = blocking(&operators.root);
@@ -157,7 +153,11 @@ impl QueryPlan {
         let has_hash_join = can_sort_joins && list_operators(&operators.root).any(|node| node.is::<HashJoinExec>());
         let has_lists = list_operators(&operators.root).any(keeps_lists);
         let hashes = can_spill && (has_hash_join || has_lists || has_spillable_form(&cut.plan).map_err(mesh_error)?);
-        let shared = snapshots::shared(&cut.scans, &operators.root);
+        let mut shared = snapshots::shared(&cut.scans, &operators.root);
+        if staging.is_some_and(|staging| staging.keeps_output) {
+            // A task may run again long after its sub-queries have ended, and needs their snapshot then.
+            shared.iter_mut().flatten().for_each(|openings| *openings = Openings::Repeated);
+        }
         let scans = cut.scans.iter().zip(shared).zip(list_undivided(&cut.scans)?);
         let subqueries = scans
             .map(|((scan, shared), undivided)| scan.subquery(blocking.contains(&scan.ordinal), shared, undivided))
@@ -167,7 +167,7 @@ impl QueryPlan {
             schema: present_schema(cut.plan.schema().as_arrow(), &state),
             state,
             bytes: plan_bytes(&cut.plan).map_err(mesh_error)?,
-            largest_source: if is_distributed { None } else { largest_source(&cut).map_err(mesh_error)? },
+            largest_source: if staging.is_some() { None } else { largest_source(&cut).map_err(mesh_error)? },
             plan: cut.plan,
             subqueries: Arc::new(subqueries),
             same,
@@ -182,7 +182,7 @@ impl QueryPlan {
             reads,
             reusable,
             cores,
-            is_distributed,
+            staging,
             is_repeatable,
             hashes,
             outline: write_outline(&operators.root),
@@ -237,7 +237,7 @@ impl QueryPlan {
         }
         let order = opener.merge_order();
         let dispatch = || Arc::new(Dispatch::new(Arc::clone(&self.sessions), operators.memory.clone(), is_analyzed));
-        let dispatch = self.is_distributed.then(dispatch);
+        let dispatch = self.staging.is_some().then(dispatch);
         let (subqueries, same) = (Arc::clone(&self.subqueries), shared_scans::of_run(&self.same));
         let run = Arc::new(Run { opener, subqueries, same, dispatch: dispatch.clone() });
         let context = self.sessions.make_context(self.state.config().clone().with_extension(run), &operators.memory);
@@ -424,7 +424,11 @@ impl ExecutablePlan for Executable {
     }
 
     fn is_distributed(&self) -> bool {
-        self.0.is_distributed
+        self.0.staging.is_some()
+    }
+
+    fn keeps_stage_output(&self) -> bool {
+        self.0.staging.is_some_and(|staging| staging.keeps_output)
     }
 
     fn is_repeatable(&self) -> bool {

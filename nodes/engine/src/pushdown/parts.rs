@@ -33,6 +33,7 @@ use super::{
 };
 use crate::thresholds::{
     DATABASE_PARTS_MAX, FILE_PART_ROWS_MIN, FILE_PARTS_MAX, PART_ROWS_MIN, PLAN_PARTS_MAX, SHARED_ROWS_MAX,
+    count_kept_tasks,
 };
 
 /// Bytes of a page, unless PostgreSQL was compiled with another size: then the parts are of unequal size.
@@ -48,6 +49,8 @@ pub(crate) struct Division {
     pub(crate) workers: Option<WorkerLayout>,
     /// Whether it is distributed however small it is.
     pub(crate) is_forced: bool,
+    /// Whether its stages keep their output, and so have several tasks for each worker.
+    pub(crate) keeps_output: bool,
 }
 
 impl Division {
@@ -58,14 +61,16 @@ impl Division {
         dialect == Dialect::DataFusion && self.workers.as_ref().is_some_and(|all| self.is_forced || has_edges(all))
     }
 
-    /// One for each core of the workers that read the source: those with an edge of it, or else all.
+    /// Returns one part for each core of each task that reads the source. The workers with an edge of it have these
+    /// tasks, or else all.
     fn count_parts_max(&self, source: &SourceSchema) -> usize {
         let readers = self.workers.as_ref().map_or(1, |workers| match workers.edges.get(&source.source) {
             Some(edges @ 1..) if !self.is_forced => *edges,
             _ => workers.count,
         });
+        let tasks = if self.keeps_output { count_kept_tasks(readers) } else { readers };
         let most = if source.dialect == Dialect::DataFusion { FILE_PARTS_MAX } else { DATABASE_PARTS_MAX };
-        if self.has_parts { (self.cores * readers).min(most) } else { 1 }
+        if self.has_parts { (self.cores * tasks).min(most) } else { 1 }
     }
 }
 

@@ -6,7 +6,7 @@ use greylag_client::session_options::{OptionFault, OptionValue};
 use greylag_protocol::{
     dialect::StatementDialect,
     repair::RepairMode,
-    statement::{Delivery, Distribution, SessionOptions, WideDecimals},
+    statement::{Delivery, Distribution, SessionOptions, StageOutput, WideDecimals},
     text::zone::Zone,
     trace::TraceParent,
 };
@@ -48,6 +48,7 @@ pub(crate) fn set(options: &mut SessionOptions, name: &str, value: &OptionValue)
             }
         }
         "greylag.distribution" => options.distribution = choose(value, Distribution::find)?.unwrap_or_default(),
+        "greylag.stage_output" => options.stage_output = choose(value, StageOutput::find)?.unwrap_or_default(),
         "greylag.search_path" => {
             options.search_path = match value {
                 OptionValue::Unset => defaults.search_path,
@@ -125,6 +126,7 @@ pub(crate) fn listed(options: &SessionOptions) -> BTreeMap<String, OptionValue> 
         ("greylag.batch_rows".to_owned(), OptionValue::Whole(options.batch_rows.into())),
         ("greylag.resumable".to_owned(), OptionValue::Text(options.resumable.to_string())),
         ("greylag.distribution".to_owned(), OptionValue::Text(options.distribution.name().to_owned())),
+        ("greylag.stage_output".to_owned(), OptionValue::Text(options.stage_output.name().to_owned())),
         ("greylag.search_path".to_owned(), OptionValue::Text(options.search_path.join(", "))),
         ("greylag.time_zone".to_owned(), OptionValue::Text(options.find_zone().write_setting())),
         ("greylag.dialect".to_owned(), OptionValue::Text(options.dialect.name().to_owned())),
@@ -149,6 +151,7 @@ mod tests {
             timeout: Some(Duration::from_millis(9)),
             batch_rows: 3,
             resumable: true,
+            stage_output: StageOutput::Kept,
             dialect: StatementDialect::Prql,
             repair: RepairMode::Run,
             partial_results: true,

@@ -267,6 +267,7 @@ async fn session_options_are_kept_in_a_cookie() {
         ("greylag.delivery".to_owned(), text("spooled")),
         ("greylag.dialect".to_owned(), text("postgresql")),
         ("greylag.distribution".to_owned(), text("auto")),
+        ("greylag.stage_output".to_owned(), text("auto")),
         ("greylag.cache".to_owned(), text("true")),
         ("greylag.partial_results".to_owned(), text("false")),
         ("greylag.repair".to_owned(), text("suggest")),

@@ -19,7 +19,8 @@ use greylag_protocol::{
     level::{Level, Release},
     memories::Reassignment,
     messages::{
-        authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*, relay::*, write::*,
+        authority::*, chaos::*, control::*, edge::*, forward::*, health::*, history::*, join::*,
+        observed::RepeatedTask, relay::*, write::*,
     },
     obligation::{ColumnMask, DateUnit, HiddenColumn, Mask, MaskRule, MaskSalt, Notice, NoticeMode, TableObligation},
     owner::Owner,
@@ -31,7 +32,8 @@ use greylag_protocol::{
     source_role::{TablePrivilege, TableRole},
     state::{ResourceId, *},
     statement::{
-        AdminCall, AdminReply, Delivery, Distribution, JobState, JoinTokenInfo, Progress, SessionOptions, WideDecimals,
+        AdminCall, AdminReply, Delivery, Distribution, JobState, JoinTokenInfo, Progress, SessionOptions, StageOutput,
+        WideDecimals,
     },
     step::{Step, StepTimes},
     trace::TraceParent,
@@ -274,6 +276,7 @@ enums! {
     Dialect { DataFusion, Sqlite, Postgres, MySql, Standard }
     Delivery { Streamed, Spooled, Eager }
     Distribution { Auto, Always, Never }
+    StageOutput { Auto, Kept, Streamed } + non_exhaustive
     StatementDialect { PostgreSql, Snowflake, Prql }
     RepairMode { Off, Suggest, Run }
     WideDecimals { Keep, Fit, Narrow } + non_exhaustive
@@ -413,10 +416,11 @@ structs! {
     QueryRow {
         query, coordinator, principal, organisation, agent, priority, gateway, state, sql, started_unix_ms,
         queue_position, epoch, times, rows, bytes, cost, restarts, error, own, ended_unix_ms, plan, workers,
-        missing_sources, cache, cache_age_ms,
+        missing_sources, cache, cache_age_ms, repeated_tasks,
     }
     SubqueryRow { query, ordinal, attempt, source, edge, rule, state, sql, rows, bytes, elapsed_us, error, own, node, started_unix_ms, rows_expected }
     WorkerProgress { node, tasks, cpu_ms }
+    RepeatedTask { stage, task, node, cause } = (RepeatedTask::new(0, 0, NodeId(0), ""))
     ActorRow { node, name, supervisor, state, restarts, last_failure }
     Progress { node, rows, state }
     BoundRow { node, name, of, max, used, peak, refused }
@@ -545,7 +549,7 @@ structs! {
     Source { spec, version }
     Grant { id, public_key, uses_left, expires_unix_ms, allowed }
     JoinTokenInfo { id, uses_left, expires_unix_ms, allowed }
-    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, dialect, repair, partial_results, skips_cache, wide_decimals, trace, resume, described } + transaction + connection + written_by
+    SessionOptions { delivery, timeout, batch_rows, resumable, search_path, time_zone, distribution, stage_output, dialect, repair, partial_results, skips_cache, wide_decimals, trace, resume, described } + transaction + connection + written_by
     Turns { count, first_us, interval_ns }
     TraceParent { trace, span, is_sampled }
     MeshOverview { node, leader, members }

@@ -1,6 +1,6 @@
-//! The object store of a node's history or result cache, with the options, keys and rules of a `files` source.
+//! The object store of a node's history, result cache or stages, with the options, keys and rules of a `files` source.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -99,6 +99,10 @@ impl HistoryStore for Bucket {
         });
         let too_long = |()| MeshError::new(ErrorCode::FrameTooLarge, format!("`{key}` is over {bytes_max} bytes"));
         read.await?.map_err(too_long)
+    }
+
+    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+        self.remote.request(&self.locate(key)?, |client, key| async move { client.get_range(&key, range).await }).await
     }
 
     async fn put(&self, key: &str, content: Bytes) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The library's transport, over the ports of the actors. Its URLs only name nodes.
+//! The library's transport for stages that stream their rows, over the ports of the actors. Its URLs only name nodes.
 
 use std::sync::{Arc, Weak};
 
@@ -11,17 +11,14 @@ use datafusion::{
 };
 use datafusion_distributed::{
     ChannelResolver, CoordinatorToWorkerMsg, ExecuteTaskRequest, GetWorkerInfoRequest, GetWorkerInfoResponse,
-    MaybeEncoded, SetPlanRequest, TaskKey, WorkerChannel, WorkerToCoordinatorMsg,
+    SetPlanRequest, WorkerChannel, WorkerToCoordinatorMsg,
 };
 use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
 use greylag_macros::outline_futures;
-use greylag_ports::{
-    planner::SubqueryPlan,
-    worker::{TaskId, TaskSet, Workers},
-};
+use greylag_ports::worker::{TaskSet, Workers};
 use greylag_protocol::{ErrorCode, MeshError, NodeId};
 use http::HeaderMap;
 use tokio::sync::SetOnce;
@@ -29,7 +26,8 @@ use url::Url;
 
 use super::{
     BUILD,
-    tasks::{EncodedTask, Tasks},
+    task::{TaskEncoder, get_operators, name_task},
+    tasks::Tasks,
 };
 use crate::{
     error::{external, mesh_error},
@@ -52,9 +50,7 @@ pub(super) struct Channels {
 /// Sends tasks to their workers.
 pub(super) struct Dispatcher {
     pub(super) workers: Arc<dyn Workers>,
-    /// By ordinal.
-    pub(super) subqueries: Arc<Vec<SubqueryPlan>>,
-    pub(super) is_analyzed: bool,
+    pub(super) encoder: TaskEncoder,
     /// Why a task could not be sent. The library would tell only after the last row, which waits for that task.
     pub(super) failure: SetOnce<MeshError>,
 }
@@ -76,16 +72,9 @@ struct Channel {
     dispatcher: Option<Arc<Dispatcher>>,
 }
 
-fn name_task(key: TaskKey) -> TaskId {
-    TaskId { stage: key.stage_id as u32, task: key.task_number as u32 }
-}
-
 impl Channel {
-    fn dispatch_task(&self, dispatcher: &Dispatcher, request: SetPlanRequest, context: &TaskContext) -> Result<()> {
-        let MaybeEncoded::Decoded(plan) = request.plan else { return internal_err!("a task is encoded already") };
-        let config = context.session_config();
-        let bytes =
-            EncodedTask::encode(&plan, request.task_count, config, &dispatcher.subqueries, dispatcher.is_analyzed)?;
+    fn dispatch_task(&self, dispatcher: &Dispatcher, request: &SetPlanRequest, context: &TaskContext) -> Result<()> {
+        let bytes = dispatcher.encoder.encode(get_operators(request)?, request.task_count, context.session_config())?;
         let id = name_task(request.task_key);
         match self.node == self.tasks.get_node() {
             true => self.tasks.add_task(id, &bytes).map_err(external),
@@ -107,7 +96,7 @@ impl WorkerChannel for Channel {
         context: &Arc<TaskContext>,
     ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
         let Some(dispatcher) = &self.dispatcher else { return internal_err!("a task has tried to start another") };
-        if let Err(error) = with_room(|| self.dispatch_task(dispatcher, request, context)) {
+        if let Err(error) = with_room(|| self.dispatch_task(dispatcher, &request, context)) {
             let _ = dispatcher.failure.set(mesh_error(error));
         }
         Ok(stream::empty().boxed())

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use datafusion::{
     common::{
         Result,
-        tree_node::{Transformed, TransformedResult, TreeNodeRecursion},
+        tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion},
     },
     logical_expr::{EmptyRelation, LogicalPlan, Union},
 };
 use greylag_ports::planner::PlanRequest;
-use greylag_protocol::statement::Distribution;
+use greylag_protocol::statement::{Distribution, StageOutput};
 
+use super::Staging;
 use crate::{
     catalog::SourceTable,
     execution::{largest_source::returns_little, resumable},
@@ -21,12 +22,13 @@ use crate::{
         infinity::protect_cut,
         scan::{EdgeScan, find_scan},
     },
-    thresholds::{DISTRIBUTED_BYTES_MIN, LARGE_ROWS_MIN},
+    thresholds::{DISTRIBUTED_BYTES_MIN, KEPT_BYTES_MIN, LARGE_ROWS_MIN},
 };
 
 pub(crate) struct Choice {
     pub(crate) cut: Cut,
-    pub(crate) is_distributed: bool,
+    /// Set if the statement is distributed.
+    pub(crate) staging: Option<Staging>,
     /// See `ExecutablePlan::is_repeatable`.
     pub(crate) is_repeatable: bool,
 }
@@ -39,21 +41,26 @@ pub(crate) fn choose_cut(plan: LogicalPlan, request: &PlanRequest, cores: usize)
     let is_allowed = request.options.distribution != Distribution::Never && !request.fallback.one_node;
     let may_distribute = is_allowed && has_enough_workers(request.workers.count, is_forced);
     if !may_distribute && !request.options.resumable {
-        return Ok(Choice { cut: cut(plan, &near)?, is_distributed: false, is_repeatable: true });
+        return Ok(Choice { cut: cut(plan, &near)?, staging: None, is_repeatable: true });
     }
     let mut usual = cut(plan.clone(), &near)?;
     if may_distribute {
-        let wide = Division { workers: Some(request.workers.clone()), is_forced, ..near.clone() };
-        if (is_forced || reads_much(&usual.plan, &near)? || has_large_spread_table(&plan, &wide)?)
-            && let Some(choice) = accept_wide_cut(cut(plan.clone(), &wide)?, request, &wide)?
-        {
-            return Ok(choice);
+        let mut wide = Division { workers: Some(request.workers.clone()), is_forced, ..near.clone() };
+        if is_forced || reads_much(&usual.plan, &near)? || has_large_spread_table(&plan, &wide)? {
+            let mut staged = cut(plan.clone(), &wide)?;
+            if should_keep_output(&staged.plan, request, cores)? {
+                wide.keeps_output = true;
+                staged = cut(plan.clone(), &wide)?;
+            }
+            if let Some(choice) = accept_wide_cut(staged, request, &wide)? {
+                return Ok(choice);
+            }
         }
     }
     if request.options.resumable && !resumable::covers_scans(&usual.plan, |scan| scan.part.is_some())? {
         usual = cut(plan, &Division::default())?;
     }
-    Ok(Choice { cut: usual, is_distributed: false, is_repeatable: true })
+    Ok(Choice { cut: usual, staging: None, is_repeatable: true })
 }
 
 pub(super) fn has_enough_workers(count: usize, is_forced: bool) -> bool {
@@ -74,7 +81,34 @@ fn accept_wide_cut(mut cut: Cut, request: &PlanRequest, division: &Division) -> 
     if is_forced {
         cut.plan = add_empty_parts(cut.plan)?;
     }
-    Ok(Some(Choice { cut, is_distributed: true, is_repeatable }))
+    let staging = Staging { is_forced, keeps_output: division.keeps_output };
+    Ok(Some(Choice { cut, staging: Some(staging), is_repeatable }))
+}
+
+/// Returns whether the stages of a distributed plan should keep their output.
+fn should_keep_output(plan: &LogicalPlan, request: &PlanRequest, cores: usize) -> Result<bool> {
+    let fallback = request.fallback.stage_output;
+    let wanted = if fallback.is_auto() { request.options.stage_output } else { fallback };
+    if !wanted.is_auto() {
+        return Ok(wanted == StageOutput::Kept);
+    }
+    let mut bytes = 0_usize;
+    visit_computed_leaves(plan, |leaf| {
+        bytes = bytes.saturating_add(find_scan(leaf).map_or(0, |scan| scan.count_bytes()));
+    })?;
+    let is_long = bytes / (cores * request.workers.count).max(1) >= KEPT_BYTES_MIN;
+    Ok(is_long && !plan.exists(|node| Ok(may_end_early(node)))?)
+}
+
+/// Returns whether a node is a limit that may have its rows before its input is read. Kept stages would read it all.
+fn may_end_early(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Limit(limit) = node else { return false };
+    let mut input = limit.input.as_ref();
+    while !matches!(input, LogicalPlan::Sort(_) | LogicalPlan::Aggregate(_) | LogicalPlan::Window(_)) {
+        let [only] = input.inputs()[..] else { return limit.fetch.is_some() };
+        input = only;
+    }
+    false
 }
 
 /// Whether joins, groups and windows get enough rows to repay their stages. Other rows all pass the coordinator anyway.

@@ -7,7 +7,9 @@
 //! | `staged` | the operator that stands for a part of the plan that workers can run |
 //! | `stages`, `placement` | have the library cut such a part for the workers of one run, and place its tasks |
 //! | `codec`, `fields`, `trial` | encode a task, and prove that it decodes to the same operators |
-//! | `channel`, `tasks` | connect the library with our streams, and run tasks on a node |
+//! | `channel` | connects the library with our streams, for stages that all run at once |
+//! | `kept`, `repeatable` | do so for stages that keep their output, and tell which tasks can run again unnoticed |
+//! | `task`, `tasks` | run tasks on a node |
 //!
 //! Join keys, memory bounds and stop checks are added to each task after it is decoded. So keys never pass from one
 //! task to another, where they would drop rows that others need.
@@ -18,9 +20,12 @@ mod channel;
 pub(super) mod choice;
 mod codec;
 mod fields;
+mod kept;
 mod placement;
+mod repeatable;
 pub(super) mod staged;
 mod stages;
+mod task;
 pub(crate) mod tasks;
 mod trial;
 
@@ -31,11 +36,19 @@ pub(super) use codec::ISOLATING;
 /// See `QueryEngine::get_build`.
 pub(crate) const BUILD: &str = env!("GREYLAG_ENGINE_BUILD");
 
+/// How the stages of a distributed statement are made and run.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Staging {
+    /// Whether stages are made however little they read.
+    pub(super) is_forced: bool,
+    /// Whether stages run one after the other, and keep their output.
+    pub(super) keeps_output: bool,
+}
+
 /// Marks the session of a distributed statement, as an extension of its configuration.
 #[derive(Debug)]
 pub(crate) struct Spread {
-    /// Whether stages are made however little they read.
-    pub(super) is_forced: bool,
+    pub(super) staging: Staging,
     /// Ordinals of the sub-queries that only the coordinator may open.
     pub(super) local_scans: BTreeSet<u32>,
 }

@@ -1,5 +1,7 @@
 //! How many tasks a stage has, and which worker gets each. A stage that reads a table in parts runs where the table's
 //! edges are, so that only what it leaves crosses the network. Stages after a shuffle run on all workers.
+//!
+//! A stage that keeps its output has several tasks for each worker, so that the others can share those of a lost one.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -21,7 +23,7 @@ use datafusion_distributed::{DesiredTaskCountEventResponse as TaskCount, Network
 use greylag_ports::planner::EdgeDirectory;
 use greylag_protocol::{NodeId, SourceName};
 
-use super::{ISOLATING, choice::has_enough_workers};
+use super::{ISOLATING, Staging, choice::has_enough_workers};
 use crate::{
     execution::{
         dynamic_filter::list_key_readers,
@@ -29,14 +31,14 @@ use crate::{
         operators::{find_only_scan, list_operators},
     },
     pushdown::scan::EdgeScan,
-    thresholds::KEYED_ROWS_MAX,
+    thresholds::{KEYED_ROWS_MAX, count_kept_tasks},
 };
 
 pub(super) struct Placement {
     /// At least one.
     workers: Vec<NodeId>,
     edges: Arc<dyn EdgeDirectory>,
-    is_forced: bool,
+    staging: Staging,
     /// Ordinals of the sub-queries that get the keys of a join only if they are in one task with all of it.
     keyed: BTreeSet<u32>,
 }
@@ -46,30 +48,42 @@ impl Placement {
     pub(super) fn new(
         plan: &Arc<dyn ExecutionPlan>,
         edges: Arc<dyn EdgeDirectory>,
-        is_forced: bool,
+        staging: Staging,
     ) -> Result<Option<Self>> {
         let workers = edges.list_workers();
-        if !has_enough_workers(workers.len(), is_forced) {
+        if !has_enough_workers(workers.len(), staging.is_forced) {
             return Ok(None);
         }
-        let keyed = if is_forced { BTreeSet::new() } else { find_keyed_scans(plan)? };
-        Ok(Some(Self { workers, edges, is_forced, keyed }))
+        let keyed = if staging.is_forced { BTreeSet::new() } else { find_keyed_scans(plan)? };
+        Ok(Some(Self { workers, edges, staging, keyed }))
     }
 
     pub(super) fn list_workers(&self) -> &[NodeId] {
         &self.workers
     }
 
+    pub(super) fn keeps_output(&self) -> bool {
+        self.staging.keeps_output
+    }
+
     pub(super) fn count_tasks_max(&self) -> usize {
-        self.workers.len().max(2)
+        self.count_tasks_of(self.workers.len()).max(2)
+    }
+
+    /// Returns how many tasks so many workers get of one stage.
+    fn count_tasks_of(&self, workers: usize) -> usize {
+        if self.keeps_output() { count_kept_tasks(workers) } else { workers }
     }
 
     /// What this operator asks of its stage, if anything.
     pub(super) fn count_tasks(&self, node: &Arc<dyn ExecutionPlan>) -> Option<TaskCount> {
         if let Some(scan) = node.children().into_iter().find_map(find_first_part) {
-            let near = if self.keyed.contains(&scan.ordinal) { 1 } else { self.list_near(&scan.source).len() };
+            if self.keyed.contains(&scan.ordinal) {
+                return Some(TaskCount::maximum(1));
+            }
+            let tasks = self.count_tasks_of(self.list_near(&scan.source).len());
             let parts = scan.part.map_or(1, |part| part.count as usize);
-            return (near > 0).then(|| TaskCount::maximum(near.min(parts)));
+            return (tasks > 0).then(|| TaskCount::maximum(tasks.min(parts)));
         }
         let is_keyed = |join: &HashJoinExec| list_key_readers(join).iter().any(|scan| self.keyed.contains(scan));
         match node.downcast_ref::<HashJoinExec>() {
@@ -87,21 +101,28 @@ impl Placement {
             && list_operators(node).filter_map(|below| below.downcast_ref()).any(is_keyed)
     }
 
-    /// The worker of each task of a stage.
+    /// Returns the worker of each task of a stage. Tasks that keep their output go to whichever of these is free.
     pub(super) fn place_tasks(&self, stage: &Arc<dyn ExecutionPlan>, tasks: usize) -> Vec<NodeId> {
-        let (mut scans, mut open) = (Vec::new(), vec![stage]);
+        let near = self.list_near_stage(stage);
+        let workers = if near.is_empty() { &self.workers } else { &near };
+        workers.iter().copied().cycle().take(tasks).collect()
+    }
+
+    /// Lists the workers that have an edge of the largest source that a stage reads.
+    pub(super) fn list_near_stage(&self, stage: &Arc<dyn ExecutionPlan>) -> Vec<NodeId> {
+        let mut scans = Vec::new();
+        let mut open = vec![stage];
         while let Some(node) = open.pop() {
             scans.extend(node.downcast_ref::<EdgeScanExec>().map(EdgeScanExec::scan));
             open.extend(node.children().into_iter().filter(|input| !input.is_network_boundary()));
         }
         let largest = scans.into_iter().max_by_key(|scan| (scan.part.is_some(), scan.count_bytes()));
-        let near = largest.map(|scan| self.list_near(&scan.source)).filter(|near| !near.is_empty());
-        near.as_ref().unwrap_or(&self.workers).iter().copied().cycle().take(tasks).collect()
+        largest.map(|scan| self.list_near(&scan.source)).unwrap_or_default()
     }
 
     /// The workers that have an edge of a source.
     fn list_near(&self, source: &SourceName) -> Vec<NodeId> {
-        let edges = if self.is_forced { Vec::new() } else { self.edges.edges(source) };
+        let edges = if self.staging.is_forced { Vec::new() } else { self.edges.edges(source) };
         self.workers.iter().copied().filter(|worker| edges.contains(worker)).collect()
     }
 }

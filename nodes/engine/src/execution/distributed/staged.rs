@@ -15,6 +15,7 @@ use datafusion::{
         ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties,
         ReplaceChildrenOptions,
         coalesce_partitions::CoalescePartitionsExec,
+        collect,
         scalar_subquery::ScalarSubqueryExec,
         sorts::sort_preserving_merge::SortPreservingMergeExec,
         statistics::{StatisticsArgs, StatisticsContext},
@@ -28,15 +29,18 @@ use greylag_ports::{
     stop::Stop,
     worker::{TaskFigures, Workers},
 };
+use greylag_protocol::messages::observed::RepeatedTask;
 use tokio::sync::{OnceCell, SetOnce};
 
 pub(crate) use super::stages::StageOutline;
 use super::{
-    Spread,
+    Spread, Staging,
     channel::{Channels, Dispatcher},
     codec::encode_operator,
+    kept::Collector,
     placement::Placement,
     stages::{Stages, cut_stages, hide_stages, outline_stages},
+    task::TaskEncoder,
     tasks::Tasks,
 };
 use crate::{
@@ -69,7 +73,7 @@ pub(crate) fn mark_staged(plan: Arc<dyn ExecutionPlan>, spread: &Spread) -> Resu
             portable.insert(identify(node));
         }
     }
-    replace_portable(&plan, true, &portable, spread.is_forced)
+    replace_portable(&plan, true, &portable, spread.staging)
 }
 
 fn identify(node: &Arc<dyn ExecutionPlan>) -> usize {
@@ -81,13 +85,13 @@ fn replace_portable(
     node: &Arc<dyn ExecutionPlan>,
     may_merge: bool,
     portable: &HashSet<usize>,
-    is_forced: bool,
+    staging: Staging,
 ) -> Result<Arc<dyn ExecutionPlan>> {
     let may_merge = may_merge || node.output_partitioning().partition_count() == 1;
     if may_merge && portable.contains(&identify(node)) {
         let works = list_operators(node).any(|node| WORKING.iter().any(|work| node.name().contains(work)));
-        let is_worth = is_parallel(node) && (works || is_forced);
-        return Ok(if is_worth { StagedExec::over(node, is_forced) } else { Arc::clone(node) });
+        let is_worth = is_parallel(node) && (works || staging.is_forced);
+        return Ok(if is_worth { StagedExec::over(node, staging) } else { Arc::clone(node) });
     }
     let inputs = node.children();
     // Each step of a recursion runs its operators again.
@@ -97,7 +101,7 @@ fn replace_portable(
     let may_merge =
         |at| if node.is::<ScalarSubqueryExec>() { at > 0 || may_merge } else { inputs.len() == 1 && may_merge };
     let replace =
-        |(at, input): (usize, &&Arc<dyn ExecutionPlan>)| replace_portable(input, may_merge(at), portable, is_forced);
+        |(at, input): (usize, &&Arc<dyn ExecutionPlan>)| replace_portable(input, may_merge(at), portable, staging);
     let replaced = inputs.iter().enumerate().map(replace).collect::<Result<Vec<_>>>()?;
     if inputs.iter().zip(&replaced).all(|(input, replaced)| Arc::ptr_eq(input, replaced)) {
         return Ok(Arc::clone(node));
@@ -125,19 +129,28 @@ impl Dispatch {
             let (sessions, opener) = (Arc::clone(&self.sessions), Arc::clone(&run.opener));
             let tasks = Tasks::new(workers.get_node(), sessions, self.memory.clone(), opener, workers.get_exchange());
             workers.offer_tasks(Arc::<Tasks>::clone(&tasks));
-            let (subqueries, is_analyzed) = (Arc::clone(&run.subqueries), self.is_analyzed);
-            (Arc::new(Dispatcher { workers, subqueries, is_analyzed, failure: SetOnce::new() }), tasks)
+            let encoder = TaskEncoder { subqueries: Arc::clone(&run.subqueries), is_analyzed: self.is_analyzed };
+            (Arc::new(Dispatcher { workers, encoder, failure: SetOnce::new() }), tasks)
         };
         let enlisting = || async { run.opener.enlist_workers().await.map(|workers| workers.map(connect)) };
         Ok(self.enlisted.get_or_try_init(enlisting).await.map_err(external)?.as_ref())
     }
 
+    fn find_workers(&self) -> Option<&dyn Workers> {
+        let (dispatcher, _) = self.enlisted.get()?.as_ref()?;
+        Some(dispatcher.workers.as_ref())
+    }
+
     /// Ends all tasks, and returns their figures.
     pub(crate) async fn dismiss_workers(&self) -> greylag_protocol::Result<Vec<TaskFigures>> {
-        match self.enlisted.get().and_then(Option::as_ref) {
-            Some((dispatcher, _)) => dispatcher.workers.dismiss().await,
+        match self.find_workers() {
+            Some(workers) => workers.dismiss().await,
             None => Ok(Vec::new()),
         }
+    }
+
+    pub(crate) fn list_repeated_tasks(&self) -> Vec<RepeatedTask> {
+        self.find_workers().map(Workers::list_repeated_tasks).unwrap_or_default()
     }
 }
 
@@ -145,7 +158,7 @@ impl Dispatch {
 #[derive(Debug, Clone)]
 pub(crate) struct StagedExec {
     plan: Arc<dyn ExecutionPlan>,
-    is_forced: bool,
+    staging: Staging,
     outcome: Arc<Outcome>,
 }
 
@@ -159,14 +172,14 @@ struct Outcome {
 }
 
 impl StagedExec {
-    fn over(plan: &Arc<dyn ExecutionPlan>, is_forced: bool) -> Arc<dyn ExecutionPlan> {
+    fn over(plan: &Arc<dyn ExecutionPlan>, staging: Staging) -> Arc<dyn ExecutionPlan> {
         let plan: Arc<dyn ExecutionPlan> = match (plan.output_partitioning().partition_count(), plan.output_ordering())
         {
             (1, _) => Arc::clone(plan),
             (_, Some(order)) => Arc::new(SortPreservingMergeExec::new(order.clone(), Arc::clone(plan))),
             (_, None) => Arc::new(CoalescePartitionsExec::new(Arc::clone(plan))),
         };
-        Arc::new(Self { plan, is_forced, outcome: Arc::default() })
+        Arc::new(Self { plan, staging, outcome: Arc::default() })
     }
 
     /// Its operators as they would run on one node.
@@ -195,7 +208,7 @@ impl StagedExec {
         context: &TaskContext,
         numbered: &AtomicUsize,
     ) -> Result<Option<(Stages, Arc<Placement>)>> {
-        let obstacle = match Placement::new(&self.plan, edges, self.is_forced)?.map(Arc::new) {
+        let obstacle = match Placement::new(&self.plan, edges, self.staging)?.map(Arc::new) {
             Some(placement) => match cut_stages(&self.plan, &placement, context, numbered).await {
                 Ok(Some(stages)) => return Ok(Some((stages, placement))),
                 Ok(None) => "no stage would have several tasks".to_owned(),
@@ -219,8 +232,12 @@ impl StagedExec {
         };
         if let Some((dispatcher, tasks)) = dispatch.enlist_workers(run).await?
             && let workers = Arc::clone(&dispatcher.workers)
-            && let Some((Stages { head, config }, _)) = self.cut(workers, &context, &dispatch.numbered).await?
+            && let Some((stages, placement)) = self.cut(workers, &context, &dispatch.numbered).await?
         {
+            if self.staging.keeps_output {
+                return self.run_kept_stages(stages, placement, dispatch, dispatcher).await;
+            }
+            let Stages { head, config } = stages;
             let channels = Channels { tasks: Arc::downgrade(tasks), dispatcher: Some(Arc::clone(dispatcher)) };
             let context =
                 dispatch.sessions.make_context(config.with_distributed_channel_resolver(channels), &dispatch.memory);
@@ -228,6 +245,23 @@ impl StagedExec {
             return Ok(fail_with_dispatcher(batches, Arc::clone(dispatcher)));
         }
         prepare(Arc::clone(&self.plan))?.execute(0, Arc::clone(&context))
+    }
+
+    /// Has the library make the tasks of all stages, and the actors run them.
+    async fn run_kept_stages(
+        &self,
+        Stages { head, config }: Stages,
+        placement: Arc<Placement>,
+        dispatch: &Dispatch,
+        dispatcher: &Dispatcher,
+    ) -> Result<SendableRecordBatchStream> {
+        let _ = self.outcome.head.set(hide_stages(&head)?);
+        let collector = Collector::new(dispatcher.encoder.clone(), placement);
+        let config = config.with_distributed_channel_resolver(collector.clone());
+        let context = dispatch.sessions.make_context(config, &dispatch.memory);
+        collect(Arc::new(DistributedExec::new(head)), context).await?;
+        let batches = dispatcher.workers.run_kept_tasks(collector.take_tasks()).await.map_err(external)?;
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches.map_err(external))))
     }
 }
 

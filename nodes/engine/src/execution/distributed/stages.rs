@@ -18,7 +18,7 @@ use datafusion::{
     prelude::SessionConfig,
 };
 use datafusion_distributed::{
-    DesiredTaskCountEvent, DistributedExec, DistributedExt, NetworkBoundaryExt, RouteTasksEvent,
+    DesiredTaskCountEvent, DistributedExec, DistributedExt, NetworkBoundaryExt, NetworkCoalesceExec, RouteTasksEvent,
     RouteTasksEventResponse, Stage, WorkerResolver,
 };
 use greylag_protocol::NodeId;
@@ -45,6 +45,7 @@ pub(crate) struct StageOutline {
     pub(crate) operators: Arc<dyn ExecutionPlan>,
     /// Of each task.
     pub(crate) nodes: Vec<NodeId>,
+    pub(crate) keeps_output: bool,
 }
 
 /// `None` if the library finds nothing to spread. Stages get the numbers after `numbered`.
@@ -76,8 +77,13 @@ pub(super) async fn cut_stages(
         return Ok(None);
     }
     let head = root.children().pop().ok_or_else(|| internal_datafusion_err!("a distributed plan has no head"))?;
-    with_room(|| try_stages(head, context, &Account::planning()))?;
-    Ok(Some(Stages { head: number_stages(Arc::clone(head), numbered)?, config: state.config().clone() }))
+    let mut head = Arc::clone(head);
+    if placement.keeps_output() {
+        // The coordinator's operators become a stage too, so that they can run again if they lose their input.
+        head = Arc::new(NetworkCoalesceExec::try_new(head, 1, 1)?);
+    }
+    with_room(|| try_stages(&head, context, &Account::planning()))?;
+    Ok(Some(Stages { head: number_stages(head, numbered)?, config: state.config().clone() }))
 }
 
 /// The library begins at 1 in each plan, and a run may have several.
@@ -107,7 +113,8 @@ pub(super) fn outline_stages(head: &Arc<dyn ExecutionPlan>, placement: &Placemen
     head.apply(|node| {
         if let Some(Stage::Local(stage)) = node.as_network_boundary().map(|boundary| boundary.input_stage()) {
             let nodes = placement.place_tasks(&stage.plan, stage.tasks);
-            outlines.push(StageOutline { number: stage.num, operators: hide_stages(&stage.plan)?, nodes });
+            let operators = hide_stages(&stage.plan)?;
+            outlines.push(StageOutline { number: stage.num, operators, nodes, keeps_output: placement.keeps_output() });
         }
         Ok(TreeNodeRecursion::Continue)
     })?;

@@ -79,6 +79,10 @@ impl ExecutablePlan for AnalyzePlan {
         self.plan.is_distributed()
     }
 
+    fn keeps_stage_output(&self) -> bool {
+        self.plan.keeps_stage_output()
+    }
+
     fn execute(&self, opener: Arc<dyn SubqueryOpener>) -> Result<BatchStream> {
         let (plan, subqueries, layout) = (Arc::clone(&self.plan.0), self.subqueries.clone(), self.layout);
         let measured = stream::once(async move {
@@ -88,7 +92,7 @@ impl ExecutablePlan for AnalyzePlan {
             let rows =
                 batches.try_fold(0, |rows, batch| future::ok(rows + batch.num_rows())).await.map_err(mesh_error)?;
             let tasks = match dispatch {
-                Some(dispatch) => dispatch.dismiss_workers().await?,
+                Some(dispatch) => describe_tasks(dispatch.dismiss_workers().await?, dispatch.list_repeated_tasks()),
                 None => Vec::new(),
             };
             let attempts = opener.list_attempts();
@@ -97,15 +101,7 @@ impl ExecutablePlan for AnalyzePlan {
                 false => draw_measured(root.as_ref(), &attempts),
             };
             let lines = [Line::of_plan("plan_with_metrics", operators), Line::of_plan("output_rows", rows.to_string())];
-            lay_out(
-                lines
-                    .into_iter()
-                    .chain(describe_tasks(tasks))
-                    .chain(subqueries)
-                    .chain(sum_sources(&attempts))
-                    .collect(),
-                layout,
-            )
+            lay_out(lines.into_iter().chain(tasks).chain(subqueries).chain(sum_sources(&attempts)).collect(), layout)
         });
         Ok(Box::pin(Roomy::new(measured)))
     }

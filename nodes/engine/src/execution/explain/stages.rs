@@ -1,7 +1,7 @@
 //! What `EXPLAIN` says about stages, and `EXPLAIN ANALYZE` about their tasks and workers.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, atomic::AtomicUsize},
     time::Duration,
 };
@@ -12,7 +12,7 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 use greylag_ports::{planner::EdgeDirectory, worker::TaskFigures};
-use greylag_protocol::NodeId;
+use greylag_protocol::{NodeId, messages::observed::RepeatedTask};
 
 use super::{Line, tree};
 use crate::execution::{
@@ -20,7 +20,7 @@ use crate::execution::{
     operators::list_operators,
 };
 
-/// A line for each stage that a run would have now, with the node of each task.
+/// A line for each stage that a run would have now, with the nodes of its tasks.
 pub(super) async fn describe_stages(
     root: &Arc<dyn ExecutionPlan>,
     edges: &Arc<dyn EdgeDirectory>,
@@ -32,16 +32,17 @@ pub(super) async fn describe_stages(
         stages.extend(staged.outline(Arc::clone(edges), context, &numbered).await?);
     }
     stages.sort_by_key(|stage| stage.number);
-    let describe = |StageOutline { number, operators, nodes }| {
-        let text = format!("tasks={}\n{}", nodes.len(), tree::draw_operators(operators.as_ref(), |_| None));
+    let describe = |StageOutline { number, operators, nodes, keeps_output }| {
+        let output = if keeps_output { ", output=kept" } else { "" };
+        let text = format!("tasks={}{output}\n{}", nodes.len(), tree::draw_operators(operators.as_ref(), |_| None));
         Line { node: Some(write_nodes(nodes)), ..Line::of_plan(&format!("stage {number}"), text) }
     };
     Ok(stages.into_iter().map(describe).collect())
 }
 
-/// For each stage its totals with the operators of its busiest task, and a line for each task; then the totals of each
-/// worker.
-pub(super) fn describe_tasks(mut tasks: Vec<TaskFigures>) -> Vec<Line> {
+/// For each stage its totals with the operators of its busiest task, and a line for each task; then the tasks that ran
+/// again, and the totals of each worker.
+pub(super) fn describe_tasks(mut tasks: Vec<TaskFigures>, repeated: Vec<RepeatedTask>) -> Vec<Line> {
     tasks.sort_by_key(|task| task.id);
     let line = |name: &str, text, nodes| Line { node: Some(write_nodes(nodes)), ..Line::of_plan(name, text) };
     let mut lines = Vec::new();
@@ -52,6 +53,9 @@ pub(super) fn describe_tasks(mut tasks: Vec<TaskFigures>) -> Vec<Line> {
         lines.push(line(&format!("stage {}", busiest.id.stage), text, stage.iter().map(|task| task.node).collect()));
         lines.extend(stage.iter().map(|task| line(&task.id.to_string(), write_totals([task]), vec![task.node])));
     }
+    for RepeatedTask { stage, task, node, cause, .. } in repeated {
+        lines.push(line("repeated task", format!("stage={stage}, task={task}, cause={cause}"), vec![node]));
+    }
     let mut workers: BTreeMap<NodeId, Vec<&TaskFigures>> = BTreeMap::new();
     tasks.iter().for_each(|task| workers.entry(task.node).or_default().push(task));
     let describe = |(node, own): (NodeId, Vec<_>)| {
@@ -61,7 +65,10 @@ pub(super) fn describe_tasks(mut tasks: Vec<TaskFigures>) -> Vec<Line> {
     lines
 }
 
-fn write_nodes(nodes: Vec<NodeId>) -> String {
+/// Names each node once, in the order of their first tasks.
+fn write_nodes(mut nodes: Vec<NodeId>) -> String {
+    let mut seen = BTreeSet::new();
+    nodes.retain(|node| seen.insert(*node));
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 

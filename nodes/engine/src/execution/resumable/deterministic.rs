@@ -13,7 +13,8 @@ use datafusion::{
 use crate::analyzer::decorrelate;
 
 /// Aggregates whose result does not depend on the order of exact values. Any others may: `first_value`, `array_agg`.
-const EXACT_AGGREGATES: [&str; 9] = ["avg", "bit_and", "bit_or", "bit_xor", "bool_and", "bool_or", "max", "min", "sum"];
+pub(crate) const EXACT_AGGREGATES: [&str; 9] =
+    ["avg", "bit_and", "bit_or", "bit_xor", "bool_and", "bool_or", "max", "min", "sum"];
 
 pub(super) fn is_deterministic(plan: &LogicalPlan) -> Result<bool> {
     let mut deterministic = true;
@@ -78,7 +79,7 @@ fn is_exact_function(expr: &Expr, input: &LogicalPlan) -> bool {
 }
 
 /// Whether equal values of a type are the same bits, and their sum does not depend on the order of additions.
-pub(super) fn is_exact(data_type: &DataType) -> bool {
+pub(crate) fn is_exact(data_type: &DataType) -> bool {
     match data_type {
         DataType::Null
         | DataType::Boolean

@@ -25,10 +25,8 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 
-use self::{
-    deterministic::{is_deterministic, is_exact},
-    part::Part,
-};
+pub(super) use self::deterministic::{EXACT_AGGREGATES, is_exact};
+use self::{deterministic::is_deterministic, part::Part};
 use super::{
     hidden::reveal,
     plan,

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 
 use greylag_client::wire::{
     BATCH_ROWS_HEADER, DELIVERY_HEADER, DIALECT_HEADER, DISTRIBUTION_HEADER, REPAIR_HEADER, RESUMABLE_HEADER,
-    SEARCH_PATH_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER,
+    SEARCH_PATH_HEADER, STAGE_OUTPUT_HEADER, TIME_ZONE_HEADER, TIMEOUT_HEADER, TRACE_HEADER,
 };
 use greylag_protocol::{
     ErrorCode, MeshError, Result,
     dialect::StatementDialect,
     principal::Priority,
     repair::RepairMode,
-    statement::{Delivery, Distribution},
+    statement::{Delivery, Distribution, StageOutput},
 };
 use hyper::{Method, StatusCode};
 use serde::Serialize;
@@ -143,6 +143,10 @@ fn describe_header(name: &str) -> Parameter {
         DISTRIBUTION_HEADER => (
             of(Type::String).enum_values(Some(Distribution::ALL.map(Distribution::name))).into(),
             "When the statement runs on all workers.",
+        ),
+        STAGE_OUTPUT_HEADER => (
+            of(Type::String).enum_values(Some(StageOutput::ALL.map(StageOutput::name))).into(),
+            "Whether stages keep their output, so that a lost worker costs only its own tasks.",
         ),
         SEARCH_PATH_HEADER => (of(Type::String).into(), "Schemas in which tables are looked for first, with commas."),
         TIME_ZONE_HEADER => (of(Type::String).into(), "The session's time zone, such as `Europe/Madrid`."),

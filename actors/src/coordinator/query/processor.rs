@@ -1,0 +1,73 @@
+//! Counts the processor time that a run takes on its coordinator. Workers report theirs.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use arrow::array::RecordBatch;
+use futures::{Stream, StreamExt, stream::BoxStream};
+use greylag_cluster::environment::LaneClock;
+use greylag_protocol::Result;
+use parking_lot::Mutex;
+
+use super::state::Query;
+
+/// Adds a run's processor time to the meter of its statement, at the latest when it is dropped.
+///
+/// In a lane that is the time of all the lane's threads. On shared threads, a plan spawns no tasks, and only the time in
+/// which it is polled counts.
+pub(super) struct ProcessorWatch<'a> {
+    query: &'a Query,
+    lane: Option<LaneClock>,
+    /// The lane's time that the meter has already.
+    counted: Mutex<Duration>,
+}
+
+impl<'a> ProcessorWatch<'a> {
+    /// The caller is on the threads of the run.
+    pub(super) fn start(query: &'a Query) -> Self {
+        Self { query, lane: LaneClock::start(), counted: Mutex::default() }
+    }
+
+    /// Returns the rows of the run's plan, whose computing is counted.
+    pub(super) fn watch(&self, batches: BoxStream<'a, Result<RecordBatch>>) -> BoxStream<'a, Result<RecordBatch>> {
+        match self.lane {
+            Some(_) => batches,
+            None => Box::pin(Watched { batches, query: self.query }),
+        }
+    }
+
+    /// Brings the meter up to date.
+    pub(super) fn count(&self) {
+        let Some(lane) = &self.lane else { return };
+        let now = lane.read();
+        let before = std::mem::replace(&mut *self.counted.lock(), now);
+        self.query.runs.meter.computed(now.saturating_sub(before));
+    }
+}
+
+impl Drop for ProcessorWatch<'_> {
+    fn drop(&mut self) {
+        self.count();
+    }
+}
+
+struct Watched<'a> {
+    batches: BoxStream<'a, Result<RecordBatch>>,
+    query: &'a Query,
+}
+
+impl Stream for Watched<'_> {
+    type Item = Result<RecordBatch>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let query = self.query;
+        let threads = &query.ctx().environment.queries;
+        let before = threads.measure_thread();
+        let polled = self.batches.poll_next_unpin(cx);
+        query.runs.meter.computed(threads.measure_thread().saturating_sub(before));
+        polled
+    }
+}
