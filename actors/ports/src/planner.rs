@@ -155,6 +155,8 @@ pub struct Fallback {
     pub edges_only_read: bool,
     /// Joins sort their inputs, and aggregates group their distinct values. Both can then go to disk.
     pub joins_spill: bool,
+    /// Batches have few rows, so that a sort can take one of wide rows.
+    pub small_batches: bool,
     /// No table is read in parts.
     pub whole_tables: bool,
     /// A resumable statement returns the same rows in each run, even if that keeps it from the workers.
@@ -365,7 +367,8 @@ pub trait ExecutablePlan: Any + Send + Sync {
     fn cores(&self) -> Cores {
         Cores::All
     }
-    /// Whether the same statement has a plan with [`Fallback::joins_spill`] that needs less memory.
+    /// Whether the same statement has a plan that needs less memory: one with [`Fallback::joins_spill`], or after that
+    /// one with [`Fallback::small_batches`].
     fn can_save_memory(&self) -> bool {
         false
     }

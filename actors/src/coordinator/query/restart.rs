@@ -178,8 +178,10 @@ impl Restarts {
                 return self.plan_again(reject_unrepeatable());
             }
             // Rows that have left would come in another order.
-            RunFailure::OutOfMemory(error) if found.taken.is_empty() && !self.fallback.joins_spill => {
-                (self.fallback.joins_spill, self.fallback.whole_tables) = (true, true);
+            RunFailure::OutOfMemory(error) if found.taken.is_empty() && !self.fallback.small_batches => {
+                self.fallback.small_batches = self.fallback.joins_spill;
+                self.fallback.joins_spill = true;
+                self.fallback.whole_tables = true;
                 return self.plan_again(error);
             }
             RunFailure::StagesOutOfMemory(error) if found.taken.is_empty() => {
@@ -210,6 +212,9 @@ impl Restarts {
     fn recover_loss(&mut self, cause: MeshError, edge: Option<NodeId>, found: Fenced, jitter: u64) -> Next {
         let lacks_memory = cause.code == ErrorCode::Memory;
         if lacks_memory && self.fallback.edges_only_read {
+            if self.fallback.joins_spill {
+                return Next::Fail(cause);
+            }
             // Reading takes little, so a join on the edge's node may have taken the rest.
             return self.failed(RunFailure::OutOfMemory(cause), found, jitter);
         }

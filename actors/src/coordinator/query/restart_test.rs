@@ -158,8 +158,10 @@ fn a_join_that_is_too_large_is_planned_again_to_spill_unless_rows_have_left() {
     let too_much = || RunFailure::OutOfMemory(MeshError::new(ErrorCode::Memory, "too much"));
     let mut restarts = Restarts::after(ResumePoint::default());
     assert!(matches!(restarts.failed(too_much(), Fenced::default(), 0), Next::Again { again: Again::Plan, .. }));
-    assert!(restarts.fallback().joins_spill && restarts.run() == 2);
-    assert!(matches!(restarts.failed(too_much(), Fenced::default(), 0), Next::Fail(_)), "once");
+    assert!(restarts.fallback().joins_spill && !restarts.fallback().small_batches && restarts.run() == 2);
+    assert!(matches!(restarts.failed(too_much(), Fenced::default(), 0), Next::Again { again: Again::Plan, .. }));
+    assert!(restarts.fallback().joins_spill && restarts.fallback().small_batches);
+    assert!(matches!(restarts.failed(too_much(), Fenced::default(), 0), Next::Fail(_)), "twice");
     let left = Fenced { taken: taken(1), ..Fenced::default() };
     assert!(matches!(Restarts::after(ResumePoint::default()).failed(too_much(), left, 0), Next::Fail(_)));
 }

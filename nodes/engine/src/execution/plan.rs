@@ -11,7 +11,10 @@ use datafusion::{
     common::{DataFusionError, Result as DataFusionResult, tree_node::Transformed},
     execution::{SendableRecordBatchStream, SessionState, TaskContext},
     logical_expr::{LogicalPlan, Union},
-    physical_plan::{ExecutionPlan, coop::CooperativeExec, execution_plan::reset_plan_states, joins::HashJoinExec},
+    physical_plan::{
+        ExecutionPlan, coop::CooperativeExec, execution_plan::reset_plan_states, joins::HashJoinExec,
+        sorts::sort::SortExec,
+    },
 };
 use futures::{StreamExt, TryStreamExt, future, stream};
 use greylag_ports::{
@@ -50,7 +53,10 @@ use crate::{
     analyzer::{floats::normalize_nodes, memory, parameters::missing},
     catalog::conform::conform,
     error::mesh_error,
-    functions::zones::{find_session_zone, relabel_type},
+    functions::{
+        growth::size::is_long,
+        zones::{find_session_zone, relabel_type},
+    },
     limits::{
         Roomy,
         memory::{Account, QueryMemory},
@@ -103,7 +109,7 @@ pub(crate) struct QueryPlan {
     is_repeatable: bool,
     largest_source: Option<SourceName>,
     /// Whether an operator keeps rows that cannot spill, and another plan could do without.
-    hashes: bool,
+    can_save_memory: bool,
     bytes: usize,
     outline: Arc<str>,
     /// Operators that nobody runs. Those that keep what they have read are run once.
@@ -153,6 +159,9 @@ impl QueryPlan {
         let has_hash_join = can_sort_joins && list_operators(&operators.root).any(|node| node.is::<HashJoinExec>());
         let has_lists = list_operators(&operators.root).any(keeps_lists);
         let hashes = can_spill && (has_hash_join || has_lists || has_spillable_form(&cut.plan).map_err(mesh_error)?);
+        // Stages that lack memory run on one node first, where they have more.
+        let may_shrink_batches = request.fallback.joins_spill && !request.fallback.small_batches && staging.is_none();
+        let can_save_memory = hashes || (may_shrink_batches && list_operators(&operators.root).any(sorts_wide_rows));
         let mut shared = snapshots::shared(&cut.scans, &operators.root);
         if staging.is_some_and(|staging| staging.keeps_output) {
             // A task may run again long after its sub-queries have ended, and needs their snapshot then.
@@ -184,7 +193,7 @@ impl QueryPlan {
             cores,
             staging,
             is_repeatable,
-            hashes,
+            can_save_memory,
             outline: write_outline(&operators.root),
             idle: Mutex::new(vec![operators]),
         })
@@ -323,6 +332,11 @@ impl Operators {
     }
 }
 
+/// Returns whether an operator sorts rows that may be of any size.
+fn sorts_wide_rows(node: &Arc<dyn ExecutionPlan>) -> bool {
+    node.is::<SortExec>() && node.schema().fields().iter().any(|field| is_long(field.data_type()))
+}
+
 /// What a plan can use. One that passes few rows of a single sub-query on computes next to nothing.
 fn cores(cut: &Cut, operators: &Arc<dyn ExecutionPlan>) -> Cores {
     let is_small = |scan: &Arc<EdgeScan>| scan.rows.is_some_and(|rows| rows <= SHARED_ROWS_MAX);
@@ -416,7 +430,7 @@ impl ExecutablePlan for Executable {
     }
 
     fn can_save_memory(&self) -> bool {
-        self.0.hashes
+        self.0.can_save_memory
     }
 
     fn keeps_common_tables(&self) -> bool {

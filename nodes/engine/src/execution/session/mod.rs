@@ -22,7 +22,7 @@ use datafusion::{
     prelude::{SessionConfig, SessionContext},
 };
 use datafusion_distributed::SessionStateBuilderExt;
-use greylag_ports::planner::PlanRequest;
+use greylag_ports::planner::{Fallback, PlanRequest};
 use greylag_protocol::{MeshError, Result};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,10 @@ pub const SPILL_BYTES_MAX: u64 = 64 << 30;
 /// Most rows of a batch where joins sort their inputs. Each of these sorts needs memory for several batches, and a
 /// statement with five joins has twenty sorts.
 const SORTED_BATCH_ROWS_MAX: usize = 1024;
+
+/// Most rows of a batch after such sorts have lacked memory. A sort cannot spill a part of a batch, and a join repeats
+/// one wide row for each of its matches.
+const SMALL_BATCH_ROWS_MAX: usize = 64;
 
 /// The side of a join that is broadcast is estimated to take at most this part of a query's memory.
 const BROADCAST_PART: usize = 32;
@@ -196,7 +200,11 @@ impl Sessions {
         let PlanRequest { options, fallback, .. } = request;
         let mut state = self.copy();
         let batch_rows = usize::try_from(options.batch_rows).unwrap_or(usize::MAX).max(1);
-        let batch_rows = if fallback.joins_spill { batch_rows.min(SORTED_BATCH_ROWS_MAX) } else { batch_rows };
+        let batch_rows = match fallback {
+            Fallback { small_batches: true, .. } => batch_rows.min(SMALL_BATCH_ROWS_MAX),
+            Fallback { joins_spill: true, .. } => batch_rows.min(SORTED_BATCH_ROWS_MAX),
+            _ => batch_rows,
+        };
         let partitions = match self.state.config().target_partitions() {
             _ if options.resumable => 1,
             // DataFusion joins sorted rows only in several partitions.
