@@ -64,12 +64,16 @@ pub(crate) const KEPT_BYTES_MIN: usize = 512 << 20;
 /// repeats two of its tasks.
 const KEPT_TASKS_PER_WORKER: usize = 6;
 
+/// The same if distribution is forced. Such statements are small, and each task costs its planning.
+const FORCED_KEPT_TASKS_PER_WORKER: usize = 2;
+
 /// Most tasks of such a stage, unless there are more workers. The pieces of a shuffle grow with the square of its tasks.
 const KEPT_TASKS_MAX: usize = 256;
 
 /// Returns how many tasks so many workers get of a stage that keeps its output.
-pub(crate) fn count_kept_tasks(workers: usize) -> usize {
-    (workers * KEPT_TASKS_PER_WORKER).min(KEPT_TASKS_MAX).max(workers)
+pub(crate) fn count_kept_tasks(workers: usize, is_forced: bool) -> usize {
+    let per_worker = if is_forced { FORCED_KEPT_TASKS_PER_WORKER } else { KEPT_TASKS_PER_WORKER };
+    (workers * per_worker).min(KEPT_TASKS_MAX).max(workers)
 }
 
 /// Largest side of a join that all cores or tasks share, so that the other side need not be shuffled: estimated bytes, or

@@ -68,7 +68,7 @@ impl Division {
             Some(edges @ 1..) if !self.is_forced => *edges,
             _ => workers.count,
         });
-        let tasks = if self.keeps_output { count_kept_tasks(readers) } else { readers };
+        let tasks = if self.keeps_output { count_kept_tasks(readers, self.is_forced) } else { readers };
         let most = if source.dialect == Dialect::DataFusion { FILE_PARTS_MAX } else { DATABASE_PARTS_MAX };
         if self.has_parts { (self.cores * tasks).min(most) } else { 1 }
     }

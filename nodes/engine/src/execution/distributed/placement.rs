@@ -72,7 +72,7 @@ impl Placement {
 
     /// Returns how many tasks so many workers get of one stage.
     fn count_tasks_of(&self, workers: usize) -> usize {
-        if self.keeps_output() { count_kept_tasks(workers) } else { workers }
+        if self.keeps_output() { count_kept_tasks(workers, self.staging.is_forced) } else { workers }
     }
 
     /// What this operator asks of its stage, if anything.
@@ -102,10 +102,13 @@ impl Placement {
     }
 
     /// Returns the worker of each task of a stage. Tasks that keep their output go to whichever of these is free.
-    pub(super) fn place_tasks(&self, stage: &Arc<dyn ExecutionPlan>, tasks: usize) -> Vec<NodeId> {
+    ///
+    /// Stages with fewer tasks than workers take turns by their numbers, so that they do not all fall on the first.
+    pub(super) fn place_tasks(&self, stage: &Arc<dyn ExecutionPlan>, number: usize, tasks: usize) -> Vec<NodeId> {
         let near = self.list_near_stage(stage);
         let workers = if near.is_empty() { &self.workers } else { &near };
-        workers.iter().copied().cycle().take(tasks).collect()
+        let first = if tasks < workers.len() { (number - 1) * tasks % workers.len() } else { 0 };
+        workers.iter().copied().cycle().skip(first).take(tasks).collect()
     }
 
     /// Lists the workers that have an edge of the largest source that a stage reads.

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use datafusion::{
     catalog::Session,
     common::{
-        Result, internal_datafusion_err,
+        Result, internal_datafusion_err, internal_err,
         tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion},
     },
     execution::{TaskContext, context::QueryPlanner},
@@ -55,7 +55,7 @@ pub(super) async fn cut_stages(
     context: &TaskContext,
     numbered: &AtomicUsize,
 ) -> Result<Option<Stages>> {
-    let (counting, routing) = (Arc::clone(placement), Arc::clone(placement));
+    let counting = Arc::clone(placement);
     let config = context
         .session_config()
         .clone()
@@ -66,10 +66,6 @@ pub(super) async fn cut_stages(
         .with_distributed_metrics_collection(false)?
         .with_distributed_desired_task_count_handler(move |event: DesiredTaskCountEvent<'_>| {
             counting.count_tasks(event.plan).map(Ok)
-        })
-        .with_distributed_route_tasks_handler(move |event: RouteTasksEvent<'_>| {
-            let urls = routing.place_tasks(event.plan, event.task_count).into_iter().map(write_url);
-            Some(urls.collect::<Result<_>>().map(RouteTasksEventResponse::new))
         });
     let state = session::for_stages(config, context.runtime_env(), Arc::new(Planned(Arc::clone(plan))));
     let root = state.query_planner().create_physical_plan(&LogicalPlan::default(), &state).await?;
@@ -83,16 +79,38 @@ pub(super) async fn cut_stages(
         head = Arc::new(NetworkCoalesceExec::try_new(head, 1, 1)?);
     }
     with_room(|| try_stages(&head, context, &Account::planning()))?;
-    Ok(Some(Stages { head: number_stages(head, numbered)?, config: state.config().clone() }))
+    let mut numbers = Vec::new();
+    let head = number_stages(head, || {
+        let number = numbered.fetch_add(1, Ordering::Relaxed) + 1;
+        numbers.push(number);
+        number
+    })?;
+    let config = route_stages(state.config().clone(), Arc::clone(placement), numbers);
+    Ok(Some(Stages { head, config }))
+}
+
+/// Tells the library the workers of each stage. It names no stage when it asks, but asks in the order of their numbers.
+fn route_stages(config: SessionConfig, placement: Arc<Placement>, numbers: Vec<usize>) -> SessionConfig {
+    let routed = AtomicUsize::new(0);
+    config.with_distributed_route_tasks_handler(move |event: RouteTasksEvent<'_>| {
+        let Some(&number) = numbers.get(routed.fetch_add(1, Ordering::Relaxed)) else {
+            return Some(internal_err!("the library has routed more stages than it has cut"));
+        };
+        let urls = placement.place_tasks(event.plan, number, event.task_count).into_iter().map(write_url);
+        Some(urls.collect::<Result<_>>().map(RouteTasksEventResponse::new))
+    })
 }
 
 /// The library begins at 1 in each plan, and a run may have several.
-fn number_stages(head: Arc<dyn ExecutionPlan>, numbered: &AtomicUsize) -> Result<Arc<dyn ExecutionPlan>> {
+fn number_stages(
+    head: Arc<dyn ExecutionPlan>,
+    mut take_number: impl FnMut() -> usize,
+) -> Result<Arc<dyn ExecutionPlan>> {
     head.transform_up(|node| {
         let Some(boundary) = node.as_network_boundary() else { return Ok(Transformed::no(node)) };
         let mut stage = boundary.input_stage().clone();
         if let Stage::Local(local) = &mut stage {
-            local.num = numbered.fetch_add(1, Ordering::Relaxed) + 1;
+            local.num = take_number();
         }
         Ok(Transformed::yes(boundary.with_input_stage(stage)? as Arc<dyn ExecutionPlan>))
     })
@@ -112,7 +130,7 @@ pub(super) fn outline_stages(head: &Arc<dyn ExecutionPlan>, placement: &Placemen
     let mut outlines = Vec::new();
     head.apply(|node| {
         if let Some(Stage::Local(stage)) = node.as_network_boundary().map(|boundary| boundary.input_stage()) {
-            let nodes = placement.place_tasks(&stage.plan, stage.tasks);
+            let nodes = placement.place_tasks(&stage.plan, stage.num, stage.tasks);
             let operators = hide_stages(&stage.plan)?;
             outlines.push(StageOutline { number: stage.num, operators, nodes, keeps_output: placement.keeps_output() });
         }
