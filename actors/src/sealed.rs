@@ -72,7 +72,7 @@ pub(crate) async fn share_keys(mesh: Mesh) -> Result<()> {
 
 fn wrap_awaited_keys(mesh: &Mesh, state: &ControlState) -> Vec<Command> {
     let node = mesh.node();
-    let is_restricted = state.member(node).is_none_or(Member::is_edge_only);
+    let is_restricted = state.member(node).is_none_or(Member::is_restricted);
     let mut commands = Vec::new();
     for (source, secrets) in &state.sealed {
         for (option, secret) in secrets.iter().filter(|(_, secret)| secret.wrapped_keys.contains_key(&node)) {

@@ -37,7 +37,9 @@ impl Level {
     pub const CREDENTIALS: Self = Self(11);
     /// Nodes carry the links of others, report their problems to each other, and pass on the tables of a lost source.
     pub const RELAYS: Self = Self(12);
-    pub const NEWEST: Self = Self::RELAYS;
+    /// Join tokens can admit nodes that only run stages.
+    pub const COMPUTING: Self = Self(13);
+    pub const NEWEST: Self = Self::COMPUTING;
 }
 
 /// The level of a mesh whose log states none.

@@ -98,6 +98,14 @@ class Mesh:
         for name in names:
             token = self.run("token", "create", "--role", "edge").split()[0]
             self._start_node(name, site, find_ports(), write_joining(self._seed_ports, token) + settings, variables)
+        self._await_members(names)
+
+    def start_with_token(self, token: str, site: str, *names: str) -> None:
+        for name in names:
+            self._start_node(name, site, find_ports(), write_joining(self._seed_ports, token))
+        self._await_members(names)
+
+    def _await_members(self, names: Sequence[str]) -> None:
         for name in names:
             self.nodes[name].wait_for(name, lambda: set(names) <= set(self.column("SELECT name FROM system.nodes")))
 

@@ -10,4 +10,9 @@ pub trait EdgeDirectory: Send + Sync {
     fn list_workers(&self) -> Vec<NodeId> {
         Vec::new()
     }
+
+    /// Whether a worker's join token lets it only compute. It gets no task that reads a source or applies a mask.
+    fn is_restricted(&self, _worker: NodeId) -> bool {
+        false
+    }
 }

@@ -77,6 +77,8 @@ pub struct KeptTask {
     pub sources: Vec<SourceName>,
     /// Whether a row's partition decides which task reads it.
     pub is_shuffled: bool,
+    /// Whether restricted workers must not get it; see [`EdgeDirectory::is_restricted`].
+    pub needs_trust: bool,
 }
 
 impl KeptTask {
@@ -89,6 +91,7 @@ impl KeptTask {
             is_repeatable: false,
             sources: Vec::new(),
             is_shuffled: false,
+            needs_trust: false,
         }
     }
 }

@@ -20,8 +20,8 @@ pub(super) fn describe_levels(state: &ControlState) -> LevelOverview {
     };
     let members: Vec<_> = state.members.values().map(describe).collect();
     let possible = members.iter().map(|member| member.ceiling).min().unwrap_or(state.level);
-    // Edges may be in other hands, so what they report is no reason for an upgrade.
-    let trusted = state.members.values().filter(|member| !member.is_edge_only());
+    // Restricted members may be in other hands, so what they report is no reason for an upgrade.
+    let trusted = state.members.values().filter(|member| !member.is_restricted());
     let newest = trusted.map(|member| state.find_ceiling(member)).max().unwrap_or(state.level);
     LevelOverview { level: state.level, possible, newest, members }
 }

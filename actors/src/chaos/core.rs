@@ -27,7 +27,7 @@ pub struct SurveyedNode {
     pub name: String,
     pub is_selected: bool,
     pub is_voter: bool,
-    pub is_edge_only: bool,
+    pub is_restricted: bool,
     /// Neither down nor draining, as the leader has recorded.
     pub is_up: bool,
     pub roles: BTreeSet<Role>,
@@ -108,11 +108,11 @@ impl Survey {
         if connected <= self.nodes.values().filter(|node| node.is_voter).count() / 2 {
             return Err(Refusal::Majority);
         }
-        // Any node but a restricted edge may lead or coordinate, so a holder has to reach all of them.
+        // Any node but a restricted one may lead or coordinate, so a holder has to reach all of them.
         let is_healthy = |id: NodeId, role: &Role| {
             self.is_serving(id, role)
                 && !has_fault(id, Fault::RestartRole { role: role.clone() })
-                && live().all(|(peer, node)| node.is_edge_only || !is_cut(id, *peer))
+                && live().all(|(peer, node)| node.is_restricted || !is_cut(id, *peer))
         };
         let lost = taken.iter().find(|role| !live().any(|(id, node)| node.is_up && is_healthy(*id, role)));
         lost.map_or(Ok(()), |role| Err(Refusal::LastHolder(role.clone())))
@@ -126,7 +126,7 @@ impl Survey {
             Fault::DropLink { peer } => [(node, peer), (peer, node)]
                 .into_iter()
                 .filter_map(|(end, other)| self.nodes.get(end).zip(self.nodes.get(other)))
-                .filter(|(_, other)| !other.is_edge_only)
+                .filter(|(_, other)| !other.is_restricted)
                 .flat_map(|(end, _)| end.roles.iter().cloned())
                 .collect(),
         };
@@ -192,7 +192,7 @@ impl Survey {
                 }
             }
             for (peer, other) in targets() {
-                if (&node.name, id) < (&other.name, peer) && !(node.is_edge_only && other.is_edge_only) {
+                if (&node.name, id) < (&other.name, peer) && !(node.is_restricted && other.is_restricted) {
                     add(Fault::DropLink { peer: *peer });
                 }
             }

@@ -50,7 +50,7 @@ fn survey_healthy(voters: u64) -> Survey {
         let roles: BTreeSet<Role> = if is_voter { [Role::Policy, Role::Worker].into() } else { [name_edge()].into() };
         let linked = ids.iter().copied().filter(|peer| is_voter || peer.0 <= voters).collect();
         let report = Some(ChaosReport { allows_faults: true, serving: roles.clone(), linked, ..Default::default() });
-        (*id, SurveyedNode { name, is_selected: true, is_voter, is_edge_only: !is_voter, is_up: true, roles, report })
+        (*id, SurveyedNode { name, is_selected: true, is_voter, is_restricted: !is_voter, is_up: true, roles, report })
     };
     Survey { driver: NodeId(1), has_leader: true, nodes: ids.iter().map(describe).collect() }
 }

@@ -52,7 +52,7 @@ pub async fn survey_mesh(ctx: &NodeCtx, selected: &BTreeSet<NodeId>, lease: Opti
             name,
             is_selected: selected.contains(&id),
             is_voter: voter,
-            is_edge_only: state.member(id).is_some_and(Member::is_edge_only),
+            is_restricted: state.member(id).is_some_and(Member::is_restricted),
             is_up: status == MemberStatus::Up,
             roles: state.roles_of(id).into_iter().collect(),
             report: replies.remove(&id).map_or(Ok(None), read_report)?,

@@ -176,6 +176,10 @@ impl EdgeDirectory for LiveEdges {
     fn list_workers(&self) -> Vec<NodeId> {
         list_workers(&self.0)
     }
+
+    fn is_restricted(&self, worker: NodeId) -> bool {
+        is_restricted(&self.0, worker)
+    }
 }
 
 /// The edge of this node, from the role directory.
@@ -407,6 +411,11 @@ pub fn list_workers(ctx: &NodeCtx) -> Vec<NodeId> {
     workers.retain(|node| is_linked(ctx, *node) && !state.draining.contains(node));
     workers.sort_by_key(|node| (*node < ctx.node, *node));
     workers
+}
+
+/// A node that has just been removed counts as restricted.
+pub fn is_restricted(ctx: &NodeCtx, node: NodeId) -> bool {
+    ctx.mesh.state().member(node).is_none_or(|member| member.is_restricted())
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ mod fetch;
 mod links;
 mod send;
 
-use std::{any::Any, ops::Range, sync::Arc};
+use std::{any::Any, ops::Range, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use greylag_cluster::{
@@ -65,6 +65,8 @@ pub struct Order {
 pub enum Content {
     /// Only `nodes` may fetch the run's rows.
     Begin { brief: Box<RunBrief>, nodes: Vec<NodeId> },
+    /// The same for a restricted worker, which opens no sub-queries and does not learn whose statement it is.
+    BeginComputing { time_left: Duration, nodes: Vec<NodeId> },
     /// Adds a task that streams its rows. Its plan follows the order.
     Task(TaskId),
     /// Starts an attempt at a task whose output is kept. Its plan follows the order.

@@ -95,10 +95,10 @@ struct Scan<R> {
 impl<R: Record> Scan<R> {
     async fn begin(ctx: Arc<NodeCtx>, selection: Selection) -> Result<Self> {
         let state = ctx.mesh.state();
-        // A restricted edge runs no statements, and is not trusted to report any.
+        // A restricted member runs no statements, and is not trusted to report any.
         let is_asked = |member: &&Member| {
             member.id == ctx.node
-                || member.status != MemberStatus::Down && (R::KIND == HistoryKind::Load || !member.is_edge_only())
+                || member.status != MemberStatus::Down && (R::KIND == HistoryKind::Load || !member.is_restricted())
         };
         let nodes: Vec<NodeId> = state.members.values().filter(is_asked).map(|member| member.id).collect();
         let mut scan =

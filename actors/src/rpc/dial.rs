@@ -112,9 +112,9 @@ impl Exchange {
     }
 }
 
-/// Whether two members should have a session with each other. Members that only serve sources have none.
+/// Whether two members should have a session with each other. Restricted members have none.
 pub(super) fn have_session(state: &ControlState, one: NodeId, other: NodeId) -> bool {
-    [one, other].iter().all(|node| state.member(*node).is_some_and(|member| !member.is_edge_only()))
+    [one, other].iter().all(|node| state.member(*node).is_some_and(|member| !member.is_restricted()))
 }
 
 fn connected(links: &BTreeMap<NodeId, LinkState>) -> BTreeSet<NodeId> {

@@ -30,7 +30,7 @@ declare_table! {
         /// The node's labels as `name=value`, separated by commas.
         labels: String,
         /// The roles that the node's join token allows, separated by commas: `coordinator`, `policy`, `edge`,
-        /// `edge:SOURCE` or `voter`. It is NULL if the token allows all.
+        /// `edge:SOURCE`, `voter` or `worker`. It is NULL if the token allows all.
         allowed: Option<String>,
         /// The coordinator's connection to the node: `connected`, `lost`, or `self` for the coordinator itself.
         link: &'static str,

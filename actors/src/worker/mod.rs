@@ -1,8 +1,8 @@
 //! The worker role: runs stages of large statements for all coordinators.
 //!
 //! Owns: the tasks of running statements, with the memory of one query for each, and the output that they keep on disk.
-//! Calls: the query engine, a library in the same process; the coordinator of its node, which opens the sub-queries of
-//! tasks; other workers, for the rows of theirs.
+//! Calls: the query engine, a library in the same process; the coordinator of its node, if it has one, which opens the
+//! sub-queries of tasks; other workers, for the rows of theirs.
 //! Called by: coordinators, with signed stages; the nodes of a run, for the rows of its tasks.
 //! Lost on restart: all tasks, and their output on disk. Other workers repeat these tasks if their statement keeps its
 //! output, and otherwise the statement.
@@ -12,6 +12,7 @@ mod accept;
 mod actor;
 mod core;
 mod run;
+mod subqueries;
 
 use std::sync::Arc;
 

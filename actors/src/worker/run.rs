@@ -9,7 +9,7 @@ use greylag_cluster::{
     environment::{Cores, LaneClock},
     transport::{FrameReader, FrameWriter},
 };
-use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, frame::FrameKind, state::Role};
+use greylag_protocol::{MeshError, NodeId, Result, frame::FrameKind, state::Role};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{sleep, timeout},
@@ -18,6 +18,7 @@ use tokio::{
 use super::{
     actor::Worker,
     core::{Facts, check_order},
+    subqueries::host_subqueries,
 };
 use crate::{
     NodeCtx,
@@ -26,7 +27,7 @@ use crate::{
     },
     kept::{Attempts, OutputReader, Shelf},
     ports::{
-        coordinator::{HostedRun, SubqueryHost},
+        coordinator::HostedRun,
         worker::{RunId, TaskSet},
     },
     task::computed,
@@ -62,14 +63,16 @@ impl Accepted {
     /// `payload` is the first order of a stream.
     pub fn accept(ctx: &Arc<NodeCtx>, worker: &Worker, coordinator: NodeId, payload: &[u8]) -> Result<Self> {
         let (order, _) = read_order(ctx, coordinator, None, payload)?;
-        let Content::Begin { brief, nodes } = order.content else { return Err(reject_sequence()) };
-        let none = || MeshError::new(ErrorCode::ShuttingDown, "no coordinator runs beside this worker");
-        let host = ctx.directory.handle::<dyn SubqueryHost>(&Role::Coordinator).ok_or_else(none)?;
-        let time_left = brief.time_left;
+        let (time_left, nodes, brief) = match order.content {
+            Content::Begin { brief, nodes } => (brief.time_left, nodes, Some(*brief)),
+            Content::BeginComputing { time_left, nodes } => (time_left, nodes, None),
+            Content::Task(_) | Content::Start(_) | Content::Cancel(_) => return Err(reject_sequence()),
+        };
         let count = nodes.len();
         let shelf = Shelf::open(ctx)?;
         let admitted = worker.admit_run(order.run, nodes, Arc::new(shelf.clone()))?;
-        let run = WorkerRun { ctx: ctx.clone(), id: order.run, coordinator, hosted: host.host_run(order.run, *brief)? };
+        let run =
+            WorkerRun { ctx: ctx.clone(), id: order.run, coordinator, hosted: host_subqueries(ctx, order.run, brief)? };
         Ok(Self { run, admitted, shelf, nodes: count, time_left })
     }
 
@@ -165,7 +168,7 @@ impl WorkerRun {
                 Content::Task(id) => work.tasks.add_task(id, plan)?,
                 Content::Start(assignment) => work.attempts.start(*assignment, plan.to_vec()),
                 Content::Cancel(attempt) => work.attempts.cancel(attempt),
-                Content::Begin { .. } => return Err(reject_sequence()),
+                Content::Begin { .. } | Content::BeginComputing { .. } => return Err(reject_sequence()),
             }
         }
         Ok(())

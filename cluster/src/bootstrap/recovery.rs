@@ -63,8 +63,10 @@ impl Recovery {
         let Some(facts) = &state.mesh else { return without_mesh() };
         match state.member(node) {
             None => return Err(refuse("its node is not a member; use the directory of a voter")),
-            Some(member) if member.is_edge_only() => {
-                return Err(refuse("a restricted edge has only a part of the state; use the directory of a voter"));
+            Some(member) if member.is_restricted() => {
+                return Err(refuse(
+                    "a restricted edge or worker has only a part of the state; use the directory of a voter",
+                ));
             }
             Some(_) if voters.iter().eq([&node]) => return Ok(None),
             Some(_) => {}

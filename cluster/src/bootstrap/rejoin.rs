@@ -2,7 +2,8 @@
 //! set aside before the start, which is then that of a fresh node with a new key.
 //!
 //! INVARIANT: this takes a token that the node's own log does not list, so a removed node does not return by a restart.
-//! And it takes a CA holder of the same mesh that accepts the token and does not count this node as a member.
+//! Only a node that only runs stages may use its token again, because the leader removes it for a mere absence. And it
+//! takes a CA holder of the same mesh that accepts the token and does not count this node as a member.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -11,6 +12,7 @@ use greylag_config::NodeConfig;
 use greylag_protocol::{
     Result,
     messages::join::{Candidate, JoinBody, JoinReplyBody, JoinToken},
+    state::Member,
 };
 
 use super::{
@@ -41,7 +43,8 @@ pub(crate) async fn prepare_rejoin(config: &NodeConfig, environment: &Environmen
     let store = IdentityStore::new(environment);
     let Some(membership) = store.membership().await? else { return Ok(()) };
     let (me, state) = (membership.node, replay_log(membership.node, environment).await?.state);
-    if state.grants.contains_key(&token.id) {
+    let is_new_token = !state.grants.contains_key(&token.id);
+    if !is_new_token && !state.member(me).is_some_and(Member::is_worker_only) {
         return Ok(());
     }
     let (uuid, key) = store.node().await?;
@@ -57,7 +60,8 @@ pub(crate) async fn prepare_rejoin(config: &NodeConfig, environment: &Environmen
     let status = tokio::time::timeout(INQUIRY_TIMEOUT, inquiry.ask_all(&names)).await.ok().flatten();
     endpoint.close_now();
     // If the log names this node, the token is younger than its admission, and whoever knows one knows the other.
-    if status == Some(PeerStatus::Removed) || (status == Some(PeerStatus::Unknown) && state.member(me).is_some()) {
+    let is_forgotten = is_new_token && status == Some(PeerStatus::Unknown) && state.member(me).is_some();
+    if status == Some(PeerStatus::Removed) || is_forgotten {
         tracing::warn!(node = %me, "this node is no longer a member; setting its identity aside to join again");
         store.set_aside(me).await?;
     }

@@ -162,7 +162,7 @@ impl Gatherer {
 
 /// Members that report a link to `node` and may send it requests.
 fn relays(reports: &BTreeMap<NodeId, HealthReport>, state: &ControlState, node: NodeId, me: NodeId) -> Vec<NodeId> {
-    let may_ask = |node| state.member(node).is_some_and(|member| !member.is_edge_only());
+    let may_ask = |node| state.member(node).is_some_and(|member| !member.is_restricted());
     let linked = |report: &&HealthReport| report.peers.get(&node) == Some(&PeerHealth::Linked) && may_ask(report.node);
     let all: BTreeSet<NodeId> = reports.values().filter(linked).map(|r| r.node).filter(|n| *n != me).collect();
     all.into_iter().take(RELAYS_MAX).collect()

@@ -22,6 +22,8 @@ use crate::{
 
 /// How long a node that could not reach a source does not get its edge again, if others can take it.
 const UNREACHED: Backoff = Backoff { min: Duration::from_secs(30), max: Duration::from_secs(32 * 60) };
+/// A member that only runs stages is removed once it has been down for so long. A restart takes less.
+const WORKER_ABSENCE_MAX: Duration = Duration::from_secs(60);
 /// Most role changes in one command; the rest follows later.
 const ASSIGN_CHANGES_MAX: usize = 4096;
 
@@ -48,6 +50,7 @@ pub(super) fn leader_tasks(view: &ClusterView<'_>) -> Vec<LeaderTask> {
     leader_tasks.extend(log_membership(view));
     leader_tasks.extend(voter_flags(view));
     leader_tasks.extend(reset_backoffs(view));
+    leader_tasks.extend(remove_absent_workers(view));
     leader_tasks.extend(rotation_ends(view));
     leader_tasks.extend(add_missing_roles(view.state));
     // A placement is valid only for the epoch it was computed from, so no other command may raise the epoch first.
@@ -127,7 +130,7 @@ fn log_membership(view: &ClusterView<'_>) -> Option<LeaderTask> {
         return Some(LeaderTask::RemoveFromLog(*node));
     }
     if let Some(member) = view.state.members.values().find(|member| !in_log(&member.id)) {
-        let reader = if member.is_edge_only() { Reader::Part } else { Reader::Whole };
+        let reader = if member.is_restricted() { Reader::Part } else { Reader::Whole };
         return Some(LeaderTask::AddLearner { node: member.id, reader });
     }
     voters.map(LeaderTask::ChangeVoters)
@@ -147,6 +150,18 @@ fn add_missing_roles(state: &ControlState) -> impl Iterator<Item = LeaderTask> {
     let missing = list_standard_roles(state.level).into_iter().filter(|(role, _)| !state.desired.contains_key(role));
     let commands = missing.map(|(role, desired)| Command::AddRole { role, desired });
     commands.filter(|command| command.level() <= state.level).map(LeaderTask::Propose)
+}
+
+/// Removes the members that only run stages and stay down. They cannot propose that themselves.
+fn remove_absent_workers(view: &ClusterView<'_>) -> Vec<LeaderTask> {
+    let is_absent = |member: &&Member| {
+        let since = Duration::from_millis(member.status_since_unix_ms.abs_diff(view.now_unix_ms));
+        // A new leader has not heard from anybody yet.
+        let is_gone = member.status == MemberStatus::Down && view.gone.contains(&member.id);
+        is_gone && !view.connected.contains(&member.id) && since >= WORKER_ABSENCE_MAX
+    };
+    let absent = view.state.members.values().filter(|member| member.is_worker_only()).filter(is_absent);
+    absent.map(|member| LeaderTask::Propose(Command::Remove { node: member.id })).collect()
 }
 
 /// Resets the back-off of nodes that may try a source again.

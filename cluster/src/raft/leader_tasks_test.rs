@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use greylag_protocol::{
     Epoch, NodeId, SourceName,
-    state::{Command, ControlState, DesiredRole, MemberStatus, Role, RoleChange, RoleCount, Rotation, Unreached},
+    state::{
+        Allowed, Command, ControlState, DesiredRole, MemberStatus, Role, RoleChange, RoleCount, Rotation, Unreached,
+    },
 };
 
 use proptest::prelude::*;
@@ -354,4 +356,28 @@ fn the_former_authority_goes_when_its_time_is_over_and_nobody_who_is_up_needs_it
     assert!(ends(&scene), "a member that is down is not waited for");
     scene.now_unix_ms = 19;
     assert!(!ends(&scene), "the overlap has not passed yet");
+}
+
+#[test]
+fn only_a_member_that_only_runs_stages_is_removed_after_a_minute_down() {
+    let worker = Some([Allowed::Worker].into());
+    let edge = Some([Allowed::AnyEdge].into());
+    for (allowed, down_ms, is_back, is_removed) in [
+        (&worker, 60_000, false, true),
+        (&worker, 59_999, false, false),
+        (&worker, 60_000, true, false),
+        (&edge, 600_000, false, false),
+        (&None, 600_000, false, false),
+    ] {
+        let mut scene = Scene::new(4, 3);
+        let member = scene.state.members.get_mut(&NodeId(4)).unwrap();
+        member.allowed.clone_from(allowed);
+        member.status = MemberStatus::Down;
+        scene.now_unix_ms = member.status_since_unix_ms + down_ms;
+        if !is_back {
+            scene.lose(4);
+        }
+        let removal = LeaderTask::Propose(Command::Remove { node: NodeId(4) });
+        assert_eq!(scene.leader_tasks().contains(&removal), is_removed, "{allowed:?} after {down_ms} ms");
+    }
 }

@@ -21,6 +21,7 @@ pub(super) fn put(state: &mut ControlState, grant: &Grant) -> Result<Change> {
         };
     }
     check_size(grant)?;
+    grant.check_roles()?;
     if state.grants.len() >= GRANTS_MAX {
         state.grants.retain(|_, g| g.uses_left > 0);
     }

@@ -1,5 +1,5 @@
-//! The part of the state that an edge-only member receives: enough to serve the sources assigned to it. Its disk may be
-//! in untrusted hands, where even the names of tables, people and other sources are worth something.
+//! The part of the state that a restricted member receives: enough to serve its sources, or to run stages. Its disk
+//! may be in untrusted hands, where even the names of tables, people and other sources are worth something.
 //!
 //! Such a member's log has the same positions as on other nodes, but contains these parts instead of commands.
 //!
@@ -16,8 +16,8 @@ use greylag_protocol::{
 
 use super::sealed::outline_secrets;
 
-/// The part for an edge-only member: itself, the sources whose edges it holds, who coordinates, and how to reach the
-/// members that may request rows from it or admit nodes. A node that is not a member (yet, or any more) gets only the
+/// The part for a restricted member: itself, the sources whose edges it holds, who coordinates, and how to reach the
+/// members that may exchange rows with it or admit nodes. A node that is not a member (yet, or any more) gets only the
 /// facts about the mesh.
 pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
     let ControlState {
@@ -75,10 +75,10 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
     // A draining node must know whether another node serves its sources.
     let serves_the_same = |other: &Member| part.held.values().any(|nodes| nodes.contains(&other.id));
     let others = members.values().filter(|other| other.id != node);
-    let others = others.filter(|other| !other.is_edge_only() || serves_the_same(other));
+    let others = others.filter(|other| itself.may_link(other) || serves_the_same(other));
     let others = others.map(|other| outline(other, understood));
     part.members = others.chain([itself.clone()]).map(|member| (member.id, member)).collect();
-    // It accepts sub-queries only from these.
+    // It accepts sub-queries and stages only from these.
     part.held.extend(held.get_key_value(&Role::Coordinator).map(owned));
     part.draining = draining.iter().filter(|id| part.members.contains_key(id)).copied().collect();
     part.idle_roles = idle_roles.get(&node).map(|roles| (node, roles.clone())).into_iter().collect();
@@ -208,6 +208,31 @@ mod tests {
         let other = part.member(OTHER_EDGE).unwrap();
         assert_eq!((other.address.as_str(), &other.gateway, other.is_edge_only()), ("", &None, true));
         assert!(!format!("{part:?}").contains("payroll"));
+    }
+
+    #[test]
+    fn workers_and_edges_know_nothing_of_each_other_and_a_worker_nothing_of_sources_or_people() {
+        let mut state = state();
+        state.level = Level::COMPUTING;
+        let allowed = Some([Allowed::Worker].into());
+        apply(&mut state, &Command::PutGrant { grant: Grant { allowed, ..grant("workers", 2) } });
+        for id in [5, 6] {
+            let member = Box::new(member(id));
+            apply(&mut state, &Command::Admit { grant: "workers".into(), member, now_unix_ms: 1 });
+        }
+        state.held.insert(Role::Worker, [1, 5, 6].map(NodeId).into());
+        let part = part_for(NodeId(5), &state);
+        assert_eq!(part.members.keys().copied().collect::<Vec<_>>(), [1, 2, 5, 6].map(NodeId));
+        assert_eq!(part.members[&NodeId(6)].address, state.members[&NodeId(6)].address);
+        assert!(part.members[&NodeId(6)].is_worker_only());
+        let reported = format!("{part:?}");
+        for hidden in ["archive", "payroll", "ada", "admin", "permit"] {
+            assert!(!reported.contains(&format!("\"{hidden}")), "`{hidden}` is in {reported}");
+        }
+        let of_edge = part_for(EDGE, &state);
+        assert_eq!(of_edge.members.keys().copied().collect::<Vec<_>>(), [1, 2, 3].map(NodeId));
+        // This edge has not said that it could decode the role.
+        assert_eq!(of_edge.grants["workers"].allowed, Some([].into()));
     }
 
     #[test]

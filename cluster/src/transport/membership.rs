@@ -119,15 +119,12 @@ impl Membership {
             .enrolled_with
             .iter()
             .map(|(id, address)| (*id, Peer { id: *id, address: address.clone(), outbound_only: address.is_empty() }));
-        // Edge-only members do not talk to each other.
-        let serves_only = |node: &NodeId| state.member(*node).is_some_and(Member::is_edge_only);
-        let apart = serves_only(&self.me);
+        let me = state.member(self.me);
+        let may_link = |node: &NodeId| me.zip(state.member(*node)).is_none_or(|(me, other)| me.may_link(other));
         let introduced = self.introduced.borrow();
-        let members = introduced.iter().chain(&state.members).filter(|(id, _)| !(apart && serves_only(id))).map(
-            |(id, member)| {
-                (*id, Peer { id: *id, address: member.address.clone(), outbound_only: member.outbound_only })
-            },
-        );
+        let members = introduced.iter().chain(&state.members).filter(|(id, _)| may_link(id)).map(|(id, member)| {
+            (*id, Peer { id: *id, address: member.address.clone(), outbound_only: member.outbound_only })
+        });
         enrolled_with.chain(members).filter(|(id, _)| *id != self.me && !state.removed.contains(id)).collect()
     }
 }

@@ -46,13 +46,14 @@ struct StateKeys {
 #[async_trait]
 impl KnownCredentials for StateKeys {
     fn serves_clients(&self) -> Result<()> {
-        match self.mesh.state().member(self.mesh.node()).is_some_and(Member::is_edge_only) {
-            true => {
-                let message = "this node only serves sources and runs no statements: connect to another node";
-                Err(MeshError::new(ErrorCode::ShuttingDown, message).at_node(self.mesh.node()))
-            }
-            false => Ok(()),
-        }
+        let state = self.mesh.state();
+        let message = match state.member(self.mesh.node()) {
+            Some(me) if me.is_edge_only() => "this node only serves sources and runs no statements",
+            Some(me) if me.is_worker_only() => "this node only runs the stages of other nodes' statements",
+            _ => return Ok(()),
+        };
+        let message = format!("{message}: connect to another node");
+        Err(MeshError::new(ErrorCode::ShuttingDown, message).at_node(self.mesh.node()))
     }
 
     fn keys(&self, look: &mut dyn FnMut(&BTreeMap<String, ApiKey>)) {

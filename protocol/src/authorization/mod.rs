@@ -31,8 +31,10 @@ pub enum Requirement {
     Coordinator,
     /// Voting, which includes leading and keeping the mesh's private keys.
     Voter,
-    /// Anything besides serving sources.
+    /// Anything besides serving sources or running stages.
     MoreThanEdges,
+    /// Running stages, which coordinating includes.
+    Worker,
 }
 
 impl Requirement {
@@ -42,7 +44,8 @@ impl Requirement {
             Self::Member => return Ok(()),
             Self::Coordinator => (caller.may_hold(&Role::Coordinator), "coordinate"),
             Self::Voter => (caller.may_vote(), "vote"),
-            Self::MoreThanEdges => (!caller.is_edge_only(), "do more than serve sources"),
+            Self::MoreThanEdges => (!caller.is_restricted(), "do more than serve sources or run stages"),
+            Self::Worker => (caller.may_hold(&Role::Worker), "run stages"),
         };
         if allowed { Ok(()) } else { Err(not_allowed(caller.id, &format!("{what}, which this request requires"))) }
     }
@@ -57,8 +60,8 @@ pub const fn of_stream(tag: StreamTag) -> Requirement {
         StreamTag::Data => Requirement::Coordinator,
         // It names a principal that the receiver trusts.
         StreamTag::Statement => Requirement::Coordinator,
-        // Plans to run, and rows to which no row filter or mask has been applied yet.
-        StreamTag::Stage => Requirement::Coordinator,
+        // A worker runs only plans that a coordinator has signed, and gives rows only to the nodes of their run.
+        StreamTag::Stage => Requirement::Worker,
         // Statements of all principals, with their values.
         StreamTag::History => Requirement::Coordinator,
         // The sender has checked that an administrator wants these faults.

@@ -42,6 +42,7 @@ impl Allowed {
     pub fn level(&self) -> Level {
         match self {
             Self::Coordinator | Self::Policy | Self::AnyEdge | Self::Edge(_) | Self::Voter => Level::OLDEST,
+            Self::Worker => Level::COMPUTING,
         }
     }
 }

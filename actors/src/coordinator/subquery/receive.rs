@@ -171,7 +171,7 @@ async fn remote(
 /// A restricted edge learns nothing of people. The audit log has the owner of each query id.
 fn disclose_owner(ctx: &NodeCtx, edge: NodeId, owner: &Owner) -> Owner {
     match ctx.mesh.state().member(edge) {
-        Some(member) if !member.is_edge_only() => owner.clone(),
+        Some(member) if !member.is_restricted() => owner.clone(),
         _ => Owner {
             organisation: None,
             kind: PrincipalKind::Service,

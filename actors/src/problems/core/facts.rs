@@ -79,11 +79,11 @@ impl Signs {
         self.state.members.values().filter(|other| should_link(me, other)).collect()
     }
 
-    pub fn is_edge_only(&self) -> bool {
-        self.state.member(self.me).is_some_and(Member::is_edge_only)
+    pub fn is_restricted(&self) -> bool {
+        self.state.member(self.me).is_some_and(Member::is_restricted)
     }
 
-    /// Names a node for people. A restricted edge does not know the names of other members.
+    /// Names a node for people. A restricted member does not know the names of other members.
     pub fn name_node(&self, node: NodeId) -> String {
         match self.state.member(node) {
             Some(member) if !member.name.is_empty() => format!("node {} ({node})", member.name),
@@ -92,9 +92,8 @@ impl Signs {
     }
 }
 
-/// Whether two members should have a direct link. Two that only dial out never have one, nor do two restricted edges.
+/// Whether two members should have a direct link. Two that only dial out never have one, nor do those that may not.
 pub fn should_link(one: &Member, other: &Member) -> bool {
     let both_dial_out = one.outbound_only && other.outbound_only;
-    let both_are_edges = one.is_edge_only() && other.is_edge_only();
-    one.id != other.id && !both_dial_out && !both_are_edges
+    one.id != other.id && !both_dial_out && one.may_link(other)
 }

@@ -25,7 +25,9 @@ pub(super) fn judge_members(signs: &Signs) -> Vec<Finding> {
     // A member that hears nobody, or that nobody hears, makes all others `one-way` too.
     let has_culprit = signs.state.members.values().any(|member| is_down(member) && is_one_way(member.id));
     let mut findings = Vec::new();
-    for member in signs.state.members.values() {
+    // An autoscaler stops such workers all the time, and the leader removes them.
+    let has_left = |member: &Member| member.is_worker_only() && is_down(member) && member.id != signs.me;
+    for member in signs.state.members.values().filter(|member| !has_left(member)) {
         let link_error = if peers.contains(&member.id) { signs.missing_links.get(&member.id) } else { None };
         // The health of both ends of a relayed link is `unreachable`, but that link is a problem of its own.
         let is_relayed = link_error.is_none() && relayed_ends.contains(&member.id);
@@ -115,8 +117,8 @@ pub(super) fn judge_identities(signs: &Signs) -> Vec<Finding> {
 
 /// Finds the sites and zones whose loss would stop something.
 pub(super) fn judge_spread(signs: &Signs) -> Vec<Finding> {
-    // A restricted edge is not told the labels of other members.
-    if signs.is_edge_only() {
+    // A restricted member is not told the labels of other members.
+    if signs.is_restricted() {
         return Vec::new();
     }
     let mut findings = Vec::new();

@@ -39,7 +39,7 @@ fn judge_leader(signs: &Signs) -> Vec<Finding> {
         findings.push(finding.with_obstacle("the node has no link to any other member"));
     }
     // The owner of an isolated edge knows nothing about the voters, and could not recover them.
-    if !(is_isolated && signs.is_edge_only()) {
+    if !(is_isolated && signs.is_restricted()) {
         let message = format!("no majority: {reach}, and {} are needed for any change", signs.voters.len() / 2 + 1);
         let remedy = "Start the missing voters, or correct the network, the clocks or `seeds`. If they are lost for \
                       good, stop all nodes and run `greylag node recover` at one voter (docs/operations.md).";
@@ -51,8 +51,8 @@ fn judge_leader(signs: &Signs) -> Vec<Finding> {
 
 /// Finds the roles without a live holder. Edges are judged with their sources.
 fn judge_roles(signs: &Signs) -> Vec<Finding> {
-    // A restricted edge is not told who holds these roles.
-    if signs.is_edge_only() {
+    // A restricted member is not told who holds these roles.
+    if signs.is_restricted() {
         return Vec::new();
     }
     let state = &signs.state;

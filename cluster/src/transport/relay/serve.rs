@@ -97,9 +97,12 @@ fn refuse_path(writer: &mut FrameWriter) -> MeshError {
 /// learns nothing about other edges.
 fn find_onward_link(board: &Switchboard, from: NodeId, to: NodeId) -> Result<Carrier> {
     let state = board.raft.state();
-    let is_edge_only = |node| state.member(node).is_none_or(Member::is_edge_only);
     let may_relay = board.relays && is_valid_path(board, from, &[board.me], to);
-    let are_apart = is_edge_only(from) && is_edge_only(to);
+    let are_apart = match [from, to].map(|node| state.member(node)) {
+        [Some(one), Some(other)] => !one.may_link(other),
+        // A member that this node does not know yet may be a restricted edge.
+        ends => ends.into_iter().flatten().all(Member::is_restricted),
+    };
     match board.links.find_carrier(to) {
         Some(onward) if may_relay && !are_apart => Ok(onward),
         _ => Err(MeshError::peer_unreachable("this node carries no link to that member")),

@@ -134,6 +134,11 @@ struct Call {
     is_charged: bool,
 }
 
+/// Returns whether the recipe of a function is that of a mask.
+pub(crate) fn is_mask(function: &ScalarUDF) -> bool {
+    Charged::plain(function).map_or(function, AsRef::as_ref).inner().is::<MaskFunction>()
+}
+
 pub(crate) fn write_scalar(function: &ScalarUDF) -> Result<Vec<u8>> {
     let plain = Charged::plain(function);
     let function = plain.cloned().unwrap_or_else(|| Arc::new(function.clone()));

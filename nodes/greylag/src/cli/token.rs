@@ -39,7 +39,7 @@ enum TokenCommand {
         #[arg(long, default_value_t = 3600)]
         ttl: u64,
         /// Roles that those nodes may take: `coordinator`, `policy`, `edge`, `edge:SOURCE`, `voter`; can be repeated;
-        /// all by default
+        /// all by default. `worker` alone admits nodes that only compute
         #[arg(long = "role")]
         roles: Vec<Allowed>,
         #[command(flatten)]

@@ -283,7 +283,7 @@ enums! {
     Severity { Critical, Warning, Notice } + non_exhaustive
     MemberStatus { Up, Down, Draining }
     Role { Coordinator, Planner, Policy, Edge(0), Worker }
-    Allowed { Coordinator, Policy, AnyEdge, Edge(0), Voter }
+    Allowed { Coordinator, Policy, AnyEdge, Edge(0), Voter, Worker }
     RoleCount { All, AtMost(0) }
     ControlRequest {
         IssueBearer(0), Decide(0), Visibility(0), Probe, Cancel { query, principal }, JobProgress { job, principal, origin },

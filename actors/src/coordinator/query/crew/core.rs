@@ -112,6 +112,8 @@ pub struct Schedule {
 #[derive(Default)]
 struct Worker {
     standing: Standing,
+    /// Whether it may get only tasks that need no trust.
+    is_restricted: bool,
     /// The number of attempts that it has been given.
     started: u32,
 }
@@ -131,6 +133,7 @@ struct Task {
     inputs: Vec<u32>,
     near: Vec<NodeId>,
     is_repeatable: bool,
+    needs_trust: bool,
     attempts: u32,
     rows_lost: u32,
     /// A slow attempt and its copy run at the same time.
@@ -163,6 +166,7 @@ impl Schedule {
             inputs: task.inputs.clone(),
             near: task.near.clone(),
             is_repeatable: task.is_repeatable,
+            needs_trust: task.needs_trust,
             attempts: 0,
             rows_lost: 0,
             running: Vec::new(),
@@ -179,6 +183,10 @@ impl Schedule {
             setback: None,
             effects: Vec::new(),
         })
+    }
+
+    pub fn restrict_worker(&mut self, node: NodeId) {
+        self.workers.entry(node).and_modify(|worker| worker.is_restricted = true);
     }
 
     pub fn get_last_task(&self) -> TaskId {
@@ -314,35 +322,40 @@ impl Schedule {
         let unfinished = self.tasks.iter().filter(|(_, task)| task.output.is_none());
         let incomplete: BTreeSet<u32> = unfinished.map(|(id, _)| id.stage).collect();
         let is_ready = |task: &Task| task.inputs.iter().all(|input| !incomplete.contains(input));
-        let usable = self.list_usable_workers();
-        let mut idle = usable.clone();
-        self.list_running().for_each(|(_, node)| idle.retain(|worker| *worker != node));
+        let all = self.list_usable_workers(|_| true);
+        let trusted = self.list_usable_workers(|worker| !worker.is_restricted);
+        let get_usable = |task: &Task| if task.needs_trust { &trusted } else { &all };
+        let mut busy: BTreeSet<NodeId> = self.list_running().map(|(_, node)| node).collect();
         for id in self.list_needed() {
             let Some(task) = self.tasks.get(&id).filter(|task| is_ready(task)) else { continue };
+            let usable = get_usable(task);
             if id == self.last {
                 self.start_attempt(id, self.own, now);
             } else if usable.is_empty() {
                 let none = || MeshError::new(ErrorCode::WorkerLost, "the statement has no worker left");
                 return self.effects.push(Effect::Fail(self.setback.take().unwrap_or_else(none)));
-            } else if let Some(node) = take_worker(&mut idle, &task.near, &usable) {
+            } else if let Some(node) = choose_worker(usable, &task.near, &busy) {
+                busy.insert(node);
                 self.start_attempt(id, node, now);
             }
         }
         for id in self.list_slow(now) {
             let Some(task) = self.tasks.get_mut(&id).filter(|task| is_ready(task)) else { continue };
             // The copy may read through the edge of another node, if no idle worker has one.
-            let awaited = idle.clone();
-            if let Some(node) = take_worker(&mut idle, &task.near, &awaited) {
+            let idle: Vec<NodeId> = get_usable(task).iter().copied().filter(|node| !busy.contains(node)).collect();
+            if let Some(node) = choose_worker(&idle, &task.near, &busy) {
+                busy.insert(node);
                 task.cause = Some(Cause::SlowWorker);
                 self.start_attempt(id, node, now);
             }
         }
     }
 
-    /// Lists the workers that may get tasks, those that have had the fewest first.
-    fn list_usable_workers(&self) -> Vec<NodeId> {
-        let best = self.workers.values().map(|worker| worker.standing).min().filter(|best| *best != Standing::Full);
-        let mut usable: Vec<_> = self.workers.iter().filter(|(_, worker)| Some(worker.standing) == best).collect();
+    /// Lists those of the eligible workers that may get tasks. The ones that have had the fewest come first.
+    fn list_usable_workers(&self, is_eligible: fn(&Worker) -> bool) -> Vec<NodeId> {
+        let eligible = self.workers.iter().filter(|(_, worker)| is_eligible(worker));
+        let best = eligible.clone().map(|(_, worker)| worker.standing).min().filter(|best| *best != Standing::Full);
+        let mut usable: Vec<_> = eligible.filter(|(_, worker)| Some(worker.standing) == best).collect();
         usable.sort_by_key(|(_, worker)| worker.started);
         usable.into_iter().map(|(node, _)| *node).collect()
     }
@@ -407,9 +420,9 @@ impl Running {
     }
 }
 
-/// Takes the first idle worker that is `near` a task's source. Any other will do only if none of the `awaited` is near.
-fn take_worker(idle: &mut Vec<NodeId>, near: &[NodeId], awaited: &[NodeId]) -> Option<NodeId> {
-    let must_be_near = awaited.iter().any(|worker| near.contains(worker));
-    let position = idle.iter().position(|worker| !must_be_near || near.contains(worker))?;
-    Some(idle.remove(position))
+/// Returns the first idle worker that is `near` a task's source. Any other will do only if no candidate is near.
+fn choose_worker(candidates: &[NodeId], near: &[NodeId], busy: &BTreeSet<NodeId>) -> Option<NodeId> {
+    let must_be_near = candidates.iter().any(|worker| near.contains(worker));
+    let mut idle = candidates.iter().copied().filter(|worker| !busy.contains(worker));
+    idle.find(|worker| !must_be_near || near.contains(worker))
 }

@@ -1,6 +1,6 @@
 //! Runs the schedule against a model of workers that finish, fail and die in a seeded order.
 
-#![allow(clippy::unwrap_used, reason = "test code")]
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "test code")]
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -273,4 +273,19 @@ fn the_result_never_mixes_two_attempts_at_a_task_whatever_fails() {
         causes.extend(model.repeated.iter().map(|(_, cause)| cause.name()));
     }
     assert_eq!(causes.len(), 6, "{causes:?}");
+}
+
+#[test]
+fn restricted_workers_get_only_tasks_that_need_no_trust() {
+    let mut tasks = plan(&[(1, &[]), (3, &[]), (1, &[1, 2])]);
+    tasks.iter_mut().filter(|task| task.id.stage == 2).for_each(|task| task.needs_trust = true);
+    let mut schedule = Schedule::new(OWN, &WORKERS[1..], &tasks, false).unwrap();
+    schedule.restrict_worker(NodeId(2));
+    schedule.restrict_worker(NodeId(3));
+    schedule.on(Duration::ZERO, Event::Tick);
+    let running: Vec<_> = schedule.list_running().map(|(attempt, node)| (attempt.task.stage, node)).collect();
+    assert_eq!(running, [(1, NodeId(2)), (2, NodeId(4))]);
+    let cause = report_loss(NodeId(4));
+    let effects = schedule.on(Duration::ZERO, Event::WorkerLost { node: NodeId(4), cause: cause.clone() });
+    assert_eq!(effects.last(), Some(&Effect::Fail(cause)));
 }

@@ -57,7 +57,9 @@ pub struct Driver {
 impl Driver {
     /// A worker that is lost already shows when it gets its first order.
     pub fn new(means: Arc<Means>, workers: &[NodeId], tasks: Vec<KeptTask>) -> Result<Self> {
-        let schedule = Schedule::new(means.ledger.ctx().node, workers, &tasks, means.store.is_some())?;
+        let mut schedule = Schedule::new(means.ledger.ctx().node, workers, &tasks, means.store.is_some())?;
+        let restricted = means.remotes.iter().filter(|(_, remote)| remote.is_restricted);
+        restricted.for_each(|(node, _)| schedule.restrict_worker(*node));
         Ok(Self {
             news: means.ledger.listen(),
             means,

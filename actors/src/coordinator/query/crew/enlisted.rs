@@ -113,6 +113,10 @@ impl EdgeDirectory for Enlisted {
     fn list_workers(&self) -> Vec<NodeId> {
         self.nodes.clone()
     }
+
+    fn is_restricted(&self, worker: NodeId) -> bool {
+        self.remotes.get(&worker).is_some_and(|remote| remote.is_restricted)
+    }
 }
 
 #[async_trait]

@@ -16,8 +16,9 @@ use tokio::{
 
 use super::ledger::{Ledger, News};
 use crate::{
+    coordinator::edges::is_restricted,
     exchange::{Content, Figures, Report, lose_worker, node_lost},
-    ports::coordinator::{Loss, RunBrief},
+    ports::coordinator::{Loss, Reading, RunBrief},
 };
 
 /// A worker that has not agreed by then is left out.
@@ -32,6 +33,8 @@ pub struct Remote {
     orders: Mutex<Orders>,
     /// Whether the worker has an object store for the output of stages.
     pub has_store: bool,
+    /// Whether its join token lets it only compute.
+    pub is_restricted: bool,
     /// Set when its stream has ended, for whatever reason.
     pub figures: SetOnce<Figures>,
 }
@@ -56,8 +59,12 @@ impl Remote {
         nodes: &[NodeId],
     ) -> Result<Arc<Self>> {
         let ctx = ledger.ctx();
+        let is_restricted = is_restricted(ctx, node);
+        let content = match is_restricted {
+            true => Content::BeginComputing { time_left: brief.time_left, nodes: nodes.to_vec() },
+            false => Content::Begin { brief: Box::new(brief.clone()), nodes: nodes.to_vec() },
+        };
         let asking = async {
-            let content = Content::Begin { brief: Box::new(brief.clone()), nodes: nodes.to_vec() };
             let order = ledger.sign_order(node, content, &[])?;
             let (send, recv) = ctx.mesh.open(node, StreamTag::Stage).await?;
             let mut writer = FrameWriter::new(send);
@@ -73,6 +80,7 @@ impl Remote {
             ledger: ledger.clone(),
             orders: Mutex::new(Orders::Open { queue, is_indispensable: false }),
             has_store: agreement.has_store,
+            is_restricted,
             figures: SetOnce::new(),
         });
         let talking = ledger.ended.clone().run_until_cancelled_owned(remote.clone().talk(orders, writer, reader));
@@ -132,6 +140,9 @@ impl Remote {
         let mut used = Usage::default();
         loop {
             let mut report: Report = timeout(SILENCE_MAX, reader.recv(FrameKind::Reply)).await.map_err(silent)??;
+            if self.is_restricted {
+                discard_reading(&mut report);
+            }
             let figures = report.figures.take();
             self.ledger.count_report(self.node, report, &mut used);
             if let Some(figures) = figures {
@@ -146,5 +157,15 @@ impl Remote {
             self.ledger.run.note_loss(Loss::Rows { cause: cause.clone(), edge: Some(self.node) });
         }
         self.ledger.announce(&News::WorkerLost { node: self.node, cause });
+    }
+}
+
+/// Keeps a restricted worker from reporting on sub-queries: it has none, and such reports end up in the audit log.
+fn discard_reading(report: &mut Report) {
+    let usage = Usage { cpu_ms: report.reading.usage.cpu_ms, ..Usage::default() };
+    report.reading = Reading { usage, ..Reading::default() };
+    report.loss = None;
+    if let Some(figures) = &mut report.figures {
+        figures.attempts.clear();
     }
 }

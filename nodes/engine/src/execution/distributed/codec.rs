@@ -7,7 +7,13 @@
 //! INVARIANT: no operator that opens a file or a source is encoded or decoded. Rows come from sub-queries, from other
 //! tasks, or from the statement's text.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use arrow::{
     array::RecordBatch,
@@ -151,8 +157,20 @@ pub(super) fn encode_plan(plan: &Arc<dyn ExecutionPlan>) -> Result<Vec<Operator>
 
 /// Fails if a worker cannot run it, whatever its inputs are.
 pub(super) fn encode_operator(node: &Arc<dyn ExecutionPlan>) -> Result<Operator> {
+    encode_with(node, &Functions::default())
+}
+
+/// Returns whether an operator applies a mask, and so would carry the mesh's salt. Only encoding is sure to meet every
+/// function that is sent.
+pub(super) fn applies_mask(node: &Arc<dyn ExecutionPlan>) -> Result<bool> {
+    let functions = Functions::default();
+    encode_with(node, &functions)?;
+    Ok(functions.has_met_mask.into_inner())
+}
+
+fn encode_with(node: &Arc<dyn ExecutionPlan>, functions: &Functions) -> Result<Operator> {
     let inputs: Vec<_> = node.children().into_iter().cloned().collect();
-    let converter = Converter { inputs: &inputs, functions: &Functions(None) };
+    let converter = Converter { inputs: &inputs, functions };
     let kind = if let Some(leaf) = node.downcast_ref::<EdgeScanExec>() {
         Kind::Scan { scan: Arc::clone(leaf.scan()), schema: leaf.schema() }
     } else if let Some(guard) = node.downcast_ref::<GuardExec>() {
@@ -181,7 +199,8 @@ pub(super) fn decode_plan(
     context: &TaskContext,
     account: &Account,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    let (functions, mut decoded) = (Functions(Some(account.clone())), Vec::new());
+    let functions = Functions { account: Some(account.clone()), ..Functions::default() };
+    let mut decoded = Vec::new();
     let malformed = || internal_datafusion_err!("the operators of a task are no tree");
     for Operator { inputs, kind } in operators {
         let inputs = decoded.split_off(decoded.len().checked_sub(*inputs).ok_or_else(malformed)?);
@@ -279,12 +298,17 @@ impl PhysicalProtoConverterExtension for Converter<'_> {
     }
 }
 
-/// With the account that decoded functions charge.
-struct Functions(Option<Account>);
+#[derive(Default)]
+struct Functions {
+    /// Decoded functions charge it.
+    account: Option<Account>,
+    /// Whether a mask has been encoded.
+    has_met_mask: AtomicBool,
+}
 
 impl Functions {
     fn get_account(&self) -> Result<&Account> {
-        self.0.as_ref().ok_or_else(|| internal_datafusion_err!("a function is decoded without an account"))
+        self.account.as_ref().ok_or_else(|| internal_datafusion_err!("a function is decoded without an account"))
     }
 }
 
@@ -315,6 +339,7 @@ impl PhysicalExtensionCodec for Functions {
     }
 
     fn try_encode_udf(&self, function: &ScalarUDF, recipe: &mut Vec<u8>) -> Result<()> {
+        self.has_met_mask.fetch_or(recipes::is_mask(function), Ordering::Relaxed);
         recipes::write_scalar(function).map(|written| *recipe = written)
     }
 

@@ -64,6 +64,7 @@ impl Collector {
         let mut task = KeptTask::new(name_task(request.task_key), bytes);
         task.inputs = boundaries.map(|boundary| boundary.input_stage().num() as u32).collect();
         task.near = self.placement.list_near_stage(plan);
+        task.needs_trust = self.placement.needs_trust(plan);
         task.is_repeatable = is_repeatable(plan)?;
         task.sources = list_scans(plan).map(|scan| scan.source.clone()).collect();
         task.is_shuffled = root.is::<RepartitionExec>() && matches!(root.output_partitioning(), Partitioning::Hash(..));

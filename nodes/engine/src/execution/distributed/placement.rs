@@ -2,6 +2,8 @@
 //! edges are, so that only what it leaves crosses the network. Stages after a shuffle run on all workers.
 //!
 //! A stage that keeps its output has several tasks for each worker, so that the others can share those of a lost one.
+//!
+//! INVARIANT: a restricted worker gets no stage that reads a source or applies a mask.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -23,13 +25,14 @@ use datafusion_distributed::{DesiredTaskCountEventResponse as TaskCount, Network
 use greylag_ports::planner::EdgeDirectory;
 use greylag_protocol::{NodeId, SourceName};
 
-use super::{ISOLATING, Staging, choice::has_enough_workers};
+use super::{ISOLATING, Staging, choice::has_enough_workers, codec::applies_mask};
 use crate::{
     execution::{
         dynamic_filter::list_key_readers,
         edge_scan::EdgeScanExec,
         operators::{find_only_scan, list_operators},
     },
+    limits::with_room,
     pushdown::scan::EdgeScan,
     thresholds::{KEYED_ROWS_MAX, count_kept_tasks},
 };
@@ -37,6 +40,8 @@ use crate::{
 pub(super) struct Placement {
     /// At least one.
     workers: Vec<NodeId>,
+    /// The workers that are not restricted. There is at least one.
+    trusted: Vec<NodeId>,
     edges: Arc<dyn EdgeDirectory>,
     staging: Staging,
     /// Ordinals of the sub-queries that get the keys of a join only if they are in one task with all of it.
@@ -44,18 +49,19 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    /// `None` if there are too few workers.
+    /// `None` if there are too few workers, or if none of them may read sources.
     pub(super) fn new(
         plan: &Arc<dyn ExecutionPlan>,
         edges: Arc<dyn EdgeDirectory>,
         staging: Staging,
     ) -> Result<Option<Self>> {
         let workers = edges.list_workers();
-        if !has_enough_workers(workers.len(), staging.is_forced) {
+        let trusted: Vec<NodeId> = workers.iter().copied().filter(|worker| !edges.is_restricted(*worker)).collect();
+        if trusted.is_empty() || !has_enough_workers(workers.len(), staging.is_forced) {
             return Ok(None);
         }
         let keyed = if staging.is_forced { BTreeSet::new() } else { find_keyed_scans(plan)? };
-        Ok(Some(Self { workers, edges, staging, keyed }))
+        Ok(Some(Self { workers, trusted, edges, staging, keyed }))
     }
 
     pub(super) fn list_workers(&self) -> &[NodeId] {
@@ -81,7 +87,11 @@ impl Placement {
             if self.keyed.contains(&scan.ordinal) {
                 return Some(TaskCount::maximum(1));
             }
-            let tasks = self.count_tasks_of(self.list_near(&scan.source).len());
+            let readers = match self.list_near(&scan.source).len() {
+                0 if self.has_restricted_workers() => self.trusted.len(),
+                near => near,
+            };
+            let tasks = self.count_tasks_of(readers);
             let parts = scan.part.map_or(1, |part| part.count as usize);
             return (tasks > 0).then(|| TaskCount::maximum(tasks.min(parts)));
         }
@@ -106,28 +116,49 @@ impl Placement {
     /// Stages with fewer tasks than workers take turns by their numbers, so that they do not all fall on the first.
     pub(super) fn place_tasks(&self, stage: &Arc<dyn ExecutionPlan>, number: usize, tasks: usize) -> Vec<NodeId> {
         let near = self.list_near_stage(stage);
-        let workers = if near.is_empty() { &self.workers } else { &near };
+        let allowed = if self.needs_trust(stage) { &self.trusted } else { &self.workers };
+        let workers = if near.is_empty() { allowed } else { &near };
         let first = if tasks < workers.len() { (number - 1) * tasks % workers.len() } else { 0 };
         workers.iter().copied().cycle().skip(first).take(tasks).collect()
     }
 
+    fn has_restricted_workers(&self) -> bool {
+        self.trusted.len() < self.workers.len()
+    }
+
+    /// Returns whether a stage has to be kept from some of the workers.
+    pub(super) fn needs_trust(&self, stage: &Arc<dyn ExecutionPlan>) -> bool {
+        let is_confidential = |node: &Arc<dyn ExecutionPlan>| {
+            node.is::<EdgeScanExec>() || with_room(|| applies_mask(node)).unwrap_or(true)
+        };
+        self.has_restricted_workers() && list_own_operators(stage).into_iter().any(is_confidential)
+    }
+
     /// Lists the workers that have an edge of the largest source that a stage reads.
     pub(super) fn list_near_stage(&self, stage: &Arc<dyn ExecutionPlan>) -> Vec<NodeId> {
-        let mut scans = Vec::new();
-        let mut open = vec![stage];
-        while let Some(node) = open.pop() {
-            scans.extend(node.downcast_ref::<EdgeScanExec>().map(EdgeScanExec::scan));
-            open.extend(node.children().into_iter().filter(|input| !input.is_network_boundary()));
-        }
-        let largest = scans.into_iter().max_by_key(|scan| (scan.part.is_some(), scan.count_bytes()));
+        let leaves = list_own_operators(stage).into_iter().filter_map(|node| node.downcast_ref::<EdgeScanExec>());
+        let largest = leaves.map(EdgeScanExec::scan).max_by_key(|scan| (scan.part.is_some(), scan.count_bytes()));
         largest.map(|scan| self.list_near(&scan.source)).unwrap_or_default()
     }
 
     /// The workers that have an edge of a source.
     fn list_near(&self, source: &SourceName) -> Vec<NodeId> {
         let edges = if self.staging.is_forced { Vec::new() } else { self.edges.edges(source) };
-        self.workers.iter().copied().filter(|worker| edges.contains(worker)).collect()
+        self.trusted.iter().copied().filter(|worker| edges.contains(worker)).collect()
     }
+}
+
+/// Lists the operators of a stage, without the boundaries to other stages.
+fn list_own_operators(stage: &Arc<dyn ExecutionPlan>) -> Vec<&Arc<dyn ExecutionPlan>> {
+    let mut operators = Vec::new();
+    let mut open = vec![stage];
+    while let Some(node) = open.pop() {
+        if !node.is_network_boundary() {
+            operators.push(node);
+            open.extend(node.children());
+        }
+    }
+    operators
 }
 
 /// The first sub-query of a union of parts.
