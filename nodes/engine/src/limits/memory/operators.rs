@@ -54,7 +54,9 @@ impl OperatorPool {
     /// Returns the total up to which an operator may take more.
     fn find_ceiling(&self, usage: &Usage, reservation: &MemoryReservation, bytes: usize) -> usize {
         if !can_spill(reservation.consumer()) {
-            return self.limit;
+            // Their part stays theirs even if a merge join has taken it without asking, to read spilled rows again.
+            let spilling_bytes = usage.total_bytes - usage.unspilled_bytes;
+            return self.limit.max(spilling_bytes + self.limit / UNSPILLED_PART);
         }
         let share = self.limit.saturating_sub(usage.unspilled_bytes) / usage.spilling_operators.max(1);
         let is_within_share = reservation.size().saturating_add(bytes) <= share;
@@ -144,6 +146,10 @@ mod tests {
         let pool: Arc<dyn MemoryPool> = Arc::new(OperatorPool::new(3_200));
         let join = MemoryConsumer::new("SMJStream[0]").register(&pool);
         while join.try_grow(1).is_ok() {}
-        MemoryConsumer::new("AggregateStream[0]").register(&pool).try_grow(64).unwrap();
+        let aggregate = MemoryConsumer::new("AggregateStream[0]").register(&pool);
+        aggregate.try_grow(64).unwrap();
+        join.grow(2_000);
+        aggregate.try_grow(36).unwrap();
+        assert!(aggregate.try_grow(1).is_err());
     }
 }
