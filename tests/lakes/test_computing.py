@@ -29,7 +29,7 @@ FROM (SELECT a.hushed, count(*) AS n, count(DISTINCT b.kind) AS kinds FROM facts
 """
 # Each mask comes after a limit, and so in a stage that reads no source.
 LIMITED = [f"(SELECT DISTINCT hushed FROM (SELECT hushed FROM facts LIMIT {30000 + n}) l) t{n}" for n in range(3)]
-LATE_MASKS = f"SELECT count(*) FROM {LIMITED[0]} " + " ".join(f"FULL JOIN {side} USING (hushed)" for side in LIMITED[1:])
+LATE_MASKS = "SELECT count(*) FROM {} FULL JOIN {} USING (hushed) FULL JOIN {} USING (hushed)".format(*LIMITED)
 WORKERS_OF_ADA = "SELECT workers FROM system.queries WHERE principal LIKE '%ada' ORDER BY started DESC LIMIT 1"
 ABSENCE_SECONDS = 60
 

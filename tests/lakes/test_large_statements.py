@@ -96,13 +96,8 @@ LIMITED += [
 
 # A join repeats a text of 64 KB for 600 rows in a row, and another join has to sort them.
 REPEATED = "SELECT id AS g, repeat(tag, CASE WHEN id = 7 THEN 2000 ELSE 1 END) AS s FROM e WHERE id < 60"
-LIMITED += [
-    (
-        32,
-        "SELECT count(*) AS n, sum(length(s))::text AS s, max(b.tag) AS m "
-        f"FROM e a JOIN ({REPEATED}) w ON a.g = w.g JOIN e b ON b.k = a.id + length(w.s) % 2",
-    )
-]
+SORTED_AGAIN = f"e a JOIN ({REPEATED}) w ON a.g = w.g JOIN e b ON b.k = a.id + length(w.s) % 2"
+LIMITED += [(32, f"SELECT count(*) AS n, sum(length(s))::text AS s, max(b.tag) AS m FROM {SORTED_AGAIN}")]
 
 # Both inputs of these joins are larger than 32 MiB.
 SPILLED_JOINS = [

@@ -17,7 +17,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
-SQL_STEPS = {"sql", "staged", "functions", "expressions", "column-types", "grammar", "grammar-staged"}
+SQL_STEPS = {"sql", "staged", "kept", "functions", "expressions", "column-types", "grammar", "grammar-staged"}
 CLIENT_STEPS = {"adbc", "clients", "dialects"} | SQL_STEPS
 PACKAGE_STEPS = {"pack", "packages"}
 TOURS = {"demo", "tour", "hostile", "governance", "scale"}
