@@ -6,7 +6,8 @@ use std::sync::{Arc, OnceLock};
 use greylag_cluster::{Environment, Mesh};
 use greylag_config::{Limits, Timing};
 use greylag_protocol::{
-    ErrorCode, MeshError, NodeId, Result, issuer::IdentityProviders, memories::Embedder, repair::Repairer,
+    ErrorCode, MeshError, NodeId, Result, issuer::IdentityProviders, memories::Embedder, messages::control::PoolRow,
+    repair::Repairer,
 };
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -17,6 +18,7 @@ use crate::{
     faults::Chaos,
     history::History,
     limits::bounds::{Bound, Bounds},
+    pools::NodePools,
     ports::{
         coordinator::BearerIssuer,
         edge::{ConnectorFactory, Secrets},
@@ -83,6 +85,7 @@ pub struct NodeCtx {
     /// Permits for the calls that store or delete memories.
     pub(crate) memory_writes: Arc<Semaphore>,
     pub(crate) stage_store: Arc<StageStore>,
+    pub(crate) pools: NodePools,
     pub(crate) chaos: Chaos,
     pub(crate) peers: OnceLock<Arc<dyn Peers>>,
 }
@@ -101,6 +104,11 @@ impl NodeCtx {
     /// Lets the stages of long statements keep their output in this store.
     pub fn use_stage_store(&self, store: Arc<dyn HistoryStore>) {
         self.stage_store.set(store);
+    }
+
+    /// Lists what the statements of each pool use on this node.
+    pub fn measure_pools(&self) -> Vec<PoolRow> {
+        self.pools.list_rows(&self.engine.measure_pools())
     }
 
     /// Calls to role actors, on this node and on others. GL5005 before the node has started.

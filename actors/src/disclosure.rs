@@ -70,9 +70,9 @@ pub fn find_hidden_column<'a>(
     })
 }
 
-/// Errors whose message contains how much was read, estimated or held.
-const MEASURED: [ErrorCode; 4] =
-    [ErrorCode::BudgetExceeded, ErrorCode::QuotaExceeded, ErrorCode::Memory, ErrorCode::DiskFull];
+/// Errors whose message contains how much was read, estimated or held. A pool may be chosen by an estimate.
+const MEASURED: [ErrorCode; 5] =
+    [ErrorCode::BudgetExceeded, ErrorCode::QuotaExceeded, ErrorCode::Memory, ErrorCode::DiskFull, ErrorCode::PoolFull];
 
 /// The error as the statement's owner sees it.
 pub fn to_owner(mut error: MeshError, reported: VisibleMetrics) -> MeshError {

@@ -29,6 +29,7 @@ mod node_test;
 pub mod observation;
 pub mod planner;
 pub mod policy;
+mod pools;
 pub mod ports;
 mod probe;
 pub mod problems;

@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, time::Duration};
 use greylag_protocol::{
     ErrorCode,
     level::Level,
-    messages::control::BoundRow,
+    messages::control::{BoundRow, PoolRow},
     problem::Severity,
     state::{ControlState, PromiseKind, PromiseStatus},
 };
@@ -32,6 +32,10 @@ const PROMISES: &str = "greylag_contract_promises";
 const ATTEMPTS: &str = "greylag_subquery_attempts_total";
 const RESTARTS: &str = "greylag_restarts_total";
 const WAITING: &str = "greylag_waiting_statements";
+const POOL_STATEMENTS: &str = "greylag_pool_statements";
+const POOL_REQUESTS: &str = "greylag_pool_requests_total";
+const POOL_MEMORY: &str = "greylag_pool_memory_bytes";
+const POOL_CPU: &str = "greylag_pool_cpu_milliseconds_total";
 const DECISIONS: &str = "greylag_decisions_total";
 const REFUSALS: &str = "greylag_quota_refusals_total";
 const AUDIT: &str = "greylag_audit_records_total";
@@ -79,7 +83,7 @@ const fn metric(name: &'static str, kind: Kind, labels: &'static [&'static str],
 use Kind::{Counter as Sum, Gauge, Histogram};
 
 /// All metrics.
-pub const METRICS: [Metric; 37] = [
+pub const METRICS: [Metric; 41] = [
     metric(STATEMENTS, Sum, &["gateway", "outcome", "code", "door"], "finished statements; `door` is deprecated"),
     metric(LATENCY, Histogram, &["gateway", "outcome"], "time of a whole statement, from its arrival to its last row"),
     metric(AGENT_ERRORS, Sum, &["organisation", "agent", "code"], "failed statements of agents"),
@@ -94,6 +98,15 @@ pub const METRICS: [Metric; 37] = [
     metric(ATTEMPTS, Sum, &["source", "rule", "outcome"], "finished sub-query attempts"),
     metric(RESTARTS, Sum, &["of"], "restarts of actors and of whole queries"),
     metric(WAITING, Gauge, &[], "statements waiting in the admission queue"),
+    metric(
+        POOL_STATEMENTS,
+        Gauge,
+        &["pool", "state"],
+        "this node's statements that are `running` or `queued` in a pool",
+    ),
+    metric(POOL_REQUESTS, Sum, &["pool", "outcome"], "this node's statements that a pool has `admitted` or `rejected`"),
+    metric(POOL_MEMORY, Gauge, &["pool"], "memory that the statements of a pool hold on this node"),
+    metric(POOL_CPU, Sum, &["pool"], "processor time that this node has charged to a pool"),
     metric(DECISIONS, Sum, &["verdict", "cached"], "policy decisions made by this node"),
     metric(REFUSALS, Sum, &[], "statements rejected or stopped because a quota was spent"),
     metric(AUDIT, Sum, &["outcome"], "audit records written, and statements rejected because theirs could not be"),
@@ -133,6 +146,8 @@ pub const SECONDS_BUCKETS: [f64; 15] =
 const QUEUE_BOUND: &str = "limits.queue_statements_max";
 /// Most limits with their own labels; further ones are not exported.
 const BOUNDS_MAX: usize = 4_096;
+/// Most pools with their own label, those that have been dropped included.
+const POOLS_MAX: usize = 1_024;
 /// Most sources with their own label.
 const SOURCES_MAX: usize = 256;
 /// Most pairs of a source and a status that are exported.
@@ -398,6 +413,25 @@ pub fn bounds(rows: &[BoundRow]) {
     gauge!(WAITING).set(waiting as f64);
 }
 
+/// Sets the metrics of pools. Called shortly before they are read.
+pub fn report_pools(rows: &[PoolRow]) {
+    static SHOWN: Known = Known::new(POOLS_MAX);
+    let set_gauges = |pool: &str, row: &PoolRow| {
+        gauge!(POOL_STATEMENTS, "pool" => pool.to_owned(), "state" => "running").set(row.running as f64);
+        gauge!(POOL_STATEMENTS, "pool" => pool.to_owned(), "state" => "queued").set(row.queued as f64);
+        gauge!(POOL_MEMORY, "pool" => pool.to_owned()).set(row.memory_bytes as f64);
+    };
+    for (dropped, _) in SHOWN.without(rows.iter().map(|row| (row.pool.as_str(), ""))) {
+        set_gauges(&dropped, &PoolRow::default());
+    }
+    for row in rows.iter().filter(|row| SHOWN.admits(&format!("{}\0", row.pool))) {
+        set_gauges(&row.pool, row);
+        counter!(POOL_REQUESTS, "pool" => row.pool.clone(), "outcome" => "admitted").absolute(row.admitted);
+        counter!(POOL_REQUESTS, "pool" => row.pool.clone(), "outcome" => "rejected").absolute(row.rejected);
+        counter!(POOL_CPU, "pool" => row.pool.clone()).absolute(row.cpu_ms);
+    }
+}
+
 /// The first `max` names that were seen.
 struct Known {
     max: usize,
@@ -477,6 +511,7 @@ mod tests {
             count_repeated_task("worker_lost");
             count_cache_lookup("disk");
             count_run(None);
+            report_pools(&[PoolRow::default()]);
             let value = Contract { freshness_ms: Some(1), ..Contract::default() };
             let contracts = [("t".to_owned(), Versioned { version: 1, value })].into();
             report_promises(&ControlState { contracts, ..ControlState::default() }, 0);

@@ -9,6 +9,7 @@
 //! ├── stage-accept   stages of other coordinators, and requests for their rows
 //! ├── history-accept requests of coordinators for this node's history and audit chain
 //! ├── chaos-accept   requests of chaos experiments
+//! ├── pools          counts the statements of pools, or asks the node that does
 //! ├── roles          coordinator, planner, policy, edge/…, worker: restarts without limit, with back-off
 //! ├── placement      starts and stops the children of `roles`
 //! ├── source-health  reports whether this node reaches the sources of its edges
@@ -41,6 +42,7 @@ use crate::{
     history::{History, HistoryParts},
     limits::bounds::Bounds,
     memories, planner, policy,
+    pools::NodePools,
     ports::{
         coordinator::BearerIssuer,
         edge::{ConnectorFactory, Secrets},
@@ -103,7 +105,10 @@ impl Node {
         let stages = worker::accept_spec(&ctx, ctx.mesh.serve(StreamTag::Stage)?);
         let history = recorder::accept_spec(&ctx, ctx.mesh.serve(StreamTag::History)?);
         let chaos = chaos::accept_spec(&ctx, ctx.mesh.serve(StreamTag::Chaos)?);
-        let services = vec![edge::gateway_spec(&ctx, streams), moved, stages, history, chaos];
+        let pools = ctx.pools.clone();
+        let claims = Arc::new(Mutex::new(ctx.mesh.serve(StreamTag::Pool)?));
+        let pools = ChildSpec::task(&ctx.home, "pools", move || pools.clone().run(claims.clone()));
+        let services = vec![edge::gateway_spec(&ctx, streams), moved, stages, history, chaos, pools];
         Self::assemble(ctx, parts.peers, services, specs).await
     }
 
@@ -234,8 +239,9 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
     let patience = Duration::from_millis(parts.timing.call_timeout_ms);
     let quota = Arc::new(Quotas::new(Arc::new(MeshLog(mesh.clone())), patience));
     let heads = Arc::new(MeshHeads(mesh.clone()));
-    // Statements have their room while they wait, for a permit or for their quota's rate.
-    let records_max = WAITING_RECORDS_MAX + 2 * u64::from(parts.limits.queue_statements_max);
+    // Statements have their room while they wait, for a permit, for their quota's rate or in their pool.
+    let queue_max = u64::from(parts.limits.queue_statements_max);
+    let records_max = WAITING_RECORDS_MAX + 3 * queue_max;
     let audit = Audit::new(&parts.audit, heads, bounds.open("audit.waiting_records_max", "", records_max));
     let history = History::new(&parts.history, node, environment.clock.unix_ms());
     Arc::new(NodeCtx {
@@ -243,6 +249,7 @@ pub(crate) fn context(parts: &NodeParts) -> Arc<NodeCtx> {
         results: Default::default(),
         node,
         home: ActorHome::new(node, environment.seed).qualify_names(mesh.id()),
+        pools: NodePools::new(mesh.clone(), bounds.open("pool.waiting_statements_max", "", queue_max.max(1))),
         mesh,
         held: bounds.open("limits.node_memory_bytes_max", "replay buffers", parts.limits.node_buffer_bytes_max()),
         spill: SpillSpace::new(environment.scratch.clone(), environment.blocking.clone(), spill),

@@ -45,6 +45,7 @@ pub fn answer(ctx: &NodeCtx, request: &ControlRequest) -> Option<ControlReply> {
             let (rows, truncated) = fitting(ctx.audit.rows(ctx.node));
             Some(ControlReply::Audit { rows, truncated })
         }
+        ControlRequest::ObservePools => Some(ControlReply::Pools(fitting(ctx.measure_pools()).0)),
         ControlRequest::ObserveSigns => Some(ControlReply::Signs(read_signs(ctx))),
         _ => None,
     }

@@ -100,7 +100,7 @@ impl Rebatcher {
     }
 
     /// Returns the columns with exactly the promised schema.
-    fn conform(&self, batch: RecordBatch) -> Result<RecordBatch> {
+    pub fn conform(&self, batch: RecordBatch) -> Result<RecordBatch> {
         if batch.num_columns() != self.schema.fields().len() {
             return Err(MeshError::new(
                 ErrorCode::UnsupportedType,

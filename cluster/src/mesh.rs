@@ -178,6 +178,19 @@ impl Mesh {
         self.inner.board.links().watch()
     }
 
+    /// Returns when this node has lost its link to the other one. A stream may take longer to die. That the leader has
+    /// lost a node counts for nothing here: the transport then checks the link.
+    pub async fn await_link_loss(&self, node: NodeId) -> MeshError {
+        let own = self.node();
+        let mut links = self.links();
+        let is_lost = links.wait_for(|links| node != own && links.get(&node) != Some(&LinkState::Connected));
+        if is_lost.await.is_err() {
+            // The mesh is closing; the stream itself will tell.
+            return std::future::pending().await;
+        }
+        MeshError::peer_unreachable(format!("the link to {node} was lost"))
+    }
+
     /// Lists the members that this node reaches only through others, each with these relays, the nearest first.
     pub fn list_relayed_links(&self) -> BTreeMap<NodeId, Vec<NodeId>> {
         self.inner.board.links().list_relayed()

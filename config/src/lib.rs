@@ -22,6 +22,7 @@ mod organisation;
 mod outbound;
 mod pem_paths;
 mod places;
+mod pool;
 mod principal;
 mod resource;
 mod scheduled;

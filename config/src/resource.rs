@@ -13,6 +13,7 @@
 //! | `Organisation` | `name`, `prefix`, `paths`, `secrets`, `hosts`, `drivers`, `labels` |
 //! | `Trigger` | `name`; `sql`, or `similar_to` and `threshold`; `principal`, `check_every`, `url`, `secret`, `tls_ca` |
 //! | `User` | `name`, `id`, `issuer`, `organisation`, `roles`, `groups`, `attributes` |
+//! | `Pool` | `name`, `labels`, limits on statements, memory and processor time, `rules` |
 //! | `Term` | `name`, `definition`, `owner` |
 //! | `Description` | `name` of a source, table or column; `text`, `owner`, `terms` |
 //! | `Dashboard` | `name`, `title`, `description`, `panels`: a list of `{title, sql, chart, width}` |
@@ -33,6 +34,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     organisation::OrganisationDocument,
+    pool::PoolDocument,
     principal::UserDocument,
     scheduled::{Interval, MaterializedDocument},
     trigger::TriggerDocument,
@@ -165,6 +167,7 @@ define_documents! {
     Organisation(OrganisationDocument),
     Trigger(TriggerDocument),
     User(UserDocument),
+    Pool(PoolDocument),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -303,6 +306,7 @@ fn resource(document: Document, read: &dyn Fn(&str) -> Result<String>) -> Result
         Document::Organisation(document) => Resource::Organisation(Box::new(document.into())),
         Document::Trigger(document) => Resource::Trigger(Box::new(document.read_trigger()?)),
         Document::User(document) => Resource::User(Box::new(document.read_user()?)),
+        Document::Pool(document) => Resource::Pool(Box::new(document.read_pool()?)),
         Document::Term { name, definition, owner } => {
             Resource::Term(GlossaryTerm { name: named("name", name)?, definition, owner })
         }
@@ -368,6 +372,7 @@ impl From<&Resource> for WrittenDocument {
             Resource::Organisation(organisation) => Self::Organisation((*organisation).into()),
             Resource::Trigger(trigger) => Self::Trigger((*trigger).into()),
             Resource::User(user) => Self::User((*user).into()),
+            Resource::Pool(pool) => Self::Pool((*pool).into()),
             Resource::Term(GlossaryTerm { name, definition, owner }) => Self::Term { name, definition, owner },
             Resource::Description(Description { name, text, owner, terms }) => {
                 Self::Description { name, text, owner, terms }

@@ -147,6 +147,7 @@ codes! {
     ResultIdle 5010 "57014" Permanent "the client did not read the result for too long, so the statement was ended" "read rows as they arrive, run the statement in the background (`greylag job submit`), or raise `timing.result_idle_ms`";
     DataDamaged 5011 "XX001" Permanent "a file in the node's data directory is damaged" "check the disk; if the mesh is up, join it again with an empty data directory and remove the old node, otherwise see `greylag snapshot restore`";
     RateExceeded 5012 "53300" Overload "more statements per second than the quota allows" "send fewer at once, or request a higher quota; see system.quotas";
+    PoolFull 5013 "53300" Overload "the queue of the statement's pool is full" "run the statement again later, or raise the pool's limits; see system.pools";
     // 6xxx: configuration and resources.
     InvalidConfig 6001 "F0000" Permanent "the configuration is not valid" "see the named key";
     InvalidResource 6002 "22023" Permanent "a resource is not valid" "see the named field";

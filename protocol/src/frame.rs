@@ -50,6 +50,8 @@ pub enum StreamTag {
     Chaos = 12,
     /// One request to a relay, and then the packets of the link that it carries.
     Relay = 13,
+    /// All that one node asks of the coordinator that counts the statements of pools.
+    Pool = 14,
 }
 
 impl TryFrom<u8> for StreamTag {
@@ -69,6 +71,7 @@ impl TryFrom<u8> for StreamTag {
             11 => Self::History,
             12 => Self::Chaos,
             13 => Self::Relay,
+            14 => Self::Pool,
             _ => return Err(MeshError::new(ErrorCode::MalformedFrame, format!("unknown stream tag {tag}"))),
         })
     }

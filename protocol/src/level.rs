@@ -37,7 +37,7 @@ impl Level {
     pub const CREDENTIALS: Self = Self(11);
     /// Nodes carry the links of others, report their problems to each other, and pass on the tables of a lost source.
     pub const RELAYS: Self = Self(12);
-    /// Join tokens can admit nodes that only run stages.
+    /// Join tokens can admit nodes that only run stages, and pools can be declared.
     pub const COMPUTING: Self = Self(13);
     pub const NEWEST: Self = Self::COMPUTING;
 }

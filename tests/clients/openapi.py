@@ -51,6 +51,7 @@ RESOURCES = [
     {"kind": "Contract", "name": "greylag.views.one", "owner": "office", "checks": {"positive": "n > 0"}},
     {"kind": "User", "name": "ada@example.org", "id": "1001", "issuer": "https://login.example", "groups": ["staff"]},
     {"kind": "Organisation", "name": "Sales", "prefix": "sales", "paths": ["/srv/sales"], "hosts": ["db:5432"]},
+    {"kind": "Pool", "name": "batch", "running_statements_max": 2, "cpu_max": "1 hour", "rules": [{"role": "etl"}]},
     {"kind": "Term", "name": "ward", "definition": "A part of the clinic.", "owner": "office"},
     {
         "kind": "Description",

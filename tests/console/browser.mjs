@@ -12,6 +12,7 @@ export const NARROW = { width: 390, height: 800 };
 /** Every page that needs no id. */
 export const SCREENS = [
   ["workbench", "graphql", "operations", "operations/queries", "operations/nodes", "operations/events"],
+  ["operations/pools"],
   ["catalog", "catalog/sources", "catalog/source", "catalog/pipelines", "catalog/lineage", "catalog/glossary"],
   ["governance", "governance/policies", "governance/policy", "governance/keys", "governance/usage"],
   ["audit", "audit/proof", "dashboards"],

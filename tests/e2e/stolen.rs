@@ -101,6 +101,7 @@ async fn a_stolen_edge_is_worth_no_more_than_its_source() -> anyhow::Result<()> 
             StreamTag::Stage,
             StreamTag::History,
             StreamTag::Chaos,
+            StreamTag::Pool,
         ] {
             let refused = hears(&stolen, other, tag).await.err().context("it received an answer")?;
             assert_eq!(refused.code, ErrorCode::NotAllowed, "{refused}");

@@ -54,14 +54,15 @@ class Source:
     name: str
     connector: str
     options: Mapping[str, str]
-    site: str
+    site: str | None
     replicas: int = 1
 
     def to_yaml(self) -> str:
         """Names of options are not quoted, as people write them: `null: NA`."""
         options = "".join(f"  {name}: {json.dumps(value)}\n" for name, value in self.options.items())
         head = f"kind: Source\nname: {self.name}\nconnector: {self.connector}\nreplicas: {self.replicas}\n"
-        return f"{head}labels:\n  site: {self.site}\noptions:\n{options}"
+        labels = f"labels:\n  site: {self.site}\n" if self.site else ""
+        return f"{head}{labels}options:\n{options}"
 
 
 class Mesh:

@@ -15,7 +15,7 @@ use greylag_protocol::{
     resume::ResumePoint,
     schema::SourceSchema,
     source_role::Privileges,
-    state::{Firing, SourceSpec, Trigger},
+    state::{Firing, PoolMemory, SourceSpec, Trigger},
     statement::BatchStream,
     versions::{FileRow, Pin, PinRequest},
 };
@@ -120,6 +120,11 @@ pub struct Basis {
     pub part: Option<TablePart>,
     /// The database role in which the sub-query runs. Edges pass one exactly if the source has `user_role`.
     pub role: Option<String>,
+    /// The limits on memory that the statement has in its pool.
+    pub pool: PoolMemory,
+    /// Whether the reader is a task on the edge's node that never resumes this result. The rows may then come in any
+    /// order and in batches of any size, which saves copying them.
+    pub is_direct: bool,
 }
 
 impl Basis {

@@ -21,7 +21,7 @@ use greylag_protocol::{
     },
     principal::Principal,
     schema::SourceSchema,
-    state::{ViewQuery, Views},
+    state::{StatementCost, ViewQuery, Views},
     statement::{BatchStream, Session, SessionOptions, StageOutput},
     step::{Step, StepTimes},
 };
@@ -377,6 +377,23 @@ pub trait ExecutablePlan: Any + Send + Sync {
     fn largest_source(&self) -> Option<&SourceName> {
         None
     }
+
+    /// Whether it ends with groups or a small limit, so that another node can run it for the client's coordinator.
+    fn returns_little(&self) -> bool {
+        false
+    }
+
+    /// What it will probably read from its tables, wherever the rows are then joined and grouped. Only a plan that was
+    /// made with [`WorkerLayout::needs_cost`] knows. The plan of an `EXPLAIN` has the cost of its query.
+    fn get_cost(&self) -> Option<StatementCost> {
+        None
+    }
+
+    /// Whether it has its rows already, so that running it computes nothing.
+    fn has_answer(&self) -> bool {
+        false
+    }
+
     /// Whether the plan computes CTEs once for all their uses. That takes memory, and may compute a column for rows
     /// that only another use needs, and fail on them: see [`Fallback::copies_common_tables`].
     fn keeps_common_tables(&self) -> bool {
@@ -450,6 +467,11 @@ pub trait QueryEngine: Send + Sync + 'static {
     /// Equal for engines that read each other's stages and compute the same hashes. `None` if it runs no stages.
     fn get_build(&self) -> Option<&str> {
         None
+    }
+
+    /// Returns the bytes that the statements of each pool hold on this node, with those of the pools within it.
+    fn measure_pools(&self) -> BTreeMap<String, u64> {
+        BTreeMap::new()
     }
 
     /// An empty set for the tasks of another node's run. They end with the work that calls this.

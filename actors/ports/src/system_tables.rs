@@ -44,6 +44,7 @@ pub const NAMES: &[&str] = &[
     "relations",
     "access",
     "problems",
+    "pools",
 ];
 
 /// Returns the full name of a system table. A `name` without a schema is one of `system`.

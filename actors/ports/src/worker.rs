@@ -9,14 +9,15 @@ use std::{collections::BTreeMap, fmt, ops::Range, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use greylag_protocol::{
-    MeshError, NodeId, QueryId, Result, SourceName, messages::observed::RepeatedTask, statement::BatchStream,
+    MeshError, NodeId, QueryId, Result, SourceName, messages::observed::RepeatedTask, state::PoolMemory,
+    statement::BatchStream,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::edge_directory::EdgeDirectory;
 
-/// The workers that a plan may count on. Those that are down count too, so that a loss changes no plan: another
-/// coordinator may have to reproduce its rows.
+/// The workers and the memory that a plan may count on. Workers that are down count too, so that a loss changes no plan:
+/// another coordinator may have to reproduce its rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WorkerLayout {
     pub count: usize,
@@ -24,6 +25,10 @@ pub struct WorkerLayout {
     pub edges: BTreeMap<SourceName, usize>,
     /// Whether the principal may read only so much from edges. Work that an edge can do then stays there.
     pub has_budget: bool,
+    /// The limits that the statement has in its pool.
+    pub memory: PoolMemory,
+    /// Whether the cost of the statement may send it to another pool.
+    pub needs_cost: bool,
 }
 
 /// One run of a statement's plan.
@@ -36,7 +41,7 @@ pub struct RunId {
 /// One of the copies of a stage, each with a share of its rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TaskId {
-    /// Stages are numbered from 1.
+    /// Stages are numbered from 1. The rows that the coordinator keeps for them belong to stage 0.
     pub stage: u32,
     /// The tasks of a stage are numbered from 0.
     pub task: u32,
@@ -79,6 +84,23 @@ pub struct KeptTask {
     pub is_shuffled: bool,
     /// Whether restricted workers must not get it; see [`EdgeDirectory::is_restricted`].
     pub needs_trust: bool,
+    /// Set if its stage is a join whose tasks may divide the probe side among them in any way.
+    pub join: Option<FreeJoin>,
+}
+
+/// A stage that joins shuffled inputs, and then needs no rows with equal keys in one task. A row of its probe side may go
+/// to any task that also gets the partitions of the build sides for that row.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FreeJoin {
+    /// The stage that the probe side comes from.
+    pub probe: u32,
+    /// The stages that the build sides come from.
+    pub builds: Vec<u32>,
+    /// How many partitions of each of these stages were planned for one task.
+    pub partitions: u32,
+    /// Whether the rows are divided anew however few they are, which is for tests.
+    pub is_forced: bool,
 }
 
 impl KeptTask {
@@ -92,6 +114,7 @@ impl KeptTask {
             sources: Vec::new(),
             is_shuffled: false,
             needs_trust: false,
+            join: None,
         }
     }
 }
@@ -161,6 +184,11 @@ pub trait Workers: EdgeDirectory {
 
     /// Lists the kept tasks that have been started again.
     fn list_repeated_tasks(&self) -> Vec<RepeatedTask> {
+        Vec::new()
+    }
+
+    /// Lists the stages whose inputs were divided anew after these had been measured, each with a sentence about that.
+    fn list_adapted_stages(&self) -> Vec<(u32, String)> {
         Vec::new()
     }
 

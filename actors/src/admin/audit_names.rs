@@ -130,6 +130,7 @@ pub(super) fn name_put(resource: &Resource) -> AuditSubject {
         Resource::Organisation(organisation) => AuditSubject::new("put organisation", &organisation.name),
         Resource::Trigger(trigger) => AuditSubject::new("put trigger", &trigger.name),
         Resource::User(user) => AuditSubject::new("put user", &user.name),
+        Resource::Pool(pool) => AuditSubject::new("put pool", &pool.name),
     }
 }
 
@@ -150,5 +151,6 @@ pub(super) fn name_delete(id: &ResourceId) -> AuditSubject {
         ResourceId::Organisation(name) => AuditSubject::new("drop organisation", name),
         ResourceId::Trigger(name) => AuditSubject::new("drop trigger", name),
         ResourceId::User(name) => AuditSubject::new("drop user", name),
+        ResourceId::Pool(name) => AuditSubject::new("drop pool", name),
     }
 }

@@ -245,6 +245,7 @@ pub(super) fn check_alone(ctx: &NodeCtx, resource: &Resource) -> Result<()> {
         | Resource::Contract(_)
         | Resource::Organisation(_)
         | Resource::Trigger(_)
+        | Resource::Pool(_)
         | Resource::Dashboard(_) => Ok(()),
     }
 }

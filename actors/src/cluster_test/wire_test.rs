@@ -158,6 +158,7 @@ fn call(world: &World, from: usize, edge: usize, change: impl FnOnce(&mut Subque
         definitions: Vec::new(),
         part: None,
         role: None,
+        pool: Default::default(),
     };
     change(&mut subquery);
     let payload = wire::encode(&subquery, REQUEST_BYTES_MAX).unwrap();

@@ -109,6 +109,7 @@ impl World {
         let brief = RunBrief {
             roles: Default::default(),
             span: None,
+            pool: Default::default(),
             owner: Owner::from(&anybody().principal),
             kept_back: false,
             epoch: Epoch(1),

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures::TryStreamExt;
 use greylag_cluster::{
     LinkState,
-    placement::fits,
+    placement::{fits, has_labels},
     transport::{FrameReader, FrameWriter},
 };
 use greylag_protocol::{
@@ -19,7 +19,7 @@ use greylag_protocol::{
     },
     schema::SourceSchema,
     source_role::Privileges,
-    state::{ControlState, MemberStatus, Role, SourceSpec},
+    state::{ControlState, MemberStatus, PoolTerms, Role, SourceSpec},
     statement::BatchStream,
     versions::{FileRow, Pin, PinRequest},
 };
@@ -167,6 +167,26 @@ pub fn nearest(ctx: &NodeCtx, source: &SourceName) -> Vec<NodeId> {
 
 /// Lists edges and workers for `EXPLAIN`.
 pub struct LiveEdges(pub Arc<NodeCtx>);
+
+/// The same for a statement in a pool.
+pub(crate) struct PoolEdges {
+    pub live: LiveEdges,
+    pub pool: Option<Arc<PoolTerms>>,
+}
+
+impl EdgeDirectory for PoolEdges {
+    fn edges(&self, source: &SourceName) -> Vec<NodeId> {
+        self.live.edges(source)
+    }
+
+    fn list_workers(&self) -> Vec<NodeId> {
+        select_pool_workers(&self.live.0, self.live.list_workers(), self.pool.as_deref())
+    }
+
+    fn is_restricted(&self, worker: NodeId) -> bool {
+        self.live.is_restricted(worker)
+    }
+}
 
 impl EdgeDirectory for LiveEdges {
     fn edges(&self, source: &SourceName) -> Vec<NodeId> {
@@ -411,6 +431,25 @@ pub fn list_workers(ctx: &NodeCtx) -> Vec<NodeId> {
     workers.retain(|node| is_linked(ctx, *node) && !state.draining.contains(node));
     workers.sort_by_key(|node| (*node < ctx.node, *node));
     workers
+}
+
+/// Returns whether a node has the labels of a pool. A statement in no pool may use any node.
+pub(crate) fn serves_pool(state: &ControlState, node: NodeId, pool: Option<&PoolTerms>) -> bool {
+    pool.is_none_or(|pool| {
+        state.member(node).is_some_and(|member| has_labels(&member.name, &member.labels, &pool.labels))
+    })
+}
+
+/// Returns those of the `workers` that serve a pool. If all of these are restricted, this node reads the sources for
+/// them.
+pub(crate) fn select_pool_workers(ctx: &NodeCtx, workers: Vec<NodeId>, pool: Option<&PoolTerms>) -> Vec<NodeId> {
+    let state = ctx.mesh.state();
+    let mut selected: Vec<NodeId> = workers.iter().copied().filter(|node| serves_pool(&state, *node, pool)).collect();
+    let lacks_reader = !selected.is_empty() && selected.iter().all(|node| is_restricted(ctx, *node));
+    if lacks_reader && workers.contains(&ctx.node) {
+        selected.insert(0, ctx.node);
+    }
+    selected
 }
 
 /// A node that has just been removed counts as restricted.

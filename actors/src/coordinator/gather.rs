@@ -8,12 +8,12 @@ use greylag_protocol::{
     NodeId,
     level::Level,
     messages::control::{
-        ActorRow, AuditRow, BoundRow, CircuitRow, ControlReply, ControlRequest, EventRow, QueryRow, SubqueryRow,
-        UsageRow,
+        ActorRow, AuditRow, BoundRow, CircuitRow, ControlReply, ControlRequest, EventRow, PoolRow, QueryRow,
+        SubqueryRow, UsageRow,
     },
     principal::Principal,
     problem::NodeSigns,
-    state::{MemberStatus, Role},
+    state::{ControlState, MemberStatus, Role},
 };
 use tokio::time::Instant;
 
@@ -86,6 +86,22 @@ pub async fn usage(coordinator: &Arc<Coordinator>) -> Vec<UsageRow> {
     all
 }
 
+/// Collects what each pool uses on the nodes that hold a role and know pools.
+pub async fn pools(coordinator: &Arc<Coordinator>) -> Vec<PoolRow> {
+    let state = coordinator.ctx.mesh.state();
+    let mut all = coordinator.ctx.measure_pools();
+    if state.pools.is_empty() {
+        return all;
+    }
+    let choose_role = choose_role_from(&state, Level::COMPUTING);
+    for reply in call_others(coordinator, ControlRequest::ObservePools, choose_role).await {
+        if let ControlReply::Pools(rows) = reply {
+            all.extend(rows);
+        }
+    }
+    all
+}
+
 /// Collects the events of all coordinators, the latest first.
 pub async fn events(coordinator: &Arc<Coordinator>) -> Vec<EventRow> {
     let mut all = coordinator.ctx.events.rows();
@@ -113,12 +129,7 @@ pub async fn audit(coordinator: &Arc<Coordinator>) -> Vec<AuditRow> {
 /// Collects the signs of the other nodes that hold a role and know the request.
 pub async fn signs(ctx: &NodeCtx) -> BTreeMap<NodeId, NodeSigns> {
     let state = ctx.mesh.state();
-    let choose_role = |node| {
-        if state.find_level_of(node) < Level::RELAYS {
-            return None;
-        }
-        state.roles_of(node).into_iter().next()
-    };
+    let choose_role = choose_role_from(&state, Level::RELAYS);
     let mut all = BTreeMap::new();
     for (node, reply) in call_each(ctx, ControlRequest::ObserveSigns, choose_role).await {
         if let ControlReply::Signs(signs) = reply {
@@ -132,6 +143,16 @@ pub async fn signs(ctx: &NodeCtx) -> BTreeMap<NodeId, NodeSigns> {
 fn choose_any_role(coordinator: &Coordinator) -> impl Fn(NodeId) -> Option<Role> {
     let state = coordinator.ctx.mesh.state();
     move |node| state.roles_of(node).into_iter().next()
+}
+
+/// Returns a function that chooses any role of a node that understands this level.
+fn choose_role_from(state: &ControlState, level: Level) -> impl Fn(NodeId) -> Option<Role> {
+    move |node| {
+        if state.find_level_of(node) < level {
+            return None;
+        }
+        state.roles_of(node).into_iter().next()
+    }
 }
 
 /// Returns the replies of [`call_each`] in order of node.

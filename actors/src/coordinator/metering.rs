@@ -15,6 +15,7 @@ use std::{
 
 use arrow::{array::RecordBatch, datatypes::Field};
 
+use greylag_cluster::environment::LaneClock;
 use greylag_governance::quota::Usage;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use parking_lot::Mutex;
@@ -41,6 +42,10 @@ pub struct Meter {
     bytes_scanned: AtomicU64,
     source_us: AtomicU64,
     compute_us: AtomicU64,
+    /// The part of `compute_us` that another coordinator has spent, and has charged to the statement's pool itself.
+    moved_us: AtomicU64,
+    /// The lane of the current run, with its time that has been counted.
+    lane: Mutex<Option<(LaneClock, Duration)>>,
     /// Most that may be scanned; [`u64::MAX`]: anything.
     rows_max: AtomicU64,
     bytes_max: AtomicU64,
@@ -102,6 +107,34 @@ impl Meter {
 
     pub fn computed(&self, time: Duration) {
         self.compute_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// Another coordinator has run the statement for this long.
+    pub(crate) fn computed_elsewhere(&self, time: Duration) {
+        self.moved_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
+        self.computed(time);
+    }
+
+    /// Counts the processor time of this lane from now on, and no longer that of the one before.
+    pub(crate) fn follow_lane(&self, lane: Option<LaneClock>) {
+        self.count_lane();
+        *self.lane.lock() = lane.map(|lane| (lane, Duration::ZERO));
+    }
+
+    /// Adds the time that the lane has used since the last call.
+    pub(crate) fn count_lane(&self) {
+        if let Some((lane, counted)) = &mut *self.lane.lock() {
+            let more = lane.read().saturating_sub(*counted);
+            *counted += more;
+            self.computed(more);
+        }
+    }
+
+    /// Returns the processor time of this coordinator and its workers up to this moment.
+    pub(crate) fn measure_own_compute(&self) -> Duration {
+        self.count_lane();
+        let all_us = self.compute_us.load(Ordering::Relaxed);
+        Duration::from_micros(all_us.saturating_sub(self.moved_us.load(Ordering::Relaxed)))
     }
 
     pub fn returned(&self, rows: u64, bytes: u64) {

@@ -128,6 +128,7 @@ mod tests {
             definitions: Vec::new(),
             part: None,
             role: None,
+            pool: Default::default(),
         }
     }
 

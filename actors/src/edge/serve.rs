@@ -294,6 +294,8 @@ async fn begin(server: &EdgeServer, subquery: &Subquery, deadline: Instant) -> R
                 definitions: subquery.definitions.clone(),
                 part: subquery.part,
                 role: subquery.role.clone(),
+                pool: subquery.pool.clone(),
+                is_direct: false,
             },
         })
         .await?;

@@ -1,10 +1,13 @@
 //! One opened source and the calls on it. Opens the connector on first use and again when the declaration has changed.
 //! While opening fails, the number of attempts is limited.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use async_trait::async_trait;
-use greylag_cluster::environment::Cores;
+use greylag_cluster::environment::{Cores, LaneClock};
 use greylag_macros::outline_futures;
 use greylag_protocol::{
     ErrorCode, MeshError, Result, SourceName,
@@ -30,7 +33,7 @@ use super::{
 use crate::{
     NodeCtx,
     limits::admission_queue::{AdmissionQueue, Entry, Permit},
-    ports::edge::{Connector, ConnectorQuery, EdgeRows, HeldSnapshot, LocalEdge, LocalSubquery},
+    ports::edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot, LocalEdge, LocalSubquery},
     probe::refuse_links,
     sealed::SourceSecrets,
     task::{caught, computed},
@@ -155,6 +158,24 @@ impl SourceService {
         }
     }
 
+    /// Starts a sub-query on threads of its own, and charges their processor time to the statement's pool.
+    async fn compute_subquery(
+        &self,
+        connector: Arc<dyn Connector>,
+        query: ConnectorQuery,
+        basis: Basis,
+    ) -> Result<EdgeRows> {
+        let lane = Arc::new(OnceLock::<Option<LaneClock>>::new());
+        let started = lane.clone();
+        let read_lane = move || lane.get().and_then(Option::as_ref).map_or(Duration::ZERO, LaneClock::read);
+        let cpu = basis.pool.get_pool().map(|pool| self.ctx.pools.watch_cpu(pool, read_lane));
+        let request = async move {
+            started.get_or_init(LaneClock::start);
+            connector.query_on(query, basis).await
+        };
+        computed(&self.ctx.computing, Cores::All, "a sub-query", cpu, request).await
+    }
+
     /// Runs a call until it ends, the edge stops or the deadline passes.
     async fn bounded<T>(&self, deadline: Instant, call: impl Future<Output = Result<T>>) -> Result<T> {
         let outcome = tokio::select! {
@@ -179,6 +200,7 @@ impl LocalEdge for SourceService {
         let cancel = CancelOnDrop::new(self.stop.child_token());
         let token = cancel.token();
         let schema = subquery.schema.clone();
+        let is_direct = subquery.basis.is_direct;
         let busy = self.ctx.work.begin(Role::Edge(self.source.clone())).map_err(|error| self.named(error))?;
         let opening = async {
             let permit = self.permit().await?;
@@ -196,11 +218,10 @@ impl LocalEdge for SourceService {
                 cancel: token,
                 label: subquery.label,
             };
-            let request = async move { connector.query_on(query, subquery.basis).await };
             let answer = if computes {
-                computed(&self.ctx.computing, Cores::All, "a sub-query", (), request).await
+                self.compute_subquery(connector, query, subquery.basis).await
             } else {
-                request.await
+                connector.query_on(query, subquery.basis).await
             };
             Ok((permit, answer.map_err(|error| cancel.classify_error(error))?))
         };
@@ -209,7 +230,7 @@ impl LocalEdge for SourceService {
         let owner = (self.source.clone(), self.ctx.node);
         // Rows after the key do not contain the ones already consumed, so nothing is left out.
         let resume = if answer.after_key { ResumePoint::default() } else { subquery.resume };
-        let desired = Format { schema, batch_rows: subquery.batch_rows, resume };
+        let desired = Format { schema, batch_rows: subquery.batch_rows, resume, is_direct };
         let rows = Box::pin(EdgeStream::new(answer.rows, desired, deadline, owner, cancel, (permit, busy)));
         Ok(EdgeRows { rows, ..answer })
     }

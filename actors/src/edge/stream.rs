@@ -58,12 +58,15 @@ pub struct Format {
     pub batch_rows: usize,
     /// Rows to leave out because an earlier attempt delivered them.
     pub resume: ResumePoint,
+    /// Whether batches pass as the source has made them, and not as canonical ones.
+    pub is_direct: bool,
 }
 
 pub struct EdgeStream {
     /// `None` once the stream has ended or failed.
     rows: Option<BatchStream>,
     rebatcher: Rebatcher,
+    is_direct: bool,
     /// Leaves out the rows that an earlier attempt has delivered.
     replay: Replay,
     last: Option<RecordBatch>,
@@ -87,6 +90,7 @@ impl EdgeStream {
         Self {
             rows: Some(rows),
             rebatcher: Rebatcher::new(desired.schema, desired.batch_rows),
+            is_direct: desired.is_direct,
             replay: Replay::new(desired.resume),
             last: None,
             deadline: Box::pin(sleep_until(deadline)),
@@ -120,6 +124,12 @@ impl EdgeStream {
             }
             let Some(rows) = &mut self.rows else { return Poll::Ready(Ok(self.last.take())) };
             match rows.as_mut().poll_next(cx) {
+                Poll::Ready(Some(batch)) if self.is_direct => {
+                    let batch = self.rebatcher.conform(batch?)?;
+                    if batch.num_rows() > 0 {
+                        return Poll::Ready(Ok(Some(batch)));
+                    }
+                }
                 Poll::Ready(Some(batch)) => {
                     if let Some(batch) = self.rebatcher.push(batch?)? {
                         return Poll::Ready(Ok(Some(batch)));

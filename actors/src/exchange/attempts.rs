@@ -35,6 +35,14 @@ pub struct Assignment {
     pub store: Option<StoreAccess>,
     /// Set if another attempt might return other rows.
     pub digest: Option<DigestScope>,
+    pub share: Share,
+}
+
+/// What a task of a join reads instead of the partitions that were planned for it. It is empty if it reads those.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    /// For each task of a shuffle, the numbers of the tasks of the join whose partitions this one reads from it.
+    pub slots: Vec<(TaskId, Vec<u32>)>,
 }
 
 /// What has to be equal for two attempts to have the same digest. The order of the rows never matters.
@@ -57,4 +65,6 @@ pub struct Receipt {
     /// The digest is missing if none was requested, or if the rows have a type that cannot be digested.
     pub digest: Option<u128>,
     pub figures: TaskFigures,
+    /// The bytes that each partition takes as it is kept.
+    pub sizes: Vec<u64>,
 }

@@ -36,7 +36,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 pub use self::{
-    attempts::{Assignment, DigestScope, Location, Outcome, Receipt, TaskAttempt},
+    attempts::{Assignment, DigestScope, Location, Outcome, Receipt, Share, TaskAttempt},
     encoded::{BatchEncoder, EncodedBatch, EncodedStream, decode_batches, slice_batch},
     fetch::Fetcher,
     links::{compression, node_lost},

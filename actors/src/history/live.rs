@@ -256,7 +256,7 @@ impl QueryHistory {
     pub(crate) fn count_statement(&self, failure: Option<ErrorCode>) {
         let is_mesh_error = failure.is_some_and(|code| match code {
             ErrorCode::Deadline | ErrorCode::NodesLost => true,
-            ErrorCode::RateExceeded => false,
+            ErrorCode::RateExceeded | ErrorCode::PoolFull => false,
             code => code.class() != ErrorClass::Permanent,
         });
         let [all, failed] = &self.0.ended;
@@ -328,6 +328,10 @@ impl QueryEntry {
             record.plan = outline;
             times.iter().for_each(|(step, us)| record.totals.times.add(step, us));
         });
+    }
+
+    pub fn note_pool(&self, pool: &str) {
+        self.0.change(|progress| progress.record.pool = Some(pool.to_owned()));
     }
 
     pub fn note_missing(&self, sources: Vec<String>) {

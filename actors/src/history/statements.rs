@@ -73,6 +73,8 @@ pub struct QueryRecord {
     pub(super) cache_age_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) repeated_tasks: Vec<RepeatedTask>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) pool: Option<String>,
 }
 
 impl QueryRecord {
@@ -100,10 +102,11 @@ impl QueryRecord {
             cache: None,
             cache_age_ms: None,
             repeated_tasks: Vec::new(),
+            pool: None,
         }
     }
 
-    /// A plan and its workers follow from the size of tables, so they count as metrics.
+    /// A plan, its workers and its pool follow from the size of tables, so they count as metrics.
     pub fn show_to(self, reader: &Principal, chars_max: usize) -> QueryRow {
         let own = self.owner.is(reader);
         let visible_metrics = disclosure::visible_metrics(reader, &self.owner, self.kept_back);
@@ -136,6 +139,7 @@ impl QueryRecord {
             cache: self.cache.filter(|_| returned),
             cache_age_ms: self.cache_age_ms.filter(|_| returned),
             repeated_tasks: if all { self.repeated_tasks } else { Vec::new() },
+            pool: if all { self.pool } else { None },
         }
     }
 }

@@ -98,13 +98,13 @@ impl Runner {
     }
 
     async fn keep_output(&self, assignment: Assignment, plan: &[u8]) -> Result<Receipt> {
-        let Assignment { output, inputs, store, digest: scope } = assignment;
+        let Assignment { output, inputs, store, digest: scope, share } = assignment;
         let attempt = output.attempt;
         let sink = Arc::new(match output.node {
             Some(_) => Sink::Disk(self.reader.get_shelf().clone()),
             None => Sink::Store(ObjectWriter::new(self.reader.locate_objects(store.as_ref(), attempt)?)),
         });
-        let inputs = Arc::new(Inputs::new(self.reader.clone(), inputs, store));
+        let inputs = Arc::new(Inputs::new(self.reader.clone(), inputs, store, share));
         let task = self.tasks.start_task(attempt.task, plan, inputs)?;
         let mut writing = JoinSet::new();
         for (partition, batches) in task.execute_partitions()?.into_iter().enumerate() {
@@ -120,8 +120,9 @@ impl Runner {
             partitions[partition] = written.extents;
             digest = add_digests(digest, written.digest);
         }
+        let sizes = partitions.iter().map(|extents| extents.iter().map(|extent| extent.bytes).sum()).collect();
         sink.publish(attempt, partitions).await?;
-        Ok(Receipt { digest, figures: task.measure() })
+        Ok(Receipt { digest, figures: task.measure(), sizes })
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, statement::BatchStream};
 use tokio::time::timeout;
 
 use super::{objects::Objects, shelf::Shelf};
 use crate::{
     NodeCtx,
-    exchange::{EncodedStream, Fetcher, Location, Rows, TaskAttempt, decode_batches, lose_worker},
+    exchange::{EncodedStream, Fetcher, Location, Rows, Share, TaskAttempt, decode_batches, lose_worker},
     ports::worker::{KeptInputs, RunId, TaskId},
     stage_store::StoreAccess,
 };
@@ -50,18 +50,43 @@ impl OutputReader {
 
 /// The inputs of one attempt. They stay the same while it runs, so it never mixes two attempts at one task.
 pub(super) struct Inputs {
+    sources: Arc<Sources>,
+    /// See [`Share`].
+    slots: BTreeMap<TaskId, Vec<u32>>,
+}
+
+struct Sources {
     reader: Arc<OutputReader>,
     locations: BTreeMap<TaskId, Location>,
     store: Option<StoreAccess>,
 }
 
 impl Inputs {
-    pub(super) fn new(reader: Arc<OutputReader>, locations: Vec<Location>, store: Option<StoreAccess>) -> Self {
+    pub(super) fn new(
+        reader: Arc<OutputReader>,
+        locations: Vec<Location>,
+        store: Option<StoreAccess>,
+        share: Share,
+    ) -> Self {
         let locations = locations.into_iter().map(|location| (location.attempt.task, location)).collect();
-        Self { reader, locations, store }
+        Self { sources: Arc::new(Sources { reader, locations, store }), slots: share.slots.into_iter().collect() }
     }
 
-    fn read_encoded(&self, task: TaskId, partitions: Range<u32>) -> Result<Vec<EncodedStream>> {
+    /// Returns one of the `width` partitions of each of these slots, one after the other.
+    fn read_slots(&self, task: TaskId, slots: Vec<u32>, width: u32, position: u32) -> BatchStream {
+        let sources = self.sources.clone();
+        let open = move |slot: u32| {
+            let partition = slot * width + position;
+            let streams = sources.read_encoded(task, partition..partition + 1, width as usize)?;
+            Ok::<_, MeshError>(stream::iter(streams).flat_map(decode_batches))
+        };
+        stream::iter(slots).map(open).try_flatten().boxed()
+    }
+}
+
+impl Sources {
+    /// The attempt makes so many `calls` for each task at a time, and they share the credit.
+    fn read_encoded(&self, task: TaskId, partitions: Range<u32>, calls: usize) -> Result<Vec<EncodedStream>> {
         let unknown = || MeshError::internal(format!("{task} is no input of this task"));
         let Location { attempt, node } = *self.locations.get(&task).ok_or_else(unknown)?;
         let Some(node) = node else {
@@ -71,14 +96,18 @@ impl Inputs {
         if node == self.reader.ctx.node {
             return self.reader.shelf.read_partitions(attempt, partitions);
         }
-        let streams = self.reader.fetcher.fetch_partitions(node, attempt, partitions, self.locations.len());
+        let streams = self.reader.fetcher.fetch_partitions(node, attempt, partitions, self.locations.len() * calls);
         Ok(streams.into_iter().map(|batches| fail_if_stalled(batches, node)).collect())
     }
 }
 
 impl KeptInputs for Inputs {
     fn read_rows(&self, task: TaskId, partitions: Range<u32>) -> Result<Vec<BatchStream>> {
-        Ok(self.read_encoded(task, partitions)?.into_iter().map(decode_batches).collect())
+        let Some(slots) = self.slots.get(&task) else {
+            return Ok(self.sources.read_encoded(task, partitions, 1)?.into_iter().map(decode_batches).collect());
+        };
+        let width = partitions.len() as u32;
+        Ok((0..width).map(|position| self.read_slots(task, slots.clone(), width, position)).collect())
     }
 }
 

@@ -2,7 +2,7 @@
 //! statements and sub-queries.
 
 pub mod admission_queue;
-mod fair_queue;
+pub(crate) mod fair_queue;
 pub mod shares;
 
 pub use greylag_ports::bounds;

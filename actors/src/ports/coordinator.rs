@@ -11,6 +11,7 @@ use greylag_protocol::{
     principal::Principal,
     schema::SourceSchema,
     source_role::SourceRoles,
+    state::PoolMemory,
     statement::Delivery,
     trace::TraceParent,
 };
@@ -62,6 +63,8 @@ pub struct RunBrief {
     pub span: Option<TraceParent>,
     #[serde(default, skip_serializing_if = "SourceRoles::is_empty")]
     pub roles: SourceRoles,
+    #[serde(default, skip_serializing_if = "PoolMemory::is_empty")]
+    pub pool: PoolMemory,
 }
 
 /// Why a run cannot succeed any more, although another may.

@@ -92,6 +92,10 @@ impl ExecutablePlan for CachedResult {
         Cores::Shared
     }
 
+    fn has_answer(&self) -> bool {
+        true
+    }
+
     fn execute(&self, _: Arc<dyn SubqueryOpener>) -> Result<BatchStream> {
         Ok(Box::pin(futures::stream::iter(self.batches.clone().into_iter().map(Ok))))
     }

@@ -18,6 +18,7 @@ mod declaration;
 mod declaration_test;
 pub mod governance;
 pub mod mesh;
+pub mod pools;
 pub mod problems;
 #[cfg(test)]
 mod reference_test;

@@ -5,7 +5,7 @@ use greylag_ports::postgres_catalog;
 use greylag_protocol::{ids::RESERVED_NAMES, messages::control::TableName, schema::WireSchema};
 
 use super::{
-    audit, catalog, column::Column, declaration::Declaration, governance, mesh, problems, scheduled, sources,
+    audit, catalog, column::Column, declaration::Declaration, governance, mesh, pools, problems, scheduled, sources,
     statements, usage,
 };
 
@@ -74,6 +74,7 @@ list_tables! {
     Relations => catalog::RELATIONS,
     Access => governance::ACCESS,
     Problems => problems::PROBLEMS,
+    Pools => pools::POOLS,
 }
 
 impl SystemTable {

@@ -112,6 +112,9 @@ declare_table! {
         /// A JSON array with the `stage`, `task`, new `node` and `cause` of the first 100 tasks that were started again.
         /// It is NULL if there are none, or if metrics are hidden from the reader.
         repeated_tasks: Option<String>,
+        /// The [pool](pools.md) in which the statement waits or runs. It is NULL if it is in none, or if metrics are
+        /// hidden from the reader.
+        pool: Option<String>,
     }
 }
 

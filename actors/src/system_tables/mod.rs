@@ -15,6 +15,7 @@ mod history;
 mod known;
 mod lists;
 mod mesh;
+mod pools;
 pub mod postgres;
 mod problems;
 mod references;

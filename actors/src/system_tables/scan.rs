@@ -15,8 +15,8 @@ use greylag_protocol::{
 use tokio::sync::OnceCell;
 
 use super::{
-    access, audit, catalog, dashboards, events, files, governance, history::HistoryScan, known::Known, mesh, postgres,
-    problems, relations, scheduled, sources, statements, usage,
+    access, audit, catalog, dashboards, events, files, governance, history::HistoryScan, known::Known, mesh, pools,
+    postgres, problems, relations, scheduled, sources, statements, usage,
 };
 use crate::{
     coordinator::{Coordinator, gather},
@@ -91,6 +91,7 @@ impl Tables {
                 statements::list_subqueries(&SUBQUERIES, gather::subqueries(coordinator, reader).await)
             }
             SystemTable::Usage => usage::list_usage(&USAGE, gather::usage(coordinator).await, reader),
+            SystemTable::Pools => pools::list_pools(&ctx.mesh.state(), &gather::pools(coordinator).await, reader),
             SystemTable::Quotas => usage::list_quotas(ctx),
             SystemTable::Policies => governance::list_policies(coordinator, &self.policy_problems).await,
             SystemTable::Tags => governance::list_tags(coordinator, &self.policy_problems).await,

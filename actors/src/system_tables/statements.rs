@@ -64,6 +64,7 @@ fn describe_query(query: QueryRow) -> QueriesRow {
         cache: query.cache,
         cache_age_ms: query.cache_age_ms,
         repeated_tasks: write_repeated_tasks(&query.repeated_tasks),
+        pool: query.pool,
     }
 }
 

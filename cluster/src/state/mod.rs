@@ -18,6 +18,7 @@ mod members;
 mod metadata;
 mod organisations;
 mod part;
+mod pools;
 mod registers;
 mod resources;
 mod schedules;

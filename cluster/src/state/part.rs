@@ -47,6 +47,7 @@ pub fn part_for(node: NodeId, state: &ControlState) -> ControlState {
         triggers: _,
         outboxes: _,
         sealed: _,
+        pools: _,
     } = state;
     let understood = state.find_level_of(node);
     let mut part = ControlState {

@@ -16,7 +16,7 @@ use super::{
     change::Change,
     checks::{check_name, check_version},
     governance::note_decisive,
-    history, metadata, organisations, schedules, sources, triggers, views,
+    history, metadata, organisations, pools, schedules, sources, triggers, views,
 };
 
 /// Policies at a time.
@@ -117,6 +117,7 @@ fn store(
         Resource::Contract(value) => return metadata::put_contract(state, value, expect_version),
         Resource::Organisation(value) => return organisations::put_organisation(state, value, expect_version),
         Resource::Trigger(value) => return triggers::put_trigger(state, value, expect_version, now_unix_ms),
+        Resource::Pool(value) => return pools::put_pool(&mut state.pools, value, expect_version),
         Resource::Quota { key, limit } => return put_quota(&mut governance.quotas, key, *limit, now_unix_ms),
         Resource::Policy { id, text } => {
             let (text, changed_by) = (text.clone(), by.to_owned());
@@ -152,6 +153,7 @@ fn remove(state: &mut ControlState, id: &ResourceId, now_unix_ms: u64) -> Result
         ResourceId::Contract(name) => return Ok(metadata::delete_named(&mut state.contracts, name)),
         ResourceId::Organisation(name) => return organisations::delete_organisation(state, name),
         ResourceId::Trigger(name) => return Ok(triggers::delete_trigger(state, name)),
+        ResourceId::Pool(name) => return pools::delete_pool(&mut state.pools, name),
         ResourceId::Quota(key) => {
             return Ok(Change::QuotaLimit { changed: governance.quotas.set_limit(key, None, now_unix_ms) });
         }

@@ -23,7 +23,7 @@ use crate::raft::{ProposeError, RAFT_CALL_BYTES_MAX};
 /// Queued streams per tag; beyond that, peers wait.
 const STREAMS_WAITING_MAX: usize = 256;
 /// Tags served by other components.
-const SERVED_ABOVE: [StreamTag; 10] = [
+const SERVED_ABOVE: [StreamTag; 11] = [
     StreamTag::Actor,
     StreamTag::Data,
     StreamTag::Control,
@@ -34,6 +34,7 @@ const SERVED_ABOVE: [StreamTag; 10] = [
     StreamTag::History,
     StreamTag::Chaos,
     StreamTag::Relay,
+    StreamTag::Pool,
 ];
 
 /// A stream opened by a peer. Its tag was read and the peer was checked against the membership.

@@ -126,9 +126,15 @@ fn a_stolen_edge_is_given_no_keys_and_leads_nobody() {
         }
     }
     // Raft calls, and requests for rows and schemas: they are refused before any byte is read.
-    for tag in
-        [StreamTag::Raft, StreamTag::Data, StreamTag::Statement, StreamTag::Stage, StreamTag::History, StreamTag::Chaos]
-    {
+    for tag in [
+        StreamTag::Raft,
+        StreamTag::Data,
+        StreamTag::Statement,
+        StreamTag::Stage,
+        StreamTag::History,
+        StreamTag::Chaos,
+        StreamTag::Pool,
+    ] {
         let call = stolen.mesh.call(founder.id(), tag, &ForwardRequest::ReadIndex, PROMPT);
         let error = stolen.block_on(call).unwrap_err();
         assert_eq!(error.code, ErrorCode::NotAllowed, "{tag:?}: {error}");

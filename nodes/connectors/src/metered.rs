@@ -12,7 +12,8 @@ use greylag_ports::{
     edge::{Basis, Connector, ConnectorQuery, EdgeRows, HeldSnapshot},
 };
 use greylag_protocol::{
-    Result, SourceName, messages::edge::Keyset, schema::SourceSchema, source_role::Privileges, statement::BatchStream,
+    Result, SourceName, messages::edge::Keyset, schema::SourceSchema, source_role::Privileges, state::PoolMemory,
+    statement::BatchStream,
 };
 
 pub(crate) struct Metered {
@@ -27,8 +28,8 @@ impl Metered {
     }
 
     /// Ends after the first batch for which there is no room (GL5004).
-    fn charged(&self, rows: BatchStream) -> BatchStream {
-        let memory = self.memory.query();
+    fn charged(&self, rows: BatchStream, pool: &PoolMemory) -> BatchStream {
+        let memory = self.memory.within_pool(pool).query();
         let source = self.source.clone();
         let charged = rows.map(move |batch| {
             batch.and_then(|batch| memory.hold(batch).map_err(|error| error.of_source(source.clone())))
@@ -57,12 +58,12 @@ impl Connector for Metered {
     }
 
     async fn query(&self, query: ConnectorQuery) -> Result<BatchStream> {
-        self.connector.query(query).await.map(|rows| self.charged(rows))
+        self.connector.query(query).await.map(|rows| self.charged(rows, &PoolMemory::default()))
     }
 
     async fn query_by_key(&self, query: ConnectorQuery, keyset: Keyset) -> Result<EdgeRows> {
         let answer = self.connector.query_by_key(query, keyset).await?;
-        Ok(EdgeRows { rows: self.charged(answer.rows), ..answer })
+        Ok(EdgeRows { rows: self.charged(answer.rows, &PoolMemory::default()), ..answer })
     }
 
     async fn snapshot(&self) -> Result<Option<HeldSnapshot>> {
@@ -70,8 +71,9 @@ impl Connector for Metered {
     }
 
     async fn query_on(&self, query: ConnectorQuery, basis: Basis) -> Result<EdgeRows> {
+        let pool = basis.pool.clone();
         let answer = self.connector.query_on(query, basis).await?;
-        Ok(EdgeRows { rows: self.charged(answer.rows), ..answer })
+        Ok(EdgeRows { rows: self.charged(answer.rows, &pool), ..answer })
     }
 
     fn computes(&self) -> bool {

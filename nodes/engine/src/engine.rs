@@ -1,6 +1,6 @@
 //! The engine behind the planner's port: the steps from a statement's text to a plan that can run.
 
-use std::{any::Any, sync::Arc};
+use std::{any::Any, collections::BTreeMap, sync::Arc};
 
 use arrow::{array::RecordBatch, datatypes::SchemaRef};
 use async_trait::async_trait;
@@ -316,13 +316,17 @@ impl QueryEngine for Engine {
         Some(BUILD)
     }
 
+    fn measure_pools(&self) -> BTreeMap<String, u64> {
+        self.memory().measure_pools()
+    }
+
     fn open_tasks(
         &self,
         node: NodeId,
         opener: Arc<dyn SubqueryOpener>,
         exchange: Arc<dyn Exchange>,
     ) -> Result<Arc<dyn TaskSet>> {
-        Ok(Tasks::new(node, Arc::clone(&self.sessions), self.memory().limit_tasks(), opener, exchange))
+        Ok(Tasks::new(node, Arc::clone(&self.sessions), None, opener, exchange))
     }
 
     async fn generic(&self, request: &PlanRequest, plan: &dyn ExecutablePlan) -> Option<Arc<dyn GenericPlan>> {

@@ -89,9 +89,13 @@ pub(crate) const INDEXED_KEY_RANGE_MAX: usize = 1 << 20;
 /// With DataFusion's 0.8, groupings of a few rows for each key took a quarter longer.
 pub(crate) const PARTIAL_GROUPS_PART_MAX: f64 = 0.5;
 
-/// Most rows that a join is estimated to read first if it stays in one task, so that its keys reach the sources. This
-/// concerns only joins that cannot be broadcast.
-pub(crate) const KEYED_ROWS_MAX: usize = 100_000;
+/// Most integer keys that the tasks of one stage offer to edges that read files. Each task of the probe side gets all of
+/// them, which is half of what it may get as a broadcast.
+pub(crate) const STAGE_KEYS_MAX: usize = 1 << 20;
+
+/// A stage after a shuffle gets one task for so many estimated bytes of its input. Each task has to be sent and decoded,
+/// and divides the batches of the stage before it further.
+pub(crate) const TASK_BYTES_MIN: usize = 4 << 20;
 
 /// Rows from which on a table is large: `EXPLAIN` says which of them are read whole for a join.
 pub(crate) const LARGE_ROWS_MIN: usize = 1_000_000;

@@ -36,6 +36,7 @@ pub fn record(node: Arc<Node>, release: &str, closing: &CancellationToken) -> Re
         metrics::report_process(read_gauges());
         let ctx = node.ctx();
         metrics::bounds(&ctx.bounds.rows(ctx.node));
+        metrics::report_pools(&ctx.measure_pools());
         metrics::report_promises(&ctx.mesh.state(), ctx.environment.clock.unix_ms());
         recorder.render()
     }))

@@ -66,6 +66,8 @@ pub const fn of_stream(tag: StreamTag) -> Requirement {
         StreamTag::History => Requirement::Coordinator,
         // The sender has checked that an administrator wants these faults.
         StreamTag::Chaos => Requirement::Coordinator,
+        // The sender could occupy every place of a pool.
+        StreamTag::Pool => Requirement::Coordinator,
         // These reveal which actors run and the health of other members.
         StreamTag::Actor | StreamTag::Health => Requirement::MoreThanEdges,
         // The two ends of a relayed link check each other as those of any link.
@@ -95,6 +97,7 @@ pub const fn of_control(request: &ControlRequest) -> Requirement {
         | ControlRequest::ObserveAudit
         | ControlRequest::ObserveUsage
         | ControlRequest::ObserveSigns
+        | ControlRequest::ObservePools
         | ControlRequest::ObserveEvents => Requirement::Coordinator,
     }
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 pub use super::observed::{
-    ActorRow, AuditRow, BoundRow, CircuitRow, DecisionRow, EventRow, LoadRow, QueryRow, SubqueryRow, UsageRow,
+    ActorRow, AuditRow, BoundRow, CircuitRow, DecisionRow, EventRow, LoadRow, PoolRow, QueryRow, SubqueryRow, UsageRow,
     WorkerProgress,
 };
 pub use crate::name::TableName;
@@ -109,6 +109,8 @@ pub enum ControlRequest {
     ReserveTurns { key: QuotaKey, count: u32 },
     /// To any role actor: what only its node knows about its own problems. Needs `Level::RELAYS`.
     ObserveSigns,
+    /// To any role actor: what the statements of each pool use on its node. Needs `Level::COMPUTING`.
+    ObservePools,
 }
 
 impl ControlRequest {
@@ -179,6 +181,7 @@ pub enum ControlReply {
     },
     Turns(Turns),
     Signs(NodeSigns),
+    Pools(Vec<PoolRow>),
 }
 
 /// Consecutive turns in a rate.

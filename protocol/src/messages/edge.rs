@@ -16,7 +16,7 @@ use crate::{
     resume::ResumePoint,
     schema::{SourceSchema, WireSchema},
     source_role::Privileges,
-    state::{Organisation, SourceSpec},
+    state::{Organisation, PoolMemory, SourceSpec},
     trace::TraceParent,
     versions::{FileRow, Pin, PinRequest},
 };
@@ -138,6 +138,9 @@ pub struct Subquery {
     /// The database role in which the sub-query runs, if its source has `user_role`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
+    /// The limits of the statement's pool. An older edge applies only its own.
+    #[serde(default, skip_serializing_if = "PoolMemory::is_empty")]
+    pub pool: PoolMemory,
 }
 
 /// One of several sub-queries that together read each row of a table once.

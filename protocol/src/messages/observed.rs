@@ -56,6 +56,25 @@ pub struct QueryRow {
     pub cache_age_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repeated_tasks: Vec<RepeatedTask>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+}
+
+/// One node's part of a row of `system.pools`. It includes the pools within this one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PoolRow {
+    pub pool: String,
+    /// The node's statements that have been admitted, and have not ended.
+    pub running: u64,
+    pub queued: u64,
+    /// This and the next two fields count from the start of the node.
+    pub admitted: u64,
+    pub rejected: u64,
+    pub cpu_ms: u64,
+    pub memory_bytes: u64,
+    /// The processor time that counts against the pool's limit now. Only the node that enforces the limit knows it.
+    pub recent_cpu_ms: u64,
 }
 
 /// A task of a statement that has been started again.

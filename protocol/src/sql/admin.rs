@@ -108,7 +108,7 @@ pub(super) fn parse_drop(mut words: Words<'_>) -> Result<Option<AdminCommand>> {
     };
     let if_exists = words.take_keyword("if") && words.take_keyword("exists");
     let name = match kind {
-        "description" | "contract" => dotted(read_parts(&mut words)?.iter().map(String::as_str)),
+        "description" | "contract" | "pool" => dotted(read_parts(&mut words)?.iter().map(String::as_str)),
         _ => read_resource_name(&mut words, kind)?,
     };
     let id = ResourceId::named(kind, &name)?;

@@ -268,6 +268,7 @@ fn drop_takes_every_kind_of_named_resource() {
             ResourceId::Organisation(_) => "organisation",
             ResourceId::Trigger(_) => "trigger",
             ResourceId::User(_) => "user",
+            ResourceId::Pool(_) => "pool",
             ResourceId::Governance => "governance",
         });
     }

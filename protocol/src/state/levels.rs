@@ -61,6 +61,7 @@ impl ResourceId {
             Self::Term(_) | Self::Description(_) | Self::Dashboard(_) => Level::CONSOLE,
             Self::Contract(_) | Self::Organisation(_) | Self::Trigger(_) => Level::RESULTS,
             Self::User(_) => Level::GOVERNANCE,
+            Self::Pool(_) => Level::COMPUTING,
         }
     }
 }

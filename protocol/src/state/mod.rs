@@ -11,6 +11,7 @@ mod history;
 mod levels;
 mod metadata;
 mod organisation;
+mod pool;
 mod quota;
 mod register;
 mod resource;
@@ -35,6 +36,10 @@ pub use history::{History, ResourceChange};
 pub use levels::list_standard_roles;
 pub use metadata::{Chart, Dashboard, Description, GlossaryTerm, Metadata, Panel};
 pub use organisation::Organisation;
+pub use pool::{
+    CpuLimit, Pool, PoolMemory, PoolRule, PoolTerms, Pools, StatementCost, USUAL_RULE_ORDER, choose_pool,
+    is_pool_chosen_by_cost, is_within_pool, list_enclosing_pools, name_parent_pool,
+};
 pub use quota::{Lease, LeaseId, PeriodUse, Quota, QuotaCommand, QuotaKey, QuotaLedger, QuotaOutcome};
 pub use register::{RecentChange, Register, RegisterExpect, RegisterOp, RegisterRequest, Registers};
 pub use resource::{Resource, ResourceId};
@@ -112,6 +117,8 @@ pub struct ControlState {
     pub outboxes: BTreeMap<String, Outbox>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sealed: SealedSecrets,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pools: Pools,
 }
 
 /// Facts about the mesh, set when it is founded.

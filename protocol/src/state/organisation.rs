@@ -54,6 +54,7 @@ impl Organisation {
             | ResourceId::Term(_)
             | ResourceId::Dashboard(_)
             | ResourceId::User(_)
+            | ResourceId::Pool(_)
             | ResourceId::Organisation(_) => false,
         }
     }

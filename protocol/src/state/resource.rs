@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AttributeKind, Contract, ControlState, Dashboard, Description, GlossaryTerm, Governance, GovernanceSettings,
-    Organisation, QuotaKey, SourceSpec, TagPlace, Trigger, User, View,
+    Organisation, Pool, QuotaKey, SourceSpec, TagPlace, Trigger, User, View,
 };
 use crate::{MeshError, Result, SourceName};
 
@@ -44,6 +44,7 @@ pub enum Resource {
     Organisation(Box<Organisation>),
     Trigger(Box<Trigger>),
     User(Box<User>),
+    Pool(Box<Pool>),
 }
 
 /// Identifies a declared resource.
@@ -64,6 +65,7 @@ pub enum ResourceId {
     Organisation(String),
     Trigger(String),
     User(String),
+    Pool(String),
 }
 
 impl Resource {
@@ -83,6 +85,7 @@ impl Resource {
             Self::Organisation(organisation) => ResourceId::Organisation(organisation.name.clone()),
             Self::Trigger(trigger) => ResourceId::Trigger(trigger.name.clone()),
             Self::User(user) => ResourceId::User(user.name.clone()),
+            Self::Pool(pool) => ResourceId::Pool(pool.name.clone()),
         }
     }
 
@@ -100,6 +103,8 @@ impl Resource {
             Self::Term(_) => 7,
             Self::Description(_) => 8,
             Self::Dashboard(_) | Self::Trigger(_) => 9,
+            // A pool comes after those that contain it.
+            Self::Pool(pool) => u8::try_from(10 + pool.name.matches('.').count()).unwrap_or(u8::MAX),
         }
     }
 }
@@ -116,7 +121,7 @@ impl fmt::Display for ResourceId {
 
 impl ResourceId {
     /// The kinds whose resources have a name and can be dropped: all but `governance`.
-    pub const NAMED_KINDS: [&str; 13] = [
+    pub const NAMED_KINDS: [&str; 14] = [
         "source",
         "policy",
         "tag",
@@ -130,9 +135,10 @@ impl ResourceId {
         "organisation",
         "trigger",
         "user",
+        "pool",
     ];
 
-    pub const KINDS: [&str; 14] = [
+    pub const KINDS: [&str; 15] = [
         "source",
         "policy",
         "tag",
@@ -147,6 +153,7 @@ impl ResourceId {
         "organisation",
         "trigger",
         "user",
+        "pool",
     ];
 
     /// One of [`Self::KINDS`].
@@ -170,6 +177,7 @@ impl ResourceId {
             Self::Organisation(name) => ("organisation", name),
             Self::Trigger(name) => ("trigger", name),
             Self::User(name) => ("user", name),
+            Self::Pool(name) => ("pool", name),
         }
     }
 
@@ -190,6 +198,7 @@ impl ResourceId {
             "organisation" => Self::Organisation(name.to_owned()),
             "trigger" => Self::Trigger(name.to_owned()),
             "user" => Self::User(name.to_owned()),
+            "pool" => Self::Pool(name.to_owned()),
             "quota" => Self::Quota(QuotaKey::named(name).ok_or_else(|| {
                 MeshError::invalid_resource(format!(
                     "`{name}` is not `ORGANISATION/PERIOD`; periods are second, hour, day and month"
@@ -221,7 +230,8 @@ impl ControlState {
             .chain(self.metadata.terms.keys().cloned().map(ResourceId::Term))
             .chain(self.metadata.descriptions.keys().cloned().map(ResourceId::Description))
             .chain(self.metadata.dashboards.keys().cloned().map(ResourceId::Dashboard))
-            .chain(self.triggers.keys().cloned().map(ResourceId::Trigger));
+            .chain(self.triggers.keys().cloned().map(ResourceId::Trigger))
+            .chain(self.pools.keys().cloned().map(ResourceId::Pool));
         ids.filter_map(|id| self.resource(&id)).collect()
     }
 
@@ -244,6 +254,7 @@ impl ControlState {
             ResourceId::Contract(name) => Resource::Contract(Box::new(self.contracts.get(&name)?.value.clone())),
             ResourceId::Trigger(name) => Resource::Trigger(Box::new(self.triggers.get(&name)?.value.clone())),
             ResourceId::User(name) => Resource::User(Box::new(self.governance.users.get(&name)?.value.clone())),
+            ResourceId::Pool(name) => Resource::Pool(Box::new(self.pools.get(&name)?.value.clone())),
             ResourceId::Organisation(name) => {
                 Resource::Organisation(Box::new(self.organisations.get(&name)?.value.clone()))
             }

@@ -28,6 +28,6 @@ pub fn check_missing(missing: &[String], reached: &BTreeSet<String>) -> Check {
 }
 
 fn is_limit(code: ErrorCode) -> bool {
-    use ErrorCode::{DiskFull, Memory, QueueFull, QuotaExceeded, RateExceeded, SourceBusy};
-    matches!(code, DiskFull | Memory | QueueFull | QuotaExceeded | RateExceeded | SourceBusy)
+    use ErrorCode::{DiskFull, Memory, PoolFull, QueueFull, QuotaExceeded, RateExceeded, SourceBusy};
+    matches!(code, DiskFull | Memory | PoolFull | QueueFull | QuotaExceeded | RateExceeded | SourceBusy)
 }

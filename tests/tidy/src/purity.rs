@@ -26,6 +26,7 @@ fn decides(file: &SourceFile) -> bool {
         || path.starts_with("actors/src/problems/core/")
         || ["apply", "change", "checks", "members"].iter().any(|name| *path == format!("cluster/src/state/{name}.rs"))
         || path == "actors/src/coordinator/query/restart.rs"
+        || path == "actors/src/coordinator/query/crew/deal.rs"
         || (path.starts_with("cluster/src/placement/") && !path.ends_with("_test.rs"))
 }
 

@@ -15,16 +15,20 @@ pub struct Agreed {
     /// The versions that the client's coordinator has pinned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) versions: Vec<(TableName, String)>,
+    /// The pool that has admitted the statement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) pool: Option<String>,
 }
 
 impl Agreed {
-    pub(super) fn new(prepared: &Prepared, versions: Vec<(TableName, String)>) -> Self {
+    pub(super) fn new(prepared: &Prepared, versions: Vec<(TableName, String)>, pool: Option<&str>) -> Self {
         Self {
             query: prepared.grant.query(),
             tables: prepared.grant.tables().to_vec(),
             obligations: prepared.grant.obligations().to_vec(),
             columns: WireSchema(prepared.plan.schema()),
             versions,
+            pool: pool.map(str::to_owned),
         }
     }
 }

@@ -1,21 +1,18 @@
 //! What `EXPLAIN` says of the steps that are the coordinator's. Made for `EXPLAIN` alone.
 
-use greylag_protocol::{dialect::Translation, step::Step};
+use greylag_protocol::step::Step;
 
-use super::{admission, cache, cost, dialect, pins::Pins, prepared::Authorized, state::Query};
+use super::{admission, cache, cost, dialect, prepared::Authorized, progress::Progress, state::Query};
 use crate::coordinator::repair_mode;
 
 /// Returns a line for each step, or none if the statement is not an `EXPLAIN`.
-pub async fn describe_steps(
-    query: &Query,
-    authorized: &Authorized,
-    pins: &Pins,
-    translation: Option<&Translation>,
-) -> Vec<(Step, String)> {
+pub async fn describe_steps(query: &Query, authorized: &Authorized, progress: &Progress) -> Vec<(Step, String)> {
     let references = &authorized.references;
     if !references.statement.is_explain() {
         return Vec::new();
     }
+    let pins = &progress.pins;
+    let pool = progress.pool.get_name().map(|name| format!("; pool {name}")).unwrap_or_default();
     let cache = cache::describe(query, authorized, pins).await.map(|text| format!("\nresult cache: {text}"));
     let ctx = query.ctx();
     let principal = &query.session.principal;
@@ -33,14 +30,14 @@ pub async fn describe_steps(
         (
             Step::Admission,
             format!(
-                "priority {}, organisation {tenant} of weight {}; {running} run, {waiting} wait",
+                "priority {}, organisation {tenant} of weight {}; {running} run, {waiting} wait{pool}",
                 request.priority.as_str(),
                 request.weight
             ),
         ),
         (Step::Tables, listed(references.tables.iter())),
         (Step::Quota, format!("charged to: {}; {budget}", listed(keys.iter()))),
-        (Step::Dialect, dialect::describe(query, translation)),
+        (Step::Dialect, dialect::describe(query, progress.translation.as_deref())),
         (Step::Snapshot, listed(pins.describe(references).iter())),
         (Step::Execution, "sub-queries as above, the rest at a coordinator".to_owned() + &cache.unwrap_or_default()),
         (Step::Repair, repair_mode::describe(ctx, &query.session).to_owned()),

@@ -28,6 +28,7 @@ mod partial;
 pub mod pins;
 pub mod pipeline;
 pub mod planning;
+mod pool;
 mod prepared;
 mod processor;
 mod progress;

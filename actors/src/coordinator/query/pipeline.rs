@@ -17,6 +17,7 @@ use super::{
     cache::{self, CacheUse},
     cost, decision, dialect, execute, explain, partial, pins,
     planning::{self, Planned},
+    pool,
     prepared::{Authorized, Prepared},
     progress::{Postponed, Progress},
     quota::{self, ChargeAccount},
@@ -28,12 +29,13 @@ use super::{
 };
 use crate::{
     policy::port::Decided,
+    pools::Place,
     ports::planner::{ExecutablePlan, References},
 };
 
 /// Runs a statement, from admission to its last row.
 pub async fn run(query: Arc<Query>) -> Result<()> {
-    let permit = query.step(Step::Admission, admission::enter_in_turn(&query)).await?;
+    let mut permit = query.step(Step::Admission, admission::enter_in_turn(&query)).await?;
     if let Some(agreed) = query.moved.clone() {
         return threads::run_on_all_cores(&query, permit, run_here(query.clone(), agreed)).await;
     }
@@ -41,7 +43,15 @@ pub async fn run(query: Arc<Query>) -> Result<()> {
         let outcome = run_steps(&query, &mut progress).await;
         (outcome, progress)
     };
-    threads::run_on_fewest_cores(&query, permit, "a statement", steps).await.map_err(explain_rejection)
+    // A statement waits in its pool at most once, and then begins again.
+    while let Ran::Queued(place) =
+        threads::run_on_fewest_cores(&query, permit, "a statement", steps).await.map_err(explain_rejection)?
+    {
+        query.release_permit();
+        query.step(Step::Admission, pool::await_turn(&query, place)).await?;
+        permit = query.step(Step::Admission, admission::enter(&query)).await?;
+    }
+    Ok(())
 }
 
 /// Plans a statement without running it: what `GetFlightInfo` and prepared statements ask for.
@@ -65,6 +75,13 @@ enum Purpose {
     Describe,
 }
 
+/// How the steps after admission end without an error.
+enum Ran {
+    Complete,
+    /// The statement has to wait in its pool.
+    Queued(Place),
+}
+
 /// How the execution of a plan ends without an error.
 enum Executed {
     Complete,
@@ -72,15 +89,21 @@ enum Executed {
 }
 
 /// Runs the steps after admission. They are repeated if execution needs a new plan.
-async fn run_steps(query: &Query, progress: &mut Progress) -> Result<(), Interrupt> {
+async fn run_steps(query: &Query, progress: &mut Progress) -> Result<Ran, Interrupt> {
     loop {
         let prepared = prepare_plan(query, progress, Purpose::Run).await?;
+        if progress.pool.reconsider(query, &prepared) {
+            continue;
+        }
+        let estimate = query.step(Step::Cost, cost::check(query, &prepared)).await?;
+        if let Some(place) = Box::pin(pool::enter(query, &progress.pool, &prepared)).await? {
+            return Ok(Ran::Queued(place));
+        }
         let cores = prepared.plan.cores();
         if cores > progress.cores {
             progress.postponed = Some(Postponed::Execution(prepared));
             return Err(Interrupt::NeedsCores(cores));
         }
-        let estimate = query.step(Step::Cost, cost::check(query, &prepared)).await?;
         let account = match progress.account.clone() {
             Some(account) => account,
             None => query.step(Step::Quota, quota::reserve(query, &estimate)).await?,
@@ -95,7 +118,7 @@ async fn run_steps(query: &Query, progress: &mut Progress) -> Result<(), Interru
             query.announce(&prepared)?;
         }
         if let Executed::Complete = execute_plan(query, &prepared, &account, progress).await? {
-            return Ok(());
+            return Ok(Ran::Complete);
         }
     }
 }
@@ -236,8 +259,8 @@ async fn consult_cache(
 }
 
 async fn plan(query: &Query, authorized: Authorized, progress: &Progress) -> Result<Planned> {
-    let explained = explain::describe_steps(query, &authorized, &progress.pins, progress.translation.as_deref()).await;
-    planning::plan(query, authorized, explained, &progress.restarts, progress.cores).await
+    let explained = explain::describe_steps(query, &authorized, progress).await;
+    planning::plan(query, authorized, explained, progress).await
 }
 
 fn note_plan(query: &Query, prepared: Prepared) -> Prepared {
@@ -252,10 +275,11 @@ async fn execute_plan(
     account: &ChargeAccount,
     progress: &mut Progress,
 ) -> Result<Executed> {
-    let Progress { pins, omissions, miss, restarts, .. } = progress;
+    let Progress { pins, pool, omissions, miss, restarts, .. } = progress;
+    let pool = pool.terms.as_ref();
     loop {
         let step = query.begin_step(Step::Execution);
-        let inputs = RunInputs { query, prepared, pins, restarts, span: step.trace_parent() };
+        let inputs = RunInputs { query, prepared, pins, pool, restarts, span: step.trace_parent() };
         let Err(failure) = step.run(execute::run(inputs, Some(account), miss.as_mut())).await else {
             return Ok(Executed::Complete);
         };
@@ -295,14 +319,19 @@ pub async fn run_here(query: Arc<Query>, agreed: Agreed) -> Result<()> {
     }
     let Planned::Ready(prepared) = plan(&query, authorized, &progress).await? else { return Err(declined()) };
     let prepared = note_plan(&query, prepared);
-    if prepared.plan.is_distributed() || Agreed::new(&prepared, progress.pins.list_versions()) != agreed {
+    if prepared.plan.is_distributed()
+        || Agreed::new(&prepared, progress.pins.list_versions(), progress.pool.get_name()) != agreed
+    {
         return Err(declined());
     }
     cost::check(&query, &prepared).await?;
     query.announce(&prepared)?;
 
-    let Progress { pins, restarts, .. } = &progress;
-    let inputs = RunInputs { query: &query, prepared: &prepared, pins, restarts, span: query.trace_parent() };
+    let Progress { pins, pool, restarts, .. } = &progress;
+    let pool = pool.terms.as_ref();
+    let meter = query.runs.meter.clone();
+    let _cpu = pool.map(|pool| query.ctx().pools.watch_cpu(&pool.name, move || meter.measure_own_compute()));
+    let inputs = RunInputs { query: &query, prepared: &prepared, pins, pool, restarts, span: query.trace_parent() };
     execute::run(inputs, None, None).await.map_err(|failure| match failure {
         // The client's coordinator repeats the statement after these.
         RunFailure::Lost { cause, .. } | RunFailure::CommonTables(cause) => {

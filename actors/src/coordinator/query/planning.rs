@@ -3,16 +3,24 @@
 
 use std::sync::Arc;
 
-use greylag_cluster::environment::Cores;
 use greylag_protocol::{
-    ErrorCode, MeshError, Result, state::Role, statement::Session, step::Step, versions::AMBIGUOUS_TEXT,
+    ErrorCode, MeshError, Result,
+    state::{PoolTerms, Role},
+    statement::Session,
+    step::Step,
+    versions::AMBIGUOUS_TEXT,
 };
 
 pub use super::prepared::Prepared;
-use super::{crew::count_workers, prepared, restart::Restarts, state::Query};
+use super::{crew::lay_out_workers, prepared, progress::Progress, state::Query};
 use crate::{
     NodeCtx,
-    coordinator::{Coordinator, HANDLE_WAIT_MAX, catalog::requested, edges::LiveEdges, handle_within},
+    coordinator::{
+        Coordinator, HANDLE_WAIT_MAX,
+        catalog::requested,
+        edges::{LiveEdges, PoolEdges},
+        handle_within,
+    },
     disclosure::{FORBIDDEN_COLUMN, find_hidden_column},
     policy::port::visibility_of,
     ports::planner::{Grant, PlanRequest, Planner, References},
@@ -42,16 +50,26 @@ pub fn request(
     references: &References,
     grant: &Grant,
 ) -> PlanRequest {
+    request_in_pool(coordinator, session, references, grant, None)
+}
+
+fn request_in_pool(
+    coordinator: &Arc<Coordinator>,
+    session: &Session,
+    references: &References,
+    grant: &Grant,
+    pool: Option<&Arc<PoolTerms>>,
+) -> PlanRequest {
     PlanRequest {
         grant: grant.clone(),
         statement: references.statement.clone(),
         parameters: None,
         fallback: Default::default(),
-        workers: count_workers(&coordinator.ctx, &session.principal, grant.tables()),
+        workers: lay_out_workers(&coordinator.ctx, &session.principal, grant.tables(), pool.map(Arc::as_ref)),
         catalog: references.catalog.clone(),
         options: session.options.clone(),
         system: coordinator.features.open_system_tables(coordinator.clone(), session.clone()),
-        edges: Arc::new(LiveEdges(coordinator.ctx.clone())),
+        edges: Arc::new(PoolEdges { live: LiveEdges(coordinator.ctx.clone()), pool: pool.cloned() }),
         steps: Vec::new(),
     }
 }
@@ -62,19 +80,18 @@ pub(super) async fn plan(
     query: &Query,
     authorized: prepared::Authorized,
     explained: Vec<(Step, String)>,
-    restarts: &Restarts,
-    cores: Cores,
+    progress: &Progress,
 ) -> Result<Planned> {
     let coordinator = &query.coordinator;
     let prepared::Authorized { references, grant } = &authorized;
     let planner = planner(query.ctx()).await?;
     let request = PlanRequest {
         parameters: query.parameters.clone(),
-        fallback: restarts.fallback(),
+        fallback: progress.restarts.fallback(),
         steps: explained,
-        ..request(coordinator, &query.session, references, grant)
+        ..request_in_pool(coordinator, &query.session, references, grant, progress.pool.terms.as_ref())
     };
-    match planner.plan(query.id, request, cores).await {
+    match planner.plan(query.id, request, progress.cores).await {
         Ok(None) => Ok(Planned::Later((authorized.references, authorized.grant))),
         Ok(Some(plan)) => {
             query.history.note_plan(plan.get_outline(), &plan.times());

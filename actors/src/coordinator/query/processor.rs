@@ -3,14 +3,12 @@
 use std::{
     pin::Pin,
     task::{Context, Poll},
-    time::Duration,
 };
 
 use arrow::array::RecordBatch;
 use futures::{Stream, StreamExt, stream::BoxStream};
 use greylag_cluster::environment::LaneClock;
 use greylag_protocol::Result;
-use parking_lot::Mutex;
 
 use super::state::Query;
 
@@ -20,37 +18,32 @@ use super::state::Query;
 /// which it is polled counts.
 pub(super) struct ProcessorWatch<'a> {
     query: &'a Query,
-    lane: Option<LaneClock>,
-    /// The lane's time that the meter has already.
-    counted: Mutex<Duration>,
+    has_lane: bool,
 }
 
 impl<'a> ProcessorWatch<'a> {
     /// The caller is on the threads of the run.
     pub(super) fn start(query: &'a Query) -> Self {
-        Self { query, lane: LaneClock::start(), counted: Mutex::default() }
+        let lane = LaneClock::start();
+        let has_lane = lane.is_some();
+        query.runs.meter.follow_lane(lane);
+        Self { query, has_lane }
     }
 
     /// Returns the rows of the run's plan, whose computing is counted.
     pub(super) fn watch(&self, batches: BoxStream<'a, Result<RecordBatch>>) -> BoxStream<'a, Result<RecordBatch>> {
-        match self.lane {
-            Some(_) => batches,
-            None => Box::pin(Watched { batches, query: self.query }),
-        }
+        if self.has_lane { batches } else { Box::pin(Watched { batches, query: self.query }) }
     }
 
     /// Brings the meter up to date.
     pub(super) fn count(&self) {
-        let Some(lane) = &self.lane else { return };
-        let now = lane.read();
-        let before = std::mem::replace(&mut *self.counted.lock(), now);
-        self.query.runs.meter.computed(now.saturating_sub(before));
+        self.query.runs.meter.count_lane();
     }
 }
 
 impl Drop for ProcessorWatch<'_> {
     fn drop(&mut self) {
-        self.count();
+        self.query.runs.meter.follow_lane(None);
     }
 }
 

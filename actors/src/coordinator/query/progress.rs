@@ -9,6 +9,7 @@ use greylag_protocol::{MeshError, dialect::Translation};
 use super::{
     partial::Omissions,
     pins::Pins,
+    pool::PoolChoice,
     prepared::{Authorized, Prepared},
     quota::ChargeAccount,
     restart::Restarts,
@@ -30,6 +31,7 @@ pub(super) struct Progress {
     /// Set once the text has been parsed.
     pub statement: Option<Arc<dyn ParsedStatement>>,
     pub pins: Pins,
+    pub pool: PoolChoice,
     pub omissions: Omissions,
     /// Set if the result is to be kept in the result cache.
     pub miss: Option<Miss>,
@@ -54,6 +56,7 @@ impl Progress {
             described,
             translation: None,
             pins: Pins::default(),
+            pool: PoolChoice::begin(query),
             omissions: Omissions::default(),
             miss: None,
             account: None,

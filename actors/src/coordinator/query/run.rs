@@ -10,6 +10,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result, SourceName, TraceId,
     owner::Owner,
     resume::Digests,
+    state::PoolTerms,
     statement::{BatchStream, Delivery},
     trace::TraceParent,
 };
@@ -46,6 +47,7 @@ pub(super) struct RunInputs<'a> {
     pub query: &'a Query,
     pub prepared: &'a Prepared,
     pub pins: &'a Pins,
+    pub pool: Option<&'a Arc<PoolTerms>>,
     pub restarts: &'a Restarts,
     /// The parent for the spans of what the run does on other nodes.
     pub span: Option<TraceParent>,
@@ -53,6 +55,8 @@ pub(super) struct RunInputs<'a> {
 
 pub struct Run {
     pub facts: Arc<RunFacts>,
+    /// The statement's pool. Only its own coordinator knows it.
+    pub(super) pool: Option<Arc<PoolTerms>>,
     delivery: Delivery,
     merge_order: MergeOrder,
     /// Snapshots of the statement or its transaction, and those of this run.
@@ -71,7 +75,7 @@ pub struct Run {
 
 impl Run {
     pub(super) fn new(inputs: RunInputs<'_>) -> Arc<Self> {
-        let RunInputs { query, prepared, pins, restarts, span } = inputs;
+        let RunInputs { query, prepared, pins, pool, restarts, span } = inputs;
         let coordinator = &query.coordinator;
         let facts = Arc::new(RunFacts {
             ctx: query.ctx().clone(),
@@ -95,6 +99,8 @@ impl Run {
             meter: query.runs.meter.clone(),
             digests: query.runs.digests.clone(),
             compares_tables: restarts.compares_tables(),
+            pool: pool.map(|pool| pool.memory.clone()).unwrap_or_default(),
+            is_distributed: prepared.plan.is_distributed(),
         });
         let pinned = pins.snapshots.clone();
         let mut unpinned = prepared.plan.subqueries();
@@ -107,7 +113,7 @@ impl Run {
             query.runs.merge_order.lock().clear();
         }
         let run = Self::assemble(facts, query.session.options.delivery, pinned, snapshots);
-        Arc::new(Self { merge_order: query.runs.merge_order.clone(), ..run })
+        Arc::new(Self { merge_order: query.runs.merge_order.clone(), pool: pool.cloned(), ..run })
     }
 
     /// The part of another coordinator's run that this node has.
@@ -135,6 +141,8 @@ impl Run {
             meter: Arc::default(),
             digests: Digests::default(),
             compares_tables: brief.compares_tables,
+            pool: brief.pool,
+            is_distributed: true,
         });
         let pinned = brief.snapshots.into_iter().collect();
         Arc::new(Self { is_hosted: true, ..Self::assemble(facts, brief.delivery, pinned, Snapshots::none()) })
@@ -148,6 +156,7 @@ impl Run {
     ) -> Self {
         Self {
             facts,
+            pool: None,
             merge_order: MergeOrder::default(),
             is_hosted: false,
             delivery,
@@ -202,6 +211,7 @@ impl Run {
             compares_tables: facts.compares_tables,
             snapshots: snapshots.into_iter().collect(),
             span: facts.span,
+            pool: facts.pool.clone(),
         })
     }
 

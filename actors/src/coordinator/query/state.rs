@@ -50,6 +50,7 @@ use crate::{
     disclosure,
     history::{QueryEntry, QueryRecord, Stage},
     limits::admission_queue::Permit,
+    pools::Place,
     ports::planner::MergeOrder,
     roles::drain::Busy,
     task::caught,
@@ -162,6 +163,8 @@ struct Caller {
 struct Held {
     admission: Option<Admission>,
     permit: Option<Arc<Permit>>,
+    /// Set once the statement has been admitted to a pool.
+    place: Option<Place>,
     _under_way: Option<Arc<UnderWay>>,
     registered: Registered,
     _busy: Busy,
@@ -228,6 +231,7 @@ impl Query {
                     held: Mutex::new(Some(Held {
                         admission: request.admission,
                         permit: None,
+                        place: None,
                         _under_way: None,
                         registered,
                         _busy: request.busy,
@@ -258,6 +262,25 @@ impl Query {
         if let Some(held) = self.life.held.lock().as_mut() {
             held.permit = Some(permit);
         }
+    }
+
+    /// Gives the permit back while the statement waits in its pool.
+    pub(super) fn release_permit(&self) {
+        let permit = self.life.held.lock().as_mut().and_then(|held| held.permit.take());
+        // This may admit other statements, so the lock is not held.
+        drop(permit);
+    }
+
+    /// Keeps the statement's place in its pool until the statement ends.
+    pub(super) fn hold_place(&self, place: Place) {
+        if let Some(held) = self.life.held.lock().as_mut() {
+            held.place = Some(place);
+        }
+    }
+
+    /// Returns the pool that has admitted the statement.
+    pub(super) fn find_pool(&self) -> Option<String> {
+        Some(self.life.held.lock().as_ref()?.place.as_ref()?.get_pool().to_owned())
     }
 
     /// Keeps the statement among the running ones of the audit log until its record is handed in.
@@ -371,6 +394,7 @@ impl Query {
         span::end(held.span, &self.history, &self.findings, error.as_ref().map(|error| error.code));
         // Whoever has got its error must no longer find it.
         drop(held.registered);
+        drop(held.place);
         match (self.life.caller.lock().take(), error.clone()) {
             // A caller that has gone needs no answer.
             (Some(caller), Some(error)) => drop(caller.announce.send(Err(error))),

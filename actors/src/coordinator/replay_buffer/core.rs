@@ -56,6 +56,11 @@ impl BufferedBatch {
         Self { content: digests.of(&batch), bytes: bytes_of(&batch), batch, key: None }
     }
 
+    /// For rows that no other attempt is meant to reproduce. One that tries finds them different.
+    pub fn without_digest(batch: RecordBatch) -> Self {
+        Self { content: 0, bytes: bytes_of(&batch), batch, key: None }
+    }
+
     /// For rows ordered by an integer column.
     pub fn by_key(batch: RecordBatch, column: Option<usize>, digests: &Digests) -> Self {
         let key = column.and_then(|column| last_key(&batch, column));

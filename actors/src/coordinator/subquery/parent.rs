@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use greylag_protocol::{
     Epoch, MeshError, NodeId, QueryId, TraceId, owner::Owner, resume::Digests, source_role::SourceRoles,
-    trace::TraceParent,
+    state::PoolMemory, trace::TraceParent,
 };
 use ractor::ActorCell;
 use tokio::time::Instant;
@@ -59,4 +59,8 @@ pub struct RunFacts {
     pub digests: Digests,
     /// Whether edges look for changed tables.
     pub compares_tables: bool,
+    /// The limits that the statement has in its pool.
+    pub pool: PoolMemory,
+    /// Whether the plan has stages, and so does not depend on the order of the rows of large tables.
+    pub is_distributed: bool,
 }

@@ -120,6 +120,7 @@ async fn local(arguments: &AttemptArguments, entry: &AttemptEntry) -> Result<(),
     let AttemptArguments { facts, plan, id, buffer, .. } = arguments;
     still_decided(&facts.ctx, facts.epoch)?;
     let edge = local_edge(&facts.ctx, &plan.source)?;
+    let is_direct = reads_directly(arguments);
     let subquery = LocalSubquery {
         sql: plan.sql.clone(),
         schema: plan.schema.clone(),
@@ -133,6 +134,8 @@ async fn local(arguments: &AttemptArguments, entry: &AttemptEntry) -> Result<(),
             definitions: definitions(arguments),
             part: plan.part,
             role: facts.roles.get(&plan.source).cloned(),
+            pool: facts.pool.clone(),
+            is_direct,
         },
     };
     let answer = edge.query(subquery).await?;
@@ -141,7 +144,10 @@ async fn local(arguments: &AttemptArguments, entry: &AttemptEntry) -> Result<(),
     let mut batches = answer.rows;
     let mut rows = 0;
     while let Some(batch) = batches.next().await {
-        let buffered = BufferedBatch::by_key(batch?, key_column(plan), &facts.digests);
+        let buffered = match is_direct {
+            true => BufferedBatch::without_digest(batch?),
+            false => BufferedBatch::by_key(batch?, key_column(plan), &facts.digests),
+        };
         let count = buffered.batch.num_rows() as u64;
         entry.received(count, buffered.bytes);
         rows += count;
@@ -149,6 +155,13 @@ async fn local(arguments: &AttemptArguments, entry: &AttemptEntry) -> Result<(),
     }
     buffer.complete(Verified::in_process(id.attempt, rows))?;
     Ok(())
+}
+
+/// Returns whether a task takes the rows of files from the edge beside it as they come, without a digest. Such an edge
+/// fails with its node, and so with the task. If it fails alone, no other attempt can continue, and the task runs again.
+fn reads_directly(AttemptArguments { facts, plan, options, .. }: &AttemptArguments) -> bool {
+    let is_part_of_files = plan.part.is_some_and(|part| part.row_groups.is_some());
+    facts.is_distributed && is_part_of_files && plan.keyset.is_none() && options.resume.is_empty()
 }
 
 async fn remote(
@@ -205,6 +218,7 @@ fn call(arguments: &AttemptArguments, parent: Option<TraceParent>) -> Result<Edg
         definitions: definitions(arguments),
         part: plan.part,
         role: facts.roles.get(&plan.source).cloned(),
+        pool: facts.pool.clone(),
     };
     let payload = wire::encode(&subquery, REQUEST_BYTES_MAX)?;
     let signature = ctx.mesh.sign(&payload);

@@ -65,10 +65,11 @@ async fn start(
 ) -> Result<BatchStream> {
     let (tables, planned) = plan_subquery(&*source, &query.sql, &basis).await?;
     let last_read = Arc::new(LastRead::default());
-    let memory = source.get_sessions().memory.query();
+    let memory = source.get_sessions().memory.within_pool(&basis.pool).query();
+    let keeps_order = planned.keeps_order && !basis.is_direct;
     let batch_rows = batch_rows(&planned.plan, &tables, &memory).map_err(fault)?.min(query.batch_rows);
     let batch_rows = source.get_sessions().limit_batch(batch_rows);
-    let mut session = SubquerySession::new(tables.state.clone(), memory.clone(), batch_rows, planned.keeps_order)
+    let mut session = SubquerySession::new(tables.state.clone(), memory.clone(), batch_rows, keeps_order)
         .for_part(basis.part)
         .with_extension(last_read.clone());
     if let Some(keys) = TopKeys::find(&planned.plan) {
@@ -77,7 +78,7 @@ async fn start(
     let bounded = add_top_bound(&planned.plan, &tables, &session, &stop).await.map_err(fault)?;
     let plan = session.operators(bounded.as_ref().unwrap_or(&planned.plan)).await.map_err(fault)?;
     let casts = casts(&plan, &query.schema)?;
-    let is_uneven = planned.keeps_order && plan.exists(|node| Ok(node.is::<SelectiveScanExec>())).map_err(fault)?;
+    let is_uneven = keeps_order && plan.exists(|node| Ok(node.is::<SelectiveScanExec>())).map_err(fault)?;
     let plan = stoppable(plan, &stop).map_err(fault)?;
     let context = session.task_ctx();
     let mut tasks = JoinSet::new();

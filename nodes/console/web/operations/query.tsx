@@ -133,6 +133,7 @@ function Summary({
           "From the cache": formatCacheHit(query.cache, query.cache_age_ms),
           "Failed attempts": attempts.filter(({ state }) => state === "failed").length || null,
           "Repeated runs": query.restarts || null,
+          Pool: query.pool,
           Coordinator: coordinator,
           Gateway: query.gateway,
         }}

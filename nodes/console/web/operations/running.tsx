@@ -24,6 +24,7 @@ export interface QueryRow {
   restarts: number;
   workers: string | null;
   repeated_tasks: string | null;
+  pool: string | null;
 }
 
 export interface AttemptRow {
@@ -45,7 +46,7 @@ export interface AttemptRow {
 
 const QUERIES_MAX = 50;
 const QUERIES_SQL = `SELECT query, principal, state, left(sql, 400) AS sql, started, queue_position, rows, restarts, workers,
-  repeated_tasks FROM system.queries WHERE state NOT IN ('done', 'failed', 'cancelled') ORDER BY started LIMIT ${QUERIES_MAX}`;
+  repeated_tasks, pool FROM system.queries WHERE state NOT IN ('done', 'failed', 'cancelled') ORDER BY started LIMIT ${QUERIES_MAX}`;
 const ATTEMPTS_SQL = `SELECT query, ordinal, attempt, source, edge, state, rows, rows_expected FROM system.subqueries
   WHERE query IN (SELECT query FROM system.queries WHERE state NOT IN ('done', 'failed', 'cancelled')) ORDER BY ordinal, attempt LIMIT 2000`;
 
@@ -85,6 +86,7 @@ export function Running(): JSX.Element {
                 </div>
                 <p class="muted">
                   {row.principal} · {formatMicros(Math.max(0, now - Date.parse(row.started)) * 1000)}
+                  {row.pool && ` · pool ${row.pool}`}
                   {row.queue_position !== null && ` · number ${row.queue_position} in the queue`}
                   {row.restarts > 0 && ` · ${countThings(row.restarts, "repeated run")}`}
                   {row.repeated_tasks && ` · ${countThings(listRepeatedTasks(row).length, "repeated task")}`}

@@ -18,6 +18,7 @@ import { Explorer } from "../graphql/explorer";
 import { Events } from "../operations/events";
 import { Nodes } from "../operations/nodes";
 import { Overview } from "../operations/overview";
+import { Pools } from "../operations/pools";
 import { Queries } from "../operations/queries";
 import { QueryPage } from "../operations/query";
 import { Workbench } from "../workbench/workbench";
@@ -47,6 +48,7 @@ export const SECTIONS: Section[] = [
       { path: "queries", title: "Queries", View: Queries },
       { path: "query", title: "Query", View: QueryPage, under: "queries" },
       { path: "nodes", title: "Nodes", View: Nodes },
+      { path: "pools", title: "Pools", View: Pools },
       { path: "events", title: "Events", View: Events },
     ],
   },

@@ -12,6 +12,7 @@ mod governance;
 mod look_ups;
 mod peers;
 mod peers_args;
+mod pools;
 mod ratios;
 mod smoke;
 mod source;

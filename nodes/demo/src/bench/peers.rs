@@ -18,6 +18,7 @@ use super::{
     first_runs::{Bucket, FirstRuns, Layout},
     look_ups::{self, CLIENTS, Protocol},
     peers_args::{PeersArgs, Workload},
+    pools::measure_pools,
     source::describe_source,
     spilling::measure_spilling,
     suite::{CLICKS, GROUPS, Suite},
@@ -153,7 +154,8 @@ async fn measure_tpcds(dir: &Path, args: &PeersArgs, tally: &mut Tally) -> anyho
 async fn measure_workers(dir: &Path, args: &PeersArgs, tally: &mut Tally) -> anyhow::Result<Vec<Row>> {
     let is_wanted = |workload: Workload| args.only.contains(&workload);
     let mut rows = Vec::new();
-    if ![Workload::Workers, Workload::LargeJoin, Workload::LostWorker, Workload::Shares].into_iter().any(is_wanted) {
+    let all = [Workload::Workers, Workload::LargeJoin, Workload::LostWorker, Workload::Pools, Workload::Shares];
+    if !all.into_iter().any(is_wanted) {
         return Ok(rows);
     }
     let workers = Workers::generate(dir, args.scale)?;
@@ -165,6 +167,10 @@ async fn measure_workers(dir: &Path, args: &PeersArgs, tally: &mut Tally) -> any
     }
     if is_wanted(Workload::LostWorker) {
         rows.extend(workers.measure_lost_worker(args.rounds, tally).await?);
+    }
+    if is_wanted(Workload::Pools) {
+        let (mesh, _dir) = workers.start_pinned(2).await?;
+        rows.extend(measure_pools(&mesh, args.rounds, tally).await?);
     }
     if is_wanted(Workload::Shares) {
         for nodes in [2, 4, 8] {

@@ -55,6 +55,8 @@ pub(super) enum Workload {
     LargeJoin,
     /// That join with its stages' output kept, while one of the workers is killed
     LostWorker,
+    /// Look-ups in one pool while another is saturated
+    Pools,
     /// The busiest of 2, 4 and 8 workers
     Shares,
     /// TPC-H on Parquet files

@@ -47,7 +47,10 @@ impl Times {
         let mean = (ratios.iter().map(|(ratio, _)| ratio.ln()).sum::<f64>() / ratios.len() as f64).exp();
         let worst: Vec<String> =
             ratios.iter().take(WORST).map(|(ratio, query)| format!("q{query} {ratio:.1}x")).collect();
-        let measured = format!("{mean:.2}x over {} queries; worst {}", ratios.len(), worst.join(", "));
+        let measured = match ratios.len() {
+            1 => times(Some(mean)),
+            count => format!("{mean:.2}x over {count} queries; worst {}", worst.join(", ")),
+        };
         (format!("{workload}, against {peer}"), measured, reach)
     }
 }

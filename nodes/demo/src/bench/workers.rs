@@ -82,7 +82,7 @@ impl Workers {
     }
 
     /// A node counts its cores when it starts.
-    async fn start_pinned(&self, nodes: usize) -> anyhow::Result<(DemoMesh, tempfile::TempDir)> {
+    pub(super) async fn start_pinned(&self, nodes: usize) -> anyhow::Result<(DemoMesh, tempfile::TempDir)> {
         let (mut mesh, dir) = self.start_mesh(nodes, |_| {}).await?;
         for (core, process) in mesh.processes.iter_mut().enumerate() {
             process.kill()?;
@@ -113,7 +113,7 @@ impl Workers {
                 tally.check_rows(query.sql, &results[0].0, &results[1].0)?;
             }
         }
-        Ok(times.compare("first runs of TPC-H, two workers with one core each", "two", "one", "<= 0.7x"))
+        Ok(times.compare("first runs of TPC-H, two workers with one core each", "two", "one", "<= 0.6x"))
     }
 
     pub(super) async fn measure_large_join(&self, tally: &mut Tally) -> anyhow::Result<Row> {

@@ -1,13 +1,16 @@
-//! The operators of common tables that are computed once. Their rows stay in memory until the run ends.
+//! The operators of common tables that are computed once. Their rows stay in the coordinator's memory until the run ends,
+//! and tasks that use them fetch them from there.
 //!
 //! INVARIANT: all are read before the first row leaves, so that a statement can be planned again if one of them fails.
 
 use std::{
     fmt,
+    ops::Range,
     sync::{Arc, OnceLock, Weak},
 };
 
-use arrow::array::RecordBatch;
+use arrow::{array::RecordBatch, datatypes::SchemaRef};
+use async_trait::async_trait;
 use datafusion::{
     common::{
         DataFusionError, Result, Statistics, internal_datafusion_err, internal_err, runtime::SpawnedTask,
@@ -25,17 +28,22 @@ use datafusion::{
         stream::RecordBatchStreamAdapter,
     },
 };
+use datafusion_distributed::DistributedTaskContext;
 use futures::{
-    FutureExt, TryStreamExt,
+    FutureExt, StreamExt, TryStreamExt,
     future::{BoxFuture, Shared, try_join_all},
     stream,
 };
-use greylag_protocol::row_bytes::batch_bytes;
+use greylag_protocol::{ipc::encode_schema, row_bytes::batch_bytes, statement::BatchStream};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     catalog::conform::conform, error::external, operator_methods, optimizer::common_tables::nodes::CommonScan,
     pushdown::estimate_row_bytes, thresholds::SHARED_ROWS_MAX,
 };
+
+/// Tasks fetch a table in so many slices, which they divide among them.
+const SLICES: usize = 64;
 
 /// The root of a plan with common tables: its inputs are their definitions, and last the operators that use them.
 #[derive(Debug)]
@@ -57,7 +65,7 @@ struct Table {
 type Reading = Shared<BoxFuture<'static, Result<Arc<Kept>, Arc<DataFusionError>>>>;
 
 #[derive(Debug)]
-struct Kept {
+pub(super) struct Kept {
     batches: Vec<RecordBatch>,
     _memory: MemoryReservation,
 }
@@ -134,29 +142,105 @@ impl ExecutionPlan for CommonTablesExec {
     }
 }
 
-/// One use. Its partitions take the batches in turn.
+/// Brings a task the rows of the coordinator's common tables.
+#[async_trait]
+pub(super) trait RemoteRows: Send + Sync {
+    /// Returns a stream for each of these slices: see [`Kept::read_slice`].
+    async fn read_slices(&self, table: usize, slices: Range<u32>) -> greylag_protocol::Result<Vec<BatchStream>>;
+}
+
+/// Uses in a task find it among the extensions of their configuration.
+pub(super) struct RemoteTables(pub(super) Arc<dyn RemoteRows>);
+
+impl Kept {
+    /// Returns one of the [`SLICES`] into which the batches are dealt.
+    pub(super) fn read_slice(self: Arc<Self>, slice: u32) -> BatchStream {
+        let own = (slice as usize..self.batches.len()).step_by(SLICES);
+        stream::iter(own).map(move |at| Ok(self.batches[at].clone())).boxed()
+    }
+
+    pub(super) fn count_rows(&self) -> usize {
+        self.batches.iter().map(RecordBatch::num_rows).sum()
+    }
+
+    /// Returns whether the rows have types that can be sent to other nodes.
+    pub(super) fn can_be_sent(&self) -> bool {
+        self.batches.first().is_none_or(|batch| encode_schema(&batch.schema()).is_ok())
+    }
+}
+
+/// Returns the rows of a common table of the plan that has this context, once they are complete.
+pub(super) async fn await_rows(number: usize, context: Arc<TaskContext>) -> Result<Arc<Kept>> {
+    let tables = context.session_config().get_extension::<TablesOfRun>().and_then(|run| run.0.upgrade());
+    let reading = tables.and_then(|tables| Some(tables.0.get(number)?.read_rows(context)));
+    let unknown = || internal_datafusion_err!("a plan reads an unknown common table");
+    reading.ok_or_else(unknown)?.await.map_err(DataFusionError::Shared)
+}
+
+/// One use. Its partitions take the batches in turn, and in a stage those of all its tasks do.
 #[derive(Debug)]
 pub(super) struct CommonScanExec {
-    scan: CommonScan,
+    used: CommonUse,
     properties: Arc<PlanProperties>,
+}
+
+/// All that a task has to know of a use, except its schema.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct CommonUse {
+    pub(super) number: usize,
+    columns: Vec<usize>,
+    /// The estimated rows.
+    rows: Option<usize>,
+    partitions: usize,
 }
 
 impl CommonScanExec {
     pub(super) fn new(scan: &CommonScan, partitions: usize) -> Self {
-        let is_small = scan.size.as_ref().is_some_and(|size| size.rows <= SHARED_ROWS_MAX as f64);
+        let rows = scan.size.as_ref().map(|size| size.rows as usize);
+        let partitions = if rows.is_some_and(|rows| rows <= SHARED_ROWS_MAX) { 1 } else { partitions };
+        let used = CommonUse { number: scan.number, columns: scan.columns.clone(), rows, partitions };
+        Self::from_use(used, Arc::clone(scan.schema.inner()))
+    }
+
+    pub(super) fn from_use(used: CommonUse, schema: SchemaRef) -> Self {
         let properties = PlanProperties::new(
-            EquivalenceProperties::new(Arc::clone(scan.schema.inner())),
-            Partitioning::UnknownPartitioning(if is_small { 1 } else { partitions }),
+            EquivalenceProperties::new(schema),
+            Partitioning::UnknownPartitioning(used.partitions),
             EmissionType::Final,
             Boundedness::Bounded,
         );
-        Self { scan: scan.clone(), properties: Arc::new(properties) }
+        Self { used, properties: Arc::new(properties) }
+    }
+
+    /// Returns the same use with the number of rows that the table has turned out to have.
+    pub(super) fn with_rows(&self, rows: usize) -> Self {
+        Self { used: CommonUse { rows: Some(rows), ..self.used.clone() }, properties: Arc::clone(&self.properties) }
+    }
+
+    pub(super) fn get_use(&self) -> &CommonUse {
+        &self.used
+    }
+}
+
+impl CommonUse {
+    async fn read_partition(self, partition: usize, context: Arc<TaskContext>) -> Result<BatchStream> {
+        let Some(remote) = context.session_config().get_extension::<RemoteTables>() else {
+            let kept = await_rows(self.number, context).await?;
+            let own = (partition..kept.batches.len()).step_by(self.partitions);
+            return Ok(stream::iter(own).map(move |at| Ok(kept.batches[at].clone())).boxed());
+        };
+        let task = DistributedTaskContext::from_ctx(&context);
+        let readers = task.task_count * self.partitions;
+        let reader = task.task_index * self.partitions + partition;
+        let begin = |reader: usize| (reader * SLICES / readers) as u32;
+        let slices = remote.0.read_slices(self.number, begin(reader)..begin(reader + 1)).await.map_err(external)?;
+        Ok(stream::select_all(slices).boxed())
     }
 }
 
 impl DisplayAs for CommonScanExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "CommonScanExec: table={}", self.scan.number + 1)
+        write!(f, "CommonScanExec: table={}", self.used.number + 1)
     }
 }
 
@@ -164,23 +248,17 @@ impl ExecutionPlan for CommonScanExec {
     operator_methods!(name("CommonScanExec"), properties(properties), no_inputs, no_expressions);
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let (number, columns, schema) = (self.scan.number, self.scan.columns.clone(), self.schema());
-        let partitions = self.properties.partitioning.partition_count();
-        let rows = stream::once(async move {
-            let tables = context.session_config().get_extension::<TablesOfRun>().and_then(|run| run.0.upgrade());
-            let reading = tables.and_then(|tables| Some(tables.0.get(number)?.read_rows(context)));
-            let unknown = || internal_datafusion_err!("a plan reads an unknown common table");
-            let kept = reading.ok_or_else(unknown)?.await.map_err(DataFusionError::Shared)?;
-            let own = (partition..kept.batches.len()).step_by(partitions);
-            let select = move |at: usize| conform(kept.batches[at].project(&columns)?, &schema).map_err(external);
-            Ok::<_, DataFusionError>(stream::iter(own.map(select)))
-        });
-        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.try_flatten())))
+        let columns = self.used.columns.clone();
+        let schema = self.schema();
+        let select = move |batch: Result<RecordBatch>| conform(batch?.project(&columns)?, &schema).map_err(external);
+        let reading = stream::once(self.used.clone().read_partition(partition, context));
+        let rows = reading.map_ok(|batches| batches.map_err(external)).try_flatten().map(select);
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
 
     fn statistics_from_inputs(&self, _: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
         let mut statistics = Statistics::new_unknown(&self.schema());
-        if let Some(rows) = self.scan.size.as_ref().map(|size| size.rows as usize) {
+        if let Some(rows) = self.used.rows {
             let row_bytes = estimate_row_bytes(self.schema().fields());
             statistics.num_rows = Precision::Inexact(rows);
             statistics.total_byte_size = Precision::Inexact(rows.saturating_mul(row_bytes));

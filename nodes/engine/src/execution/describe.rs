@@ -85,5 +85,5 @@ fn answer(names: &[&str], columns: Vec<(DataType, ArrayRef)>) -> Result<FixedPla
     let columns = columns.into_iter().map(|(_, column)| column).collect();
     let answer = RecordBatch::try_new(Arc::new(Schema::new(fields)), columns)
         .map_err(|error| MeshError::internal(format!("the description of a table failed: {error}")))?;
-    Ok(FixedPlan { answer, parameters: Arc::new(Schema::empty()) })
+    Ok(FixedPlan { answer, parameters: Arc::new(Schema::empty()), cost: None })
 }

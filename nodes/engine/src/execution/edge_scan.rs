@@ -38,7 +38,7 @@ use greylag_protocol::MeshError;
 
 use super::{
     distributed::staged::Dispatch,
-    dynamic_filter::{self, KeyFilter, Required},
+    dynamic_filter::{self, KeyFilter, RemoteKeys, Required},
     read_ahead::{is_worth_reading_ahead, read_ahead},
     shared_scans::{Place, SharedScan},
 };
@@ -55,6 +55,8 @@ pub(crate) struct Run {
     pub(crate) same: BTreeMap<u32, (Place, Arc<SharedScan>)>,
     /// Set at the coordinator of a plan with stages.
     pub(crate) dispatch: Option<Arc<Dispatch>>,
+    /// Set in a task.
+    pub(crate) remote_keys: Option<Arc<dyn RemoteKeys>>,
 }
 
 /// Executes one sub-query as a leaf of the plan.
@@ -161,12 +163,17 @@ impl ExecutionPlan for EdgeScanExec {
             return Err(external(MeshError::internal("a plan requests an unknown sub-query")));
         };
         // A sub-query that takes the keys of a join has to wait for them.
-        let is_early =
-            filters.is_empty() && is_worth_reading_ahead(&run.subqueries[position], &run.subqueries, &*run.opener);
+        let remote_keys = run.remote_keys.clone().filter(|remote| remote.has_keys(scan.ordinal));
+        let is_early = filters.is_empty()
+            && remote_keys.is_none()
+            && is_worth_reading_ahead(&run.subqueries[position], &run.subqueries, &*run.opener);
         let opened = futures::stream::once(async move {
             let subquery = &run.subqueries[position];
-            let filters = if run.opener.accepts_join_keys(&scan.source) { &filters[..] } else { &[] };
-            let narrowed = match dynamic_filter::required(filters)? {
+            let required = match run.opener.accepts_join_keys(&scan.source) {
+                true => await_required(scan.ordinal, &filters, remote_keys).await?,
+                false => Required::default(),
+            };
+            let narrowed = match required {
                 Required::NoRows => {
                     let _ = sent.set("a join has no keys".to_owned());
                     return Ok(futures::stream::empty().boxed());
@@ -221,6 +228,15 @@ impl ExecutionPlan for EdgeScanExec {
     ) -> Result<FilterPushdownPropagation<Arc<dyn ExecutionPlan>>> {
         Ok(FilterPushdownPropagation::all_unsupported(result))
     }
+}
+
+/// Returns what the joins of this process and those of other stages require of a sub-query.
+async fn await_required(ordinal: u32, filters: &[KeyFilter], remote: Option<Arc<dyn RemoteKeys>>) -> Result<Required> {
+    let remote = match remote {
+        Some(remote) => remote.await_keys(ordinal).await?,
+        None => Required::default(),
+    };
+    Ok(dynamic_filter::required(filters)?.and(remote))
 }
 
 /// The ordering that the plan may rely on: that of the key, if there is one.

@@ -22,7 +22,8 @@ use greylag_ports::{
     stop::Stop,
 };
 use greylag_protocol::{
-    Result, SourceName, schema::Dialect, statement::BatchStream, step::StepTimes, text::zone::Zone,
+    Result, SourceName, schema::Dialect, state::StatementCost, statement::BatchStream, step::StepTimes,
+    text::zone::Zone,
 };
 use parking_lot::Mutex;
 
@@ -35,7 +36,7 @@ use super::{
         staged::{Dispatch, mark_staged},
     },
     edge_scan::Run,
-    largest_source::largest_source,
+    largest_source::{largest_source, returns_little},
     merge::merged,
     operators::{equip, is_parallel, list_operators},
     outline::write_outline,
@@ -71,7 +72,7 @@ use crate::{
         workarounds::{computed_lists::mark_computed_lists, sorts::large_limits_apart},
     },
     pushdown::{
-        Cut,
+        Cut, estimate_cost,
         scan::{EdgeScan, list_undivided},
     },
     sql::semantics::names::as_written,
@@ -108,6 +109,8 @@ pub(crate) struct QueryPlan {
     staging: Option<Staging>,
     is_repeatable: bool,
     largest_source: Option<SourceName>,
+    returns_little: bool,
+    cost: Option<StatementCost>,
     /// Whether an operator keeps rows that cannot spill, and another plan could do without.
     can_save_memory: bool,
     bytes: usize,
@@ -142,6 +145,7 @@ impl QueryPlan {
     ) -> Result<Self> {
         let Optimized { plan, reads, reusable } = optimized;
         let can_spill = sessions.can_spill() && state.config().options().optimizer.prefer_hash_join;
+        let cost = request.workers.needs_cost.then(|| estimate_cost(&plan)).transpose().map_err(mesh_error)?;
         let plan = join_reorder::reorder_joins(plan).map_err(mesh_error)?;
         let Choice { cut, staging, is_repeatable } =
             choose_cut(plan, request, sessions.count_cores()).map_err(mesh_error)?;
@@ -177,6 +181,8 @@ impl QueryPlan {
             state,
             bytes: plan_bytes(&cut.plan).map_err(mesh_error)?,
             largest_source: if staging.is_some() { None } else { largest_source(&cut).map_err(mesh_error)? },
+            returns_little: returns_little(&cut.plan).map_err(mesh_error)?,
+            cost,
             plan: cut.plan,
             subqueries: Arc::new(subqueries),
             same,
@@ -215,6 +221,10 @@ impl QueryPlan {
         self.largest_source.as_ref()
     }
 
+    pub(crate) fn get_cost(&self) -> Option<StatementCost> {
+        self.cost
+    }
+
     pub(crate) fn same_rows(&self) -> &BTreeMap<u32, Place> {
         &self.same
     }
@@ -248,7 +258,7 @@ impl QueryPlan {
         let dispatch = || Arc::new(Dispatch::new(Arc::clone(&self.sessions), operators.memory.clone(), is_analyzed));
         let dispatch = self.staging.is_some().then(dispatch);
         let (subqueries, same) = (Arc::clone(&self.subqueries), shared_scans::of_run(&self.same));
-        let run = Arc::new(Run { opener, subqueries, same, dispatch: dispatch.clone() });
+        let run = Arc::new(Run { opener, subqueries, same, dispatch: dispatch.clone(), remote_keys: None });
         let context = self.sessions.make_context(self.state.config().clone().with_extension(run), &operators.memory);
         Ok(Started { rows: merged(&root, &context, order)?, root, dispatch })
     }
@@ -295,7 +305,8 @@ impl Operators {
     async fn plan(sessions: &Arc<Sessions>, state: &StatementState, plan: &LogicalPlan) -> DataFusionResult<Self> {
         // The coordinator's own tasks take from the same memory.
         let has_tasks = state.config().get_extension::<Spread>().is_some();
-        let memory = if has_tasks { sessions.memory().limit_tasks() } else { sessions.memory().query() };
+        let shared = sessions.find_memory(state.config());
+        let memory = if has_tasks { shared.limit_tasks() } else { shared.query() };
         let plan_part = async |plan: &LogicalPlan| match state.is_resumable() {
             true => resumable::operators(sessions, state, &memory, plan).await,
             false => operators(state, &memory, plan).await,
@@ -429,6 +440,14 @@ impl ExecutablePlan for Executable {
         self.0.largest_source()
     }
 
+    fn returns_little(&self) -> bool {
+        self.0.returns_little
+    }
+
+    fn get_cost(&self) -> Option<StatementCost> {
+        self.0.cost
+    }
+
     fn can_save_memory(&self) -> bool {
         self.0.can_save_memory
     }
@@ -458,6 +477,8 @@ impl ExecutablePlan for Executable {
 pub(crate) struct FixedPlan {
     pub(crate) answer: RecordBatch,
     pub(crate) parameters: SchemaRef,
+    /// The cost of the query that the answer explains.
+    pub(crate) cost: Option<StatementCost>,
 }
 
 impl ExecutablePlan for FixedPlan {
@@ -475,6 +496,14 @@ impl ExecutablePlan for FixedPlan {
 
     fn bytes(&self) -> usize {
         self.answer.get_array_memory_size()
+    }
+
+    fn get_cost(&self) -> Option<StatementCost> {
+        self.cost
+    }
+
+    fn has_answer(&self) -> bool {
+        true
     }
 
     fn execute(&self, _: Arc<dyn SubqueryOpener>) -> Result<BatchStream> {

@@ -5,8 +5,8 @@
 //! `whole` finds parts that an edge with DataFusion can run with all their joins. `rule` walks the rest, `remote_plan`
 //! is the part that is being collected for a source, `join` and `aggregate` decide when those can be added to it, and
 //! `parts` divides large ones. `convert` converts expressions, `ir` represents a `SELECT` and `dialects` turns it into
-//! SQL. `source_query` can add conditions to it later. `selectivity` and `estimate` guess sizes. `storage` knows which
-//! literals a source would truncate, and `casts` which columns it has to convert.
+//! SQL. `source_query` can add conditions to it later. `selectivity` and `estimate` guess sizes, and `cost` sums them.
+//! `storage` knows which literals a source would truncate, and `casts` which columns it has to convert.
 //!
 //! datafusion-federation is not used. Its provider, optimizer rule and planner would all have to be replaced, and its
 //! SQL writer gives wrong rows for TPC-H queries 4 and 22.
@@ -16,6 +16,7 @@ mod capability;
 mod casts;
 mod charset;
 mod convert;
+mod cost;
 mod dialects;
 mod estimate;
 mod hint;
@@ -33,6 +34,7 @@ mod sub_plan;
 mod whole;
 
 pub(crate) use convert::{keeps_value, name_column};
+pub(crate) use cost::estimate_cost;
 pub(crate) use dialects::find_capabilities;
 pub(crate) use estimate::{SEMI_SELECTIVITY, estimate_row_bytes, groups};
 pub(crate) use parts::Division;

@@ -49,7 +49,7 @@ pub(super) fn status(code: ErrorCode) -> StatusCode {
         Denied | ForeignSite | ScopeMissing | NotAllowed | NoDecision => StatusCode::FORBIDDEN,
         FrameTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         VersionConflict => StatusCode::CONFLICT,
-        QuotaExceeded | BudgetExceeded | RateExceeded => StatusCode::TOO_MANY_REQUESTS,
+        QuotaExceeded | BudgetExceeded | RateExceeded | PoolFull => StatusCode::TOO_MANY_REQUESTS,
         Deadline => StatusCode::GATEWAY_TIMEOUT,
         Internal => StatusCode::INTERNAL_SERVER_ERROR,
         _ if code.class() == ErrorClass::Permanent => StatusCode::BAD_REQUEST,

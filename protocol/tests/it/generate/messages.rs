@@ -288,7 +288,7 @@ enums! {
     ControlRequest {
         IssueBearer(0), Decide(0), Visibility(0), Probe, Cancel { query, principal }, JobProgress { job, principal, origin },
         CancelJob { job, principal }, ObserveQueries { reader }, ObserveSubqueries { reader }, ObserveActors, ObserveBounds, ObserveCircuits, ObserveAudit,
-        ObserveUsage, ObserveEvents, NoteJob { job, note }, ReserveTurns { key, count }, ObserveSigns,
+        ObserveUsage, ObserveEvents, NoteJob { job, note }, ReserveTurns { key, count }, ObserveSigns, ObservePools,
     }
     JobNote { Begins, Ended, Cancelled }
     ControlReply {
@@ -296,7 +296,7 @@ enums! {
         Subqueries { rows, truncated },
         Actors { rows, truncated }, Bounds { rows, truncated }, Circuits { rows, truncated },
         Usage { rows, truncated }, Audit { rows, truncated }, Events { rows, truncated }, Error(0),
-        JobNoted { begun, cancelled }, Turns(_), Signs(0),
+        JobNoted { begun, cancelled }, Turns(_), Signs(0), Pools(0),
     }
     JobState { Running, Done, Failed(0) }
     EdgeRequest { Query(0), GetSchema { source, epoch }, Ping { source, epoch }, Snapshot { source }, Pin { source, epoch, tables }, ListFiles { source }, Write { source, epoch, request }, Probe { spec, owner }, ListPrivileges { source, epoch, role }, RecallSchema { source, version, epoch } }
@@ -367,10 +367,10 @@ enums! {
         Mesh(0), Levels(0), Trial(0), ChaosPlan(0), Chaos(0), ChaosStopped(0), AppliedAll(0), Reassigned { memories },
         Problems(0),
     }
-    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0), User(0) }
+    ResourceId { Source(0), Policy(0), Tag(0), Attribute(0), Governance, Quota(0), View(0), Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0), User(0), Pool(0) }
     Resource {
         Source(0), Policy { id, text }, Tag { tag, places }, Attribute { name, kind }, Governance(0), Quota { key, limit }, View(0),
-        Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0), User(0),
+        Term(0), Description(0), Dashboard(0), Contract(0), Organisation(0), Trigger(0), User(0), Pool(0),
     }
     Chart { Table, Number, Line, Bar }
     HistoryKind { Queries, Subqueries, Events, Usage, Load, Requests, Audit }
@@ -416,7 +416,7 @@ structs! {
     QueryRow {
         query, coordinator, principal, organisation, agent, priority, gateway, state, sql, started_unix_ms,
         queue_position, epoch, times, rows, bytes, cost, restarts, error, own, ended_unix_ms, plan, workers,
-        missing_sources, cache, cache_age_ms, repeated_tasks,
+        missing_sources, cache, cache_age_ms, repeated_tasks, pool,
     }
     SubqueryRow { query, ordinal, attempt, source, edge, rule, state, sql, rows, bytes, elapsed_us, error, own, node, started_unix_ms, rows_expected }
     WorkerProgress { node, tasks, cpu_ms }
@@ -439,7 +439,7 @@ structs! {
     EdgeCall { version, trace, parent, deadline_ms, request }
     SignedSubquery { payload, signer, signature }
     Owner { organisation, kind, id, acts_for, issuer }
-    Subquery { attempt, edge, source, sql, schema, owner, epoch, expires_unix_ms, batch_rows, compression, resume, reattach, keyset, snapshot, definitions, part, role }
+    Subquery { attempt, edge, source, sql, schema, owner, epoch, expires_unix_ms, batch_rows, compression, resume, reattach, keyset, snapshot, definitions, part, role, pool }
     TablePart { index, count, row_groups }
     RowGroups { count, digest }
     SharedSnapshot { name, one_by_one }
@@ -468,7 +468,12 @@ structs! {
     Candidate { mesh_name, expect, uuid, name, address, labels, gateway, outbound_only, knows }
     Enrolment { mesh, node, certificate, ca_certificate, authority, members, rotation, epoch }
     Authority { ca_key, bearer_key }
-    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules, organisations, triggers, outboxes, sealed }
+    ControlState { mesh, epoch, members, removed, next_node, desired, held, sources, grants, draining, idle_roles, rotation, unreached, registers, governance, views, history, level, releases, metadata, contracts, schedules, organisations, triggers, outboxes, sealed, pools }
+    Pool { name, labels, running_statements_max, queue_statements_max, memory_bytes_max, query_memory_bytes_max, cpu, rules } = (Pool::default())
+    PoolRule { organisation, role, agent, rows_min, bytes_min, order } = (PoolRule::default())
+    CpuLimit { ms_max, period_ms } = (CpuLimit::new(0, 0))
+    PoolMemory { pools, query_bytes_max } = (PoolMemory::default())
+    PoolRow { pool, running, queued, admitted, rejected, cpu_ms, memory_bytes, recent_cpu_ms } = (PoolRow::default())
     Trigger { name, condition, principal, every_ms, url, secret, tls_ca }
     Outbox { mark, checked_unix_ms, pending, delivered }
     Firing { id, at_unix_ms, body }

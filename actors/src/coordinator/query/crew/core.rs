@@ -15,9 +15,10 @@ use std::{
 
 use greylag_protocol::{ErrorCode, MeshError, NodeId, Result};
 
+use super::deal::{Deal, Produced, deal_inputs};
 use crate::{
-    exchange::{Location, TaskAttempt, lose_worker},
-    ports::worker::{KeptTask, TaskId},
+    exchange::{Location, Share, TaskAttempt, lose_worker},
+    ports::worker::{FreeJoin, KeptTask, TaskId},
 };
 
 /// Most attempts at one task that may fail because its sub-queries lose rows. Every other failure takes a worker away.
@@ -32,6 +33,8 @@ pub enum Event {
     Finished {
         attempt: TaskAttempt,
         digest: Option<u128>,
+        /// The bytes of each partition of its output.
+        sizes: Vec<u64>,
     },
     Failed {
         attempt: TaskAttempt,
@@ -57,6 +60,11 @@ pub enum Effect {
         task: TaskId,
         cause: MeshError,
     },
+    /// The inputs of a stage have been divided anew.
+    Adapt {
+        stage: u32,
+        reason: String,
+    },
     /// The last task has finished with this attempt.
     Finish(TaskAttempt),
     Fail(MeshError),
@@ -67,6 +75,7 @@ pub struct Start {
     pub node: NodeId,
     pub output: Location,
     pub inputs: Vec<Location>,
+    pub share: Share,
     /// Why the task runs again. Its first attempt has no cause.
     pub cause: Option<Cause>,
 }
@@ -103,6 +112,10 @@ pub struct Schedule {
     /// The workers that are not lost.
     workers: BTreeMap<NodeId, Worker>,
     tasks: BTreeMap<TaskId, Task>,
+    /// The joins whose inputs may be divided anew, by their stages.
+    joins: BTreeMap<u32, FreeJoin>,
+    /// What has been decided for them. It holds for all attempts, until their inputs have other rows.
+    deals: BTreeMap<u32, Option<Deal>>,
     last: TaskId,
     /// Why the latest worker has become useless. It is the plan's error if no other one is left.
     setback: Option<MeshError>,
@@ -139,6 +152,8 @@ struct Task {
     /// A slow attempt and its copy run at the same time.
     running: Vec<Running>,
     output: Option<Location>,
+    /// The bytes of each partition of the latest output.
+    sizes: Vec<u64>,
     /// The attempt whose rows other tasks may have used. It is remembered after its output is lost.
     accepted: Option<Accepted>,
     /// Why it has to run again.
@@ -171,6 +186,7 @@ impl Schedule {
             rows_lost: 0,
             running: Vec::new(),
             output: None,
+            sizes: Vec::new(),
             accepted: None,
             cause: None,
         };
@@ -179,6 +195,8 @@ impl Schedule {
             uses_store,
             workers: workers.iter().map(|node| (*node, Worker::default())).collect(),
             tasks: tasks.iter().map(|task| (task.id, open(task))).collect(),
+            joins: tasks.iter().filter_map(|task| Some((task.id.stage, task.join.clone()?))).collect(),
+            deals: BTreeMap::new(),
             last,
             setback: None,
             effects: Vec::new(),
@@ -201,7 +219,7 @@ impl Schedule {
     /// Events about attempts that do not run, such as those of other plans, only let time pass.
     pub fn on(&mut self, now: Duration, event: Event) -> Vec<Effect> {
         match event {
-            Event::Finished { attempt, digest } => self.accept_output(attempt, digest, now),
+            Event::Finished { attempt, digest, sizes } => self.accept_output(attempt, digest, sizes, now),
             Event::Failed { attempt, error } => self.recover_attempt(attempt, error),
             Event::WorkerLost { node, cause } => self.drop_worker(node, cause),
             Event::Tick => {}
@@ -218,10 +236,11 @@ impl Schedule {
         Some(running.remove(position))
     }
 
-    fn accept_output(&mut self, attempt: TaskAttempt, digest: Option<u128>, now: Duration) {
+    fn accept_output(&mut self, attempt: TaskAttempt, digest: Option<u128>, sizes: Vec<u64>, now: Duration) {
         let Some(winner) = self.take_running(attempt) else { return };
         let Some(task) = self.tasks.get_mut(&attempt.task) else { return };
         task.output = Some(winner.output);
+        task.sizes = sizes;
         let earlier = task.accepted.replace(Accepted { digest, took: now - winner.since });
         let differs = |earlier: Accepted| digest.is_none() || earlier.digest != digest;
         let has_changed = !task.is_repeatable && earlier.is_some_and(differs);
@@ -246,6 +265,7 @@ impl Schedule {
         for (id, task) in &mut self.tasks {
             if task.inputs.iter().any(|input| changed.contains(input)) {
                 changed.insert(id.stage);
+                self.deals.remove(&id.stage);
                 self.effects.extend(task.running.drain(..).map(Running::cancel));
                 task.output = None;
                 task.accepted = None;
@@ -323,6 +343,7 @@ impl Schedule {
         let incomplete: BTreeSet<u32> = unfinished.map(|(id, _)| id.stage).collect();
         let is_ready = |task: &Task| task.inputs.iter().all(|input| !incomplete.contains(input));
         let all = self.list_usable_workers(|_| true);
+        self.deal_joins(&incomplete, all.len());
         let trusted = self.list_usable_workers(|worker| !worker.is_restricted);
         let get_usable = |task: &Task| if task.needs_trust { &trusted } else { &all };
         let mut busy: BTreeSet<NodeId> = self.list_running().map(|(_, node)| node).collect();
@@ -334,7 +355,7 @@ impl Schedule {
             } else if usable.is_empty() {
                 let none = || MeshError::new(ErrorCode::WorkerLost, "the statement has no worker left");
                 return self.effects.push(Effect::Fail(self.setback.take().unwrap_or_else(none)));
-            } else if let Some(node) = choose_worker(usable, &task.near, &busy) {
+            } else if let Some(node) = choose_worker(usable, self.get_near(id, task), &busy) {
                 busy.insert(node);
                 self.start_attempt(id, node, now);
             }
@@ -349,6 +370,34 @@ impl Schedule {
                 self.start_attempt(id, node, now);
             }
         }
+    }
+
+    /// Decides about the joins whose shuffles are complete for the first time.
+    fn deal_joins(&mut self, incomplete: &BTreeSet<u32>, workers: usize) {
+        for (stage, join) in &self.joins {
+            let shuffles: Vec<u32> = join.builds.iter().copied().chain([join.probe]).collect();
+            if self.deals.contains_key(stage) || shuffles.iter().any(|shuffle| incomplete.contains(shuffle)) {
+                continue;
+            }
+            let describe = |task: &Task| {
+                let output = task.output?;
+                Some(Produced { task: output.attempt.task, node: output.node, sizes: task.sizes.clone() })
+            };
+            let produced: Vec<Produced> =
+                shuffles.iter().flat_map(|shuffle| self.list_stage(*shuffle)).filter_map(describe).collect();
+            let deal = deal_inputs(join, &produced, self.list_stage(*stage).count() as u32, workers);
+            self.effects.extend(deal.iter().map(|deal| Effect::Adapt { stage: *stage, reason: deal.reason.clone() }));
+            self.deals.insert(*stage, deal);
+        }
+    }
+
+    fn get_deal(&self, stage: u32) -> Option<&Deal> {
+        self.deals.get(&stage)?.as_ref()
+    }
+
+    /// Returns the workers that have most of what a task reads.
+    fn get_near<'a>(&'a self, id: TaskId, task: &'a Task) -> &'a [NodeId] {
+        self.get_deal(id.stage).and_then(|deal| deal.near.get(&id.task)).map_or(&task.near, std::slice::from_ref)
     }
 
     /// Lists those of the eligible workers that may get tasks. The ones that have had the fewest come first.
@@ -402,6 +451,8 @@ impl Schedule {
     fn start_attempt(&mut self, id: TaskId, node: NodeId, now: Duration) {
         let stages = self.tasks.get(&id).map_or(&[][..], |task| &task.inputs);
         let inputs = stages.iter().flat_map(|stage| self.list_stage(*stage)).filter_map(|task| task.output).collect();
+        let share =
+            self.get_deal(id.stage).and_then(|deal| deal.shares.get(id.task as usize)).cloned().unwrap_or_default();
         let is_on_disk = !self.uses_store || id == self.last;
         let Some(task) = self.tasks.get_mut(&id) else { return };
         task.attempts += 1;
@@ -410,7 +461,7 @@ impl Schedule {
         task.running.push(Running { output, node, since: now });
         let cause = if attempt.number > 1 { task.cause } else { None };
         self.workers.entry(node).and_modify(|worker| worker.started += 1);
-        self.effects.push(Effect::Start(Start { node, output, inputs, cause }));
+        self.effects.push(Effect::Start(Start { node, output, inputs, share, cause }));
     }
 }
 

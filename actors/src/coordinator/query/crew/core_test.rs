@@ -76,7 +76,7 @@ impl Model {
             match effect {
                 Effect::Start(start) => self.begin(start),
                 Effect::Cancel { attempt, .. } => drop(self.running.remove(&attempt).unwrap()),
-                Effect::Suspect { .. } => {}
+                Effect::Suspect { .. } | Effect::Adapt { .. } => {}
                 Effect::Finish(last) => self.outcome = Some(Ok(last)),
                 Effect::Fail(error) => self.outcome = Some(Err(error)),
             }
@@ -105,7 +105,7 @@ impl Model {
             digest = Some(xxhash_rust::xxh3::xxh3_128(format!("{rows:?}").as_bytes()));
         }
         self.rows.insert(attempt, rows);
-        self.tell(Event::Finished { attempt, digest });
+        self.tell(Event::Finished { attempt, digest, sizes: Vec::new() });
     }
 
     fn fail(&mut self, attempt: TaskAttempt, error: MeshError) {

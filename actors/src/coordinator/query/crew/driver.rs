@@ -20,7 +20,7 @@ use super::{
 use crate::{
     NodeCtx,
     coordinator::subquery::LostEdges,
-    exchange::{Assignment, Content, DigestScope, Location, Outcome, TaskAttempt, node_lost},
+    exchange::{Assignment, Content, DigestScope, Location, Outcome, Share, TaskAttempt, node_lost},
     kept::{Attempts, OutputReader},
     ports::worker::{KeptTask, TaskId},
     stage_store::StoreLease,
@@ -83,6 +83,7 @@ impl Driver {
                     Effect::Start(start) => events.extend(self.start_attempt(start)?),
                     Effect::Cancel { attempt, node } => self.cancel_attempt(attempt, node),
                     Effect::Suspect { task, cause } => self.suspect_task(task, cause).await?,
+                    Effect::Adapt { stage, reason } => self.means.ledger.note_adapted(stage, reason),
                     Effect::Finish(last) => return Ok(last),
                     Effect::Fail(error) => return Err(error),
                 }
@@ -104,17 +105,17 @@ impl Driver {
                 if self.schedule.list_running().any(|(running, _)| running == attempt) {
                     self.means.ledger.note_kept(receipt.figures);
                 }
-                Event::Finished { attempt, digest: receipt.digest }
+                Event::Finished { attempt, digest: receipt.digest, sizes: receipt.sizes }
             }
             Err(error) => Event::Failed { attempt, error },
         }
     }
 
     /// Returns the loss of the worker if the order cannot reach it.
-    fn start_attempt(&self, Start { node, output, inputs, cause }: Start) -> Result<Option<Event>> {
+    fn start_attempt(&self, Start { node, output, inputs, share, cause }: Start) -> Result<Option<Event>> {
         let id = output.attempt.task;
         let task = self.tasks.get(&id).ok_or_else(|| MeshError::internal(format!("{id} is not in the plan")))?;
-        let assignment = self.write_assignment(task, output, inputs);
+        let assignment = self.write_assignment(task, output, inputs, share);
         match self.means.remotes.get(&node) {
             Some(remote) => match remote.send_order(Content::Start(Box::new(assignment)), &task.plan) {
                 Err(cause) if cause.code == ErrorCode::WorkerLost => {
@@ -131,13 +132,13 @@ impl Driver {
         Ok(None)
     }
 
-    fn write_assignment(&self, task: &KeptTask, output: Location, inputs: Vec<Location>) -> Assignment {
+    fn write_assignment(&self, task: &KeptTask, output: Location, inputs: Vec<Location>, share: Share) -> Assignment {
         let scope = if task.is_shuffled { DigestScope::RowsOfEachPartition } else { DigestScope::AllRows };
         // Output in the store is never lost, and nothing reads that of the last task twice.
         let may_be_replaced = output.node.is_some() && task.id != self.schedule.get_last_task();
         let digest = (may_be_replaced && !task.is_repeatable).then_some(scope);
         let store = self.means.store.as_ref().map(|lease| lease.access.clone());
-        Assignment { output, inputs, store, digest }
+        Assignment { output, inputs, store, digest, share }
     }
 
     fn cancel_attempt(&self, attempt: TaskAttempt, node: NodeId) {

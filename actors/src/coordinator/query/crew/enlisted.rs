@@ -22,7 +22,7 @@ use super::{
     remote::Remote,
 };
 use crate::{
-    coordinator::edges::{list_workers, nearest},
+    coordinator::edges::{list_workers, nearest, select_pool_workers},
     exchange::{Admitted, Content, Fetcher, LocalWorker, Rows, serve_fetches},
     kept::{Attempts, OutputReader, Shelf},
     ports::{
@@ -51,6 +51,7 @@ impl Enlisted {
         let brief = ledger.run.write_brief().await?;
         let mut nodes = list_workers(ctx);
         nodes.retain(|node| !brief.excluded.contains(node));
+        let mut nodes = select_pool_workers(ctx, nodes, ledger.run.pool.as_deref());
         let others: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != ctx.node).collect();
         let all = [&others[..], &[ctx.node]].concat();
         let shelf = Shelf::open(ctx)?;
@@ -162,6 +163,10 @@ impl Workers for Enlisted {
 
     fn list_repeated_tasks(&self) -> Vec<RepeatedTask> {
         self.ledger.list_repeated()
+    }
+
+    fn list_adapted_stages(&self) -> Vec<(u32, String)> {
+        self.ledger.list_adapted()
     }
 
     async fn dismiss(&self) -> Result<Vec<TaskFigures>> {

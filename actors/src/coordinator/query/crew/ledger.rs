@@ -42,6 +42,8 @@ pub struct Ledger {
     /// The figures of the attempts whose output has been accepted last.
     kept_figures: Mutex<BTreeMap<TaskId, TaskFigures>>,
     repeated: Mutex<Vec<RepeatedTask>>,
+    /// Why the inputs of each stage have been divided anew.
+    adapted: Mutex<BTreeMap<u32, String>>,
 }
 
 impl Ledger {
@@ -57,6 +59,7 @@ impl Ledger {
             listeners: Mutex::default(),
             kept_figures: Mutex::default(),
             repeated: Mutex::default(),
+            adapted: Mutex::default(),
         }
     }
 
@@ -101,6 +104,14 @@ impl Ledger {
 
     pub fn list_repeated(&self) -> Vec<RepeatedTask> {
         self.repeated.lock().clone()
+    }
+
+    pub fn note_adapted(&self, stage: u32, reason: String) {
+        self.adapted.lock().insert(stage, reason);
+    }
+
+    pub fn list_adapted(&self) -> Vec<(u32, String)> {
+        self.adapted.lock().clone().into_iter().collect()
     }
 
     pub fn note_kept(&self, figures: TaskFigures) {

@@ -7,6 +7,7 @@
 //! | `remote` | talks to the worker of one other node |
 //! | `ledger` | counts what workers report, and passes their news on |
 //! | `core` | decides when and where tasks that keep their output run, and which of them run again; pure |
+//! | `deal` | divides the inputs of a join among its tasks by their measured sizes; pure |
 //! | `driver` | carries these decisions out |
 //!
 //! INVARIANT: dropping the [`Crew`] ends the run on every worker.
@@ -14,6 +15,7 @@
 mod core;
 #[cfg(test)]
 mod core_test;
+mod deal;
 mod driver;
 mod enlisted;
 mod ledger;
@@ -21,7 +23,12 @@ mod remote;
 
 use std::sync::Arc;
 
-use greylag_protocol::{Result, SourceName, messages::control::TableName, principal::Principal, state::Role};
+use greylag_protocol::{
+    Result, SourceName,
+    messages::control::TableName,
+    principal::Principal,
+    state::{PoolTerms, Role, is_pool_chosen_by_cost},
+};
 use tokio::sync::OnceCell;
 use tokio_util::sync::DropGuard;
 
@@ -30,6 +37,7 @@ use self::{enlisted::Enlisted, ledger::Ledger};
 use super::{cost::budget_of, findings::ReadElsewhere, run::Run};
 use crate::{
     NodeCtx,
+    coordinator::edges::select_pool_workers,
     ports::{
         planner::AttemptFigures,
         worker::{WorkerLayout, Workers},
@@ -38,16 +46,32 @@ use crate::{
 
 /// Who holds the role, and who of them has an edge of the sources of these tables.
 pub fn count_workers(ctx: &NodeCtx, principal: &Principal, tables: &[TableName]) -> WorkerLayout {
+    lay_out_workers(ctx, principal, tables, None)
+}
+
+/// The same for the workers of a pool.
+pub(super) fn lay_out_workers(
+    ctx: &NodeCtx,
+    principal: &Principal,
+    tables: &[TableName],
+    pool: Option<&PoolTerms>,
+) -> WorkerLayout {
     let state = ctx.mesh.state();
-    let Some(workers) = state.held.get(&Role::Worker) else { return WorkerLayout::default() };
+    let holders = state.held.get(&Role::Worker).into_iter().flatten().copied().collect();
+    let workers = select_pool_workers(ctx, holders, pool);
     let count_edges = |table: &TableName| {
         let source = SourceName::new(table.source.clone()).ok()?;
         let edges = state.held.get(&Role::Edge(source.clone()))?;
-        Some((source, edges.intersection(workers).count()))
+        Some((source, workers.iter().filter(|worker| edges.contains(worker)).count()))
     };
     let budget = budget_of(&state.governance.settings.value.budgets, principal);
-    let has_budget = budget.is_some_and(|budget| budget.rows_max.or(budget.bytes_max).is_some());
-    WorkerLayout { count: workers.len(), edges: tables.iter().filter_map(count_edges).collect(), has_budget }
+    WorkerLayout {
+        count: workers.len(),
+        edges: tables.iter().filter_map(count_edges).collect(),
+        has_budget: budget.is_some_and(|budget| budget.rows_max.or(budget.bytes_max).is_some()),
+        memory: pool.map(|pool| pool.memory.clone()).unwrap_or_default(),
+        needs_cost: is_pool_chosen_by_cost(&state.pools, principal),
+    }
 }
 
 pub struct Crew {

@@ -1,6 +1,6 @@
 //! Runs a statement at the coordinator that shares a process with its largest source, so that the result crosses the
 //! network and the table does not. `send` is the side of the client's coordinator, and `accept_moved` that of the
-//! other.
+//! other. A statement also moves if its coordinator lacks the labels of its pool.
 //!
 //! Most clients cannot be sent to another node, and only statements that end with groups or a small limit move: the rows
 //! of others would cross the network anyway.

@@ -1,9 +1,12 @@
 //! Has another coordinator run a statement, and holds its rows back until all have arrived.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use arrow::array::RecordBatch;
-use greylag_cluster::transport::{FrameReader, FrameWriter};
+use greylag_cluster::{
+    environment::Cores,
+    transport::{FrameReader, FrameWriter},
+};
 use greylag_protocol::{
     ErrorClass, ErrorCode, MeshError, NodeId, Result, SourceName,
     frame::{FrameKind, SMALL_BYTES_MAX, StreamTag},
@@ -22,7 +25,7 @@ use super::{Agreed, MovedStatement, Report};
 use crate::{
     coordinator::{
         circuits::Condition,
-        edges::candidates,
+        edges::{candidates, list_workers, serves_pool},
         query::{partial, prepared::Prepared, run::RunInputs, state::Query},
         replay_buffer::{
             ReplayBuffer,
@@ -45,7 +48,11 @@ const ATTEMPT: u32 = 1;
 /// that one has declined or was lost.
 pub(in crate::coordinator::query) async fn run_elsewhere(inputs: RunInputs<'_>) -> Option<Result<BatchStream>> {
     let RunInputs { query, prepared, pins, restarts, .. } = inputs;
-    let source = prepared.plan.largest_source()?;
+    let source = prepared.plan.largest_source();
+    let must_leave = must_leave_for_pool(inputs);
+    if source.is_none() && !must_leave {
+        return None;
+    }
     // A statement moves only for its first run, and the snapshots of a transaction stay here.
     if restarts.run() > 1 || query.moved.is_some() || pins.transaction.is_some() {
         return None;
@@ -69,7 +76,10 @@ pub(in crate::coordinator::query) async fn run_elsewhere(inputs: RunInputs<'_>) 
     {
         return None;
     }
-    let node = beside(query, source)?;
+    let node = match source.and_then(|source| choose_beside_source(inputs, source, must_leave)) {
+        None if must_leave => choose_in_pool(inputs)?,
+        beside => beside?,
+    };
     let entry = query.coordinator.history.attempt(describe_move(query, prepared, source, node));
     let (buffer, rows) = ReplayBuffer::new(Buffering::Spool, &query.runs.room, None, |_| ());
     let report = tokio::select! {
@@ -99,17 +109,42 @@ pub(in crate::coordinator::query) async fn run_elsewhere(inputs: RunInputs<'_>) 
     None
 }
 
-/// A coordinator that has a healthy edge of the source, unless this one has an edge. Statements are spread over them.
-fn beside(query: &Query, source: &SourceName) -> Option<NodeId> {
+/// Returns whether the statement would compute on a node that is not in its pool. Stages go to the pool anyway, and a
+/// look-up costs less than its move.
+fn must_leave_for_pool(RunInputs { query, prepared, pool, .. }: RunInputs<'_>) -> bool {
+    let plan = &prepared.plan;
+    let Some(pool) = pool else { return false };
+    !serves_pool(&query.ctx().mesh.state(), query.ctx().node, Some(pool))
+        && plan.returns_little()
+        && !plan.is_distributed()
+        && plan.cores() != Cores::Shared
+}
+
+/// Returns a coordinator of the statement's pool. Statements are spread over them.
+fn choose_in_pool(RunInputs { query, pool, .. }: RunInputs<'_>) -> Option<NodeId> {
+    let state = query.ctx().mesh.state();
+    let mut nodes = list_workers(query.ctx());
+    nodes.retain(|node| state.holds(*node, &Role::Coordinator) && serves_pool(&state, *node, pool.map(Arc::as_ref)));
+    spread(query, &nodes)
+}
+
+fn spread(query: &Query, nodes: &[NodeId]) -> Option<NodeId> {
+    nodes.get((query.id.0.as_u128() as usize).checked_rem(nodes.len())?).copied()
+}
+
+/// Returns a coordinator of the pool that has a healthy edge of the source, unless this one has an edge and may stay.
+fn choose_beside_source(inputs: RunInputs<'_>, source: &SourceName, must_leave: bool) -> Option<NodeId> {
+    let RunInputs { query, pool, .. } = inputs;
     let ctx = query.ctx();
     let state = query.ctx().mesh.state();
     let mut edges = candidates(ctx, &query.coordinator.circuits, source);
-    if edges.iter().any(|edge| edge.node == ctx.node) {
+    if !must_leave && edges.iter().any(|edge| edge.node == ctx.node) {
         return None;
     }
     edges.retain(|edge| edge.linked && edge.condition == Condition::default());
     edges.retain(|edge| state.holds(edge.node, &Role::Coordinator) && !state.draining.contains(&edge.node));
-    edges.get((query.id.0.as_u128() as usize).checked_rem(edges.len())?).map(|edge| edge.node)
+    edges.retain(|edge| serves_pool(&state, edge.node, pool.map(Arc::as_ref)));
+    spread(query, &Vec::from_iter(edges.iter().map(|edge| edge.node)))
 }
 
 /// Whether the statement would fail here too. Outages of sources have been waited for already.
@@ -122,7 +157,7 @@ fn is_final(error: &MeshError) -> bool {
 fn account(query: &Query, node: NodeId, Report { error, usage, sources }: Report) -> Result<()> {
     query.runs.read_elsewhere.lock().insert(node, sources);
     query.runs.meter.source_worked(Duration::from_millis(usage.source_ms));
-    query.runs.meter.computed(Duration::from_millis(usage.cpu_ms));
+    query.runs.meter.computed_elsewhere(Duration::from_millis(usage.cpu_ms));
     let within_budget = query.runs.meter.scanned(usage.rows_scanned, usage.bytes_scanned);
     error.map_or(within_budget, Err)
 }
@@ -158,14 +193,14 @@ async fn call(inputs: RunInputs<'_>, node: NodeId, buffer: &ReplayBuffer) -> Res
 }
 
 fn request(inputs: RunInputs<'_>) -> Result<MovedStatement> {
-    let RunInputs { query, prepared, pins, span, .. } = inputs;
+    let RunInputs { query, prepared, pins, pool, span, .. } = inputs;
     let encoded = |values: &RecordBatch| -> Result<_> {
         let mut encoder = Encoder::new(values.schema(), Compression::None)?;
         Ok((encoder.schema()?, encoder.batch(values)?))
     };
     let timeout = Some(query.deadline.saturating_duration_since(Instant::now()));
     Ok(MovedStatement {
-        agreed: Agreed::new(prepared, pins.list_versions()),
+        agreed: Agreed::new(prepared, pins.list_versions(), pool.map(|pool| pool.name.as_str())),
         principal: query.session.principal.clone(),
         gateway: query.session.gateway.to_string(),
         claims: query.session.claims.clone(),
@@ -176,12 +211,14 @@ fn request(inputs: RunInputs<'_>) -> Result<MovedStatement> {
 }
 
 /// `system.subqueries` shows the move after the sub-queries of the plan.
-fn describe_move(query: &Query, prepared: &Prepared, source: &SourceName, node: NodeId) -> Attempt {
+fn describe_move(query: &Query, prepared: &Prepared, source: Option<&SourceName>, node: NodeId) -> Attempt {
+    let subqueries = prepared.plan.subqueries();
+    let source = source.or(subqueries.first().map(|subquery| &subquery.source));
     Attempt {
         query: query.id,
-        ordinal: prepared.plan.subqueries().len() as u32,
+        ordinal: subqueries.len() as u32,
         attempt: ATTEMPT,
-        source: source.to_string(),
+        source: source.map(SourceName::to_string).unwrap_or_default(),
         edge: node,
         node: query.ctx().node,
         rule: Rule::First.name().to_owned(),

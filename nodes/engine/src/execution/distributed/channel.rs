@@ -26,6 +26,7 @@ use url::Url;
 
 use super::{
     BUILD,
+    outputs::StreamedOutputs,
     task::{TaskEncoder, get_operators, name_task},
     tasks::Tasks,
 };
@@ -74,7 +75,7 @@ struct Channel {
 
 impl Channel {
     fn dispatch_task(&self, dispatcher: &Dispatcher, request: &SetPlanRequest, context: &TaskContext) -> Result<()> {
-        let bytes = dispatcher.encoder.encode(get_operators(request)?, request.task_count, context.session_config())?;
+        let bytes = dispatcher.encoder.encode(request, get_operators(request)?, context.session_config())?;
         let id = name_task(request.task_key);
         match self.node == self.tasks.get_node() {
             true => self.tasks.add_task(id, &bytes).map_err(external),
@@ -112,10 +113,7 @@ impl WorkerChannel for Channel {
     ) -> Result<Vec<BoxStream<'static, Result<RecordBatch>>>> {
         let id = name_task(request.task_key);
         let partitions = request.target_partition_start as u32..request.target_partition_end as u32;
-        let streams = match self.node == self.tasks.get_node() {
-            true => self.tasks.execute_task(id, partitions).await.map_err(external)?,
-            false => self.tasks.get_exchange().fetch_rows(self.node, id, partitions),
-        };
+        let streams = self.tasks.read_streamed(self.node, id, partitions).await.map_err(external)?;
         Ok(streams.into_iter().map(|batches| batches.map_err(external).boxed()).collect())
     }
 

@@ -5,7 +5,7 @@
 //! take DataFusion's in place of ours.
 //!
 //! INVARIANT: no operator that opens a file or a source is encoded or decoded. Rows come from sub-queries, from other
-//! tasks, or from the statement's text.
+//! tasks, from the coordinator's common tables, or from the statement's text.
 
 use std::{
     fmt,
@@ -50,7 +50,10 @@ use serde::{Deserialize, Serialize};
 use super::fields::{declare_field, find_declared_field};
 use crate::{
     analyzer::{governed::GuardExec, recipes},
-    execution::edge_scan::EdgeScanExec,
+    execution::{
+        common_tables::{CommonScanExec, CommonUse},
+        edge_scan::EdgeScanExec,
+    },
     limits::memory::Account,
     optimizer::workarounds::properties::{Forget, find_window_calls},
     portable::{Portable, read_message},
@@ -99,6 +102,11 @@ enum Kind {
     Exchanging(#[serde(with = "crate::portable")] Vec<u8>),
     Scan {
         scan: Arc<EdgeScan>,
+        #[serde(with = "crate::portable")]
+        schema: SchemaRef,
+    },
+    CommonScan {
+        used: CommonUse,
         #[serde(with = "crate::portable")]
         schema: SchemaRef,
     },
@@ -173,6 +181,8 @@ fn encode_with(node: &Arc<dyn ExecutionPlan>, functions: &Functions) -> Result<O
     let converter = Converter { inputs: &inputs, functions };
     let kind = if let Some(leaf) = node.downcast_ref::<EdgeScanExec>() {
         Kind::Scan { scan: Arc::clone(leaf.scan()), schema: leaf.schema() }
+    } else if let Some(leaf) = node.downcast_ref::<CommonScanExec>() {
+        Kind::CommonScan { used: leaf.get_use().clone(), schema: leaf.schema() }
     } else if let Some(guard) = node.downcast_ref::<GuardExec>() {
         Kind::Guard { is_sealed: guard.is_sealed }
     } else if node.is::<Forget>() {
@@ -213,6 +223,9 @@ fn decode_operator(kind: &Kind, converter: &Converter<'_>, context: &TaskContext
     let (node, is_known): (_, fn(&dyn ExecutionPlan) -> bool) = match (kind, converter.inputs) {
         (Kind::Scan { scan, schema }, []) => {
             return Ok(Arc::new(EdgeScanExec::new(Arc::clone(scan), Arc::clone(schema))));
+        }
+        (Kind::CommonScan { used, schema }, []) => {
+            return Ok(Arc::new(CommonScanExec::from_use(used.clone(), Arc::clone(schema))));
         }
         (Kind::Guard { is_sealed }, [input]) => return Ok(GuardExec::over(Arc::clone(input), *is_sealed)),
         (Kind::Forget, [input]) => return Ok(Forget::over(Arc::clone(input))),

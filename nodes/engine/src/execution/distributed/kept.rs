@@ -28,6 +28,8 @@ use url::Url;
 
 use super::{
     BUILD,
+    free_join::find_free_join,
+    keys::KeyRoutes,
     placement::Placement,
     repeatable::is_repeatable,
     task::{TaskEncoder, get_operators, name_task},
@@ -59,10 +61,20 @@ impl Collector {
         let root = get_operators(request)?;
         // All readers of a broadcast read the same kept rows, so the task makes no copies for them.
         let plan = root.downcast_ref::<BroadcastExec>().map_or(root, BroadcastExec::input);
-        let bytes = self.encoder.encode(plan, request.task_count, context.session_config())?;
+        let bytes = self.encoder.encode(request, plan, context.session_config())?;
         let boundaries = list_operators(plan).filter_map(|node| node.as_network_boundary());
         let mut task = KeptTask::new(name_task(request.task_key), bytes);
         task.inputs = boundaries.map(|boundary| boundary.input_stage().num() as u32).collect();
+        if let Some(routes) = context.session_config().get_extension::<KeyRoutes>() {
+            let sources = list_scans(plan).flat_map(|scan| routes.get_sources(scan.ordinal));
+            task.inputs.extend(sources.map(|source| source.stage));
+            task.inputs.sort_unstable();
+            task.inputs.dedup();
+        }
+        task.join = find_free_join(plan)?;
+        if let Some(join) = &mut task.join {
+            join.is_forced = self.placement.is_forced();
+        }
         task.near = self.placement.list_near_stage(plan);
         task.needs_trust = self.placement.needs_trust(plan);
         task.is_repeatable = is_repeatable(plan)?;

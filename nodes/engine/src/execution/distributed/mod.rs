@@ -9,10 +9,12 @@
 //! | `codec`, `fields`, `trial` | encode a task, and prove that it decodes to the same operators |
 //! | `channel` | connects the library with our streams, for stages that all run at once |
 //! | `kept`, `repeatable` | do so for stages that keep their output, and tell which tasks can run again unnoticed |
+//! | `free_join` | finds the joins whose kept inputs may be divided anew |
+//! | `keys`, `outputs` | bring a task the keys of joins in later stages, and common tables |
 //! | `task`, `tasks` | run tasks on a node |
 //!
-//! Join keys, memory bounds and stop checks are added to each task after it is decoded. So keys never pass from one
-//! task to another, where they would drop rows that others need.
+//! Memory bounds, stop checks and the keys of its own joins are added to each task after it is decoded. These work only
+//! within one process.
 //!
 //! INVARIANT: what cannot be encoded faithfully runs on the coordinator.
 
@@ -20,7 +22,10 @@ mod channel;
 pub(super) mod choice;
 mod codec;
 mod fields;
+mod free_join;
 mod kept;
+mod keys;
+mod outputs;
 mod placement;
 mod repeatable;
 pub(super) mod staged;

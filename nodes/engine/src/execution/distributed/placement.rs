@@ -1,18 +1,15 @@
 //! How many tasks a stage has, and which worker gets each. A stage that reads a table in parts runs where the table's
-//! edges are, so that only what it leaves crosses the network. Stages after a shuffle run on all workers.
+//! edges are, so that only what it leaves crosses the network. A stage after a shuffle runs on as many workers as
+//! its estimated input repays.
 //!
 //! A stage that keeps its output has several tasks for each worker, so that the others can share those of a lost one.
 //!
 //! INVARIANT: a restricted worker gets no stage that reads a source or applies a mask.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use datafusion::{
-    common::{
-        Result,
-        tree_node::{TreeNode, TreeNodeRecursion},
-    },
-    logical_expr::JoinType,
+    common::Result,
     physical_plan::{
         ExecutionPlan,
         aggregates::{AggregateExec, AggregateMode},
@@ -24,17 +21,14 @@ use datafusion::{
 use datafusion_distributed::{DesiredTaskCountEventResponse as TaskCount, NetworkBoundaryExt};
 use greylag_ports::planner::EdgeDirectory;
 use greylag_protocol::{NodeId, SourceName};
+use parking_lot::Mutex;
 
 use super::{ISOLATING, Staging, choice::has_enough_workers, codec::applies_mask};
 use crate::{
-    execution::{
-        dynamic_filter::list_key_readers,
-        edge_scan::EdgeScanExec,
-        operators::{find_only_scan, list_operators},
-    },
+    execution::{common_tables::CommonScanExec, edge_scan::EdgeScanExec, operators::find_only_scan},
     limits::with_room,
-    pushdown::scan::EdgeScan,
-    thresholds::{KEYED_ROWS_MAX, count_kept_tasks},
+    pushdown::{estimate_row_bytes, scan::EdgeScan},
+    thresholds::{TASK_BYTES_MIN, count_kept_tasks},
 };
 
 pub(super) struct Placement {
@@ -44,24 +38,19 @@ pub(super) struct Placement {
     trusted: Vec<NodeId>,
     edges: Arc<dyn EdgeDirectory>,
     staging: Staging,
-    /// Ordinals of the sub-queries that get the keys of a join only if they are in one task with all of it.
-    keyed: BTreeSet<u32>,
+    /// The workers of each stage that has been placed. Edges may move, but all who ask have to get the same answer.
+    placed: Mutex<BTreeMap<usize, Vec<NodeId>>>,
 }
 
 impl Placement {
     /// `None` if there are too few workers, or if none of them may read sources.
-    pub(super) fn new(
-        plan: &Arc<dyn ExecutionPlan>,
-        edges: Arc<dyn EdgeDirectory>,
-        staging: Staging,
-    ) -> Result<Option<Self>> {
+    pub(super) fn new(edges: Arc<dyn EdgeDirectory>, staging: Staging) -> Option<Self> {
         let workers = edges.list_workers();
         let trusted: Vec<NodeId> = workers.iter().copied().filter(|worker| !edges.is_restricted(*worker)).collect();
         if trusted.is_empty() || !has_enough_workers(workers.len(), staging.is_forced) {
-            return Ok(None);
+            return None;
         }
-        let keyed = if staging.is_forced { BTreeSet::new() } else { find_keyed_scans(plan)? };
-        Ok(Some(Self { workers, trusted, edges, staging, keyed }))
+        Some(Self { workers, trusted, edges, staging, placed: Mutex::default() })
     }
 
     pub(super) fn list_workers(&self) -> &[NodeId] {
@@ -70,6 +59,10 @@ impl Placement {
 
     pub(super) fn keeps_output(&self) -> bool {
         self.staging.keeps_output
+    }
+
+    pub(super) fn is_forced(&self) -> bool {
+        self.staging.is_forced
     }
 
     pub(super) fn count_tasks_max(&self) -> usize {
@@ -81,40 +74,59 @@ impl Placement {
         if self.keeps_output() { count_kept_tasks(workers, self.staging.is_forced) } else { workers }
     }
 
+    /// Returns whether stages get as many tasks as their estimated input repays. A statement that keeps its output is long,
+    /// and an estimate that is too low would cost it much.
+    fn is_sized(&self) -> bool {
+        !self.staging.is_forced && !self.keeps_output()
+    }
+
+    /// Returns the library's divisor for the tasks after a stage that filters or groups. Without one, a stage has at
+    /// least as many tasks as the one before it.
+    pub(super) fn choose_shrinking(&self) -> f64 {
+        if self.is_sized() { self.count_tasks_max() as f64 } else { 1.0 }
+    }
+
     /// What this operator asks of its stage, if anything.
-    pub(super) fn count_tasks(&self, node: &Arc<dyn ExecutionPlan>) -> Option<TaskCount> {
+    pub(super) fn count_tasks(&self, node: &Arc<dyn ExecutionPlan>) -> Result<Option<TaskCount>> {
         if let Some(scan) = node.children().into_iter().find_map(find_first_part) {
-            if self.keyed.contains(&scan.ordinal) {
-                return Some(TaskCount::maximum(1));
-            }
             let readers = match self.list_near(&scan.source).len() {
                 0 if self.has_restricted_workers() => self.trusted.len(),
                 near => near,
             };
             let tasks = self.count_tasks_of(readers);
             let parts = scan.part.map_or(1, |part| part.count as usize);
-            return (tasks > 0).then(|| TaskCount::maximum(tasks.min(parts)));
+            return Ok((tasks > 0).then(|| TaskCount::maximum(tasks.min(parts))));
         }
-        let is_keyed = |join: &HashJoinExec| list_key_readers(join).iter().any(|scan| self.keyed.contains(scan));
-        match node.downcast_ref::<HashJoinExec>() {
-            Some(join) if !is_broadcast(join) && is_keyed(join) => Some(TaskCount::maximum(1)),
-            _ if self.groups_keyed_scan(node) => Some(TaskCount::maximum(1)),
-            _ => follows_shuffle(node).then(|| TaskCount::desired(self.count_tasks_max())),
-        }
+        let inputs = match node.is::<CommonScanExec>() {
+            true if node.properties().partitioning.partition_count() > 1 => vec![node],
+            false if follows_shuffle(node) => node.children(),
+            _ => return Ok(None),
+        };
+        Ok(Some(TaskCount::desired(self.count_paying_tasks(&inputs)?)))
     }
 
-    /// Keys pass the groups of one table, but no shuffle before them.
-    fn groups_keyed_scan(&self, node: &Arc<dyn ExecutionPlan>) -> bool {
-        let is_keyed = |leaf: &EdgeScanExec| self.keyed.contains(&leaf.scan().ordinal);
-        node.is::<AggregateExec>()
-            && !list_operators(node).any(|below| below.is::<HashJoinExec>())
-            && list_operators(node).filter_map(|below| below.downcast_ref()).any(is_keyed)
+    /// Returns how many tasks the rows of these inputs repay. Rows of an unknown number get all.
+    fn count_paying_tasks(&self, inputs: &[&Arc<dyn ExecutionPlan>]) -> Result<usize> {
+        let most = self.count_tasks_max();
+        if !self.is_sized() {
+            return Ok(most);
+        }
+        let mut bytes = 0_usize;
+        for input in inputs {
+            let Some(rows) = estimate_rows(input)? else { return Ok(most) };
+            bytes = bytes.saturating_add(rows.saturating_mul(estimate_row_bytes(input.schema().fields())));
+        }
+        Ok(bytes.div_ceil(TASK_BYTES_MIN).clamp(1, most))
     }
 
     /// Returns the worker of each task of a stage. Tasks that keep their output go to whichever of these is free.
     ///
     /// Stages with fewer tasks than workers take turns by their numbers, so that they do not all fall on the first.
     pub(super) fn place_tasks(&self, stage: &Arc<dyn ExecutionPlan>, number: usize, tasks: usize) -> Vec<NodeId> {
+        self.placed.lock().entry(number).or_insert_with(|| self.choose_workers(stage, number, tasks)).clone()
+    }
+
+    fn choose_workers(&self, stage: &Arc<dyn ExecutionPlan>, number: usize, tasks: usize) -> Vec<NodeId> {
         let near = self.list_near_stage(stage);
         let allowed = if self.needs_trust(stage) { &self.trusted } else { &self.workers };
         let workers = if near.is_empty() { allowed } else { &near };
@@ -149,7 +161,7 @@ impl Placement {
 }
 
 /// Lists the operators of a stage, without the boundaries to other stages.
-fn list_own_operators(stage: &Arc<dyn ExecutionPlan>) -> Vec<&Arc<dyn ExecutionPlan>> {
+pub(super) fn list_own_operators(stage: &Arc<dyn ExecutionPlan>) -> Vec<&Arc<dyn ExecutionPlan>> {
     let mut operators = Vec::new();
     let mut open = vec![stage];
     while let Some(node) = open.pop() {
@@ -179,25 +191,7 @@ fn follows_shuffle(node: &Arc<dyn ExecutionPlan>) -> bool {
         && (node.is::<SortMergeJoinExec>() || node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>())
 }
 
-/// Whether each task of a join gets all of its build side, and so all keys. A join that returns rows of that side
-/// cannot be broadcast: each task would return them.
-fn is_broadcast(join: &HashJoinExec) -> bool {
-    use JoinType::{Inner, Right, RightAnti, RightMark, RightSemi};
-    join.mode == PartitionMode::CollectLeft
-        && matches!(join.join_type(), Inner | Right | RightSemi | RightAnti | RightMark)
-}
-
-/// A shuffle would read all rows of these, where a few keys leave most of them at the source.
-fn find_keyed_scans(plan: &Arc<dyn ExecutionPlan>) -> Result<BTreeSet<u32>> {
-    let mut keyed = BTreeSet::new();
-    plan.apply(|node| {
-        if let Some(join) = node.downcast_ref::<HashJoinExec>().filter(|join| !is_broadcast(join)) {
-            let build_side = StatisticsContext::new().compute(join.left().as_ref(), &StatisticsArgs::new())?;
-            if build_side.num_rows.get_value().is_some_and(|rows| *rows <= KEYED_ROWS_MAX) {
-                keyed.extend(list_key_readers(join));
-            }
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(keyed)
+/// Returns the estimated rows of an operator.
+pub(super) fn estimate_rows(node: &Arc<dyn ExecutionPlan>) -> Result<Option<usize>> {
+    Ok(StatisticsContext::new().compute(node.as_ref(), &StatisticsArgs::new())?.num_rows.get_value().copied())
 }

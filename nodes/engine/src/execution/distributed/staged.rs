@@ -3,13 +3,16 @@
 //! the coordinator runs it.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeMap, HashSet},
     fmt,
     sync::{Arc, OnceLock, atomic::AtomicUsize},
 };
 
 use datafusion::{
-    common::{Result, Statistics, internal_err},
+    common::{
+        Result, Statistics, internal_err,
+        tree_node::{Transformed, TreeNode},
+    },
     execution::{SendableRecordBatchStream, TaskContext},
     physical_plan::{
         ChildrenPropertiesMode, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties,
@@ -47,6 +50,7 @@ use crate::{
     display_as_name,
     error::{external, mesh_error},
     execution::{
+        common_tables::{CommonScanExec, await_rows},
         edge_scan::{EdgeScanExec, Run},
         hidden::reveal,
         operators::{equip, is_parallel, list_operators},
@@ -62,18 +66,29 @@ const WORKING: [&str; 3] = ["Aggregate", "Join", "Window"];
 
 /// Replaces the largest parts of a plan that workers can run.
 pub(crate) fn mark_staged(plan: Arc<dyn ExecutionPlan>, spread: &Spread) -> Result<Arc<dyn ExecutionPlan>> {
-    let (mut portable, nodes) = (HashSet::new(), list_operators(&plan).collect::<Vec<_>>());
+    let is_local = |node: &Arc<dyn ExecutionPlan>| {
+        node.downcast_ref::<EdgeScanExec>().is_some_and(|leaf| spread.local_scans.contains(&leaf.scan().ordinal))
+    };
+    mark_portable(&plan, spread.staging, is_local)
+}
+
+/// The same for any operators that have to stay on the coordinator.
+fn mark_portable(
+    plan: &Arc<dyn ExecutionPlan>,
+    staging: Staging,
+    is_local: impl Fn(&Arc<dyn ExecutionPlan>) -> bool,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    let mut portable = HashSet::new();
+    let nodes: Vec<_> = list_operators(plan).collect();
     for node in nodes.into_iter().rev() {
-        let is_local =
-            node.downcast_ref::<EdgeScanExec>().is_some_and(|leaf| spread.local_scans.contains(&leaf.scan().ordinal));
-        if !is_local
+        if !is_local(node)
             && node.children().into_iter().all(|input| portable.contains(&identify(input)))
             && encode_operator(node).inspect_err(|error| tracing::debug!(%error, "an operator is not sent")).is_ok()
         {
             portable.insert(identify(node));
         }
     }
-    replace_portable(&plan, true, &portable, spread.staging)
+    replace_portable(plan, true, &portable, staging)
 }
 
 fn identify(node: &Arc<dyn ExecutionPlan>) -> usize {
@@ -126,10 +141,13 @@ impl Dispatch {
 
     async fn enlist_workers(&self, run: &Run) -> Result<Option<&(Arc<Dispatcher>, Arc<Tasks>)>> {
         let connect = |workers: Arc<dyn Workers>| {
-            let (sessions, opener) = (Arc::clone(&self.sessions), Arc::clone(&run.opener));
-            let tasks = Tasks::new(workers.get_node(), sessions, self.memory.clone(), opener, workers.get_exchange());
+            let coordinator = workers.get_node();
+            let sessions = Arc::clone(&self.sessions);
+            let memory = Some(self.memory.clone());
+            let tasks = Tasks::new(coordinator, sessions, memory, Arc::clone(&run.opener), workers.get_exchange());
             workers.offer_tasks(Arc::<Tasks>::clone(&tasks));
-            let encoder = TaskEncoder { subqueries: Arc::clone(&run.subqueries), is_analyzed: self.is_analyzed };
+            let encoder =
+                TaskEncoder { subqueries: Arc::clone(&run.subqueries), is_analyzed: self.is_analyzed, coordinator };
             (Arc::new(Dispatcher { workers, encoder, failure: SetOnce::new() }), tasks)
         };
         let enlisting = || async { run.opener.enlist_workers().await.map(|workers| workers.map(connect)) };
@@ -151,6 +169,10 @@ impl Dispatch {
 
     pub(crate) fn list_repeated_tasks(&self) -> Vec<RepeatedTask> {
         self.find_workers().map(Workers::list_repeated_tasks).unwrap_or_default()
+    }
+
+    pub(crate) fn list_adapted_stages(&self) -> Vec<(u32, String)> {
+        self.find_workers().map(Workers::list_adapted_stages).unwrap_or_default()
     }
 }
 
@@ -208,7 +230,7 @@ impl StagedExec {
         context: &TaskContext,
         numbered: &AtomicUsize,
     ) -> Result<Option<(Stages, Arc<Placement>)>> {
-        let obstacle = match Placement::new(&self.plan, edges, self.staging)?.map(Arc::new) {
+        let obstacle = match Placement::new(edges, self.staging).map(Arc::new) {
             Some(placement) => match cut_stages(&self.plan, &placement, context, numbered).await {
                 Ok(Some(stages)) => return Ok(Some((stages, placement))),
                 Ok(None) => "no stage would have several tasks".to_owned(),
@@ -221,16 +243,24 @@ impl StagedExec {
         Ok(None)
     }
 
-    async fn start(self, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    async fn start(mut self, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let run = context.session_config().get_extension::<Run>();
         let Some((run, dispatch)) = run.as_ref().and_then(|run| Some((run, run.dispatch.as_ref()?))) else {
             return internal_err!("a plan with stages was run without a dispatch");
         };
+        let outcome = Arc::clone(&self.outcome);
         let prepare = |plan| -> Result<Arc<dyn ExecutionPlan>> {
             let input = reveal(stoppable(equip(plan, &dispatch.memory)?, &Stop::current())?)?;
-            Ok(Arc::new(HeadExec { input, outcome: Arc::clone(&self.outcome) }))
+            Ok(Arc::new(HeadExec { input, outcome: Arc::clone(&outcome) }))
         };
-        if let Some((dispatcher, tasks)) = dispatch.enlist_workers(run).await?
+        let enlisted = dispatch.enlist_workers(run).await?;
+        if let Some((dispatcher, tasks)) = enlisted
+            && !self.offer_common_tables(dispatcher.workers.as_ref(), tasks, &context).await?
+        {
+            let below = mark_portable(&self.plan, self.staging, |node| node.is::<CommonScanExec>())?;
+            return prepare(below)?.execute(0, Arc::clone(&context));
+        }
+        if let Some((dispatcher, tasks)) = enlisted
             && let workers = Arc::clone(&dispatcher.workers)
             && let Some((stages, placement)) = self.cut(workers, &context, &dispatch.numbered).await?
         {
@@ -245,6 +275,35 @@ impl StagedExec {
             return Ok(fail_with_dispatcher(batches, Arc::clone(dispatcher)));
         }
         prepare(Arc::clone(&self.plan))?.execute(0, Arc::clone(&context))
+    }
+
+    /// Lets the workers fetch the common tables that the plan uses, and corrects its estimates of these. Returns false if
+    /// the workers could not fetch them: only a coordinator that is one of them serves rows.
+    async fn offer_common_tables(
+        &mut self,
+        workers: &dyn Workers,
+        tasks: &Tasks,
+        context: &Arc<TaskContext>,
+    ) -> Result<bool> {
+        let uses = list_operators(&self.plan).filter_map(|node| node.downcast_ref::<CommonScanExec>());
+        let mut counts: BTreeMap<usize, usize> = uses.map(|leaf| (leaf.get_use().number, 0)).collect();
+        if counts.is_empty() {
+            return Ok(true);
+        }
+        for (number, count) in &mut counts {
+            let rows = await_rows(*number, Arc::clone(context)).await?;
+            if !rows.can_be_sent() || !workers.list_workers().contains(&workers.get_node()) {
+                return Ok(false);
+            }
+            *count = rows.count_rows();
+            tasks.offer_common_table(*number, rows);
+        }
+        let correct = |node: Arc<dyn ExecutionPlan>| {
+            let Some(leaf) = node.downcast_ref::<CommonScanExec>() else { return Ok(Transformed::no(node)) };
+            Ok(Transformed::yes(Arc::new(leaf.with_rows(counts[&leaf.get_use().number])) as _))
+        };
+        self.plan = Arc::clone(&self.plan).transform_up(correct)?.data;
+        Ok(true)
     }
 
     /// Has the library make the tasks of all stages, and the actors run them.

@@ -24,7 +24,7 @@ use datafusion_distributed::{
 use greylag_protocol::NodeId;
 use url::Url;
 
-use super::{channel::write_url, placement::Placement, trial::try_stages};
+use super::{channel::write_url, keys::KeyRoutes, placement::Placement, trial::try_stages};
 use crate::{
     execution::{hidden::hide, session},
     limits::{memory::Account, with_room},
@@ -61,11 +61,11 @@ pub(super) async fn cut_stages(
         .clone()
         .with_distributed_worker_resolver(Resolver(Arc::clone(placement)))
         .with_distributed_max_tasks_per_stage(placement.count_tasks_max())?
-        .with_distributed_cardinality_effect_task_scale_factor(1.0)?
+        .with_distributed_cardinality_effect_task_scale_factor(placement.choose_shrinking())?
         // Its collection waits for ever after a worker's death. Tasks report their figures themselves.
         .with_distributed_metrics_collection(false)?
         .with_distributed_desired_task_count_handler(move |event: DesiredTaskCountEvent<'_>| {
-            counting.count_tasks(event.plan).map(Ok)
+            counting.count_tasks(event.plan).transpose()
         });
     let state = session::for_stages(config, context.runtime_env(), Arc::new(Planned(Arc::clone(plan))));
     let root = state.query_planner().create_physical_plan(&LogicalPlan::default(), &state).await?;
@@ -85,7 +85,8 @@ pub(super) async fn cut_stages(
         numbers.push(number);
         number
     })?;
-    let config = route_stages(state.config().clone(), Arc::clone(placement), numbers);
+    let routes = with_room(|| KeyRoutes::find(&head, placement))?;
+    let config = route_stages(state.config().clone().with_extension(Arc::new(routes)), Arc::clone(placement), numbers);
     Ok(Some(Stages { head, config }))
 }
 

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, OnceLock, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -22,15 +22,20 @@ use futures::TryStreamExt;
 use greylag_ports::{
     planner::{Openings, SubqueryOpener, SubqueryPlan, Undivided},
     stop::Stop,
-    worker::{StartedTask, TaskFigures, TaskId},
+    worker::{KeptInputs, StartedTask, TaskFigures, TaskId},
 };
 use greylag_protocol::{ErrorCode, MeshError, NodeId, Result, row_bytes::batch_bytes, statement::BatchStream};
 use serde::{Deserialize, Serialize};
 
-use super::codec::{Operator, decode_plan, encode_plan, order_empty_inputs};
+use super::{
+    codec::{Operator, decode_plan, encode_plan, order_empty_inputs},
+    keys::{KeyFetcher, KeyOffer, KeyRoutes, KeySource, OfferedKeys, offer_keys},
+    outputs::{Outputs, StreamedOutputs},
+};
 use crate::{
     error::mesh_error,
     execution::{
+        common_tables::RemoteTables,
         edge_scan::Run,
         explain::analyze::draw_measured,
         operators::{equip, list_operators, list_scans},
@@ -63,25 +68,30 @@ pub(super) struct TaskEncoder {
     /// The sub-queries of the whole plan, by ordinal.
     pub(super) subqueries: Arc<Vec<SubqueryPlan>>,
     pub(super) is_analyzed: bool,
+    pub(super) coordinator: NodeId,
 }
 
 impl TaskEncoder {
-    /// Encodes one of the `task_count` tasks of a stage.
+    /// Encodes the task that the library wants to send, with these operators.
     pub(super) fn encode(
         &self,
+        request: &SetPlanRequest,
         plan: &Arc<dyn ExecutionPlan>,
-        task_count: usize,
         config: &SessionConfig,
     ) -> DataFusionResult<Vec<u8>> {
+        let routes = config.get_extension::<KeyRoutes>().unwrap_or_default();
         let subqueries = list_scans(plan).filter_map(|scan| self.subqueries.get(scan.ordinal as usize));
         let leaves = subqueries.map(|subquery| {
             let SubqueryPlan { ordinal, blocks_consumer, in_snapshot, .. } = *subquery;
-            (ordinal, Leaf { blocks_consumer, in_snapshot, undivided: subquery.undivided.clone() })
+            let keys = routes.get_sources(ordinal).to_vec();
+            (ordinal, Leaf { blocks_consumer, in_snapshot, undivided: subquery.undivided.clone(), keys })
         });
         write_json(&EncodedTask {
             settings: TaskSettings::of(config),
-            task_count,
+            task_count: request.task_count,
             is_analyzed: self.is_analyzed,
+            coordinator: self.coordinator,
+            offers: routes.get_offers(name_task(request.task_key).stage).to_vec(),
             operators: encode_plan(&order_empty_inputs(Arc::clone(plan))?)?,
             leaves: leaves.collect(),
         })
@@ -95,6 +105,9 @@ struct EncodedTask {
     /// The number of tasks in its stage.
     task_count: usize,
     is_analyzed: bool,
+    coordinator: NodeId,
+    /// The keys that follow the partitions of its output.
+    offers: Vec<KeyOffer>,
     operators: Vec<Operator>,
     /// By ordinal, what only the whole plan tells about its sub-queries.
     leaves: BTreeMap<u32, Leaf>,
@@ -105,6 +118,7 @@ struct Leaf {
     blocks_consumer: bool,
     in_snapshot: Option<Openings>,
     undivided: Undivided,
+    keys: Vec<KeySource>,
 }
 
 impl EncodedTask {
@@ -126,7 +140,11 @@ impl EncodedTask {
 pub(super) struct TaskHost {
     pub(super) node: NodeId,
     pub(super) sessions: Arc<Sessions>,
-    pub(super) memory: QueryMemory,
+    /// On a worker, the first task brings the limits of the statement's pool.
+    pub(super) memory: Arc<OnceLock<QueryMemory>>,
+    pub(super) streamed: Weak<dyn StreamedOutputs>,
+    /// Set for an attempt at a task whose output is kept.
+    pub(super) kept: Option<Arc<dyn KeptInputs>>,
     pub(super) opener: Arc<dyn SubqueryOpener>,
     pub(super) stop: Stop,
 }
@@ -135,6 +153,7 @@ pub(super) struct Task {
     id: TaskId,
     node: NodeId,
     root: Arc<dyn ExecutionPlan>,
+    offered: Vec<Arc<OfferedKeys>>,
     context: Arc<TaskContext>,
     opener: Arc<dyn SubqueryOpener>,
     is_analyzed: bool,
@@ -156,22 +175,34 @@ impl Task {
         host: TaskHost,
         channels: impl ChannelResolver + Send + Sync + 'static,
     ) -> DataFusionResult<Self> {
-        let TaskHost { node, sessions, memory, opener, stop } = host;
+        let TaskHost { node, sessions, memory, streamed, kept, opener, stop } = host;
         let encoded: EncodedTask = read_json(bytes)?;
         let config = sessions.configure_task(&encoded.settings);
+        let memory = memory.get_or_init(|| sessions.find_memory(&config).limit_tasks()).clone();
         let decoding = sessions.make_context(config.clone(), &memory);
         let plan = decode_plan(&encoded.operators, &decoding, &Account::run(&memory))?;
         let subqueries = Arc::new(encoded.list_subqueries(&plan)?);
-        let run = Run { opener: Arc::clone(&opener), subqueries, same: BTreeMap::new(), dispatch: None };
+        let (plan, offered) = offer_keys(plan, &encoded.offers, &memory)?;
+        let outputs = Outputs { streamed, kept, coordinator: encoded.coordinator };
+        let sources = encoded.leaves.into_iter().map(|(ordinal, leaf)| (ordinal, leaf.keys)).collect();
+        let run = Run {
+            opener: Arc::clone(&opener),
+            subqueries,
+            same: BTreeMap::new(),
+            dispatch: None,
+            remote_keys: Some(Arc::new(KeyFetcher::new(outputs.clone(), sources))),
+        };
         let position = DistributedTaskContext { task_index: id.task as usize, task_count: encoded.task_count };
         let config = config
             .with_extension(Arc::new(run))
             .with_extension(Arc::new(position))
+            .with_extension(Arc::new(RemoteTables(Arc::new(outputs))))
             .with_distributed_channel_resolver(channels);
         Ok(Self {
             id,
             node,
             root: stoppable(equip(plan, &memory)?, &stop)?,
+            offered,
             context: sessions.make_context(config, &memory),
             opener,
             is_analyzed: encoded.is_analyzed,
@@ -180,8 +211,9 @@ impl Task {
     }
 
     pub(super) fn execute_partition(&self, partition: u32) -> Result<BatchStream> {
-        if partition >= self.count_partitions() {
-            return Err(MeshError::internal(format!("a task has no partition {partition}")));
+        if let Some(offer) = partition.checked_sub(self.count_partitions()) {
+            let unknown = || MeshError::internal(format!("a task has no partition {partition}"));
+            return Ok(Arc::clone(self.offered.get(offer as usize).ok_or_else(unknown)?).read_keys());
         }
         let batches = with_room(|| self.root.execute(partition as usize, Arc::clone(&self.context)));
         let returned = Arc::clone(&self.returned);
@@ -207,7 +239,9 @@ impl Task {
 
 impl StartedTask for Task {
     fn execute_partitions(&self) -> Result<Vec<BatchStream>> {
-        (0..self.count_partitions()).map(|partition| self.execute_partition(partition)).collect()
+        (0..self.count_partitions() + self.offered.len() as u32)
+            .map(|partition| self.execute_partition(partition))
+            .collect()
     }
 
     fn measure(&self) -> TaskFigures {

@@ -7,7 +7,7 @@
 use std::{
     collections::BTreeMap,
     ops::Range,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use async_trait::async_trait;
@@ -24,11 +24,12 @@ use tokio::sync::SetOnce;
 use super::{
     channel::Channels,
     kept::InputChannel,
+    outputs::{COMMON_STAGE, StreamedOutputs},
     task::{Task, TaskHost},
 };
 use crate::{
     error::mesh_error,
-    execution::session::Sessions,
+    execution::{common_tables::Kept, session::Sessions},
     limits::{memory::QueryMemory, with_room},
 };
 
@@ -41,29 +42,38 @@ pub(crate) struct Tasks {
     exchange: Arc<dyn Exchange>,
     /// A task's rows may be requested before it has arrived.
     slots: Mutex<BTreeMap<TaskId, Arc<Slot>>>,
+    /// The common tables that tasks may fetch, by their numbers. Only the coordinator has any.
+    common: Mutex<BTreeMap<u32, Arc<Kept>>>,
 }
 
 type Slot = SetOnce<Result<Task>>;
 
 impl Tasks {
-    /// They stop with the work that calls this.
+    /// They stop with the work that calls this. On the coordinator they share the `memory` of its own operators.
     pub(crate) fn new(
         node: NodeId,
         sessions: Arc<Sessions>,
-        memory: QueryMemory,
+        memory: Option<QueryMemory>,
         opener: Arc<dyn SubqueryOpener>,
         exchange: Arc<dyn Exchange>,
     ) -> Arc<Self> {
-        let host = TaskHost { node, sessions, memory, opener, stop: Stop::current() };
-        Arc::new_cyclic(|own| Self { own: own.clone(), host, exchange, slots: Mutex::default() })
+        let memory = Arc::new(memory.map_or_else(OnceLock::new, OnceLock::from));
+        Arc::new_cyclic(|own: &Weak<Self>| Self {
+            own: own.clone(),
+            host: TaskHost { node, sessions, memory, streamed: own.clone(), kept: None, opener, stop: Stop::current() },
+            exchange,
+            slots: Mutex::default(),
+            common: Mutex::default(),
+        })
     }
 
     pub(super) fn get_node(&self) -> NodeId {
         self.host.node
     }
 
-    pub(super) fn get_exchange(&self) -> &dyn Exchange {
-        self.exchange.as_ref()
+    /// Lets tasks fetch the rows of a common table.
+    pub(super) fn offer_common_table(&self, number: usize, rows: Arc<Kept>) {
+        self.common.lock().insert(number as u32, rows);
     }
 
     fn find_slot(&self, id: TaskId) -> Result<Arc<Slot>> {
@@ -79,6 +89,17 @@ impl Tasks {
 
 #[async_trait]
 #[outline_futures]
+impl StreamedOutputs for Tasks {
+    async fn read_streamed(&self, node: NodeId, task: TaskId, partitions: Range<u32>) -> Result<Vec<BatchStream>> {
+        match node == self.host.node {
+            true => self.execute_task(task, partitions).await,
+            false => Ok(self.exchange.fetch_rows(node, task, partitions)),
+        }
+    }
+}
+
+#[async_trait]
+#[outline_futures]
 impl TaskSet for Tasks {
     fn add_task(&self, id: TaskId, plan: &[u8]) -> Result<()> {
         let channels = Channels { tasks: self.own.clone(), dispatcher: None };
@@ -87,13 +108,18 @@ impl TaskSet for Tasks {
     }
 
     async fn execute_task(&self, id: TaskId, partitions: Range<u32>) -> Result<Vec<BatchStream>> {
+        if id.stage == COMMON_STAGE {
+            let unknown = || MeshError::internal("a task reads a common table that this node does not have");
+            let rows = self.common.lock().get(&id.task).cloned().ok_or_else(unknown)?;
+            return Ok(partitions.map(|slice| Arc::clone(&rows).read_slice(slice)).collect());
+        }
         let slot = self.find_slot(id)?;
         let task = slot.wait().await.as_ref().map_err(Clone::clone)?;
         partitions.map(|partition| task.execute_partition(partition)).collect()
     }
 
     fn start_task(&self, id: TaskId, plan: &[u8], inputs: Arc<dyn KeptInputs>) -> Result<Box<dyn StartedTask>> {
-        let mut host = TaskHost { stop: Stop::current(), ..self.host.clone() };
+        let mut host = TaskHost { stop: Stop::current(), kept: Some(Arc::clone(&inputs)), ..self.host.clone() };
         if let Some(opener) = host.opener.open_attempt() {
             host.opener = opener;
         }

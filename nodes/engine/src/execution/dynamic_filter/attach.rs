@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use arrow::datatypes::Schema;
 use datafusion::{
     common::{
-        JoinSide, JoinType, Result,
+        JoinSide, JoinType, NullEquality, Result,
         tree_node::{Transformed, TransformedResult, TreeNode},
     },
     physical_expr::{
@@ -37,9 +37,9 @@ use crate::{
     pushdown::{keeps_value, scan::EdgeScan},
 };
 
-/// Operators that return rows of their only input unchanged. Never one between tasks: the keys of one task would drop rows
-/// that others need.
-const PASSING: [&str; 8] = [
+/// Operators that return rows of their only input unchanged.
+const PASSING: [&str; 9] = [
+    "BroadcastExec",
     "CoalesceBatchesExec",
     "CoalescePartitionsExec",
     "CooperativeExec",
@@ -87,24 +87,47 @@ pub(crate) fn attach(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPl
         .data()
 }
 
-/// Ordinals of the sub-queries that the keys of a join would narrow.
-pub(crate) fn list_key_readers(join: &HashJoinExec) -> Vec<u32> {
-    let found = selects(join.left()).then(|| readers(join, &mut BuildKeysExec::new(join.left())));
-    found.into_iter().flat_map(BTreeMap::into_keys).collect()
+/// A column of a join's build side, with the columns of sub-queries that have to equal it.
+pub(crate) struct JoinKey<'a> {
+    pub(crate) column: usize,
+    /// How many values the column has in its table.
+    pub(crate) distinct: Option<u64>,
+    pub(crate) readers: Vec<(&'a EdgeScan, usize)>,
 }
 
+/// Lists the keys of a join that is cut into stages. The list is empty if a NULL of its probe side may matter.
+pub(crate) fn list_join_keys(join: &HashJoinExec) -> Vec<JoinKey<'_>> {
+    let (_, only_matches) = join.join_type().on_lr_is_preserved();
+    if !only_matches || join.null_aware || join.null_equality() == NullEquality::NullEqualsNull {
+        return Vec::new();
+    }
+    let describe = |(left_key, right_key): &JoinOnPair| {
+        let built = left_key.downcast_ref::<Column>()?.index();
+        let readers = origins(join.right(), column(right_key, &join.right().schema())?);
+        Some(JoinKey { column: built, distinct: distinct(join.left(), built), readers })
+    };
+    join.on().iter().filter_map(describe).collect()
+}
+
+type JoinOnPair = (Arc<dyn PhysicalExpr>, Arc<dyn PhysicalExpr>);
+
+/// A task has no operators below its boundaries. So only the coordinator follows keys into other stages, and it has the
+/// keys of all tasks sent there: those of one task would drop rows that others need.
 fn passes_keys(plan: &Arc<dyn ExecutionPlan>) -> bool {
-    PASSING.contains(&plan.name()) || plan.downcast_ref::<GuardExec>().is_some_and(|guard| !guard.is_sealed)
+    PASSING.contains(&plan.name())
+        || plan.is_network_boundary()
+        || plan.downcast_ref::<GuardExec>().is_some_and(|guard| !guard.is_sealed)
 }
 
 /// Whether a plan leaves out rows of its tables by anything but their keys.
-fn selects(plan: &Arc<dyn ExecutionPlan>) -> bool {
+pub(crate) fn selects(plan: &Arc<dyn ExecutionPlan>) -> bool {
     if let Some(scan) = plan.downcast_ref::<EdgeScanExec>() {
         return scan.scan().query.selects();
     }
     // Nothing is known of rows that come from elsewhere.
+    let is_remote_stage = plan.is_network_boundary() && plan.children().is_empty();
     let is_elsewhere =
-        plan.is_network_boundary() || plan.is::<HiddenExec>() || plan.is::<StagedExec>() || plan.is::<CommonScanExec>();
+        is_remote_stage || plan.is::<HiddenExec>() || plan.is::<StagedExec>() || plan.is::<CommonScanExec>();
     is_elsewhere || plan.is::<FilterExec>() || plan.fetch().is_some() || plan.children().into_iter().any(selects)
 }
 

@@ -87,7 +87,7 @@ impl Bits {
 
 /// The keys that one partition or all have passed.
 #[derive(Debug, Clone, Default)]
-struct Collected {
+pub(super) struct Collected {
     /// Setting a bit is several times faster than inserting into any tree or compressed bitmap.
     near: Bits,
     /// Those that are too far from the first ones.
@@ -96,7 +96,7 @@ struct Collected {
 
 impl Collected {
     /// Adds a key. Returns whether there is room for it.
-    fn add(&mut self, key: i64) -> bool {
+    pub(super) fn add(&mut self, key: i64) -> bool {
         if !self.near.add(key) {
             self.far.insert(key);
         }
@@ -108,8 +108,13 @@ impl Collected {
         has_near && other.far.iter().all(|key| self.add(*key))
     }
 
+    /// Lists the keys in no order.
+    pub(super) fn list_keys(&self) -> impl Iterator<Item = i64> {
+        self.near.list_keys().chain(self.far.iter().copied())
+    }
+
     /// `None` if the keys would not fit into a statement.
-    fn make_set(&self) -> Option<KeySet> {
+    pub(super) fn make_set(&self) -> Option<KeySet> {
         if self.far.is_empty() {
             let first = self.near.words.iter().take_while(|word| **word == 0).count();
             let bits = self.near.words[first..].iter().flat_map(|word| word.to_le_bytes());
@@ -152,7 +157,7 @@ impl BuildKeys {
 }
 
 /// Whether every value of a type is an integer of 64 bits.
-pub(super) fn is_integer(data_type: &DataType) -> bool {
+pub(crate) fn is_integer(data_type: &DataType) -> bool {
     use DataType::{Date32, Int8, Int16, Int32, Int64, UInt8, UInt16, UInt32};
     matches!(data_type, Int8 | Int16 | Int32 | Int64 | UInt8 | UInt16 | UInt32 | Date32)
 }

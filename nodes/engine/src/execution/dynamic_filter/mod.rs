@@ -4,7 +4,7 @@
 //!
 //! `attach` finds the sub-queries that can use the keys of a join, `required` reads the keys when such a sub-query is
 //! opened, and `pushdown::SourceQuery` adds them to its SQL. Edges that read files get more keys, in the compact form
-//! of `functions::key_set`; `build_keys` collects them.
+//! of `functions::key_set`; `build_keys` collects them. `received` reads the keys of a join in another stage.
 //!
 //! DataFusion has such filters too, but finds their columns by name, which is wrong when both tables have an `id`. This
 //! module follows columns by position. Keys pass no row filter that the source does not check itself.
@@ -14,6 +14,7 @@
 
 mod attach;
 mod build_keys;
+mod received;
 mod required;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -21,7 +22,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use datafusion::{common::Result, physical_expr::expressions::DynamicFilterPhysicalExpr};
 
 use self::build_keys::BuildKeys;
-pub(crate) use attach::{attach, list_key_readers};
+pub(crate) use attach::{JoinKey, attach, list_join_keys, selects};
+pub(crate) use build_keys::is_integer;
+pub(crate) use received::{RemoteKeys, summarize_keys};
 pub(crate) use required::Required;
 
 /// What a join will require of the rows of one sub-query.

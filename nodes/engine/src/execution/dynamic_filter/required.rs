@@ -63,7 +63,7 @@ impl Required {
     }
 
     /// Requires both.
-    pub(super) fn and(self, other: Self) -> Self {
+    pub(crate) fn and(self, other: Self) -> Self {
         let (Self::Columns(mut columns), Self::Columns(others)) = (self, other) else { return Self::NoRows };
         for (column, keys) in others {
             let known = columns.entry(column).or_default();
@@ -107,7 +107,7 @@ impl Required {
         Self::Columns(columns)
     }
 
-    fn one(column: usize, keys: Keys) -> Self {
+    pub(crate) fn one(column: usize, keys: Keys) -> Self {
         Self::Columns(BTreeMap::from([(column, keys)]))
     }
 }
@@ -169,7 +169,7 @@ fn members(list: &InListExpr) -> Required {
 }
 
 /// In ascending order, each once, without NULL, which equals nothing.
-fn distinct(mut values: Vec<ScalarValue>) -> Vec<ScalarValue> {
+pub(super) fn distinct(mut values: Vec<ScalarValue>) -> Vec<ScalarValue> {
     values.retain(|value| !value.is_null());
     values.sort_by(|one, other| one.partial_cmp(other).unwrap_or(Ordering::Equal));
     values.dedup();

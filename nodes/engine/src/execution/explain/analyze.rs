@@ -13,6 +13,7 @@ use greylag_ports::planner::{
 };
 use greylag_protocol::{
     Result,
+    state::StatementCost,
     statement::{BatchStream, Delivery},
 };
 
@@ -67,6 +68,10 @@ impl ExecutablePlan for AnalyzePlan {
         if self.plan.cores() == Cores::All { Cores::All } else { Cores::One }
     }
 
+    fn get_cost(&self) -> Option<StatementCost> {
+        self.plan.get_cost()
+    }
+
     fn can_save_memory(&self) -> bool {
         self.plan.can_save_memory()
     }
@@ -92,7 +97,10 @@ impl ExecutablePlan for AnalyzePlan {
             let rows =
                 batches.try_fold(0, |rows, batch| future::ok(rows + batch.num_rows())).await.map_err(mesh_error)?;
             let tasks = match dispatch {
-                Some(dispatch) => describe_tasks(dispatch.dismiss_workers().await?, dispatch.list_repeated_tasks()),
+                Some(dispatch) => {
+                    let figures = dispatch.dismiss_workers().await?;
+                    describe_tasks(figures, dispatch.list_repeated_tasks(), dispatch.list_adapted_stages())
+                }
                 None => Vec::new(),
             };
             let attempts = opener.list_attempts();

@@ -104,7 +104,7 @@ pub(crate) async fn explain(
         Line { source: Some(source.to_string()), ..Line::of_plan("coordinator", text) }
     }));
     lines.extend(step_lines(request, &subqueries));
-    Ok(FixedPlan { answer: lay_out(lines, layout)?, parameters })
+    Ok(FixedPlan { answer: lay_out(lines, layout)?, parameters, cost: plan.get_cost() })
 }
 
 /// Says which large tables are read whole for a join, and what would help.

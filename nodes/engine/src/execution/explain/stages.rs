@@ -40,9 +40,13 @@ pub(super) async fn describe_stages(
     Ok(stages.into_iter().map(describe).collect())
 }
 
-/// For each stage its totals with the operators of its busiest task, and a line for each task; then the tasks that ran
-/// again, and the totals of each worker.
-pub(super) fn describe_tasks(mut tasks: Vec<TaskFigures>, repeated: Vec<RepeatedTask>) -> Vec<Line> {
+/// For each stage its totals with the operators of its busiest task, and a line for each task; then the stages that
+/// were adapted, the tasks that ran again, and the totals of each worker.
+pub(super) fn describe_tasks(
+    mut tasks: Vec<TaskFigures>,
+    repeated: Vec<RepeatedTask>,
+    adapted: Vec<(u32, String)>,
+) -> Vec<Line> {
     tasks.sort_by_key(|task| task.id);
     let line = |name: &str, text, nodes| Line { node: Some(write_nodes(nodes)), ..Line::of_plan(name, text) };
     let mut lines = Vec::new();
@@ -52,6 +56,9 @@ pub(super) fn describe_tasks(mut tasks: Vec<TaskFigures>, repeated: Vec<Repeated
         let text = format!("tasks={}, {}\ntask {}:\n{operators}", stage.len(), write_totals(stage), busiest.id.task);
         lines.push(line(&format!("stage {}", busiest.id.stage), text, stage.iter().map(|task| task.node).collect()));
         lines.extend(stage.iter().map(|task| line(&task.id.to_string(), write_totals([task]), vec![task.node])));
+    }
+    for (stage, how) in adapted {
+        lines.push(Line::of_plan("adapted stage", format!("stage={stage}: {how}")));
     }
     for RepeatedTask { stage, task, node, cause, .. } in repeated {
         lines.push(line("repeated task", format!("stage={stage}, task={task}, cause={cause}"), vec![node]));

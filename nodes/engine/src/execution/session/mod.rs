@@ -23,7 +23,7 @@ use datafusion::{
 };
 use datafusion_distributed::SessionStateBuilderExt;
 use greylag_ports::planner::{Fallback, PlanRequest};
-use greylag_protocol::{MeshError, Result};
+use greylag_protocol::{MeshError, Result, state::PoolMemory};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -118,10 +118,11 @@ impl StatementState {
         let config = state.config_mut();
         config.set_extension(Arc::new(spread));
         let partitions = if self.resumable { 1 } else { self.sessions.count_partitions(config) };
+        let memory = self.sessions.find_memory(config);
         let options = config.options_mut();
         options.execution.target_partitions = partitions;
         // A broadcast must leave room for the rest of the query.
-        let bytes_max = BROADCAST_BYTES_MAX.min(self.sessions.memory.limit_tasks().limit() / BROADCAST_PART);
+        let bytes_max = BROADCAST_BYTES_MAX.min(memory.limit_tasks().limit() / BROADCAST_PART);
         options.optimizer.hash_join_single_partition_threshold = bytes_max;
         options.optimizer.hash_join_single_partition_threshold_rows = BROADCAST_ROWS_MAX;
     }
@@ -133,12 +134,14 @@ pub(crate) struct TaskSettings {
     batch_rows: usize,
     partitions: usize,
     time_zone: Option<String>,
+    pool: PoolMemory,
 }
 
 impl TaskSettings {
     pub(crate) fn of(config: &SessionConfig) -> Self {
         let time_zone = config.options().execution.time_zone.clone();
-        Self { batch_rows: config.batch_size(), partitions: config.target_partitions(), time_zone }
+        let pool = config.get_extension::<PoolMemory>().as_deref().cloned().unwrap_or_default();
+        Self { batch_rows: config.batch_size(), partitions: config.target_partitions(), time_zone, pool }
     }
 }
 
@@ -197,7 +200,7 @@ impl Sessions {
     /// A state of a statement's own, with the time that `now()` is. A resumable statement gets one partition: where
     /// several meet again, rows come in the order in which threads are ready.
     pub(crate) fn statement(self: &Arc<Self>, request: &PlanRequest) -> StatementState {
-        let PlanRequest { options, fallback, .. } = request;
+        let PlanRequest { options, fallback, workers, .. } = request;
         let mut state = self.copy();
         let batch_rows = usize::try_from(options.batch_rows).unwrap_or(usize::MAX).max(1);
         let batch_rows = match fallback {
@@ -217,6 +220,7 @@ impl Sessions {
             config.set_extension(Arc::new(LacksMemory));
         }
         config.options_mut().execution.time_zone.clone_from(&options.time_zone);
+        self.enter_pool(&mut config, &workers.memory);
         *state.config_mut() = config;
         state.mark_start_execution();
         StatementState { state: Some(state), sessions: Arc::clone(self), resumable: options.resumable }
@@ -243,12 +247,25 @@ impl Sessions {
     pub(crate) fn configure_task(&self, settings: &TaskSettings) -> SessionConfig {
         let config = self.state.config().clone().with_batch_size(settings.batch_rows.max(1));
         let mut config = config.with_target_partitions(settings.partitions);
+        self.enter_pool(&mut config, &settings.pool);
         let execution = &mut config.options_mut().execution;
         execution.time_zone.clone_from(&settings.time_zone);
         // Rows that a task does not group cross the network, so it gives up later than a single node.
         execution.skip_partial_aggregation_probe_ratio_threshold =
             ExecutionOptions::default().skip_partial_aggregation_probe_ratio_threshold;
         config
+    }
+
+    fn enter_pool(&self, config: &mut SessionConfig, pool: &PoolMemory) {
+        if !pool.is_empty() {
+            config.set_extension(Arc::new(pool.clone()));
+            size_joins(config, self.memory.within_pool(pool).get_query_limit());
+        }
+    }
+
+    /// Returns the memory that a statement or task with this configuration takes from.
+    pub(crate) fn find_memory(&self, config: &SessionConfig) -> NodeMemory {
+        config.get_extension::<PoolMemory>().map_or_else(|| self.memory.clone(), |pool| self.memory.within_pool(&pool))
     }
 
     fn copy(&self) -> SessionState {

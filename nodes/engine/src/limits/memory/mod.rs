@@ -1,5 +1,5 @@
-//! Memory of one query, taken from the node's budget. A query that exceeds its own limit, or what the node has left,
-//! spills or fails, with an error of its own (GL5004) and without affecting others. DataFusion's operators charge what
+//! Memory of one query, taken from the node's budget. A query that exceeds its own limit, or what the node or its
+//! pool has left, spills or fails, with an error of its own (GL5004) and without affecting others. DataFusion's operators charge what
 //! they keep; `account` keeps the result of a function charged until it is dropped.
 //!
 //! INVARIANT: the node counts what a query holds until it is released; dropping a query releases everything.
@@ -7,9 +7,11 @@
 pub(crate) mod account;
 mod cache;
 mod operators;
+mod pools;
 mod sorts;
 
 use std::{
+    collections::BTreeMap,
     fmt,
     sync::{
         Arc,
@@ -22,11 +24,12 @@ use datafusion::{
     common::{Result, resources_datafusion_err},
     execution::memory_pool::{GreedyMemoryPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation},
 };
-use greylag_protocol::{ErrorCode, MeshError};
+use greylag_protocol::{ErrorCode, MeshError, state::PoolMemory};
 
 use self::{
     cache::Cache,
     operators::OperatorPool,
+    pools::{PoolBudgets, PoolCounters, convert_limit},
     sorts::{Shares, Sorts},
 };
 pub(crate) use account::Account;
@@ -38,8 +41,8 @@ const BATCHES_PART: usize = 8;
 const BATCHES_BYTES_MAX: usize = 64 << 20;
 /// The cache is at most `1 / CACHE_PART` of a query's memory, so that lowering that limit makes the whole node smaller.
 const CACHE_PART: usize = 4;
-/// The tasks of a query get at most `1 / TASKS_PART` of the node's memory. They can spill, but the edge that reads their
-/// rows on the same node cannot, and the rows that are held back from it take another quarter.
+/// The tasks of a query get at most `1 / TASKS_PART` of the node's memory, or of their pool's. They can spill, but the
+/// edge that reads their rows on the same node cannot, and the rows that are held back from it take another quarter.
 const TASKS_PART: usize = 3;
 
 /// The memory limit for all queries of a node together.
@@ -49,11 +52,12 @@ pub(crate) struct NodeBudget {
     limit: usize,
     /// Uses what queries leave of the limit.
     cache: Cache,
+    pools: PoolCounters,
 }
 
 impl NodeBudget {
     pub(crate) fn new(limit: usize) -> Self {
-        Self { used: AtomicUsize::new(0), limit, cache: Cache::new() }
+        Self { used: AtomicUsize::new(0), limit, cache: Cache::new(), pools: PoolCounters::default() }
     }
 
     pub(crate) fn used(&self) -> usize {
@@ -85,6 +89,7 @@ impl NodeBudget {
 #[derive(Debug, Clone)]
 pub struct NodeMemory {
     budget: Arc<NodeBudget>,
+    pools: PoolBudgets,
     query_bytes_max: usize,
     cache_bytes_max: usize,
 }
@@ -92,7 +97,27 @@ pub struct NodeMemory {
 impl NodeMemory {
     /// The limits in bytes for all queries together, and for each.
     pub fn new(node_bytes_max: usize, query_bytes_max: usize) -> Self {
-        Self { budget: Arc::new(NodeBudget::new(node_bytes_max)), query_bytes_max, cache_bytes_max: 0 }
+        let budget = Arc::new(NodeBudget::new(node_bytes_max));
+        Self { budget, pools: PoolBudgets::default(), query_bytes_max, cache_bytes_max: 0 }
+    }
+
+    /// The same memory, for a statement that also has the limits of a pool.
+    pub fn within_pool(&self, pool: &PoolMemory) -> Self {
+        Self {
+            budget: Arc::clone(&self.budget),
+            pools: self.budget.pools.open_budgets(pool),
+            query_bytes_max: self.query_bytes_max.min(convert_limit(pool.query_bytes_max)),
+            cache_bytes_max: self.cache_bytes_max,
+        }
+    }
+
+    /// Returns the bytes that the statements of each pool hold.
+    pub(crate) fn measure_pools(&self) -> BTreeMap<String, u64> {
+        self.budget.pools.measure()
+    }
+
+    pub(crate) fn get_query_limit(&self) -> usize {
+        self.query_bytes_max
     }
 
     /// The same memory, of which columns of files may take so many bytes, and at most a quarter of one query's limit.
@@ -127,12 +152,13 @@ impl NodeMemory {
 
     /// Memory for one more query, or for one sub-query of another node.
     pub fn query(&self) -> QueryMemory {
-        QueryMemory::new(self.query_bytes_max, &self.budget)
+        QueryMemory::new(self.query_bytes_max, self)
     }
 
     /// Memory for the tasks that one distributed statement has on this node.
     pub(crate) fn limit_tasks(&self) -> QueryMemory {
-        QueryMemory::new(self.query_bytes_max.min(self.budget.limit / TASKS_PART), &self.budget)
+        let shared = self.budget.limit.min(self.pools.find_limit());
+        QueryMemory::new(self.query_bytes_max.min(shared / TASKS_PART), self)
     }
 
     /// Bytes in use.
@@ -148,18 +174,22 @@ pub struct QueryMemory {
     batches: Arc<dyn MemoryPool>,
     limit: usize,
     node: Arc<NodeBudget>,
+    pools: PoolBudgets,
 }
 
 impl QueryMemory {
-    pub(crate) fn new(limit: usize, node: &Arc<NodeBudget>) -> Self {
+    fn new(limit: usize, NodeMemory { budget: node, pools, .. }: &NodeMemory) -> Self {
         let batches = (limit / BATCHES_PART).min(BATCHES_BYTES_MAX);
-        let pool = |share: Box<dyn MemoryPool>, sorts| Arc::new(QueryPool { share, sorts, node: Arc::clone(node) });
+        let pool = |share: Box<dyn MemoryPool>, sorts| {
+            Arc::new(QueryPool { share, sorts, node: Arc::clone(node), pools: pools.clone() })
+        };
         let operators = limit - batches;
         Self {
             operators: pool(Box::new(OperatorPool::new(operators)), Some(Sorts::new(operators))),
             batches: pool(Box::new(GreedyMemoryPool::new(batches)), None),
             limit,
             node: Arc::clone(node),
+            pools: pools.clone(),
         }
     }
 
@@ -201,7 +231,11 @@ impl QueryMemory {
 
     /// What is left of the limit that is nearer, for an error.
     pub(crate) fn describe_room(&self) -> String {
-        let (own, shared) = (self.limit.saturating_sub(self.reserved()), self.node.left());
+        let own = self.limit.saturating_sub(self.reserved());
+        let shared = self.node.left();
+        if let Some(pool) = self.pools.find_fullest().filter(|pool| pool.left() < own.min(shared)) {
+            return format!("the pool `{}` has only {} of its {} left", pool.name, pool.left(), pool.limit);
+        }
         match own <= shared {
             true => format!("the query has only {own} of its {} left", self.limit),
             false => {
@@ -222,16 +256,22 @@ fn reserved(pool: &Arc<dyn MemoryPool>, consumer: &str, bytes: usize) -> Option<
     reservation.try_grow(bytes).is_ok().then_some(reservation)
 }
 
-/// A pool for one query, whose use also counts at the node.
+/// A pool for one query, whose use also counts at the node and in the pools of its statement.
 #[derive(Debug)]
 struct QueryPool {
     share: Box<dyn MemoryPool>,
     /// Serves the sorts of operators.
     sorts: Option<Sorts>,
     node: Arc<NodeBudget>,
+    pools: PoolBudgets,
 }
 
 impl QueryPool {
+    fn give_back(&self, bytes: usize) {
+        self.node.give_back(bytes);
+        self.pools.give_back(bytes);
+    }
+
     fn sorts(&self, consumer: &MemoryConsumer) -> Option<(&Sorts, &Shares)> {
         self.sorts.as_ref().and_then(|sorts| Some((sorts, sorts.of(consumer)?)))
     }
@@ -264,6 +304,7 @@ impl MemoryPool for QueryPool {
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
         self.node.take(additional);
+        self.pools.take(additional);
         match self.sorts(reservation.consumer()) {
             Some((_, shares)) => shares.grow(additional),
             None => self.share.grow(reservation, additional),
@@ -275,11 +316,22 @@ impl MemoryPool for QueryPool {
             Some((_, shares)) => shares.shrink(shrink),
             None => self.share.shrink(reservation, shrink),
         }
-        self.node.give_back(shrink);
+        self.give_back(shrink);
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
+        if let Err(pool) = self.pools.try_take(additional) {
+            return Err(resources_datafusion_err!(
+                "the pool `{}` has {} of its {} bytes left, and `{}` needs {} more",
+                pool.name,
+                pool.left(),
+                pool.limit,
+                reservation.consumer().name(),
+                additional
+            ));
+        }
         if !self.node.try_take(additional) {
+            self.pools.give_back(additional);
             return Err(resources_datafusion_err!(
                 "the node's queries use {} of {} bytes, and `{}` needs {} more",
                 self.node.used(),
@@ -292,7 +344,7 @@ impl MemoryPool for QueryPool {
             Some((sorts, shares)) => sorts.try_grow(shares, reservation, additional, self.share.reserved()),
             None => self.share.try_grow(reservation, additional),
         };
-        grown.inspect_err(|_| self.node.give_back(additional))
+        grown.inspect_err(|_| self.give_back(additional))
     }
 
     fn reserved(&self) -> usize {
@@ -311,9 +363,9 @@ mod tests {
 
     #[test]
     fn a_query_is_held_to_its_share_and_to_the_nodes() {
-        let node = Arc::new(NodeBudget::new(1000));
+        let node = NodeMemory::new(1000, 800);
         // An eighth is reserved for functions.
-        let pools: Vec<_> = (0..2).map(|_| Arc::clone(QueryMemory::new(800, &node).operators())).collect();
+        let pools: Vec<_> = (0..2).map(|_| Arc::clone(node.query().operators())).collect();
         let first = MemoryConsumer::new("first").register(&pools[0]);
         let second = MemoryConsumer::new("second").register(&pools[1]);
         first.try_grow(600).unwrap();
@@ -327,6 +379,28 @@ mod tests {
         assert_eq!(node.used(), 400);
         drop(second);
         assert_eq!(node.used(), 0);
+    }
+
+    #[test]
+    fn statements_share_the_memory_of_their_pool_and_of_those_around_it() {
+        let node = NodeMemory::new(10_000, 10_000);
+        let enter = |inner: &str| {
+            let mut pool = PoolMemory::default();
+            pool.pools = vec![(inner.to_owned(), None), ("all".to_owned(), Some(1000))];
+            pool.query_bytes_max = Some(800);
+            MemoryConsumer::new("join").register(node.within_pool(&pool).query().operators())
+        };
+        let first = enter("all.a");
+        let second = enter("all.b");
+        first.try_grow(700).unwrap();
+        assert!(first.try_grow(1).is_err());
+        assert!(second.try_grow(301).unwrap_err().to_string().contains("the pool `all` has 300 of its 1000 bytes"));
+        second.try_grow(300).unwrap();
+        assert_eq!(Vec::from_iter(node.measure_pools().into_values()), [1000, 700, 300]);
+        assert!(node.query().reserve("outside", 5_000).is_some());
+        drop(first);
+        assert_eq!(Vec::from_iter(node.measure_pools().into_values()), [300, 300]);
+        assert_eq!(node.used(), 300);
     }
 
     #[test]
@@ -358,7 +432,7 @@ mod tests {
 
     #[test]
     fn sorts_share_memory_equally() {
-        let memory = QueryMemory::new(800, &Arc::new(NodeBudget::new(10_000)));
+        let memory = NodeMemory::new(10_000, 800).query();
         let operator = |name: &str| MemoryConsumer::new(name).register(memory.operators());
         // Together, sorts collect rows in 175 bytes.
         let (first, second) = (operator("ExternalSorter[0]"), operator("ExternalSorter[1]"));

@@ -186,6 +186,30 @@ pub(in crate::http) enum ResourceDocument {
         /// A file of CAs for that server; the public ones if absent.
         tls_ca: Option<String>,
     },
+    /// A group of statements that share workers and limits. A limit that is absent does not apply.
+    #[schema(title = "Pool")]
+    Pool {
+        /// The pool `a.b` lies within the pool `a`, whose labels and limits hold for it too.
+        name: String,
+        /// Only workers with these labels compute for its statements.
+        #[serde(default)]
+        labels: BTreeMap<String, String>,
+        /// Most statements that run at a time, in the whole mesh. Others wait.
+        running_statements_max: Option<u32>,
+        /// Most statements that wait, in the whole mesh. Others are rejected.
+        queue_statements_max: Option<u32>,
+        /// Most memory of all its statements on each node.
+        memory_bytes_max: Option<u64>,
+        /// Most memory of one statement on each node; half of `memory_bytes_max` if absent.
+        query_memory_bytes_max: Option<u64>,
+        /// Processor time in each `cpu_period`, such as `30 seconds`. Statements wait while more has been used.
+        cpu_max: Option<String>,
+        /// `1 minute` if absent.
+        cpu_period: Option<String>,
+        /// Each rule sends the statements that meet all its conditions to this pool.
+        #[serde(default)]
+        rules: Vec<PoolRuleDocument>,
+    },
     /// A part of the mesh that an organisation manages itself, and what it may use.
     #[schema(title = "Organisation")]
     Organisation {
@@ -219,6 +243,22 @@ pub(in crate::http) struct MaterializedDocument {
     refresh_every: Option<String>,
     /// A growing column. A refresh replaces only the rows from its greatest value on.
     incremental_by: Option<String>,
+}
+
+#[derive(Deserialize, ToSchema)]
+pub(in crate::http) struct PoolRuleDocument {
+    /// The organisation of the principal.
+    organisation: Option<String>,
+    /// One of the roles of the principal.
+    role: Option<String>,
+    /// The agent in the credential of the principal.
+    agent: Option<String>,
+    /// Fewest rows that the statement is estimated to read from its tables.
+    rows_min: Option<u64>,
+    /// Fewest bytes that the statement is estimated to read from its tables.
+    bytes_min: Option<u64>,
+    /// The rule with the lowest order decides, and among these that with the most conditions; 100 if absent.
+    order: Option<u32>,
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -1,0 +1,85 @@
+"""What a distributed statement saves: rows that keys leave at the source, and joins that adapt. DuckDB has the right rows."""
+
+import re
+
+import duckdb
+import psycopg
+import pytest
+
+from mesh import Mesh, Source
+
+FACTS = 1_000_000
+KEYS = 250_000
+TABLES = {
+    "facts": f"""SELECT id, id % {KEYS} AS key, CASE WHEN id % 4 > 0 THEN 7 ELSE id % {KEYS} END AS skewed,
+        (hash(id) >> 24)::bigint AS noise FROM range({FACTS}) AS numbers(id)""",
+    "things": f"SELECT id AS key, id % 1000 AS kind, md5(id::text) AS name FROM range({KEYS}) AS numbers(id)",
+}
+# The join returns rows of its smaller side, so both sides are shuffled.
+SEMI = "SELECT count(*), max(name) FROM things t WHERE {} AND EXISTS (SELECT 1 FROM facts f WHERE f.key = t.key AND id > 9)"
+SHARED = """WITH sums AS (SELECT key, sum(noise) AS total FROM facts GROUP BY 1)
+SELECT count(*), max(a.total - b.total) FROM sums a JOIN sums b ON a.key = b.key + 1"""
+# A node broadcasts only what is estimated at 1/32 of this.
+MEMORY = "limits.query_memory_bytes_max = 134217728\n"
+
+
+@pytest.fixture(scope="module")
+def home(tmp_path_factory):
+    home = tmp_path_factory.mktemp("distribution")
+    (home / "lake").mkdir()
+    for name, sql in TABLES.items():
+        duckdb.sql(f"COPY ({sql}) TO '{home}/lake/{name}.parquet' (ROW_GROUP_SIZE 50000)")
+    return home
+
+
+@pytest.fixture(scope="module")
+def mesh(pytestconfig, home):
+    mesh = Mesh(pytestconfig.getoption("binary"), home, MEMORY)
+    try:
+        mesh.start()
+        with mesh.declare(Source("lake", "files", {"path": str(home / "lake")}, None, replicas=4)):
+            yield mesh
+    finally:
+        mesh.kill()
+
+
+def run(mesh, sql, output):
+    options = f"-c greylag.stage_output={output} -c greylag.cache=false"
+    with psycopg.connect(mesh.locate_postgres(), autocommit=True, options=options) as connection:
+        return connection.execute(sql).fetchall()
+
+
+def analyze(mesh, home, sql, output):
+    """Checks the rows of a statement, and returns the texts of its `EXPLAIN ANALYZE` by their kinds."""
+    files = sql.replace("FROM facts", f"FROM '{home}/lake/facts.parquet'")
+    files = re.sub("(FROM|JOIN) things", rf"\1 '{home}/lake/things.parquet'", files)
+    assert run(mesh, sql, output) == duckdb.sql(files).fetchall()
+    lines = {}
+    for kind, text, *_ in run(mesh, f"EXPLAIN ANALYZE {sql}", output):
+        lines.setdefault(re.sub(r" \d+", "", kind), []).append(text)
+    assert "stage" in lines
+    return lines
+
+
+def count_read_rows(lines):
+    return int(re.match(r"rows=(\d+)", lines["source"][0])[1])
+
+
+@pytest.mark.parametrize("output", ["streamed", "kept"])
+@pytest.mark.parametrize("condition, things", [("kind = 3", 250), ("kind < 100", 25_000), ("name = 'none'", 0)])
+def test_keys_reach_the_source_through_a_shuffle(mesh, home, output, condition, things):
+    lines = analyze(mesh, home, SEMI.format(condition), output)
+    assert things <= count_read_rows(lines) <= things * (1 + FACTS // KEYS)
+    assert sum("mode=Partitioned" in stage for stage in lines["stage"]) == 1
+
+
+@pytest.mark.parametrize("output", ["streamed", "kept"])
+def test_workers_join_a_table_that_is_computed_once(mesh, home, output):
+    lines = analyze(mesh, home, SHARED, output)
+    assert count_read_rows(lines) == FACTS
+    assert any("CommonScanExec" in stage and not stage.startswith("tasks=1,") for stage in lines["stage"])
+
+
+def test_a_frequent_key_is_spread_over_several_tasks(mesh, home):
+    sql = "SELECT kind, sum(noise), max(name) FROM facts f JOIN things t ON f.skewed = t.key GROUP BY 1 ORDER BY 1"
+    assert "frequent keys were spread" in analyze(mesh, home, sql, "kept")["adapted stage"][0]
