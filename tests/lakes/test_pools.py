@@ -161,7 +161,8 @@ def test_the_estimate_chooses_the_pool_also_behind_a_row_filter(scene):
             scene.run(role, sql)
             assert scene.read_latest(role, "pool") == pool, (role, sql)
     assert "pool large" in str(scene.run("etl", f"EXPLAIN {GROUPS}"))
-    assert scene.run("auditor", "SELECT count(pool) FROM system.queries WHERE sql LIKE '%GROUP BY 1 ORDER BY 1'") == [(0,)]
+    in_pools = "SELECT count(pool) FROM system.queries WHERE sql LIKE '%GROUP BY 1 ORDER BY 1'"
+    assert scene.run("auditor", in_pools) == [(0,)]
 
 
 def test_stages_and_groups_run_only_on_the_workers_of_the_pool(scene):
@@ -186,6 +187,14 @@ def test_memory_is_limited_on_coordinators_and_workers(scene, distribution):
         scene.run("etl", large, options=options)
     assert len(scene.run("etl", GROUPS, options=options)) == 40
     wait_for("the release of all memory", lambda: scene.read_pool("tight", "memory_bytes") == (0,))
+
+
+def test_an_administrator_reads_system_tables_outside_of_any_pool(scene):
+    scene.declare(closed={"memory_bytes_max": MIB, "rules": [{"role": "admin"}]})
+    large = "SELECT length(string_agg(repeat(name, 4000000), '' ORDER BY name)) FROM system.pools"
+    assert scene.ask("node-1", large) == [(24000000,)]
+    with pytest.raises(psycopg.errors.OutOfMemory):
+        scene.ask("node-1", "SELECT length(string_agg(name, '' ORDER BY id)) FROM facts")
 
 
 def test_a_pool_that_has_used_its_processor_time_at_an_edge_waits(scene):

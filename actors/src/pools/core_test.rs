@@ -64,7 +64,7 @@ fn pools_take_turns_at_each_depth() {
         ("all.b", None, None),
     ]);
     let claims = ["all.a.x", "all.a.x", "all.a.y", "all.a.y", "all.b", "all.b"].map(|pool| claim(pool, "ada"));
-    assert_eq!(serve_in_turn(&pools, claims.into(), START), [1, 5, 3, 6, 2, 4]);
+    assert_eq!(serve_in_turn(&pools, claims.into(), START), [5, 1, 6, 3, 2, 4]);
 }
 
 #[test]

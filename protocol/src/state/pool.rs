@@ -89,9 +89,9 @@ pub struct PoolMemory {
 }
 
 impl PoolMemory {
-    /// Returns whether the statement is in no pool.
+    /// Returns whether there is neither a pool nor a limit.
     pub fn is_empty(&self) -> bool {
-        self.pools.is_empty()
+        self.pools.is_empty() && self.query_bytes_max.is_none()
     }
 
     /// Returns the name of the statement's own pool.

@@ -136,6 +136,7 @@ async fn prepare_plan(query: &Query, progress: &mut Progress, purpose: Purpose) 
             Some(Postponed::Planning(authorized)) => authorized,
             None => {
                 let (authorized, described_plan) = authorize_versions(query, progress, purpose).await?;
+                progress.pool.exempt_inspection(query, &authorized);
                 let hit = match purpose {
                     Purpose::Run => consult_cache(query, &authorized, progress).await,
                     Purpose::Describe => None,

@@ -13,7 +13,11 @@ use greylag_protocol::{
     state::{PoolTerms, StatementCost, choose_pool},
 };
 
-use super::{admission, prepared::Prepared, state::Query};
+use super::{
+    admission,
+    prepared::{Authorized, Prepared},
+    state::Query,
+};
 use crate::{
     pools::{Claim, Place},
     system_catalog,
@@ -39,6 +43,17 @@ impl PoolChoice {
         Self { terms: name.and_then(|name| PoolTerms::find(pools, name)).map(Arc::new), is_final }
     }
 
+    /// Administrators read system tables outside of any pool, so that they can see why a pool is full.
+    pub(super) fn exempt_inspection(&mut self, query: &Query, authorized: &Authorized) {
+        let tables = authorized.grant.tables();
+        let is_inspection = query.session.principal.is_admin()
+            && !tables.is_empty()
+            && tables.iter().all(|table| system_catalog::schema_of(table).is_some());
+        if is_inspection {
+            *self = Self { terms: None, is_final: true };
+        }
+    }
+
     /// Chooses by the cost of the first plan. Returns whether the statement has to be planned for another pool.
     pub(super) fn reconsider(&mut self, query: &Query, prepared: &Prepared) -> bool {
         let was_final = std::mem::replace(&mut self.is_final, true);
@@ -61,7 +76,7 @@ impl PoolChoice {
 /// GL5013 if the queue is full.
 pub(super) async fn enter(query: &Query, choice: &PoolChoice, prepared: &Prepared) -> Result<Option<Place>> {
     let Some(terms) = &choice.terms else { return Ok(None) };
-    if prepared.plan.has_answer() || is_inspection(query, prepared) || query.find_pool().is_some() {
+    if prepared.plan.has_answer() || query.find_pool().is_some() {
         return Ok(None);
     }
     query.history.note_pool(&terms.name);
@@ -92,12 +107,4 @@ fn occupy(query: &Query, mut place: Place) {
     let meter = query.runs.meter.clone();
     place.watch_cpu(move || meter.measure_own_compute());
     query.hold_place(place);
-}
-
-/// Administrators read system tables outside of any pool, so that they can see why a pool is full.
-fn is_inspection(query: &Query, prepared: &Prepared) -> bool {
-    let tables = prepared.grant.tables();
-    query.session.principal.is_admin()
-        && !tables.is_empty()
-        && tables.iter().all(|table| system_catalog::schema_of(table).is_some())
 }

@@ -55,8 +55,9 @@ function showProcessor(pool: Pool): JSX.Element | string {
 }
 
 function showRules({ rules }: Pool): JSX.Element[] {
-  const describe = ({ order: _, ...conditions }: Record<string, unknown>): string =>
-    Object.entries(conditions)
+  const describe = (rule: Record<string, unknown>): string =>
+    Object.entries(rule)
+      .filter(([name]) => name !== "order")
       .map(([name, value]) => `${name} ${value}`)
       .join(", ") || "all statements";
   return (JSON.parse(rules) as Record<string, unknown>[]).map((rule) => <div>{describe(rule)}</div>);
