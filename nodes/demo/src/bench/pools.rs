@@ -90,7 +90,7 @@ async fn look_up(viewer: &Connection, tally: &mut Tally) -> anyhow::Result<Vec<D
 
 /// Runs the queries of TPC-H in a circle, until one fails. Each client begins with another one.
 async fn repeat_queries(etl: &Connection, client: usize) -> anyhow::Result<()> {
-    let queries: Vec<_> = tpch::queries().into_iter().collect();
+    let queries = tpch::queries();
     for query in queries.iter().cycle().skip(client * queries.len() / BATCH_CLIENTS) {
         etl.query(query.sql).await?;
     }

@@ -52,12 +52,15 @@ struct Collecting {
     partitions: usize,
 }
 
-/// Has a task collect keys. Returns its operators, and the keys of each offer.
+/// The operators of a task, and the keys of each of its offers.
+type OfferingPlan = (Arc<dyn ExecutionPlan>, Vec<Arc<OfferedKeys>>);
+
+/// Has a task collect keys.
 pub(in crate::execution::distributed) fn offer_keys(
     root: Arc<dyn ExecutionPlan>,
     offers: &[KeyOffer],
     memory: &QueryMemory,
-) -> Result<(Arc<dyn ExecutionPlan>, Vec<Arc<OfferedKeys>>)> {
+) -> Result<OfferingPlan> {
     if offers.is_empty() {
         return Ok((root, Vec::new()));
     }
