@@ -190,11 +190,11 @@ def test_memory_is_limited_on_coordinators_and_workers(scene, distribution):
 
 
 def test_an_administrator_reads_system_tables_outside_of_any_pool(scene):
-    scene.declare(closed={"memory_bytes_max": MIB, "rules": [{"role": "admin"}]})
+    scene.declare(closed={"memory_bytes_max": 16 * MIB, "rules": [{"role": "admin"}]})
     large = "SELECT length(string_agg(repeat(name, 4000000), '' ORDER BY name)) FROM system.pools"
     assert scene.ask("node-1", large) == [(24000000,)]
     with pytest.raises(psycopg.errors.OutOfMemory):
-        scene.ask("node-1", "SELECT length(string_agg(name, '' ORDER BY id)) FROM facts")
+        scene.ask("node-1", "SELECT length(string_agg(repeat(name, 10), '' ORDER BY id)) FROM facts")
 
 
 def test_a_pool_that_has_used_its_processor_time_at_an_edge_waits(scene):
