@@ -168,7 +168,7 @@ pub fn nearest(ctx: &NodeCtx, source: &SourceName) -> Vec<NodeId> {
 /// Lists edges and workers for `EXPLAIN`.
 pub struct LiveEdges(pub Arc<NodeCtx>);
 
-/// The same for a statement in a pool.
+/// The live edges, and those of the workers that serve a statement's pool.
 pub(crate) struct PoolEdges {
     pub live: LiveEdges,
     pub pool: Option<Arc<PoolTerms>>,

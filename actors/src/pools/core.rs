@@ -14,7 +14,7 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use greylag_protocol::{
     principal::Priority,
-    state::{CpuLimit, Pool, Pools, list_enclosing_pools, name_parent_pool},
+    state::{CpuLimit, Pool, Pools, list_enclosing_names, list_enclosing_pools},
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,9 +23,9 @@ use crate::limits::{admission_queue::AGEING, fair_queue::FairQueue};
 /// Identifies a statement at the keeper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
-    /// The number of the connection to its coordinator.
+    /// The number of the connection to the statement's coordinator.
     pub link: u64,
-    /// Its number at that coordinator.
+    /// The number that the coordinator has given to the statement.
     pub ticket: u64,
 }
 
@@ -79,7 +79,7 @@ struct Waiter {
 struct Account {
     running: u32,
     waiting: u32,
-    /// The number of its latest admission.
+    /// The number of the pool's latest admission.
     served: u64,
     queues: BTreeMap<Priority, FairQueue>,
     /// The processor time that the bucket held at `cpu_at`.
@@ -207,7 +207,7 @@ impl Ledger {
     /// Lists when a pool and those around it were last served, the outermost first.
     fn list_latest_admissions(&self, name: &str) -> Vec<u64> {
         let served = |name: &str| self.accounts.get(name).map_or(0, |account| account.served);
-        let mut admissions: Vec<u64> = list_names_outwards(name).map(served).collect();
+        let mut admissions: Vec<u64> = list_enclosing_names(name).map(served).collect();
         admissions.reverse();
         admissions
     }
@@ -235,12 +235,8 @@ impl Ledger {
 
     /// Changes the account of a pool, and of each one around it.
     fn change_accounts(&mut self, name: &str, change: impl Fn(&mut Account)) {
-        for name in list_names_outwards(name) {
+        for name in list_enclosing_names(name) {
             change(self.accounts.entry(name.to_owned()).or_default());
         }
     }
-}
-
-fn list_names_outwards(name: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(Some(name), |name| name_parent_pool(name))
 }

@@ -40,7 +40,7 @@ pub async fn follow_keepers(mesh: &Mesh, own: &Arc<Keeper>, claims: &Claims) {
     }
 }
 
-/// Never returns.
+/// Keeps the claims connected with one keeper. The function never returns.
 async fn follow_keeper(mesh: &Mesh, keeper: NodeId, own: &Arc<Keeper>, claims: &Claims) {
     if keeper == mesh.node() {
         return use_own_keeper(own, claims).await;
@@ -101,7 +101,7 @@ async fn use_stream(mut writer: FrameWriter, mut reader: FrameReader, claims: &C
     }
 }
 
-/// Never returns.
+/// Has this node's own keeper decide on its claims. The function never returns.
 async fn use_own_keeper(keeper: &Arc<Keeper>, claims: &Claims) {
     let (connection, mut answers) = keeper.connect();
     let mut notices = claims.connect();

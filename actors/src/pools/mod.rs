@@ -44,7 +44,7 @@ use crate::limits::bounds::Bound;
 /// How often a node reports processor time, and a keeper looks for statements that may run now.
 const TICK: Duration = Duration::from_millis(250);
 
-/// All that one node does for pools. Clones refer to the same.
+/// All that one node does for pools. Clones share one state.
 #[derive(Clone)]
 pub struct NodePools {
     mesh: Mesh,

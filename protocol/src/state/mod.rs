@@ -38,7 +38,7 @@ pub use metadata::{Chart, Dashboard, Description, GlossaryTerm, Metadata, Panel}
 pub use organisation::Organisation;
 pub use pool::{
     CpuLimit, Pool, PoolMemory, PoolRule, PoolTerms, Pools, StatementCost, USUAL_RULE_ORDER, choose_pool,
-    is_pool_chosen_by_cost, is_within_pool, list_enclosing_pools, name_parent_pool,
+    is_pool_chosen_by_cost, is_within_pool, list_enclosing_names, list_enclosing_pools, name_parent_pool,
 };
 pub use quota::{Lease, LeaseId, PeriodUse, Quota, QuotaCommand, QuotaKey, QuotaLedger, QuotaOutcome};
 pub use register::{RecentChange, Register, RegisterExpect, RegisterOp, RegisterRequest, Registers};

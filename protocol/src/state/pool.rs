@@ -59,7 +59,7 @@ pub struct PoolRule {
     pub rows_min: Option<u64>,
     /// Fewest bytes that the statement is estimated to read from its tables.
     pub bytes_min: Option<u64>,
-    /// Of several rules that a statement meets, that with the lowest order decides.
+    /// The precedence of the rule. If a statement meets several rules, the one with the lowest order decides.
     pub order: u32,
 }
 
@@ -167,10 +167,14 @@ pub fn is_within_pool(inner: &str, outer: &str) -> bool {
     inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
+/// Lists the names of a pool and of those around it, the innermost first.
+pub fn list_enclosing_names(name: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(name), |name| name_parent_pool(name))
+}
+
 /// Lists a pool and those around it, the innermost first. Pools that have been dropped are left out.
 pub fn list_enclosing_pools<'a>(pools: &'a Pools, name: &'a str) -> impl Iterator<Item = &'a Pool> {
-    let names = std::iter::successors(Some(name), |name| name_parent_pool(name));
-    names.filter_map(|name| pools.get(name)).map(|pool| &pool.value)
+    list_enclosing_names(name).filter_map(|name| pools.get(name)).map(|pool| &pool.value)
 }
 
 /// Returns the name of the pool for a statement. Of pools with equal rules, the first by name gets it.

@@ -56,8 +56,11 @@ impl PoolChoice {
 
     /// Chooses by the cost of the first plan. Returns whether the statement has to be planned for another pool.
     pub(super) fn reconsider(&mut self, query: &Query, prepared: &Prepared) -> bool {
-        let was_final = std::mem::replace(&mut self.is_final, true);
-        let (false, Some(cost)) = (was_final, prepared.plan.get_cost()) else { return false };
+        if self.is_final {
+            return false;
+        }
+        self.is_final = true;
+        let Some(cost) = prepared.plan.get_cost() else { return false };
         let pools = &query.ctx().mesh.state().pools;
         let name = choose_pool(pools, &query.session.principal, cost);
         if name == self.get_name() {

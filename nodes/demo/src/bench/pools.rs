@@ -7,10 +7,13 @@ use greylag_config::parse_resources;
 use greylag_protocol::{
     MeshError,
     principal::{ADMIN_ROLE, Principal, PrincipalKind},
-    statement::{AdminCall, AdminReply, SessionOptions},
+    statement::AdminCall,
 };
 
-use super::table::{Row, Tally, median, times};
+use super::{
+    smoke::percentiles,
+    table::{Row, Tally, median, times},
+};
 use crate::{
     demo::{DemoMesh, first_integer},
     tpch,
@@ -55,8 +58,8 @@ pub(super) async fn measure_pools(mesh: &DemoMesh, rounds: usize, tally: &mut Ta
 }
 
 async fn measure_latencies(mesh: &DemoMesh, rounds: usize, tally: &mut Tally) -> anyhow::Result<Latencies> {
-    let viewer = connect_as(mesh, "viewer").await?;
-    let etl = connect_as(mesh, "etl").await?;
+    let viewer = connect_in_role(mesh, "viewer").await?;
+    let etl = connect_in_role(mesh, "etl").await?;
     let mut latencies = Latencies::default();
     for _ in 0..rounds.max(1) {
         eprintln!("look-ups alone, and beside TPC-H");
@@ -97,27 +100,19 @@ async fn repeat_queries(etl: &Connection, client: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn connect_as(mesh: &DemoMesh, role: &str) -> anyhow::Result<Connection> {
+async fn connect_in_role(mesh: &DemoMesh, role: &str) -> anyhow::Result<Connection> {
     let roles = vec![ADMIN_ROLE.to_owned(), role.to_owned()];
     let principal =
         Principal { id: role.to_owned(), kind: PrincipalKind::Person, roles, attributes: Default::default() };
-    let issued = mesh.connection(0).await?.admin(&AdminCall::IssueBearer { principal, ttl_secs: 3_600 }).await?;
-    let AdminReply::Token { token } = issued else { anyhow::bail!("the server returned no token") };
-    Ok(Connection::with_options(&mesh.gateway(0)?, &token, SessionOptions::default()).await?)
+    mesh.connect_as(0, &principal).await
 }
 
 impl Latencies {
     fn compare(self, workload: &str, reach: &'static str) -> Row {
+        let find_tail = |latencies: &[Duration]| percentiles(latencies.to_vec()).p99 as f64;
         let tail = times(Some(find_tail(&self.beside) / find_tail(&self.alone)));
         let alone = median(self.alone);
         let usual = times(Some(median(self.beside) / alone));
         (workload.to_owned(), format!("{usual} of {:.1} ms; the 99th percentile {tail}", alone * 1e3), reach)
     }
-}
-
-/// Returns the 99th percentile, in seconds.
-fn find_tail(times: &[Duration]) -> f64 {
-    let mut sorted = times.to_vec();
-    sorted.sort();
-    sorted.get(sorted.len() * 99 / 100).map_or(f64::NAN, Duration::as_secs_f64)
 }

@@ -25,7 +25,7 @@ use greylag_protocol::{
     admin::WhyRequest,
     principal::{Principal, PrincipalKind, attribute},
     state::{Resource, SourceSpec},
-    statement::{AdminCall, AdminReply, SessionOptions},
+    statement::{AdminCall, AdminReply},
 };
 use serde::Serialize;
 
@@ -50,8 +50,6 @@ const TYPES: &str = "patients.id=bigint, patients.born=date, visits.id=bigint, v
 const CHANGE_MAX: Duration = Duration::from_secs(1);
 /// Pause between two queries on a node.
 const LOOK: Duration = Duration::from_millis(5);
-/// Lifetime of the principals' tokens, seconds.
-const TOKEN_SECS: u64 = 3_600;
 /// The clinic's time zone, minutes east of UTC: as in `governance.yaml`.
 const CLINIC_OFFSET_MINUTES: u64 = 60;
 const CHANGED: &str = "doctors-see-their-ward";
@@ -213,17 +211,6 @@ fn contractor() -> Principal {
     principal
 }
 
-/// Connects to one node as this principal.
-async fn as_somebody(mesh: &DemoMesh, index: usize, principal: &Principal) -> anyhow::Result<Connection> {
-    let call = AdminCall::IssueBearer { principal: principal.clone(), ttl_secs: TOKEN_SECS };
-    match mesh.connection(0).await?.admin(&call).await? {
-        AdminReply::Token { token } => {
-            Ok(Connection::with_options(&mesh.gateway(index)?, &token, SessionOptions::default()).await?)
-        }
-        other => bail!("unexpected reply: {other:?}"),
-    }
-}
-
 /// The rows that the principal should see, computed from the file alone.
 fn expected(principal: &Principal) -> Rows {
     let after_hours = after_hours();
@@ -273,7 +260,7 @@ fn texts(batches: &[RecordBatch]) -> anyhow::Result<Rows> {
 async fn answers(mesh: &DemoMesh, principal: &Principal) -> anyhow::Result<Step> {
     let mut step = Step { step: "answer", held: true, principal: Some(principal.id.clone()), ..Step::default() };
     for index in 0..NODES {
-        let connection = as_somebody(mesh, index, principal).await?;
+        let connection = mesh.connect_as(index, principal).await?;
         loop {
             let before = expected(principal);
             let got = texts(&connection.query(QUERY).await?)?;
@@ -294,7 +281,7 @@ async fn answers(mesh: &DemoMesh, principal: &Principal) -> anyhow::Result<Step>
 async fn denied(mesh: &DemoMesh, principal: &Principal) -> anyhow::Result<Step> {
     let mut step = Step { step: "denied", principal: Some(principal.id.clone()), ..Step::default() };
     let policy = "contractors-see-no-patients";
-    match as_somebody(mesh, 1, principal).await?.query(QUERY).await {
+    match mesh.connect_as(1, principal).await?.query(QUERY).await {
         Ok(batches) => step.rows_got = Some(texts(&batches)?.len()),
         Err(error) => {
             step.held = error.code == greylag_protocol::ErrorCode::Denied && error.message.contains(policy);
@@ -320,7 +307,7 @@ async fn changed(mesh: &DemoMesh) -> anyhow::Result<Step> {
     anyhow::ensure!(narrower != policy.text, "the text of policy `{CHANGED}` is not what this tour expects");
     let mut connections = Vec::new();
     for index in 0..NODES {
-        connections.push(as_somebody(mesh, index, &principal).await?);
+        connections.push(mesh.connect_as(index, &principal).await?);
     }
     let admin = mesh.connection(0).await?;
     let epoch_before = epoch(&admin, &principal).await?;

@@ -14,6 +14,7 @@ use arrow::{
 use greylag_client::Connection;
 use greylag_config::NodeConfig;
 use greylag_protocol::{
+    principal::Principal,
     state::Resource,
     statement::{AdminCall, AdminReply, Distribution, SessionOptions},
 };
@@ -29,6 +30,8 @@ use super::{
 pub const PATIENCE: Duration = Duration::from_secs(60);
 /// Pause between two checks of a condition.
 const LOOK: Duration = Duration::from_millis(20);
+/// The lifetime of a token that is issued for a principal, in seconds.
+const TOKEN_SECS: u64 = 3_600;
 /// Bytes of the formation token's secret.
 const SECRET_BYTES: usize = 16;
 
@@ -82,6 +85,17 @@ impl DemoMesh {
     /// An authenticated connection to one node's server only.
     pub async fn connection(&self, index: usize) -> anyhow::Result<Connection> {
         self.connect_distributing(index, Distribution::Auto).await
+    }
+
+    /// Connects to one node as this principal.
+    pub(crate) async fn connect_as(&self, index: usize, principal: &Principal) -> anyhow::Result<Connection> {
+        let call = AdminCall::IssueBearer { principal: principal.clone(), ttl_secs: TOKEN_SECS };
+        match self.connection(0).await?.admin(&call).await? {
+            AdminReply::Token { token } => {
+                Ok(Connection::with_options(&self.gateway(index)?, &token, SessionOptions::default()).await?)
+            }
+            other => anyhow::bail!("unexpected reply: {other:?}"),
+        }
     }
 
     pub async fn connect_distributing(&self, index: usize, distribution: Distribution) -> anyhow::Result<Connection> {

@@ -149,7 +149,7 @@ pub(super) trait RemoteRows: Send + Sync {
     async fn read_slices(&self, table: usize, slices: Range<u32>) -> greylag_protocol::Result<Vec<BatchStream>>;
 }
 
-/// Uses in a task find it among the extensions of their configuration.
+/// The extension of a task's configuration through which its scans of CTEs reach the coordinator's rows.
 pub(super) struct RemoteTables(pub(super) Arc<dyn RemoteRows>);
 
 impl Kept {

@@ -15,18 +15,15 @@ use crate::{
     thresholds::{MOVED_BYTES_MIN, TOP_ROWS_MAX},
 };
 
-/// `None` if little is read, or if about as much may be returned.
-pub(crate) fn largest_source(cut: &Cut) -> Result<Option<SourceName>> {
-    if !returns_little(&cut.plan)? {
-        return Ok(None);
-    }
+/// Returns the source from which a plan reads most, or `None` if that is little.
+pub(crate) fn largest_source(cut: &Cut) -> Option<SourceName> {
     let mut sources: BTreeMap<&SourceName, usize> = BTreeMap::new();
     for scan in &cut.scans {
         let bytes = sources.entry(&scan.source).or_default();
         *bytes = bytes.saturating_add(scan.count_bytes());
     }
     let largest = sources.into_iter().max_by_key(|(_, bytes)| *bytes);
-    Ok(largest.filter(|(_, bytes)| *bytes >= MOVED_BYTES_MIN).map(|(source, _)| source.clone()))
+    largest.filter(|(_, bytes)| *bytes >= MOVED_BYTES_MIN).map(|(source, _)| source.clone())
 }
 
 /// Whether a plan ends with groups, or with a small limit.

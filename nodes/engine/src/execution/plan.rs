@@ -175,13 +175,14 @@ impl QueryPlan {
         let subqueries = scans
             .map(|((scan, shared), undivided)| scan.subquery(blocking.contains(&scan.ordinal), shared, undivided))
             .collect();
+        let returns_little = returns_little(&cut.plan).map_err(mesh_error)?;
         Ok(Self {
             sessions: Arc::clone(sessions),
             schema: present_schema(cut.plan.schema().as_arrow(), &state),
             state,
             bytes: plan_bytes(&cut.plan).map_err(mesh_error)?,
-            largest_source: if staging.is_some() { None } else { largest_source(&cut).map_err(mesh_error)? },
-            returns_little: returns_little(&cut.plan).map_err(mesh_error)?,
+            largest_source: if returns_little && staging.is_none() { largest_source(&cut) } else { None },
+            returns_little,
             cost,
             plan: cut.plan,
             subqueries: Arc::new(subqueries),

@@ -49,7 +49,7 @@ pub fn count_workers(ctx: &NodeCtx, principal: &Principal, tables: &[TableName])
     lay_out_workers(ctx, principal, tables, None)
 }
 
-/// The same for the workers of a pool.
+/// Counts the workers of a pool and their edges of these tables, and adds the pool's limits on memory.
 pub(super) fn lay_out_workers(
     ctx: &NodeCtx,
     principal: &Principal,

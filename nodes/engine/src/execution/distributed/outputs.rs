@@ -24,7 +24,7 @@ pub(super) trait StreamedOutputs: Send + Sync {
 
 #[derive(Clone)]
 pub(super) struct Outputs {
-    /// It owns the tasks that have this.
+    /// The reference is weak because the set of tasks owns the task that holds it.
     pub(super) streamed: Weak<dyn StreamedOutputs>,
     /// Set if the stages keep their output.
     pub(super) kept: Option<Arc<dyn KeptInputs>>,

@@ -72,7 +72,7 @@ pub(crate) fn mark_staged(plan: Arc<dyn ExecutionPlan>, spread: &Spread) -> Resu
     mark_portable(&plan, spread.staging, is_local)
 }
 
-/// The same for any operators that have to stay on the coordinator.
+/// Replaces the largest parts of a plan that can be encoded, and that have no operator for which `is_local` holds.
 fn mark_portable(
     plan: &Arc<dyn ExecutionPlan>,
     staging: Staging,

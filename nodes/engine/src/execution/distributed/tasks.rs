@@ -49,7 +49,8 @@ pub(crate) struct Tasks {
 type Slot = SetOnce<Result<Task>>;
 
 impl Tasks {
-    /// They stop with the work that calls this. On the coordinator they share the `memory` of its own operators.
+    /// Opens an empty set of tasks, which stop with the calling work. The coordinator passes the `memory` of its own
+    /// operators, so that its tasks share that limit.
     pub(crate) fn new(
         node: NodeId,
         sessions: Arc<Sessions>,

@@ -1,6 +1,6 @@
 //! Memory of one query, taken from the node's budget. A query that exceeds its own limit, or what the node or its
-//! pool has left, spills or fails, with an error of its own (GL5004) and without affecting others. DataFusion's operators charge what
-//! they keep; `account` keeps the result of a function charged until it is dropped.
+//! pool has left, spills or fails, with an error of its own (GL5004) and without affecting others. DataFusion's
+//! operators charge what they keep; `account` keeps the result of a function charged until it is dropped.
 //!
 //! INVARIANT: the node counts what a query holds until it is released; dropping a query releases everything.
 
@@ -101,7 +101,7 @@ impl NodeMemory {
         Self { budget, pools: PoolBudgets::default(), query_bytes_max, cache_bytes_max: 0 }
     }
 
-    /// The same memory, for a statement that also has the limits of a pool.
+    /// Returns the node's memory for a statement that also has the limits of a pool.
     pub fn within_pool(&self, pool: &PoolMemory) -> Self {
         Self {
             budget: Arc::clone(&self.budget),

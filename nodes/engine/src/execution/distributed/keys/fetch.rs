@@ -22,7 +22,7 @@ use crate::{
 
 pub(in crate::execution::distributed) struct KeyFetcher {
     outputs: Outputs,
-    /// By the ordinal of the sub-query.
+    /// The sources of each sub-query's keys, by its ordinal.
     sources: BTreeMap<u32, Vec<KeySource>>,
     /// The parts of a table need the same keys, so each stage and partition is read once. `None` means that no row
     /// can match.

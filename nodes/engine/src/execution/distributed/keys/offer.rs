@@ -39,7 +39,7 @@ use crate::{
 pub(in crate::execution::distributed) struct OfferedKeys {
     offer: KeyOffer,
     schema: SchemaRef,
-    /// `None` once the keys are published.
+    /// The keys so far, or `None` once they are published.
     collecting: Mutex<Option<Collecting>>,
     memory: MemoryReservation,
     published: SetOnce<Vec<RecordBatch>>,
@@ -161,7 +161,7 @@ impl ExecutionPlan for OfferKeysExec {
 /// The rows of one partition. If they fail or are dropped before their end, the keys are given up.
 struct Passing {
     rows: SendableRecordBatchStream,
-    /// This is empty once the rows have ended.
+    /// The offers that collect from these rows. The list is emptied when the rows end.
     keys: Vec<Arc<OfferedKeys>>,
 }
 

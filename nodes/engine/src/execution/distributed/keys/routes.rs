@@ -32,9 +32,9 @@ const UNEVEN_FACTOR: usize = 4;
 /// The routes of one plan. The encoder of its tasks finds them among the extensions of its configuration.
 #[derive(Debug, Default)]
 pub(in crate::execution::distributed) struct KeyRoutes {
-    /// By the number of the stage.
+    /// The offers of each stage, by its number.
     offers: BTreeMap<u32, Vec<KeyOffer>>,
-    /// By the ordinal of the sub-query.
+    /// The sources of each sub-query's keys, by its ordinal.
     sources: BTreeMap<u32, Vec<KeySource>>,
 }
 
@@ -138,12 +138,12 @@ fn limit_keys(stage: &BuildStage<'_>, key: &JoinKey<'_>, placement: &Placement) 
     }
     // If the build side has all rows of its tables, many keys are probably all there are.
     let may_be_set = is_integer(data_type) && key.readers.iter().any(|(scan, _)| scan.query.accepts_sets());
-    let (rows_max, bytes_max) = match may_be_set && selects(stage.plan) {
-        true => (STAGE_KEYS_MAX, STAGE_KEYS_MAX * size_of::<i64>()),
-        false => (KEYS_MAX, KEYS_BYTES_MAX),
-    };
+    let is_selective = selects(stage.plan);
+    let is_set = may_be_set && is_selective;
+    let keys_max = if is_set { STAGE_KEYS_MAX } else { KEYS_MAX };
+    let bytes_max = if is_set { STAGE_KEYS_MAX * size_of::<i64>() } else { KEYS_BYTES_MAX };
     // Estimates of filters are rough, and an offer that is too large costs only its collection.
-    let rows_max = if selects(stage.plan) { rows_max * UNEVEN_FACTOR } else { rows_max };
+    let rows_max = if is_selective { keys_max * UNEVEN_FACTOR } else { keys_max };
     let may_fit = placement.is_forced() || estimate_rows(stage.plan)?.is_none_or(|rows| rows <= rows_max);
     Ok(may_fit.then_some(bytes_max))
 }
