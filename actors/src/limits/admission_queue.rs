@@ -11,24 +11,22 @@
 //! goes to the next request in this order that may take it.
 
 use std::{
-    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
 };
 
 use greylag_protocol::principal::Priority;
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::Instant};
 
+pub use super::priorities::AGEING;
 use super::{
     bounds::{Bound, Taken},
     fair_queue::FairQueue,
+    priorities::{Backlog, order_backlogs},
     shares::may_take,
 };
 
-/// Waiting time after which a priority counts as one level higher.
-pub const AGEING: Duration = Duration::from_secs(10);
 /// Additional permits for administrators, one each, so that they can inspect and intervene under full load.
 pub const RESERVED_MAX: usize = 2;
 /// Administrator requests that may wait although the queue is full.
@@ -125,19 +123,14 @@ struct Waiter {
 }
 
 impl State {
-    /// The classes in which somebody waits, the next one first. Waiting raises a priority up to the highest that waits,
-    /// and not beyond: an old burst must not hold up what is more urgent.
+    /// Lists the classes in which somebody waits, the next one first.
     fn order_classes(&self) -> Vec<usize> {
         let now = Instant::now();
-        let highest = self.classes.iter().rposition(|class| class.queue.count() > 0).unwrap_or_default();
-        let rank = |(priority, class): (usize, &Class)| {
+        let describe = |(level, class): (usize, &Class)| {
             let oldest = self.waiters.get(&class.queue.find_oldest()?)?;
-            let aged = now.saturating_duration_since(oldest.since).as_secs() / AGEING.as_secs();
-            Some((Reverse((priority + aged as usize).min(highest)), class.served, priority))
+            Some(Backlog { level, waited: now.saturating_duration_since(oldest.since), served: class.served })
         };
-        let mut ranks: Vec<_> = self.classes.iter().enumerate().filter_map(rank).collect();
-        ranks.sort_unstable();
-        ranks.into_iter().map(|(.., priority)| priority).collect()
+        order_backlogs(self.classes.iter().enumerate().filter_map(describe).collect())
     }
 
     /// Whether the principal may take one of `free` permits.

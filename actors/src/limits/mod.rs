@@ -3,6 +3,7 @@
 
 pub mod admission_queue;
 pub(crate) mod fair_queue;
+pub(crate) mod priorities;
 pub mod shares;
 
 pub use greylag_ports::bounds;

@@ -10,7 +10,7 @@
 //! INVARIANT: a statement is admitted only below every `running_statements_max` around it, and none waits while its pools
 //! have room.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use greylag_protocol::{
     principal::Priority,
@@ -18,7 +18,10 @@ use greylag_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{admission_queue::AGEING, fair_queue::FairQueue};
+use crate::limits::{
+    fair_queue::FairQueue,
+    priorities::{Backlog, order_backlogs},
+};
 
 /// Identifies a statement at the keeper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,7 +84,10 @@ struct Account {
     waiting: u32,
     /// The number of the pool's latest admission.
     served: u64,
-    queues: BTreeMap<Priority, FairQueue>,
+    /// The statements that wait, by the level of their priority.
+    queues: BTreeMap<usize, FairQueue>,
+    /// The number of the latest admission from each of these queues.
+    served_by_level: BTreeMap<usize, u64>,
     /// The processor time that the bucket held at `cpu_at`.
     cpu: Duration,
     cpu_at: Duration,
@@ -108,7 +114,8 @@ impl Ledger {
         self.arrivals += 1;
         let arrival = self.arrivals;
         self.change_accounts(&name, |account| account.waiting += 1);
-        let queue = self.accounts.entry(name.clone()).or_default().queues.entry(claim.priority).or_default();
+        let account = self.accounts.entry(name.clone()).or_default();
+        let queue = account.queues.entry(claim.priority as usize).or_default();
         queue.push(&claim.organisation, &claim.principal, arrival);
         self.waiting.insert(arrival, Waiter { key, claim, since: now });
         self.statements.insert(key, Statement::Waiting { arrival });
@@ -176,6 +183,8 @@ impl Ledger {
                 account.running += 1;
                 account.served = admission;
             });
+            let account = self.accounts.entry(claim.pool.clone()).or_default();
+            account.served_by_level.insert(claim.priority as usize, admission);
             self.statements.insert(key, Statement::Running { pool: claim.pool });
             verdicts.push((key, Verdict::Admitted));
         }
@@ -195,13 +204,13 @@ impl Ledger {
             .iter()
             .filter(|(name, account)| !account.queues.is_empty() && list_enclosing_pools(pools, name).all(has_room))
             .min_by_key(|(name, _)| self.list_latest_admissions(name))?;
-        let rank = |(priority, queue): &(&Priority, &FairQueue)| {
-            let oldest = queue.find_oldest().and_then(|arrival| self.waiting.get(&arrival));
-            let waited = oldest.map_or(Duration::ZERO, |oldest| now.saturating_sub(oldest.since));
-            (Reverse(**priority as u64 + waited.as_secs() / AGEING.as_secs()), Reverse(**priority))
+        let describe = |(&level, queue): (&usize, &FairQueue)| {
+            let oldest = self.waiting.get(&queue.find_oldest()?)?;
+            let served = account.served_by_level.get(&level).copied().unwrap_or_default();
+            Some(Backlog { level, waited: now.saturating_sub(oldest.since), served })
         };
-        let (_, queue) = account.queues.iter().min_by_key(rank)?;
-        queue.find_next(|_| true)
+        let levels = order_backlogs(account.queues.iter().filter_map(describe).collect());
+        account.queues.get(levels.first()?)?.find_next(|_| true)
     }
 
     /// Lists when a pool and those around it were last served, the outermost first.
@@ -225,10 +234,11 @@ impl Ledger {
         let claim = &waiter.claim;
         self.change_accounts(&claim.pool, |account| account.waiting -= 1);
         let queues = &mut self.accounts.get_mut(&claim.pool)?.queues;
-        let queue = queues.get_mut(&claim.priority)?;
+        let level = claim.priority as usize;
+        let queue = queues.get_mut(&level)?;
         queue.remove(&claim.organisation, &claim.principal, arrival, takes_turn.then_some(claim.weight));
         if queue.count() == 0 {
-            queues.remove(&claim.priority);
+            queues.remove(&level);
         }
         Some(waiter)
     }

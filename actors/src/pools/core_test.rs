@@ -47,6 +47,11 @@ fn serve_in_turn(pools: &Pools, claims: Vec<Claim>, now: Duration) -> Vec<u64> {
     for (ticket, claim) in (1..).zip(claims) {
         assert_eq!(ledger.enter(pools, START, key(ticket), claim), [(key(ticket), Verdict::Queued)]);
     }
+    serve_waiting(ledger, pools, now)
+}
+
+/// Ends statement 0, and then each one that gets its place. Returns their tickets.
+fn serve_waiting(mut ledger: Ledger, pools: &Pools, now: Duration) -> Vec<u64> {
     let serve_next = |running: &u64| {
         ledger.leave(key(*running));
         ledger.admit(pools, now).first().map(|(key, _)| key.ticket)
@@ -85,6 +90,18 @@ fn a_low_priority_does_not_wait_for_ever() {
     ledger.enter(&pools, later, key(2), claim("a", "eve"));
     ledger.leave(key(0));
     assert_eq!(ledger.admit(&pools, later), [(key(1), Verdict::Admitted)]);
+}
+
+#[test]
+fn an_old_burst_only_takes_turns_with_what_is_more_urgent() {
+    let pools = declare(&[("a", Some(1), None)]);
+    let with = |priority| Claim { priority, ..claim("a", "ada") };
+    let mut ledger = Ledger::default();
+    ledger.resume(key(0), "a".into());
+    (1..=4).for_each(|ticket| drop(ledger.enter(&pools, START, key(ticket), with(Priority::Low))));
+    let later = Duration::from_secs(600);
+    (5..=6).for_each(|ticket| drop(ledger.enter(&pools, later, key(ticket), with(Priority::Critical))));
+    assert_eq!(serve_waiting(ledger, &pools, later), [1, 5, 2, 6, 3, 4]);
 }
 
 #[test]
