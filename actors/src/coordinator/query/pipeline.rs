@@ -95,14 +95,14 @@ async fn run_steps(query: &Query, progress: &mut Progress) -> Result<Ran, Interr
         if progress.pool.reconsider(query, &prepared) {
             continue;
         }
-        let estimate = query.step(Step::Cost, cost::check(query, &prepared)).await?;
-        if let Some(place) = Box::pin(pool::enter(query, &progress.pool, &prepared)).await? {
-            return Ok(Ran::Queued(place));
-        }
         let cores = prepared.plan.cores();
         if cores > progress.cores {
             progress.postponed = Some(Postponed::Execution(prepared));
             return Err(Interrupt::NeedsCores(cores));
+        }
+        let estimate = query.step(Step::Cost, cost::check(query, &prepared)).await?;
+        if let Some(place) = Box::pin(pool::enter(query, &progress.pool, &prepared)).await? {
+            return Ok(Ran::Queued(place));
         }
         let account = match progress.account.clone() {
             Some(account) => account,
