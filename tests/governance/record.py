@@ -11,6 +11,10 @@ from mesh import Mesh, permit, policy, source, view
 FIXTURES = Path(__file__).parents[1] / "compat/governance"
 # The edge refuses this parameter by its name, which shows that it has opened the sealed value.
 SEALED_URL = "postgres://reader@127.0.0.1/shop?only_in_the_sealed_value=1"
+POOLS = [
+    {"kind": "Pool", "name": "all", "running_statements_max": 3, "cpu_max": "1 hour", "cpu_period": "1 day"},
+    {"kind": "Pool", "name": "all.owners", "memory_bytes_max": 1 << 28, "rules": [{"role": "admin"}]},
+]
 
 
 def record(mesh):
@@ -37,6 +41,8 @@ def record(mesh):
     if level >= 11:
         mesh.apply(source("shop", "postgres", url="sealed", user_role="{user}"))
         mesh.run("seal", "shop", "url", stdin=SEALED_URL)
+    if level >= 13:
+        mesh.apply(*POOLS)
     mesh.nodes["a"].stop()
     (mesh.folder / "keys.json").write_text(json.dumps(keys))
     with tarfile.open(FIXTURES / f"level-{level}.tar.xz", "x:xz") as archive:

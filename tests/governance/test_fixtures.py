@@ -1,4 +1,4 @@
-"""Data directories that earlier builds have written, at the protocol levels that added to access control."""
+"""Data directories that earlier builds have written, at the protocol levels that added to access control or brought pools."""
 
 import json
 import subprocess
@@ -10,7 +10,7 @@ from processes import wait_for
 from record import FIXTURES, SEALED_URL
 
 
-@pytest.mark.parametrize("level", [10, 11])
+@pytest.mark.parametrize("level", [10, 11, 13])
 def test_users_sharing_and_secrets_are_kept(single, level):
     archive = FIXTURES / f"level-{level}.tar.xz"
     subprocess.run(["tar", "-xf", archive, "--exclude=admin.token"], cwd=single.folder, check=True)
@@ -22,6 +22,10 @@ def test_users_sharing_and_secrets_are_kept(single, level):
     wait_for("the shared view", lambda: single.answer(total, keys["tool"], user="ada") == [(42,)])
     assert "is not known" in single.answer(total, keys["tool"])
     single.await_rows("SELECT n FROM marts.people", [(2,)], keys["owner"])
+    if level >= 13:
+        limits = "SELECT name, running_statements_max, memory_bytes_max, cpu_ms_max FROM system.pools ORDER BY name"
+        assert single.rows(limits) == [("all", 3, None, 3_600_000), ("all.owners", None, 1 << 28, None)]
+        assert single.rows("SELECT DISTINCT pool FROM system.queries WHERE principal LIKE '%owner'") == [("all.owners",)]
     if level < 11:
         # The node's key is older than sealing, and must open a secret too.
         single.apply(source("shop", "postgres", url="sealed"))
