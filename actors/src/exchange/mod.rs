@@ -65,7 +65,7 @@ pub struct Order {
 pub enum Content {
     /// Only `nodes` may fetch the run's rows.
     Begin { brief: Box<RunBrief>, nodes: Vec<NodeId> },
-    /// The same for a restricted worker, which opens no sub-queries and does not learn whose statement it is.
+    /// Begins a run at a restricted worker, which opens no sub-queries and does not learn whose statement it is.
     BeginComputing { time_left: Duration, nodes: Vec<NodeId> },
     /// Adds a task that streams its rows. Its plan follows the order.
     Task(TaskId),

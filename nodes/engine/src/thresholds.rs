@@ -64,7 +64,8 @@ pub(crate) const KEPT_BYTES_MIN: usize = 512 << 20;
 /// repeats two of its tasks.
 const KEPT_TASKS_PER_WORKER: usize = 6;
 
-/// The same if distribution is forced. Such statements are small, and each task costs its planning.
+/// Forced distribution gives each worker only so many such tasks. Its statements are small, and each task costs its
+/// planning.
 const FORCED_KEPT_TASKS_PER_WORKER: usize = 2;
 
 /// Most tasks of such a stage, unless there are more workers. The pieces of a shuffle grow with the square of its tasks.

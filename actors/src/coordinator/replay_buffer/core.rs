@@ -56,7 +56,7 @@ impl BufferedBatch {
         Self { content: digests.of(&batch), bytes: bytes_of(&batch), batch, key: None }
     }
 
-    /// For rows that no other attempt is meant to reproduce. One that tries finds them different.
+    /// Wraps rows that no other attempt is meant to reproduce. An attempt that tries finds them different.
     pub fn without_digest(batch: RecordBatch) -> Self {
         Self { content: 0, bytes: bytes_of(&batch), batch, key: None }
     }

@@ -135,7 +135,7 @@ impl Workers for Enlisted {
         self.ledger.set_own_tasks(&tasks);
         if let Some(admitted) = self.admitted.lock().take() {
             let serving = serve_fetches(self.ledger.ctx().clone(), admitted, tasks);
-            // On the statement's own threads.
+            // The rows are computed when they are fetched, so this has to run on the statement's own threads.
             tokio::spawn(self.ledger.ended.clone().run_until_cancelled_owned(serving));
         }
     }
