@@ -15,7 +15,13 @@ pub mod coverage {
     pub const TORN_WRITE: &str = "torn write";
     pub const RESULT_RESUMED: &str = "result resumed";
     pub const STAGES: &str = "stages on workers";
-    pub const TASK_REPEATED: &str = "task repeated";
+    /// Each situation in which a task runs again stands beside its `cause` in the metrics.
+    pub const REPEATED_TASKS: [(&str, &str); 4] = [
+        ("task lost its worker", "worker_lost"),
+        ("task lost its output", "output_lost"),
+        ("task lost its input", "input_lost"),
+        ("task met a full disk", "no_room"),
+    ];
     pub const ACCESS_REVOKED: &str = "access revoked";
     pub const VIEW_REFRESHED: &str = "view refreshed";
     pub const LINK_RELAYED: &str = "link relayed";

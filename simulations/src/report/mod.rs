@@ -84,7 +84,7 @@ impl Report {
             .iter()
             .chain(&coverage::OTHERS)
             .chain(&coverage::AVAILABILITY)
-            .chain(&[coverage::TASK_REPEATED]);
+            .chain(coverage::REPEATED_TASKS.iter().map(|(situation, _)| situation));
         Self {
             topology: name,
             nodes: topology.nodes.len(),

@@ -100,6 +100,8 @@ pub fn run_seed(job: Job, elapsed: Elapsed, mut report_progress: impl FnMut(u64)
         .iter()
         .for_each(|rule| run.cover(rule, counters.sum("greylag_subquery_attempts_total", "rule", rule)));
     run.cover(coverage::STAGES, counters.sum("greylag_stage_bytes_total", "direction", "received").min(1));
-    run.cover(coverage::TASK_REPEATED, counters.sum("greylag_repeated_tasks_total", "cause", "output_lost"));
+    for (situation, cause) in coverage::REPEATED_TASKS {
+        run.cover(situation, counters.sum("greylag_repeated_tasks_total", "cause", cause));
+    }
     Ok(Outcome { trace: format!("{:016x}", trace::summary().hash), ..run.take_outcome()? })
 }

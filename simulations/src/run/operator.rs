@@ -8,7 +8,7 @@ use greylag_protocol::{
     ErrorCode, MeshError, NodeId, Result,
     duration::DAY,
     level::Level,
-    state::Resource,
+    state::{Allowed, Resource},
     statement::{AdminCall, AdminReply, SessionOptions},
 };
 
@@ -25,6 +25,8 @@ use crate::{
 
 const FOUNDING_TOKEN: &str = "gl1.-.simulation.00112233445566778899aabbccddeeff";
 const TOKEN_SECS: u64 = 30 * DAY.as_secs();
+/// A restricted worker uses its token again each time that it has been removed for its absence.
+const WORKER_TOKEN_USES: u32 = 1_000;
 const SEEDS_MAX: usize = 5;
 const RETRY_MS: u64 = 200;
 /// How long an upgrade waits for the mesh to be whole before it stops the next node.
@@ -71,6 +73,9 @@ pub async fn start_machines(run: &Run) -> Result<()> {
     for latecomer in growth.iter().flat_map(|growth| &growth.latecomers) {
         run.machines[*latecomer].is_latecomer.set(true);
     }
+    for machine in run.machines.iter().filter(|machine| needs_upgrade(run, machine)) {
+        machine.is_latecomer.set(true);
+    }
     for machine in founders.iter().map(|founder| &run.machines[*founder]) {
         let seeds = founders.iter().filter(|_| founders.len() > 1).map(|founder| make_address(*founder).to_string());
         let config = configure_node(run, machine, FOUNDING_TOKEN.into());
@@ -89,7 +94,8 @@ pub async fn replace_member(run: &Run, machine: &Machine, former: NodeId) -> Res
 }
 
 pub async fn give_token(run: &Run, machine: &Machine) -> Result<()> {
-    let call = AdminCall::CreateJoinToken { uses: 1, ttl_secs: TOKEN_SECS, allowed: machine.spec.allowed.clone() };
+    let uses = if machine.spec.only_computes() { WORKER_TOKEN_USES } else { 1 };
+    let call = AdminCall::CreateJoinToken { uses, ttl_secs: TOKEN_SECS, allowed: machine.spec.allowed.clone() };
     if let AdminReply::Token { token } = call_admin(run, call).await? {
         machine.config.replace(Some(configure_node(run, machine, token)));
     }
@@ -100,9 +106,8 @@ fn configure_node(run: &Run, machine: &Machine, token: String) -> NodeConfig {
     let NodeSpec { name, outbound_only, relays, labels, limits, timing, audit, .. } = machine.spec.clone();
     let members = run.machines.iter().filter(|other| other.index != machine.index && !other.is_latecomer.get());
     let seeds = members.filter(|other| other.spec.may_vote());
-    let is_upgraded_later = run.job.faults.iter().any(|fault| fault.kind == FaultKind::RollingUpgrade);
     // A machine that comes later gets the newer release at once.
-    let first_level = (is_upgraded_later && !machine.is_latecomer.get()).then_some(Level(Level::NEWEST.0 - 1));
+    let first_level = if machine.is_latecomer.get() { None } else { find_former_level(run) };
     NodeConfig {
         name,
         outbound_only,
@@ -117,6 +122,25 @@ fn configure_node(run: &Run, machine: &Machine, token: String) -> NodeConfig {
         level_max: machine.config.borrow().as_ref().map_or(first_level, |config| config.level_max),
         ..NodeConfig::default()
     }
+}
+
+/// Returns the protocol level with which the mesh begins, if it is upgraded later.
+fn find_former_level(run: &Run) -> Option<Level> {
+    let is_upgraded_later = run.job.faults.iter().any(|fault| fault.kind == FaultKind::RollingUpgrade);
+    is_upgraded_later.then_some(Level(Level::NEWEST.0 - 1))
+}
+
+/// Returns whether a machine has a role that the mesh gets only with its upgrade.
+pub fn needs_upgrade(run: &Run, machine: &Machine) -> bool {
+    let needed = machine.spec.allowed.iter().flatten().map(Allowed::level).max();
+    find_former_level(run).is_some_and(|former| needed > Some(former))
+}
+
+/// Has a machine join that the mesh has begun without.
+pub async fn add_latecomer(run: &Run, machine: &Machine) -> Result<()> {
+    give_token(run, machine).await?;
+    machine.is_latecomer.set(false);
+    Ok(())
 }
 
 /// As docs/upgrades.md says. The former release is this one, limited to the former protocol level.

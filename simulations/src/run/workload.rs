@@ -18,7 +18,10 @@ use super::{
     operator::call_admin,
 };
 use crate::{
-    invariants::acknowledged_changes::check_counter, outcome::Call, schedule::derive_generator, topology::Statement,
+    invariants::acknowledged_changes::check_counter,
+    outcome::Call,
+    schedule::derive_generator,
+    topology::{NodeSpec, Statement, Topology},
 };
 
 pub const CLIENTS: usize = 3;
@@ -31,7 +34,8 @@ pub async fn run_client(judge: &Judge<'_>, client: usize) -> Result<(), Abort> {
     loop {
         pause(random.random_range(1..THINK_MS_MAX)).await;
         let Some(statement) = draw_statement(judge, &mut random).filter(|_| run.has_load.get()) else { return Ok(()) };
-        let call = judge.try_statement(&statement, draw_habits(&mut random), &run.shuffle_gateways()).await?;
+        let habits = draw_habits(&run.job.topology, &mut random);
+        let call = judge.try_statement(&statement, habits, &run.shuffle_gateways()).await?;
         run.outcome.borrow_mut().statements.push(Call { client, ..call });
     }
 }
@@ -69,8 +73,10 @@ fn draw_statement(judge: &Judge<'_>, random: &mut ChaCha8Rng) -> Option<Statemen
 }
 
 /// Small batches and eager delivery make small results behave as large ones: rows leave before the last is read.
-fn draw_habits(random: &mut ChaCha8Rng) -> Habits {
-    let is_distributed = random.random_ratio(1, 5);
+fn draw_habits(topology: &Topology, random: &mut ChaCha8Rng) -> Habits {
+    // Machines that only compute would be idle without stages.
+    let distributed_of_five = if topology.nodes.iter().any(NodeSpec::only_computes) { 4 } else { 1 };
+    let is_distributed = random.random_ratio(distributed_of_five, 5);
     let delivery = [Delivery::Eager, Delivery::Eager, Delivery::Streamed, Delivery::Spooled][random.random_range(0..4)];
     let options = SessionOptions {
         delivery,

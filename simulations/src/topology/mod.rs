@@ -109,6 +109,11 @@ impl NodeSpec {
         self.allowed.is_none() && !self.outbound_only
     }
 
+    /// Returns whether the node is a restricted worker.
+    pub fn only_computes(&self) -> bool {
+        self.allowed.as_ref().is_some_and(|allowed| allowed.contains(&Allowed::Worker))
+    }
+
     fn allows(&self, role: &Allowed) -> bool {
         self.allowed.as_ref().is_none_or(|allowed| allowed.contains(role))
     }

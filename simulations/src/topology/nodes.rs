@@ -30,8 +30,6 @@ pub fn read_node(entry: &NodeEntry, folder: &Path, sites: &mut Vec<String>) -> a
         sites.len() - 1
     });
     ensure!(entry.roles.as_ref().is_none_or(|roles| !roles.is_empty()), "`roles` is empty; leave it out to allow all");
-    let only_computes = entry.roles.iter().flatten().any(|role| role == "worker");
-    ensure!(!only_computes, "nodes with the role `worker` cannot be simulated; use `coordinator`, which includes it");
     let node = NodeSpec {
         name: config.name,
         site,
@@ -44,6 +42,8 @@ pub fn read_node(entry: &NodeEntry, folder: &Path, sites: &mut Vec<String>) -> a
         audit: config.audit,
         history: History { store: Default::default(), ..config.history },
     };
+    let is_mixed = node.only_computes() && node.allowed.iter().flatten().count() > 1;
+    ensure!(!is_mixed, "`worker` goes with no other role; `coordinator` includes it");
     Ok((node, config.expect as usize))
 }
 

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use greylag_cluster::environment::Disk;
+use greylag_protocol::NodeId;
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -200,6 +201,16 @@ impl Disk for SimDisk {
     fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         let inner = self.0.lock();
         if inner.on { Ok(inner.files.get(name).map(|f| f.view.clone())) } else { Err(off()) }
+    }
+
+    /// Nothing in a simulation reads the files of a former member, so they are not kept.
+    fn replace_identity(&self, _former: Option<NodeId>, files: &[(&str, Vec<u8>)]) -> io::Result<()> {
+        self.check_space()?;
+        self.begin_sync()?;
+        let make_file =
+            |content: &Vec<u8>| File { durable: content.clone(), view: content.clone(), pending: Vec::new() };
+        self.0.lock().files = files.iter().map(|(name, content)| (name.to_string(), make_file(content))).collect();
+        Ok(())
     }
 
     fn write(&self, name: &str, content: &[u8], _secret: bool) -> io::Result<()> {

@@ -7,7 +7,7 @@ use super::{Injection, name_machines};
 use crate::run::{
     context::{await_condition, limit_time, pause},
     judge::{make_reader, write_reader_policy},
-    operator::{call_admin, call_until, declare_resource, give_token, upgrade_mesh},
+    operator::{add_latecomer, call_admin, call_until, declare_resource, needs_upgrade, upgrade_mesh},
 };
 
 /// So many that the log is compacted, and a node that was away needs a snapshot.
@@ -20,7 +20,7 @@ impl Injection<'_> {
         let (run, machine) = (self.run, self.draw_machine());
         let Some(node) = machine.id.get() else { return };
         self.begin_episode(format!("{} is drained", machine.spec.name), &[]);
-        let is_replaced = || machine.id.get() != Some(node);
+        let is_replaced = || machine.id.get() != Some(node) || run.get_state().removed.contains(&node);
         if let Err(error) = call_admin(run, AdminCall::DrainNode { node }).await {
             run.note(format!("the mesh refuses the drain: {error}"));
         }
@@ -31,19 +31,22 @@ impl Injection<'_> {
     /// The machines that the mesh has begun without join one after the other.
     pub(super) async fn grow_mesh(&mut self) -> Result<()> {
         let mut latecomers = self.shuffle_machines();
-        latecomers.retain(|machine| machine.is_latecomer.get());
+        latecomers.retain(|machine| machine.is_latecomer.get() && !needs_upgrade(self.run, machine));
         self.begin_episode(format!("the mesh grows by {}", name_machines(&latecomers)), &[]);
         for machine in &latecomers {
-            give_token(self.run, machine).await?;
-            machine.is_latecomer.set(false);
+            add_latecomer(self.run, machine).await?;
             pause(self.fault.for_ms / latecomers.len() as u64).await;
         }
         Ok(())
     }
 
-    pub(super) async fn upgrade_nodes(&mut self) {
+    pub(super) async fn upgrade_nodes(&mut self) -> Result<()> {
         self.begin_episode("rolling upgrade".into(), &[]);
         upgrade_mesh(self.run, &self.shuffle_machines()).await;
+        for machine in self.run.machines.iter().filter(|machine| needs_upgrade(self.run, machine)) {
+            add_latecomer(self.run, machine).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn revoke_reader(&mut self) -> Result<()> {

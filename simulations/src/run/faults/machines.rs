@@ -9,7 +9,7 @@ use super::{Injection, name_machines};
 use crate::{
     run::{
         context::{await_condition, limit_time, pause},
-        operator::replace_member,
+        operator::{give_token, replace_member},
     },
     schedule::list_replaceable,
     world::machine::Machine,
@@ -97,10 +97,10 @@ impl Injection<'_> {
     }
 
     /// All clocks pass a certificate's life in steps, between which the running nodes renew theirs.
-    pub(super) async fn expire_certificates(&mut self) {
+    pub(super) async fn expire_certificates(&mut self) -> Result<()> {
         let (machines, all) = (self.draw_machines(), &self.run.machines);
         self.begin_episode(format!("off until the certificate has expired: {}", name_machines(&machines)), &machines);
-        let _holds: Vec<_> = machines.iter().map(Machine::hold).collect();
+        let holds: Vec<_> = machines.iter().map(Machine::hold).collect();
         machines.iter().for_each(|machine| machine.terminate());
         await_condition(|| machines.iter().all(|machine| machine.is_off())).await;
         let life_ms = all.iter().map(|machine| machine.spec.timing.certificate_life_ms).max().unwrap_or(0);
@@ -108,5 +108,11 @@ impl Injection<'_> {
             all.iter().for_each(|machine| machine.clock.jump(life_ms as i64 / 4));
             pause(RENEWAL_MS).await;
         }
+        drop(holds);
+        // The tokens of restricted workers have expired too, and those that were removed meanwhile need new ones.
+        for machine in all.iter().filter(|machine| machine.spec.only_computes() && !machine.is_latecomer.get()) {
+            give_token(self.run, machine).await?;
+        }
+        Ok(())
     }
 }

@@ -37,7 +37,7 @@ pub async fn inject_fault(run: &Run, fault: &Fault) -> Result<Option<usize>> {
         FaultKind::FullDisk => injection.fill_disks().await,
         FaultKind::SlowDisk => injection.slow_disks().await,
         FaultKind::ClockJump => injection.shift_clock().await,
-        FaultKind::ExpiredCertificate => injection.expire_certificates().await,
+        FaultKind::ExpiredCertificate => injection.expire_certificates().await?,
         FaultKind::Partition | FaultKind::OneWayPartition | FaultKind::FlappingPartition => injection.cut_links().await,
         FaultKind::CutLink => injection.cut_one_link().await,
         FaultKind::Growth => injection.grow_mesh().await?,
@@ -46,7 +46,7 @@ pub async fn inject_fault(run: &Run, fault: &Fault) -> Result<Option<usize>> {
         FaultKind::SourceDeath => injection.kill_source().await,
         FaultKind::SourceChange => injection.change_source().await,
         FaultKind::Drain => injection.drain_node().await,
-        FaultKind::RollingUpgrade => injection.upgrade_nodes().await,
+        FaultKind::RollingUpgrade => injection.upgrade_nodes().await?,
         FaultKind::PolicyChange => injection.revoke_reader().await?,
         FaultKind::LogBurst => injection.grow_log().await,
     }
