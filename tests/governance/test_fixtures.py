@@ -25,7 +25,8 @@ def test_users_sharing_and_secrets_are_kept(single, level):
     if level >= 13:
         limits = "SELECT name, running_statements_max, memory_bytes_max, cpu_ms_max FROM system.pools ORDER BY name"
         assert single.rows(limits) == [("all", 3, None, 3_600_000), ("all.owners", None, 1 << 28, None)]
-        assert single.rows("SELECT DISTINCT pool FROM system.queries WHERE principal LIKE '%owner'") == [("all.owners",)]
+        used = "SELECT DISTINCT pool FROM system.queries WHERE principal LIKE '%owner'"
+        assert single.rows(used) == [("all.owners",)]
     if level < 11:
         # The node's key is older than sealing, and must open a secret too.
         single.apply(source("shop", "postgres", url="sealed"))
