@@ -36,9 +36,12 @@ class Scene:
         self.api = api
         self.tokens = {role: mesh.issue_token(role, "--role", role) for role in ["etl", "viewer", "auditor"]}
 
-    def run(self, role, sql, node="node-1", options=""):
+    def connect(self, role, node="node-1", options=""):
         login = {"user": role, "password": self.tokens[role], "options": f"-c greylag.cache=false {options}"}
-        with psycopg.connect(self.mesh.locate_postgres(node), autocommit=True, **login) as connection:
+        return psycopg.connect(self.mesh.locate_postgres(node), autocommit=True, **login)
+
+    def run(self, role, sql, node="node-1", options=""):
+        with self.connect(role, node, options) as connection:
             return connection.execute(sql).fetchall()
 
     def declare(self, **pools):
@@ -147,10 +150,37 @@ def test_those_that_wait_hold_up_no_other_pool_and_are_authorized_again(scene):
 
 
 def test_a_statement_leaves_the_queue_at_its_time_limit(scene):
-    scene.declare(paused={"running_statements_max": 0, "rules": [{"role": "etl"}]})
-    with pytest.raises(psycopg.errors.QueryCanceled):
-        scene.run("etl", GROUPS, options="-c statement_timeout=1000")
+    scene.declare(paused={"running_statements_max": 0, "rules": [{"role": "etl"}, {"role": "auditor"}]})
+
+    # A busy machine may take longer to plan a statement than its time limit.
+    def fail(role):
+        with pytest.raises(psycopg.errors.QueryCanceled) as raised:
+            scene.run(role, GROUPS, options="-c statement_timeout=1000")
+        return str(raised.value)
+
+    wait_for("the pool's name", lambda: "waited for a place in the pool `paused`" in fail("etl"))
+    wait_for("no name behind a row filter", lambda: "waited for a place in its pool" in fail("auditor"))
     scene.await_load("paused", 0, 0)
+
+
+def test_a_connection_shares_the_place_of_its_cursor_and_others_do_not(scene):
+    scene.declare(
+        all={"running_statements_max": 1, "queue_statements_max": 0, "rules": [{"role": "etl"}]},
+        all_large={"rules": [{"role": "etl", "rows_min": ROWS // 10}]},
+    )
+    look_up = "SELECT kind FROM facts WHERE id = 7"
+    with scene.connect("etl") as connection:
+        # Each of these finds the place of the one before it free.
+        assert all(connection.execute(look_up).fetchall() == [(7,)] for _ in range(20))
+        with connection.transaction(), connection.cursor("pairs") as cursor:
+            cursor.execute("SELECT a.name, b.name FROM facts a JOIN facts b USING (kind)")
+            assert len(cursor.fetchmany(10)) == 10
+            assert connection.execute(look_up).fetchall() == [(7,)]
+            assert len(connection.execute(GROUPS).fetchall()) == 40
+            with pytest.raises(psycopg.errors.TooManyConnections):
+                scene.run("etl", look_up)
+            assert len(cursor.fetchmany(10_000)) == 10_000
+    scene.await_load("all", 0, 0)
 
 
 def test_the_estimate_chooses_the_pool_also_behind_a_row_filter(scene):

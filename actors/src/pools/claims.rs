@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use greylag_protocol::state::is_within_pool;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
@@ -25,7 +26,9 @@ struct State {
 
 struct Open {
     claim: Claim,
-    /// `None` until a keeper has answered.
+    /// The process id of the client's connection, if its gateway keeps connections.
+    connection: Option<i32>,
+    /// The verdict is `None` until a keeper has answered.
     verdict: watch::Sender<Option<Verdict>>,
 }
 
@@ -40,7 +43,7 @@ impl State {
 
 impl Claims {
     /// Returns the ticket of a new claim, and the verdicts on it.
-    pub fn open(&self, claim: Claim) -> (u64, watch::Receiver<Option<Verdict>>) {
+    pub fn open(&self, claim: Claim, connection: Option<i32>) -> (u64, watch::Receiver<Option<Verdict>>) {
         let (verdict, verdicts) = watch::channel(None);
         let mut state = self.0.lock();
         state.issued += 1;
@@ -48,8 +51,15 @@ impl Claims {
         if state.is_asking {
             state.send(Notice::Enter { ticket, claim: claim.clone() });
         }
-        state.open.insert(ticket, Open { claim, verdict });
+        state.open.insert(ticket, Open { claim, connection, verdict });
         (ticket, verdicts)
+    }
+
+    /// Returns whether a statement of this connection has a place in a pool, or in one within it.
+    pub fn holds_place(&self, connection: i32, pool: &str) -> bool {
+        let state = self.0.lock();
+        let mut own = state.open.values().filter(|open| open.connection == Some(connection));
+        own.any(|open| is_within_pool(&open.claim.pool, pool) && *open.verdict.borrow() == Some(Verdict::Admitted))
     }
 
     pub fn close(&self, ticket: u64) {

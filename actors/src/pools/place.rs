@@ -19,7 +19,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(100);
 pub struct Place {
     pools: NodePools,
     pool: String,
-    /// Set if the pool has a limit that the keeper enforces.
+    /// A place has a ticket if the keeper counts it.
     ticket: Option<Ticket>,
     standing: Standing,
     cpu: Option<CpuWatch>,
@@ -37,11 +37,16 @@ enum Standing {
 }
 
 impl NodePools {
-    /// Asks for a place, which may be one in the queue. Unless the pool `is_counted`, no keeper is asked. GL5013 if
-    /// the queue is full.
-    pub async fn take_place(&self, claim: Claim, is_counted: bool) -> Result<Place> {
+    /// Asks for a place, which may be one in the queue. GL5013 if the queue is full.
+    ///
+    /// No keeper is asked without a `counted_pool`, nor if a cursor of the same `connection` has a place there: its
+    /// client would wait for itself.
+    pub async fn take_place(&self, claim: Claim, counted_pool: Option<&str>, connection: Option<i32>) -> Result<Place> {
         let pool = claim.pool.clone();
-        let ticket = is_counted.then(|| self.claims.open(claim)).map(|(number, verdicts)| Ticket { number, verdicts });
+        let has_place = |pool: &str| connection.is_some_and(|connection| self.claims.holds_place(connection, pool));
+        let must_ask = counted_pool.is_some_and(|counted| !has_place(counted));
+        let opened = must_ask.then(|| self.claims.open(claim, connection));
+        let ticket = opened.map(|(number, verdicts)| Ticket { number, verdicts });
         let mut place = Place { pools: self.clone(), pool, ticket, standing: Standing::Asking, cpu: None };
         let verdict = timeout(ANSWER_MAX, place.await_verdict(|_| true)).await;
         place.follow(verdict.unwrap_or(Verdict::Queued))?;

@@ -107,8 +107,8 @@ pub struct PoolTerms {
     pub name: String,
     pub labels: BTreeMap<String, String>,
     pub memory: PoolMemory,
-    /// Whether a limit holds for the whole mesh, so that the statement may have to wait.
-    pub is_counted: bool,
+    /// The innermost of these pools that has a limit for the whole mesh. Without one, the statement never waits.
+    pub counted_pool: Option<String>,
 }
 
 impl PoolTerms {
@@ -119,8 +119,9 @@ impl PoolTerms {
         for pool in list_enclosing_pools(pools, name) {
             terms.labels.extend(pool.labels.clone());
             terms.memory.pools.push((pool.name.clone(), pool.memory_bytes_max));
-            terms.is_counted |= pool.running_statements_max.is_some() || pool.cpu.is_some();
         }
+        let is_counted = |pool: &&Pool| pool.running_statements_max.is_some() || pool.cpu.is_some();
+        terms.counted_pool = list_enclosing_pools(pools, name).find(is_counted).map(|pool| pool.name.clone());
         terms.memory.query_bytes_max = list_enclosing_pools(pools, name).filter_map(Pool::limit_query_memory).min();
         Some(terms)
     }
@@ -265,7 +266,8 @@ mod tests {
         assert_eq!(Vec::from_iter(terms.labels.keys()), ["inner", "outer"]);
         assert_eq!(terms.memory.pools, [("a.b".to_owned(), None), ("a".to_owned(), Some(100))]);
         assert_eq!(terms.memory.query_bytes_max, Some(50));
-        assert!(!terms.is_counted && PoolTerms::find(&pools, "ab").unwrap().is_counted);
+        assert_eq!(terms.counted_pool, None);
+        assert_eq!(PoolTerms::find(&pools, "ab").unwrap().counted_pool.as_deref(), Some("ab"));
         assert!(PoolTerms::find(&pools, "a.c").is_none());
         assert!(is_within_pool("a.b", "a") && !is_within_pool("ab", "a"));
     }

@@ -201,6 +201,8 @@ impl Output<'_> {
         recorder.finish();
         replay.finish()?;
         self.pay().await?;
+        // A client that has the end may send its next statement at once, which must not find this one in the pool.
+        query.release_place();
         query.output.complete(Verified::in_process(self.run, rows)).map_err(Refusal::into_error)
     }
 

@@ -47,7 +47,7 @@ pub async fn run(query: Arc<Query>) -> Result<()> {
     while let Ran::Queued(place) =
         threads::run_on_fewest_cores(&query, permit, "a statement", steps).await.map_err(explain_rejection)?
     {
-        query.release_permit();
+        query.begin_waiting(place.get_pool());
         query.step(Step::Admission, pool::await_turn(&query, place)).await?;
         permit = query.step(Step::Admission, admission::enter(&query)).await?;
     }

@@ -91,7 +91,8 @@ pub(super) async fn enter(query: &Query, choice: &PoolChoice, prepared: &Prepare
         weight: request.weight,
         principal: request.principal.unwrap_or_default(),
     };
-    let place = query.ctx().pools.take_place(claim, terms.is_counted).await?;
+    let connection = query.session.options.connection.upgrade().map(|connection| connection.get_process_id());
+    let place = query.ctx().pools.take_place(claim, terms.counted_pool.as_deref(), connection).await?;
     if !place.is_admitted() {
         return Ok(Some(place));
     }

@@ -47,7 +47,7 @@ use crate::{
         replay_buffer::{Released, ReplayBuffer, Room},
         subquery::{Budget, LostEdges},
     },
-    disclosure,
+    disclosure::{self, VisibleMetrics},
     history::{QueryEntry, QueryRecord, Stage},
     limits::admission_queue::Permit,
     pools::Place,
@@ -165,6 +165,8 @@ struct Held {
     permit: Option<Arc<Permit>>,
     /// Set once the statement has been admitted to a pool.
     place: Option<Place>,
+    /// The pool in whose queue the statement waits.
+    awaited_pool: Option<String>,
     _under_way: Option<Arc<UnderWay>>,
     registered: Registered,
     _busy: Busy,
@@ -232,6 +234,7 @@ impl Query {
                         admission: request.admission,
                         permit: None,
                         place: None,
+                        awaited_pool: None,
                         _under_way: None,
                         registered,
                         _busy: request.busy,
@@ -265,17 +268,26 @@ impl Query {
     }
 
     /// Gives the permit back while the statement waits in its pool.
-    pub(super) fn release_permit(&self) {
-        let permit = self.life.held.lock().as_mut().and_then(|held| held.permit.take());
+    pub(super) fn begin_waiting(&self, pool: &str) {
+        let permit = self.life.held.lock().as_mut().and_then(|held| {
+            held.awaited_pool = Some(pool.to_owned());
+            held.permit.take()
+        });
         // This may admit other statements, so the lock is not held.
         drop(permit);
     }
 
-    /// Keeps the statement's place in its pool until the statement ends.
+    /// Keeps the statement's place in its pool until all its rows are computed, or it fails.
     pub(super) fn hold_place(&self, place: Place) {
         if let Some(held) = self.life.held.lock().as_mut() {
             held.place = Some(place);
+            held.awaited_pool = None;
         }
+    }
+
+    pub(super) fn release_place(&self) {
+        let place = self.life.held.lock().as_mut().and_then(|held| held.place.take());
+        drop(place);
     }
 
     /// Returns the pool that has admitted the statement.
@@ -361,10 +373,21 @@ impl Query {
             biased;
             ending = self.life.ending.wait() => Err(ending.clone()),
             outcome = work => outcome.map_err(Ending::Failed),
-            () = sleep_until(self.deadline) => {
-                Err(Ending::Failed(MeshError::new(ErrorCode::Deadline, "the deadline has passed")))
-            }
+            () = sleep_until(self.deadline) => Err(Ending::Failed(self.report_deadline())),
         }
+    }
+
+    /// A pool may be chosen by an estimate, so only those who may see all metrics learn its name.
+    fn report_deadline(&self) -> MeshError {
+        let awaited = self.life.held.lock().as_ref().and_then(|held| held.awaited_pool.clone());
+        let Some(name) = awaited else { return MeshError::new(ErrorCode::Deadline, "the deadline has passed") };
+        let may_name = self.findings.lock().visible_metrics == VisibleMetrics::All;
+        let pool = if may_name { format!("the pool `{name}`") } else { "its pool".to_owned() };
+        let message = format!(
+            "the deadline has passed while the statement waited for a place in {pool}: run it again later, or have an \
+             administrator raise the pool's limits"
+        );
+        MeshError::new(ErrorCode::Deadline, message)
     }
 
     /// Resolves once nobody reads its rows any more.
