@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use greylag_protocol::state::{CpuLimit, Pool, PoolRule, USUAL_RULE_ORDER};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
 use crate::{scheduled::Interval, yaml::Fault};
 
@@ -35,18 +35,25 @@ pub(crate) struct PoolDocument {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RuleDocument {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "read_condition", skip_serializing_if = "Option::is_none")]
     organisation: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "read_condition", skip_serializing_if = "Option::is_none")]
     role: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "read_condition", skip_serializing_if = "Option::is_none")]
     agent: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "read_condition", skip_serializing_if = "Option::is_none")]
     rows_min: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "read_condition", skip_serializing_if = "Option::is_none")]
     bytes_min: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     order: Option<u32>,
+}
+
+/// Refuses a condition without a value, as an unset variable of a template leaves it. Taken as absent, it would send the
+/// statements of everybody to the pool.
+fn read_condition<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
+    let empty = || D::Error::custom("a condition of a rule has no value; give it one, or leave it out");
+    Option::deserialize(deserializer)?.ok_or_else(empty).map(Some)
 }
 
 impl PoolDocument {
@@ -100,5 +107,26 @@ impl From<RuleDocument> for PoolRule {
 impl From<PoolRule> for RuleDocument {
     fn from(PoolRule { organisation, role, agent, rows_min, bytes_min, order, .. }: PoolRule) -> Self {
         Self { organisation, role, agent, rows_min, bytes_min, order: (order != USUAL_RULE_ORDER).then_some(order) }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use crate::parse_resources;
+
+    #[test]
+    fn a_condition_without_a_value_is_refused() {
+        let parse =
+            |rule: &str| parse_resources(&format!("kind: Pool\nname: a\nrules:\n  - {rule}"), &|_| Ok(String::new()));
+        for condition in ["organisation", "role", "agent", "rows_min", "bytes_min"] {
+            for nothing in ["", "null", "~"] {
+                let error = parse(&format!("{condition}: {nothing}")).unwrap_err();
+                assert!(error.message.contains("has no value"), "{error}");
+            }
+        }
+        for rule in ["{}", "role: etl", "rows_min: 0"] {
+            parse(rule).unwrap();
+        }
     }
 }

@@ -248,14 +248,19 @@ pub(in crate::http) struct MaterializedDocument {
 #[derive(Deserialize, ToSchema)]
 pub(in crate::http) struct PoolRuleDocument {
     /// The organisation of the principal.
+    #[schema(nullable = false)]
     organisation: Option<String>,
     /// One of the roles of the principal.
+    #[schema(nullable = false)]
     role: Option<String>,
     /// The agent in the credential of the principal.
+    #[schema(nullable = false)]
     agent: Option<String>,
     /// Fewest rows that the statement is estimated to read from its tables.
+    #[schema(nullable = false)]
     rows_min: Option<u64>,
     /// Fewest bytes that the statement is estimated to read from its tables.
+    #[schema(nullable = false)]
     bytes_min: Option<u64>,
     /// The rule with the lowest order decides, and among these that with the most conditions; 100 if absent.
     order: Option<u32>,
