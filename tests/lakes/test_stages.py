@@ -142,18 +142,18 @@ def list_objects(store):
 def test_a_killed_worker_costs_only_its_own_tasks(scene, sql):
     with scene.hold(sql) as result:
         victim = scene.choose_victim()
-        tasks = scene.count_tasks()[victim]
         scene.mesh.nodes[victim].kill()
+    scene.mesh.restart(victim)
     assert result.result() == scene.judge(sql)
     assert scene.read_latest("restarts") == 0
     causes = scene.list_causes()
     assert ("output_lost" in causes) != scene.uses_store
     if sql == EXACT:
-        repeated = json.loads(scene.read_latest("repeated_tasks") or "[]")
-        # The victim may have been given one more task before its loss was noticed.
-        assert sum(task["cause"] != "input_lost" for task in repeated) <= tasks + 1
         assert "input_changed" not in causes
-    scene.mesh.restart(victim)
+        repeated = json.loads(scene.read_latest("repeated_tasks") or "[]")
+        # Other workers repeat only what was reading from the victim, and the task that the test has held up.
+        losers = {task["former_node"] for task in repeated if task["cause"] not in ("input_lost", "slow_worker")}
+        assert losers <= set(scene.mesh.column(f"SELECT id FROM system.nodes WHERE name = '{victim}'"))
 
 
 @only_disk

@@ -109,8 +109,8 @@ declare_table! {
         /// The age of the cached result in milliseconds. It is NULL if no cached result was used, or if the reader is
         /// neither the owner nor an administrator.
         cache_age_ms: Option<u64>,
-        /// A JSON array with the `stage`, `task`, new `node` and `cause` of the first 100 tasks that were started again.
-        /// It is NULL if there are none, or if metrics are hidden from the reader.
+        /// A JSON array with the `stage`, `task`, `former_node`, new `node` and `cause` of the first 100 tasks that were
+        /// started again. It is NULL if there are none, or if metrics are hidden from the reader.
         repeated_tasks: Option<String>,
         /// The [pool](pools.md) in which the statement waits or runs. It is NULL if it is in none, or if metrics are
         /// hidden from the reader.

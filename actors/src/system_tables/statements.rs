@@ -76,10 +76,15 @@ fn write_workers(workers: &[WorkerProgress]) -> Option<String> {
 }
 
 fn write_repeated_tasks(tasks: &[RepeatedTask]) -> Option<String> {
-    write_array(
-        tasks,
-        |RepeatedTask { stage, task, node, cause, .. }| json!({ "stage": stage, "task": task, "node": node.to_string(), "cause": cause }),
-    )
+    write_array(tasks, |repeated| {
+        json!({
+            "stage": repeated.stage,
+            "task": repeated.task,
+            "former_node": repeated.former_node.map(|node| node.to_string()),
+            "node": repeated.node.to_string(),
+            "cause": repeated.cause,
+        })
+    })
 }
 
 /// Writes items as a JSON array, or returns `None` if there are none.

@@ -87,11 +87,14 @@ pub struct RepeatedTask {
     pub node: NodeId,
     /// The reason, as a word such as `worker_lost`. It is text, so that older nodes can show newer reasons.
     pub cause: String,
+    /// The worker that had the task before.
+    #[serde(default)]
+    pub former_node: Option<NodeId>,
 }
 
 impl RepeatedTask {
     pub fn new(stage: u32, task: u32, node: NodeId, cause: &str) -> Self {
-        Self { stage, task, node, cause: cause.to_owned() }
+        Self { stage, task, node, cause: cause.to_owned(), former_node: None }
     }
 }
 

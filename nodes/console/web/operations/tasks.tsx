@@ -8,6 +8,7 @@ import { useNodeNames } from "./health";
 interface RepeatedTask {
   stage: number;
   task: number;
+  former_node: string | null;
   node: string;
   cause: string;
 }
@@ -37,6 +38,7 @@ export function RepeatedTasks({ tasks }: { tasks: RepeatedTask[] }): JSX.Element
         columns={[
           ["Stage", (row) => row.stage, "number"],
           ["Task", (row) => row.task, "number"],
+          ["Former worker", (row) => row.former_node && nameNodes(row.former_node)],
           ["New worker", (row) => nameNodes(row.node)],
           ["Cause", (row) => CAUSES.get(row.cause) ?? row.cause, "wide"],
         ]}

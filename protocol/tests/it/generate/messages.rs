@@ -420,7 +420,7 @@ structs! {
     }
     SubqueryRow { query, ordinal, attempt, source, edge, rule, state, sql, rows, bytes, elapsed_us, error, own, node, started_unix_ms, rows_expected }
     WorkerProgress { node, tasks, cpu_ms }
-    RepeatedTask { stage, task, node, cause } = (RepeatedTask::new(0, 0, NodeId(0), ""))
+    RepeatedTask { stage, task, node, cause, former_node } = (RepeatedTask::new(0, 0, NodeId(0), ""))
     ActorRow { node, name, supervisor, state, restarts, last_failure }
     Progress { node, rows, state }
     BoundRow { node, name, of, max, used, peak, refused }

@@ -52,6 +52,8 @@ pub struct Driver {
     began: Instant,
     /// The nodes that were lost while they ran each task.
     victims: BTreeMap<TaskId, LostEdges>,
+    /// The node of the latest attempt at each task.
+    latest_nodes: BTreeMap<TaskId, NodeId>,
 }
 
 impl Driver {
@@ -67,6 +69,7 @@ impl Driver {
             schedule,
             began: Instant::now(),
             victims: BTreeMap::new(),
+            latest_nodes: BTreeMap::new(),
         })
     }
 
@@ -112,8 +115,9 @@ impl Driver {
     }
 
     /// Returns the loss of the worker if the order cannot reach it.
-    fn start_attempt(&self, Start { node, output, inputs, share, cause }: Start) -> Result<Option<Event>> {
+    fn start_attempt(&mut self, Start { node, output, inputs, share, cause }: Start) -> Result<Option<Event>> {
         let id = output.attempt.task;
+        let former_node = self.latest_nodes.insert(id, node);
         let task = self.tasks.get(&id).ok_or_else(|| MeshError::internal(format!("{id} is not in the plan")))?;
         let assignment = self.write_assignment(task, output, inputs, share);
         match self.means.remotes.get(&node) {
@@ -127,7 +131,9 @@ impl Driver {
         }
         self.means.ledger.count_task(node);
         if let Some(cause) = cause {
-            self.means.ledger.note_repeated(RepeatedTask::new(id.stage, id.task, node, cause.name()));
+            let mut repeated = RepeatedTask::new(id.stage, id.task, node, cause.name());
+            repeated.former_node = former_node;
+            self.means.ledger.note_repeated(repeated);
         }
         Ok(None)
     }

@@ -60,8 +60,9 @@ pub(super) fn describe_tasks(
     for (stage, how) in adapted {
         lines.push(Line::of_plan("adapted stage", format!("stage={stage}: {how}")));
     }
-    for RepeatedTask { stage, task, node, cause, .. } in repeated {
-        lines.push(line("repeated task", format!("stage={stage}, task={task}, cause={cause}"), vec![node]));
+    for RepeatedTask { stage, task, node, cause, former_node, .. } in repeated {
+        let former = former_node.map(|node| format!(", former_node={node}")).unwrap_or_default();
+        lines.push(line("repeated task", format!("stage={stage}, task={task}, cause={cause}{former}"), vec![node]));
     }
     let mut workers: BTreeMap<NodeId, Vec<&TaskFigures>> = BTreeMap::new();
     tasks.iter().for_each(|task| workers.entry(task.node).or_default().push(task));
