@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import { formatBytes, formatCount, formatMicros } from "../data/format";
 import { useWatch } from "../data/watch";
 import { Card } from "../parts/card";
-import { Empty, Loaded, Meter } from "../parts/notice";
+import { Badge, Empty, Loaded, Meter } from "../parts/notice";
 import { Table } from "../parts/table";
 
 type Figure =
@@ -44,8 +44,13 @@ function showUse(
   );
 }
 
-function showProcessor(pool: Pool): JSX.Element | string {
-  if (pool.cpu_ms_max === null) return formatMillis(pool.cpu_ms);
+function showRunning(pool: Pool): JSX.Element | string {
+  if (pool.running_statements_max === 0) return <Badge word="paused" tone="warn" />;
+  return showUse(`Running in ${pool.name}`, pool.running, pool.running_statements_max, formatCount);
+}
+
+function showAllowance(pool: Pool): JSX.Element | string {
+  if (pool.cpu_ms_max === null) return "no limit";
   return (
     <>
       {showUse(`Processor time of ${pool.name}`, pool.recent_cpu_ms, pool.cpu_ms_max, formatMillis)}
@@ -76,10 +81,7 @@ export function Pools(): JSX.Element {
               ["Pool", (pool) => pool.name],
               ["Rules", showRules],
               ["Workers", (pool) => [formatCount(pool.workers), <small> {pool.labels}</small>]],
-              [
-                "Running",
-                (pool) => showUse(`Running in ${pool.name}`, pool.running, pool.running_statements_max, formatCount),
-              ],
+              ["Running", showRunning],
               [
                 "Waiting",
                 (pool) => showUse(`Waiting in ${pool.name}`, pool.queued, pool.queue_statements_max, formatCount),
@@ -88,7 +90,8 @@ export function Pools(): JSX.Element {
                 "Memory on a node",
                 (pool) => showUse(`Memory of ${pool.name}`, pool.memory_bytes, pool.memory_bytes_max, formatBytes),
               ],
-              ["Processor time", showProcessor],
+              ["Processor allowance", showAllowance],
+              ["All processor time", (pool) => formatMillis(pool.cpu_ms)],
               ["Rejected", (pool) => formatCount(pool.rejected)],
             ]}
           />
