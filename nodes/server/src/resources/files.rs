@@ -60,12 +60,13 @@ pub fn sort_declarations(declarations: &mut [Declaration]) -> anyhow::Result<()>
     let mut seen = BTreeMap::new();
     for next in &*declarations {
         if let Some(first) = seen.insert(next.resource.id(), next) {
-            bail!(
-                "{} is declared twice: {} and {}",
+            let message = format!(
+                "{} is declared twice: {} and {}; keep one, or change its `name`",
                 next.resource.id(),
                 first.locate_message(""),
                 next.locate_message("")
             );
+            bail!(MeshError::invalid_resource(message));
         }
     }
     Ok(())
