@@ -12,7 +12,8 @@ FACTS = 1_000_000
 KEYS = 250_000
 TABLES = {
     "facts": f"""SELECT id, id % {KEYS} AS key, CASE WHEN id % 4 > 0 THEN 7 ELSE id % {KEYS} END AS skewed,
-        (hash(id) >> 24)::bigint AS noise FROM range({FACTS}) AS numbers(id)""",
+        (hash(id) >> 24)::bigint AS noise, (id % 100 / 100)::decimal(3, 2) AS share
+        FROM range({FACTS}) AS numbers(id)""",
     "things": f"SELECT id AS key, id % 1000 AS kind, md5(id::text) AS name FROM range({KEYS}) AS numbers(id)",
 }
 # The join returns rows of its smaller side, so both sides are shuffled.
@@ -78,6 +79,13 @@ def test_workers_join_a_table_that_is_computed_once(mesh, home, output):
     lines = analyze(mesh, home, SHARED, output)
     assert count_read_rows(lines) == FACTS
     assert any("CommonScanExec" in stage and not stage.startswith("tasks=1,") for stage in lines["stage"])
+
+
+def test_a_search_by_bounds_of_an_unknown_range_is_shared_and_a_look_up_is_not(mesh, home):
+    search = "SELECT sum(noise) FROM facts WHERE share BETWEEN 0.25 AND 0.75"
+    assert count_read_rows(analyze(mesh, home, search, "auto")) > FACTS // 2
+    look_up = run(mesh, "EXPLAIN SELECT sum(noise) FROM facts WHERE id BETWEEN 25 AND 75", "auto")
+    assert not any(row[0].startswith("stage") for row in look_up)
 
 
 def test_a_frequent_key_is_spread_over_several_tasks(mesh, home):

@@ -30,6 +30,7 @@ use super::{
     find_capabilities,
     ir::{BinaryOp, Scalar},
     remote_plan::RemotePlan,
+    selectivity::estimate_cautiously,
 };
 use crate::thresholds::{
     DATABASE_PARTS_MAX, FILE_PART_ROWS_MIN, FILE_PARTS_MAX, PART_ROWS_MIN, PLAN_PARTS_MAX, SHARED_ROWS_MAX,
@@ -80,8 +81,8 @@ pub(super) fn of(remote_plan: RemotePlan, division: &Division, earlier: usize) -
     let most = division.count_parts_max(&remote_plan.source).min(PLAN_PARTS_MAX.saturating_sub(earlier));
     let rows = remote_plan.rows.unwrap_or_default();
     // Several edges share the search too, unless it is for a few rows.
-    let is_searched =
-        division.is_spread(&remote_plan.source.source, remote_plan.source.dialect) && rows > SHARED_ROWS_MAX as f64;
+    let is_spread = division.is_spread(&remote_plan.source.source, remote_plan.source.dialect);
+    let is_searched = is_spread && may_find_many(&remote_plan);
     let file_rows = remote_plan.rows_whole.filter(|_| is_searched).unwrap_or(rows);
     let pages = remote_plan.bytes.unwrap_or_default() / PAGE_BYTES;
     let worth = match remote_plan.row_groups {
@@ -106,6 +107,13 @@ pub(super) fn of(remote_plan: RemotePlan, division: &Division, earlier: usize) -
         plan
     };
     (0..count).map(part).collect()
+}
+
+/// Returns whether a scan may return more rows than a look-up does.
+fn may_find_many(remote_plan: &RemotePlan) -> bool {
+    let conditions = remote_plan.pushed.iter().map(|pushed| &pushed.original);
+    let kept = estimate_cautiously(remote_plan.scope(), conditions);
+    remote_plan.rows_whole.is_some_and(|rows| rows * kept > SHARED_ROWS_MAX as f64)
 }
 
 /// The conditions that select a part of a table with so many pages.

@@ -53,11 +53,16 @@ pub(crate) fn estimate_kept_part(condition: &Expr, schema: &Schema, statistics: 
     });
     let columns: Vec<BaseColumn> = columns.collect();
     let scope = Scope { dialect: Dialect::DataFusion, columns: &columns, values_max: PARTS_MAX };
-    // Two bounds of an unknown range would count as a narrow one, and a large table could be taken for the smaller side.
+    estimate_cautiously(scope, split_conjunction(condition))
+}
+
+/// Estimates which part of the rows meets all conditions, without taking two bounds of an unknown range for a narrow one.
+/// That would make a large table seem small.
+pub(super) fn estimate_cautiously<'a>(scope: Scope<'_>, conditions: impl IntoIterator<Item = &'a Expr>) -> f64 {
     let has_range = |column: &&Column| scope.find(column).is_some_and(|base| base.range.is_some());
     let mut earlier: Vec<&Expr> = Vec::new();
     let mut kept = 1.0;
-    for part in split_conjunction(condition) {
+    for part in conditions {
         kept *= selectivity(scope, earlier.iter().copied(), part);
         if part.column_refs().iter().all(has_range) {
             earlier.push(part);
