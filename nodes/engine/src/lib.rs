@@ -45,7 +45,7 @@ mod views;
 pub use catalog::logical_type::{LogicalType, RangeOf, Rules};
 pub use engine::Engine;
 pub use execution::session::{self, EngineConfig};
-pub use functions::key_set::{SearchedKeys, key_condition};
+pub use functions::key_set::{LiftedKeys, SearchedKeys, key_condition};
 pub use limits::{
     STATEMENT_BYTES_MAX,
     memory::{CacheKey, Cached, NodeMemory, QueryMemory},

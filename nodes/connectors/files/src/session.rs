@@ -15,7 +15,7 @@ use datafusion::{
     logical_expr::{LogicalPlan, TableScan},
 };
 use greylag_engine::{
-    NodeMemory,
+    LiftedKeys, NodeMemory,
     session::files::{FilesConfig, for_files},
 };
 use greylag_ports::edge::Basis;
@@ -140,7 +140,10 @@ impl TableSession {
         if let Some(planned) = self.plans.lock().get(sql) {
             return Ok(planned.clone());
         }
-        let plan = plan_text(&self.state, sql).await.map_err(fault)?;
+        let plan = match self.plan_with_lifted_keys(sql).await {
+            Some(plan) => plan,
+            None => plan_text(&self.state, sql).await.map_err(fault)?,
+        };
         self.check_reads(&plan)?;
         let plan = self.state.optimize(&plan).map_err(fault)?;
         let find_extremes =
@@ -152,6 +155,12 @@ impl TableSession {
             drop(replaced);
         }
         Ok(planned)
+    }
+
+    /// Returns `None` if the text has no join keys, or if it has to be planned as it is.
+    async fn plan_with_lifted_keys(&self, sql: &str) -> Option<LogicalPlan> {
+        let lifted = LiftedKeys::lift(sql)?;
+        lifted.restore(plan_text(&self.state, lifted.get_sql()).await.ok()?)
     }
 
     /// Refuses all but a query over the session's tables.

@@ -6,14 +6,19 @@ use std::collections::BTreeSet;
 use arrow::datatypes::Schema;
 use datafusion::{
     catalog::Session,
+    common::Statistics,
     logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, Sort, TableScan},
 };
-use greylag_engine::session::files::is_join_key;
+use greylag_engine::{SearchedKeys, number, session::files::is_join_key};
 
 use crate::footprint::Footprint;
 
 /// Columns are decoded after the conditions only if they take at least `1 / LATE_PART_MIN` of the bytes that these read.
 const LATE_PART_MIN: u64 = 2;
+
+/// The keys of joins are checked first if they keep at most this part of the rows. Skipping short runs of rows takes
+/// longer than decoding them: with a tenth of the keys, a scan took up to half as long again.
+const KEYED_PART_MAX: f64 = 1.0 / 64.0;
 
 /// The columns by which a sub-query sorts its one table, of which it keeps only the first rows. The sort tells the scan
 /// its last key so far. Scans find this among the extensions of their configuration.
@@ -70,7 +75,21 @@ pub(super) fn should_filter_first(
     }
 }
 
-/// Whether a condition is one that most rows of a table do not meet: a number, a day or the key of a join.
+/// Returns whether the keys of joins keep few rows of a table. Those of a column with an unknown range count as rare.
+pub(super) fn has_rare_keys(conditions: &[Expr], table: &Schema, statistics: &Statistics) -> bool {
+    let estimate_part = |condition: &Expr| {
+        let (column, keys) = SearchedKeys::of_condition(condition)?;
+        let known = statistics.column_statistics.get(table.index_of(&column.name).ok()?)?;
+        let least = number(known.min_value.get_value()?)?;
+        let greatest = number(known.max_value.get_value()?)?;
+        Some(keys.estimate_part(&(least..=greatest)))
+    };
+    let is_keyed = |condition: &&Expr| matches!(condition, Expr::ScalarFunction(call) if is_join_key(&call.func));
+    let parts = conditions.iter().filter(is_keyed).map(|condition| estimate_part(condition).unwrap_or(0.0));
+    parts.product::<f64>() <= KEYED_PART_MAX
+}
+
+/// Whether a condition is one that most rows of a table do not meet: a number or a day.
 fn leaves_few_rows(condition: &Expr) -> bool {
     match condition {
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) => match (left.as_ref(), right.as_ref()) {
@@ -80,7 +99,6 @@ fn leaves_few_rows(condition: &Expr) -> bool {
             }
             _ => false,
         },
-        Expr::ScalarFunction(call) => is_join_key(&call.func),
         _ => false,
     }
 }

@@ -50,7 +50,7 @@ use greylag_protocol::messages::edge::TablePart;
 
 use self::{
     chained::{ChainedScan, SCAN_FILES_MAX},
-    late_columns::should_filter_first,
+    late_columns::{has_rare_keys, should_filter_first},
     reader::ChargedReaders,
     sample::Sample,
     selective::{SelectiveScan, TableCache},
@@ -228,7 +228,8 @@ impl TableProvider for ParquetTable {
         };
         let filters = &self.drop_float_conditions(filters);
         let keys = list_keys(&output, filters);
-        let filters_first = !keys.is_empty() || should_filter_first(state, &output, filters, self.footprint.as_ref());
+        let filters_first = has_rare_keys(filters, &self.schema, &statistics)
+            || should_filter_first(state, &output, filters, self.footprint.as_ref());
         let table = self.schema.clone();
         if has_deletes || !keys.is_empty() {
             let scan = SelectiveScan {

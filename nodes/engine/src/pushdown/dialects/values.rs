@@ -16,11 +16,11 @@ const YEARS: std::ops::RangeInclusive<i32> = 1000..=9999;
 pub(super) fn quoted(text: &str, quote: char) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push(quote);
-    for c in text.chars() {
-        if c == quote {
-            out.push(c);
+    for piece in text.split_inclusive(quote) {
+        out.push_str(piece);
+        if piece.ends_with(quote) {
+            out.push(quote);
         }
-        out.push(c);
     }
     out.push(quote);
     out

@@ -1,6 +1,8 @@
 //! Integer join keys in the form that edges which read files understand: a call of [`FUNCTION`] with all keys in one
 //! literal. An `IN` list of thousands of values would take longer to plan than the files take to read.
 
+mod lifted;
+
 use std::{hash::Hash, ops::RangeInclusive, sync::Arc};
 
 use arrow::{
@@ -8,7 +10,7 @@ use arrow::{
     buffer::BooleanBuffer,
     compute::cast,
     datatypes::{DataType, Int64Type},
-    util::bit_iterator::BitIndexIterator,
+    util::{bit_chunk_iterator::UnalignedBitChunk, bit_iterator::BitIndexIterator},
 };
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use datafusion::{
@@ -22,6 +24,7 @@ use datafusion::{
 use greylag_protocol::{frame::REQUEST_BYTES_MAX, wire};
 use serde::{Deserialize, Serialize};
 
+pub use self::lifted::LiftedKeys;
 use crate::{
     error::external,
     numbers::number,
@@ -37,10 +40,14 @@ const BITS_PER_KEY: u64 = 64;
 const BITS_MIN: u64 = 64 << 10;
 
 /// A set of integers.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum KeySet {
     /// One bit for each number from `least` on.
-    Bits { least: i64, bits: Vec<u8> },
+    Bits {
+        least: i64,
+        #[serde(with = "serde_bytes")]
+        bits: Vec<u8>,
+    },
     /// The least number, and the distance of each other from the one before it.
     Steps(Vec<i64>),
 }
@@ -59,7 +66,7 @@ impl KeySet {
 
     pub(crate) fn len(&self) -> usize {
         match self {
-            Self::Bits { bits, .. } => bits.iter().map(|byte| byte.count_ones() as usize).sum(),
+            Self::Bits { bits, .. } => UnalignedBitChunk::new(bits, 0, bits.len() * 8).count_ones(),
             Self::Steps(steps) => steps.len(),
         }
     }
@@ -93,6 +100,7 @@ pub struct SearchedKeys {
     range: RangeInclusive<i64>,
     /// All of them, unless they are many.
     ascending: Option<Vec<i64>>,
+    count: usize,
 }
 
 /// Bits are found several times faster than hashes, so they are used wherever they fit in memory, also if they would be
@@ -115,9 +123,10 @@ impl From<&KeySet> for SearchedKeys {
         match keys {
             KeySet::Bits { least, bits } => {
                 let all = BitIndexIterator::new(bits, 0, bits.len() * 8).map(|at| least.saturating_add(at as i64));
-                let ascending = (keys.len() <= PRUNING_KEYS_MAX).then(|| all.collect());
+                let count = keys.len();
+                let ascending = (count <= PRUNING_KEYS_MAX).then(|| all.collect());
                 let range = *least..=least.saturating_add(bits.len() as i64 * 8);
-                Self { members: Members::bits(bits), range, ascending }
+                Self { members: Members::bits(bits), range, ascending, count }
             }
             KeySet::Steps(steps) => {
                 let all = steps.iter().scan(0_i64, |key, step| {
@@ -138,7 +147,7 @@ impl SearchedKeys {
             ..=KEY_RANGE_MAX => Members::bits(&bits(&keys, least, greatest)),
             _ => Members::Hashed(keys.iter().copied().collect()),
         };
-        Self { members, range: least..=greatest, ascending: Some(keys) }
+        Self { members, range: least..=greatest, count: keys.len(), ascending: Some(keys) }
     }
 
     /// The column and the keys of a condition that holds only if the column has one of them: the keys of a join, or one
@@ -168,6 +177,15 @@ impl SearchedKeys {
         match self.within(range) {
             Some(keys) => !keys.is_empty(),
             None => range.start() <= self.range.end() && self.range.start() <= range.end(),
+        }
+    }
+
+    /// Estimates which part of the numbers in a range are keys.
+    pub fn estimate_part(&self, range: &RangeInclusive<i64>) -> f64 {
+        let width = |range: &RangeInclusive<i64>| range.end().abs_diff(*range.start()) as f64 + 1.0;
+        match self.within(range) {
+            Some(keys) => keys.len() as f64 / width(range),
+            None => self.count as f64 / width(range).max(width(&self.range)),
         }
     }
 
@@ -220,7 +238,8 @@ impl Eq for IsJoinKey {}
 
 impl Hash for IsJoinKey {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
-        self.key().hash(state);
+        // Optimiser rules hash each expression several times, and the keys may have a megabyte.
+        self.keys.as_ref().map(|(_, searched)| &searched.range).hash(state);
     }
 }
 
@@ -230,7 +249,19 @@ pub fn key_condition(column: &str, keys: &[i64]) -> greylag_protocol::Result<Str
 }
 
 pub(crate) fn function() -> ScalarUDF {
-    ScalarUDF::new_from_impl(IsJoinKey { signature: Signature::variadic_any(Volatility::Immutable), keys: None })
+    make_function(None)
+}
+
+fn make_function(keys: Option<(KeySet, Arc<SearchedKeys>)>) -> ScalarUDF {
+    ScalarUDF::new_from_impl(IsJoinKey { signature: Signature::variadic_any(Volatility::Immutable), keys })
+}
+
+/// Returns the call that checks a column against the keys in a literal.
+fn call_with_keys(column: &Expr, literal: &str) -> Result<Expr> {
+    let keys = KeySet::parse(literal)?;
+    let searched = Arc::new(SearchedKeys::from(&keys));
+    let func = Arc::new(make_function(Some((keys, searched))));
+    Ok(Expr::ScalarFunction(ScalarFunction { func, args: vec![column.clone()] }))
 }
 
 /// Whether a function is this one. It allocates one bit for each row.
@@ -256,11 +287,7 @@ impl ScalarUDFImpl for IsJoinKey {
         else {
             return Ok(ExprSimplifyResult::Original(args));
         };
-        let keys = KeySet::parse(text)?;
-        let keys = Some((keys.clone(), Arc::new(SearchedKeys::from(&keys))));
-        let func = Arc::new(ScalarUDF::new_from_impl(Self { signature: self.signature.clone(), keys }));
-        let call = ScalarFunction { func, args: vec![column.clone()] };
-        Ok(ExprSimplifyResult::Simplified(Expr::ScalarFunction(call)))
+        call_with_keys(column, text).map(ExprSimplifyResult::Simplified)
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
@@ -297,6 +324,33 @@ mod tests {
                 assert_eq!(SearchedKeys::from(&read).overlaps(&range), keys.iter().any(|key| range.contains(key)));
             }
             assert!(found.is_null(values.len() - 1));
+        }
+    }
+
+    #[test]
+    fn the_part_of_a_range_counts_only_keys_within_it() {
+        for keys in [1_000, 100_000] {
+            let tenths: Vec<i64> = (0..keys).map(|number| number * 10).collect();
+            let searched = SearchedKeys::from(&KeySet::of(&tenths));
+            for (end, part) in [(keys, 0.1), (keys * 10, 0.1), (keys * 100, 0.01)] {
+                assert!((searched.estimate_part(&(0..=end)) / part - 1.0).abs() < 0.02, "{keys} keys up to {end}");
+            }
+        }
+    }
+
+    #[test]
+    fn bits_have_the_encoding_of_earlier_releases() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        enum Earlier {
+            Bits { least: i64, bits: Vec<u8> },
+        }
+        for bits in [vec![], vec![1, 200, 255], vec![7; 70_000]] {
+            let earlier = Earlier::Bits { least: -3, bits: bits.clone() };
+            let current = KeySet::Bits { least: -3, bits };
+            let from_earlier = wire::encode(&earlier, usize::MAX).unwrap();
+            assert_eq!(wire::decode::<KeySet>(&from_earlier, usize::MAX).unwrap(), current);
+            let from_current = wire::encode(&current, usize::MAX).unwrap();
+            assert_eq!(wire::decode::<Earlier>(&from_current, usize::MAX).unwrap(), earlier);
         }
     }
 }
