@@ -17,7 +17,7 @@ from processes import wait_for
 ROWS = 100_000
 FACTS = f"SELECT id, id % 40 AS kind, md5(id::text) AS name FROM range({ROWS}) AS numbers(id)"
 POLICIES = """
-@id("readers") @tables("lake.*.*, api.*.*")
+@id("readers") @tables("lake.*.*, api.*.*, copies.*.*")
 permit (principal in Role::"etl", action, resource);
 @id("viewers") @tables("lake.*.*, api.*.*")
 permit (principal in Role::"viewer", action, resource);
@@ -205,6 +205,21 @@ def test_stages_and_groups_run_only_on_the_workers_of_the_pool(scene):
     assert scene.run("etl", windows) == [(ROWS // 40,)]
     moves = "SELECT edge FROM system.subqueries WHERE sql = '(the whole statement)' AND state = 'done' AND query = '{}'"
     assert scene.name_nodes(scene.mesh.column(moves.format(scene.read_latest("etl", "query")))) == {"node-3"}
+
+
+def test_sub_queries_go_to_an_edge_of_the_pool_if_it_has_one(scene, tmp_path):
+    duckdb.sql(f"COPY ({FACTS}) TO '{tmp_path}/copied.parquet'")
+
+    def find_edges(site):
+        scene.declare(batch={"labels": {"site": site}, "rules": [{"role": "etl"}]})
+        assert scene.run("etl", "SELECT kind FROM copied WHERE id = 47") == [(7,)]
+        edges = f"SELECT edge FROM system.subqueries WHERE query = '{scene.read_latest('etl', 'query')}'"
+        return scene.name_nodes(scene.mesh.column(edges))
+
+    with scene.mesh.declare(Source("copies", "files", {"path": str(tmp_path)}, None, replicas=4)):
+        # The edges start one after the other.
+        for site, edge in [("spare", "node-3"), ("cloud", "edge"), ("gateway", "node-1"), ("none", "node-1")]:
+            wait_for(f"the edge {edge}", lambda site=site, edge=edge: find_edges(site) == {edge})
 
 
 @pytest.mark.parametrize("distribution", ["never", "always"])

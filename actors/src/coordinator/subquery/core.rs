@@ -71,7 +71,7 @@ pub struct SubqueryConfig {
     pub source: SourceName,
     /// The coordinator's node: its own edge needs no network.
     pub own: NodeId,
-    /// The edge that has listed the files that it reads, so that no other has to.
+    /// An edge of the statement's pool, or the one that has listed the files that it reads, so that no other has to.
     pub preferred: Option<NodeId>,
     /// Attempts in one run of the query.
     pub attempts_max: u32,

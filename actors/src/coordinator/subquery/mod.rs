@@ -28,7 +28,9 @@ use std::{
 
 use futures::StreamExt;
 use greylag_cluster::Mesh;
-use greylag_protocol::{AttemptId, ErrorCode, MeshError, NodeId, Result, SubqueryId, statement::BatchStream};
+use greylag_protocol::{
+    AttemptId, ErrorCode, MeshError, NodeId, Result, SubqueryId, state::PoolTerms, statement::BatchStream,
+};
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use rand::{SeedableRng, rngs::StdRng};
@@ -41,7 +43,7 @@ use self::{
     core::{Candidate, Event, SubqueryConfig, SubqueryCore},
 };
 use super::{
-    edges::candidates,
+    edges::{candidates, serves_pool},
     metering::even_bytes_of,
     replay_buffer::{Released, ReplayBuffer, core::Buffering},
 };
@@ -215,10 +217,7 @@ impl Subquery {
         let core = SubqueryCore::new(SubqueryConfig {
             source: plan.source.clone(),
             own: facts.ctx.node,
-            preferred: snapshot
-                .as_ref()
-                .filter(|pinned| pinned.names_versions && plan.part.is_none())
-                .map(|pinned| pinned.edge),
+            preferred: prefer_edge(facts, &plan, snapshot.as_ref(), spread),
             attempts_max: facts.ctx.limits.subquery_attempts_max.max(1),
             run: facts.run,
             spread,
@@ -264,6 +263,23 @@ fn edges(facts: &RunFacts, plan: &SubqueryPlan, snapshot: Option<&Snapshot>) -> 
         Some(snapshot) => snapshot.readable(edges),
         None => edges,
     }
+}
+
+/// Returns the edge that comes before this node's own: the one that has listed the sub-query's files. If the statement's
+/// pool has edges of the source, it is one of those, so that the statement does not compute on another pool's node.
+fn prefer_edge(facts: &RunFacts, plan: &SubqueryPlan, snapshot: Option<&Snapshot>, spread: u64) -> Option<NodeId> {
+    let listed = snapshot.filter(|pinned| pinned.names_versions && plan.part.is_none());
+    let lister = listed.map(|pinned| pinned.edge);
+    let Some(pool) = facts.pool.get_pool() else { return lister };
+    let state = facts.ctx.mesh.state();
+    let terms = PoolTerms::find(&state.pools, pool);
+    let usual = lister.unwrap_or(facts.ctx.node);
+    let mut of_pool = edges(facts, plan, snapshot);
+    of_pool.retain(|edge| edge.linked && serves_pool(&state, edge.node, terms.as_ref()));
+    if of_pool.is_empty() || of_pool.iter().any(|edge| edge.node == usual) {
+        return lister;
+    }
+    Some(of_pool[(spread % of_pool.len() as u64) as usize].node)
 }
 
 #[cfg(test)]
