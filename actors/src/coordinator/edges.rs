@@ -423,13 +423,13 @@ pub(super) async fn call_edge(
     outcome.map_err(|error: MeshError| error.of_source(source.clone()).at_node(edge))
 }
 
-/// The workers that can be reached and are not leaving, by id from this node on, so that coordinators prefer different
-/// ones.
+/// Lists the workers that can be reached and are not leaving, by id from the one after this node on. So coordinators prefer
+/// different ones, and leave stages with few tasks to workers that do not also plan the statement.
 pub fn list_workers(ctx: &NodeCtx) -> Vec<NodeId> {
     let state = ctx.mesh.state();
     let mut workers = state.live_holders(&Role::Worker);
     workers.retain(|node| is_linked(ctx, *node) && !state.draining.contains(node));
-    workers.sort_by_key(|node| (*node < ctx.node, *node));
+    workers.sort_by_key(|node| (*node <= ctx.node, *node));
     workers
 }
 
