@@ -440,6 +440,12 @@ pub(crate) fn serves_pool(state: &ControlState, node: NodeId, pool: Option<&Pool
     })
 }
 
+/// Counts the workers of a pool that are up and do not drain.
+pub(crate) fn count_pool_workers(state: &ControlState, pool: &PoolTerms) -> usize {
+    let workers = state.live_holders(&Role::Worker).into_iter();
+    workers.filter(|node| !state.draining.contains(node) && serves_pool(state, *node, Some(pool))).count()
+}
+
 /// Returns those of the `workers` that serve a pool. If all of these are restricted, this node reads the sources for
 /// them.
 pub(crate) fn select_pool_workers(ctx: &NodeCtx, workers: Vec<NodeId>, pool: Option<&PoolTerms>) -> Vec<NodeId> {

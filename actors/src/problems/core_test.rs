@@ -9,7 +9,7 @@ use greylag_protocol::{
     NodeId, NodeUuid, SourceName,
     duration::DAY_MS,
     problem::{Lifetime, NodeSigns},
-    state::{Allowed, ControlState, Member, MemberStatus, ResourceId, Role},
+    state::{Allowed, ControlState, Member, MemberStatus, Pool, ResourceId, Role, Versioned},
 };
 
 use super::{
@@ -277,6 +277,27 @@ fn a_source_is_not_blamed_for_the_link_to_its_edge() {
     assert!(list_findings(&signs)[0].problem.remedy.starts_with("Check that the source runs"));
     cut_links(&mut signs, &[SECOND], Duration::ZERO);
     assert!(list_findings(&signs)[0].problem.remedy.starts_with("Repair the links"));
+}
+
+#[test]
+fn a_pool_is_noticed_while_it_is_paused_or_lacks_its_workers() {
+    let add_pool = |signs: &mut Signs, running_max: u32, tier: &str| {
+        let mut pool = Pool::default();
+        pool.name = "batch".to_owned();
+        pool.running_statements_max = Some(running_max);
+        pool.labels.insert("tier".to_owned(), tier.to_owned());
+        change_member(signs, THIRD).labels.insert("tier".to_owned(), "slow".to_owned());
+        change_state(signs).held.insert(Role::Worker, [ME, THIRD].into());
+        change_state(signs).pools.insert(pool.name.clone(), Versioned { version: 1, value: pool });
+    };
+    check(|signs| add_pool(signs, 1, "slow"), &[], true);
+    check(|signs| add_pool(signs, 0, "slow"), &[Kind::PoolPaused], true);
+    check(|signs| add_pool(signs, 1, "fast"), &[Kind::PoolWithoutWorker], true);
+    let drain_its_worker = |signs: &mut Signs| {
+        add_pool(signs, 1, "slow");
+        change_state(signs).draining.insert(THIRD);
+    };
+    check(drain_its_worker, &[Kind::NodeDraining, Kind::PoolWithoutWorker], true);
 }
 
 #[test]

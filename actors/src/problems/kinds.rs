@@ -60,6 +60,8 @@ list_kinds! {
     NodeStopping => "node_stopping", Notice;
     NoCoordinator => "no_coordinator", Notice;
     SourcePending => "source_pending", Notice;
+    PoolPaused => "pool_paused", Notice;
+    PoolWithoutWorker => "pool_without_worker", Notice;
     MixedReleases => "mixed_releases", Notice;
     GovernanceUnchecked => "governance_unchecked", Notice;
 }

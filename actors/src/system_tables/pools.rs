@@ -7,19 +7,17 @@ use greylag_protocol::{
     Result,
     messages::control::PoolRow,
     principal::Principal,
-    state::{ControlState, PoolRule, PoolTerms, Role},
+    state::{ControlState, PoolRule, PoolTerms},
 };
 use serde_json::{Value, json};
 
 use crate::{
-    coordinator::edges::serves_pool,
+    coordinator::edges::count_pool_workers,
     system_catalog::pools::{POOLS, PoolsRow},
 };
 
 /// `reports` are the rows of all nodes.
 pub fn list_pools(state: &ControlState, reports: &[PoolRow], reader: &Principal) -> Result<RecordBatch> {
-    let mut workers = state.live_holders(&Role::Worker);
-    workers.retain(|node| !state.draining.contains(node));
     let is_admin = reader.is_admin();
     POOLS.build_batch(state.pools.values().map(|pool| &pool.value).map(|pool| {
         let terms = PoolTerms::find(&state.pools, &pool.name).unwrap_or_default();
@@ -30,7 +28,7 @@ pub fn list_pools(state: &ControlState, reports: &[PoolRow], reader: &Principal)
         PoolsRow {
             name: pool.name.clone(),
             labels: labels.join(", "),
-            workers: workers.iter().filter(|node| serves_pool(state, **node, Some(&terms))).count() as u32,
+            workers: count_pool_workers(state, &terms) as u32,
             rules: Value::from_iter(pool.rules.iter().map(write_rule)).to_string(),
             running: sum(|report| report.running),
             running_statements_max: pool.running_statements_max,

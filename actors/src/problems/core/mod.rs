@@ -6,7 +6,7 @@
 //! | `service` | the problems that keep nodes from running statements |
 //! | `members` | those of members, their links and their layout |
 //! | `certificates` | certificates near their end |
-//! | `resources` | those of sources, views, triggers, contracts and policies |
+//! | `resources` | those of sources, views, triggers, contracts, policies and pools |
 
 mod certificates;
 mod facts;
@@ -18,7 +18,7 @@ pub use self::facts::{GovernanceReview, Signs, UNLINKED_GRACE};
 use self::{
     certificates::judge_certificates,
     members::{judge_identities, judge_members, judge_relayed_links, judge_releases, judge_spread},
-    resources::{judge_contracts, judge_governance, judge_schedules, judge_source},
+    resources::{judge_contracts, judge_governance, judge_pools, judge_schedules, judge_source},
     service::judge_service,
 };
 use super::finding::Finding;
@@ -35,6 +35,7 @@ pub fn list_findings(signs: &Signs) -> Vec<Finding> {
     findings.extend(signs.sources.iter().filter_map(|source| judge_source(signs, source)));
     findings.extend(judge_schedules(&signs.state));
     findings.extend(judge_contracts(signs));
+    findings.extend(judge_pools(&signs.state));
     findings.extend(judge_governance(&signs.governance));
     findings.sort_by_key(|finding| finding.kind);
     findings

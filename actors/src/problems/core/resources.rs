@@ -1,15 +1,19 @@
-//! Finds the problems of what administrators have declared: sources, materialized views, triggers, contracts and policies.
+//! Finds the problems of what administrators have declared: sources, materialized views, triggers, contracts, policies
+//! and pools.
 
 use greylag_protocol::{
     NodeId,
-    state::{ControlState, MemberStatus, PromiseKind, PromiseStatus, ResourceId},
+    state::{ControlState, MemberStatus, PoolTerms, PromiseKind, PromiseStatus, ResourceId},
 };
 
 use super::facts::{GovernanceReview, Signs};
-use crate::problems::{
-    finding::{Audience, Finding},
-    kinds::Kind,
-    sources::{SourceCondition, SourceStatus},
+use crate::{
+    coordinator::edges::count_pool_workers,
+    problems::{
+        finding::{Audience, Finding},
+        kinds::Kind,
+        sources::{SourceCondition, SourceStatus},
+    },
 };
 
 pub(super) fn judge_source(signs: &Signs, source: &SourceCondition) -> Option<Finding> {
@@ -88,6 +92,25 @@ pub(super) fn judge_contracts(signs: &Signs) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Finds the pools that run no statement, and those whose statements compute on the nodes that they were to spare.
+pub(super) fn judge_pools(state: &ControlState) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (name, pool) in &state.pools {
+        if pool.value.running_statements_max == Some(0) {
+            let message = format!("the pool {name} is paused, so its statements wait until their time limit");
+            findings.push(Finding::new(Kind::PoolPaused, name, &message, "Raise its `running_statements_max`."));
+        }
+        let terms = PoolTerms::find(&state.pools, name).unwrap_or_default();
+        if !pool.value.labels.is_empty() && count_pool_workers(state, &terms) == 0 {
+            let message =
+                format!("the pool {name} has no worker, so its statements run on their clients' coordinators");
+            let remedy = "Start a worker that has the pool's labels, or correct these.";
+            findings.push(Finding::new(Kind::PoolWithoutWorker, name, &message, remedy));
+        }
+    }
+    findings.into_iter().map(|finding| finding.shown_to(Audience::Administrators)).collect()
 }
 
 pub(super) fn judge_governance(review: &GovernanceReview) -> Vec<Finding> {
