@@ -19,6 +19,7 @@ from machines import BINARY, ROOT, TIMING, need_namespaces, need_tools, run
 
 PACKAGES = ROOT / "nodes/packages"
 CHART = [PACKAGES / "helm", "--set=image.repository=greylag,workers.keySecret=workers"]
+RESTRICTED = "--set=workers.keySecret=,workers.tokenSecret=machines"
 MEMBERS = "SELECT count(*), count(*) FILTER (WHERE status = 'up') FROM system.nodes"
 
 
@@ -133,6 +134,18 @@ def test_the_chart_fits_the_schemas_of_kubernetes():
     assert "1, 3 or 5" in run("helm", "template", *CHART, "--set=voters.replicas=2", fails=True)
 
 
+def test_restricted_workers_of_the_chart_get_nothing_but_their_token() -> None:
+    shared = "serviceAccount=reader,config=hushed,envFrom[0].secretRef.name=hushed,volumes[0].name=hushed"
+    chart = render_chart(RESTRICTED, f"--set={shared},volumeMounts[0].name=hushed,volumeMounts[0].mountPath=/a")
+    voter = json.dumps(chart["StatefulSet", "mesh-voter"])
+    worker = json.dumps([chart["StatefulSet", "mesh-worker"], chart["ConfigMap", "mesh-worker"]])
+    for word in ("reader", "hushed", "mesh-tls", "mesh-join"):
+        assert word in voter and word not in worker
+    for document in chart.values():
+        kubernetes_validate.validate(document, "1.34", strict=True)
+    assert "either" in run("helm", "template", *CHART, "--set=workers.tokenSecret=machines", fails=True)
+
+
 def test_the_services_of_the_compose_file_form_a_mesh(add_container, tmp_path):
     need_tools("docker-compose", "openssl")
     services = json.loads(run("docker-compose", "-f", PACKAGES / "compose.yaml", "config", "--format=json"))["services"]
@@ -204,3 +217,13 @@ def test_the_pods_of_the_chart_restart_and_scale(add_container):
         voter.wait_for_row(MEMBERS, "4,4")
     worker.run(*worker.spec["lifecycle"]["preStop"]["exec"]["command"])
     voters[0].wait_for_row(MEMBERS, "3,3")
+
+    restricted = chart | {key: value for key, value in render_chart(RESTRICTED).items() if key[1] == "mesh-worker"}
+    command = re.search("-- (greylag token create .*) > token", (ROOT / "docs/install.md").read_text())[1]
+    restricted["Secret", "machines"] = {"data": {"token": base64.b64encode(voters[0].run(*command.split()).encode())}}
+    machine = create_pod(add_container, restricted, "worker", 1)
+    machine.start(machine.spec["command"])
+    readiness = shlex.join(machine.spec["readinessProbe"]["exec"]["command"])
+    machine.process.wait_for("readiness", lambda: machine.run("sh", "-c", f"{readiness} >&2 && echo ready || true"))
+    voters[0].wait_for_row("SELECT name FROM system.nodes WHERE allowed = 'worker'", "mesh-worker-1")
+    voters[0].wait_for_row("SELECT count(*) FROM system.roles WHERE role = 'worker'", "4")

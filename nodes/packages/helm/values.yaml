@@ -16,8 +16,14 @@ voters:
 
 workers:
   # A secret whose entry `key` is an administrator's API key with the scope `manage`. Workers join and leave with it.
-  # Without it there are no workers, and the voters do their work.
+  # Without it or `tokenSecret` there are no workers, and the voters do their work.
   keySecret: ""
+  # A secret whose entry `token` is a join token with `--role worker`, in place of `keySecret`. The workers are then
+  # restricted: they read no sources, and get neither the certificate nor `config`, `envFrom`, `volumes` and
+  # `serviceAccount` below.
+  tokenSecret: ""
+  restrictedConfig: ""  # the keys of restricted workers, such as `[stages.store]`, as TOML
+  restrictedEnvFrom: []  # for the references `env:NAME` in those
   replicas: 2
   maxReplicas: 0  # above `replicas`, workers scale by their use of processors
   targetCpuPercent: 70

@@ -12,6 +12,9 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- $root := index . 0 }}{{ $kind := index . 1 }}{{ $own := index . 2 }}
 {{- with $root }}
 {{- $domain := include "greylag.domain" . }}
+{{- $restricted := and (eq $kind "worker") $own.tokenSecret }}
+{{- $config := .Values.config }}
+{{- if $restricted }}{{ $config = $own.restrictedConfig | default "" }}{{ end }}
 {{- $seeds := list }}{{ $servers := list }}
 {{- range until (int .Values.voters.replicas) }}
 {{- $seeds = append $seeds (printf "%s-voter-%d.%s:7400" $root.Release.Name . $domain) }}
@@ -33,12 +36,12 @@ template:
       {{- range $name, $value := .Values.podLabels }}
       {{ quote $name }}: {{ quote $value }}
       {{- end }}
-    annotations: {{ merge (dict "checksum/config" (sha256sum .Values.config)) .Values.podAnnotations | toJson }}
+    annotations: {{ merge (dict "checksum/config" (sha256sum $config)) .Values.podAnnotations | toJson }}
   spec:
     # After the drain come `timing.stop_grace_ms` and the stop itself.
     terminationGracePeriodSeconds: {{ add .Values.drainSeconds 40 }}
-    {{- with .Values.serviceAccount }}
-    serviceAccountName: {{ quote . }}
+    {{- if and .Values.serviceAccount (not $restricted) }}
+    serviceAccountName: {{ quote .Values.serviceAccount }}
     {{- end }}
     automountServiceAccountToken: false
     # Their variables would begin with GREYLAG_.
@@ -64,12 +67,17 @@ template:
     containers:
       - name: greylag
         image: {{ printf "%s:%v" (required "set image.repository: no image is published" .Values.image.repository) (.Values.image.tag | default .Chart.AppVersion) | quote }}
+        {{- if $restricted }}
+        command: [greylag, node]
+        envFrom: {{ $own.restrictedEnvFrom | default list | toJson }}
+        {{- else }}
         command: [sh, /etc/greylag/config/pod.sh, start-{{ $kind }}]
         lifecycle:
           preStop:
             exec:
               command: [sh, /etc/greylag/config/pod.sh, stop-{{ $kind }}]
         envFrom: {{ toJson .Values.envFrom }}
+        {{- end }}
         env:
           - { name: GREYLAG_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
           - { name: GREYLAG_CONFIG, value: /etc/greylag/config/greylag.toml }
@@ -79,6 +87,11 @@ template:
           - { name: GREYLAG_ADVERTISE, value: "$(GREYLAG_NAME).{{ $domain }}:7400" }
           - { name: GREYLAG_SEEDS, value: {{ toJson $seeds | quote }} }
           - { name: GREYLAG_EXPECT, value: {{ .Values.voters.replicas | quote }} }
+          {{- if $restricted }}
+          - { name: GREYLAG_JOIN_TOKEN, value: "file:/etc/greylag/credential/token" }
+          # SIGTERM lets it finish its stages, and the leader removes it afterwards.
+          - { name: GREYLAG_TIMING__STOP_GRACE_MS, value: {{ mul .Values.drainSeconds 1000 | quote }} }
+          {{- else }}
           - { name: GREYLAG_HTTP__LISTEN, value: "0.0.0.0:8000" }
           - { name: GREYLAG_GATEWAY__CERTIFICATE, value: /etc/greylag/tls/tls.crt }
           - { name: GREYLAG_GATEWAY__KEY, value: /etc/greylag/tls/tls.key }
@@ -93,8 +106,16 @@ template:
           - { name: WORKER_KEY_FILE, value: /etc/greylag/credential/key }
           - { name: VOTERS, value: {{ join "," $servers | quote }} }
           {{- end }}
+          {{- end }}
         ports:
           - { name: mesh, containerPort: 7400, protocol: UDP }
+        {{- if $restricted }}
+        # It has no gateway. The command reads the status that the node writes to its data directory.
+        readinessProbe:
+          exec: { command: [greylag, status] }
+          periodSeconds: 5
+          timeoutSeconds: 5
+        {{- else }}
           - { name: http, containerPort: 8000 }
         # The checks open once the node is a member.
         startupProbe:
@@ -109,6 +130,7 @@ template:
           httpGet: { path: /health/ready, port: http, scheme: HTTPS }
           periodSeconds: 3
           timeoutSeconds: 3
+        {{- end }}
         resources: {{ toJson $own.resources }}
         securityContext:
           allowPrivilegeEscalation: false
@@ -118,23 +140,29 @@ template:
           - { name: data, mountPath: /var/lib/greylag }
           - { name: tmp, mountPath: /tmp }
           - { name: config, mountPath: /etc/greylag/config }
-          - { name: tls, mountPath: /etc/greylag/tls }
           - { name: credential, mountPath: /etc/greylag/credential }
+          {{- if not $restricted }}
+          - { name: tls, mountPath: /etc/greylag/tls }
           {{- range .Values.volumeMounts }}
           - {{ toJson . }}
           {{- end }}
+          {{- end }}
     volumes:
       - { name: tmp, emptyDir: {} }
-      - { name: config, configMap: { name: {{ .Release.Name }} } }
-      - { name: tls, secret: { secretName: {{ .Values.tlsSecret | default (print .Release.Name "-tls") | quote }} } }
       {{- if eq $kind "voter" }}
       - { name: credential, secret: { secretName: {{ .Values.joinSecret | default (print .Release.Name "-join") | quote }} } }
       {{- else }}
-      - { name: credential, secret: { secretName: {{ quote $own.keySecret }} } }
+      - { name: credential, secret: { secretName: {{ $own.keySecret | default $own.tokenSecret | quote }} } }
       - { name: data, emptyDir: { sizeLimit: {{ quote $own.storage }} } }
       {{- end }}
+      {{- if $restricted }}
+      - { name: config, configMap: { name: {{ .Release.Name }}-worker } }
+      {{- else }}
+      - { name: config, configMap: { name: {{ .Release.Name }} } }
+      - { name: tls, secret: { secretName: {{ .Values.tlsSecret | default (print .Release.Name "-tls") | quote }} } }
       {{- range .Values.volumes }}
       - {{ toJson . }}
+      {{- end }}
       {{- end }}
 {{- end }}
 {{- end }}

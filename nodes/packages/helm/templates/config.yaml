@@ -7,6 +7,16 @@ data:
   greylag.toml: {{ toJson .Values.config }}
   pod.sh: |
     {{- .Files.Get "pod.sh" | nindent 4 }}
+{{- if .Values.workers.tokenSecret }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}-worker
+  labels: {{- include "greylag.labels" . | nindent 4 }}
+data:
+  greylag.toml: {{ .Values.workers.restrictedConfig | default "" | toJson }}
+{{- end }}
 {{- if not .Values.joinSecret }}
 ---
 apiVersion: v1

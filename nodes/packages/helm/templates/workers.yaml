@@ -1,4 +1,7 @@
-{{- if .Values.workers.keySecret }}
+{{- if and .Values.workers.keySecret .Values.workers.tokenSecret }}
+{{- fail "set either workers.keySecret or workers.tokenSecret" }}
+{{- end }}
+{{- if or .Values.workers.keySecret .Values.workers.tokenSecret }}
 {{- $scales := gt (int .Values.workers.maxReplicas) (int .Values.workers.replicas) }}
 apiVersion: apps/v1
 kind: StatefulSet
