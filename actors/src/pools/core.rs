@@ -149,8 +149,17 @@ impl Ledger {
 
     /// Forgets all statements of a connection.
     pub fn drop_link(&mut self, link: u64) {
+        self.drop_statements(link, |_| true);
+    }
+
+    /// Forgets the statements of a connection that wait. Their coordinator could not be told that they may run.
+    pub fn drop_waiting(&mut self, link: u64) {
+        self.drop_statements(link, |statement| matches!(statement, Statement::Waiting { .. }));
+    }
+
+    fn drop_statements(&mut self, link: u64, is_dropped: fn(&Statement) -> bool) {
         let own = self.statements.range(Key { link, ticket: 0 }..=Key { link, ticket: u64::MAX });
-        let keys: Vec<Key> = own.map(|(key, _)| *key).collect();
+        let keys: Vec<Key> = own.filter(|(_, statement)| is_dropped(statement)).map(|(key, _)| *key).collect();
         keys.into_iter().for_each(|key| self.leave(key));
     }
 

@@ -1,5 +1,5 @@
-//! The keeper of a node: decides for whichever nodes connect to it. They choose the keeper, so it needs no opinion on
-//! whether it is the right one.
+//! The keeper of a node: decides for whichever nodes connect to it. They choose the keeper, so it refuses none of them
+//! for thinking that another one is right.
 //!
 //! A stream carries [`Notice`]s to the keeper. The keeper first sends an empty frame, and then an [`Answer`] whenever the
 //! standing of a statement changes.
@@ -10,12 +10,31 @@ use greylag_cluster::{
     Incoming, Mesh,
     transport::{FrameReader, FrameWriter},
 };
-use greylag_protocol::{Result, frame::FrameKind, state::Pools};
+use greylag_protocol::{
+    NodeId, Result,
+    frame::FrameKind,
+    state::{ControlState, Pools, Role},
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::{sync::mpsc, task::JoinSet, time::Instant};
+use tokio::{
+    sync::mpsc,
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
-use super::core::{Claim, Key, Ledger, Verdict};
+use super::{
+    core::{Claim, Key, Ledger, Verdict},
+    presence::Presence,
+};
+
+/// The pause between two looks at whether all coordinators have reported to a new keeper.
+const REPORTS_PAUSE: Duration = Duration::from_millis(50);
+
+/// Returns the node whose keeper counts for all, if any coordinator is up.
+pub fn choose_keeper(state: &ControlState) -> Option<NodeId> {
+    state.live_holders(&Role::Coordinator).first().copied()
+}
 
 /// What a node tells the keeper.
 #[derive(Debug, Serialize, Deserialize)]
@@ -47,10 +66,11 @@ struct Books {
     ledger: Ledger,
     /// A statement gets at most two answers, so the statements of a node limit the length of its channel.
     links: BTreeMap<u64, mpsc::UnboundedSender<Answer>>,
+    presence: Presence,
     opened: u64,
 }
 
-/// The statements of one node count until its connection is dropped.
+/// The statements of one node count until its connection is dropped. Those that run count a little longer.
 pub struct Connection {
     keeper: Arc<Keeper>,
     link: u64,
@@ -61,18 +81,22 @@ impl Keeper {
         Self { mesh, origin: Instant::now(), books: Mutex::default() }
     }
 
-    pub fn connect(self: &Arc<Self>) -> (Connection, mpsc::UnboundedReceiver<Answer>) {
+    pub fn connect(self: &Arc<Self>, node: NodeId) -> (Connection, mpsc::UnboundedReceiver<Answer>) {
         let (sender, answers) = mpsc::unbounded_channel();
         let mut books = self.books.lock();
         books.opened += 1;
         let link = books.opened;
         books.links.insert(link, sender);
+        books.presence.add(self.origin.elapsed(), link, node);
         (Connection { keeper: self.clone(), link }, answers)
     }
 
-    /// Admits the statements for which time or a changed pool has made room.
+    /// Admits the statements for which time, a changed pool or a lost coordinator has made room.
     pub fn tick(&self) {
+        let live = self.mesh.state().live_holders(&Role::Coordinator);
+        let expired = self.books.lock().presence.take_expired(self.origin.elapsed(), &live);
         self.decide(|ledger, pools, _| {
+            expired.into_iter().for_each(|link| ledger.drop_link(link));
             ledger.forget_dropped(pools);
             Vec::new()
         });
@@ -80,6 +104,14 @@ impl Keeper {
 
     pub fn measure_recent_cpu(&self, pools: &Pools, name: &str) -> Duration {
         self.books.lock().ledger.measure_cpu(pools, self.origin.elapsed(), name)
+    }
+
+    /// Returns whether this keeper has just begun to count for all, and does not know all that runs yet.
+    fn awaits_reports(&self) -> bool {
+        let state = self.mesh.state();
+        let live = state.live_holders(&Role::Coordinator);
+        choose_keeper(&state) == Some(self.mesh.node())
+            && self.books.lock().presence.awaits_reports(self.origin.elapsed(), &live)
     }
 
     /// Changes the ledger, and sends the verdicts that follow.
@@ -110,10 +142,10 @@ impl Keeper {
     async fn serve_stream(self: Arc<Self>, Incoming { peer, send, recv }: Incoming) -> Result<()> {
         let mut writer = FrameWriter::new(send);
         let mut reader = FrameReader::new(recv);
-        let (connection, mut answers) = self.connect();
+        let (connection, mut answers) = self.connect(peer);
         let reading = async {
             loop {
-                connection.tell(reader.recv(FrameKind::Control).await?);
+                connection.tell(reader.recv(FrameKind::Control).await?).await;
             }
         };
         let writing = async {
@@ -133,7 +165,10 @@ impl Keeper {
 }
 
 impl Connection {
-    pub fn tell(&self, notice: Notice) {
+    pub async fn tell(&self, notice: Notice) {
+        while matches!(notice, Notice::Enter { .. }) && self.keeper.awaits_reports() {
+            sleep(REPORTS_PAUSE).await;
+        }
         let key = |ticket| Key { link: self.link, ticket };
         self.keeper.decide(|ledger, pools, now| {
             match notice {
@@ -149,10 +184,9 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.keeper.books.lock().links.remove(&self.link);
-        self.keeper.decide(|ledger, _, _| {
-            ledger.drop_link(self.link);
-            Vec::new()
-        });
+        let mut books = self.keeper.books.lock();
+        books.links.remove(&self.link);
+        books.ledger.drop_waiting(self.link);
+        books.presence.note_broken(self.keeper.origin.elapsed(), self.link);
     }
 }

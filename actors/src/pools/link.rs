@@ -12,11 +12,14 @@ use greylag_cluster::{
 use greylag_protocol::{
     NodeId, Result,
     frame::{FrameKind, StreamTag},
-    state::{ControlState, Role},
+    state::ControlState,
 };
 use tokio::time::{sleep, timeout};
 
-use super::{claims::Claims, keeper::Keeper};
+use super::{
+    claims::Claims,
+    keeper::{Keeper, choose_keeper},
+};
 
 /// Statements ask a new keeper only after this time, in which the other nodes tell it what they run.
 const SETTLING: Duration = Duration::from_millis(500);
@@ -27,7 +30,7 @@ const ALONE_AFTER: Duration = Duration::from_secs(5);
 
 /// Runs until the mesh closes.
 pub async fn follow_keepers(mesh: &Mesh, own: &Arc<Keeper>, claims: &Claims) {
-    let choose = |state: &ControlState| state.live_holders(&Role::Coordinator).first().copied().unwrap_or(mesh.node());
+    let choose = |state: &ControlState| choose_keeper(state).unwrap_or(mesh.node());
     let mut states = mesh.watch();
     loop {
         let keeper = choose(&states.borrow_and_update());
@@ -43,12 +46,12 @@ pub async fn follow_keepers(mesh: &Mesh, own: &Arc<Keeper>, claims: &Claims) {
 /// Keeps the claims connected with one keeper. The function never returns.
 async fn follow_keeper(mesh: &Mesh, keeper: NodeId, own: &Arc<Keeper>, claims: &Claims) {
     if keeper == mesh.node() {
-        return use_own_keeper(own, claims).await;
+        return use_own_keeper(mesh.node(), own, claims).await;
     }
     loop {
         let alone = async {
             sleep(ALONE_AFTER).await;
-            use_own_keeper(own, claims).await;
+            use_own_keeper(mesh.node(), own, claims).await;
         };
         let (writer, reader) = tokio::select! {
             biased;
@@ -102,15 +105,15 @@ async fn use_stream(mut writer: FrameWriter, mut reader: FrameReader, claims: &C
 }
 
 /// Has this node's own keeper decide on its claims. The function never returns.
-async fn use_own_keeper(keeper: &Arc<Keeper>, claims: &Claims) {
-    let (connection, mut answers) = keeper.connect();
+async fn use_own_keeper(node: NodeId, keeper: &Arc<Keeper>, claims: &Claims) {
+    let (connection, mut answers) = keeper.connect(node);
     let mut notices = claims.connect();
     let passing = async {
         loop {
             tokio::select! {
                 biased;
                 Some(answer) = answers.recv() => claims.accept(answer),
-                Some(notice) = notices.recv() => connection.tell(notice),
+                Some(notice) = notices.recv() => connection.tell(notice).await,
             }
         }
     };

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `core` | decides which statements run, wait or are rejected; pure |
 //! | `keeper` | serves these decisions to all nodes |
+//! | `presence` | decides how long the keeper waits for coordinators that are not connected; pure |
 //! | `claims` | has this node's statements that the keeper has to know of |
 //! | `link` | connects the claims with the keeper, or with this node's own if that cannot be reached |
 //! | `usage` | counts what the statements of each pool use on this node |
@@ -22,6 +23,7 @@ mod core_test;
 mod keeper;
 mod link;
 mod place;
+mod presence;
 mod usage;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -27,6 +27,7 @@ fn decides(file: &SourceFile) -> bool {
         || ["apply", "change", "checks", "members"].iter().any(|name| *path == format!("cluster/src/state/{name}.rs"))
         || path == "actors/src/coordinator/query/restart.rs"
         || path == "actors/src/coordinator/query/crew/deal.rs"
+        || path == "actors/src/pools/presence.rs"
         || (path.starts_with("cluster/src/placement/") && !path.ends_with("_test.rs"))
 }
 
