@@ -207,6 +207,7 @@ impl Node {
         if let Some(results) = self.ctx.results.get() {
             results.close().await;
         }
+        self.ctx.stage_store.close(&self.ctx.mesh).await;
     }
 }
 

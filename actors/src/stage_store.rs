@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{Notify, SetOnce},
-    time::{MissedTickBehavior, interval, sleep},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 
 use crate::ports::{history::HistoryStore, worker::RunId};
@@ -25,6 +25,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(300);
 const LATE_UPLOAD_MAX: Duration = Duration::from_secs(5);
 /// Objects are deleted this long after their expiry, because the clocks of nodes differ.
 const EXPIRY_GRACE_MS: u64 = 60_000;
+/// Longest time for which a stopping node deletes its objects.
+const CLOSING_MAX: Duration = Duration::from_secs(3);
 /// Most objects that are deleted at the same time.
 const DELETIONS_MAX: usize = 16;
 
@@ -79,7 +81,7 @@ impl StageStore {
     pub(crate) fn lease(self: &Arc<Self>, mesh: &Mesh, run: RunId, time_left: Duration) -> StoreLease {
         let expiry_unix_ms = mesh.environment().clock.unix_ms().saturating_add(time_left.as_millis() as u64);
         let name = format!("{}.{expiry_unix_ms}.{}.{}", mesh.node().0, run.query.0, run.run);
-        let prefix = format!("{}/{}/{name}", name_folder(mesh), mesh.node().0);
+        let prefix = format!("{}/{name}", name_own_folder(mesh));
         self.running.lock().insert(name.clone());
         StoreLease { store: self.clone(), name, access: StoreAccess { prefix, secret: rand::random() } }
     }
@@ -88,7 +90,7 @@ impl StageStore {
     pub(crate) async fn keep_sweeping(self: Arc<Self>, mesh: Mesh) -> Result<()> {
         let store = self.store.wait().await;
         let all = name_folder(&mesh);
-        let own = format!("{all}/{}", mesh.node().0);
+        let own = name_own_folder(&mesh);
         let mut ticks = interval(SWEEP_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut expects_late_uploads = false;
@@ -108,6 +110,16 @@ impl StageStore {
             if let Err(error) = self.sweep(store.as_ref(), &mesh, folder).await {
                 tracing::warn!(%error, "the output of ended statements could not be deleted from `stages.store`");
             }
+        }
+    }
+
+    /// Deletes the objects of all runs of this node, which is stopping and has ended its statements.
+    pub(crate) async fn close(&self, mesh: &Mesh) {
+        let Some(store) = self.get() else { return };
+        self.running.lock().clear();
+        let swept = timeout(CLOSING_MAX, self.sweep(store.as_ref(), mesh, &name_own_folder(mesh))).await;
+        if !matches!(swept, Ok(Ok(()))) {
+            tracing::warn!("the output of ended statements may remain in `stages.store` until it expires");
         }
     }
 
@@ -131,6 +143,10 @@ impl StageStore {
 
 fn name_folder(mesh: &Mesh) -> String {
     format!("{}/stages", mesh.id())
+}
+
+fn name_own_folder(mesh: &Mesh) -> String {
+    format!("{}/{}", name_folder(mesh), mesh.node().0)
 }
 
 /// What the last segment of an object's key says.

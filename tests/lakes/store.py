@@ -85,6 +85,9 @@ class Store:
         url = f"http://{HOST}:{self._ports['filer.port']}/buckets/{bucket}/.uploads/kept/"
         urllib.request.urlopen(urllib.request.Request(url, method="POST"), timeout=PATIENCE_SECONDS).close()
 
+    def send_signal(self, number: int) -> None:
+        self._process.send_signal(number)
+
     def kill(self) -> None:
         self._process.kill()
         for listener in LISTENERS:  # No option moves these sockets.

@@ -222,6 +222,32 @@ def test_objects_are_encrypted_and_deleted_also_after_a_crash(scene, store):
 
 
 @only_store
+def test_a_coordinator_that_stops_deletes_its_objects(scene, store):
+    coordinator = scene.mesh.nodes["node-1"]
+    with scene.hold(EXACT) as result:
+        assert list_objects(store)
+        coordinator.send_signal(signal.SIGTERM)
+    # A busy machine may take longer for the statement than the node waits.
+    result.exception()
+    assert coordinator.wait_for_exit() == 0
+    has_given_up = "may remain in `stages.store`" in (scene.home / "node-1.log").read_text()
+    left = list_objects(store)
+    coordinator.start()
+    assert not left or result.exception() or has_given_up
+
+
+@pytest.mark.long
+@only_store
+def test_a_stalled_store_is_given_up(scene, store):
+    store.send_signal(signal.SIGSTOP)
+    try:
+        assert scene.run(EXACT) == scene.judge(EXACT)
+    finally:
+        store.send_signal(signal.SIGCONT)
+    assert scene.read_latest("restarts") == 1
+
+
+@only_store
 def test_changed_objects_are_never_used(scene, store):
     with scene.hold(EXACT) as result:
         for path in list_objects(store):

@@ -3,15 +3,21 @@
 //! The chunks of all partitions are appended to numbered segments. A last object, the index, has a table of offsets and
 //! then an encrypted section for each partition, which lists its chunks. So a reader fetches only its own bytes.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use bytes::Buf;
 use futures::{StreamExt, TryFutureExt, stream};
 use greylag_protocol::{ErrorCode, MeshError, Result, wire};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::{
+    sync::{Mutex, Semaphore},
+    time::timeout,
+};
 
 use super::chunk::{Extent, open_chunk, seal_chunk};
 use crate::{
@@ -25,6 +31,8 @@ use crate::{
 const SEGMENT_BYTES: usize = 8 << 20;
 /// Most segments of one attempt that are uploaded at the same time.
 const UPLOADS_MAX: usize = 2;
+/// A store that takes longer for one request counts as failed. Its client alone would wait for minutes.
+const REQUEST_MAX: Duration = Duration::from_secs(20);
 /// Most bytes of the section of one partition, which is enough for a million chunks.
 const SECTION_BYTES_MAX: usize = 64 << 20;
 /// The section of partition `p` is encrypted with the number `FIRST_SECTION + p`, which no chunk has.
@@ -73,12 +81,12 @@ impl Objects {
     }
 
     async fn read_range(&self, name: &str, offset: u64, bytes: u64) -> Result<Vec<u8>> {
-        let read = self.store.get_range(&format!("{}.{name}", self.prefix), offset..offset + bytes).await;
-        read.map(Vec::from).map_err(report_failure)
+        let key = format!("{}.{name}", self.prefix);
+        await_store(self.store.get_range(&key, offset..offset + bytes)).await.map(Vec::from)
     }
 
     async fn write_object(&self, name: &str, content: Vec<u8>) -> Result<()> {
-        self.store.put(&format!("{}.{name}", self.prefix), content.into()).await.map_err(report_failure)
+        await_store(self.store.put(&format!("{}.{name}", self.prefix), content.into())).await
     }
 }
 
@@ -137,9 +145,14 @@ impl ObjectWriter {
     }
 }
 
-/// A store that fails is treated like a full disk: other workers get the task, and at last the statement streams.
-fn report_failure(cause: MeshError) -> MeshError {
-    MeshError::new(ErrorCode::DiskFull, format!("`stages.store` has failed: {} {}", cause.code, cause.message))
+/// A store that fails or stalls is treated like a full disk: other workers get the task, and at last the statement streams.
+async fn await_store<T>(request: impl Future<Output = Result<T>>) -> Result<T> {
+    let cause = match timeout(REQUEST_MAX, request).await {
+        Ok(Ok(reply)) => return Ok(reply),
+        Ok(Err(error)) => format!("{} {}", error.code, error.message),
+        Err(_) => format!("it has not answered within {} seconds", REQUEST_MAX.as_secs()),
+    };
+    Err(MeshError::new(ErrorCode::DiskFull, format!("`stages.store` has failed: {cause}")))
 }
 
 fn report_change() -> MeshError {
