@@ -26,6 +26,7 @@ permit (principal in Role::"auditor", action, resource is Row) when { resource h
 """
 HELD = "SELECT count(*) FROM items"
 GROUPS = "SELECT kind, count(*) FROM facts GROUP BY 1 ORDER BY 1"
+ENDLESS = "SELECT count(*) FROM facts a JOIN facts b ON a.kind = b.kind AND md5(a.name || b.name) < '0'"
 LATEST = "SELECT {} FROM system.queries WHERE principal LIKE '%{}' ORDER BY started DESC LIMIT 1"
 MIB = 1 << 20
 
@@ -161,6 +162,7 @@ def test_a_statement_leaves_the_queue_at_its_time_limit(scene):
     wait_for("the pool's name", lambda: "waited for a place in the pool `paused`" in fail("etl"))
     wait_for("no name behind a row filter", lambda: "waited for a place in its pool" in fail("auditor"))
     scene.await_load("paused", 0, 0)
+    assert scene.mesh.column("SELECT subject FROM system.problems WHERE kind LIKE 'pool%'") == ["paused"]
 
 
 def test_a_connection_shares_the_place_of_its_cursor_and_others_do_not(scene):
@@ -251,6 +253,19 @@ def test_a_pool_that_has_used_its_processor_time_at_an_edge_waits(scene):
         scene.await_load("thrifty", 0, 1)
         scene.declare(thrifty={"rules": [{"role": "etl"}]})
     assert len(result.result()) == 40
+
+
+@pytest.mark.parametrize("distribution", ["never", "always"])
+def test_a_statement_that_returns_nothing_pays_while_it_computes(scene, distribution):
+    token = scene.mesh.issue_token("bea", "--role", "etl", "--org", distribution)
+    login = {"user": "bea", "password": token, "options": f"-c greylag.distribution={distribution}"}
+    spent = f"SELECT spent_microcredits FROM system.quotas WHERE organisation = '{distribution}'"
+    scene.mesh.apply("quota.yaml", f"{{kind: Quota, organisation: {distribution}, period: day, credits: 0.2}}")
+    connection = psycopg.connect(scene.mesh.locate_postgres(), autocommit=True, **login)
+    with connection, pytest.raises(psycopg.Error, match="GL5007"):
+        connection.execute(ENDLESS)
+    assert scene.mesh.column(spent)[0] > 100_000
+    assert scene.read_latest("bea", "cost") > 100_000
 
 
 def test_places_survive_the_node_that_counts_them_and_not_their_own(scene):

@@ -18,7 +18,8 @@ use arrow::{array::RecordBatch, datatypes::Field};
 use greylag_cluster::environment::LaneClock;
 use greylag_governance::quota::Usage;
 use greylag_protocol::{ErrorCode, MeshError, Result};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
 
 use crate::ports::coordinator::Scanned;
 
@@ -41,6 +42,7 @@ pub struct Meter {
     rows_scanned: AtomicU64,
     bytes_scanned: AtomicU64,
     source_us: AtomicU64,
+    open_attempts: Mutex<OpenAttempts>,
     compute_us: AtomicU64,
     /// The part of `compute_us` that another coordinator has spent, and has charged to the statement's pool itself.
     moved_us: AtomicU64,
@@ -51,6 +53,23 @@ pub struct Meter {
     bytes_max: AtomicU64,
     /// How far any task has read each sub-query, by ordinal.
     furthest: Mutex<BTreeMap<u32, Scanned>>,
+}
+
+/// The attempts at sub-queries whose time is running.
+#[derive(Debug, Default)]
+struct OpenAttempts {
+    count: u32,
+    /// Their time before this moment has been counted.
+    counted_until: Option<Instant>,
+}
+
+/// Counts the time of one attempt at a sub-query, until it is dropped.
+pub(crate) struct SourceWatch<'a>(&'a Meter);
+
+impl Drop for SourceWatch<'_> {
+    fn drop(&mut self) {
+        self.0.count_open_attempts().count -= 1;
+    }
 }
 
 impl Meter {
@@ -105,6 +124,22 @@ impl Meter {
         self.source_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
     }
 
+    /// Counts the time of an attempt while it passes, so that one which never ends is paid for too.
+    pub(crate) fn watch_source(&self) -> SourceWatch<'_> {
+        self.count_open_attempts().count += 1;
+        SourceWatch(self)
+    }
+
+    /// Adds the time that the open attempts have taken since the last call.
+    fn count_open_attempts(&self) -> MutexGuard<'_, OpenAttempts> {
+        let mut open = self.open_attempts.lock();
+        let now = Instant::now();
+        if let Some(before) = open.counted_until.replace(now) {
+            self.source_worked((now - before) * open.count);
+        }
+        open
+    }
+
     pub fn computed(&self, time: Duration) {
         self.compute_us.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
     }
@@ -147,6 +182,7 @@ impl Meter {
     }
 
     pub fn usage(&self) -> Usage {
+        drop(self.count_open_attempts());
         let of = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Usage {
             statements: 1,
@@ -176,6 +212,21 @@ mod tests {
         meter.scanned(1_010, 5).unwrap();
         let usage = meter.usage();
         assert_eq!((usage.rows_scanned, usage.bytes_scanned, usage.statements), (1_010, 5, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_time_of_sources_counts_while_their_attempts_are_open() {
+        let meter = Meter::default();
+        let first = meter.watch_source();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let second = meter.watch_source();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        assert_eq!(meter.usage().source_ms, 120);
+        drop(first);
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        drop(second);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        assert_eq!(meter.usage().source_ms, 125);
     }
 
     #[test]

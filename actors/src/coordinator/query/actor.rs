@@ -12,7 +12,7 @@ use ractor_cluster::RactorMessage;
 
 use super::{
     described::Described,
-    pipeline,
+    pipeline, quota,
     request::StatementRequest,
     state::{Announced, Ending, Query, caller_gone},
 };
@@ -132,8 +132,11 @@ async fn live(query: &Arc<Query>) {
         biased;
         outcome = query.until_ended(pipeline::run(query.clone())) => outcome,
         error = idle(&query.output, idle_max) => Err(Ending::Failed(error)),
+        error = quota::pay_while_running(query) => Err(Ending::Failed(error)),
     };
-    query.finish(outcome.map_or_else(|ending| ending, |()| Ending::Done));
+    let ending = outcome.err().unwrap_or(Ending::Done);
+    quota::pay_after_interruption(query, &ending).await;
+    query.finish(ending);
     // Rows that wait for a reader who takes none hold what others need.
     tokio::select! {
         biased;

@@ -12,12 +12,12 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep};
 
 use super::{
+    account::ChargeAccount,
     crew::{Crew, blame_worker},
     moved,
     opener::Opener,
     partial,
     processor::ProcessorWatch,
-    quota::ChargeAccount,
     restart::{Again, Next, Restarts, RunFailure},
     run::{Run, RunInputs},
     state::Query,

@@ -6,6 +6,7 @@
 //! the statement in the database. The actor links the statement to its coordinator, and the actors of sub-queries to
 //! the statement: whatever fails, the reader gets an error, and nothing keeps running.
 
+mod account;
 mod actor;
 pub mod admission;
 mod agreed;

@@ -11,6 +11,7 @@ use greylag_cluster::environment::Cores;
 use greylag_protocol::{ErrorCode, MeshError, Result, step::Step};
 
 use super::{
+    account::ChargeAccount,
     admission,
     agreed::Agreed,
     audit,
@@ -20,7 +21,7 @@ use super::{
     pool,
     prepared::{Authorized, Prepared},
     progress::{Postponed, Progress},
-    quota::{self, ChargeAccount},
+    quota,
     restart::{Again, Restarts, RunFailure, reject_unrepeatable},
     run::RunInputs,
     state::Query,
@@ -104,11 +105,11 @@ async fn run_steps(query: &Query, progress: &mut Progress) -> Result<Ran, Interr
         if let Some(place) = Box::pin(pool::enter(query, &progress.pool, &prepared)).await? {
             return Ok(Ran::Queued(place));
         }
-        let account = match progress.account.clone() {
+        // A statement that is planned again keeps its account.
+        let account = match query.find_account() {
             Some(account) => account,
             None => query.step(Step::Quota, quota::reserve(query, &estimate)).await?,
         };
-        progress.account = Some(account.clone());
         if query.session.options.partial_results {
             query.history.note_missing(prepared.list_missing());
             query.findings.lock().missing = prepared.list_missing();

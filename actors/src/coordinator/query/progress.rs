@@ -11,7 +11,6 @@ use super::{
     pins::Pins,
     pool::PoolChoice,
     prepared::{Authorized, Prepared},
-    quota::ChargeAccount,
     restart::Restarts,
     state::Query,
 };
@@ -35,8 +34,6 @@ pub(super) struct Progress {
     pub omissions: Omissions,
     /// Set if the result is to be kept in the result cache.
     pub miss: Option<Miss>,
-    /// Set once credits are reserved. A statement that is planned again keeps its account.
-    pub account: Option<ChargeAccount>,
     pub restarts: Restarts,
 }
 
@@ -59,7 +56,6 @@ impl Progress {
             pool: PoolChoice::begin(query),
             omissions: Omissions::default(),
             miss: None,
-            account: None,
             restarts: Restarts::after(query.resumes_after()),
         }
     }

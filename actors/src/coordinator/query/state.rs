@@ -30,6 +30,7 @@ use tokio::{
 use tracing::Instrument;
 
 use super::{
+    account::ChargeAccount,
     agreed::Agreed,
     described::Described,
     findings::{Findings, ReadElsewhere, facts, sources_read},
@@ -167,6 +168,8 @@ struct Held {
     place: Option<Place>,
     /// The pool in whose queue the statement waits.
     awaited_pool: Option<String>,
+    /// Set once credits are reserved.
+    account: Option<ChargeAccount>,
     _under_way: Option<Arc<UnderWay>>,
     registered: Registered,
     _busy: Busy,
@@ -235,6 +238,7 @@ impl Query {
                         permit: None,
                         place: None,
                         awaited_pool: None,
+                        account: None,
                         _under_way: None,
                         registered,
                         _busy: request.busy,
@@ -293,6 +297,17 @@ impl Query {
     /// Returns the pool that has admitted the statement.
     pub(super) fn find_pool(&self) -> Option<String> {
         Some(self.life.held.lock().as_ref()?.place.as_ref()?.get_pool().to_owned())
+    }
+
+    /// Keeps the statement's account until it ends.
+    pub(super) fn hold_account(&self, account: ChargeAccount) {
+        if let Some(held) = self.life.held.lock().as_mut() {
+            held.account = Some(account);
+        }
+    }
+
+    pub(super) fn find_account(&self) -> Option<ChargeAccount> {
+        self.life.held.lock().as_ref()?.account.clone()
     }
 
     /// Keeps the statement among the running ones of the audit log until its record is handed in.
@@ -418,6 +433,7 @@ impl Query {
         // Whoever has got its error must no longer find it.
         drop(held.registered);
         drop(held.place);
+        drop(held.account);
         match (self.life.caller.lock().take(), error.clone()) {
             // A caller that has gone needs no answer.
             (Some(caller), Some(error)) => drop(caller.announce.send(Err(error))),

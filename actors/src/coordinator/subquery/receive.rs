@@ -77,6 +77,7 @@ impl From<Refusal> for Outcome {
 pub async fn run(arguments: &AttemptArguments, entry: &AttemptEntry, span: Option<TraceParent>) -> Outcome {
     let AttemptArguments { facts, plan, edge, .. } = arguments;
     let began = Instant::now();
+    let watch = facts.meter.watch_source();
     let handed_over = AtomicBool::new(false);
     let outcome = if arguments.edge == arguments.facts.ctx.node {
         local(arguments, entry).await
@@ -87,7 +88,7 @@ pub async fn run(arguments: &AttemptArguments, entry: &AttemptEntry, span: Optio
             outcome = remote(arguments, entry, span, &handed_over) => outcome,
         }
     };
-    facts.meter.source_worked(began.elapsed());
+    drop(watch);
     match outcome {
         Ok(()) => Outcome::Ended,
         Err(Outcome::Failed(error)) => {

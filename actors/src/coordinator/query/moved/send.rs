@@ -82,12 +82,16 @@ pub(in crate::coordinator::query) async fn run_elsewhere(inputs: RunInputs<'_>) 
     };
     let entry = query.coordinator.history.attempt(describe_move(query, prepared, source, node));
     let (buffer, rows) = ReplayBuffer::new(Buffering::Spool, &query.runs.room, None, |_| ());
+    // The other coordinator reports only at the end. Until then its time counts like that of a source.
+    let began = Instant::now();
+    let watch = query.runs.meter.watch_source();
     let report = tokio::select! {
         biased;
         lost = node_lost(query.ctx(), node) => Err(lost),
         report = call(inputs, node, &buffer) => report,
     };
-    let error = match report.map(|report| account(query, node, report)) {
+    drop(watch);
+    let error = match report.map(|report| account(query, node, report, began.elapsed())) {
         Ok(Ok(())) => {
             entry.done();
             return Some(Ok(Box::pin(rows)));
@@ -153,10 +157,11 @@ fn is_final(error: &MeshError) -> bool {
         || matches!(error.code, ErrorCode::SourceUnreachable | ErrorCode::CircuitOpen)
 }
 
-/// Counts what the other coordinator has used as the statement's own. Returns how its run has ended.
-fn account(query: &Query, node: NodeId, Report { error, usage, sources }: Report) -> Result<()> {
+/// Counts what the other coordinator has used as the statement's own, apart from the time of sources that is `counted`
+/// already. Returns how its run has ended.
+fn account(query: &Query, node: NodeId, Report { error, usage, sources }: Report, counted: Duration) -> Result<()> {
     query.runs.read_elsewhere.lock().insert(node, sources);
-    query.runs.meter.source_worked(Duration::from_millis(usage.source_ms));
+    query.runs.meter.source_worked(Duration::from_millis(usage.source_ms).saturating_sub(counted));
     query.runs.meter.computed_elsewhere(Duration::from_millis(usage.cpu_ms));
     let within_budget = query.runs.meter.scanned(usage.rows_scanned, usage.bytes_scanned);
     error.map_or(within_budget, Err)
