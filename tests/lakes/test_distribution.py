@@ -18,8 +18,8 @@ TABLES = {
 }
 # The join returns rows of its smaller side, so both sides are shuffled.
 SEMI = "SELECT count(*), max(name) FROM things t WHERE {} AND EXISTS (SELECT 1 FROM facts f WHERE f.key = t.key AND id > 9)"
-SHARED = """WITH sums AS (SELECT key, sum(noise) AS total FROM facts GROUP BY 1)
-SELECT count(*), max(a.total - b.total) FROM sums a JOIN sums b ON a.key = b.key + 1"""
+SHARED = """WITH sums AS (SELECT key, sum(noise) AS total, sum(id) AS ids, sum(skewed) AS skew FROM facts GROUP BY 1)
+SELECT count(*), max(a.total - b.total), max(a.ids - b.ids), max(a.skew - b.skew) FROM sums a JOIN sums b ON a.key = b.key + 1"""
 # A node broadcasts only what is estimated at 1/32 of this.
 MEMORY = "limits.query_memory_bytes_max = 134217728\n"
 
@@ -86,6 +86,27 @@ def test_a_search_by_bounds_of_an_unknown_range_is_shared_and_a_look_up_is_not(m
     assert count_read_rows(analyze(mesh, home, search, "auto")) > FACTS // 2
     look_up = run(mesh, "EXPLAIN SELECT sum(noise) FROM facts WHERE id BETWEEN 25 AND 75", "auto")
     assert not any(row[0].startswith("stage") for row in look_up)
+
+
+def test_wide_rows_that_are_filtered_send_their_keys_to_a_narrow_table(mesh, home):
+    few = "SELECT id, noise, noise + 1 AS a, noise + 2 AS b, noise + 3 AS c, skewed, share FROM facts WHERE id < 200000"
+    columns = "count(*), max(a + b + c + noise + skewed + kind), sum(share), max(name)"
+    sql = f"SELECT {columns} FROM ({few}) f JOIN things t ON f.skewed = t.key"
+    (joining,) = [stage for stage in analyze(mesh, home, sql, "streamed")["stage"] if "HashJoinExec" in stage]
+    assert "mode=Partitioned" in joining and re.search(r"on=\[\(skewed@", joining), joining
+
+
+@pytest.mark.parametrize("kind", ["JOIN", "FULL JOIN"])
+def test_a_hash_join_spills_on_the_workers_without_another_plan(mesh, home, kind):
+    side = "(SELECT id * {} AS id, noise, noise + 1 AS a, noise + 2 AS b, noise + 3 AS c FROM facts)"
+    columns = "count(*), max(l.a + l.b + l.c - r.noise), min(r.a + r.b + r.c - l.noise)"
+    sql = f"SELECT {columns} FROM {side.format(2)} l {kind} {side.format(3)} r ON l.id = r.id"
+    mesh.apply("pool.yaml", "{kind: Pool, name: small, query_memory_bytes_max: 25165824, rules: [{}]}")
+    try:
+        lines = analyze(mesh, home, sql, "streamed")
+    finally:
+        mesh.run("drop", "pool", "small")
+    assert any(re.search(r"HashJoinExec[^└├]*spill", stage) for stage in lines["stage"]), lines["stage"]
 
 
 def test_a_frequent_key_is_spread_over_several_tasks(mesh, home):

@@ -96,7 +96,16 @@ pub(crate) const STAGE_KEYS_MAX: usize = 1 << 20;
 
 /// A stage after a shuffle gets one task for so many estimated bytes of its input. Each task has to be sent and decoded,
 /// and divides the batches of the stage before it further.
-pub(crate) const TASK_BYTES_MIN: usize = 4 << 20;
+pub(crate) const TASK_BYTES_MIN: usize = 8 << 20;
+
+/// A stage that reads files gets one task for so many estimated bytes of the columns that it decodes. Each task plans
+/// its sub-queries, opens its streams and builds its own copy of every broadcast. With half as many bytes, TPC-H on eight
+/// workers took a quarter more processor time.
+pub(crate) const READING_TASK_BYTES_MIN: usize = DISTRIBUTED_BYTES_MIN;
+
+/// A join shuffles both sides instead of broadcasting the smaller one only if that is estimated to save so many bytes.
+/// It takes one more stage.
+pub(crate) const SHUFFLE_SAVING_BYTES_MIN: usize = 8 << 20;
 
 /// Rows from which on a table is large: `EXPLAIN` says which of them are read whole for a join.
 pub(crate) const LARGE_ROWS_MIN: usize = 1_000_000;

@@ -33,8 +33,8 @@ use super::{
     selectivity::estimate_cautiously,
 };
 use crate::thresholds::{
-    DATABASE_PARTS_MAX, FILE_PART_ROWS_MIN, FILE_PARTS_MAX, PART_ROWS_MIN, PLAN_PARTS_MAX, SHARED_ROWS_MAX,
-    count_kept_tasks,
+    DATABASE_PARTS_MAX, FILE_PART_ROWS_MIN, FILE_PARTS_MAX, PART_ROWS_MIN, PLAN_PARTS_MAX, READING_TASK_BYTES_MIN,
+    SHARED_ROWS_MAX, count_kept_tasks,
 };
 
 /// Bytes of a page, unless PostgreSQL was compiled with another size: then the parts are of unequal size.
@@ -62,14 +62,21 @@ impl Division {
         dialect == Dialect::DataFusion && self.workers.as_ref().is_some_and(|all| self.is_forced || has_edges(all))
     }
 
-    /// Returns one part for each core of each task that reads the source. The workers with an edge of it have these
-    /// tasks, or else all.
-    fn count_parts_max(&self, source: &SourceSchema) -> usize {
+    /// Returns one part for each core of each task that reads the table. The workers with an edge of its source have
+    /// these tasks, or else all.
+    fn count_parts_max(&self, remote_plan: &RemotePlan) -> usize {
+        let source = &remote_plan.source;
         let readers = self.workers.as_ref().map_or(1, |workers| match workers.edges.get(&source.source) {
             Some(edges @ 1..) if !self.is_forced => *edges,
             _ => workers.count,
         });
-        let tasks = if self.keeps_output { count_kept_tasks(readers, self.is_forced) } else { readers };
+        let tasks = if self.keeps_output {
+            count_kept_tasks(readers, self.is_forced)
+        } else if source.dialect == Dialect::DataFusion && !self.is_forced {
+            readers.min(count_paying_readers(remote_plan))
+        } else {
+            readers
+        };
         let most = if source.dialect == Dialect::DataFusion { FILE_PARTS_MAX } else { DATABASE_PARTS_MAX };
         if self.has_parts { (self.cores * tasks).min(most) } else { 1 }
     }
@@ -78,7 +85,7 @@ impl Division {
 /// The parts of a scan, beside `earlier` sub-queries of its plan. Only one if it is not worth it, or if the rows are more
 /// than those of a table.
 pub(super) fn of(remote_plan: RemotePlan, division: &Division, earlier: usize) -> Vec<RemotePlan> {
-    let most = division.count_parts_max(&remote_plan.source).min(PLAN_PARTS_MAX.saturating_sub(earlier));
+    let most = division.count_parts_max(&remote_plan).min(PLAN_PARTS_MAX.saturating_sub(earlier));
     let rows = remote_plan.rows.unwrap_or_default();
     // Several edges share the search too, unless it is for a few rows.
     let is_spread = division.is_spread(&remote_plan.source.source, remote_plan.source.dialect);
@@ -107,6 +114,12 @@ pub(super) fn of(remote_plan: RemotePlan, division: &Division, earlier: usize) -
         plan
     };
     (0..count).map(part).collect()
+}
+
+/// Returns how many tasks the decoding of a table's files repays. Two always do, once a statement is distributed.
+fn count_paying_readers(remote_plan: &RemotePlan) -> usize {
+    let rows = remote_plan.rows_whole.unwrap_or_default() as usize;
+    (rows.saturating_mul(remote_plan.row_bytes()) / READING_TASK_BYTES_MIN).max(2)
 }
 
 /// Returns whether a scan may return more rows than a look-up does.

@@ -81,7 +81,7 @@ fn accept_wide_cut(mut cut: Cut, request: &PlanRequest, division: &Division) -> 
     if is_forced {
         cut.plan = add_empty_parts(cut.plan)?;
     }
-    let staging = Staging { is_forced, keeps_output: division.keeps_output };
+    let staging = Staging { is_forced, keeps_output: division.keeps_output, cores: division.cores };
     Ok(Some(Choice { cut, staging: Some(staging), is_repeatable }))
 }
 

@@ -5,7 +5,9 @@
 //! |---|---|
 //! | `choice` | decides whether a statement is distributed, before its operators exist |
 //! | `staged` | the operator that stands for a part of the plan that workers can run |
-//! | `stages`, `placement` | have the library cut such a part for the workers of one run, and place its tasks |
+//! | `stages`, `placement`, `turns` | have the library cut such a part for the workers of one run, and place its tasks |
+//! | `estimates` | tells how much passes between stages |
+//! | `broadcasts`, `build_sides` | change the joins that would send more than they need to |
 //! | `codec`, `fields`, `trial` | encode a task, and prove that it decodes to the same operators |
 //! | `channel` | connects the library with our streams, for stages that all run at once |
 //! | `kept`, `repeatable` | do so for stages that keep their output, and tell which tasks can run again unnoticed |
@@ -18,9 +20,12 @@
 //!
 //! INVARIANT: what cannot be encoded faithfully runs on the coordinator.
 
+mod broadcasts;
+mod build_sides;
 mod channel;
 pub(super) mod choice;
 mod codec;
+mod estimates;
 mod fields;
 mod free_join;
 mod kept;
@@ -33,6 +38,7 @@ mod stages;
 mod task;
 pub(crate) mod tasks;
 mod trial;
+mod turns;
 
 use std::collections::BTreeSet;
 
@@ -48,6 +54,8 @@ pub(crate) struct Staging {
     pub(super) is_forced: bool,
     /// Whether stages run one after the other, and keep their output.
     pub(super) keeps_output: bool,
+    /// The number of cores of one node, for which tables have been divided.
+    pub(super) cores: usize,
 }
 
 /// Marks the session of a distributed statement, as an extension of its configuration.

@@ -1,6 +1,6 @@
 //! How many tasks a stage has, and which worker gets each. A stage that reads a table in parts runs where the table's
-//! edges are, so that only what it leaves crosses the network. A stage after a shuffle runs on as many workers as
-//! its estimated input repays.
+//! edges are, so that only what it leaves crosses the network. Each stage runs on as many workers as its estimated input
+//! repays.
 //!
 //! A stage that keeps its output has several tasks for each worker, so that the others can share those of a lost one.
 //!
@@ -14,7 +14,6 @@ use datafusion::{
         ExecutionPlan,
         aggregates::{AggregateExec, AggregateMode},
         joins::{HashJoinExec, PartitionMode, SortMergeJoinExec},
-        statistics::{StatisticsArgs, StatisticsContext},
         windows::{BoundedWindowAggExec, WindowAggExec},
     },
 };
@@ -23,11 +22,21 @@ use greylag_ports::planner::EdgeDirectory;
 use greylag_protocol::{NodeId, SourceName};
 use parking_lot::Mutex;
 
-use super::{ISOLATING, Staging, choice::has_enough_workers, codec::applies_mask};
+use super::{
+    ISOLATING, Staging,
+    choice::has_enough_workers,
+    codec::applies_mask,
+    estimates::{estimate_bytes, estimate_input_bytes, estimate_rows},
+    turns::Turns,
+};
 use crate::{
-    execution::{common_tables::CommonScanExec, edge_scan::EdgeScanExec, operators::find_only_scan},
+    execution::{
+        common_tables::CommonScanExec,
+        edge_scan::EdgeScanExec,
+        operators::{find_only_scan, list_scans},
+    },
     limits::with_room,
-    pushdown::{estimate_row_bytes, scan::EdgeScan},
+    pushdown::scan::EdgeScan,
     thresholds::{TASK_BYTES_MIN, count_kept_tasks},
 };
 
@@ -38,19 +47,20 @@ pub(super) struct Placement {
     trusted: Vec<NodeId>,
     edges: Arc<dyn EdgeDirectory>,
     staging: Staging,
+    turns: Turns,
     /// The workers of each stage that has been placed. Edges may move, but all who ask have to get the same answer.
     placed: Mutex<BTreeMap<usize, Vec<NodeId>>>,
 }
 
 impl Placement {
     /// `None` if there are too few workers, or if none of them may read sources.
-    pub(super) fn new(edges: Arc<dyn EdgeDirectory>, staging: Staging) -> Option<Self> {
+    pub(super) fn new(edges: Arc<dyn EdgeDirectory>, staging: Staging, turns: Turns) -> Option<Self> {
         let workers = edges.list_workers();
         let trusted: Vec<NodeId> = workers.iter().copied().filter(|worker| !edges.is_restricted(*worker)).collect();
         if trusted.is_empty() || !has_enough_workers(workers.len(), staging.is_forced) {
             return None;
         }
-        Some(Self { workers, trusted, edges, staging, placed: Mutex::default() })
+        Some(Self { workers, trusted, edges, staging, turns, placed: Mutex::default() })
     }
 
     pub(super) fn list_workers(&self) -> &[NodeId] {
@@ -89,49 +99,59 @@ impl Placement {
     /// What this operator asks of its stage, if anything.
     pub(super) fn count_tasks(&self, node: &Arc<dyn ExecutionPlan>) -> Result<Option<TaskCount>> {
         if let Some(scan) = node.children().into_iter().find_map(find_first_part) {
-            let readers = match self.list_near(&scan.source).len() {
-                0 if self.has_restricted_workers() => self.trusted.len(),
-                near => near,
-            };
-            let tasks = self.count_tasks_of(readers);
-            let parts = scan.part.map_or(1, |part| part.count as usize);
-            return Ok((tasks > 0).then(|| TaskCount::maximum(tasks.min(parts))));
+            return Ok(self.count_tasks_of_table(scan).map(TaskCount::maximum));
         }
-        let inputs = match node.is::<CommonScanExec>() {
-            true if node.properties().partitioning.partition_count() > 1 => vec![node],
-            false if follows_shuffle(node) => node.children(),
+        let bytes = match node.is::<CommonScanExec>() {
+            true if node.properties().partitioning.partition_count() > 1 => {
+                estimate_rows(node)?.map(|rows| estimate_bytes(node, rows))
+            }
+            false if follows_shuffle(node) => estimate_input_bytes(node)?,
             _ => return Ok(None),
         };
-        Ok(Some(TaskCount::desired(self.count_paying_tasks(&inputs)?)))
+        Ok(Some(TaskCount::desired(self.count_paying_tasks(bytes))))
     }
 
-    /// Returns how many tasks the rows of these inputs repay. Rows of an unknown number get all.
-    fn count_paying_tasks(&self, inputs: &[&Arc<dyn ExecutionPlan>]) -> Result<usize> {
+    /// Returns how many tasks read the table of which a sub-query reads a part. `None` leaves that to the library, if any
+    /// worker is as far from the source as any other.
+    fn count_tasks_of_table(&self, scan: &EdgeScan) -> Option<usize> {
+        let readers = match self.list_near(&scan.source).len() {
+            0 if self.has_restricted_workers() => self.trusted.len(),
+            0 => return None,
+            near => near,
+        };
+        let parts = scan.part.map_or(1, |part| part.count as usize);
+        // Each task gets a part for each of its cores, unless one task would then have all.
+        let paying = if self.is_sized() { parts.div_ceil(self.staging.cores).max(2) } else { parts };
+        Some(self.count_tasks_of(readers).min(paying).min(parts))
+    }
+
+    /// Returns the most tasks that read one table of a plan.
+    pub(super) fn count_reading_tasks(&self, plan: &Arc<dyn ExecutionPlan>) -> usize {
+        let count = |scan: &Arc<EdgeScan>| {
+            let parts = scan.part.filter(|part| part.index == 0)?.count as usize;
+            Some(self.count_tasks_of_table(scan).unwrap_or(parts.min(self.count_tasks_max())))
+        };
+        list_scans(plan).filter_map(count).max().unwrap_or(1)
+    }
+
+    /// Returns how many tasks an input of so many bytes repays. One of an unknown size gets all.
+    fn count_paying_tasks(&self, bytes: Option<usize>) -> usize {
         let most = self.count_tasks_max();
-        if !self.is_sized() {
-            return Ok(most);
+        match bytes {
+            Some(bytes) if self.is_sized() => bytes.div_ceil(TASK_BYTES_MIN).clamp(1, most),
+            _ => most,
         }
-        let mut bytes = 0_usize;
-        for input in inputs {
-            let Some(rows) = estimate_rows(input)? else { return Ok(most) };
-            bytes = bytes.saturating_add(rows.saturating_mul(estimate_row_bytes(input.schema().fields())));
-        }
-        Ok(bytes.div_ceil(TASK_BYTES_MIN).clamp(1, most))
     }
 
     /// Returns the worker of each task of a stage. Tasks that keep their output go to whichever of these is free.
-    ///
-    /// Stages with fewer tasks than workers take turns by their numbers, so that they do not all fall on the first.
     pub(super) fn place_tasks(&self, stage: &Arc<dyn ExecutionPlan>, number: usize, tasks: usize) -> Vec<NodeId> {
-        self.placed.lock().entry(number).or_insert_with(|| self.choose_workers(stage, number, tasks)).clone()
+        self.placed.lock().entry(number).or_insert_with(|| self.choose_workers(stage, tasks)).clone()
     }
 
-    fn choose_workers(&self, stage: &Arc<dyn ExecutionPlan>, number: usize, tasks: usize) -> Vec<NodeId> {
+    fn choose_workers(&self, stage: &Arc<dyn ExecutionPlan>, tasks: usize) -> Vec<NodeId> {
         let near = self.list_near_stage(stage);
         let allowed = if self.needs_trust(stage) { &self.trusted } else { &self.workers };
-        let workers = if near.is_empty() { allowed } else { &near };
-        let first = if tasks < workers.len() { (number - 1) * tasks % workers.len() } else { 0 };
-        workers.iter().copied().cycle().skip(first).take(tasks).collect()
+        self.turns.take(if near.is_empty() { allowed } else { &near }, tasks)
     }
 
     fn has_restricted_workers(&self) -> bool {
@@ -189,9 +209,4 @@ fn follows_shuffle(node: &Arc<dyn ExecutionPlan>) -> bool {
     let is_partitioned = node.properties().partitioning.partition_count() > 1;
     is_partitioned
         && (node.is::<SortMergeJoinExec>() || node.is::<WindowAggExec>() || node.is::<BoundedWindowAggExec>())
-}
-
-/// Returns the estimated rows of an operator.
-pub(super) fn estimate_rows(node: &Arc<dyn ExecutionPlan>) -> Result<Option<usize>> {
-    Ok(StatisticsContext::new().compute(node.as_ref(), &StatisticsArgs::new())?.num_rows.get_value().copied())
 }

@@ -32,7 +32,7 @@ use greylag_ports::{
     stop::Stop,
     worker::{TaskFigures, Workers},
 };
-use greylag_protocol::messages::observed::RepeatedTask;
+use greylag_protocol::{NodeId, messages::observed::RepeatedTask};
 use tokio::sync::{OnceCell, SetOnce};
 
 pub(crate) use super::stages::StageOutline;
@@ -45,6 +45,7 @@ use super::{
     stages::{Stages, cut_stages, hide_stages, outline_stages},
     task::TaskEncoder,
     tasks::Tasks,
+    turns::Turns,
 };
 use crate::{
     display_as_name,
@@ -154,6 +155,10 @@ impl Dispatch {
         Ok(self.enlisted.get_or_try_init(enlisting).await.map_err(external)?.as_ref())
     }
 
+    fn continue_turns(&self, coordinator: NodeId) -> Turns {
+        Turns { taken: Arc::clone(self.sessions.get_turns()), coordinator: Some(coordinator) }
+    }
+
     fn find_workers(&self) -> Option<&dyn Workers> {
         let (dispatcher, _) = self.enlisted.get()?.as_ref()?;
         Some(dispatcher.workers.as_ref())
@@ -216,7 +221,7 @@ impl StagedExec {
         context: &TaskContext,
         numbered: &AtomicUsize,
     ) -> Result<Vec<StageOutline>> {
-        let Some((stages, placement)) = self.cut(edges, context, numbered).await? else {
+        let Some((stages, placement)) = self.cut(edges, context, numbered, Turns::default()).await? else {
             let _ = self.outcome.head.set(Arc::clone(&self.plan));
             return Ok(Vec::new());
         };
@@ -229,8 +234,9 @@ impl StagedExec {
         edges: Arc<dyn EdgeDirectory>,
         context: &TaskContext,
         numbered: &AtomicUsize,
+        turns: Turns,
     ) -> Result<Option<(Stages, Arc<Placement>)>> {
-        let obstacle = match Placement::new(edges, self.staging).map(Arc::new) {
+        let obstacle = match Placement::new(edges, self.staging, turns).map(Arc::new) {
             Some(placement) => match cut_stages(&self.plan, &placement, context, numbered).await {
                 Ok(Some(stages)) => return Ok(Some((stages, placement))),
                 Ok(None) => "no stage would have several tasks".to_owned(),
@@ -262,7 +268,8 @@ impl StagedExec {
         }
         if let Some((dispatcher, tasks)) = enlisted
             && let workers = Arc::clone(&dispatcher.workers)
-            && let Some((stages, placement)) = self.cut(workers, &context, &dispatch.numbered).await?
+            && let turns = dispatch.continue_turns(workers.get_node())
+            && let Some((stages, placement)) = self.cut(workers, &context, &dispatch.numbered, turns).await?
         {
             if self.staging.keeps_output {
                 return self.run_kept_stages(stages, placement, dispatch, dispatcher).await;

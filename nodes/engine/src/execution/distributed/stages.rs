@@ -24,7 +24,10 @@ use datafusion_distributed::{
 use greylag_protocol::NodeId;
 use url::Url;
 
-use super::{channel::write_url, keys::KeyRoutes, placement::Placement, trial::try_stages};
+use super::{
+    broadcasts::replace_costly_broadcasts, build_sides::build_on_selected_sides, channel::write_url, keys::KeyRoutes,
+    placement::Placement, trial::try_stages,
+};
 use crate::{
     execution::{hidden::hide, session},
     limits::{memory::Account, with_room},
@@ -67,7 +70,9 @@ pub(super) async fn cut_stages(
         .with_distributed_desired_task_count_handler(move |event: DesiredTaskCountEvent<'_>| {
             counting.count_tasks(event.plan).transpose()
         });
-    let state = session::for_stages(config, context.runtime_env(), Arc::new(Planned(Arc::clone(plan))));
+    let plan = with_room(|| replace_costly_broadcasts(plan, placement, config.target_partitions()))?;
+    let plan = with_room(|| build_on_selected_sides(plan))?;
+    let state = session::for_stages(config, context.runtime_env(), Arc::new(Planned(plan)));
     let root = state.query_planner().create_physical_plan(&LogicalPlan::default(), &state).await?;
     if !root.is::<DistributedExec>() {
         return Ok(None);

@@ -40,6 +40,7 @@ use crate::{
         explain::analyze::draw_measured,
         operators::{equip, list_operators, list_scans},
         session::{Sessions, TaskSettings},
+        spilling::joins::split_joins,
     },
     limits::{
         Roomy,
@@ -198,10 +199,14 @@ impl Task {
             .with_extension(Arc::new(position))
             .with_extension(Arc::new(RemoteTables(Arc::new(outputs))))
             .with_distributed_channel_resolver(channels);
+        let mut root = stoppable(equip(plan, &memory)?, &stop)?;
+        if sessions.can_spill() {
+            root = split_joins(root)?;
+        }
         Ok(Self {
             id,
             node,
-            root: stoppable(equip(plan, &memory)?, &stop)?,
+            root,
             offered,
             context: sessions.make_context(config, &memory),
             opener,

@@ -164,7 +164,8 @@ fn distinct(node: &Arc<dyn ExecutionPlan>, at: usize) -> Option<u64> {
     origins(node, at).into_iter().filter_map(known).max()
 }
 
-fn origins(node: &Arc<dyn ExecutionPlan>, at: usize) -> Vec<(&EdgeScan, usize)> {
+/// Lists the columns of sub-queries that a column of an operator equals.
+pub(crate) fn origins(node: &Arc<dyn ExecutionPlan>, at: usize) -> Vec<(&EdgeScan, usize)> {
     let mut found = Vec::new();
     follow(node, at, &mut found);
     found

@@ -22,7 +22,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use datafusion::{common::Result, physical_expr::expressions::DynamicFilterPhysicalExpr};
 
 use self::build_keys::BuildKeys;
-pub(crate) use attach::{JoinKey, attach, list_join_keys, selects};
+pub(crate) use attach::{JoinKey, attach, list_join_keys, origins, selects};
 pub(crate) use build_keys::is_integer;
 pub(crate) use received::{RemoteKeys, summarize_keys};
 pub(crate) use required::Required;

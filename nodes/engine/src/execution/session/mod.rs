@@ -8,7 +8,11 @@ mod estimates;
 pub mod files;
 mod spill;
 
-use std::{ops::Deref, path::PathBuf, sync::Arc};
+use std::{
+    ops::Deref,
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicUsize},
+};
 
 use datafusion::{
     config::ExecutionOptions,
@@ -95,6 +99,7 @@ pub(crate) struct Sessions {
     runtime: Arc<RuntimeEnv>,
     memory: NodeMemory,
     can_spill: bool,
+    turns: Arc<AtomicUsize>,
 }
 
 /// The state of one statement.
@@ -189,7 +194,14 @@ impl Sessions {
             .build();
         session::register(&mut state).map_err(mesh_error)?;
         let memory = NodeMemory::new(to_usize(config.node_memory_bytes_max)?, query_bytes_max);
-        Ok(Self { state, idle: Mutex::default(), runtime, memory, can_spill: config.spill_dir.is_some() })
+        Ok(Self {
+            state,
+            idle: Mutex::default(),
+            runtime,
+            memory,
+            can_spill: config.spill_dir.is_some(),
+            turns: Arc::default(),
+        })
     }
 
     /// What the states of all statements begin as.
@@ -276,6 +288,11 @@ impl Sessions {
     /// Whether operators may write to disk.
     pub(crate) fn can_spill(&self) -> bool {
         self.can_spill
+    }
+
+    /// Returns the counter by which the workers take turns with the stages of this node's statements.
+    pub(crate) fn get_turns(&self) -> &Arc<AtomicUsize> {
+        &self.turns
     }
 
     pub(crate) fn memory(&self) -> &NodeMemory {

@@ -16,7 +16,10 @@ use datafusion_distributed::{BroadcastExec, NetworkBoundaryExt};
 use greylag_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::super::placement::{Placement, estimate_rows, list_own_operators};
+use super::super::{
+    estimates::estimate_rows,
+    placement::{Placement, list_own_operators},
+};
 use crate::{
     execution::{
         dynamic_filter::{JoinKey, is_integer, list_join_keys, selects},
