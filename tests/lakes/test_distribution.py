@@ -112,3 +112,12 @@ def test_a_hash_join_spills_on_the_workers_without_another_plan(mesh, home, kind
 def test_a_frequent_key_is_spread_over_several_tasks(mesh, home):
     sql = "SELECT kind, sum(noise), max(name) FROM facts f JOIN things t ON f.skewed = t.key GROUP BY 1 ORDER BY 1"
     assert "frequent keys were spread" in analyze(mesh, home, sql, "kept")["adapted stage"][0]
+
+
+def test_a_side_that_turns_out_small_is_broadcast(mesh, home):
+    # No statistics tell that this condition leaves one row in a thousand.
+    few = "SELECT id, noise, skewed, key FROM facts WHERE noise % 1000 = 0"
+    columns = "count(*), max(l.noise + l.skewed + l.key + s.noise + s.skewed + s.key)"
+    sql = f"SELECT {columns} FROM facts l JOIN ({few}) s ON l.id + l.key = s.id"
+    lines = analyze(mesh, home, sql, "kept")
+    assert "turned out small" in lines.get("adapted stage", [""])[0], "\n".join(lines["stage"])
