@@ -21,6 +21,8 @@ use greylag_tests::{SCALE, binary, place_tpch};
 const ROWS: i64 = 1_500_000;
 const FILES: i64 = 6;
 const GROUPS: &str = "SELECT kind, count(*), sum(id), max(secret) FROM facts GROUP BY kind";
+/// Reading `facts` repays only two tasks, but this join repays one on each worker.
+const JOINED: &str = "SELECT count(*), max(b.secret) FROM facts a JOIN facts b ON a.id = b.id";
 /// Compares 20 billion pairs.
 const ENDLESS: &str = "SELECT count(*) FROM facts a JOIN facts b ON a.kind = b.kind AND a.id + b.id < 0";
 const BUSY: &str = "SELECT count(*) FROM system.bounds WHERE name = 'limits.worker_statements_max' AND used > 0";
@@ -125,7 +127,8 @@ async fn a_large_statement_uses_the_workers_that_are_there() -> anyhow::Result<(
     let dir = tempfile::tempdir()?;
     let mut mesh = start_mesh(dir.path(), 3, |_| ()).await?;
     let (wide, alone) = (mesh.failover(0).await?, mesh.connect_distributing(0, Distribution::Never).await?);
-    assert_eq!(list_workers(&wide, GROUPS).await?.len(), 3);
+    assert_eq!(list_workers(&wide, GROUPS).await?.len(), 2);
+    assert_eq!(list_workers(&wide, JOINED).await?.len(), 3);
     assert!(list_workers(&alone, GROUPS).await?.is_empty());
     let expected = alone.query(GROUPS).await?;
     assert!(difference(&expected, &wide.query(GROUPS).await?)?.is_none());
@@ -146,10 +149,10 @@ async fn a_large_statement_uses_the_workers_that_are_there() -> anyhow::Result<(
     let token = mesh.token()?;
     let target = ["--server", &mesh.gateway(0)?, "--token", &token];
     greylag_tests::stdout_of(&greylag_tests::greylag(&[&["node", "drain", "node3"], &target[..]].concat()));
-    assert_eq!(list_workers(&wide, GROUPS).await?.len(), 2);
+    assert_eq!(list_workers(&wide, JOINED).await?.len(), 2);
     greylag_tests::stdout_of(&greylag_tests::greylag(&[&["node", "undrain", "node3"], &target[..]].concat()));
     mesh.wait_workers().await?;
-    assert_eq!(list_workers(&wide, GROUPS).await?.len(), 3);
+    assert_eq!(list_workers(&wide, JOINED).await?.len(), 3);
     Ok(())
 }
 
@@ -191,7 +194,7 @@ async fn cancellation_and_budgets_reach_every_worker() -> anyhow::Result<()> {
         start_mesh(dir.path(), 3, |config| config.limits.worker_statements_max = u32::from(config.name != "node3"))
             .await?;
     let admin = mesh.connection(0).await?;
-    assert_eq!(list_workers(&admin, GROUPS).await?.len(), 2);
+    assert_eq!(list_workers(&admin, JOINED).await?.len(), 2);
     await_count(&admin, BUSY, 0).await?;
     let endless = admin.stream(ENDLESS).await?;
     await_count(&admin, BUSY, 2).await?;
@@ -236,7 +239,7 @@ async fn a_principal_with_a_row_filter_gets_the_workers_and_learns_nothing_of_th
 
     let attempts =
         "SELECT count(*), count(DISTINCT edge), max(ordinal), max(sql) FROM system.subqueries WHERE source = 'lake'";
-    assert_eq!(texts(&admin.query(attempts).await?, 1)?, ["3"]);
+    assert_eq!(texts(&admin.query(attempts).await?, 1)?, ["2"]);
     let shown = analyst.query(attempts).await?;
     assert_eq!([texts(&shown, 0)?, texts(&shown, 2)?], [["1"], ["0"]]);
     assert!(!texts(&shown, 3)?[0].contains("part"));
