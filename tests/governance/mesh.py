@@ -75,6 +75,8 @@ class Mesh:
         self.token = self.nodes["a"].wait_for_admin_token()
         self.nodes["a"].wait_for("the mesh", lambda: self.send("GET", "/health/ready").status == 200)
         self.await_rows("SELECT 1", [(1,)])
+        # Commands go to this node, which may open its gateways later than the one that gets the statements.
+        self.nodes["a"].wait_for_log("Flight SQL server on")
 
     def start_edge(self, name="edge", site="edge", more="", role="edge"):
         joining = write_joining(self.seeds, self.run("token", "create", "--role", role).split()[0])
