@@ -15,7 +15,13 @@ ROOT = Path(__file__).resolve().parents[2]
 PATIENCE = 120
 ISSUER = "https://issuer.test"
 # A busy machine must not look like a lost node.
-TIMING = "idle_timeout_ms = 8000\nelection_ms_min = 3000\nelection_ms_max = 5000\ncall_timeout_ms = 30000\n"
+TIMING = """heartbeat_ms = 500
+election_ms_min = 3000
+election_ms_max = 5000
+keep_alive_ms = 1000
+idle_timeout_ms = 8000
+call_timeout_ms = 30000
+"""
 GATEWAYS = ("flight", "postgres", "http", "mcp", "metrics")
 
 

@@ -18,12 +18,10 @@ import adbc_driver_flightsql.dbapi
 import adbc_driver_manager
 import psycopg
 
-from launcher import Member, find_ports, run_command, write_founding, write_joining
+from launcher import TIMING, Member, find_ports, run_command, write_founding, write_joining
 from processes import HOST, PATIENCE_SECONDS, wait_for
 
 GATEWAYS = ["http", "postgres", "flight", "mcp", "console"]
-# A busy machine must not look like a lost node.
-TIMING = "[timing]\nidle_timeout_ms = 4000\nelection_ms_min = 1500\nelection_ms_max = 2500\ncall_timeout_ms = 30000\n"
 
 
 class Refusal(Exception):

@@ -13,6 +13,17 @@ from pathlib import Path
 
 from processes import HOST, PATIENCE_SECONDS, Process, find_free_port
 
+# A busy machine must not look like a lost node. Heartbeats are as much slower as the limits are longer: with the usual
+# ones, each idle node of a build that is not optimised takes 4 % of a core.
+TIMING = """[timing]
+heartbeat_ms = 500
+election_ms_min = 1500
+election_ms_max = 2500
+keep_alive_ms = 800
+idle_timeout_ms = 4000
+call_timeout_ms = 30000
+"""
+
 
 class NodeProcess(Process):
     """`greylag node`, with `settings` as the TOML of its configuration and `options` as further arguments."""

@@ -16,7 +16,7 @@ from typing import Any
 import adbc_driver_sqlite
 import pyarrow
 
-from launcher import Member, find_ports, run_command, write_founding, write_joining
+from launcher import TIMING, Member, find_ports, run_command, write_founding, write_joining
 from processes import HOST, PATIENCE_SECONDS, wait_for
 from store import KEY_VARIABLE, SECRET, SECRET_VARIABLE
 
@@ -35,8 +35,6 @@ adbc.odbc.library = "{DRIVERS}/adbcbridge/libadbc_driver_odbc.so"
 adbc.odbc.options.uri = "Driver=PostgreSQL Unicode;UseDeclareFetch=1;Fetch=10000"
 adbc.sqlite.library = "{Path(adbc_driver_sqlite.__file__).with_name("libadbc_driver_sqlite.so")}"
 """
-# A busy machine must not look like a lost node.
-TIMING = "[timing]\nidle_timeout_ms = 4000\nelection_ms_min = 1500\nelection_ms_max = 2500\ncall_timeout_ms = 30000\n"
 # A node lowers the priority of a long statement, which then gets about a tenth of a core on a busy machine.
 STATEMENT_SECONDS = 10 * PATIENCE_SECONDS
 # The limit of transactions at `node-3`.
