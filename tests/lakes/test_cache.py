@@ -172,7 +172,7 @@ def test_tiers_are_shared_encrypted_and_may_be_damaged(mesh, api, store, home):
     assert run_at(mesh, "node-3", sql)[0] == rows
 
 
-def test_cached_answers_equal_uncached_ones(mesh, disk):
+def test_cached_answers_equal_uncached_ones(pytestconfig, mesh, disk):
     chance, users = random.Random(33), ["ada", "bob", "eve"]
 
     def make_rows():
@@ -201,7 +201,7 @@ def test_cached_answers_equal_uncached_ones(mesh, disk):
     with mesh.declare(disk.source("lake", "delta", "cached/lake"), disk.source("folder", "files", "cached/folder")):
         change_policies()
         connections = [connect(user) for user in users]
-        for step in range(250):
+        for step in range(250 if pytestconfig.getoption("long") else 150):
             if chance.random() < 0.1:
                 chance.choice([write_lake, write_file, change_policies])()
             connection, statement, answers = chance.choice(connections), chance.choice(STATEMENTS), []
@@ -211,4 +211,4 @@ def test_cached_answers_equal_uncached_ones(mesh, disk):
                 answers.append(connection.execute(*statement).fetchall())
             assert answers[0] == answers[1], (step, statement)
         hits = "SELECT count(*) FROM system.query_history WHERE cache = 'memory' AND principal IN ('ada', 'bob', 'eve')"
-        assert mesh.column(hits)[0] > 30
+        assert mesh.column(hits)[0] > step // 8

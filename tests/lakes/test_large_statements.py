@@ -81,7 +81,11 @@ ONE_GROUP = [
     ),
 ]
 WIDE = "(SELECT tag, (v * 7 + id)::float8 AS x FROM e, (VALUES (1), (2), (3), (4), (5), (6)) AS copies(n)) w"
-LIMITED += [(32, sql.format(wide=WIDE)) for sql in ONE_GROUP]
+# The second and the third take longest.
+LIMITED += [
+    pytest.param(32, sql.format(wide=WIDE), marks=[pytest.mark.long] * (at in (1, 2)))
+    for at, sql in enumerate(ONE_GROUP)
+]
 
 # An edge cannot keep either input. The lists of `NOT IN` have no NULL, a NULL, and no row.
 LIMITED += [
@@ -97,7 +101,8 @@ LIMITED += [
 # A join repeats a text of 64 KB for 600 rows in a row, and another join has to sort them.
 REPEATED = "SELECT id AS g, repeat(tag, CASE WHEN id = 7 THEN 2000 ELSE 1 END) AS s FROM e WHERE id < 60"
 SORTED_AGAIN = f"e a JOIN ({REPEATED}) w ON a.g = w.g JOIN e b ON b.k = a.id + length(w.s) % 2"
-LIMITED += [(32, f"SELECT count(*) AS n, sum(length(s))::text AS s, max(b.tag) AS m FROM {SORTED_AGAIN}")]
+SORTS_WIDE_ROWS = f"SELECT count(*) AS n, sum(length(s))::text AS s, max(b.tag) AS m FROM {SORTED_AGAIN}"
+LIMITED += [pytest.param(32, SORTS_WIDE_ROWS, marks=pytest.mark.long)]
 
 # Both inputs of these joins are larger than 32 MiB.
 SPILLED_JOINS = [

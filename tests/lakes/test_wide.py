@@ -77,7 +77,9 @@ def postgres(mesh: Mesh, tmp_path_factory: pytest.TempPathFactory) -> Iterator[N
         connection.execute("DROP SCHEMA broad CASCADE")
 
 
-@pytest.mark.parametrize("table", TABLES)
+@pytest.mark.parametrize(
+    "table", ["broad.main.text", "broad.main.packed", pytest.param("broaddb.broad.t", marks=pytest.mark.long)]
+)
 def test_a_wide_table_is_read_under_its_policies(
     mesh: Mesh, reader: str, table: str, request: pytest.FixtureRequest
 ) -> None:

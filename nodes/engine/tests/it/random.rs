@@ -17,9 +17,9 @@ use crate::{
 
 const CASES: u32 = 600;
 
-/// All cases under `tests/run --long`, and otherwise the first third.
+/// All cases under `tests/run --long`, and otherwise the first fifth.
 pub fn scale_cases(cases: u32) -> u32 {
-    if std::env::var_os("GREYLAG_TEST_LONG").is_some() { cases } else { cases / 3 }
+    if std::env::var_os("GREYLAG_TEST_LONG").is_some() { cases } else { cases / 5 }
 }
 
 const TEXTS: [&str; 18] = [
