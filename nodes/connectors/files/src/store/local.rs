@@ -7,7 +7,7 @@ use std::{
     fs::{self, File, Metadata},
     io::{self, ErrorKind},
     ops::Range,
-    os::unix::fs::{FileExt, MetadataExt},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -15,6 +15,10 @@ use std::{
 use bytes::Bytes;
 use greylag_protocol::{ErrorCode, MeshError, Result};
 use object_store::{ObjectStore, local::LocalFileSystem};
+use rustix::{
+    buffer::spare_capacity,
+    io::{pread, retry_on_intr},
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
@@ -226,15 +230,25 @@ pub(super) fn open(facts: &FileFacts, path: &Path) -> Result<File> {
 }
 
 pub(super) fn read_ranges(file: &File, facts: &FileFacts, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-    let read = |range: &Range<u64>| {
-        let mut bytes = vec![0; (range.end - range.start) as usize];
-        file.read_exact_at(&mut bytes, range.start).map(|()| Bytes::from(bytes))
-    };
-    let bytes: io::Result<Vec<Bytes>> = ranges.iter().map(read).collect();
+    let bytes: io::Result<Vec<Bytes>> = ranges.iter().map(|range| read_range(file, range)).collect();
     // A write changes the times before the content, so they are compared after the read.
     let now = file.metadata().map_err(|error| translate(&facts.name, &error))?;
     match &facts.location {
         Location::Local(_, identity) if *identity != identify(&now) => Err(facts.report_change()),
         _ => bytes.map_err(|error| translate(&facts.name, &error)),
     }
+}
+
+/// Reads into memory that has not been cleared, which `FileExt::read_exact_at` cannot do.
+fn read_range(file: &File, range: &Range<u64>) -> io::Result<Bytes> {
+    let length = (range.end - range.start) as usize;
+    let mut bytes = Vec::with_capacity(length);
+    while bytes.len() < length {
+        let offset = range.start + bytes.len() as u64;
+        if retry_on_intr(|| pread(file, spare_capacity(&mut bytes), offset))? == 0 {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+    }
+    bytes.truncate(length);
+    Ok(bytes.into())
 }
