@@ -160,7 +160,7 @@ async fn measure_workers(dir: &Path, args: &PeersArgs, tally: &mut Tally) -> any
     }
     let workers = Workers::generate(dir, args.scale)?;
     if is_wanted(Workload::Workers) {
-        rows.push(workers.measure_speedup(args.rounds, tally).await?);
+        rows.extend(workers.measure_speedup(args.rounds, tally).await?);
     }
     if is_wanted(Workload::LargeJoin) {
         rows.push(workers.measure_large_join(tally).await?);
@@ -169,7 +169,7 @@ async fn measure_workers(dir: &Path, args: &PeersArgs, tally: &mut Tally) -> any
         rows.extend(workers.measure_lost_worker(args.rounds, tally).await?);
     }
     if is_wanted(Workload::Pools) {
-        let (mesh, _dir) = workers.start_pinned(2).await?;
+        let (mesh, _dir) = workers.start_pinned(2, 1).await?;
         rows.extend(measure_pools(&mesh, args.rounds, tally).await?);
     }
     if is_wanted(Workload::Shares) {

@@ -81,12 +81,16 @@ impl Workers {
         Ok((mesh, dir))
     }
 
-    /// A node counts its cores when it starts.
-    pub(super) async fn start_pinned(&self, nodes: usize) -> anyhow::Result<(DemoMesh, tempfile::TempDir)> {
+    /// Starts nodes that have so many cores each. A node counts its cores when it starts.
+    pub(super) async fn start_pinned(
+        &self,
+        nodes: usize,
+        cores: usize,
+    ) -> anyhow::Result<(DemoMesh, tempfile::TempDir)> {
         let (mut mesh, dir) = self.start_mesh(nodes, |_| {}).await?;
-        for (core, process) in mesh.processes.iter_mut().enumerate() {
+        for (node, process) in mesh.processes.iter_mut().enumerate() {
             process.kill()?;
-            process.pin_to(core);
+            process.pin_to_cores(node * cores..=(node + 1) * cores - 1);
         }
         mesh.restart_killed().await?;
         mesh.wait_workers().await?;
@@ -96,24 +100,37 @@ impl Workers {
         Ok((mesh, dir))
     }
 
-    pub(super) async fn measure_speedup(&self, rounds: usize, tally: &mut Tally) -> anyhow::Result<Row> {
+    /// Compares two workers with one core each to one of them, and to a single worker that has two cores.
+    pub(super) async fn measure_speedup(&self, rounds: usize, tally: &mut Tally) -> anyhow::Result<[Row; 2]> {
         let mut times = Times::default();
         for _ in 0..rounds.max(1) {
             eprintln!("22 queries on one worker and on two");
-            let meshes = [self.start_pinned(1).await?, self.start_pinned(2).await?];
-            let clients = [meshes[0].0.connection(0).await?, meshes[1].0.connection(0).await?];
+            let meshes = [
+                ("one", self.start_pinned(1, 1).await?),
+                ("two", self.start_pinned(2, 1).await?),
+                ("a worker with both cores", self.start_pinned(1, 2).await?),
+            ];
+            let mut clients = Vec::new();
+            for (name, (mesh, _)) in &meshes {
+                clients.push((*name, mesh.connection(0).await?));
+            }
             for (number, query) in (1..).zip(tpch::queries()) {
                 let mut results: Vec<(Vec<RecordBatch>, u128)> = Vec::new();
-                for (name, client) in ["one", "two"].into_iter().zip(&clients) {
+                for (name, client) in &clients {
                     let started = Instant::now();
                     results.push((client.query(query.sql).await?, started.elapsed().as_millis()));
                     times.add(name, number, started.elapsed());
                 }
-                eprintln!("query {number}: {} ms on one, {} ms on two", results[0].1, results[1].1);
+                let [one, two, both] = [0, 1, 2].map(|at| results[at].1);
+                eprintln!("query {number}: {one} ms on one, {two} ms on two, {both} ms on one with both cores");
                 tally.check_rows(query.sql, &results[0].0, &results[1].0)?;
             }
         }
-        Ok(times.compare("first runs of TPC-H, two workers with one core each", "two", "one", "<= 0.6x"))
+        let workload = "first runs of TPC-H, two workers with one core each";
+        Ok([
+            times.compare(workload, "two", "one", "<= 0.6x"),
+            times.compare(workload, "two", "a worker with both cores", ""),
+        ])
     }
 
     pub(super) async fn measure_large_join(&self, tally: &mut Tally) -> anyhow::Result<Row> {

@@ -5,6 +5,7 @@
 use std::{
     fs::File,
     net::UdpSocket,
+    ops::RangeInclusive,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -20,7 +21,7 @@ pub struct NodeProcess {
     config_file: PathBuf,
     binary: PathBuf,
     environment: Vec<(String, String)>,
-    core: Option<usize>,
+    cores: Option<RangeInclusive<usize>>,
     child: Option<Child>,
 }
 
@@ -30,7 +31,7 @@ impl NodeProcess {
         let config_file = config.data_dir.with_extension("toml");
         std::fs::create_dir_all(&config.data_dir)?;
         std::fs::write(&config_file, toml::to_string(&config)?)?;
-        Ok(Self { config, config_file, binary: binary.to_owned(), environment: Vec::new(), core: None, child: None })
+        Ok(Self { config, config_file, binary: binary.to_owned(), environment: Vec::new(), cores: None, child: None })
     }
 
     /// Sets environment variables in addition to those of this process.
@@ -47,7 +48,12 @@ impl NodeProcess {
 
     /// From its next start, it runs only on this core. That needs the program `taskset`.
     pub fn pin_to(&mut self, core: usize) {
-        self.core = Some(core);
+        self.pin_to_cores(core..=core);
+    }
+
+    /// Does the same for several cores.
+    pub(crate) fn pin_to_cores(&mut self, cores: RangeInclusive<usize>) {
+        self.cores = Some(cores);
     }
 
     pub fn running(&self) -> bool {
@@ -57,9 +63,9 @@ impl NodeProcess {
     /// Starts the node; its log goes to a file beside its configuration.
     pub fn start(&mut self) -> anyhow::Result<()> {
         let mut command = Command::new(&self.binary);
-        if let Some(core) = self.core {
+        if let Some(cores) = &self.cores {
             command = Command::new("taskset");
-            command.args(["--cpu-list", &core.to_string()]).arg(&self.binary);
+            command.args(["--cpu-list", &format!("{}-{}", cores.start(), cores.end())]).arg(&self.binary);
         }
         self.start_with(command)
     }
