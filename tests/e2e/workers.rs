@@ -273,7 +273,8 @@ async fn what_fits_on_one_node_but_not_into_a_task_runs_on_one_node() -> anyhow:
     let mesh = start_mesh(dir.path(), 2, |config| set_memory(config, MEMORY)).await?;
     let connection = mesh.connection(0).await?;
     let repeat = |bytes: u64| {
-        let sizes = format!("SELECT CASE WHEN min(id) = 7 THEN {bytes} ELSE 0 END AS n FROM facts GROUP BY kind");
+        let sizes =
+            format!("SELECT CASE WHEN min(secret) LIKE '%07' THEN {bytes} ELSE 0 END AS n FROM facts GROUP BY kind");
         format!("SELECT max(length(repeat('x', n))) FROM ({sizes}) t")
     };
     // `repeat` is charged twice its result.
@@ -310,7 +311,7 @@ async fn a_worker_that_cannot_spill_is_left_out_and_a_mesh_that_cannot_says_so()
 async fn a_common_table_fails_no_statement_that_its_copies_would_answer() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let mesh = start_mesh(dir.path(), 2, |_| {}).await?;
-    let connection = mesh.connection(0).await?;
+    let connection = mesh.connect_distributing(0, Distribution::Always).await?;
     // No use needs the quotient of kind 3.
     let table = "WITH t AS (SELECT kind, 100 / (kind - 3) AS r FROM facts GROUP BY kind) SELECT 0 UNION ALL";
     let sql = format!("{table} SELECT count(*) FROM t UNION ALL SELECT max(r) FROM t WHERE kind > 50");

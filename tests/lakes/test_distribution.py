@@ -17,7 +17,8 @@ TABLES = {
     "things": f"SELECT id AS key, id % 1000 AS kind, md5(id::text) AS name FROM range({KEYS}) AS numbers(id)",
 }
 # The join returns rows of its smaller side, so both sides are shuffled.
-SEMI = "SELECT count(*), max(name) FROM things t WHERE {} AND EXISTS (SELECT 1 FROM facts f WHERE f.key = t.key AND id > 9)"
+SEMI = """SELECT count(*), max(name) FROM things t
+WHERE {} AND EXISTS (SELECT 1 FROM facts f WHERE f.key = t.key AND id > 9 AND noise + skewed >= t.kind)"""
 SHARED = """WITH sums AS (SELECT key, sum(noise) AS total, sum(id) AS ids, sum(skewed) AS skew FROM facts GROUP BY 1)
 SELECT count(*), max(a.total - b.total), max(a.ids - b.ids), max(a.skew - b.skew) FROM sums a JOIN sums b ON a.key = b.key + 1"""
 # A node broadcasts only what is estimated at 1/32 of this.
@@ -62,6 +63,10 @@ def analyze(mesh, home, sql, output):
     return lines
 
 
+def has_stages(mesh, sql):
+    return any(row[0].startswith("stage") for row in run(mesh, f"EXPLAIN {sql}", "auto"))
+
+
 def count_read_rows(lines):
     return int(re.match(r"rows=(\d+)", lines["source"][0])[1])
 
@@ -82,10 +87,30 @@ def test_workers_join_a_table_that_is_computed_once(mesh, home, output):
 
 
 def test_a_search_by_bounds_of_an_unknown_range_is_shared_and_a_look_up_is_not(mesh, home):
-    search = "SELECT sum(noise) FROM facts WHERE share BETWEEN 0.25 AND 0.75"
+    search = "SELECT sum(noise), max(id) FROM facts WHERE share BETWEEN 0.25 AND 0.75"
     assert count_read_rows(analyze(mesh, home, search, "auto")) > FACTS // 2
-    look_up = run(mesh, "EXPLAIN SELECT sum(noise) FROM facts WHERE id BETWEEN 25 AND 75", "auto")
-    assert not any(row[0].startswith("stage") for row in look_up)
+    assert not has_stages(mesh, "SELECT sum(noise), max(share) FROM facts WHERE id BETWEEN 25 AND 75")
+
+
+def test_one_narrow_column_of_a_large_table_is_not_worth_stages(mesh):
+    assert not has_stages(mesh, "SELECT sum(noise) FROM facts")
+    assert has_stages(mesh, "SELECT sum(noise), sum(id), sum(share) FROM facts")
+
+
+@pytest.mark.parametrize("output", ["streamed", "kept"])
+@pytest.mark.parametrize("listed", ["key", "nullif(key, 1003)"])
+@pytest.mark.parametrize("kind", [3, -3])
+def test_several_tasks_share_the_rows_that_not_in_tests(mesh, home, output, listed, kind):
+    condition = f"nullif(key, 5) NOT IN (SELECT {listed} FROM things WHERE kind = {kind})"
+    lines = analyze(mesh, home, f"SELECT count(*), max(noise), max(share) FROM facts WHERE {condition}", output)
+    (joining,) = [stage for stage in lines["stage"] if "HashJoinExec" in stage]
+    assert not joining.startswith("tasks=1,"), joining
+
+
+def test_a_list_that_may_vary_is_computed_once(mesh, home):
+    condition = "key NOT IN (SELECT key FROM things WHERE kind = 3 AND random() < 2)"
+    lines = analyze(mesh, home, f"SELECT count(*), max(noise), max(share) FROM facts WHERE {condition}", "streamed")
+    assert sum('"things"' in sql for sql in lines["subquery"]) == 1
 
 
 def test_wide_rows_that_are_filtered_send_their_keys_to_a_narrow_table(mesh, home):
@@ -110,7 +135,7 @@ def test_a_hash_join_spills_on_the_workers_without_another_plan(mesh, home, kind
 
 
 def test_a_frequent_key_is_spread_over_several_tasks(mesh, home):
-    sql = "SELECT kind, sum(noise), max(name) FROM facts f JOIN things t ON f.skewed = t.key GROUP BY 1 ORDER BY 1"
+    sql = "SELECT kind, sum(noise), max(share), max(name) FROM facts f JOIN things t ON f.skewed = t.key GROUP BY 1 ORDER BY 1"
     assert "frequent keys were spread" in analyze(mesh, home, sql, "kept")["adapted stage"][0]
 
 

@@ -55,6 +55,10 @@ pub(crate) const PLAN_PARTS_MAX: usize = 768;
 /// core takes about a tenth of a second for these, and starting stages takes a few milliseconds.
 pub(crate) const DISTRIBUTED_BYTES_MIN: usize = 64 << 20;
 
+/// The same for the columns that a statement decodes of large tables in files, however few of their rows it keeps. On two
+/// workers, TPC-H's query 22 took a fifth longer with its 12 MB than on one.
+pub(crate) const SEARCHED_BYTES_MIN: usize = 24 << 20;
+
 /// A statement keeps the output of its stages if its joins, groups and windows are estimated to read so many bytes for
 /// each core of the workers. Shuffling and joining these takes a core several seconds. A statement that only groups them
 /// is faster, but has next to nothing to keep.
@@ -107,7 +111,8 @@ pub(crate) const READING_TASK_BYTES_MIN: usize = DISTRIBUTED_BYTES_MIN;
 /// It takes one more stage.
 pub(crate) const SHUFFLE_SAVING_BYTES_MIN: usize = 8 << 20;
 
-/// Rows from which on a table is large: `EXPLAIN` says which of them are read whole for a join.
+/// Rows from which on a table is large: `EXPLAIN` says which of them are read whole for a join, and workers may share the
+/// search in their files. With half as many, TPC-H's queries 2, 11 and 16 took longer on two workers than on one.
 pub(crate) const LARGE_ROWS_MIN: usize = 1_000_000;
 
 /// Joins are put in another order than the statement's if it is estimated to produce at most this part of the rows

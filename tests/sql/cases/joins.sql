@@ -90,3 +90,14 @@ LEFT JOIN (SELECT id, 1 AS one, coalesce(team, 7) AS c FROM users) x ON x.id = k
 SELECT a.id, b.id FROM tickets a, tickets b WHERE a.team = b.team AND {key};
 -- each column: s | i | b
 SELECT a.id, e.id FROM numbers a, extremes e WHERE e.{column} BETWEEN -9 AND 9 AND a.{column} = e.{column} + 1;
+
+-- # Anti-joins of NOT IN
+-- A NULL in the list keeps no row. An empty list keeps all rows, also those whose value is NULL.
+
+-- each value: i | i + b | NULL::int
+-- each list: k FROM full_set | k FROM bag | k FROM bag WHERE k > 1000 | nullif(k, 2) FROM full_set | max(k) FROM bag WHERE k > 1000 | k FROM full_set ORDER BY k LIMIT 2 | k FROM full_set WHERE k NOT IN (SELECT id FROM teams)
+SELECT id FROM numbers WHERE id < 7 AND {value} NOT IN (SELECT {list});
+-- each list: full_set | bag
+WITH listed AS (SELECT k, count(*) AS n FROM {list} GROUP BY k)
+SELECT u.id FROM users u JOIN listed l ON u.id = l.n WHERE u.team NOT IN (SELECT k FROM listed WHERE n > 1);
+SELECT count(*) FROM users WHERE team NOT IN (SELECT k FROM full_set WHERE k > 1) AND name NOT IN (SELECT name FROM teams WHERE id = 1);

@@ -69,12 +69,13 @@ fn saves_by_shuffling(node: &Arc<dyn ExecutionPlan>, join: &HashJoinExec, placem
         return Ok(node.schema().fields().len() % 2 == 1);
     }
     let Some(build_rows) = estimate_rows(join.left())? else { return Ok(false) };
-    let Some(probe_rows) = estimate_probe_rows(node, join)? else { return Ok(false) };
+    let sends_keys = narrows_probe_side(join)?;
+    let Some(probe_rows) = estimate_probe_rows(node, join, sends_keys)? else { return Ok(false) };
     let sizes = JoinSizes {
         build_rows,
         build_bytes: estimate_bytes(join.left(), build_rows),
         probe_bytes: estimate_bytes(join.right(), probe_rows),
-        sends_keys: narrows_probe_side(join)?,
+        sends_keys,
         tasks: placement.count_reading_tasks(join.right()),
     };
     Ok(sizes.is_shuffle_cheaper())

@@ -13,16 +13,16 @@ use datafusion::{
 use greylag_ports::planner::PlanRequest;
 use greylag_protocol::statement::{Distribution, StageOutput};
 
-use super::Staging;
+use super::{Staging, not_in::divide_not_in};
 use crate::{
     catalog::SourceTable,
     execution::{largest_source::returns_little, resumable},
     pushdown::{
-        self, Cut, Division, EdgeWork,
+        self, Cut, Division, EdgeWork, estimate_row_bytes,
         infinity::protect_cut,
         scan::{EdgeScan, find_scan},
     },
-    thresholds::{DISTRIBUTED_BYTES_MIN, KEPT_BYTES_MIN, LARGE_ROWS_MIN},
+    thresholds::{DISTRIBUTED_BYTES_MIN, KEPT_BYTES_MIN, LARGE_ROWS_MIN, SEARCHED_BYTES_MIN},
 };
 
 pub(crate) struct Choice {
@@ -46,11 +46,12 @@ pub(crate) fn choose_cut(plan: LogicalPlan, request: &PlanRequest, cores: usize)
     let mut usual = cut(plan.clone(), &near)?;
     if may_distribute {
         let mut wide = Division { workers: Some(request.workers.clone()), is_forced, ..near.clone() };
-        if is_forced || reads_much(&usual.plan, &near)? || has_large_spread_table(&plan, &wide)? {
-            let mut staged = cut(plan.clone(), &wide)?;
+        if is_forced || reads_much(&usual.plan, &near)? || searches_much(&plan, &wide)? {
+            let divided = divide_not_in(plan.clone())?;
+            let mut staged = cut(divided.clone(), &wide)?;
             if should_keep_output(&staged.plan, request, cores)? {
                 wide.keeps_output = true;
-                staged = cut(plan.clone(), &wide)?;
+                staged = cut(divided, &wide)?;
             }
             if let Some(choice) = accept_wide_cut(staged, request, &wide)? {
                 return Ok(choice);
@@ -126,19 +127,21 @@ fn reads_much(plan: &LogicalPlan, division: &Division) -> Result<bool> {
     Ok(bytes >= DISTRIBUTED_BYTES_MIN)
 }
 
-/// Whether the plan computes with a large table that the edges of several workers can read. Usually one of them would do
-/// all that work, and return little.
-fn has_large_spread_table(plan: &LogicalPlan, division: &Division) -> Result<bool> {
-    let mut found = false;
+/// Returns whether the plan computes with much of large tables that the edges of several workers can read. Usually one of
+/// them would do all that work, and return little.
+fn searches_much(plan: &LogicalPlan, division: &Division) -> Result<bool> {
+    let mut bytes = 0_usize;
     visit_computed_leaves(plan, |leaf| {
         if let LogicalPlan::TableScan(scan) = leaf
             && let Some(table) = SourceTable::of(scan.source.as_ref())
+            && let Some(rows) = table.table().rows.filter(|rows| *rows >= LARGE_ROWS_MIN as u64)
+            && division.is_spread(&table.source().source, table.source().dialect)
         {
-            let is_large = table.table().rows.is_some_and(|rows| rows >= LARGE_ROWS_MIN as u64);
-            found |= is_large && division.is_spread(&table.source().source, table.source().dialect);
+            let row_bytes = estimate_row_bytes(scan.projected_schema.fields());
+            bytes = bytes.saturating_add((rows as usize).saturating_mul(row_bytes));
         }
     })?;
-    Ok(found)
+    Ok(bytes >= SEARCHED_BYTES_MIN)
 }
 
 fn visit_computed_leaves(plan: &LogicalPlan, mut visit: impl FnMut(&LogicalPlan)) -> Result<()> {

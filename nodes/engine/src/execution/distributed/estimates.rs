@@ -36,7 +36,7 @@ pub(super) fn estimate_input_bytes(node: &Arc<dyn ExecutionPlan>) -> Result<Opti
     let mut bytes = 0_usize;
     for (position, input) in node.children().into_iter().enumerate() {
         let rows = match node.downcast_ref::<HashJoinExec>() {
-            Some(join) if position == 1 => estimate_probe_rows(node, join)?,
+            Some(join) if position == 1 => estimate_probe_rows(node, join, narrows_probe_side(join)?)?,
             _ if node.is::<AggregateExec>() => estimate_partial_groups(input)?,
             _ => estimate_rows(input)?,
         };
@@ -46,11 +46,15 @@ pub(super) fn estimate_input_bytes(node: &Arc<dyn ExecutionPlan>) -> Result<Opti
     Ok(Some(bytes))
 }
 
-/// Returns the estimated rows of a join's probe side. If the join's keys reach the sub-queries there, these return only
-/// the rows that match.
-pub(super) fn estimate_probe_rows(node: &Arc<dyn ExecutionPlan>, join: &HashJoinExec) -> Result<Option<usize>> {
+/// Returns the estimated rows of a join's probe side. If the join's keys have narrowed the sub-queries there, these
+/// return only the rows that match.
+pub(super) fn estimate_probe_rows(
+    node: &Arc<dyn ExecutionPlan>,
+    join: &HashJoinExec,
+    is_narrowed: bool,
+) -> Result<Option<usize>> {
     let rows = estimate_rows(join.right())?;
-    if !narrows_probe_side(join)? {
+    if !is_narrowed {
         return Ok(rows);
     }
     let matches = estimate_rows(node)?.unwrap_or(usize::MAX);

@@ -4,6 +4,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `choice` | decides whether a statement is distributed, before its operators exist |
+//! | `not_in` | gives `NOT IN` a form that several tasks can share |
 //! | `staged` | the operator that stands for a part of the plan that workers can run |
 //! | `stages`, `placement`, `turns` | have the library cut such a part for the workers of one run, and place its tasks |
 //! | `estimates` | tells how much passes between stages |
@@ -30,6 +31,7 @@ mod fields;
 mod free_join;
 mod kept;
 mod keys;
+mod not_in;
 mod outputs;
 mod placement;
 mod repeatable;

@@ -19,10 +19,15 @@ pub(crate) const EXACT_AGGREGATES: [&str; 9] =
 pub(super) fn is_deterministic(plan: &LogicalPlan) -> Result<bool> {
     let mut deterministic = true;
     plan.apply_with_subqueries(|node| {
-        deterministic = deterministic && is_known(node) && !has_volatile(node)?;
+        deterministic = deterministic && is_deterministic_node(node)?;
         Ok(if deterministic { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
     })?;
     Ok(deterministic)
+}
+
+/// Returns whether a node is deterministic if its inputs and sub-queries are.
+pub(crate) fn is_deterministic_node(node: &LogicalPlan) -> Result<bool> {
+    Ok(is_known(node) && !has_volatile(node)?)
 }
 
 fn is_known(node: &LogicalPlan) -> bool {

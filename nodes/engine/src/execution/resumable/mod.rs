@@ -25,7 +25,7 @@ use datafusion::{
     physical_plan::ExecutionPlan,
 };
 
-pub(super) use self::deterministic::{EXACT_AGGREGATES, is_exact};
+pub(super) use self::deterministic::{EXACT_AGGREGATES, is_deterministic_node, is_exact};
 use self::{deterministic::is_deterministic, part::Part};
 use super::{
     hidden::reveal,
