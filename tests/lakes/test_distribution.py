@@ -10,9 +10,11 @@ from mesh import Mesh, Source
 
 FACTS = 1_000_000
 KEYS = 250_000
+MORE_NOISE = ["noise2", "noise3", "noise4"]
 TABLES = {
     "facts": f"""SELECT id, id % {KEYS} AS key, CASE WHEN id % 4 > 0 THEN 7 ELSE id % {KEYS} END AS skewed,
-        (hash(id) >> 24)::bigint AS noise, (id % 100 / 100)::decimal(3, 2) AS share
+        (hash(id) >> 24)::bigint AS noise, (id % 100 / 100)::decimal(3, 2) AS share,
+        id * 100 AS spaced, {", ".join(f"(hash(id, '{name}') >> 24)::bigint AS {name}" for name in MORE_NOISE)}
         FROM range({FACTS}) AS numbers(id)""",
     "things": f"SELECT id AS key, id % 1000 AS kind, md5(id::text) AS name FROM range({KEYS}) AS numbers(id)",
 }
@@ -77,6 +79,32 @@ def test_keys_reach_the_source_through_a_shuffle(mesh, home, output, condition, 
     lines = analyze(mesh, home, SEMI.format(condition), output)
     assert things <= count_read_rows(lines) <= things * (1 + FACTS // KEYS)
     assert sum("mode=Partitioned" in stage for stage in lines["stage"]) == 1
+
+
+@pytest.mark.parametrize("output", ["streamed", "kept"])
+@pytest.mark.parametrize("key", ["spaced", "noise"])
+def test_many_keys_that_are_far_apart_reach_the_source(mesh, home, output, key):
+    matches = f"SELECT 1 FROM facts b WHERE b.{key} = a.{key} AND b.id >= a.id"
+    lines = analyze(
+        mesh, home, f"SELECT count(*), max(id) FROM facts a WHERE id < 120000 AND EXISTS ({matches})", output
+    )
+    assert count_read_rows(lines) == 2 * 120_000
+
+
+def test_keys_that_do_not_fit_into_a_sub_query_are_left_out(mesh, home):
+    # The keys of each column take more than 1 MiB.
+    equal = " AND ".join(f"b.{name} = a.{name}" for name in ["noise", *MORE_NOISE])
+    matches = f"SELECT 1 FROM facts b WHERE {equal} AND b.id >= a.id"
+    sql = f"SELECT count(*), max(id) FROM facts a WHERE id < 190000 AND EXISTS ({matches})"
+    stages = " ".join(" ".join(analyze(mesh, home, sql, "streamed")["stage"]).split())
+    assert len(set(re.findall(r"(\w+) is one of \d+ keys", stages))) == 2, stages
+
+
+@pytest.mark.parametrize("output", ["streamed", "kept"])
+def test_all_joins_of_a_stage_get_the_keys_of_its_first_side(mesh, home, output):
+    others = "SELECT 1 FROM facts f WHERE f.key = t.key AND f.id + f.noise < t.kind"
+    lines = analyze(mesh, home, SEMI.format(f"kind = 3 AND NOT EXISTS ({others})"), output)
+    assert count_read_rows(lines) <= 250 * (1 + 2 * FACTS // KEYS)
 
 
 @pytest.mark.parametrize("output", ["streamed", "kept"])

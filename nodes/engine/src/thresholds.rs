@@ -15,8 +15,11 @@ pub(crate) const KEYS_BYTES_MAX: usize = 1 << 20;
 /// and in the statement: 1 MiB.
 pub(crate) const KEY_RANGE_MAX: u64 = 1 << 23;
 
-/// Most keys of a set that are further apart. Each takes up to 9 bytes in the statement, so they need no more room.
+/// Most keys that are further apart and that a join remembers while its rows pass.
 pub(crate) const FAR_KEYS_MAX: usize = 100_000;
+
+/// Most bytes of all sets of keys in the text of one sub-query. The rest of a request's 4 MiB is for the statement.
+pub(crate) const KEY_TEXT_BYTES_MAX: usize = 3 << 20;
 
 /// Join keys are sent only if they are at most this part of the column's distinct values: more of them leave out so few
 /// rows that comparing costs more than sending the rest.
@@ -24,6 +27,10 @@ pub(crate) const KEYS_PART_MAX: f64 = 0.5;
 
 /// The same as a part of the rows, where the number of distinct values is unknown: each key may have several rows.
 pub(crate) const KEYS_PART_OF_ROWS_MAX: f64 = 0.05;
+
+/// The same for a set of integers that is sent to an edge that reads files. It looks up one bit for each row, so a set
+/// that leaves out nothing costs little.
+pub(crate) const SET_PART_OF_ROWS_MAX: f64 = 0.2;
 
 /// Most rows of a sort with a limit that a source is asked to select. It keeps them in memory while it reads, and for
 /// many rows that takes longer than sorting all of them here: out of 6 million, 1,000 rows take a third of the time of
@@ -95,8 +102,8 @@ pub(crate) const INDEXED_KEY_RANGE_MAX: usize = 1 << 20;
 pub(crate) const PARTIAL_GROUPS_PART_MAX: f64 = 0.5;
 
 /// Most integer keys that the tasks of one stage offer to edges that read files. Each task of the probe side gets all of
-/// them, which is half of what it may get as a broadcast.
-pub(crate) const STAGE_KEYS_MAX: usize = 1 << 20;
+/// them, which is as much as it may get as a broadcast.
+pub(crate) const STAGE_KEYS_MAX: usize = BROADCAST_BYTES_MAX / size_of::<i64>();
 
 /// A stage after a shuffle gets one task for so many estimated bytes of its input. Each task has to be sent and decoded,
 /// and divides the batches of the stage before it further.

@@ -20,7 +20,9 @@ use super::{
 use crate::{
     functions::key_set::{FUNCTION, KeySet},
     numbers::{count_range, number},
-    thresholds::{FILE_KEYS_MAX, KEYS_MAX, KEYS_PART_MAX, KEYS_PART_OF_ROWS_MAX},
+    thresholds::{
+        FILE_KEYS_MAX, KEY_TEXT_BYTES_MAX, KEYS_MAX, KEYS_PART_MAX, KEYS_PART_OF_ROWS_MAX, SET_PART_OF_ROWS_MAX,
+    },
 };
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -120,9 +122,10 @@ impl SourceQuery {
 
     fn narrowed(&self, keys: &BTreeMap<usize, Keys>) -> Option<Narrowed> {
         let mut narrowed = Narrowed { query: self.clone(), summary: String::new() };
+        let mut bytes_left = KEY_TEXT_BYTES_MAX;
         for (column, keys) in keys.iter().filter(|(column, _)| self.accepts_keys(**column)) {
             let Some(base) = self.columns.get(*column) else { continue };
-            let Some((condition, summary)) = self.condition(base, keys) else { continue };
+            let Some((condition, summary)) = self.condition(base, keys, &mut bytes_left) else { continue };
             narrowed.query.select.filters.push(condition);
             let and = if narrowed.summary.is_empty() { "" } else { " and " };
             let _ = write!(narrowed.summary, "{and}{} {summary}", base.column.name);
@@ -130,17 +133,26 @@ impl SourceQuery {
         (!narrowed.summary.is_empty()).then_some(narrowed)
     }
 
-    fn condition(&self, base: &BaseColumn, keys: &Keys) -> Option<(Scalar, String)> {
+    /// A set of keys takes its text from `bytes_left`. If that is too little, only their range is compared.
+    fn condition(&self, base: &BaseColumn, keys: &Keys, bytes_left: &mut usize) -> Option<(Scalar, String)> {
         if self.accepts_sets()
             && let Some(set) = keys.set()
         {
-            return self.in_set(base, &set, keys.distinct);
+            if !self.is_narrow(base, set.len(), keys.distinct, SET_PART_OF_ROWS_MAX) {
+                return None;
+            }
+            if let Some(text) = set.text().ok().filter(|text| text.len() <= *bytes_left) {
+                *bytes_left -= text.len();
+                let arguments = vec![base.scalar.clone(), Scalar::Literal(ScalarValue::Utf8(Some(text)))];
+                let condition = Scalar::Function { name: FUNCTION.to_owned(), arguments };
+                return Some((condition, format!("is one of {} keys", set.len())));
+            }
         }
         let most = if self.accepts_sets() { FILE_KEYS_MAX } else { KEYS_MAX };
         if let Some(values) = &keys.values
             && values.len() <= most
         {
-            if !self.is_narrow(base, values.len(), keys.distinct) {
+            if !self.is_narrow(base, values.len(), keys.distinct, KEYS_PART_OF_ROWS_MAX) {
                 return None;
             }
             let list = values.iter().map(|value| Expr::Literal(value.clone(), None)).collect();
@@ -157,26 +169,18 @@ impl SourceQuery {
         Some((self.converted(range)?, "is within the range of the keys".to_owned()))
     }
 
-    fn in_set(&self, base: &BaseColumn, keys: &KeySet, all: Option<u64>) -> Option<(Scalar, String)> {
-        if !self.is_narrow(base, keys.len(), all) {
-            return None;
-        }
-        let text = Scalar::Literal(ScalarValue::Utf8(Some(keys.text().ok()?)));
-        let condition = Scalar::Function { name: FUNCTION.to_owned(), arguments: vec![base.scalar.clone(), text] };
-        Some((condition, format!("is one of {} keys", keys.len())))
-    }
-
     fn converted(&self, condition: Expr) -> Option<Scalar> {
         let scope = Scope { dialect: self.dialect, columns: &self.columns, values_max: KEYS_MAX };
         convert::condition(scope, &convert::unpadded(scope, condition)).map(|form| form.loose)
     }
 
-    /// Whether so many keys leave out enough rows. The column that they come from has `all` values.
-    fn is_narrow(&self, base: &BaseColumn, keys: usize, all: Option<u64>) -> bool {
+    /// Whether so many keys leave out enough rows. The column that they come from has `all` values. Without such a
+    /// number, the keys may be `part_of_rows`.
+    fn is_narrow(&self, base: &BaseColumn, keys: usize, all: Option<u64>, part_of_rows: f64) -> bool {
         let range = base.range.map(count_range);
         let distinct = base.distinct.or(all);
         let of_values = distinct.or(range).map(|distinct| distinct as f64 * KEYS_PART_MAX);
-        let of_rows = self.rows.filter(|_| distinct.is_none()).map(|rows| rows * KEYS_PART_OF_ROWS_MAX);
+        let of_rows = self.rows.filter(|_| distinct.is_none()).map(|rows| rows * part_of_rows);
         [of_values, of_rows].into_iter().flatten().all(|most| keys as f64 <= most)
     }
 }

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use datafusion::{
-    common::Result,
+    common::{JoinType, Result},
     physical_expr::{PhysicalExpr, expressions::Column},
     physical_plan::{
         ExecutionPlan, ExecutionPlanProperties,
         aggregates::{AggregateExec, AggregateMode},
+        execution_plan::CardinalityEffect,
         joins::HashJoinExec,
         statistics::{StatisticsArgs, StatisticsContext},
     },
@@ -23,7 +24,23 @@ use crate::{
 
 /// Returns the estimated rows of an operator.
 pub(super) fn estimate_rows(node: &Arc<dyn ExecutionPlan>) -> Result<Option<usize>> {
-    Ok(StatisticsContext::new().compute(node.as_ref(), &StatisticsArgs::new())?.num_rows.get_value().copied())
+    let rows = StatisticsContext::new().compute(node.as_ref(), &StatisticsArgs::new())?.num_rows.get_value().copied();
+    let Some(join) = find_composite_join(node) else { return Ok(rows) };
+    // DataFusion estimates by one column of the key. All of them together mostly identify the rows of one side.
+    let sides = estimate_rows(join.left())?.zip(estimate_rows(join.right())?);
+    let larger_side = sides.map_or(usize::MAX, |(left, right)| left.max(right));
+    Ok(rows.map(|rows| rows.min(larger_side)))
+}
+
+/// Returns the inner join on several columns whose rows an operator returns.
+fn find_composite_join(node: &Arc<dyn ExecutionPlan>) -> Option<&HashJoinExec> {
+    if let Some(join) = node.downcast_ref::<HashJoinExec>() {
+        return (*join.join_type() == JoinType::Inner && join.on().len() > 1).then_some(join);
+    }
+    match node.children()[..] {
+        [input] if matches!(node.cardinality_effect(), CardinalityEffect::Equal) => find_composite_join(input),
+        _ => None,
+    }
 }
 
 /// Returns the estimated bytes of so many rows of an operator.

@@ -14,7 +14,11 @@ use super::{
     build_keys::{Collected, is_integer},
     required::{Required, distinct},
 };
-use crate::{pushdown::source_query::Keys, thresholds::KEYS_MAX};
+use crate::{
+    functions::key_set::KeySet,
+    pushdown::source_query::Keys,
+    thresholds::{KEYS_MAX, STAGE_KEYS_MAX},
+};
 
 /// Brings the sub-queries of a task the keys of joins in later stages.
 pub(crate) trait RemoteKeys: Send + Sync {
@@ -51,14 +55,32 @@ fn summarize_integers(columns: &[ArrayRef], data_type: &DataType) -> Result<Keys
     let restore = |keys: Vec<i64>| list_values(&[cast(&Int64Array::from(keys), data_type)?]);
     let range = restore(vec![least, greatest])?;
     let mut keys = Keys { least: range.first().cloned(), greatest: range.last().cloned(), ..Keys::default() };
-    let Some(collected) = collected else { return Ok(keys) };
+    let Some(collected) = collected else { return Ok(Keys { set: sort_far_keys(columns)?, ..keys }) };
     let listed: Vec<i64> = collected.list_keys().take(KEYS_MAX + 1).collect();
     if listed.len() <= KEYS_MAX {
         keys.values = Some(restore(listed)?);
     } else {
-        keys.set = collected.make_set().map(Arc::new);
+        keys.set = match collected.make_set() {
+            Some(set) => Some(Arc::new(set)),
+            None => sort_far_keys(columns)?,
+        };
     }
     Ok(keys)
+}
+
+/// Makes the set of integers that are too far apart to be collected as bits. Returns `None` if there are too many.
+fn sort_far_keys(columns: &[ArrayRef]) -> Result<Option<Arc<KeySet>>> {
+    let count: usize = columns.iter().map(Array::len).sum();
+    if count > STAGE_KEYS_MAX {
+        return Ok(None);
+    }
+    let mut keys = Vec::with_capacity(count);
+    for column in columns {
+        keys.extend(cast(column, &DataType::Int64)?.as_primitive::<Int64Type>().iter().flatten());
+    }
+    keys.sort_unstable();
+    keys.dedup();
+    Ok(Some(Arc::new(KeySet::of(&keys))))
 }
 
 /// Lists the values in ascending order, each once.
@@ -95,8 +117,9 @@ mod tests {
         let near = summarize(20_000, 3);
         assert!(near.values.is_none());
         assert_eq!(near.set.unwrap().len(), 20_000);
-        let far = summarize(200_000, 1 << 30);
-        assert!(far.values.is_none() && far.set.is_none());
-        assert_eq!(far.range(), Some((0, 199_999 << 30)));
+        assert_eq!(summarize(200_000, 1 << 30).set.unwrap().len(), 200_000);
+        let too_many = summarize(STAGE_KEYS_MAX as i64 + 1, 1 << 30);
+        assert!(too_many.values.is_none() && too_many.set.is_none());
+        assert_eq!(too_many.range(), Some((0, (STAGE_KEYS_MAX as i64) << 30)));
     }
 }

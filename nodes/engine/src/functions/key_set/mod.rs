@@ -28,7 +28,7 @@ pub use self::lifted::LiftedKeys;
 use crate::{
     error::external,
     numbers::number,
-    thresholds::{KEY_RANGE_MAX, PRUNING_KEYS_MAX},
+    thresholds::{FAR_KEYS_MAX, KEY_RANGE_MAX, PRUNING_KEYS_MAX},
 };
 
 /// `is_join_key(column, 'keys')`: only sessions for files have it.
@@ -38,6 +38,9 @@ pub(crate) const FUNCTION: &str = "is_join_key";
 /// together.
 const BITS_PER_KEY: u64 = 64;
 const BITS_MIN: u64 = 64 << 10;
+/// An edge searches keys as bits also beyond [`KEY_RANGE_MAX`], with at most this many for each key, and this many together.
+const SEARCHED_BITS_PER_KEY: u64 = 256;
+const SEARCHED_BITS_MAX: u64 = 1 << 27;
 
 /// A set of integers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +60,8 @@ impl KeySet {
     pub(crate) fn of(keys: &[i64]) -> Self {
         let (Some(least), Some(greatest)) = (keys.first(), keys.last()) else { return Self::Steps(Vec::new()) };
         let range = greatest.abs_diff(*least);
-        if range > BITS_MIN && range / BITS_PER_KEY > keys.len() as u64 {
+        let is_sparse = range > BITS_MIN && range / BITS_PER_KEY > keys.len() as u64;
+        if is_sparse || range > KEY_RANGE_MAX {
             let steps = keys.windows(2).map(|pair| pair[1].wrapping_sub(pair[0]));
             return Self::Steps([*least].into_iter().chain(steps).collect());
         }
@@ -143,11 +147,14 @@ impl SearchedKeys {
     fn of(mut keys: Vec<i64>) -> Self {
         keys.sort_unstable();
         let (least, greatest) = keys.first().copied().zip(keys.last().copied()).unwrap_or_default();
-        let members = match greatest.abs_diff(least) {
-            ..=KEY_RANGE_MAX => Members::bits(&bits(&keys, least, greatest)),
-            _ => Members::Hashed(keys.iter().copied().collect()),
+        let count = keys.len();
+        let bits_max = (count as u64 * SEARCHED_BITS_PER_KEY).clamp(KEY_RANGE_MAX, SEARCHED_BITS_MAX);
+        let members = if greatest.abs_diff(least) <= bits_max {
+            Members::bits(&bits(&keys, least, greatest))
+        } else {
+            Members::Hashed(keys.iter().copied().collect())
         };
-        Self { members, range: least..=greatest, count: keys.len(), ascending: Some(keys) }
+        Self { members, range: least..=greatest, count, ascending: (count <= FAR_KEYS_MAX).then_some(keys) }
     }
 
     /// The column and the keys of a condition that holds only if the column has one of them: the keys of a join, or one
@@ -219,18 +226,19 @@ impl SearchedKeys {
 #[derive(Debug, Clone)]
 struct IsJoinKey {
     signature: Signature,
-    keys: Option<(KeySet, Arc<SearchedKeys>)>,
+    /// The literal, and its keys.
+    keys: Option<(Arc<str>, Arc<SearchedKeys>)>,
 }
 
 impl IsJoinKey {
-    fn key(&self) -> Option<&KeySet> {
-        self.keys.as_ref().map(|(keys, _)| keys)
+    fn get_literal(&self) -> Option<&Arc<str>> {
+        self.keys.as_ref().map(|(literal, _)| literal)
     }
 }
 
 impl PartialEq for IsJoinKey {
     fn eq(&self, other: &Self) -> bool {
-        self.key() == other.key()
+        self.get_literal() == other.get_literal()
     }
 }
 
@@ -252,15 +260,14 @@ pub(crate) fn function() -> ScalarUDF {
     make_function(None)
 }
 
-fn make_function(keys: Option<(KeySet, Arc<SearchedKeys>)>) -> ScalarUDF {
+fn make_function(keys: Option<(Arc<str>, Arc<SearchedKeys>)>) -> ScalarUDF {
     ScalarUDF::new_from_impl(IsJoinKey { signature: Signature::variadic_any(Volatility::Immutable), keys })
 }
 
 /// Returns the call that checks a column against the keys in a literal.
 fn call_with_keys(column: &Expr, literal: &str) -> Result<Expr> {
-    let keys = KeySet::parse(literal)?;
-    let searched = Arc::new(SearchedKeys::from(&keys));
-    let func = Arc::new(make_function(Some((keys, searched))));
+    let searched = Arc::new(SearchedKeys::from(&KeySet::parse(literal)?));
+    let func = Arc::new(make_function(Some((literal.into(), searched))));
     Ok(Expr::ScalarFunction(ScalarFunction { func, args: vec![column.clone()] }))
 }
 

@@ -7,9 +7,13 @@ use std::{
 
 use arrow::datatypes::DataType;
 use datafusion::{
-    common::Result,
+    common::{JoinSide, Result},
+    physical_expr::expressions::Column,
     physical_plan::{
-        ExecutionPlan, ExecutionPlanProperties, coalesce_partitions::CoalescePartitionsExec, joins::HashJoinExec,
+        ExecutionPlan, ExecutionPlanProperties,
+        coalesce_partitions::CoalescePartitionsExec,
+        joins::{HashJoinExec, utils::build_join_schema},
+        projection::ProjectionExec,
     },
 };
 use datafusion_distributed::{BroadcastExec, NetworkBoundaryExt};
@@ -42,7 +46,7 @@ pub(in crate::execution::distributed) struct KeyRoutes {
 }
 
 /// A column of a task's output that others need as keys.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::execution::distributed) struct KeyOffer {
     pub(super) column: usize,
     pub(super) bytes_max: usize,
@@ -75,12 +79,13 @@ impl KeyRoutes {
     ) -> Result<Self> {
         let mut routes = Self::default();
         for join in list_operators(head).filter_map(|node| node.downcast_ref::<HashJoinExec>()) {
-            let Some(stage) = find_build_stage(join.left()) else { continue };
             // The join itself passes its keys to these.
             let own =
                 list_own_operators(join.right()).into_iter().filter_map(|node| node.downcast_ref::<EdgeScanExec>());
             let own: BTreeSet<u32> = own.map(|leaf| leaf.scan().ordinal).collect();
             for mut key in list_join_keys(join) {
+                let Some((stage, column)) = find_build_stage(join.left(), key.column) else { continue };
+                key.column = column;
                 key.readers.retain(|(scan, _)| !own.contains(&scan.ordinal));
                 if let Some(bytes_max) = limit_keys(&stage, &key, placement)? {
                     routes.add_route(&stage, &key, bytes_max, placement);
@@ -97,9 +102,14 @@ impl KeyRoutes {
             _ => stage.plan,
         };
         let offers = self.offers.entry(stage.number as u32).or_default();
-        let partition = (root.output_partitioning().partition_count() + offers.len()) as u32;
         let share = (bytes_max * UNEVEN_FACTOR / stage.tasks.max(1)).min(bytes_max);
-        offers.push(KeyOffer { column: key.column, bytes_max: share });
+        // Several joins may need the same keys.
+        let offer = KeyOffer { column: key.column, bytes_max: share };
+        let position = offers.iter().position(|earlier| *earlier == offer).unwrap_or(offers.len());
+        if position == offers.len() {
+            offers.push(offer);
+        }
+        let partition = (root.output_partitioning().partition_count() + position) as u32;
         let nodes = placement.place_tasks(stage.plan, stage.number, stage.tasks);
         for (scan, column) in &key.readers {
             let source = KeySource {
@@ -122,13 +132,29 @@ impl KeyRoutes {
     }
 }
 
-/// Returns the stage whose whole output a join reads first. Below a limit, that stage might never finish.
-fn find_build_stage(side: &Arc<dyn ExecutionPlan>) -> Option<BuildStage<'_>> {
-    if let Some(merge) = side.downcast_ref::<CoalescePartitionsExec>().filter(|merge| merge.fetch().is_none()) {
-        return find_build_stage(merge.input());
+/// Returns the stage that has all values of a column of a build side, with the column's position there.
+///
+/// The side may be a join itself, whose own build side then has these values and perhaps more. Only a stage that is read
+/// to its end counts: one below a limit or on a probe side might never finish.
+fn find_build_stage(side: &Arc<dyn ExecutionPlan>, column: usize) -> Option<(BuildStage<'_>, usize)> {
+    if side.fetch().is_some() {
+        return None;
+    }
+    if let Some(merge) = side.downcast_ref::<CoalescePartitionsExec>() {
+        return find_build_stage(merge.input(), column);
+    }
+    if let Some(join) = side.downcast_ref::<HashJoinExec>() {
+        let (_, origins) = build_join_schema(&join.left().schema(), &join.right().schema(), join.join_type());
+        let joined = join.projection.as_ref().map_or(Some(column), |projection| projection.get(column).copied())?;
+        let origin = origins.get(joined).filter(|origin| origin.side == JoinSide::Left)?;
+        return find_build_stage(join.left(), origin.index);
+    }
+    if let Some(projection) = side.downcast_ref::<ProjectionExec>() {
+        let copied = projection.expr().get(column)?.expr.downcast_ref::<Column>()?;
+        return find_build_stage(projection.input(), copied.index());
     }
     let stage = side.as_network_boundary()?.input_stage();
-    Some(BuildStage { plan: side.children().pop()?, number: stage.num(), tasks: stage.task_count() })
+    Some((BuildStage { plan: side.children().pop()?, number: stage.num(), tasks: stage.task_count() }, column))
 }
 
 /// Returns the most bytes of keys that a stage may offer, or `None` if they are not worth waiting for.
