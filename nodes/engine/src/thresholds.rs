@@ -28,8 +28,8 @@ pub(crate) const KEYS_PART_MAX: f64 = 0.5;
 /// The same as a part of the rows, where the number of distinct values is unknown: each key may have several rows.
 pub(crate) const KEYS_PART_OF_ROWS_MAX: f64 = 0.05;
 
-/// The same for a set of integers that is sent to an edge that reads files. It looks up one bit for each row, so a set
-/// that leaves out nothing costs little.
+/// The same for the integers of a filtered side, which an edge that reads files gets as a set. It looks up one bit for
+/// each row, so a set that leaves out nothing costs little.
 pub(crate) const SET_PART_OF_ROWS_MAX: f64 = 0.2;
 
 /// Most rows of a sort with a limit that a source is asked to select. It keeps them in memory while it reads, and for

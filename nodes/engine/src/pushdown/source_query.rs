@@ -138,7 +138,9 @@ impl SourceQuery {
         if self.accepts_sets()
             && let Some(set) = keys.set()
         {
-            if !self.is_narrow(base, set.len(), keys.distinct, SET_PART_OF_ROWS_MAX) {
+            // A set that was not collected as one is made of a list, which may have all keys of its table.
+            let part_of_rows = if keys.set.is_some() { SET_PART_OF_ROWS_MAX } else { KEYS_PART_OF_ROWS_MAX };
+            if !self.is_narrow(base, set.len(), keys.distinct, part_of_rows) {
                 return None;
             }
             if let Some(text) = set.text().ok().filter(|text| text.len() <= *bytes_left) {
