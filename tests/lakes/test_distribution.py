@@ -141,6 +141,16 @@ def test_a_list_that_may_vary_is_computed_once(mesh, home):
     assert sum('"things"' in sql for sql in lines["subquery"]) == 1
 
 
+def test_a_list_from_a_database_is_read_once(mesh, database):
+    # The table might be a view that calls `random()`, which no snapshot holds still.
+    database.execute("INSERT INTO lakes.counted VALUES (1)")
+    sql = "SELECT count(*), max(noise), max(share) FROM facts WHERE id NOT IN (SELECT n FROM db.lakes.counted)"
+    assert run(mesh, sql, "streamed")[0][0] == FACTS - 1
+    lines = run(mesh, f"EXPLAIN {sql}", "streamed")
+    assert any(kind.startswith("stage") for kind, *_ in lines)
+    assert sum(kind.startswith("subquery") and '"counted"' in text for kind, text, *_ in lines) == 1
+
+
 def test_wide_rows_that_are_filtered_send_their_keys_to_a_narrow_table(mesh, home):
     few = "SELECT id, noise, noise + 1 AS a, noise + 2 AS b, noise + 3 AS c, skewed, share FROM facts WHERE id < 200000"
     columns = "count(*), max(a + b + c + noise + skewed + kind), sum(share), max(name)"

@@ -23,7 +23,7 @@ use datafusion::{
     logical_expr::{Aggregate, Expr, Filter, Join, LogicalPlan, lit, scalar_subquery, when},
 };
 
-use crate::{catalog::SourceTable, execution::resumable::is_deterministic_node, pushdown::find_capabilities};
+use crate::{catalog::SourceTable, execution::resumable::is_deterministic_node};
 
 pub(super) fn divide_not_in(plan: LogicalPlan) -> Result<LogicalPlan> {
     let rewrite = |node: LogicalPlan| {
@@ -70,7 +70,8 @@ fn can_compute_twice(list: &LogicalPlan) -> Result<bool> {
     Ok(walk != TreeNodeRecursion::Stop)
 }
 
-/// Returns whether all sub-queries of a statement read the same version of a table.
+/// Returns whether all sub-queries of a statement read the same rows of a table. A database's snapshot does not promise
+/// that: the table may be a view that calls `random()`, or belong to a storage engine without transactions.
 fn has_one_version(table: &SourceTable) -> bool {
-    table.table().row_groups.is_some() || find_capabilities(table.source().dialect).holds_snapshots()
+    table.table().row_groups.is_some()
 }
