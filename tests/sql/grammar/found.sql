@@ -194,3 +194,5 @@ SELECT a.id, CASE WHEN 10 / (a.id - 4) < 0 THEN (SELECT count(*) FROM pg.c WHERE
 SELECT sum(x) / 2, extract(epoch FROM date '2024-01-01')::text FROM (SELECT ntile(2) OVER (ORDER BY id) AS x FROM pg.a) s
 SELECT pg_typeof(CASE WHEN true THEN 0 ELSE stddev(id) END)::text, pg_typeof(CASE WHEN true THEN 0 ELSE max(id::real) END)::text FROM pg.a
 SELECT '{"\\x6869", a, NULL}'::bytea[]::text[]::text, length(('{"\\x6869"}'::bytea[])[1]), cardinality('{}'::bytea[])
+SELECT timestamp '2000-01-01' NOT IN (SELECT d FROM (VALUES (date '9999-12-31')) v(d)), timestamp '9999-12-31' IN (SELECT date '9999-12-31'), timestamp '2000-01-01' <> ALL (SELECT date '0001-01-01'), timestamptz '2000-01-01 00:00+00' < ANY (SELECT date '9999-12-31')
+SELECT t FROM (VALUES (timestamp '9999-12-31'), (timestamp '9999-12-31 01:00'), (NULL)) a(t) WHERE t IN (SELECT d FROM (VALUES (date '9999-12-31'), (date '1000-01-01')) v(d) WHERE d <= a.t)

@@ -68,7 +68,12 @@ pub(super) fn compare_whole_part(sides: &mut [&mut Expr; 2], schema: &DFSchema) 
 
 /// Converts the sides of a comparison with dates and times to types that compare correctly.
 pub(super) fn comparable(sides: &mut [&mut Expr], schema: &DFSchema) -> bool {
-    texts_beside(sides, schema) | (alike(sides, schema) || same_unit(sides, schema) || widen_times(sides, schema))
+    texts_beside(sides, schema) | (alike(sides, schema) || align_units(sides, schema))
+}
+
+/// Gives dates and timestamps, or times of day, a common unit. Only their types decide.
+pub(super) fn align_units(sides: &mut [&mut Expr], schema: &DFSchema) -> bool {
+    same_unit(sides, schema) || widen_times(sides, schema)
 }
 
 /// Casts text literals to the time type on the other side. DataFusion would use nanoseconds, which end in 2262.

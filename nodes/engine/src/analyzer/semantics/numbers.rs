@@ -378,8 +378,13 @@ fn round(value: &mut Expr, schema: &DFSchema) -> bool {
 fn column(value: &mut Expr, subquery: &mut Subquery, schema: &DFSchema) -> Result<bool> {
     let Ok(value_type) = value.get_type(schema) else { return Ok(false) };
     let column_type = subquery.subquery.schema().field(0).data_type().clone();
-    if value_type == DataType::Date32 && matches!(column_type, DataType::Timestamp(..)) {
-        *value = cast(std::mem::take(value), column_type);
+    // This stands for the sub-query's column, which the value's schema does not have.
+    let mut listed = cast(lit(ScalarValue::Null), column_type.clone());
+    if dates::align_units(&mut [value, &mut listed], schema) {
+        let common = listed.get_type(schema)?;
+        if common != column_type {
+            convert_list(subquery, |column| cast(column, common.clone()))?;
+        }
         return Ok(true);
     }
     let is_exact = is_decimal(&value_type) || value_type.is_integer();
@@ -388,11 +393,20 @@ fn column(value: &mut Expr, subquery: &mut Subquery, schema: &DFSchema) -> Resul
         return Ok(true);
     }
     if value_type.is_floating() && is_decimal(&column_type) {
-        let plan = convert_decimals(Arc::clone(&subquery.subquery), |_, column, _| Some(double(column)))?;
-        subquery.subquery = Arc::new(plan);
+        convert_list(subquery, double)?;
         return Ok(true);
     }
     Ok(false)
+}
+
+/// Converts the only column of a sub-query.
+fn convert_list(subquery: &mut Subquery, convert: impl FnOnce(Expr) -> Expr) -> Result<()> {
+    let column = Column::from(subquery.subquery.schema().qualified_field(0));
+    let name = column.name.clone();
+    let converted = convert(Expr::Column(column)).alias(name);
+    subquery.subquery =
+        Arc::new(LogicalPlanBuilder::from(Arc::clone(&subquery.subquery)).project([converted])?.build()?);
+    Ok(())
 }
 
 /// Converts the decimal columns of a plan. `convert` gets the position, the column and its type.
