@@ -94,6 +94,12 @@ class TestChanges:
         disk.put("changing", {"fresh.csv": b"n\n4\n"})
         assert mesh.column("SELECT n FROM changing.fresh") == [4]
 
+    def test_new_tables_of_several_sources_are_known_at_once(self, mesh, disk):
+        with mesh.declare(disk.source("twin", "files", "changing")):
+            assert mesh.column("SELECT count(*) > 0 FROM twin.added") == [True]
+            disk.put("changing", {"twice.csv": b"n\n4\n"})
+            assert mesh.column("SELECT n FROM changing.twice JOIN twin.twice USING (n)") == [4]
+
     def test_a_removed_table_is_an_error(self, mesh, disk):
         assert mesh.column("SELECT sum(n) FROM changing.removed") == [1]
         (disk.root / "changing/removed/1.csv").unlink()

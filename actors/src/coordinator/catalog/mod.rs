@@ -119,10 +119,11 @@ impl CatalogHandle {
         }
     }
 
-    /// Lists the tables of folders and lakes again, since each new file may be one. Returns whether there are any.
-    async fn look_for_files(&self, may_help: impl Fn(&SourceName) -> bool) -> bool {
+    /// Lists the tables of folders and lakes again, since each new file may be one. Returns these sources.
+    async fn look_for_files(&self, may_help: impl Fn(&SourceName) -> bool) -> Vec<SourceName> {
         let state = self.ctx.mesh.state();
-        let is_wanted = |name: &SourceName| may_help(name) && has_files(&state, name);
+        let is_wanted = |name: &&SourceName| may_help(name) && has_files(&state, name);
+        let wanted: Vec<SourceName> = state.sources.keys().filter(is_wanted).cloned().collect();
         let look = async |source: &SourceName| {
             let is_first = self.view().is_first_read(source);
             let mut views = self.views.clone();
@@ -133,7 +134,8 @@ impl CatalogHandle {
                 self.renew(source.clone()).await;
             }
         };
-        !futures::future::join_all(state.sources.keys().filter(|name| is_wanted(name)).map(look)).await.is_empty()
+        futures::future::join_all(wanted.iter().map(look)).await;
+        wanted
     }
 
     /// Ends the back-off of a source whose schema could not be read.
@@ -196,7 +198,7 @@ impl CatalogHandle {
         let state = self.ctx.mesh.state();
         let concerns = |source: &SourceName| !is_foreign(&state, source, &session.principal, statement.text());
         let mut view = settled(&mut views, state.epoch, concerns).await;
-        let error =
+        let mut error =
             match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement), nested).await {
                 Ok(references) => return Ok(references),
                 Err(error) if !may_be_helped(&error) => return Err(error),
@@ -204,19 +206,23 @@ impl CatalogHandle {
             };
         // The source may just have been declared on another node. Without a leader this is impossible.
         let _ = timeout(CATCH_UP_MAX, self.ctx.mesh.catch_up()).await;
-        // An error names only the first of the sources that are still being read.
-        let only = error.source.as_ref().filter(|source| !view.pending.contains(*source));
-        let error = match self.look_for_files(|name| concerns(name) && only.is_none_or(|only| only == name)).await {
-            false => error,
-            true => {
-                view = views.borrow_and_update().clone().keep_unavailable(concerns);
-                match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement), nested).await
-                {
-                    Err(error) if may_be_helped(&error) => error,
-                    outcome => return outcome,
-                }
+        // An error names one source, and the statement may name new files in several. Each is listed at most once.
+        let mut listed: Vec<SourceName> = Vec::new();
+        loop {
+            // An error names only the first of the sources that are still being read.
+            let only = error.source.as_ref().filter(|source| !view.pending.contains(*source));
+            let is_named = |name: &SourceName| only.is_none_or(|only| only == name);
+            let found = self.look_for_files(|name| concerns(name) && is_named(name) && !listed.contains(name)).await;
+            if found.is_empty() {
+                break;
             }
-        };
+            listed.extend(found);
+            view = views.borrow_and_update().clone().keep_unavailable(concerns);
+            match known::references(&self.ctx, session, statement, view.choose_catalog(&**statement), nested).await {
+                Err(next) if may_be_helped(&next) => error = next,
+                outcome => return outcome,
+            }
+        }
         if view.is_complete() && view.epoch == Some(self.ctx.mesh.state().epoch) {
             return Err(error);
         }
