@@ -6,12 +6,14 @@
 //!
 //! `meter` counts and interrupts work on the syntax tree, `stop` ends the work of a cancelled statement, `cost` models
 //! the derivation of types, `stack` provides enough stack, and `memory` has the budgets of node and query.
+//! `siblings` limits how long a scan keeps its thread.
 //!
 //! INVARIANT: every operation on a tree that has passed the limits fits into [`stack::NEEDED_BYTES`] of stack.
 
 pub(crate) mod cost;
 pub(crate) mod memory;
 mod meter;
+mod siblings;
 mod stack;
 pub mod stop;
 

@@ -39,6 +39,7 @@ use futures::{Stream, StreamExt};
 use greylag_ports::stop::{self, Stop};
 use greylag_protocol::MeshError;
 
+use super::siblings::make_way;
 use crate::error::external;
 
 /// The message for a panic in an operator without inputs. Decoders panic on some damaged files.
@@ -162,7 +163,10 @@ impl ExecutionPlan for StoppableExec {
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let inner = self.stop.within(|| self.inner.execute(partition, context))?;
-        let panicked = if self.children().is_empty() { SCAN_PANICKED } else { "an operator panicked" };
+        let is_leaf = self.children().is_empty();
+        let panicked = if is_leaf { SCAN_PANICKED } else { "an operator panicked" };
+        let has_siblings = self.properties().output_partitioning().partition_count() > 1;
+        let inner = if is_leaf && has_siblings { make_way(inner) } else { inner };
         Ok(Box::pin(StoppableStream { inner, stop: self.stop.clone(), ended: false, panicked }))
     }
 }
