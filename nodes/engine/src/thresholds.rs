@@ -32,6 +32,10 @@ pub(crate) const KEYS_PART_OF_ROWS_MAX: f64 = 0.05;
 /// each row, so a set that leaves out nothing costs little.
 pub(crate) const SET_PART_OF_ROWS_MAX: f64 = 0.2;
 
+/// A scan of Parquet files checks the keys of joins first if they keep at most this part of the rows. Skipping short runs
+/// of rows takes longer than decoding them: with a tenth of the keys, a scan took up to half as long again.
+pub const RARE_KEYS_PART_MAX: f64 = 1.0 / 64.0;
+
 /// Most rows of a sort with a limit that a source is asked to select. It keeps them in memory while it reads, and for
 /// many rows that takes longer than sorting all of them here: out of 6 million, 1,000 rows take a third of the time of
 /// that sort, and 10,000 as long.

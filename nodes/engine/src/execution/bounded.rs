@@ -254,7 +254,7 @@ impl ExecutionPlan for BoundedExec {
 }
 
 /// Combines batches up to this number of rows, or fewer if the rows are wide.
-fn gather(input: SendableRecordBatchStream, rows: usize) -> SendableRecordBatchStream {
+pub(super) fn gather(input: SendableRecordBatchStream, rows: usize) -> SendableRecordBatchStream {
     let schema = input.schema();
     // A batch that is more than half full is passed on without a copy.
     let coalescer = BatchCoalescer::new(input.schema(), rows).with_biggest_coalesce_batch_size(Some(rows / 2));

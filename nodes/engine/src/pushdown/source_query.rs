@@ -182,7 +182,7 @@ impl SourceQuery {
         let range = base.range.map(count_range);
         let distinct = base.distinct.or(all);
         let of_values = distinct.or(range).map(|distinct| distinct as f64 * KEYS_PART_MAX);
-        let of_rows = self.rows.filter(|_| distinct.is_none()).map(|rows| rows * part_of_rows);
+        let of_rows = if distinct.is_none() { self.rows.map(|rows| rows * part_of_rows) } else { None };
         [of_values, of_rows].into_iter().flatten().all(|most| keys as f64 <= most)
     }
 }

@@ -17,7 +17,7 @@ use datafusion::{
 };
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::reader::ChargedReaders;
+use super::{late_columns::Filtering, reader::ChargedReaders};
 
 /// Files of one scan. Up to here it is worth its memory: the optimizer sees no statistics of a chain.
 pub(super) const SCAN_FILES_MAX: usize = 16_384;
@@ -29,7 +29,7 @@ pub(super) struct ChainedScan {
     pub table: SchemaRef,
     pub columns: Vec<usize>,
     pub condition: Arc<dyn PhysicalExpr>,
-    pub filters_first: bool,
+    pub filtering: Filtering,
 }
 
 impl ChainedScan {
@@ -43,7 +43,7 @@ impl ChainedScan {
 
     fn open(&self, files: &[PartitionedFile], context: &Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let condition = Some(self.condition.clone());
-        let config = self.readers.clone().configure_scan(self.table.clone().into(), self.filters_first, condition);
+        let config = self.readers.clone().configure_scan(self.table.clone().into(), self.filtering, condition);
         let config = config.with_file_group(FileGroup::new(files.to_vec()));
         config.with_projection_indices(Some(self.columns.clone()))?.build().open(0, context.clone())
     }

@@ -9,16 +9,23 @@ use datafusion::{
     common::Statistics,
     logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, Sort, TableScan},
 };
-use greylag_engine::{SearchedKeys, number, session::files::is_join_key};
+use greylag_engine::{SearchedKeys, number, session::files::is_join_key, thresholds::RARE_KEYS_PART_MAX};
 
 use crate::footprint::Footprint;
 
 /// Columns are decoded after the conditions only if they take at least `1 / LATE_PART_MIN` of the bytes that these read.
 const LATE_PART_MIN: u64 = 2;
 
-/// The keys of joins are checked first if they keep at most this part of the rows. Skipping short runs of rows takes
-/// longer than decoding them: with a tenth of the keys, a scan took up to half as long again.
-const KEYED_PART_MAX: f64 = 1.0 / 64.0;
+/// When a scan checks its conditions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Filtering {
+    /// The conditions only skip row groups and pages, and a filter above the scan checks the rows.
+    AfterDecoding,
+    /// Those that read the fewest bytes come first, and each next one decodes only the rows that remain.
+    CheapestFirst,
+    /// The same in the order in which they are given.
+    InOrder,
+}
 
 /// The columns by which a sub-query sorts its one table, of which it keeps only the first rows. The sort tells the scan
 /// its last key so far. Scans find this among the extensions of their configuration.
@@ -75,18 +82,25 @@ pub(super) fn should_filter_first(
     }
 }
 
-/// Returns whether the keys of joins keep few rows of a table. Those of a column with an unknown range count as rare.
-pub(super) fn has_rare_keys(conditions: &[Expr], table: &Schema, statistics: &Statistics) -> bool {
-    let estimate_part = |condition: &Expr| {
+/// Moves the keys of joins before the other conditions if they keep few rows of a table, and returns whether they do.
+/// The rarest come first. Keys of a column with an unknown range count as rare.
+pub(super) fn put_rare_keys_first(conditions: &mut [Expr], table: &Schema, statistics: &Statistics) -> bool {
+    let estimate_keys = |condition: &Expr| {
         let (column, keys) = SearchedKeys::of_condition(condition)?;
         let known = statistics.column_statistics.get(table.index_of(&column.name).ok()?)?;
         let least = number(known.min_value.get_value()?)?;
         let greatest = number(known.max_value.get_value()?)?;
         Some(keys.estimate_part(&(least..=greatest)))
     };
-    let is_keyed = |condition: &&Expr| matches!(condition, Expr::ScalarFunction(call) if is_join_key(&call.func));
-    let parts = conditions.iter().filter(is_keyed).map(|condition| estimate_part(condition).unwrap_or(0.0));
-    parts.product::<f64>() <= KEYED_PART_MAX
+    let estimate_part = |condition: &Expr| match condition {
+        Expr::ScalarFunction(call) if is_join_key(&call.func) => estimate_keys(condition).unwrap_or(0.0),
+        _ => 1.0,
+    };
+    let are_rare = conditions.iter().map(estimate_part).product::<f64>() <= RARE_KEYS_PART_MAX;
+    if are_rare {
+        conditions.sort_by(|one, other| estimate_part(one).total_cmp(&estimate_part(other)));
+    }
+    are_rare
 }
 
 /// Whether a condition is one that most rows of a table do not meet: a number or a day.

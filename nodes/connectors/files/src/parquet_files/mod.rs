@@ -50,7 +50,7 @@ use greylag_protocol::messages::edge::TablePart;
 
 use self::{
     chained::{ChainedScan, SCAN_FILES_MAX},
-    late_columns::{has_rare_keys, should_filter_first},
+    late_columns::{Filtering, put_rare_keys_first, should_filter_first},
     reader::ChargedReaders,
     sample::Sample,
     selective::{SelectiveScan, TableCache},
@@ -226,10 +226,15 @@ impl TableProvider for ParquetTable {
             decoding: usize::try_from(held.decoding).unwrap_or(usize::MAX),
             batch_rows: batch_rows.min(state.config().batch_size()),
         };
-        let filters = &self.drop_float_conditions(filters);
+        let filters = &mut self.drop_float_conditions(filters);
+        let filtering = if put_rare_keys_first(filters, &self.schema, &statistics) {
+            Filtering::InOrder
+        } else if should_filter_first(state, &output, filters, self.footprint.as_ref()) {
+            Filtering::CheapestFirst
+        } else {
+            Filtering::AfterDecoding
+        };
         let keys = list_keys(&output, filters);
-        let filters_first = has_rare_keys(filters, &self.schema, &statistics)
-            || should_filter_first(state, &output, filters, self.footprint.as_ref());
         let table = self.schema.clone();
         if has_deletes || !keys.is_empty() {
             let scan = SelectiveScan {
@@ -239,7 +244,7 @@ impl TableProvider for ParquetTable {
                 condition: join_conditions(state, &table, filters)?,
                 table,
                 keys,
-                filters_first,
+                filtering,
                 readers,
                 cache: self.cache.clone(),
             };
@@ -247,13 +252,13 @@ impl TableProvider for ParquetTable {
         }
         if files.len() > SCAN_FILES_MAX {
             let condition = join_conditions(state, &table, filters)?;
-            return ChainedScan { readers, table, columns, condition, filters_first }.plan(&files, partitions);
+            return ChainedScan { readers, table, columns, condition, filtering }.plan(&files, partitions);
         }
         if state.config().options().execution.enable_file_stream_work_stealing {
             files = parts::cut_morsels(files, partitions);
         }
         let config = readers
-            .configure_scan(table.into(), filters_first, None)
+            .configure_scan(table.into(), filtering, None)
             .with_file_groups(FileGroup::new(files).split_files(partitions))
             .with_statistics(statistics)
             .with_projection_indices(projection.cloned())?

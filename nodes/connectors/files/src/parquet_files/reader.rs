@@ -35,6 +35,7 @@ use parquet::{
 use super::{
     adapter::ConformingFactory,
     file::{Batches, ColumnReader, Columns, ParquetFile, RowGroup},
+    late_columns::Filtering,
     mapping::{Mapping, is_unmapped},
     sample::Sample,
 };
@@ -75,17 +76,17 @@ pub(crate) struct ChargedReaders {
 }
 
 impl ChargedReaders {
-    /// DataFusion's scan with these readers. With `filters_first`, other columns are read only for rows that match.
+    /// Configures DataFusion's scan with these readers.
     pub(crate) fn configure_scan(
         self,
         schema: TableSchema,
-        filters_first: bool,
+        filtering: Filtering,
         condition: Option<Arc<dyn PhysicalExpr>>,
     ) -> FileScanConfigBuilder {
         let mut options = ParquetFormat::default().with_force_view_types(false).options().clone();
         options.global.coerce_int96 = Some(INT96_UNIT.to_owned());
-        options.global.pushdown_filters = filters_first;
-        options.global.reorder_filters = true;
+        options.global.pushdown_filters = filtering != Filtering::AfterDecoding;
+        options.global.reorder_filters = filtering != Filtering::InOrder;
         let adapters = Arc::new(ConformingFactory(self.mapping.clone()));
         let batch_rows = self.batch_rows;
         let mut source = ParquetSource::new(schema)
@@ -121,8 +122,8 @@ impl ColumnReader for ScanReaders {
             file = file.with_extension(access);
         }
         let readers = ChargedReaders { mapping: Some(columns.mapping.clone()), ..self.readers.clone() };
-        let config = readers.configure_scan(columns.schema.clone().into(), false, None).with_file(file).build();
-        Ok(config.open(0, self.task.clone())?.boxed())
+        let scan = readers.configure_scan(columns.schema.clone().into(), Filtering::AfterDecoding, None);
+        Ok(scan.with_file(file).build().open(0, self.task.clone())?.boxed())
     }
 
     async fn count_leaves(&self, file: &ParquetFile, columns: &Columns) -> Result<usize> {

@@ -16,6 +16,7 @@ use datafusion::{
 };
 use futures::{StreamExt, future, stream};
 use parking_lot::Mutex;
+use tokio::sync::SetOnce;
 
 use crate::{
     display_as_name,
@@ -131,7 +132,11 @@ impl Collected {
 
 /// The keys of one column of a join's build side.
 #[derive(Debug)]
-pub(super) struct BuildKeys(Mutex<Seen>);
+pub(super) struct BuildKeys {
+    seen: Mutex<Seen>,
+    /// This is set once all rows have passed.
+    complete: SetOnce<()>,
+}
 
 #[derive(Debug)]
 struct Seen {
@@ -142,17 +147,32 @@ struct Seen {
 }
 
 impl BuildKeys {
+    fn new(partitions: usize) -> Self {
+        Self { seen: Mutex::new(Seen { partitions, keys: Some(Collected::default()) }), complete: SetOnce::new() }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.complete.initialized()
+    }
+
+    pub(super) async fn wait_until_complete(&self) {
+        self.complete.wait().await;
+    }
+
     /// All keys, once all rows have passed.
     pub(super) fn set(&self) -> Option<KeySet> {
-        let seen = self.0.lock();
+        let seen = self.seen.lock();
         seen.keys.as_ref().filter(|_| seen.partitions == 0)?.make_set()
     }
 
     fn end(&self, keys: Option<Collected>) {
-        let mut seen = self.0.lock();
+        let mut seen = self.seen.lock();
         seen.partitions = seen.partitions.saturating_sub(1);
         let all = seen.keys.take().zip(keys);
         seen.keys = all.and_then(|(mut all, keys)| all.add_all(&keys).then_some(all));
+        if seen.partitions == 0 {
+            let _ = self.complete.set(());
+        }
     }
 }
 
@@ -184,7 +204,7 @@ impl BuildKeysExec {
     /// Remembers an integer column.
     pub(super) fn remember(&mut self, key: &Arc<dyn PhysicalExpr>) -> Arc<BuildKeys> {
         let partitions = self.input.output_partitioning().partition_count();
-        let seen = Arc::new(BuildKeys(Mutex::new(Seen { partitions, keys: Some(Collected::default()) })));
+        let seen = Arc::new(BuildKeys::new(partitions));
         self.columns.push(SeenColumn { key: Arc::clone(key), seen: Arc::clone(&seen) });
         seen
     }
@@ -276,7 +296,7 @@ mod tests {
     use super::*;
 
     fn seen(parts: &[&[i64]]) -> Option<KeySet> {
-        let seen = BuildKeys(Mutex::new(Seen { partitions: parts.len(), keys: Some(Collected::default()) }));
+        let seen = BuildKeys::new(parts.len());
         for part in parts {
             assert_eq!(seen.set(), None, "not all rows have passed");
             let mut bits = Collected::default();

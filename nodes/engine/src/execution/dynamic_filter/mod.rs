@@ -6,16 +6,24 @@
 //! opened, and `pushdown::SourceQuery` adds them to its SQL. Edges that read files get more keys, in the compact form
 //! of `functions::key_set`; `build_keys` collects them. `received` reads the keys of a join in another stage.
 //!
-//! DataFusion has such filters too, but finds their columns by name, which is wrong when both tables have an `id`. This
-//! module follows columns by position. Keys pass no row filter that the source does not check itself.
+//! An edge that joins files itself passes integer keys to its own scans: `within_edge` finds these, and `keyed_scan`
+//! and `remnants` drop the rows without one of the `join_keys`.
+//!
+//! DataFusion has such filters too, but finds their columns by name, which is wrong when both tables have an `id`.
+//! `lineage` follows columns by position. Keys pass no row filter that the source does not check itself.
 //!
 //! INVARIANT: a source may return rows that do not match, since the join checks every row. It must return all rows that
 //! do.
 
 mod attach;
 mod build_keys;
+mod join_keys;
+mod keyed_scan;
+mod lineage;
 mod received;
+mod remnants;
 mod required;
+mod within_edge;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,8 +32,10 @@ use datafusion::{common::Result, physical_expr::expressions::DynamicFilterPhysic
 use self::build_keys::BuildKeys;
 pub(crate) use attach::{JoinKey, attach, list_join_keys, origins, selects};
 pub(crate) use build_keys::is_integer;
+pub(crate) use lineage::find_joined_column;
 pub(crate) use received::{RemoteKeys, summarize_keys};
 pub(crate) use required::Required;
+pub(crate) use within_edge::attach_within_edge;
 
 /// What a join will require of the rows of one sub-query.
 #[derive(Debug, Clone)]

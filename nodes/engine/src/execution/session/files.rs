@@ -33,7 +33,7 @@ use crate::{
         memory::{self, ChargeConstants},
     },
     error::mesh_error,
-    execution::{bounded, session},
+    execution::{bounded, dynamic_filter::attach_within_edge, session},
     functions::{
         WithFunctions,
         key_set::{self, is_ours},
@@ -106,7 +106,7 @@ impl QueryPlanner for FilesPlanner {
         let plan = mark_computed_lists(plan)?;
         let plan = memory::charge(memory::plain(plan)?, &Account::run(&self.memory))?;
         let physical = DefaultPhysicalPlanner::default().create_physical_plan(&plan, session).await?;
-        bounded::bounded(physical, &self.memory)
+        bounded::bounded(attach_within_edge(physical)?, &self.memory)
     }
 }
 

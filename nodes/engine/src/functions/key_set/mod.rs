@@ -6,20 +6,22 @@ mod lifted;
 use std::{hash::Hash, ops::RangeInclusive, sync::Arc};
 
 use arrow::{
-    array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array},
+    array::{Array, AsArray, BooleanArray},
     buffer::BooleanBuffer,
     compute::cast,
-    datatypes::{DataType, Int64Type},
+    datatypes::{DataType, Field, Int32Type, Int64Type},
     util::{bit_chunk_iterator::UnalignedBitChunk, bit_iterator::BitIndexIterator},
 };
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use datafusion::{
     common::{Column, HashSet, Result, ScalarValue, exec_err, plan_err},
+    execution::TaskContext,
     logical_expr::{
         BinaryExpr, ColumnarValue, Expr, Operator, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
         expr::ScalarFunction,
         simplify::{ExprSimplifyResult, SimplifyContext},
     },
+    physical_expr::{PhysicalExpr, ScalarFunctionExpr},
 };
 use greylag_protocol::{frame::REQUEST_BYTES_MAX, wire};
 use serde::{Deserialize, Serialize};
@@ -165,7 +167,7 @@ impl SearchedKeys {
                 Some((left.try_as_col()?, Arc::new(Self::of(vec![number(right.as_literal()?)?]))))
             }
             Expr::ScalarFunction(call) => {
-                let (_, keys) = call.func.inner().downcast_ref::<IsJoinKey>()?.keys.as_ref()?;
+                let keys = call.func.inner().downcast_ref::<IsJoinKey>()?.keys.as_ref()?;
                 Some((call.args.first()?.try_as_col()?, Arc::clone(keys)))
             }
             _ => None,
@@ -217,8 +219,25 @@ impl SearchedKeys {
         }
     }
 
-    fn contains(&self, values: &Int64Array) -> BooleanArray {
-        BooleanArray::new(self.find(values.values(), |value| value), values.nulls().cloned())
+    /// Returns for each integer or date whether it is one of the keys, and NULL for NULL.
+    pub(crate) fn contains(&self, values: &dyn Array) -> Result<BooleanArray> {
+        let found = match values.as_primitive_opt::<Int32Type>() {
+            Some(narrow) => self.find(narrow.values(), i64::from),
+            None => self.find(cast(values, &DataType::Int64)?.as_primitive::<Int64Type>().values(), |value| value),
+        };
+        Ok(BooleanArray::new(found, values.logical_nulls()))
+    }
+
+    /// Returns the condition that a column has one of these keys.
+    pub(crate) fn make_condition(
+        self: &Arc<Self>,
+        column: Arc<dyn PhysicalExpr>,
+        context: &TaskContext,
+    ) -> Arc<dyn PhysicalExpr> {
+        let function = Arc::new(make_function(None, Some(Arc::clone(self))));
+        let result = Arc::new(Field::new(FUNCTION, DataType::Boolean, true));
+        let options = Arc::clone(context.session_config().options());
+        Arc::new(ScalarFunctionExpr::new(FUNCTION, function, vec![column], result, options))
     }
 }
 
@@ -226,19 +245,17 @@ impl SearchedKeys {
 #[derive(Debug, Clone)]
 struct IsJoinKey {
     signature: Signature,
-    /// The literal, and its keys.
-    keys: Option<(Arc<str>, Arc<SearchedKeys>)>,
-}
-
-impl IsJoinKey {
-    fn get_literal(&self) -> Option<&Arc<str>> {
-        self.keys.as_ref().map(|(literal, _)| literal)
-    }
+    /// The keys of an edge's own join come from no literal.
+    literal: Option<Arc<str>>,
+    keys: Option<Arc<SearchedKeys>>,
 }
 
 impl PartialEq for IsJoinKey {
     fn eq(&self, other: &Self) -> bool {
-        self.get_literal() == other.get_literal()
+        match (&self.literal, &other.literal) {
+            (Some(own), Some(other)) => own == other,
+            _ => self.keys.as_ref().map(Arc::as_ptr) == other.keys.as_ref().map(Arc::as_ptr),
+        }
     }
 }
 
@@ -247,7 +264,7 @@ impl Eq for IsJoinKey {}
 impl Hash for IsJoinKey {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         // Optimiser rules hash each expression several times, and the keys may have a megabyte.
-        self.keys.as_ref().map(|(_, searched)| &searched.range).hash(state);
+        self.keys.as_ref().map(|searched| &searched.range).hash(state);
     }
 }
 
@@ -257,17 +274,17 @@ pub fn key_condition(column: &str, keys: &[i64]) -> greylag_protocol::Result<Str
 }
 
 pub(crate) fn function() -> ScalarUDF {
-    make_function(None)
+    make_function(None, None)
 }
 
-fn make_function(keys: Option<(Arc<str>, Arc<SearchedKeys>)>) -> ScalarUDF {
-    ScalarUDF::new_from_impl(IsJoinKey { signature: Signature::variadic_any(Volatility::Immutable), keys })
+fn make_function(literal: Option<Arc<str>>, keys: Option<Arc<SearchedKeys>>) -> ScalarUDF {
+    ScalarUDF::new_from_impl(IsJoinKey { signature: Signature::variadic_any(Volatility::Immutable), literal, keys })
 }
 
 /// Returns the call that checks a column against the keys in a literal.
 fn call_with_keys(column: &Expr, literal: &str) -> Result<Expr> {
     let searched = Arc::new(SearchedKeys::from(&KeySet::parse(literal)?));
-    let func = Arc::new(make_function(Some((literal.into(), searched))));
+    let func = Arc::new(make_function(Some(literal.into()), Some(searched)));
     Ok(Expr::ScalarFunction(ScalarFunction { func, args: vec![column.clone()] }))
 }
 
@@ -298,17 +315,19 @@ impl ScalarUDFImpl for IsJoinKey {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let (Some((_, keys)), [column]) = (&self.keys, &args.args[..]) else {
+        let (Some(keys), [column]) = (&self.keys, &args.args[..]) else {
             return exec_err!("`{FUNCTION}` needs a column and a literal");
         };
-        let column: ArrayRef = cast(&column.to_array(args.number_rows)?, &DataType::Int64)?;
-        Ok(ColumnarValue::Array(Arc::new(keys.contains(column.as_primitive::<Int64Type>()))))
+        let column = column.to_array(args.number_rows)?;
+        Ok(ColumnarValue::Array(Arc::new(keys.contains(&column)?)))
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use arrow::array::Int64Array;
+
     use super::*;
 
     #[test]
@@ -322,7 +341,7 @@ mod tests {
             assert_eq!(read, set);
             let around = keys.iter().flat_map(|key| [key.saturating_sub(1), *key, key.saturating_add(1)]);
             let values: Int64Array = around.map(Some).chain([None]).collect();
-            let found = SearchedKeys::from(&read).contains(&values);
+            let found = SearchedKeys::from(&read).contains(&values).unwrap();
             for row in 0..values.len() - 1 {
                 assert_eq!(found.value(row), keys.contains(&values.value(row)), "{}", values.value(row));
             }

@@ -40,7 +40,7 @@ fn can_spill(join: &NestedLoopJoinExec) -> Result<bool> {
     let tracks_matches = matches!(join.join_type(), Left | LeftSemi | LeftAnti | LeftMark | Full);
     let is_partitioned = join.right().output_partitioning().partition_count() > 1;
     let has_operator = |names: &[&str]| join.left().exists(|node| Ok(names.contains(&node.name())));
-    let has_stale_filter = has_operator(&FILTERING)? && has_operator(&["DataSourceExec"])?;
+    let has_stale_filter = has_operator(&FILTERING)? && has_operator(&["DataSourceExec", "KeyedScanExec"])?;
     Ok(!(tracks_matches && is_partitioned || has_stale_filter))
 }
 

@@ -42,6 +42,7 @@ use super::{
 };
 use crate::parquet_files::{
     file::{Batches, ParquetFile},
+    late_columns::Filtering,
     reader::{ChargedReaders, ScanReaders},
 };
 
@@ -62,8 +63,7 @@ pub(crate) struct SelectiveScan {
     pub keys: Vec<(usize, Arc<SearchedKeys>)>,
     /// All conditions, over the columns of `table`.
     pub condition: Arc<dyn PhysicalExpr>,
-    /// See [`ChargedReaders::configure_scan`].
-    pub filters_first: bool,
+    pub filtering: Filtering,
     pub readers: ChargedReaders,
     pub cache: Arc<TableCache>,
     pub caches_columns: bool,
@@ -245,7 +245,7 @@ impl OpenFile {
     ) -> Result<Batches> {
         let readers = ChargedReaders { footer: Some(self.footer.clone()), batch_rows, ..self.scan.readers.clone() };
         let config = readers
-            .configure_scan(schema, self.scan.filters_first, condition)
+            .configure_scan(schema, self.scan.filtering, condition)
             .with_file(self.file.clone().with_extension(access))
             .with_projection_indices(Some(columns))?
             .build();

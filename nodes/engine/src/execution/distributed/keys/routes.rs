@@ -10,9 +10,7 @@ use datafusion::{
     common::{JoinSide, Result},
     physical_expr::expressions::Column,
     physical_plan::{
-        ExecutionPlan, ExecutionPlanProperties,
-        coalesce_partitions::CoalescePartitionsExec,
-        joins::{HashJoinExec, utils::build_join_schema},
+        ExecutionPlan, ExecutionPlanProperties, coalesce_partitions::CoalescePartitionsExec, joins::HashJoinExec,
         projection::ProjectionExec,
     },
 };
@@ -26,7 +24,7 @@ use super::super::{
 };
 use crate::{
     execution::{
-        dynamic_filter::{JoinKey, is_integer, list_join_keys, selects},
+        dynamic_filter::{JoinKey, find_joined_column, is_integer, list_join_keys, selects},
         edge_scan::EdgeScanExec,
         operators::list_operators,
     },
@@ -144,9 +142,7 @@ fn find_build_stage(side: &Arc<dyn ExecutionPlan>, column: usize) -> Option<(Bui
         return find_build_stage(merge.input(), column);
     }
     if let Some(join) = side.downcast_ref::<HashJoinExec>() {
-        let (_, origins) = build_join_schema(&join.left().schema(), &join.right().schema(), join.join_type());
-        let joined = join.projection.as_ref().map_or(Some(column), |projection| projection.get(column).copied())?;
-        let origin = origins.get(joined).filter(|origin| origin.side == JoinSide::Left)?;
+        let origin = find_joined_column(join, column).filter(|origin| origin.side == JoinSide::Left)?;
         return find_build_stage(join.left(), origin.index);
     }
     if let Some(projection) = side.downcast_ref::<ProjectionExec>() {
