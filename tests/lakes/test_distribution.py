@@ -91,6 +91,16 @@ def test_many_keys_that_are_far_apart_reach_the_source(mesh, home, output, key):
     assert count_read_rows(lines) == 2 * 120_000
 
 
+@pytest.mark.parametrize("output", ["streamed", "kept"])
+def test_groups_that_a_having_keeps_send_their_keys(mesh, home, output):
+    sums = "sum(noise) AS a, sum(noise2) AS b, sum(noise3) AS c"
+    groups = f"SELECT id, {sums} FROM facts GROUP BY id HAVING sum(share) > 0.985"
+    columns = "count(*), max(a + b + c + f.noise + f.noise2 + f.noise3 + f.noise4)"
+    lines = analyze(mesh, home, f"SELECT {columns} FROM facts f JOIN ({groups}) g ON f.id = g.id", output)
+    assert sum("mode=Partitioned" in stage for stage in lines["stage"]) == 1
+    assert count_read_rows(lines) == FACTS + FACTS // 100
+
+
 def test_keys_that_do_not_fit_into_a_sub_query_are_left_out(mesh, home):
     # The keys of each column take more than 1 MiB.
     equal = " AND ".join(f"b.{name} = a.{name}" for name in ["noise", *MORE_NOISE])

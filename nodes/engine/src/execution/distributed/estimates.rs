@@ -10,6 +10,7 @@ use datafusion::{
         ExecutionPlan, ExecutionPlanProperties,
         aggregates::{AggregateExec, AggregateMode},
         execution_plan::CardinalityEffect,
+        filter::FilterExec,
         joins::HashJoinExec,
         statistics::{StatisticsArgs, StatisticsContext},
     },
@@ -80,13 +81,32 @@ pub(super) fn estimate_probe_rows(
 
 /// Returns whether edges that read the files of a join's probe side get its keys as a set.
 pub(super) fn narrows_probe_side(join: &HashJoinExec) -> Result<bool> {
+    let has_set = selects(join.left()) && has_set_readers(join);
+    Ok(has_set && estimate_rows(join.left())?.is_some_and(|rows| rows <= STAGE_KEYS_MAX))
+}
+
+/// Returns whether a join has an integer key that an edge of its probe side accepts as a set.
+pub(super) fn has_set_readers(join: &HashJoinExec) -> bool {
     let schema = join.left().schema();
     let is_set = |key: &JoinKey<'_>| {
         is_integer(schema.field(key.column).data_type())
             && key.readers.iter().any(|(scan, _)| scan.query.accepts_sets())
     };
-    let has_set = selects(join.left()) && list_join_keys(join).iter().any(is_set);
-    Ok(has_set && estimate_rows(join.left())?.is_some_and(|rows| rows <= STAGE_KEYS_MAX))
+    list_join_keys(join).iter().any(is_set)
+}
+
+/// Returns whether an operator's rows are the groups that a `HAVING` keeps. Statistics say nothing about their number.
+pub(super) fn filters_groups(node: &Arc<dyn ExecutionPlan>) -> bool {
+    let mut is_filtered = false;
+    let mut below = node;
+    while let [input] = below.children()[..] {
+        if below.is::<AggregateExec>() {
+            return is_filtered;
+        }
+        is_filtered |= below.is::<FilterExec>();
+        below = input;
+    }
+    false
 }
 
 /// Returns the estimated rows of the input of a final grouping. DataFusion mostly expects a group for each row, although

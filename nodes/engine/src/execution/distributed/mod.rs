@@ -8,7 +8,7 @@
 //! | `staged` | the operator that stands for a part of the plan that workers can run |
 //! | `stages`, `placement`, `turns` | have the library cut such a part for the workers of one run, and place its tasks |
 //! | `estimates` | tells how much passes between stages |
-//! | `broadcasts`, `build_sides` | change the joins that would send more than they need to |
+//! | `broadcasts`, `build_sides`, `selected_groups` | change the joins that would send more than they need to |
 //! | `codec`, `fields`, `trial` | encode a task, and prove that it decodes to the same operators |
 //! | `channel` | connects the library with our streams, for stages that all run at once |
 //! | `kept`, `repeatable` | do so for stages that keep their output, and tell which tasks can run again unnoticed |
@@ -35,6 +35,7 @@ mod not_in;
 mod outputs;
 mod placement;
 mod repeatable;
+mod selected_groups;
 pub(super) mod staged;
 mod stages;
 mod task;

@@ -26,7 +26,7 @@ use url::Url;
 
 use super::{
     broadcasts::replace_costly_broadcasts, build_sides::build_on_selected_sides, channel::write_url, keys::KeyRoutes,
-    placement::Placement, trial::try_stages,
+    placement::Placement, selected_groups::shuffle_selected_groups, trial::try_stages,
 };
 use crate::{
     execution::{hidden::hide, session},
@@ -72,6 +72,7 @@ pub(super) async fn cut_stages(
         });
     let plan = with_room(|| replace_costly_broadcasts(plan, placement, config.target_partitions()))?;
     let plan = with_room(|| build_on_selected_sides(plan))?;
+    let plan = with_room(|| shuffle_selected_groups(plan))?;
     let state = session::for_stages(config, context.runtime_env(), Arc::new(Planned(plan)));
     let root = state.query_planner().create_physical_plan(&LogicalPlan::default(), &state).await?;
     if !root.is::<DistributedExec>() {

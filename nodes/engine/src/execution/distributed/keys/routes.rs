@@ -19,7 +19,7 @@ use greylag_protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::super::{
-    estimates::estimate_rows,
+    estimates::{estimate_rows, filters_groups},
     placement::{Placement, list_own_operators},
 };
 use crate::{
@@ -169,6 +169,7 @@ fn limit_keys(stage: &BuildStage<'_>, key: &JoinKey<'_>, placement: &Placement) 
     let bytes_max = if is_set { STAGE_KEYS_MAX * size_of::<i64>() } else { KEYS_BYTES_MAX };
     // Estimates of filters are rough, and an offer that is too large costs only its collection.
     let rows_max = if is_selective { keys_max * UNEVEN_FACTOR } else { keys_max };
-    let may_fit = placement.is_forced() || estimate_rows(stage.plan)?.is_none_or(|rows| rows <= rows_max);
+    let is_unknown = is_set && filters_groups(stage.plan);
+    let may_fit = placement.is_forced() || is_unknown || estimate_rows(stage.plan)?.is_none_or(|rows| rows <= rows_max);
     Ok(may_fit.then_some(bytes_max))
 }
