@@ -21,9 +21,9 @@ const LATE_PART_MIN: u64 = 2;
 pub(crate) enum Filtering {
     /// The conditions only skip row groups and pages, and a filter above the scan checks the rows.
     AfterDecoding,
-    /// Those that read the fewest bytes come first, and each next one decodes only the rows that remain.
+    /// The scan checks the conditions that read the fewest bytes first. Each decodes only the rows that remain.
     CheapestFirst,
-    /// The same in the order in which they are given.
+    /// The scan checks the conditions in the order in which they are given. Each decodes only the rows that remain.
     InOrder,
 }
 
