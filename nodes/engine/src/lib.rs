@@ -51,5 +51,5 @@ pub use limits::{
     memory::{CacheKey, Cached, NodeMemory, QueryMemory},
     stop,
 };
-pub use numbers::number;
+pub use numbers::{find_range, number};
 pub use views::{compact_type, compact_views};

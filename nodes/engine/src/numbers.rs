@@ -1,6 +1,6 @@
 //! Integers, and dates as days since 1970, as statistics and join keys have them.
 
-use datafusion::common::ScalarValue;
+use datafusion::common::{ColumnStatistics, ScalarValue};
 
 /// `None` for NULL, for other types, and for numbers that need 64 bits without a sign.
 pub fn number(value: &ScalarValue) -> Option<i64> {
@@ -15,6 +15,13 @@ pub fn number(value: &ScalarValue) -> Option<i64> {
         ScalarValue::UInt64(value) => value.and_then(|value| i64::try_from(value).ok()),
         _ => None,
     }
+}
+
+/// Returns the least and the greatest number of a column, if its statistics have both.
+pub fn find_range(column: &ColumnStatistics) -> Option<(i64, i64)> {
+    let least = number(column.min_value.get_value()?)?;
+    let greatest = number(column.max_value.get_value()?)?;
+    Some((least, greatest))
 }
 
 /// Returns how many integers a range has. A column has no more different values than that.

@@ -46,8 +46,13 @@ mod tests {
         let endless = stream::repeat_with(move || Ok(batch.clone()));
         let mut batches = make_way(Box::pin(RecordBatchStreamAdapter::new(schema, endless)));
         let mut context = Context::from_waker(noop_waker_ref());
-        let polls = 0..2 * (RUN_BATCHES_MAX + 1);
-        let yields: Vec<usize> = polls.filter(|_| batches.poll_next_unpin(&mut context).is_pending()).collect();
+        let mut yields = Vec::new();
+        for poll in 0..2 * (RUN_BATCHES_MAX + 1) {
+            let polled = batches.poll_next_unpin(&mut context);
+            if polled.is_pending() {
+                yields.push(poll);
+            }
+        }
         assert_eq!(yields, [0, RUN_BATCHES_MAX + 1]);
     }
 }

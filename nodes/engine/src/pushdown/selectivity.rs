@@ -3,7 +3,7 @@
 
 use arrow::datatypes::{DataType, Schema};
 use datafusion::{
-    common::{Column, ScalarValue, Statistics, stats::Precision},
+    common::{Column, ScalarValue, Statistics},
     logical_expr::{Expr, Operator, utils::split_conjunction},
 };
 use greylag_protocol::schema::Dialect;
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     analyzer::logical_types::unwrap_comparison,
-    numbers::{count_range, number},
+    numbers::{count_range, find_range, number},
 };
 
 /// Assumed parts, without statistics.
@@ -41,12 +41,11 @@ pub(crate) fn selectivity<'a>(scope: Scope<'_>, mut earlier: impl Iterator<Item 
 
 /// Estimates the same for a whole condition from DataFusion's statistics. Its columns are named after their positions.
 pub(crate) fn estimate_kept_part(condition: &Expr, schema: &Schema, statistics: &Statistics) -> f64 {
-    let read_number = |bound: &Precision<ScalarValue>| number(bound.get_value()?);
     let rows = statistics.num_rows.get_value().filter(|rows| **rows > 0);
     let columns = schema.fields().iter().zip(&statistics.column_statistics).enumerate().map(|(at, (field, known))| {
         let distinct = known.distinct_count.get_value().map(|values| *values as u64);
         BaseColumn {
-            range: read_number(&known.min_value).zip(read_number(&known.max_value)),
+            range: find_range(known),
             nulls: known.null_count.get_value().zip(rows).map(|(nulls, rows)| (*nulls as f64 / *rows as f64).min(1.0)),
             ..BaseColumn::numbered(at, field, Scalar::Literal(ScalarValue::Null), distinct)
         }

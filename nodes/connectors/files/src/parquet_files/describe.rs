@@ -8,7 +8,7 @@ use datafusion::{
     datasource::physical_plan::parquet::metadata::DFParquetMetadata,
 };
 use greylag_connectors_base::{conversion::simplify_field, names::match_names};
-use greylag_engine::number;
+use greylag_engine::find_range;
 use greylag_protocol::{MeshError, Result, schema::RowGroups};
 use parquet::{arrow::arrow_reader::statistics::StatisticsConverter, file::metadata::ParquetMetaData};
 use xxhash_rust::xxh3::Xxh3;
@@ -203,7 +203,7 @@ pub(crate) fn build_table(context: &Arc<Context>, name: &str, all: &[(Member, Op
     let provider = ParquetTable { sample, ..provider };
     let mut table = Table::new(Arc::new(provider), &schema, &meanings).with_spellings(spellings);
     for (native, column) in table.native.iter_mut().zip(&statistics.column_statistics) {
-        native.range = column.min_value.get_value().and_then(number).zip(column.max_value.get_value().and_then(number));
+        native.range = find_range(column);
         native.distinct = column.distinct_count.get_value().map(|texts| *texts as u64);
         native.nulls = column.null_count.get_value().map(|nulls| *nulls as u64);
     }

@@ -9,7 +9,7 @@ use datafusion::{
     common::Statistics,
     logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, Sort, TableScan},
 };
-use greylag_engine::{SearchedKeys, number, session::files::is_join_key, thresholds::RARE_KEYS_PART_MAX};
+use greylag_engine::{SearchedKeys, find_range, session::files::is_join_key, thresholds::RARE_KEYS_PART_MAX};
 
 use crate::footprint::Footprint;
 
@@ -88,8 +88,7 @@ pub(super) fn put_rare_keys_first(conditions: &mut [Expr], table: &Schema, stati
     let estimate_keys = |condition: &Expr| {
         let (column, keys) = SearchedKeys::of_condition(condition)?;
         let known = statistics.column_statistics.get(table.index_of(&column.name).ok()?)?;
-        let least = number(known.min_value.get_value()?)?;
-        let greatest = number(known.max_value.get_value()?)?;
+        let (least, greatest) = find_range(known)?;
         Some(keys.estimate_part(&(least..=greatest)))
     };
     let estimate_part = |condition: &Expr| match condition {

@@ -2,10 +2,7 @@
 //!
 //! INVARIANT: the scan returns all rows that have the keys. It returns others too where dropping them would not pay.
 
-use std::{
-    ops::RangeInclusive,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use arrow::{array::RecordBatch, compute::filter_record_batch};
 use datafusion::{
@@ -29,7 +26,7 @@ use crate::{
     display_as_name,
     execution::bounded::gather,
     functions::key_set::SearchedKeys,
-    numbers::number,
+    numbers::find_range,
     operator_methods,
     thresholds::{KEYS_PART_MAX, RARE_KEYS_PART_MAX},
 };
@@ -40,7 +37,7 @@ struct KeyedColumn {
     position: usize,
     keys: Arc<JoinKeys>,
     /// The least and the greatest value in the table, if they are known.
-    range: Option<RangeInclusive<i64>>,
+    range: Option<(i64, i64)>,
 }
 
 /// The keys of a column that are worth checking.
@@ -54,7 +51,7 @@ struct Check<'a> {
 impl KeyedColumn {
     fn find_check(&self) -> Option<Check<'_>> {
         let keys = self.keys.get_searched()?;
-        let part = self.range.as_ref().map_or(KEYS_PART_MAX, |range| keys.estimate_part(range));
+        let part = self.range.map_or(KEYS_PART_MAX, |(least, greatest)| keys.estimate_part(&(least..=greatest)));
         (part <= KEYS_PART_MAX).then_some(Check { position: self.position, keys, part })
     }
 }
@@ -133,11 +130,10 @@ impl KeyedScanExec {
             return Ok(scan);
         }
         let statistics = StatisticsContext::new().compute(scan.as_ref(), &StatisticsArgs::new())?;
-        let find_range = |position: usize| {
-            let known = statistics.column_statistics.get(position)?;
-            Some(number(known.min_value.get_value()?)?..=number(known.max_value.get_value()?)?)
+        let describe = |(position, keys): (usize, Arc<JoinKeys>)| {
+            let range = statistics.column_statistics.get(position).and_then(find_range);
+            KeyedColumn { position, keys, range }
         };
-        let describe = |(position, keys)| KeyedColumn { position, keys, range: find_range(position) };
         let columns = wanted.into_iter().map(describe).collect();
         Ok(Arc::new(Self(Arc::new(KeyedScan { planned: scan, columns, chosen: OnceLock::new() }))))
     }

@@ -23,7 +23,7 @@ use datafusion::{
 };
 
 use crate::{
-    numbers::{count_range, number},
+    numbers::{count_range, find_range},
     pushdown::{estimate_kept_part, estimate_row_bytes, name_column},
 };
 
@@ -54,8 +54,7 @@ impl StatisticsProvider for Estimates {
 
 /// A column has no more different integers than lie between its least and its greatest. Groups are estimated by these.
 fn count_integers(column: &mut ColumnStatistics) {
-    let [least, greatest] = [&column.min_value, &column.max_value].map(|bound| number(bound.get_value()?));
-    if let Some(range) = least.zip(greatest) {
+    if let Some(range) = find_range(column) {
         column.distinct_count = Precision::Inexact(count_range(range) as usize);
     }
 }
