@@ -105,7 +105,7 @@ def place(request: pytest.FixtureRequest) -> Place:
 
 @pytest.fixture(scope="module")
 def database(mesh: Mesh, tmp_path_factory: pytest.TempPathFactory) -> Iterator[psycopg.Connection]:
-    """A connection to PostgreSQL itself, whose table `counted` the mesh has as `db.lakes.counted`."""
+    """A connection to PostgreSQL itself, whose table `counted` and view `coin` the mesh has in `db.lakes`."""
     if not (url := os.environ.get("GREYLAG_TEST_POSTGRES_URL")):
         pytest.skip("GREYLAG_TEST_POSTGRES_URL is not set; `tests/databases start` prints it")
     reference = tmp_path_factory.mktemp("database") / "url"
@@ -114,6 +114,7 @@ def database(mesh: Mesh, tmp_path_factory: pytest.TempPathFactory) -> Iterator[p
         connection.execute(
             "DROP SCHEMA IF EXISTS lakes CASCADE; CREATE SCHEMA lakes; CREATE TABLE lakes.counted (n int)"
         )
+        connection.execute("CREATE VIEW lakes.coin AS SELECT CASE WHEN random() < 0.5 THEN 1 END AS n")
         with mesh.declare(Source("db", "postgres", {"url": f"file:{reference}", "schemas": "lakes"}, "disk")):
             yield connection
         connection.execute("DROP SCHEMA lakes CASCADE")

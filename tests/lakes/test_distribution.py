@@ -151,14 +151,14 @@ def test_a_list_that_may_vary_is_computed_once(mesh, home):
     assert sum('"things"' in sql for sql in lines["subquery"]) == 1
 
 
-def test_a_list_from_a_database_is_read_once(mesh, database):
-    # The table might be a view that calls `random()`, which no snapshot holds still.
+@pytest.mark.parametrize("listed", ["counted", "coin"])
+def test_a_list_from_a_database_is_read_once(mesh, database, listed):
     database.execute("INSERT INTO lakes.counted VALUES (1)")
-    sql = "SELECT count(*), max(noise), max(share) FROM facts WHERE id NOT IN (SELECT n FROM db.lakes.counted)"
-    assert run(mesh, sql, "streamed")[0][0] == FACTS - 1
+    sql = f"SELECT count(*), max(noise), max(share) FROM facts WHERE id NOT IN (SELECT n FROM db.lakes.{listed})"
+    assert run(mesh, sql, "streamed")[0][0] in {"counted": [FACTS - 1], "coin": [0, FACTS - 1]}[listed]
     lines = run(mesh, f"EXPLAIN {sql}", "streamed")
     assert any(kind.startswith("stage") for kind, *_ in lines)
-    assert sum(kind.startswith("subquery") and '"counted"' in text for kind, text, *_ in lines) == 1
+    assert sum(kind.startswith("subquery") and f'"{listed}"' in text for kind, text, *_ in lines) == 1
 
 
 def test_wide_rows_that_are_filtered_send_their_keys_to_a_narrow_table(mesh, home):

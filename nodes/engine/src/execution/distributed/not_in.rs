@@ -22,6 +22,7 @@ use datafusion::{
     functions_aggregate::expr_fn::max,
     logical_expr::{Aggregate, Expr, Filter, Join, LogicalPlan, lit, scalar_subquery, when},
 };
+use greylag_protocol::schema::Dialect;
 
 use crate::{catalog::SourceTable, execution::resumable::is_deterministic_node};
 
@@ -73,5 +74,6 @@ fn can_compute_twice(list: &LogicalPlan) -> Result<bool> {
 /// Returns whether all sub-queries of a statement read the same rows of a table. A database's snapshot does not promise
 /// that: the table may be a view that calls `random()`, or belong to a storage engine without transactions.
 fn has_one_version(table: &SourceTable) -> bool {
-    table.table().row_groups.is_some()
+    // A view of PostgreSQL claims a single row group, so that it is not read in parts.
+    table.source().dialect == Dialect::DataFusion && table.table().row_groups.is_some()
 }
