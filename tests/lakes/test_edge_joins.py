@@ -3,6 +3,7 @@
 import random
 
 import duckdb
+import psycopg
 import pytest
 
 ROWS = 30_000
@@ -81,3 +82,32 @@ def test_a_group_that_no_join_needs_causes_no_error(mesh, judge):
     groups = "SELECT day, 10 / (count(*) / 15) AS v FROM joined.main.facts GROUP BY day"
     sql = f"SELECT count(*), sum(v) FROM joined.main.things JOIN ({groups}) g USING (day) WHERE id < 990"
     assert mesh.rows(sql) == [(990, 9900)]
+
+
+# Both sources have the same files. Keys do not pass `abs` or a limit, so only a part of each statement could use them.
+BRANCHES = "SELECT abs(id) AS id, 0 AS w FROM joined.main.things UNION ALL SELECT id, 1 FROM twin.main.things"
+MATCHED = "(SELECT * FROM joined.main.things ORDER BY id LIMIT 5000) a LEFT JOIN twin.main.things b ON a.id = b.id"
+
+
+@pytest.fixture(scope="module")
+def twin(mesh, disk, judge):
+    with mesh.declare(disk.source("twin", "files", "joined")):
+        yield
+
+
+@pytest.mark.parametrize("distribution", ["never", "always"])
+@pytest.mark.parametrize(
+    "probed",
+    [
+        f"SELECT id, 10 / sum(w) AS v FROM ({BRANCHES}) u GROUP BY id",
+        f"SELECT id, 10 AS v FROM ({BRANCHES}) u GROUP BY id HAVING ln(sum(w)) = 0",
+        f"SELECT a.id, 10 / count(b.kind) AS v FROM {MATCHED} GROUP BY a.id",
+        f"SELECT a.id, 10 / CASE WHEN b.kind IS NULL THEN 0 ELSE 1 END AS v FROM {MATCHED}",
+    ],
+    ids=["union", "having", "count", "match"],
+)
+def test_keys_that_reach_only_some_sources_cause_no_error(mesh, twin, probed, distribution):
+    sql = f"SELECT count(*), sum(v) FROM joined.main.things s JOIN ({probed}) p USING (id) WHERE s.kind = 7"
+    options = f"-c greylag.distribution={distribution} -c greylag.cache=false"
+    with psycopg.connect(mesh.locate_postgres(), autocommit=True, options=options) as connection:
+        assert connection.execute(sql).fetchall() == [(2, 20)]

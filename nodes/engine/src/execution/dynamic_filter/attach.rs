@@ -20,6 +20,7 @@ use datafusion_distributed::NetworkBoundaryExt;
 use super::{
     JoinedColumn, KeyFilter,
     build_keys::{BuildKeysExec, is_integer},
+    exposure::list_safe_leaves,
     lineage::{find_column, list_leaves, needs_only_matches},
 };
 use crate::{
@@ -80,7 +81,7 @@ pub(crate) fn list_join_keys(join: &HashJoinExec) -> Vec<JoinKey<'_>> {
     }
     let describe = |(left_key, right_key): &JoinOnPair| {
         let built = left_key.downcast_ref::<Column>()?.index();
-        let readers = origins(join.right(), find_column(right_key, &join.right().schema())?);
+        let readers = list_readers(join, find_column(right_key, &join.right().schema())?);
         Some(JoinKey { column: built, distinct: distinct(join.left(), built), readers })
     };
     join.on().iter().filter_map(describe).collect()
@@ -113,7 +114,7 @@ fn readers(join: &HashJoinExec, left: &mut BuildKeysExec) -> BTreeMap<u32, Vec<J
     for (left_key, key) in join.on() {
         let schema = join.right().schema();
         let Some(joined) = find_column(key, &schema) else { continue };
-        let scans = origins(join.right(), joined);
+        let scans = list_readers(join, joined);
         let is_remembered = selects
             && is_integer(schema.field(joined).data_type())
             && scans.iter().any(|(scan, _)| scan.query.accepts_sets());
@@ -136,7 +137,16 @@ fn distinct(node: &Arc<dyn ExecutionPlan>, at: usize) -> Option<u64> {
 
 /// Lists the columns of sub-queries that a column of an operator equals, and that accept keys.
 pub(crate) fn origins(node: &Arc<dyn ExecutionPlan>, at: usize) -> Vec<(&EdgeScan, usize)> {
-    let leaves = list_leaves(node, at).into_iter();
+    select_scans(list_leaves(node, at))
+}
+
+/// Lists those of the origins of a column of a join's probe side that may get the join's keys.
+fn list_readers(join: &HashJoinExec, at: usize) -> Vec<(&EdgeScan, usize)> {
+    select_scans(list_safe_leaves(join, at))
+}
+
+fn select_scans(leaves: Vec<(&Arc<dyn ExecutionPlan>, usize)>) -> Vec<(&EdgeScan, usize)> {
+    let leaves = leaves.into_iter();
     let scans = leaves.filter_map(|(leaf, at)| Some((leaf.downcast_ref::<EdgeScanExec>()?.scan().as_ref(), at)));
     scans.filter(|(scan, at)| scan.query.accepts_keys(*at)).collect()
 }

@@ -10,13 +10,15 @@
 //! and `remnants` drop the rows without one of the `join_keys`.
 //!
 //! DataFusion has such filters too, but finds their columns by name, which is wrong when both tables have an `id`.
-//! `lineage` follows columns by position. Keys pass no row filter that the source does not check itself.
+//! `lineage` follows columns by position, and `exposure` stops where keys could cause an error. Keys pass no row filter
+//! that the source does not check itself.
 //!
 //! INVARIANT: a source may return rows that do not match, since the join checks every row. It must return all rows that
 //! do.
 
 mod attach;
 mod build_keys;
+mod exposure;
 mod join_keys;
 mod keyed_scan;
 mod lineage;
