@@ -132,7 +132,7 @@ pub(crate) fn expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Ex
             if let Some(operand) = &mut case.expr {
                 let whens = case.when_then_expr.iter_mut().map(|(when, _)| when.as_mut());
                 let mut compared: Vec<&mut Expr> = std::iter::once(operand.as_mut()).chain(whens).collect();
-                changed |= alike(&mut compared, schema);
+                changed |= alike(&mut compared, schema) | dates::align_units(&mut compared, schema);
             }
             Ok(Transformed::new_transformed(Expr::Case(case), changed))
         }
