@@ -196,3 +196,5 @@ SELECT pg_typeof(CASE WHEN true THEN 0 ELSE stddev(id) END)::text, pg_typeof(CAS
 SELECT '{"\\x6869", a, NULL}'::bytea[]::text[]::text, length(('{"\\x6869"}'::bytea[])[1]), cardinality('{}'::bytea[])
 SELECT timestamp '2000-01-01' NOT IN (SELECT d FROM (VALUES (date '9999-12-31')) v(d)), timestamp '9999-12-31' IN (SELECT date '9999-12-31'), timestamp '2000-01-01' <> ALL (SELECT date '0001-01-01'), timestamptz '2000-01-01 00:00+00' < ANY (SELECT date '9999-12-31')
 SELECT t FROM (VALUES (timestamp '9999-12-31'), (timestamp '9999-12-31 01:00'), (NULL)) a(t) WHERE t IN (SELECT d FROM (VALUES (date '9999-12-31'), (date '1000-01-01')) v(d) WHERE d <= a.t)
+SELECT CASE t WHEN date '9999-12-31' THEN 1 WHEN date '2020-01-01' THEN 2 END FROM (VALUES (timestamp '9999-12-31'), (timestamp '2020-01-01'), (timestamp '2020-01-01 01:00')) a(t)
+SELECT id, k IN (SELECT b.k FROM pg.b WHERE random() < 2), k <> ALL (SELECT c.k FROM parquet.c WHERE c.id < a.id AND random() < 2), 1 NOT IN (SELECT k FROM parquet.b WHERE b.id = a.id AND random() < 2) FROM pg.a

@@ -77,6 +77,24 @@ async fn what_would_differ_at_each_place_is_rejected() {
     }
 }
 
+#[tokio::test]
+async fn a_random_list_has_the_same_values_for_its_matches_and_its_nulls() {
+    let world = sales(DataFusion);
+    // A list of only NULL keeps no row, and one of only 5 keeps all others.
+    let coin = "select case when random() < 0.5 then 5 end";
+    for sql in [
+        format!("select count(*) from sales where id <> all ({coin})"),
+        format!("select count(*) filter (where id not in ({coin})) from sales"),
+        format!("select count(*) from sales where id not in ({coin} from sales where id = 1) or shop > 99"),
+    ] {
+        assert!(world.plan(&sql).await.unwrap().keeps_common_tables(), "{sql}");
+        for _ in 0..12 {
+            let found = rows(&world.answer(&sql).await.unwrap());
+            assert!(found == [["`0`"]] || found == [["`3999`"]], "{sql}: {found:?}");
+        }
+    }
+}
+
 const RANKED: &str = "with t as (select shop, id / 100 as month, count(*) as n, \
     rank() over (partition by shop order by id / 100) as place from sales group by 1, 2) \
     select a.shop, a.n, b.n as before from t a, t b where a.shop = b.shop and a.place = b.place + 1";

@@ -49,7 +49,7 @@ use crate::{
     limits::stop::check,
 };
 pub(crate) use references::{depends_on, find_subquery, has_subquery, references};
-pub(crate) use replace::keep_subqueries_nullable;
+pub(crate) use replace::{keep_subqueries_nullable, must_be_shared};
 pub(crate) use single::{is_ours, list_functions};
 pub(crate) use types::{outer_types, update_lateral_types};
 

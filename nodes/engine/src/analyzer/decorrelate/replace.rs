@@ -19,7 +19,9 @@ use datafusion::{
 };
 
 use super::{
-    Place, Unnesting, check_copies, node_has_subquery, prepare_join,
+    Place, Unnesting, check_copies,
+    checks::is_volatile,
+    node_has_subquery, prepare_join,
     pull_up::Related,
     references::{has_subquery, is_total_by_key, references},
     refreshed,
@@ -32,6 +34,15 @@ use crate::{
     functions::clauses::compare_nested,
     trees::{rewrite_keeping_names, rewriter},
 };
+
+/// The column of values that have to be computed once has this word in its name.
+const SHARED_VALUES: &str = "shared_values";
+
+/// Returns whether a plan has values of a sub-query that would differ between two copies of it.
+pub(crate) fn must_be_shared(plan: &LogicalPlan) -> bool {
+    let word = plan.schema().fields().last().and_then(|field| field.name().strip_prefix("__"));
+    word.is_some_and(|word| word.starts_with(SHARED_VALUES))
+}
 
 fn column(name: &str) -> Expr {
     Expr::Column(Column::from_name(name))
@@ -112,8 +123,12 @@ impl Unnesting {
     /// `value IN (plan)`: true, false, or unknown.
     fn member(&mut self, value: Expr, plan: LogicalPlan, input: &mut LogicalPlan, truth: bool) -> Result<Expr> {
         let outer = references(&plan, input.schema())?;
-        let item = item(&plan);
-        let related = self.related(plan, outer, input)?;
+        let mut item = item(&plan);
+        let mut related = self.related(plan, outer, input)?;
+        // The values are read once to find a match, and once more to find a NULL.
+        if !truth && is_volatile(&related.plan)? {
+            item = self.share_values(&mut related, item)?;
+        }
         // The key of a join cannot have a sub-query that reads a query further out.
         let value = if has_subquery(&value) { self.compute_column(value, input)? } else { value };
         let inside = self.name("inside");
@@ -138,6 +153,15 @@ impl Unnesting {
         }
         let counts = self.counted(&related, &item, Vec::new(), input)?;
         when(is_found, lit(true)).when(counts.undecided(&value), unknown()).otherwise(lit(false))
+    }
+
+    /// Makes the values of a sub-query a common table, so that all of its uses get the same ones. Returns their column.
+    fn share_values(&mut self, related: &mut Related, item: Expr) -> Result<Expr> {
+        let name = self.name(SHARED_VALUES);
+        let columns = related.keys().into_iter().chain([item.alias(&name)]);
+        let values = LogicalPlanBuilder::from(std::mem::take(&mut related.plan)).project(columns)?;
+        related.plan = values.alias(name.as_str())?.build()?;
+        Ok(column(&name))
     }
 
     /// `value < ANY (plan)` and similar ones: only the minimum and the maximum matter.

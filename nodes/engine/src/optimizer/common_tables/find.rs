@@ -62,19 +62,21 @@ fn find_body(node: &LogicalPlan) -> Option<&Arc<LogicalPlan>> {
 }
 
 /// Whether it does work that is worth saving, and returns the same rows wherever it stands. A database gets a copy for
-/// each use, with that use's conditions and keys, for which it may have an index.
+/// each use, with that use's conditions and keys, for which it may have an index. The random values of one
+/// sub-query are always shared.
 fn may_share(body: &LogicalPlan) -> Result<bool> {
+    let is_required = decorrelate::must_be_shared(body);
     let (mut works, mut is_fixed) = (false, true);
     body.apply_with_subqueries(|node| {
         works |= matches!(node, LogicalPlan::Join(_)) || is_blocking(node);
         is_fixed &= !node.contains_outer_reference() && !matches!(node, LogicalPlan::RecursiveQuery(_));
         node.apply_expressions(|expr| {
-            is_fixed &= !expr.exists(|expr| Ok(is_volatile(expr)))?;
+            is_fixed &= is_required || !expr.exists(|expr| Ok(is_volatile(expr)))?;
             Ok(TreeNodeRecursion::Continue)
         })?;
         Ok(TreeNodeRecursion::Continue)
     })?;
-    Ok(works && is_fixed && is_joined_in_mesh(body)?)
+    Ok(is_fixed && (is_required || works && is_joined_in_mesh(body)?))
 }
 
 fn is_blocking(node: &LogicalPlan) -> bool {

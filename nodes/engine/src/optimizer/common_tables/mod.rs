@@ -28,6 +28,7 @@ use self::{
 };
 use super::join_reorder::cardinality::Cardinality;
 use crate::{
+    analyzer::decorrelate::must_be_shared,
     catalog::SourceTable,
     pushdown::estimate_row_bytes,
     thresholds::{COMMON_BYTES_MAX, COMMON_JOIN_PART_MAX},
@@ -56,7 +57,7 @@ pub(super) fn optimize_shared(
         for (definition, body) in definitions.into_iter().rev().zip(bodies) {
             let definition = replace_placeholders(definition, &needs, &sizes)?;
             let size = Cardinality::of(&definition)?;
-            if !is_worth_keeping(&definition, size.as_ref(), body.is_blocking)? {
+            if !must_be_shared(&body.original) && !is_worth_keeping(&definition, size.as_ref(), body.is_blocking)? {
                 copied.push(body.original);
             }
             sizes.push(size);
