@@ -44,7 +44,7 @@ def forbid(resource, condition="true"):
         (forbid("resource", 'principal.hasTag("region")'), "is an attribute"),
         (forbid("resource", 'context.origin == "postgresql"'), "never `postgresql`"),
         (forbid("resource", 'principal is Agent && "MCP" != context.origin'), "never `MCP`"),
-        (forbid("resource", "[6, 0].contains(context.weekday)"), "never 0, but from 1 to 7"),
+        (forbid("resource", "principal is Agent && [6, 0].contains(context.weekday)"), "never 0, but from 1 to 7"),
         (forbid("resource", "context has orgin"), "never has `orgin`"),
         (forbid("resource", "context.claimed has framwork"), "never has `framwork`"),
         (forbid("resource", 'principal == Group::"a"'), "write `principal in Group"),
