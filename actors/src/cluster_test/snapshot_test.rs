@@ -104,6 +104,7 @@ async fn a_statement_whose_tables_have_changed_is_planned_again_with_what_they_a
     let world = World::with_edges(1, ROWS, Limits::default()).await;
     world.rows(&anybody(), "stream a").await.unwrap();
     let described = || world.source.described.load(Ordering::SeqCst);
+    until("both coordinators have read the schema", || described() >= 2).await;
     let before = described();
     world.source.tell(1, Act::FailAtOnce(MeshError::new(ErrorCode::TablesChanged, "told to")));
     assert_eq!(multiset(&world.rows(&anybody(), "stream a").await.unwrap()), whole(ROWS, 1));
