@@ -1,7 +1,8 @@
 //! Failure domains: the members with one value of the label `site`, or of `zone`, may all fail at once. A member without
 //! one of these labels shares no such domain with others.
 //!
-//! INVARIANT: a swap that [`find_swap`] returns lowers the exposure, so swaps come to an end.
+//! INVARIANT: a swap that [`find_swap`] returns lowers the exposure, and one of [`find_preparing_swap`] is followed by
+//! such a swap. So swaps come to an end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,14 +87,46 @@ pub(crate) fn find_swap(
     if before == PerLabel::default() {
         return None;
     }
-    let swaps =
-        may_come.iter().flat_map(|comes| may_leave.iter().map(|leaves| Swap { leaves: *leaves, comes: *comes }));
-    let rated = swaps.map(|swap| {
+    let rated = list_swaps(may_leave, may_come).map(|swap| {
         let after = swap.apply_to(group);
         (measure_exposure(state, &after, survivors), count_neighbours(state, &after, swap.comes), swap)
     });
     let better = rated.filter(|(exposure, ..)| *exposure < before);
     better.min_by_key(|(exposure, neighbours, _)| (*exposure, *neighbours)).map(|(.., swap)| swap)
+}
+
+/// Returns a swap of voters that keeps their exposure, but after which another swap lowers it. If zones span sites, each
+/// single swap that relieves a zone may crowd a site.
+pub(crate) fn find_preparing_swap(
+    state: &ControlState,
+    voters: &BTreeSet<NodeId>,
+    may_leave: &[NodeId],
+    may_come: &[NodeId],
+) -> Option<Swap> {
+    let before = measure_exposure(state, voters, Survivors::Majority);
+    let can_improve = |group: &BTreeSet<NodeId>| {
+        let inside = Vec::from_iter(group.iter().copied());
+        let outside = Vec::from_iter(may_come.iter().copied().filter(|node| !group.contains(node)));
+        find_swap(state, group, Survivors::Majority, &inside, &outside).is_some()
+    };
+    if before == PerLabel::default() || can_improve(voters) {
+        return None;
+    }
+    // Most exposed meshes lack the sites or zones, and are spared the search.
+    let mut members = Vec::from_iter(voters.iter().chain(may_come).copied());
+    members.sort_unstable();
+    let best = measure_best_voters(state, &members, 3);
+    if !before.iter().zip(best).any(|(now, best)| *now > 0 && best == 0) {
+        return None;
+    }
+    list_swaps(may_leave, may_come).find(|swap| {
+        let after = swap.apply_to(voters);
+        measure_exposure(state, &after, Survivors::Majority) == before && can_improve(&after)
+    })
+}
+
+fn list_swaps(may_leave: &[NodeId], may_come: &[NodeId]) -> impl Iterator<Item = Swap> {
+    may_come.iter().flat_map(|comes| may_leave.iter().map(|leaves| Swap { leaves: *leaves, comes: *comes }))
 }
 
 /// Returns whether others can dial the member, and its token allows it to vote.

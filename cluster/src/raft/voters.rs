@@ -20,7 +20,9 @@ use greylag_protocol::{
 };
 
 use super::cluster_view::{ClusterView, is_up};
-use crate::placement::domains::{Survivors, Swap, can_vote, count_neighbours, find_swap, measure_best_voters};
+use crate::placement::domains::{
+    Survivors, Swap, can_vote, count_neighbours, find_preparing_swap, find_swap, measure_best_voters,
+};
 
 /// The voters there should be, if they differ from the current ones.
 pub(super) fn desired_voters(view: &ClusterView<'_>) -> Option<BTreeSet<NodeId>> {
@@ -55,7 +57,8 @@ pub(super) fn blocks_spread(view: &ClusterView<'_>) -> bool {
     find_safe_swap(view, &[view.me]).is_some() && desired_voters(view).is_none()
 }
 
-/// Finds a swap of votes that improves the spread. All voters must be up, so that the change costs no tolerance.
+/// Finds a swap of votes that improves the spread, or prepares one that does. All voters must be up, so that the change
+/// costs no tolerance.
 fn find_safe_swap(view: &ClusterView<'_>, may_leave: &[NodeId]) -> Option<Swap> {
     let voters = &view.log.voters;
     if !view.is_quiet || !voters.iter().all(|voter| is_up(view, *voter)) {
@@ -63,6 +66,7 @@ fn find_safe_swap(view: &ClusterView<'_>, may_leave: &[NodeId]) -> Option<Swap> 
     }
     let may_come: Vec<NodeId> = candidates(view).map(|member| member.id).collect();
     find_swap(view.state, voters, Survivors::Majority, may_leave, &may_come)
+        .or_else(|| find_preparing_swap(view.state, voters, may_leave, &may_come))
 }
 
 /// Replaces one voter that should not vote by a learner.

@@ -314,6 +314,14 @@ fn a_leader_whose_own_vote_has_to_move_hands_over() {
     assert_eq!(list_weaknesses(&scene.state), []);
 }
 
+#[test]
+fn votes_are_spread_where_that_takes_two_swaps() {
+    let mut scene = grow_across(&["z3", "x2", "x2", "z3", "y2", "x4", "y3"].map(str::to_owned));
+    settle_with_handovers(&mut scene);
+    assert_eq!(scene.log.voters.len(), 5);
+    assert_eq!(list_weaknesses(&scene.state), []);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
     #[test]
