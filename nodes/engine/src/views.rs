@@ -14,6 +14,7 @@ use arrow::{
 };
 
 const INLINE_BYTES: usize = MAX_INLINE_VIEW_LEN as usize;
+const VIEW_BYTES: usize = size_of::<u128>();
 
 /// The type that [`compact_views`] gives a column.
 pub fn compact_type(data_type: &DataType) -> &DataType {
@@ -57,17 +58,19 @@ where
         Some(nulls) => sum_lengths(array.lengths().zip(nulls).map(|(length, is_valid)| length * u32::from(is_valid))),
         None => sum_lengths(array.lengths()),
     }?;
-    let mut bytes = Vec::with_capacity(offsets[array.len()] as usize + INLINE_BYTES);
+    let total = offsets[array.len()] as usize;
+    let mut bytes = vec![0; total + VIEW_BYTES];
     for (row, (view, ends)) in array.views().iter().zip(offsets.windows(2)).enumerate() {
         let start = ends[0] as usize;
         let end = ends[1] as usize;
         if end - start <= INLINE_BYTES {
-            bytes.extend_from_slice(&view.to_le_bytes()[4..]);
-            bytes.truncate(end);
+            let without_length = view >> u32::BITS;
+            bytes[start..start + VIEW_BYTES].copy_from_slice(&without_length.to_le_bytes());
         } else {
-            bytes.extend_from_slice(array.value(row).as_ref());
+            bytes[start..end].copy_from_slice(array.value(row).as_ref());
         }
     }
+    bytes.truncate(total);
     // SAFETY: the offsets enclose whole values of a valid array of the same native type, one for each row.
     Ok(Arc::new(unsafe { GenericByteArray::<Plain>::new_unchecked(offsets, bytes.into(), nulls.cloned()) }))
 }
