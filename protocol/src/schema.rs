@@ -30,6 +30,8 @@ const GENERATION: &str = "greylag.generation";
 const IDENTITIES: &str = "greylag.identities";
 /// Key of the metadata that names the encoding in which a source stores a table's strings.
 const ENCODING: &str = "greylag.encoding";
+/// Key of the metadata that marks a table whose rows no snapshot holds.
+const VOLATILE: &str = "greylag.volatile";
 
 impl WireSchema {
     /// Marks the columns as those of a partition. `ancestors` are schemas and tables, the root last. They are kept with
@@ -77,6 +79,18 @@ impl WireSchema {
     /// See [`Self::with_encoding`].
     pub fn find_encoding(&self) -> Option<&str> {
         self.0.metadata().get(ENCODING).map(String::as_str)
+    }
+
+    /// Marks the columns as those of a table that may return other rows to each sub-query of one snapshot: a view, which
+    /// may call `random()`, a foreign table, or a table of a storage engine without transactions.
+    pub fn mark_volatile(mut self) -> Self {
+        Arc::make_mut(&mut self.0).metadata.insert(VOLATILE.to_owned(), true.to_string());
+        self
+    }
+
+    /// See [`Self::mark_volatile`].
+    pub fn is_volatile(&self) -> bool {
+        self.0.metadata().contains_key(VOLATILE)
     }
 
     /// Adds pairs of a column and another name that it has in one of the table's files: in another case, or with blanks

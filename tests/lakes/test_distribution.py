@@ -161,6 +161,22 @@ def test_a_list_from_a_database_is_read_once(mesh, database, listed):
     assert sum(kind.startswith("subquery") and f'"{listed}"' in text for kind, text, *_ in lines) == 1
 
 
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "n <> ALL (SELECT n FROM db.lakes.coin)",
+        "n NOT IN (SELECT n FROM db.lakes.coin) OR n > 9",
+        "(n, 0) NOT IN (SELECT n, 0 FROM db.lakes.coin)",
+    ],
+)
+def test_a_list_from_a_view_has_the_same_matches_and_nulls(mesh, database, condition):
+    sql = f"SELECT count(*) FROM generate_series(1, 3) AS numbers(n) WHERE {condition}"
+    # Either the list is NULL and no row is kept, or it is 1 and the others are kept.
+    assert {mesh.rows(sql)[0][0] for _ in range(20)} <= {0, 2}
+    lines = mesh.rows(f"EXPLAIN {sql}")
+    assert sum(kind.startswith("subquery") and '"coin"' in text for kind, text, *_ in lines) == 1
+
+
 def test_wide_rows_that_are_filtered_send_their_keys_to_a_narrow_table(mesh, home):
     few = "SELECT id, noise, noise + 1 AS a, noise + 2 AS b, noise + 3 AS c, skewed, share FROM facts WHERE id < 200000"
     columns = "count(*), max(a + b + c + noise + skewed + kind), sum(share), max(name)"

@@ -10,7 +10,7 @@ use std::{mem, sync::Arc};
 use datafusion::{
     common::{Result, ScalarValue, Spans},
     logical_expr::{
-        Aggregate, Expr, LogicalPlan, Subquery,
+        Aggregate, Expr, LogicalPlan, Subquery, case,
         expr::{Exists, InSubquery, SetComparison, SetQuantifier},
         lit, when,
     },
@@ -28,7 +28,7 @@ use super::{
     scope::{Clause, Namespace},
     state::Binder,
 };
-use crate::functions::call::unsupported;
+use crate::{analyzer::decorrelate::may_differ_between_reads, functions::call::unsupported};
 
 impl Binder<'_> {
     pub(super) fn bind_scalar_subquery(&mut self, query: &Query) -> Result<Expr> {
@@ -75,15 +75,35 @@ impl Binder<'_> {
         }
         let (rows, holds) = self.compare_with_each_row(value, op, query)?;
         let is_any = matches!(quantifier, SetQuantifier::Any);
-        let is_unknown = make_exists(rows.clone(), self.copy_expr(&holds)?.is_null())?;
-        let is_decided = make_exists(rows, if is_any { holds } else { !holds })?;
+        let unknown_rows = filter_rows(rows.clone(), Some(self.copy_expr(&holds)?.is_null()))?;
+        if may_differ_between_reads(&unknown_rows)? {
+            return self.quantify_in_one_read(rows, holds, is_any);
+        }
+        let is_unknown = make_exists(unknown_rows)?;
+        let is_decided = make_exists(filter_rows(rows, Some(if is_any { holds } else { !holds }))?)?;
         when(is_decided, lit(is_any)).when(is_unknown, lit(ScalarValue::Boolean(None))).otherwise(lit(!is_any))
+    }
+
+    /// Returns whether a comparison holds for any or for all of these rows, and reads them only once. That is slower than
+    /// a search for the deciding row, because no join can use its keys.
+    fn quantify_in_one_read(&self, rows: LogicalPlan, holds: Expr, is_any: bool) -> Result<Expr> {
+        const UNKNOWN: i32 = 1;
+        const DECIDED: i32 = 2;
+        let verdict = case(holds).when(lit(is_any), lit(DECIDED)).when(lit(!is_any), lit(0)).otherwise(lit(UNKNOWN))?;
+        let verdicts = project(rows, vec![verdict.alias("__verdict")])?;
+        let strongest = Expr::AggregateFunction(self.make_aggregate("max", list_columns(&verdicts))?);
+        let strongest = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(verdicts), Vec::new(), vec![strongest])?);
+        let result = case(Expr::from(strongest.schema().qualified_field(0)))
+            .when(lit(DECIDED), lit(is_any))
+            .when(lit(UNKNOWN), lit(ScalarValue::Boolean(None)))
+            .otherwise(lit(!is_any))?;
+        Ok(Expr::ScalarSubquery(make_subquery(project(strongest, vec![result.alias("__holds")])?)))
     }
 
     /// Binds `row IN (SELECT ..)` where unknown counts as false.
     pub(super) fn find_equal_row(&mut self, row: &ast::Expr, query: &Query) -> Result<Expr> {
         let (rows, is_equal) = self.compare_with_each_row(row, &BinaryOperator::Eq, query)?;
-        make_exists(rows, is_equal)
+        make_exists(filter_rows(rows, Some(is_equal))?)
     }
 
     /// Binds `row = (SELECT ..)`.
@@ -165,7 +185,7 @@ pub(super) fn make_subquery(plan: LogicalPlan) -> Subquery {
     Subquery { outer_ref_columns: plan.all_out_ref_exprs(), subquery: Arc::new(plan), spans: Spans::new() }
 }
 
-fn make_exists(rows: LogicalPlan, condition: Expr) -> Result<Expr> {
-    let found = project(filter_rows(rows, Some(condition))?, vec![lit(true).alias("__found")])?;
+fn make_exists(rows: LogicalPlan) -> Result<Expr> {
+    let found = project(rows, vec![lit(true).alias("__found")])?;
     Ok(Expr::Exists(Exists { subquery: make_subquery(found), negated: false }))
 }

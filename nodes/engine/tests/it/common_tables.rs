@@ -95,6 +95,45 @@ async fn a_random_list_has_the_same_values_for_its_matches_and_its_nulls() {
     }
 }
 
+#[tokio::test]
+async fn a_random_list_of_rows_is_computed_once() {
+    let world = sales(DataFusion);
+    let coin = "select case when random() < 0.5 then 5 end, 0";
+    let sql = format!("select count(*) from sales where id < 50 and (id, 0) not in ({coin})");
+    for _ in 0..12 {
+        let found = rows(&world.answer(&sql).await.unwrap());
+        assert!(found == [["`0`"]] || found == [["`49`"]], "{found:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_random_member_of_a_row_has_one_value_for_its_matches_and_its_nulls() {
+    let world = sales(DataFusion);
+    let member = "id not in (select case when random() < 0.5 then 5 end)";
+    let sql = format!("select ({member}, 1) in (select true, 1) from sales where id = 1");
+    for _ in 0..20 {
+        // The member is true or unknown, so the comparison is never false.
+        assert_ne!(rows(&world.answer(&sql).await.unwrap()), [["`false`"]]);
+    }
+}
+
+#[tokio::test]
+async fn rows_are_compared_alike_with_a_list_that_is_read_once() {
+    let world = sales(DataFusion);
+    for comparison in ["in", "not in", "< any", "<> all", ">= all"] {
+        for listed in ["id < 0", "id < 4", "id between 3 and 9", "id < 30 and shop = tested.shop"] {
+            let answer = async |more: &str| {
+                let list = format!("select nullif(id, 6), shop from sales where {listed} {more}");
+                let sql = format!(
+                    "select id, (nullif(id, 2), shop) {comparison} ({list}) from sales tested where id < 12 order by id"
+                );
+                rows(&world.answer(&sql).await.unwrap())
+            };
+            assert_eq!(answer("and random() < 2").await, answer("").await, "{comparison} {listed}");
+        }
+    }
+}
+
 const RANKED: &str = "with t as (select shop, id / 100 as month, count(*) as n, \
     rank() over (partition by shop order by id / 100) as place from sales group by 1, 2) \
     select a.shop, a.n, b.n as before from t a, t b where a.shop = b.shop and a.place = b.place + 1";

@@ -24,6 +24,8 @@ use crate::server::comment;
 
 /// Storage engines that store the rows themselves and enforce keys and NOT NULL.
 const ENFORCING_ENGINES: [&str; 7] = ["innodb", "aria", "myisam", "memory", "rocksdb", "ndbcluster", "ndb"];
+/// Storage engines whose tables a snapshot holds.
+const SNAPSHOT_ENGINES: [&str; 2] = ["innodb", "rocksdb"];
 const PRIMARY: &str = "PRIMARY";
 
 /// Reads the whole catalog. `source.table` refers to the first of `schemas`. `explicit` says that they are configured,
@@ -119,6 +121,7 @@ fn key(row: &Row) -> (String, String) {
 #[derive(Default)]
 struct Building {
     enforced: bool,
+    is_volatile: bool,
     has_denied_columns: bool,
     definition: String,
     /// The time at which the table was created. A table that takes its name has another one.
@@ -155,6 +158,7 @@ impl Building {
         let number = |index: usize| if is_view { None } else { text(row, index).parse().ok() };
         Self {
             enforced: !is_view && ENFORCING_ENGINES.contains(&engine.as_str()),
+            is_volatile: is_view || !SNAPSHOT_ENGINES.contains(&engine.as_str()),
             rows: number(4),
             bytes: number(5),
             // The comment of a view is the word VIEW.
@@ -246,10 +250,11 @@ impl Building {
             DataType::Date32 | DataType::Timestamp(..) => field.with_nullable(true),
             _ => field,
         });
+        let columns = WireSchema::from(Schema::new(fields.collect::<Vec<_>>())).with_generation(&self.generation);
         TableSchema {
             schema,
             name,
-            columns: WireSchema::from(Schema::new(fields.collect::<Vec<_>>())).with_generation(&self.generation),
+            columns: if self.is_volatile { columns.mark_volatile() } else { columns },
             native: self.native,
             primary_key,
             unique,

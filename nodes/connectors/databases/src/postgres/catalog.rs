@@ -202,10 +202,11 @@ fn tables_sql(listed: &str, is_detailed: bool) -> String {
     format!(
         "SELECT c.oid, n.nspname, c.relname, c.relkind, c.relhassubclass, \
             CASE c.relkind WHEN 'p' THEN p.rows ELSE c.reltuples::float8 END, p.bytes, {DEFINITION}, {comment}, \
-            p.is_heap AND has_table_privilege(c.oid, 'SELECT'), {GENERATION} \
+            p.is_heap AND has_table_privilege(c.oid, 'SELECT'), {GENERATION}, p.is_volatile \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          CROSS JOIN LATERAL (SELECT sum(greatest(l.reltuples::float8, 0)) FILTER (WHERE l.relkind = 'r') AS rows, \
             sum({bytes}) FILTER (WHERE l.relkind IN ('r', 'm') AND (c.relkind = 'p' OR l.oid = c.oid)) AS bytes, \
+            bool_or(l.relkind IN ('v', 'f')) AS is_volatile, \
             bool_and(l.relkind = 'p' OR l.relam = {HEAP}) AS is_heap FROM pg_class l WHERE l.oid = ANY ({TREE})) p \
          WHERE {listed}"
     )
@@ -291,6 +292,7 @@ struct Building {
     rows: f64,
     bytes: Option<u64>,
     has_parts: bool,
+    is_volatile: bool,
     ancestors: Vec<[String; 2]>,
     fields: Vec<arrow::datatypes::Field>,
     native: Vec<NativeColumn>,
@@ -329,6 +331,7 @@ impl Building {
             rows: text(row, 5).parse().unwrap_or(-1.0),
             bytes: text(row, 6).parse().ok(),
             has_parts: reads_parts && text(row, 9) == "t",
+            is_volatile: text(row, 11) == "t",
             ancestors: Vec::new(),
             fields: Vec::new(),
             native: Vec::new(),
@@ -416,6 +419,9 @@ impl Building {
         }
         if let Some(encoding) = &database.other_encoding {
             columns = columns.with_encoding(encoding);
+        }
+        if self.is_volatile {
+            columns = columns.mark_volatile();
         }
         TableSchema {
             schema: self.schema,

@@ -116,6 +116,9 @@ fn describe_table(
     if text_is_utf8(connection).map_err(fault)? {
         marked = marked.with_encoding("UTF8");
     }
+    if table.view {
+        marked = marked.mark_volatile();
+    }
     Ok(TableSchema {
         schema: SCHEMA.to_owned(),
         name: table.name.clone(),

@@ -127,6 +127,7 @@ async fn order_is_claimed_only_where_the_file_enforces_it() {
     assert_eq!(order(&table(&connector, "lax").await), flags(&none));
     let seen = table(&connector, "seen").await;
     assert_eq!(order(&seen), flags(&[("i", false), ("t", false), ("e", false)]));
+    assert!(seen.columns.is_volatile() && !firm.columns.is_volatile());
     assert!(connector.schema().await.unwrap().tables.iter().all(|table| table.name != "broken"));
 
     let connector = file.connect(&[("verify", "lax, firm"), ("types", "firm.d=date, lax.t=text")]).await;

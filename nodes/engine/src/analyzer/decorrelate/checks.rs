@@ -15,7 +15,7 @@ use super::{
     is_ours,
     references::{depends_on, equation, uses_outer},
 };
-use crate::functions::identity::is_identity;
+use crate::{catalog::SourceTable, functions::identity::is_identity};
 
 /// Whether an outer query returns the same rows when it is read again.
 pub(super) fn reads_alike_twice(input: &LogicalPlan) -> Result<bool> {
@@ -42,6 +42,20 @@ pub(super) fn is_volatile(plan: &LogicalPlan) -> Result<bool> {
         })
     })?;
     Ok(found)
+}
+
+/// Returns whether two copies of a plan may return different rows, even within one snapshot.
+pub(crate) fn may_differ_between_reads(plan: &LogicalPlan) -> Result<bool> {
+    let mut has_volatile_table = false;
+    plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::TableScan(scan) = node
+            && let Some(table) = SourceTable::of(scan.source.as_ref())
+        {
+            has_volatile_table |= table.table().columns.is_volatile();
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(has_volatile_table || is_volatile(plan)?)
 }
 
 /// Whether rows are sorted by all their columns, so that a limit always selects the same ones.

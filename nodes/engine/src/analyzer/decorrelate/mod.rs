@@ -48,6 +48,7 @@ use crate::{
     error::{external, unsupported},
     limits::stop::check,
 };
+pub(crate) use checks::may_differ_between_reads;
 pub(crate) use references::{depends_on, find_subquery, has_subquery, references};
 pub(crate) use replace::{keep_subqueries_nullable, must_be_shared};
 pub(crate) use single::{is_ours, list_functions};

@@ -20,7 +20,7 @@ use datafusion::{
 
 use super::{
     Place, Unnesting, check_copies,
-    checks::is_volatile,
+    checks::may_differ_between_reads,
     node_has_subquery, prepare_join,
     pull_up::Related,
     references::{has_subquery, is_total_by_key, references},
@@ -124,9 +124,10 @@ impl Unnesting {
     fn member(&mut self, value: Expr, plan: LogicalPlan, input: &mut LogicalPlan, truth: bool) -> Result<Expr> {
         let outer = references(&plan, input.schema())?;
         let mut item = item(&plan);
-        let mut related = self.related(plan, outer, input)?;
         // The values are read once to find a match, and once more to find a NULL.
-        if !truth && is_volatile(&related.plan)? {
+        let must_share = !truth && may_differ_between_reads(&plan)?;
+        let mut related = self.related(plan, outer, input)?;
+        if must_share {
             item = self.share_values(&mut related, item)?;
         }
         // The key of a join cannot have a sub-query that reads a query further out.
@@ -159,7 +160,7 @@ impl Unnesting {
     fn share_values(&mut self, related: &mut Related, item: Expr) -> Result<Expr> {
         let name = self.name(SHARED_VALUES);
         let columns = related.keys().into_iter().chain([item.alias(&name)]);
-        let values = LogicalPlanBuilder::from(std::mem::take(&mut related.plan)).project(columns)?;
+        let values = LogicalPlanBuilder::from(std::mem::take(&mut related.plan)).project(columns)?.distinct()?;
         related.plan = values.alias(name.as_str())?.build()?;
         Ok(column(&name))
     }

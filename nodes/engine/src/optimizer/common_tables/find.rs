@@ -62,8 +62,8 @@ fn find_body(node: &LogicalPlan) -> Option<&Arc<LogicalPlan>> {
 }
 
 /// Whether it does work that is worth saving, and returns the same rows wherever it stands. A database gets a copy for
-/// each use, with that use's conditions and keys, for which it may have an index. The random values of one
-/// sub-query are always shared.
+/// each use, with that use's conditions and keys, for which it may have an index. The values of one sub-query
+/// are always shared if two reads of them may differ.
 fn may_share(body: &LogicalPlan) -> Result<bool> {
     let is_required = decorrelate::must_be_shared(body);
     let (mut works, mut is_fixed) = (false, true);

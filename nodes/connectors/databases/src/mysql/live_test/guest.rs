@@ -92,6 +92,18 @@ async fn a_function_in_a_view_cannot_write() {
 }
 
 #[tokio::test]
+async fn views_and_tables_without_transactions_are_volatile() {
+    let server = fixture().await;
+    let tables = "CREATE TABLE log (x INT) ENGINE = MyISAM; CREATE TABLE t (x INT) ENGINE = InnoDB; \
+        CREATE VIEW v AS SELECT x FROM t";
+    server.set_up(tables).await;
+    let connector = server.open().await;
+    for (name, is_volatile) in [("log", true), ("t", false), ("v", true)] {
+        assert_eq!(find_table(&*connector, name).await.columns.is_volatile(), is_volatile, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn large_tables_have_ranges_unless_they_are_locked() {
     let server = fixture().await;
     let mut root = server.set_up(SERIES).await;

@@ -42,6 +42,18 @@ async fn only_tables_whose_pages_can_be_read_have_parts() {
 }
 
 #[tokio::test]
+async fn views_and_tables_with_foreign_rows_are_volatile() {
+    let setup = format!(
+        "{SETUP}; CREATE VIEW v AS TABLE t; CREATE FOREIGN DATA WRAPPER w; CREATE SERVER s FOREIGN DATA WRAPPER w; \
+         CREATE FOREIGN TABLE p3 PARTITION OF p DEFAULT SERVER s"
+    );
+    let database = Database::create("odd_volatile", "UTF8", &setup).await;
+    let tables = open(&database.direct).await.schema().await.unwrap().tables;
+    let volatile = tables.into_iter().filter(|table| table.columns.is_volatile()).map(|table| table.name);
+    assert_eq!(volatile.collect::<Vec<_>>(), ["p", "p3", "v"]);
+}
+
+#[tokio::test]
 async fn bytes_that_are_not_utf8_affect_only_what_contains_them() {
     let comments = r"CREATE TABLE t AS SELECT 'x' AS v, E'\x81' AS bad;
         COMMENT ON TABLE t IS E'caf\x81'; COMMENT ON COLUMN t.v IS E'\x81'";
