@@ -198,3 +198,4 @@ SELECT timestamp '2000-01-01' NOT IN (SELECT d FROM (VALUES (date '9999-12-31'))
 SELECT t FROM (VALUES (timestamp '9999-12-31'), (timestamp '9999-12-31 01:00'), (NULL)) a(t) WHERE t IN (SELECT d FROM (VALUES (date '9999-12-31'), (date '1000-01-01')) v(d) WHERE d <= a.t)
 SELECT CASE t WHEN date '9999-12-31' THEN 1 WHEN date '2020-01-01' THEN 2 END FROM (VALUES (timestamp '9999-12-31'), (timestamp '2020-01-01'), (timestamp '2020-01-01 01:00')) a(t)
 SELECT id, k IN (SELECT b.k FROM pg.b WHERE random() < 2), k <> ALL (SELECT c.k FROM parquet.c WHERE c.id < a.id AND random() < 2), 1 NOT IN (SELECT k FROM parquet.b WHERE b.id = a.id AND random() < 2) FROM pg.a
+SELECT id, (nullif(id, 2), k) NOT IN (SELECT nullif(b.id, 3), b.k FROM pg.b), (k, nullif(id, 1)) < ANY (SELECT c.k, nullif(c.id, 2) FROM parquet.c), (id, NULL::int) IN (SELECT b.id, b.k FROM parquet.b WHERE b.k <> a.k) FROM pg.a

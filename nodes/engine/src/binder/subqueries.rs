@@ -8,9 +8,9 @@
 use std::{mem, sync::Arc};
 
 use datafusion::{
-    common::{Result, ScalarValue, Spans},
+    common::{Result, ScalarValue, Spans, tree_node::TreeNode},
     logical_expr::{
-        Aggregate, Expr, LogicalPlan, Subquery, case,
+        Aggregate, BinaryExpr, Expr, LogicalPlan, Operator, Subquery, case,
         expr::{Exists, InSubquery, SetComparison, SetQuantifier},
         lit, when,
     },
@@ -22,13 +22,16 @@ use super::{
     mistakes::{Condition, reject},
     names::make_outer_reference,
     nodes::{filter_rows, has_aggregate, has_window_function, list_columns, project},
-    operators::find_comparison,
+    operators::{find_comparison, join_conditions},
     result::QueryResult,
     rows::Row,
     scope::{Clause, Namespace},
     state::Binder,
 };
-use crate::{analyzer::decorrelate::may_differ_between_reads, functions::call::unsupported};
+use crate::{
+    analyzer::decorrelate::{has_subquery, may_differ_between_reads, node_has_subquery, share_rows},
+    functions::call::unsupported,
+};
 
 impl Binder<'_> {
     pub(super) fn bind_scalar_subquery(&mut self, query: &Query) -> Result<Expr> {
@@ -73,14 +76,23 @@ impl Binder<'_> {
             let (expr, subquery) = self.bind_value_and_column(value, query)?;
             return Ok(Expr::SetComparison(SetComparison { expr, subquery, op: comparison, quantifier }));
         }
-        let (rows, holds) = self.compare_with_each_row(value, op, query)?;
+        let (mut rows, holds) = self.compare_with_each_row(value, op, query)?;
         let is_any = matches!(quantifier, SetQuantifier::Any);
-        let unknown_rows = filter_rows(rows.clone(), Some(self.copy_expr(&holds)?.is_null()))?;
-        if may_differ_between_reads(&unknown_rows)? {
-            return self.quantify_in_one_read(rows, holds, is_any);
+        let is_null = self.copy_expr(&holds)?.is_null();
+        if may_differ_between_reads(&filter_rows(rows.clone(), Some(is_null.clone()))?)? {
+            match share_rows(&rows, &holds)? {
+                Some(shared) => rows = shared,
+                None => return self.quantify_in_one_read(rows, holds, is_any),
+            }
         }
-        let is_unknown = make_exists(unknown_rows)?;
-        let is_decided = make_exists(filter_rows(rows, Some(if is_any { holds } else { !holds }))?)?;
+        let is_unknown = match split_by_nulls(&rows, &holds)? {
+            Some([listed, outer]) => {
+                let is_listed_unknown = make_exists(rows.clone(), listed.and(self.copy_expr(&is_null)?))?;
+                is_listed_unknown.or(make_exists(rows.clone(), outer.and(is_null))?)
+            }
+            None => make_exists(rows.clone(), is_null)?,
+        };
+        let is_decided = make_exists(rows, if is_any { holds } else { !holds })?;
         when(is_decided, lit(is_any)).when(is_unknown, lit(ScalarValue::Boolean(None))).otherwise(lit(!is_any))
     }
 
@@ -103,7 +115,7 @@ impl Binder<'_> {
     /// Binds `row IN (SELECT ..)` where unknown counts as false.
     pub(super) fn find_equal_row(&mut self, row: &ast::Expr, query: &Query) -> Result<Expr> {
         let (rows, is_equal) = self.compare_with_each_row(row, &BinaryOperator::Eq, query)?;
-        make_exists(filter_rows(rows, Some(is_equal))?)
+        make_exists(rows, is_equal)
     }
 
     /// Binds `row = (SELECT ..)`.
@@ -185,7 +197,36 @@ pub(super) fn make_subquery(plan: LogicalPlan) -> Subquery {
     Subquery { outer_ref_columns: plan.all_out_ref_exprs(), subquery: Arc::new(plan), spans: Spans::new() }
 }
 
-fn make_exists(rows: LogicalPlan) -> Result<Expr> {
-    let found = project(rows, vec![lit(true).alias("__found")])?;
+/// Returns two conditions of which one holds wherever `comparison` is unknown: a listed row has a NULL, or the outer row
+/// has one. Each leaves few rows of its side, where the comparison alone would be made for all pairs of rows.
+fn split_by_nulls(rows: &LogicalPlan, comparison: &Expr) -> Result<Option<[Expr; 2]>> {
+    // Nested lists would be copied once more at each level.
+    if rows.exists(node_has_subquery)? || has_subquery(comparison) || comparison.is_volatile() {
+        return Ok(None);
+    }
+    let Some(operands) = list_operands(comparison).filter(|_| comparison.contains_outer()) else { return Ok(None) };
+    let (listed, outer): (Vec<&Expr>, Vec<&Expr>) = operands.into_iter().partition(|operand| operand.any_column_refs());
+    let has_null = |side: Vec<&Expr>| {
+        let tests = side.into_iter().map(|operand| operand.clone().is_null());
+        join_conditions(tests.collect(), Expr::or)
+    };
+    Ok(has_null(listed).zip(has_null(outer)).map(Into::into))
+}
+
+/// Returns the values that a condition compares. Returns `None` unless it is unknown only if one of them is NULL.
+fn list_operands(condition: &Expr) -> Option<Vec<&Expr>> {
+    use Operator::{And, Eq, Gt, GtEq, Lt, LtEq, Or};
+    match condition {
+        Expr::Not(inner) => list_operands(inner),
+        Expr::BinaryExpr(BinaryExpr { left, op: And | Or, right }) => {
+            Some([list_operands(left)?, list_operands(right)?].concat())
+        }
+        Expr::BinaryExpr(BinaryExpr { left, op: Eq | Lt | LtEq | Gt | GtEq, right }) => Some(vec![left, right]),
+        _ => None,
+    }
+}
+
+fn make_exists(rows: LogicalPlan, condition: Expr) -> Result<Expr> {
+    let found = project(filter_rows(rows, Some(condition))?, vec![lit(true).alias("__found")])?;
     Ok(Expr::Exists(Exists { subquery: make_subquery(found), negated: false }))
 }

@@ -134,6 +134,38 @@ async fn rows_are_compared_alike_with_a_list_that_is_read_once() {
     }
 }
 
+#[tokio::test]
+async fn only_rows_with_a_null_are_compared_with_all_of_the_other_side() {
+    let world = sales(DataFusion);
+    let sql = "select id from sales where (id, shop) not in (select nullif(id, 6), shop from sales where id > 1)";
+    assert_eq!(rows(&world.answer(&format!("{sql} order by id")).await.unwrap()), [["`0`"], ["`1`"]]);
+    let pushed = world.pushed(sql).await.concat();
+    for side in [r#"("id" IS NULL) OR ("shop" IS NULL)"#, r#"(nullif("id", 6) IS NULL) OR ("shop" IS NULL)"#] {
+        assert!(pushed.contains(side), "{pushed}");
+    }
+}
+
+#[tokio::test]
+async fn the_listed_rows_of_a_view_are_read_once() {
+    let table = sales(Sqlite);
+    let mut view = sales(Sqlite);
+    for source in Arc::make_mut(&mut view.catalog).sources.values_mut() {
+        let columns = &mut Arc::make_mut(source).tables[0].columns;
+        *columns = columns.clone().mark_volatile();
+    }
+    for comparison in ["in", "not in", "< any", ">= all"] {
+        for listed in ["id < 0", "id < 4", "id between 3 and 9"] {
+            let list = format!("select nullif(id, 6), shop from sales where {listed}");
+            let sql = format!(
+                "select n, (nullif(n, 2), n % 7) {comparison} ({list}) from generate_series(0, 11) numbers(n) order by n"
+            );
+            assert_eq!(rows(&view.answer(&sql).await.unwrap()), rows(&table.answer(&sql).await.unwrap()), "{sql}");
+            assert_eq!(view.take_opened().len(), 1, "{sql}");
+            assert!(view.plan(&sql).await.unwrap().keeps_common_tables(), "{sql}");
+        }
+    }
+}
+
 const RANKED: &str = "with t as (select shop, id / 100 as month, count(*) as n, \
     rank() over (partition by shop order by id / 100) as place from sales group by 1, 2) \
     select a.shop, a.n, b.n as before from t a, t b where a.shop = b.shop and a.place = b.place + 1";

@@ -26,6 +26,7 @@ use super::{
     references::{has_subquery, is_total_by_key, references},
     refreshed,
     row_by_row::inline_value,
+    sharing::SHARED_VALUES,
     single::{maybe_null, single},
     with_columns,
 };
@@ -34,15 +35,6 @@ use crate::{
     functions::clauses::compare_nested,
     trees::{rewrite_keeping_names, rewriter},
 };
-
-/// The column of values that have to be computed once has this word in its name.
-const SHARED_VALUES: &str = "shared_values";
-
-/// Returns whether a plan has values of a sub-query that would differ between two copies of it.
-pub(crate) fn must_be_shared(plan: &LogicalPlan) -> bool {
-    let word = plan.schema().fields().last().and_then(|field| field.name().strip_prefix("__"));
-    word.is_some_and(|word| word.starts_with(SHARED_VALUES))
-}
 
 fn column(name: &str) -> Expr {
     Expr::Column(Column::from_name(name))
