@@ -204,7 +204,11 @@ fn split_by_nulls(rows: &LogicalPlan, comparison: &Expr) -> Result<Option<[Expr;
     if rows.exists(node_has_subquery)? || has_subquery(comparison) || comparison.is_volatile() {
         return Ok(None);
     }
-    let Some(operands) = list_operands(comparison).filter(|_| comparison.contains_outer()) else { return Ok(None) };
+    // A comparison without outer columns is made only once for each listed row.
+    if !comparison.contains_outer() {
+        return Ok(None);
+    }
+    let Some(operands) = list_operands(comparison) else { return Ok(None) };
     let (listed, outer): (Vec<&Expr>, Vec<&Expr>) = operands.into_iter().partition(|operand| operand.any_column_refs());
     let has_null = |side: Vec<&Expr>| {
         let tests = side.into_iter().map(|operand| operand.clone().is_null());
