@@ -8,7 +8,7 @@
 use std::{mem, sync::Arc};
 
 use datafusion::{
-    common::{Result, ScalarValue, Spans, tree_node::TreeNode},
+    common::{Result, ScalarValue, Spans},
     logical_expr::{
         Aggregate, BinaryExpr, Expr, LogicalPlan, Operator, Subquery, case,
         expr::{Exists, InSubquery, SetComparison, SetQuantifier},
@@ -29,7 +29,7 @@ use super::{
     state::Binder,
 };
 use crate::{
-    analyzer::decorrelate::{has_subquery, may_differ_between_reads, node_has_subquery, share_rows},
+    analyzer::decorrelate::{can_repeat_comparison, may_differ_between_reads, share_rows},
     functions::call::unsupported,
 };
 
@@ -200,8 +200,7 @@ pub(super) fn make_subquery(plan: LogicalPlan) -> Subquery {
 /// Returns two conditions of which one holds wherever `comparison` is unknown: a listed row has a NULL, or the outer row
 /// has one. Each leaves few rows of its side, where the comparison alone would be made for all pairs of rows.
 fn split_by_nulls(rows: &LogicalPlan, comparison: &Expr) -> Result<Option<[Expr; 2]>> {
-    // Nested lists would be copied once more at each level.
-    if rows.exists(node_has_subquery)? || has_subquery(comparison) || comparison.is_volatile() {
+    if !can_repeat_comparison(rows, comparison)? {
         return Ok(None);
     }
     // A comparison without outer columns is made only once for each listed row.

@@ -52,7 +52,7 @@ use crate::{
 pub(crate) use checks::may_differ_between_reads;
 pub(crate) use references::{depends_on, find_subquery, has_subquery, references};
 pub(crate) use replace::keep_subqueries_nullable;
-pub(crate) use sharing::{must_be_shared, share_rows};
+pub(crate) use sharing::{can_repeat_comparison, must_be_shared, share_rows};
 pub(crate) use single::{is_ours, list_functions};
 pub(crate) use types::{outer_types, update_lateral_types};
 
@@ -97,7 +97,7 @@ fn update_nullability(node: LogicalPlan) -> Result<LogicalPlan> {
     Ok(LogicalPlan::Union(union))
 }
 
-pub(crate) fn node_has_subquery(node: &LogicalPlan) -> Result<bool> {
+fn node_has_subquery(node: &LogicalPlan) -> Result<bool> {
     let mut any = false;
     node.apply_expressions(|expr| {
         any |= has_subquery(expr);

@@ -18,6 +18,13 @@ pub(crate) fn must_be_shared(plan: &LogicalPlan) -> bool {
     word.is_some_and(|word| word.starts_with(SHARED_VALUES))
 }
 
+/// Returns whether a comparison with these rows may be made several times. A sub-query in either would be copied once
+/// more at each level, and a random value in the comparison would differ.
+pub(crate) fn can_repeat_comparison(rows: &LogicalPlan, comparison: &Expr) -> Result<bool> {
+    let is_nested = rows.exists(node_has_subquery)? || has_subquery(comparison);
+    Ok(!is_nested && !comparison.is_volatile())
+}
+
 /// Marks the named rows of a sub-query before they are copied. Returns `None` if the copies would not stay equal, or if
 /// `comparison` itself may differ each time.
 pub(crate) fn share_rows(rows: &LogicalPlan, comparison: &Expr) -> Result<Option<LogicalPlan>> {
@@ -25,10 +32,10 @@ pub(crate) fn share_rows(rows: &LogicalPlan, comparison: &Expr) -> Result<Option
     // Decorrelation gives the columns of each copy other names.
     let is_rewritten = |node: &LogicalPlan| {
         let is_nested = matches!(node, LogicalPlan::Subquery(_) | LogicalPlan::RecursiveQuery(_));
-        Ok(is_nested || node.contains_outer_reference() || node_has_subquery(node)?)
+        Ok(is_nested || node.contains_outer_reference())
     };
     // Two lists with the same text would get the same random values.
-    if rows.exists(is_rewritten)? || is_volatile(rows)? || has_subquery(comparison) || comparison.is_volatile() {
+    if rows.exists(is_rewritten)? || is_volatile(rows)? || !can_repeat_comparison(rows, comparison)? {
         return Ok(None);
     }
     let mark = lit(true).alias(format!("__{SHARED_VALUES}"));
