@@ -178,6 +178,11 @@ impl Mesh {
         self.inner.board.links().watch()
     }
 
+    /// Watches this node's direct links to the other members. A member that is reached through a relay counts as lost.
+    pub fn watch_direct_links(&self) -> watch::Receiver<BTreeMap<NodeId, LinkState>> {
+        self.inner.board.links().watch_direct()
+    }
+
     /// Returns when this node has lost its link to the other one. A stream may take longer to die. That the leader has
     /// lost a node counts for nothing here: the transport then checks the link.
     pub async fn await_link_loss(&self, node: NodeId) -> MeshError {

@@ -1,14 +1,17 @@
 //! The link between the leader and the only edge of a source is cut. Statements succeed wherever there is a path.
 
-use greylag_cluster::placement::NODE_LABEL;
+use greylag_cluster::{LinkState, placement::NODE_LABEL};
 use greylag_protocol::{
     ErrorCode,
+    messages::control::{ControlReply, ControlRequest},
     state::{MemberStatus, Role},
 };
 
 use super::*;
 
 const ROWS: u64 = 5_000;
+/// A dial has succeeded or failed after this time.
+const DIAL_MAX: Duration = Duration::from_secs(3);
 
 struct Cut {
     world: World,
@@ -65,6 +68,49 @@ async fn every_coordinator_is_answered_through_a_relay(peers: PeersKind) {
     world.put_policy("another", "permit (principal, action, resource);").await;
     for which in 0..3 {
         assert_eq!(multiset(&read_at(&world, which).await.unwrap()), whole(ROWS, 1));
+    }
+    world.stop().await;
+}
+
+async fn probe(world: &World, from: usize, to: usize) -> Result<ControlReply> {
+    world.node(from).ctx().peers()?.call(world.id(to), &Role::Policy, ControlRequest::Probe, PATIENCE).await
+}
+
+/// Waits until calls have succeeded for longer than a dial takes. Both ends dial when their link is back, and the second
+/// connection may replace the first.
+async fn await_steady_calls(world: &World, from: usize, to: usize) {
+    let probing = async {
+        let mut last_failure = tokio::time::Instant::now();
+        while last_failure.elapsed() < DIAL_MAX {
+            if probe(world, from, to).await.is_err() {
+                last_failure = tokio::time::Instant::now();
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, probing).await.expect("calls keep failing");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_do_not_depend_on_a_relay_once_the_direct_link_is_back() {
+    let Cut { world, leader, edge, bystander } = cut_edge_from_leader(Setup::over(PeersKind::Cluster)).await;
+    let ends = [(leader, edge), (edge, leader)];
+    let mesh_of = |which: usize| &world.node(which).ctx().mesh;
+    let is_direct = |from: usize, to: usize| {
+        mesh_of(from).watch_direct_links().borrow().get(&world.id(to)) == Some(&LinkState::Connected)
+    };
+    for (from, to) in ends {
+        until("the link is relayed", || mesh_of(from).list_relayed_links().contains_key(&world.id(to))).await;
+    }
+    await_steady_calls(&world, leader, edge).await;
+    mesh_of(leader).block_links(BTreeMap::new());
+    until("the link is direct", || ends.iter().all(|(from, to)| is_direct(*from, *to))).await;
+    await_steady_calls(&world, leader, edge).await;
+
+    let blocked = [(world.id(bystander), tokio::time::Instant::now() + 10 * PATIENCE)];
+    mesh_of(leader).block_links(blocked.into());
+    for (from, to) in ends {
+        assert_eq!(probe(&world, from, to).await.unwrap(), ControlReply::Alive);
     }
     world.stop().await;
 }

@@ -8,6 +8,10 @@
 //! All calls to a node share its session. A question about a wide table, or its answer, may be too large for that, and
 //! then gets a stream too.
 //!
+//! Calls over a relayed link get streams as well. A session would keep depending on the relay after the direct link is
+//! back, so it is replaced then, and no call may be lost with it. A relayed link has a session only because nodes of
+//! earlier releases make their calls on it.
+//!
 //! Several such nodes can run in one process, as in tests. ractor's registries are global, so each session then offers
 //! the actors of all these nodes; only those of the session's peer are called.
 
@@ -47,7 +51,7 @@ pub struct ClusterPeers {
     directory: RoleDirectory,
     sessions: Arc<Sessions>,
     calls: Semaphore,
-    /// For calls to members that only serve sources.
+    /// Makes the calls that have no session.
     streams: Arc<StreamPeers>,
 }
 
@@ -94,6 +98,11 @@ impl ClusterPeers {
         Ok((Arc::new(peers), spec))
     }
 
+    /// Returns whether each call to another node gets a stream of its own.
+    fn uses_streams(&self, node: NodeId) -> bool {
+        !have_session(&self.mesh.state(), self.node, node) || self.sessions.is_relayed(node)
+    }
+
     /// Returns the newest actor of a role on a node, if there is a ready session with that node.
     fn find(&self, node: NodeId, role: &Role) -> Option<ActorRef<RoleMessage>> {
         if node == self.node {
@@ -136,8 +145,7 @@ fn group(role: &Role, node: NodeId) -> String {
 #[outline_futures]
 impl Peers for ClusterPeers {
     fn members(&self, role: &Role) -> Vec<NodeId> {
-        let state = self.mesh.state();
-        let is_there = |node: &NodeId| !have_session(&state, self.node, *node) || self.find(*node, role).is_some();
+        let is_there = |node: &NodeId| self.uses_streams(*node) || self.find(*node, role).is_some();
         self.streams.members(role).into_iter().filter(is_there).collect()
     }
 
@@ -145,7 +153,7 @@ impl Peers for ClusterPeers {
         if to == self.node {
             return self.call_found(to, role, Call::here(request), timeout).await;
         }
-        if !have_session(&self.mesh.state(), self.node, to) {
+        if self.uses_streams(to) {
             return self.streams.call(to, role, request, timeout).await;
         }
         let began = Instant::now();

@@ -62,6 +62,7 @@ impl Exchange {
     pub(super) async fn dial(self) -> Result<()> {
         let mut plan = DialPlan::new(self.node);
         let (mut state, mut links, mut changes) = (self.mesh.watch(), self.mesh.links(), self.sessions.watch());
+        let mut direct_links = self.mesh.watch_direct_links();
         let mut dials: JoinSet<(NodeId, Result<()>)> = JoinSet::new();
         let mut dialling = BTreeSet::new();
         let began = Instant::now();
@@ -72,10 +73,12 @@ impl Exchange {
                 state.members.keys().copied().filter(|peer| have_session(&state, self.node, *peer)).collect()
             };
             let linked = connected(&links.borrow_and_update());
+            let directly_linked = connected(&direct_links.borrow_and_update());
             changes.borrow_and_update();
+            self.sessions.follow_links(&linked, &self.mesh.list_relayed_links().into_keys().collect());
             let open = self.sessions.open();
-            let sessions = open.iter().map(|(no, s)| (*no, (s.peer, s.ready, s.opened.elapsed()))).collect();
-            let view = View { members, linked, dialling: dialling.clone(), sessions };
+            let sessions = open.iter().map(|(number, session)| (*number, session.describe())).collect();
+            let view = View { members, linked, directly_linked, dialling: dialling.clone(), sessions };
             jitter = jitter.wrapping_mul(0x5851_F42D_4C95_7F2D).wrapping_add(0x1405_7B7E_F767_814F);
             let steps = plan.step(began.elapsed(), jitter >> 32, &view);
             for number in steps.close {
@@ -100,6 +103,7 @@ impl Exchange {
                 }
                 changed = state.changed() => if changed.is_err() { std::future::pending::<()>().await },
                 changed = links.changed() => if changed.is_err() { std::future::pending::<()>().await },
+                changed = direct_links.changed() => if changed.is_err() { std::future::pending::<()>().await },
                 _ = changes.changed() => {}
                 () = wake => {}
             }

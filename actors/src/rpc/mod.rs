@@ -1,7 +1,7 @@
 //! Calls between role actors of different nodes: the [`Peers`] interface and the message type. Production uses
-//! ractor_cluster ([`ClusterPeers`]), except for members that only serve sources. These members, and simulations, which
-//! must run the same way every time, use one stream per call ([`StreamPeers`]). For small control calls only; rows are
-//! never sent this way. [`RoleDirectory`] lists the role actors of this node.
+//! ractor_cluster ([`ClusterPeers`]), except for members that only serve sources or are reached through a relay. These
+//! members, and simulations, which must run the same way every time, use one stream per call ([`StreamPeers`]). Both
+//! carry only small control calls, and never rows. [`RoleDirectory`] lists the role actors of this node.
 
 mod call;
 mod cluster;

@@ -29,6 +29,8 @@ static LAST_NUMBER: AtomicU64 = AtomicU64::new(0);
 pub(super) struct Session {
     pub peer: NodeId,
     pub ready: bool,
+    /// Whether the link has been relayed during this session. A session never leaves the connection that it began on.
+    pub is_relayed: bool,
     pub opened: Instant,
     pub cell: ActorCell,
 }
@@ -36,12 +38,14 @@ pub(super) struct Session {
 #[derive(Debug)]
 pub(super) struct Sessions {
     table: Mutex<BTreeMap<SessionNo, Session>>,
+    /// The peers whose link is relayed, or has had no ready session since it became direct.
+    relayed: Mutex<BTreeSet<NodeId>>,
     changed: watch::Sender<u64>,
 }
 
 impl Sessions {
     pub(super) fn new() -> Self {
-        Self { table: Mutex::default(), changed: watch::Sender::new(0) }
+        Self { table: Mutex::default(), relayed: Mutex::default(), changed: watch::Sender::new(0) }
     }
 
     pub(super) fn next_number() -> SessionNo {
@@ -75,6 +79,25 @@ impl Sessions {
         self.table.lock().get(&number).filter(|session| session.ready).map(|session| session.peer)
     }
 
+    /// Notes which peers have a link now, and which of these links are relayed.
+    pub(super) fn follow_links(&self, linked: &BTreeSet<NodeId>, relayed_now: &BTreeSet<NodeId>) {
+        let mut table = self.table.lock();
+        let mut relayed = self.relayed.lock();
+        relayed.extend(relayed_now);
+        relayed.retain(|peer| linked.contains(peer));
+        for session in table.values_mut() {
+            session.is_relayed |= relayed_now.contains(&session.peer);
+            if session.ready && !session.is_relayed {
+                relayed.remove(&session.peer);
+            }
+        }
+    }
+
+    /// Returns whether the session with this peer goes through a relay, or is being replaced for that reason.
+    pub(super) fn is_relayed(&self, peer: NodeId) -> bool {
+        self.relayed.lock().contains(&peer)
+    }
+
     pub(super) fn open(&self) -> BTreeMap<SessionNo, Session> {
         self.table.lock().clone()
     }
@@ -94,10 +117,26 @@ pub(super) struct View {
     pub members: BTreeSet<NodeId>,
     /// Members with a live connection.
     pub linked: BTreeSet<NodeId>,
+    /// Members with a live connection that uses no relay.
+    pub directly_linked: BTreeSet<NodeId>,
     /// Peers that are being dialled.
     pub dialling: BTreeSet<NodeId>,
-    /// Peer, whether the session is ready, and its age.
-    pub sessions: BTreeMap<SessionNo, (NodeId, bool, Duration)>,
+    pub sessions: BTreeMap<SessionNo, SessionView>,
+}
+
+/// What [`DialPlan::step`] knows of one [`Session`].
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SessionView {
+    pub peer: NodeId,
+    pub ready: bool,
+    pub is_relayed: bool,
+    pub age: Duration,
+}
+
+impl Session {
+    pub(super) fn describe(&self) -> SessionView {
+        SessionView { peer: self.peer, ready: self.ready, is_relayed: self.is_relayed, age: self.opened.elapsed() }
+    }
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -129,8 +168,10 @@ impl DialPlan {
     pub(super) fn step(&mut self, now: Duration, jitter: u64, view: &View) -> Steps {
         let mut steps = Steps::default();
         self.tries.retain(|peer, _| view.members.contains(peer));
-        for (number, (peer, ready, age)) in &view.sessions {
-            if !view.members.contains(peer) || (!ready && *age >= HANDSHAKE_MAX) {
+        for (number, SessionView { peer, ready, is_relayed, age }) in &view.sessions {
+            let is_overdue = !ready && *age >= HANDSHAKE_MAX;
+            let has_needless_relay = *is_relayed && view.directly_linked.contains(peer);
+            if !view.members.contains(peer) || is_overdue || has_needless_relay {
                 steps.close.push(*number);
             } else if *ready {
                 self.tries.remove(peer);
@@ -138,7 +179,7 @@ impl DialPlan {
                 soonest(&mut steps.wake_after, HANDSHAKE_MAX - *age);
             }
         }
-        let busy: BTreeSet<NodeId> = view.sessions.values().map(|(peer, ..)| *peer).collect();
+        let busy: BTreeSet<NodeId> = view.sessions.values().map(|session| session.peer).collect();
         for peer in view.linked.range((std::ops::Bound::Excluded(self.me), std::ops::Bound::Unbounded)) {
             if !view.members.contains(peer) || busy.contains(peer) || view.dialling.contains(peer) {
                 continue;
@@ -169,6 +210,10 @@ mod tests {
         View { members: ids(members), linked: ids(linked), ..View::default() }
     }
 
+    fn session(peer: u64, ready: bool, age: Duration) -> SessionView {
+        SessionView { peer: NodeId(peer), ready, is_relayed: false, age }
+    }
+
     fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
     }
@@ -180,7 +225,7 @@ mod tests {
         assert_eq!(steps.dial, [NodeId(3)], "1 dials us, 4 cannot be reached");
         let mut left = view(&[1, 2], &[1, 3]);
         assert_eq!(plan.step(ms(0), 0, &left), Steps::default(), "3 is no longer a member");
-        left.sessions.insert(7, (NodeId(3), true, ms(10)));
+        left.sessions.insert(7, session(3, true, ms(10)));
         assert_eq!(plan.step(ms(0), 0, &left).close, [7]);
     }
 
@@ -212,12 +257,12 @@ mod tests {
         view.dialling.insert(NodeId(2));
         assert_eq!(plan.step(ms(120_000), 0, &view), Steps::default());
         view.dialling.clear();
-        view.sessions.insert(1, (NodeId(2), false, ms(100)));
+        view.sessions.insert(1, session(2, false, ms(100)));
         assert_eq!(
             plan.step(ms(120_000), 0, &view),
             Steps { wake_after: Some(HANDSHAKE_MAX - ms(100)), ..Steps::default() }
         );
-        view.sessions.insert(1, (NodeId(2), true, ms(100)));
+        view.sessions.insert(1, session(2, true, ms(100)));
         assert_eq!(plan.step(ms(120_000), 0, &view), Steps::default());
         view.sessions.clear();
         assert_eq!(plan.step(ms(120_000), 0, &view).dial, [NodeId(2)]);
@@ -225,10 +270,24 @@ mod tests {
     }
 
     #[test]
+    fn a_session_through_a_relay_is_closed_when_the_direct_link_is_back() {
+        for me in [1, 3] {
+            let mut plan = DialPlan::new(NodeId(me));
+            let mut view = view(&[me, 2], &[2]);
+            view.sessions.insert(7, SessionView { is_relayed: true, ..session(2, true, ms(10)) });
+            assert_eq!(plan.step(ms(0), 0, &view), Steps::default());
+            view.directly_linked.insert(NodeId(2));
+            assert_eq!(plan.step(ms(0), 0, &view).close, [7]);
+            view.sessions.insert(7, session(2, true, ms(10)));
+            assert_eq!(plan.step(ms(0), 0, &view), Steps::default());
+        }
+    }
+
+    #[test]
     fn a_handshake_that_takes_too_long_is_closed() {
         let mut plan = DialPlan::new(NodeId(5));
         let mut view = view(&[1, 5], &[1]);
-        view.sessions.insert(3, (NodeId(1), false, HANDSHAKE_MAX));
+        view.sessions.insert(3, session(1, false, HANDSHAKE_MAX));
         assert_eq!(plan.step(ms(0), 0, &view).close, [3]);
     }
 }

@@ -1,4 +1,4 @@
-//! Calls between nodes with one stream per call, for members that only serve sources, and for simulations: what
+//! Calls between nodes with one stream per call, for members without a direct session, and for simulations: what
 //! ractor_cluster does depends on random numbers and on the order of hash maps. The actors receive the same messages.
 //!
 //! INVARIANT: nothing here depends on the wall clock, on randomness or on the order of a hash map.

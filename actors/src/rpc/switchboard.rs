@@ -164,7 +164,7 @@ impl Switchboard {
         let number = Sessions::next_number();
         let session = self.session(number, is_server, me).with_max_inbound_frame_size(FRAME_BYTES_MAX);
         let (actor, _) = Actor::spawn_linked(None, session, stream, me.get_cell()).await?;
-        let row = Session { peer, ready: false, opened: Instant::now(), cell: actor.get_cell() };
+        let row = Session { peer, ready: false, is_relayed: false, opened: Instant::now(), cell: actor.get_cell() };
         state.open.insert(actor.get_id(), Open { number, peer, actor, connection: None, severed });
         self.sessions.opened(number, row);
         Ok(())
