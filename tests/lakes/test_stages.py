@@ -227,13 +227,17 @@ def test_a_coordinator_that_stops_deletes_its_objects(scene, store):
     with scene.hold(EXACT) as result:
         assert list_objects(store)
         coordinator.send_signal(signal.SIGTERM)
-    # A busy machine may take longer for the statement than the node waits.
-    result.exception()
+    # A busy machine may take longer for the statement than the node waits. A worker's upload can then arrive after the
+    # node has deleted the others.
+    has_failed = result.exception() is not None
     assert coordinator.wait_for_exit() == 0
     has_given_up = "may remain in `stages.store`" in (scene.home / "node-1.log").read_text()
     left = list_objects(store)
     coordinator.start()
-    assert not left or result.exception() or has_given_up
+    if has_failed or has_given_up:
+        wait_for("the deletion after the restart", lambda: not list_objects(store))
+    else:
+        assert not left
 
 
 @pytest.mark.long
