@@ -201,7 +201,7 @@ def test_cached_answers_equal_uncached_ones(pytestconfig, mesh, disk):
     with mesh.declare(disk.source("lake", "delta", "cached/lake"), disk.source("folder", "files", "cached/folder")):
         change_policies()
         connections = [connect(user) for user in users]
-        for step in range(250 if pytestconfig.getoption("long") else 150):
+        for step in range(250 if pytestconfig.getoption("long") else 100):
             if chance.random() < 0.1:
                 chance.choice([write_lake, write_file, change_policies])()
             connection, statement, answers = chance.choice(connections), chance.choice(STATEMENTS), []

@@ -81,7 +81,7 @@ def test_keys_reach_the_source_through_a_shuffle(mesh, home, output, condition, 
     assert sum("mode=Partitioned" in stage for stage in lines["stage"]) == 1
 
 
-@pytest.mark.parametrize("output", ["streamed", "kept"])
+@pytest.mark.parametrize("output", ["streamed", pytest.param("kept", marks=pytest.mark.long)])
 @pytest.mark.parametrize("key", ["spaced", "noise"])
 def test_many_keys_that_are_far_apart_reach_the_source(mesh, home, output, key):
     matches = f"SELECT 1 FROM facts b WHERE b.{key} = a.{key} AND b.id >= a.id"
@@ -91,7 +91,7 @@ def test_many_keys_that_are_far_apart_reach_the_source(mesh, home, output, key):
     assert count_read_rows(lines) == 2 * 120_000
 
 
-@pytest.mark.parametrize("output", ["streamed", "kept"])
+@pytest.mark.parametrize("output", ["streamed", pytest.param("kept", marks=pytest.mark.long)])
 def test_groups_that_a_having_keeps_send_their_keys(mesh, home, output):
     sums = "sum(noise) AS a, sum(noise2) AS b, sum(noise3) AS c"
     groups = f"SELECT id, {sums} FROM facts GROUP BY id HAVING sum(share) > 0.985"

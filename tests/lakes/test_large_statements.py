@@ -81,9 +81,9 @@ ONE_GROUP = [
     ),
 ]
 WIDE = "(SELECT tag, (v * 7 + id)::float8 AS x FROM e, (VALUES (1), (2), (3), (4), (5), (6)) AS copies(n)) w"
-# The second and the third take longest.
+# The second to the fourth take longest.
 LIMITED += [
-    pytest.param(32, sql.format(wide=WIDE), marks=[pytest.mark.long] * (at in (1, 2)))
+    pytest.param(32, sql.format(wide=WIDE), marks=[pytest.mark.long] * (at in (1, 2, 3)))
     for at, sql in enumerate(ONE_GROUP)
 ]
 

@@ -168,7 +168,7 @@ class History:
         return f"{name} {sign} '{text}'", ids
 
 
-@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(3, 40))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 40))])
 def test_all_formats_give_the_same_rows(mesh, disk, seed):
     history = History(disk, seed)
     history.play()

@@ -45,32 +45,35 @@ async fn answer(world: &World, name: &str, sql: &str) -> Vec<Vec<String>> {
 }
 
 #[test]
-fn chains_of_tens_of_thousands_of_operators_are_answered() {
+fn chains_of_thousands_of_operators_are_answered() {
     on_query_threads(async {
         let world = world();
         let one = |_| "1".to_owned();
+        let terms = scale_cases(50_000) as usize;
+        let pairs = scale_cases(15_000) as usize;
+        let operands = scale_cases(30_000) as usize;
+        let branches = scale_cases(20_000) as usize;
+        let count_where = |condition: String| format!("select count(*) from odd where {condition}");
+        // A case without a number returns the number of all rows.
         let cases = [
-            ("+", format!("select {}", repeated(50_000, "+", one)), "`50000`"),
-            ("+ and -", format!("select 1{}", "+3-2".repeat(15_000)), "`15001`"),
-            ("||", format!("select length({})", repeated(30_000, "||", |_| "'ab'".into())), "`60000`"),
-            ("OR", format!("select count(*) from odd where {}", repeated(30_000, " or ", |n| format!("id = {n}"))), ""),
+            ("+", format!("select {}", repeated(terms, "+", one)), Some(terms)),
+            ("+ and -", format!("select 1{}", "+3-2".repeat(pairs)), Some(pairs + 1)),
+            ("||", format!("select length({})", repeated(operands, "||", |_| "'ab'".into())), Some(2 * operands)),
+            ("OR", count_where(repeated(operands, " or ", |n| format!("id = {n}"))), None),
+            ("AND", count_where(repeated(operands, " and ", |n| format!("id <> -{}", n + 1))), None),
+            ("IN", count_where(format!("id in ({})", repeated(terms, ",", |n| n.to_string()))), None),
             (
-                "AND",
-                format!(
-                    "select count(*) from odd where {}",
-                    repeated(30_000, " and ", |n| format!("id <> -{}", n + 1))
-                ),
-                "",
+                "CASE",
+                format!("select case 7 {} end", repeated(branches, " ", |n| format!("when {n} then {n}"))),
+                Some(7),
             ),
-            ("IN", format!("select count(*) from odd where id in ({})", repeated(50_000, ",", |n| n.to_string())), ""),
-            ("CASE", format!("select case 7 {} end", repeated(20_000, " ", |n| format!("when {n} then {n}"))), "`7`"),
         ];
         let all = rows(&world.answer("select count(*) from odd where id >= 0").await.unwrap());
         for (name, sql, expected) in cases {
             let answer = answer(&world, name, &sql).await;
             match expected {
-                "" => assert_eq!(answer, all, "{name}"),
-                one => assert_eq!(answer, [[one]], "{name}"),
+                None => assert_eq!(answer, all, "{name}"),
+                Some(number) => assert_eq!(answer, [[format!("`{number}`")]], "{name}"),
             }
         }
     });
