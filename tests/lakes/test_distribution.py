@@ -117,7 +117,7 @@ def test_all_joins_of_a_stage_get_the_keys_of_its_first_side(mesh, home, output)
     assert count_read_rows(lines) <= 250 * (1 + 2 * FACTS // KEYS)
 
 
-@pytest.mark.parametrize("output", ["streamed", "kept"])
+@pytest.mark.parametrize("output", ["streamed", pytest.param("kept", marks=pytest.mark.long)])
 def test_workers_join_a_table_that_is_computed_once(mesh, home, output):
     lines = analyze(mesh, home, SHARED, output)
     assert count_read_rows(lines) == FACTS

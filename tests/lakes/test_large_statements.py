@@ -225,7 +225,7 @@ def test_each_extreme_sees_all_rows(ask, file, sql):
     assert write_sorted(ask(sql)[0]) == write_sorted(ask_duckdb(file, sql))
 
 
-@pytest.mark.parametrize("sql", RANKED)
+@pytest.mark.parametrize("sql", [*RANKED[:-1], pytest.param(RANKED[-1], marks=pytest.mark.long)])
 def test_the_top_rows_of_partitions_are_found_with_heaps(ask, file, sql):
     expected = write_sorted(ask_duckdb(file, sql))
     # With little memory, the heaps are given up on the way.

@@ -35,7 +35,7 @@ def name_file(file):
     return Source("lite", "sqlite", {"path": str(file)}, "cloud")
 
 
-@pytest.mark.parametrize("encoding", ["UTF-8", "UTF-16le"])
+@pytest.mark.parametrize("encoding", ["UTF-8", pytest.param("UTF-16le", marks=pytest.mark.long)])
 def test_a_filter_keeps_the_rows_for_which_the_mesh_finds_it_true(mesh, tmp_path, encoding):
     chance = random.Random(57)
     forms = [[*literals, *others, "NULL"] for literals, others in COLUMNS.values()]
