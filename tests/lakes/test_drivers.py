@@ -104,9 +104,8 @@ def test_a_partition_shows_no_more_than_its_table(mesh):
     assert mesh.rows("SELECT amount FROM driven.pay_south", token) == []
 
 
-def test_the_check_of_the_source_finds_no_difference(request, mesh):
-    if request.node.callspec.params["driven"] == "odbc" and not request.config.getoption("long"):
-        pytest.skip("it runs with --long")
+@pytest.mark.parametrize("driven", ["postgres", pytest.param("odbc", marks=pytest.mark.long)], indirect=True)
+def test_the_check_of_the_source_finds_no_difference(mesh):
     report = mesh.run("source", "check", "driven", "--max-rows", "100")
     assert "more rows than --max-rows" in report
     assert report.endswith(" same, 0 different, 0 failed, 1 skipped\n")
